@@ -53,21 +53,23 @@ func addLink(fs *flag.FlagSet) apiAction {
 	fromURI, toURI := fs.String("from-uri", "", "the `URI` of the source's vhost"), fs.String("to-uri", "", "the `URI` of the target's vhost")
 	limit := fs.String("limit", "", "delete the link after `N` messages; queue-length means the current queue depth")
 	start := fs.String("start", "", "`WHERE` to start in a stream or topic: first, last, next, an offset, an age such as 1h, or a time")
+	buffer := fs.String("buffer", "", "limit the link's queue at a source exchange to `SIZE`; it drops its oldest messages, and expires after an hour without the link")
 	isBoth, version := fs.Bool("both", false, "bridge messages in both directions"), fs.String("mqtt-version", "", "the bridge's MQTT `VERSION`: 3.1.1 (default) or 5")
 	return func(r *apiRequest) error {
 		here := "amqp:///" + url.PathEscape(*vhost)
 		component, value := links.Shovel, map[string]any{"src-uri": cmp.Or(*fromURI, here), "dest-uri": cmp.Or(*toURI, here)}
 		var err error
 		switch isBridge := isMQTTEnd(*from) || isMQTTEnd(*to); {
-		case isBridge && *fromURI+*toURI+*limit+*start != "":
-			err = errors.New("-from-uri, -to-uri, -limit and -start do not apply to bridges")
+		case isBridge && *fromURI+*toURI+*limit+*start+*buffer != "":
+			err = errors.New("-from-uri, -to-uri, -buffer, -limit and -start do not apply to bridges")
 		case isBridge:
 			component = links.Bridge
 			value, err = bridgeOf(*from, *to, *version, *isBoth)
 		case *isBoth || *version != "":
 			err = errors.New("-both and -mqtt-version apply only to bridges")
 		default:
-			err = errors.Join(readEnd(value, "src-", "-from", *from), readEnd(value, "dest-", "-to", *to), readLimit(value, *limit), readStart(value, *start))
+			err = errors.Join(readEnd(value, "src-", "-from", *from), readEnd(value, "dest-", "-to", *to), readLimit(value, *limit), readStart(value, *start),
+				readBuffer(value, *buffer))
 		}
 		if err != nil {
 			return err
@@ -77,7 +79,11 @@ func addLink(fs *flag.FlagSet) apiAction {
 		} else if len(existing) > 0 {
 			return fmt.Errorf("the link %s already exists", word(r.arguments[0]))
 		}
-		return r.change(http.MethodPut, apiPath("parameters", component, *vhost, r.arguments[0]), map[string]any{"value": value}, "added the link "+word(r.arguments[0]))
+		err = r.change(http.MethodPut, apiPath("parameters", component, *vhost, r.arguments[0]), map[string]any{"value": value}, "added the link "+word(r.arguments[0]))
+		if err == nil {
+			r.warnOfSourceExchange(value)
+		}
+		return err
 	}
 }
 

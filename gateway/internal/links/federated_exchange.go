@@ -43,7 +43,7 @@ func (a *attempt) runFederatedExchange(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	from, err := a.reach(ctx, a.from.uris)
+	from, err := a.reachEnd(ctx, &a.from, &a.to)
 	if err != nil {
 		return err
 	}

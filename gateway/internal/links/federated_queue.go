@@ -16,7 +16,7 @@ func (a *attempt) runFederatedQueue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	from, err := a.reach(ctx, a.from.uris)
+	from, err := a.reachEnd(ctx, &a.from, &a.to)
 	if err != nil {
 		return err
 	}

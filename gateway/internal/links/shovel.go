@@ -201,7 +201,7 @@ func (a *attempt) bindOwn(ctx context.Context, from side) (isDraining bool, err 
 
 // runShovel carries messages until it fails or is stopped.
 func (a *attempt) runShovel(ctx context.Context) error {
-	from, err := a.reach(ctx, a.from.uris)
+	from, err := a.reachEnd(ctx, &a.from, &a.to)
 	if err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (a *attempt) runShovel(ctx context.Context) error {
 }
 
 func (a *attempt) reachShovelTarget(ctx context.Context, from side, source string) error {
-	to, err := a.reach(ctx, a.to.uris)
+	to, err := a.reachEnd(ctx, &a.to, &a.from)
 	if err != nil {
 		return err
 	}

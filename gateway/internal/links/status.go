@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -62,6 +63,9 @@ type Status struct {
 	Undelivered int64   `json:"undelivered"`
 	Rate        float64 `json:"rate"`
 
+	// Peer is set once the link has connected a vhost with its namesake at another broker.
+	Peer *importapi.LinkPeer `json:"peer,omitempty"`
+
 	Source Place `json:"-"`
 	Target Place `json:"-"`
 }
@@ -89,6 +93,7 @@ type meter struct {
 	moved, kept, measured int64
 	rate                  float64
 	backlog               *int64 // of a remote source, or of a bridge that has nothing to send
+	peer                  *importapi.LinkPeer
 
 	quietOfTrouble, quietOfKept loglimit.Limiter
 }
@@ -97,7 +102,7 @@ func (m *meter) reset() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.isReady, m.trouble, m.since, m.busy, m.backlog = false, nil, time.Now(), time.Time{}, nil
-	m.unbound = nil
+	m.unbound, m.peer = nil, nil
 }
 
 func (m *meter) noteUnbound(why error) {
@@ -249,6 +254,7 @@ func (r *run) status() Status {
 	if !r.isActive() || r.err != nil || r.since.IsZero() {
 		return s
 	}
+	s.Peer = r.peer
 	since := r.since
 	switch {
 	case r.trouble != nil:
@@ -295,7 +301,7 @@ func (r *Runner) List(vhost string, live []Status, census func() (*queue.Census,
 		if t, is := told[name(&s)]; is {
 			s.Node, s.Moved, s.Undelivered, s.Rate, s.Backlog = t.Node, t.Moved, t.Undelivered, t.Rate, t.Backlog
 			if s.State != Paused && t.State != Paused {
-				s.State, s.Reason, s.Since, s.IsStuck = t.State, t.Reason, t.Since, t.IsStuck
+				s.State, s.Reason, s.Since, s.IsStuck, s.Peer = t.State, t.Reason, t.Since, t.IsStuck, t.Peer
 			}
 		}
 		if n, known := r.backlog(l, census); known && (s.Backlog == nil || l.kind != Bridge) {

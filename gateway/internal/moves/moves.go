@@ -163,6 +163,19 @@ func (s Stamp) Report(isBrief bool) (r importapi.Report, err error) {
 	return r, err
 }
 
+// IsJoined reports whether a side-by-side migration of the vhost has begun and not ended. Its
+// importer need not be running.
+func IsJoined(s *logstore.Store, vhost string) bool {
+	_, is := s.Get(inVhost(agreedPrefix, vhost))
+	return is
+}
+
+// IsJoinedWith is IsJoined for a source with this cluster name.
+func IsJoinedWith(s *logstore.Store, vhost, clusterName string) bool {
+	_, is := s.Get(inVhost(agreedPrefix, vhost) + importapi.SourceItem(clusterName))
+	return is
+}
+
 // Agreed returns all items of a vhost.
 func Agreed(s *logstore.Store, vhost string) (a importapi.Agreed) {
 	prefix := inVhost(agreedPrefix, vhost)

@@ -55,6 +55,15 @@ func (c *call) forgetMoves() (any, error) {
 	return c.Done(err, "forgot the stopped imports of the vhost", c.Vhost)
 }
 
+// checkNotMigrating refuses a new cutover to event topics during a side-by-side migration.
+func (c *call) checkNotMigrating(t *topic.Topic) error {
+	if group, _ := c.Queues.CutoverOf(t); group != "" || !moves.IsJoined(c.Store, t.Namespace) {
+		return nil
+	}
+	return api.BadRequest("cannot cut queue '%s' over to topics during the migration of vhost '%s': the topics would miss the messages "+
+		"that are published at RabbitMQ; run `polylog import rabbitmq -finish` first", t.Name, t.Namespace)
+}
+
 func (c *call) showAgreed() (any, error) {
 	if err := moves.CheckUpgraded(c.Store); err != nil {
 		return nil, api.BadRequest("%v", err)

@@ -73,6 +73,9 @@ func move(p *httpcall.Parameters) queueAction {
 		case (cut.Topics != nil || cut.With != nil) && isBack:
 			answer.Moved, err = q.RollBack(c.Ctx, cut)
 		case cut.Topics != nil:
+			if err := c.checkNotMigrating(t); err != nil {
+				return nil, err
+			}
 			answer.Moved, err = q.CutOver(c.Ctx, cut)
 		case isBack:
 			answer.Moved, err = q.MoveFromGroup(c.Ctx, m)

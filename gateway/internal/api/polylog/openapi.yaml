@@ -1026,6 +1026,14 @@ components:
         since_ms: {type: integer, format: int64}
         node: {type: string}
         stuck: {type: boolean, description: The wait is a problem.}
+        peer:
+          type: object
+          description: Set if the link connects a vhost with the vhost of that name at another broker.
+          required: [cluster, vhost]
+          properties:
+            cluster: {type: string}
+            vhost: {type: string}
+            queue: {type: string, description: The target queue if it differs from the source queue.}
         backlog: {type: integer, format: int64, description: Absent if it is not known.}
         moved: {type: integer, format: int64, description: Since this leader runs it.}
         undelivered: {type: integer, format: int64}

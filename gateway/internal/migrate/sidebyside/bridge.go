@@ -101,6 +101,8 @@ type Bridge struct {
 	Options
 	// Impersonates is set if the user may publish with any user-id on the source broker.
 	Impersonates atomic.Bool
+	// handshakeName is the source's cluster name as links see it, or nil before the first connection.
+	handshakeName atomic.Pointer[string]
 	// Consuming and declaring use separate connections to each broker, because the memory budget can
 	// stall consuming and a resource alarm can block publishing.
 	consuming, declaring [2]*remote.Pool
@@ -114,6 +116,7 @@ type Bridge struct {
 func New(o Options) *Bridge {
 	const unlimited = 1 << 30 // each session limits its own channels
 	b := &Bridge{Options: o, vhosts: map[string]*vhost{}}
+	b.recordClusterName()
 	for _, w := range bothSides {
 		d := b.broker(w).Dialer
 		d.Heartbeat = heartbeat

@@ -32,18 +32,22 @@ func (b *Bridge) Check(ctx context.Context, name string, isNew bool) (f Findings
 	v := &vhost{Bridge: b, name: name, sides: [2]side{{&b.Here, here, name}, {&b.There, there, name}}}
 	isNew = isNew && statusOf(v.sides[here].get(ctx, v.sides[here].path("vhosts"), nil)) == http.StatusNotFound
 	views := [2]*view{newView(importapi.Topology{HasTables: true}, time.Time{}, b.IsChosen)}
+	s := &session{vhost: v}
 	for _, w := range []where{there, here} {
 		if w == here && isNew {
 			break
 		}
 		if err = v.checkRights(ctx, w); err == nil && w == here {
-			err = (&session{vhost: v}).loadAgreed(ctx)
+			err = s.loadAgreed(ctx)
 		}
 		if err == nil {
 			views[w], err = v.view(ctx, w)
 		}
 		if err == nil && w == here {
 			err = v.checkFederation(views[w])
+		}
+		if err == nil && w == here && s.planner.agreed.isNew {
+			err = v.checkLinks(ctx, views)
 		}
 		if errors.As(err, new(fatal)) || statusOf(err) == http.StatusForbidden {
 			return Findings{Obstacle: err}, nil

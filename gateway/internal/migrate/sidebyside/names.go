@@ -13,7 +13,7 @@ import (
 const (
 	lockName = importapi.LockQueue
 	// markName is an exchange at the source. A vhost that has lost it was deleted and created again.
-	markName = "polylog.joined"
+	markName = importapi.MarkExchange
 	// twinPrefix begins the name of a queue that stands for a private one of the other side.
 	twinPrefix = "polylog.for."
 	// inletPrefix begins the name of an exchange at the source that leads to one queue. The exchange

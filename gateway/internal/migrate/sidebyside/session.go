@@ -122,6 +122,9 @@ func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) e
 			return fmt.Errorf("declaring %s %v: %w", markName, there, err)
 		}
 	}
+	if err := s.stopLinks(ctx); err != nil {
+		return err
+	}
 	sourceID := s.planner.agreed.source
 	reporting.Go(func() { s.report(sourceID) })
 	reporting.Go(s.watchPolls)

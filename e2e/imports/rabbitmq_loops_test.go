@@ -1,0 +1,96 @@
+package imports_test
+
+import (
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/sim"
+)
+
+// inShop runs a command at Polylog in the vhost that is migrated.
+func (j joinedSides) inShop(line string, want int, words ...string) {
+	j.t.Helper()
+	startInProcess(j.t, j.b, line+" -vhost shop").ends(j.t, want, words...)
+}
+
+func (j joinedSides) awaitLink(name, text string) {
+	j.t.Helper()
+	awaitTrue(j.t, "the link "+name+" with "+text, func() bool {
+		var links []struct{ Name, State, Reason string }
+		must(j.t, j.here.get("polylog/links/shop", &links))
+		for _, l := range links {
+			if l.Name == name {
+				return strings.Contains(l.State+l.Reason, text)
+			}
+		}
+		return false
+	})
+}
+
+func TestPolylogsLinksCannotLoopAMigrationsMessages(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	source, stranger := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{Alone: true})
+	b := harness.Start(t, harness.Options{Env: []string{"POLYLOG_REMOTES=[" + source.AMQP + "," + stranger.AMQP + "]"}})
+	j := joinedSides{t, source, b, rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}}
+	publisher := j.there.furnish(map[string]amqp.Table{"billing": nil})
+	j.here.furnish(nil)
+	rabbitSide{t, stranger.AMQP, stranger.HTTP}.furnish(nil)
+	uri := "amqp://guest:guest@" + source.AMQP + "/shop"
+	const exchanges = " -from exchange:events -to exchange:events"
+
+	j.inShop("topic create seen", 0)
+	j.inShop("link add tap -from exchange:events -to topic:seen -buffer 1MiB -from-uri "+uri, 0)
+	j.inShop("link add trial -from-uri "+uri+exchanges, 0)
+	j.awaitLink("tap", "running")
+	j.awaitLink("trial", "running")
+	for _, mode := range []string{"-dry-run", "-follow"} {
+		j.importSays("-both "+mode, 1, "link 'trial' in vhost 'shop' connects it with the source")
+	}
+	j.inShop("link delete trial", 0)
+	stop := j.join("")
+
+	j.inShop("link add in -from-uri "+uri+exchanges, 0)
+	j.inShop("link add out -to-uri "+uri+exchanges, 0)
+	j.inShop("link add same -from queue:billing -to queue:billing -from-uri "+uri, 0)
+	j.inShop("link add bound -from exchange:events -to queue:billing -from-uri "+uri, 0)
+	j.inShop("link add other -from-uri amqp://guest:guest@"+stranger.AMQP+"/shop"+exchanges, 0)
+	j.here.put("parameters/federation-upstream/shop/up", `{"value":{"uri":"`+uri+`"}}`)
+	j.inShop("policy set up ^events$ federation-upstream=up -apply-to exchanges", 0)
+	for _, name := range []string{"in", "out", "same", "bound", "up"} {
+		j.awaitLink(name, "is being migrated")
+	}
+	j.awaitLink("other", "running")
+	stop()
+	defer j.join("")() // waiting links must not keep the importer from restarting
+
+	must(t, publishNumbered(publisher, "billing", 0, 1))
+	local := j.here.channel()
+	must(t, local.Publish("events", "billing.new", false, false, amqp.Publishing{}))
+	j.mayMove("-queue billing -wait 1m", 0)
+	if there, here, seen := client.Ready(t, publisher, "billing"), client.Ready(t, local, "billing"), client.Ready(t, local, "seen"); there+here != 2 || seen != 2 {
+		t.Errorf("of 2 messages, the queue has %d at the source and %d here, and the topic has %d", there, here, seen)
+	}
+}
+
+func TestACutoverToTopicsWaitsForTheEndOfAMigration(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	queues := map[string]amqp.Table{"billing": nil}
+	j := newJoinedSides(t, queues)
+	j.here.furnish(queues)
+	j.inShop("topic create paid", 0)
+	j.inShop("topic bind paid events billing.#", 0)
+	const cutOver = "move billing -to-group billing -topics paid"
+	j.inShop(cutOver, 0)
+	j.join("")()
+	j.inShop("move billing -from-group billing", 0)
+	j.inShop(cutOver+" -dry-run", 1, "during the migration of vhost 'shop'")
+	j.inShop(cutOver, 1, "during the migration of vhost 'shop'")
+	j.finish()
+	j.inShop(cutOver, 0)
+}

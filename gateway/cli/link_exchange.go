@@ -1,0 +1,97 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+)
+
+// A link from an exchange binds its own queue at the source, which can affect the publishers there.
+
+const (
+	// bufferExpiry covers a restart or an upgrade, and still removes a forgotten trial the same day.
+	bufferExpiry = time.Hour
+	// bufferBytesPerMessage also limits the number of messages, because a size limit counts only
+	// bodies, which can be empty.
+	bufferBytesPerMessage = 100
+	bufferMin             = 1 << 10
+	// discardExchange is never declared, so the source discards dead letters for it. Its prefix is
+	// that of the link's queue, on which the link's user has permissions.
+	discardExchange = "shovel.discard"
+)
+
+// readBuffer adds -buffer to a shovel that has its source. The queue is classic, because only that
+// type lets the overflow argument take precedence over a policy.
+func readBuffer(value map[string]any, text string) error {
+	if text == "" {
+		return nil
+	}
+	size, err := config.ParseSize(text)
+	switch {
+	case err != nil:
+		return fmt.Errorf("-buffer: %w", err)
+	case size < bufferMin:
+		return fmt.Errorf("-buffer must be at least %s", config.FormatSize(bufferMin))
+	case value["src-exchange"] == nil:
+		return errors.New("-buffer needs -from exchange:NAME, because only such a link has its own queue")
+	}
+	value["src-queue-args"] = map[string]any{
+		"x-queue-type": "classic", "x-overflow": "drop-head", "x-expires": bufferExpiry.Milliseconds(),
+		"x-max-length-bytes": size, "x-max-length": size / bufferBytesPerMessage,
+		"x-dead-letter-exchange": discardExchange, "x-undelivered": "drop",
+	}
+	return nil
+}
+
+// warnOfSourceExchange describes the effects of a shovel that has just been added.
+func (r *apiRequest) warnOfSourceExchange(value map[string]any) {
+	name, isExchange := value["src-exchange"].(string)
+	if !isExchange {
+		return
+	}
+	warn := func(text string) { fmt.Fprintln(r.Stderr, "warning:", printable.Line(text)) }
+	// AMQP does not reveal the type of a remote exchange.
+	exchange := struct{ Type string }{builtInExchangeTypes[name]}
+	if u, err := url.Parse(fmt.Sprint(value["src-uri"])); err != nil || u.Host != "" {
+		if value["src-queue-args"] == nil {
+			warn("the link's queue at the source grows without limit while the link is stopped, and a length policy can then " +
+				"make the source nack its publishers; to drop the oldest messages instead, recreate the link with -buffer SIZE")
+		}
+		warn("messages that match the link's binding count as routed, so the source no longer returns them or sends them to an alternate exchange")
+	} else if answer, err := r.send(http.MethodGet, apiPath("exchanges", cmp.Or(strings.TrimPrefix(u.Path, "/"), "/"), name), nil); err == nil {
+		_ = decode(answer, &exchange) // the type then stays unknown
+	}
+	if text := bindingKeyWarning(exchange.Type, fmt.Sprint(value["src-exchange-key"])); text != "" {
+		warn(text)
+	}
+}
+
+var builtInExchangeTypes = map[string]string{
+	"amq.direct": "direct", "amq.topic": "topic", "amq.fanout": "fanout", "amq.headers": "headers", "amq.match": "headers",
+}
+
+// bindingKeyWarning returns "" unless the key's wildcards may have no effect. exchangeType is empty
+// if it is unknown.
+func bindingKeyWarning(exchangeType, key string) string {
+	const remedy = "name a routing key with -from exchange:NAME/KEY"
+	isPartial := func(part string) bool { return len(part) > 1 && strings.ContainsAny(part, "*#") }
+	switch {
+	case !strings.ContainsAny(key, "*#"):
+	case exchangeType == "direct":
+		return fmt.Sprintf("the key '%s' matches only itself, because the exchange is direct; %s", key, remedy)
+	case exchangeType != "" && exchangeType != "topic":
+	case slices.ContainsFunc(strings.Split(key, "."), isPartial):
+		return fmt.Sprintf("in the key '%s', * and # are wildcards only as whole words between dots", key)
+	case exchangeType == "":
+		return fmt.Sprintf("if the exchange is direct, the key '%s' matches only itself; in that case, %s", key, remedy)
+	}
+	return ""
+}

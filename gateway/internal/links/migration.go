@@ -1,0 +1,53 @@
+package links
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/moves"
+)
+
+// During a side-by-side migration, the importer forwards messages between a vhost and its source.
+// A link between the same two would forward them again (docs/design/side-by-side.md#loops).
+
+// reachEnd connects to one end of the link. The link then forwards nothing while that end is the
+// source of a migration into the opposite end.
+func (a *attempt) reachEnd(ctx context.Context, e, opposite *end) (side, error) {
+	s, err := a.reach(ctx, e.uris)
+	if err != nil || s.isLocal() {
+		return s, err
+	}
+	peer := &importapi.LinkPeer{Cluster: s.clusterName(), Vhost: s.uri().vhost}
+	if !slices.ContainsFunc(opposite.uris, func(u uri) bool { return u.vhost == peer.Vhost && a.runner.isLocal(u) }) {
+		return s, nil
+	}
+	if a.to.queue != a.from.queue {
+		peer.Queue = a.to.queue
+	}
+	a.notePeer(peer)
+	isBound := func(queue string) bool {
+		t, err := a.b.Topics.Find(peer.Vhost, queue)
+		return err == nil && (t.Captures() || len(a.b.Router.BindingsTo(t)) > 0)
+	}
+	// Unrelated brokers can have the same cluster name, but only the source has the mark.
+	hasMark := sync.OnceValues(func() (bool, error) { return s.hasExchange(ctx, importapi.MarkExchange) })
+	return s, a.require(func() error {
+		if !moves.IsJoinedWith(a.b.Store, peer.Vhost, peer.Cluster) || !peer.MayDuplicate(isBound) {
+			return nil
+		}
+		if has, err := hasMark(); !has {
+			return err
+		}
+		return fmt.Errorf("vhost '%s' is being migrated from %s, so the link could duplicate or loop the messages that the importer forwards; "+
+			"delete the link, or make both its ends local", peer.Vhost, placeOf(s))
+	})
+}
+
+func (m *meter) notePeer(p *importapi.LinkPeer) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.peer = p
+}
