@@ -37,6 +37,15 @@ func (g *Gateway) isKafkaOpen(encrypted bool) bool {
 	return mode == "all" || mode == "auto" && !encrypted && !g.isKafkaClosed()
 }
 
+// kafkaVhosts returns the default vhost of each Kafka listener.
+func (g *Gateway) kafkaVhosts() (vhosts []string) {
+	k := &g.opts.Config.Kafka
+	for _, l := range append(k.Listeners(), k.ListenersTLS()...) {
+		vhosts = append(vhosts, g.plan.kafkaAuth.vhosts.Of(l.Name))
+	}
+	return vhosts
+}
+
 // admitsAnonymousKafka reports whether the client behind conn may do without a login.
 func (g *Gateway) admitsAnonymousKafka(conn net.Conn) bool {
 	isLocal := stream.IsLocal(conn.RemoteAddr(), g.nearIf(g.plan.guess.guest))

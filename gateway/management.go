@@ -35,6 +35,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		Version: g.opts.Version, MessageMax: int(g.opts.Config.AMQP.MessageMax),
 		Defaults:    topicDefaults(g.opts.Config),
 		IsKafkaOpen: func() bool { return g.kafka != nil && g.isKafkaOpen(false) },
+		IsKafkaAuto: g.plan.kafkaAuth.anonymous == "auto", KafkaVhosts: g.kafkaVhosts(),
 		NodesNaming: g.nodesNaming, Started: g.now().UnixMilli(),
 		Now: time.Now, Logger: partLogger(g.log, "http"), ProtectsQueues: g.opts.Config.Kafka.ProtectQueues,
 	})

@@ -36,7 +36,7 @@ func defineImportStatus(fs *flag.FlagSet) apiAction {
 	asJSON := fs.Bool("json", false, "print JSON")
 	mayMove := fs.Bool("may-move", false, "exit with status 1 unless all queues, streams, topics and groups are ready to migrate or have migrated")
 	fs.Func("only", "with -may-move: check only objects whose full name matches this `REGEXP`", wholeMatch(&g.only))
-	for kind, what := range map[string]string{"queue": "queue or stream", "topic": "topic", "group": "consumer group"} {
+	for kind, what := range map[string]string{"queue": "queue or stream", "topic": "topic", "group": "consumer group", "exchange": "exchange (and all that it routes to)"} {
 		fs.Func(kind, "with -may-move: check the "+what+" with this exact `NAME`; can be repeated", func(name string) error {
 			g.names = append(g.names, gateName{kind, name})
 			return nil
@@ -49,9 +49,9 @@ func defineImportStatus(fs *flag.FlagSet) apiAction {
 		case g.only != nil && !*mayMove:
 			return errors.New("-only needs -may-move")
 		case !*mayMove && (g.hasSelector() || *to != "" || *wait != 0):
-			return errors.New("-queue, -topic, -group, -to and -wait need -may-move")
+			return errors.New("-exchange, -queue, -topic, -group, -to and -wait need -may-move")
 		case g.only != nil && len(g.names) > 0:
-			return errors.New("use either -only, or -queue, -topic and -group")
+			return errors.New("use either -only, or -exchange, -queue, -topic and -group")
 		case *to != "" && *to != "polylog" && *to != "source":
 			return fmt.Errorf("-to is polylog or source, not %s", word(*to))
 		case *wait < 0:

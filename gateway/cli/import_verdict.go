@@ -39,10 +39,22 @@ func (g *migrationGate) selects(kind, name string) bool {
 	return !g.hasSelector() || g.only != nil && g.only.MatchString(name) || slices.Contains(g.names, gateNameOf(kind, name))
 }
 
+func (g *migrationGate) namesExchange() bool {
+	return slices.ContainsFunc(g.names, func(n gateName) bool { return n.kind == "exchange" })
+}
+
+// namedExchanges returns the verdicts for -exchange. No other gate checks exchanges, because one
+// that feeds a stream waits until the migration has ended.
+func (g *migrationGate) namedExchanges(m importapi.Report) []importapi.Row {
+	return slices.DeleteFunc(slices.Clone(m.Exchanges), func(r importapi.Row) bool { return !slices.Contains(g.names, gateName{r.Kind, r.Name}) })
+}
+
 // concerns reports whether the selectors can match an object of the report's source.
 func (g *migrationGate) concerns(m importapi.Report) bool {
 	return g.only != nil || len(g.names) == 0 ||
-		slices.ContainsFunc(g.names, func(n gateName) bool { return (n.kind == "queue") == (m.Kind == importapi.KindRabbitMQ) })
+		slices.ContainsFunc(g.names, func(n gateName) bool {
+			return (n.kind == "queue" || n.kind == "exchange") == (m.Kind == importapi.KindRabbitMQ)
+		})
 }
 
 func readingAge(m importapi.Report) time.Duration {
@@ -86,6 +98,9 @@ func (g *migrationGate) check(reports []importapi.Report) (age time.Duration, er
 	}
 	missing := slices.IndexFunc(g.names, func(n gateName) bool { return !found[n] })
 	switch {
+	case missing >= 0 && g.names[missing].kind == "exchange":
+		return 0, fmt.Errorf("no import reports the exchange %s; check the name, and that the importer runs and it and the nodes are upgraded; "+
+			"for the default exchange, use -queue", word(g.names[missing].name))
 	case isCut && (missing >= 0 || len(found) == 0):
 		return 0, errors.New("a report has more rows than it can hold; use no selector, or split an import from Kafka with -topics and -groups")
 	case missing >= 0:
@@ -110,7 +125,7 @@ func (g *migrationGate) checkRows(m importapi.Report, found map[gateName]bool) (
 	if m.MoreRows > 0 && g.isRollback && (g.only != nil || len(g.names) == 0) {
 		return false, errors.New("a report has more rows than it can hold; select with -queue, -topic or -group")
 	}
-	for _, r := range m.Rows {
+	for _, r := range slices.Concat(m.Rows, g.namedExchanges(m)) {
 		if g.isRollback {
 			r = r.ForRollback()
 		}
@@ -138,6 +153,9 @@ func (g *migrationGate) checkOmissions(m importapi.Report, isVhostReported, hasO
 	for _, o := range m.Omitted {
 		blocks := g.selects(o.Kind, o.Name) && (g.hasSelector() || !o.IsExcluded)
 		if o.Kind == "vhost" {
+			if g.vhost == "" && g.namesExchange() {
+				return fmt.Errorf("-exchange needs -vhost, because vhost %s is not migrated and may have such an exchange", word(o.Name))
+			}
 			blocks = g.vhost != "" || !g.hasSelector()
 			if o.IsExcluded { // another source can have a vhost of that name, and every RabbitMQ has "/"
 				blocks = g.vhost != "" && (!isVhostReported || m.MoreOmitted > 0 && g.hasSelector())

@@ -61,6 +61,10 @@ type Options struct {
 	IsKafkaOpen func() bool
 	// ProtectsQueues is the setting kafka.protect_queues.
 	ProtectsQueues bool
+	// IsKafkaAuto is set if kafka.anonymous is auto.
+	IsKafkaAuto bool
+	// KafkaVhosts has the default vhost of each Kafka listener.
+	KafkaVhosts []string
 	// NodesNaming returns the live members whose setting vhosts has a name. It may be nil.
 	NodesNaming func(vhost string) []string
 

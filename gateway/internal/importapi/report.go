@@ -37,10 +37,22 @@ type Report struct {
 	Omitted      []Omission `json:"omitted,omitempty"`
 	MoreOmitted  int        `json:"more_omitted,omitempty"`
 
+	// Exchanges has the verdicts for publishers. An older importer or node leaves it empty.
+	Exchanges []Row `json:"exchanges,omitempty"`
+
 	// The node sets these.
 	Vhost     string `json:"vhost"`
 	AgeMillis int64  `json:"age_ms"`
 	IsLate    bool   `json:"late"`
+}
+
+// Withhold makes all clients wait.
+func (r *Report) Withhold(reason string) {
+	for _, rows := range [][]Row{r.Rows, r.Exchanges} {
+		for i := range rows {
+			rows[i].Withhold(reason)
+		}
+	}
 }
 
 // HasAddress reports whether the importer was given this address of the source.
@@ -78,7 +90,7 @@ const (
 
 // Row is a queue, a topic or a group. "Here" is Polylog, and "there" the old broker.
 type Row struct {
-	Kind           string `json:"kind"` // queue, stream, topic, group, shovel, temporary or conflict
+	Kind           string `json:"kind"` // queue, stream, topic, group, exchange, shovel, temporary or conflict
 	Name           string `json:"name"`
 	ConsumersHere  int64  `json:"consumers_here"` // without the command's own
 	ConsumersThere int64  `json:"consumers_there"`
@@ -197,6 +209,7 @@ func (r *Report) Cut() {
 	if more := len(r.Rows) - RowsMax; more > 0 {
 		r.Rows, r.MoreRows = r.Rows[:RowsMax], r.MoreRows+more
 	}
+	r.Exchanges = r.Exchanges[:min(len(r.Exchanges), RowsMax)] // the gate fails for an unknown one
 	if more := len(r.Clients) - ClientsMax; more > 0 {
 		r.Clients, r.MoreClients = r.Clients[:ClientsMax], r.MoreClients+more
 	}

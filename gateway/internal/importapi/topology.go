@@ -43,6 +43,8 @@ type Queue struct {
 	SpillsRefused bool `json:"spills_refused,omitempty"`
 	// Captures says that it is a capture topic, which gets messages without a binding.
 	Captures bool `json:"captures,omitempty"`
+	// Retains says that it is a queue whose ack policy keeps acknowledged records.
+	Retains bool `json:"retains,omitempty"`
 }
 
 // Exchange is an exchange.

@@ -157,8 +157,8 @@ func (s Stamp) Report(isBrief bool) (r importapi.Report, err error) {
 	}
 	r.Vhost, r.Kind, r.AgeMillis, r.IsLate = s.Vhost, s.Kind, s.Age.Milliseconds(), s.IsLate()
 	r.Rows, r.Clients = append([]importapi.Row{}, r.Rows...), append([]importapi.Client{}, r.Clients...) // never null
-	for i := 0; r.IsStale() && i < len(r.Rows); i++ {
-		r.Rows[i].Withhold("the report is stale; see whether the import runs")
+	if r.IsStale() {
+		r.Withhold("the report is stale; see whether the import runs")
 	}
 	return r, err
 }

@@ -35,6 +35,7 @@ func importRoutes(with binder) []api.Route {
 		importRoute(with, "retained", (*call).importRetained),
 		importRoute(with, "finish", despiteDenies((*call).finishImport)),
 
+		{Method: get, Path: "polylog/kafka-access", Tag: admin, Serve: with((*call).showKafkaAccess)},
 		{Method: get, Path: "polylog/moves", Tag: admin, Serve: with((*call).listMoves)},
 		{Method: del, Path: "polylog/moves/{vhost}", Tag: admin, Serve: with((*call).forgetMoves), Enters: true},
 		{Method: get, Path: "polylog/imports/{vhost}/topology", Tag: admin, Serve: with((*call).showTopology), Enters: true},

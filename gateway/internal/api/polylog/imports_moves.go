@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/moves"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
@@ -62,6 +64,16 @@ func (c *call) checkNotMigrating(t *topic.Topic) error {
 	}
 	return api.BadRequest("cannot cut queue '%s' over to topics during the migration of vhost '%s': the topics would miss the messages "+
 		"that are published at RabbitMQ; run `polylog import rabbitmq -finish` first", t.Name, t.Namespace)
+}
+
+func (c *call) showKafkaAccess() (any, error) {
+	vhost, isOpen := c.Query.Get("vhost"), c.IsKafkaOpen != nil && c.IsKafkaOpen()
+	a := importapi.KafkaAccess{ClosesWithUsers: isOpen && c.IsKafkaAuto, NeedsLogin: !isOpen}
+	a.LacksListener = vhost != "" && !slices.Contains(c.KafkaVhosts, vhost)
+	a.LacksUsers = a.LacksListener && !slices.ContainsFunc(c.Table.Users(), func(u access.User) bool {
+		return u.Name != c.Caller.Identity.Name && c.Table.MayEnter(access.Identity{Name: u.Name, Serial: u.Serial}, vhost)
+	})
+	return a, nil
 }
 
 func (c *call) showAgreed() (any, error) {
@@ -171,7 +183,7 @@ func (c *call) queuesForImport() ([]importapi.Queue, error) {
 			HasTTL: len(queue.AppliedTo(t).Rank("message-ttl", policy.Classic, ttl)) > 0, DropsReturned: d.DeliveryLimit == 0,
 			DeadLetters:   len(queue.AppliedTo(t).Rank("dead-letter-exchange", policy.Classic, letters)) > 0,
 			ExpiresMillis: expires.Milliseconds(), UseStamp: stamp, SpillsRefused: d.Type == "classic" && spillsRefused(t, d.Arguments),
-			Captures: t.Captures(),
+			Captures: t.Captures(), Retains: t.IsQueue() && t.AckPolicy != topic.Delete,
 		})
 	}
 	return all, nil

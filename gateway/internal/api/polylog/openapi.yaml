@@ -942,6 +942,14 @@ paths:
       responses:
         "204": {description: Done.}
         default: {$ref: "#/components/responses/Error"}
+  /kafka-access:
+    get:
+      operationId: getKafkaAccess
+      summary: "For polylog import: show how Kafka clients can reach a vhost on this node"
+      parameters: [{name: vhost, in: query, schema: {type: string}}]
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: object, additionalProperties: true}}}}
+        default: {$ref: "#/components/responses/Error"}
   /moves:
     get:
       operationId: listMoves
@@ -2028,6 +2036,7 @@ components:
               reason: {type: string}
               excluded: {type: boolean, description: The operator's flags exclude it.}
         more_omitted: {type: integer}
+        exchanges: {type: array, description: "The verdicts for publishers, with the fields of rows.", items: {type: object, additionalProperties: true}}
         clients:
           type: array
           description: At the old broker.

@@ -164,6 +164,7 @@ type vhost struct {
 	compared  Comparison
 	omitted   []importapi.Omission // the source's queues that are not joined
 	departed  map[string]time.Time // see noteDeparture
+	users     map[string]time.Time // when each last had a client at the source
 	onlyHere  []string             // the streams and bound topics that the source lacks
 	deserted  time.Time            // time of the last check for clients on the source, if it found none
 	mine      *view                // the node's state at the last complete poll
@@ -174,7 +175,7 @@ func (b *Bridge) vhost(name string) *vhost {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.vhosts[name] == nil {
-		v := &vhost{Bridge: b, name: name, queues: map[string]*queue{}, departed: map[string]time.Time{}}
+		v := &vhost{Bridge: b, name: name, queues: map[string]*queue{}, departed: map[string]time.Time{}, users: map[string]time.Time{}}
 		for _, w := range bothSides {
 			v.sides[w] = side{b.broker(w), w, name}
 			if newHolder := b.broker(w).NewHolder; newHolder != nil {

@@ -67,6 +67,7 @@ type traits struct {
 	expires                                time.Duration // 0 if it does not
 	hasTTL, dropsReturned, spillsRefused   bool
 	isDelay                                bool // it has a TTL and a dead-letter exchange, as a retry queue does
+	retains                                bool // acknowledged records stay for Kafka consumers
 	// isUnread says that the node has yet to tell expires, hasTTL, dropsReturned and spillsRefused.
 	isUnread bool
 }
@@ -211,7 +212,7 @@ func traitsOf(q *importapi.Queue) traits {
 	return traits{
 		isQuorum: q.Type == "quorum", isAutoDelete: q.AutoDelete, isSingleActive: hasSingleActiveConsumer(q),
 		expires: time.Duration(q.ExpiresMillis) * time.Millisecond, hasTTL: q.HasTTL, dropsReturned: q.DropsReturned,
-		spillsRefused: q.SpillsRefused, isDelay: q.HasTTL && q.DeadLetters,
+		spillsRefused: q.SpillsRefused, isDelay: q.HasTTL && q.DeadLetters, retains: q.Retains,
 	}
 }
 

@@ -46,6 +46,7 @@ func (s *session) report(sourceID string) {
 				clients = now
 			}
 			s.mu.Lock()
+			s.noteUsers(clients, began)
 			s.deserted = time.Time{}
 			if err != nil || len(now) > 0 {
 				visited = began
@@ -65,6 +66,7 @@ func (s *session) report(sourceID string) {
 			continue
 		}
 		r.Rows, r.Clients = s.rows(), clients
+		r.Exchanges = s.exchangeRows(r.Rows)
 		r.Cut()
 		if reflect.DeepEqual(r, last) && time.Since(sent) < importapi.ReportEvery/2 {
 			continue
@@ -81,9 +83,7 @@ func (s *session) report(sourceID string) {
 		}
 	}
 	if time.Since(sent) < importapi.VerdictLife {
-		for i := range last.Rows {
-			last.Rows[i].Withhold(areApart)
-		}
+		last.Withhold(areApart)
 		ctx, cancel := context.WithTimeout(s.grace, farewellTime)
 		defer cancel()
 		_ = post(ctx, last, sent) // else the node withholds the verdicts when they are old
@@ -175,6 +175,7 @@ func (v *vhost) rows() (rows []importapi.Row) {
 		if row.IsClear() {
 			row.Reason = strings.TrimPrefix(strings.Join(append([]string{row.Reason}, v.caveats(q)...), "; "), "; ")
 		}
+		q.warnOfRepeats(&row)
 		v.judgePinned(q, &row)
 		if at := q.traffic.published; !at.IsZero() {
 			row.PublishedMillis = at.UnixMilli()
@@ -183,7 +184,8 @@ func (v *vhost) rows() (rows []importapi.Row) {
 		rows = append(rows, row)
 		delete(conflicts, object)
 	}
-	rows = v.withShovels(slices.Concat(rows, v.streamRows(), v.departedRows()))
+	rows = slices.Concat(rows, v.streamRows(), v.departedRows(), v.shovelRows())
+	v.blockMigrations(rows)
 	for _, d := range v.compared.Differences {
 		if d.Reason != "" {
 			conflicts[d.Object] = d.Reason

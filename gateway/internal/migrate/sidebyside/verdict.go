@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -30,7 +31,13 @@ type Comparison struct {
 	Streams     []importapi.Row // with their verdicts
 	Shovels     []Shovel
 	Omitted     []importapi.Omission // the vhosts that are not joined, and their queues
+	Lockouts    []Lockout
+	// Upstream lists the exchanges that pass messages to each exchange, also because of a policy.
+	Upstream map[string][]string
 }
+
+// Lockout is a user of the source's vhost whom Polylog would refuse.
+type Lockout struct{ User, Reason string }
 
 // Shovel is a shovel of the source that reads from a joined vhost, and publishes each message to
 // the exchange that its delivery shows. A forwarded message shows another exchange, and is lost.
@@ -123,17 +130,46 @@ func (v *vhost) judgePinned(q *queue, row *importapi.Row) {
 	}
 }
 
-// withShovels adds the shovels, and blocks all rows while there is one. The gate cannot tell to
-// which exchanges the service behind a queue publishes.
-func (v *vhost) withShovels(rows []importapi.Row) []importapi.Row {
+// warnOfRepeats notes that a backlog which returns after a rollback is appended to the log again.
+func (q *queue) warnOfRepeats(row *importapi.Row) {
+	if row.IsClear() && q.retains && q.counts[here].ready+q.counts[here].consumers > 0 {
+		const warning = "the queue retains its records, so Kafka consumers read any backlog twice that is rolled back and migrated again; drain it first"
+		row.RollbackVerdict, row.RollbackReason = row.Verdict, strings.TrimPrefix(row.Reason+"; "+warning, "; ")
+	}
+}
+
+func (v *vhost) shovelRows() (rows []importapi.Row) {
 	for _, s := range v.compared.Shovels {
-		rows = append(rows, importapi.Row{Kind: "shovel", Name: s.Name, Verdict: importapi.MayMove})
-		reason := s.Problem()
-		for i := range rows {
-			rows[i].BlockMigration(reason)
-		}
+		row := importapi.Row{Kind: "shovel", Name: s.Name, Verdict: importapi.MayMove}
+		row.BlockMigration(s.Problem())
+		rows = append(rows, row)
 	}
 	return rows
+}
+
+// blockMigrations blocks all rows while a shovel would lose messages or a client could not log in.
+// The gate cannot tell which exchanges and which user a service uses.
+func (v *vhost) blockMigrations(rows []importapi.Row) {
+	var reason string
+	if len(v.compared.Shovels) > 0 {
+		reason = v.compared.Shovels[0].Problem()
+	}
+	for _, l := range v.compared.Lockouts {
+		if _, isActive := v.users[l.User]; isActive && reason == "" {
+			reason = fmt.Sprintf("the source has clients of the user '%.255s', who could not log in at Polylog: %s", l.User, l.Reason)
+		}
+	}
+	for i := 0; reason != "" && i < len(rows); i++ {
+		rows[i].BlockMigration(reason)
+	}
+}
+
+// noteUsers remembers users for a while, because a deployment may stop its service before the gate.
+func (v *vhost) noteUsers(clients []importapi.Client, now time.Time) {
+	maps.DeleteFunc(v.users, func(_ string, seen time.Time) bool { return now.Sub(seen) > desertedAfter })
+	for _, c := range clients {
+		v.users[c.User] = now
+	}
 }
 
 // Problem describes the shovel and the remedy.

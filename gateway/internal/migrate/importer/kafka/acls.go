@@ -93,7 +93,7 @@ func (k *Kafka) copyACLs(ctx context.Context) error {
 	k.WarnOnce("Kafka does not tell of the rights that super.users and allow.everyone.if.no.acl.found give, so they are NOT copied; " +
 		"give such users permissions or ACLs here")
 	k.Sayf("ACLs %s: %d", verb, len(added))
-	return nil
+	return k.WarnOfAnonymousKafka(ctx)
 }
 
 // locksOut reports whether an ACL keeps everybody from changing ACLs. Kafka exempts its super users

@@ -23,6 +23,7 @@ type kafkaGroup struct {
 	active    bool // it has members there
 	isPending bool // an open transaction there may yet move its offsets
 	committed kadm.OffsetResponses
+	commits   commitWatch
 	obstacle  string                        // why it had to wait in the last round, or ""
 	written   map[string][]importapi.Offset // what the node was last given, by topic
 	refused   map[string][]importapi.Offset // what it has last refused
@@ -99,6 +100,7 @@ func (k *Kafka) readOffsets(ctx context.Context, names []string) error {
 		fetched := k.admin.FetchManyOffsets(ctx, some...)
 		for _, name := range some {
 			f := fetched[name]
+			k.noteCommits(name, f.Fetched)
 			k.groups[name].committed = f.Fetched
 			if f.Err == nil || f.Err == kerr.GroupIDNotFound {
 				continue
@@ -284,7 +286,7 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 		}
 		for _, name := range names {
 			g := k.groups[name]
-			isReady := g.obstacle == "" && (!k.Back || k.accessObstacle(name) == "")
+			isReady := g.obstacle == "" && (!k.Back || k.migrationObstacle(name) == "")
 			if isReady && !g.announced {
 				k.announce(name)
 			}

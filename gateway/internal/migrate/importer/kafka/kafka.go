@@ -63,6 +63,8 @@ type Kafka struct {
 	searchesAll       bool
 	searched, retried time.Time // see searchTime and secondChanceTime
 
+	vhostObstacle string // why clients would miss the vhost, or ""
+
 	roundsSinceGrant int // or since the start; see shortRounds
 
 	resting map[string]rest // by topic, until a round with that topic succeeds
@@ -120,6 +122,9 @@ func (k *Kafka) Run(ctx context.Context) (_ importer.Summary, err error) {
 		if err := k.Persist(ctx, func() error { return k.warnOfHidden(ctx) }); err != nil {
 			return nil, err
 		}
+	}
+	if err := k.Persist(ctx, func() error { return k.checkLogins(ctx) }); err != nil {
+		return nil, err
 	}
 	if k.Back {
 		if err := k.Persist(ctx, func() error { return k.checkBack(ctx) }); err != nil {
@@ -223,6 +228,9 @@ func (k *Kafka) round(ctx context.Context) error {
 	began := time.Now()
 	if k.Back {
 		k.retryLeft()
+		if err := k.checkLogins(ctx); err != nil {
+			return err
+		}
 	}
 	// The groups are read first, so that their offsets lie within the records that are copied.
 	if err := k.readGroups(ctx); err != nil {

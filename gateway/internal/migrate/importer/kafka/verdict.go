@@ -98,9 +98,14 @@ func (k *Kafka) judgeGroup(row *importapi.Row) {
 	default:
 		row.Verdict = importapi.MayMove
 	}
-	if why := k.accessObstacle(row.Name); why != "" {
+	if why := k.migrationObstacle(row.Name); why != "" {
 		row.BlockMigration(why)
 	}
+}
+
+// migrationObstacle returns why a group must not start at Polylog despite equal offsets, or "".
+func (k *Kafka) migrationObstacle(group string) string {
+	return cmp.Or(k.vhostObstacle, k.accessObstacle(group), k.commitObstacle(group))
 }
 
 // judgeOnlyHere judges an idle group that reads topics which the source lacks.

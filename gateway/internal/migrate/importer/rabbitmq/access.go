@@ -165,13 +165,14 @@ func (a *accessFollower) follow(ctx context.Context, file definitions, began tim
 	if err != nil {
 		return err
 	}
-	differences, err := a.compare(ctx, rules)
+	n, err := a.readNode(ctx)
 	if err != nil {
 		return err
 	}
+	differences, lockouts, upstream := a.compare(n, rules), a.lockouts(n, rules), file.upstream().ofExchanges()
 	omitted, carrier := a.omitted(), a.carrier()
 	for _, vhost := range a.joins.names {
-		c := sidebyside.Comparison{Began: began, Differences: differences[vhost]}
+		c := sidebyside.Comparison{Began: began, Differences: differences[vhost], Lockouts: lockouts[vhost], Upstream: upstream[vhost]}
 		c.Shovels, c.Omitted = a.inventory.shovels[vhost], omissionsFor(omitted, vhost, carrier)
 		a.judgeStreams(&c, rules, vhost)
 		a.bridge.NoteComparison(vhost, c)
@@ -207,6 +208,8 @@ func (a *accessFollower) copyChanges(ctx context.Context, rules []*rule) error {
 	if err != nil {
 		return err
 	}
+	// The caller's password was not copied, so an importer that runs as another user must copy it.
+	rules = slices.DeleteFunc(slices.Clone(rules), func(r *rule) bool { return r.user != "" && r.user == a.Node.User })
 	isSaved := true
 	for vhost, m := range n.memories {
 		is, err := remember(ctx, m, vhost, rules, written.rules)
@@ -317,13 +320,9 @@ func (a *accessFollower) removeGone(ctx context.Context, n *nodeRules, now map[s
 var errRuleMissing, errRuleDiffers = errors.New("only the source has it; add it here, or delete it there"),
 	errors.New("it is not the same here as at the source; make them equal")
 
-// compare reads the node's rules anew, and returns by vhost those of the source that differ. A user
-// counts in the vhosts in which it has permissions.
-func (a *accessFollower) compare(ctx context.Context, rules []*rule) (map[string][]sidebyside.Difference, error) {
-	n, err := a.readNode(ctx)
-	if err != nil {
-		return nil, err
-	}
+// compare returns by vhost the source's rules that differ at the node. A user counts in the vhosts
+// in which it has permissions.
+func (a *accessFollower) compare(n *nodeRules, rules []*rule) map[string][]sidebyside.Difference {
 	vhostsOf := map[string][]string{}
 	for _, r := range rules {
 		if r.section == "permissions" {
@@ -374,5 +373,5 @@ func (a *accessFollower) compare(ctx context.Context, rules []*rule) (map[string
 		}
 	}
 	a.warned = warned
-	return all, nil
+	return all
 }

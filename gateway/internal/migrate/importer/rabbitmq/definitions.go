@@ -299,6 +299,9 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 	if err := r.warnOfRemoved(ctx, file, caller.Name); err != nil {
 		return err
 	}
+	if err := r.warnOfLogins(ctx, file); err != nil {
+		return err
+	}
 	if err := r.keepClusterName(ctx, file); err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/sidebyside"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	policykeys "github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
 // ruleKind is a kind of definition that follows the source while the sides are joined. Package
@@ -114,7 +115,7 @@ func (k *ruleKind) rulesOf(raw json.RawMessage) (all []*rule) {
 		delete(r.fields, "limits")
 		text, _ := json.Marshal(r.fields) // they came from JSON
 		r.value = r.at + string(text)
-		delete(r.policy().object("definition"), ignorePriorities)
+		maps.DeleteFunc(r.policy().object("definition"), func(key string, _ any) bool { return isOwnPolicyKey(key) })
 		return []*rule{&r}
 	}
 	limits := r.fields.object(k.limits)
@@ -155,12 +156,21 @@ func (r *rule) isLike(other *rule) bool {
 	return !slices.ContainsFunc(r.compared, func(name string) bool { return text(r.fields[name]) != text(other.fields[name]) })
 }
 
-// ignorePriorities is a policy key that RabbitMQ refuses. It makes Polylog behave like an older
-// RabbitMQ, so it does not count as a difference.
+// ignorePriorities is the policy key that makes Polylog behave like an older RabbitMQ.
 const ignorePriorities = "ignore-priorities"
 
-// affectedQueues is matcher for a policy that only the node has. A policy with no other key than
-// ignorePriorities matters only where it displaces a policy of the source.
+// rabbitQueueKeys are the policy keys that affect queues on both brokers.
+var rabbitQueueKeys = strings.Fields(`message-ttl expires max-length max-length-bytes overflow delivery-limit consumer-timeout max-age
+	dead-letter-exchange dead-letter-routing-key dead-letter-strategy delayed-retry-type delayed-retry-min delayed-retry-max`)
+
+// isOwnPolicyKey reports whether only Polylog has a key. RabbitMQ refuses it, so it must not count
+// as a difference.
+func isOwnPolicyKey(key string) bool {
+	return policykeys.IsQueueKey(key) && !slices.Contains(rabbitQueueKeys, key)
+}
+
+// affectedQueues is matcher for a policy that only the node has. A policy with only Polylog's own
+// keys matters only where it displaces a policy of the source.
 func (r *rule) affectedQueues(source []*rule) func(queue string) bool {
 	matches := r.matcher()
 	if len(r.policy().object("definition")) > 0 {

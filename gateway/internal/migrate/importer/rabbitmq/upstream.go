@@ -58,3 +58,18 @@ func (u upstream) exchangesBefore(places []place) (names []string) {
 	}
 	return names
 }
+
+// ofExchanges returns the entries for exchanges, by vhost and name.
+func (u upstream) ofExchanges() map[string]map[string][]string {
+	all := map[string]map[string][]string{}
+	for to, from := range u {
+		if to.kind != "exchange" {
+			continue
+		}
+		if all[to.vhost] == nil {
+			all[to.vhost] = map[string][]string{}
+		}
+		all[to.vhost][to.name] = from
+	}
+	return all
+}

@@ -1,0 +1,108 @@
+package imports_test
+
+import (
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
+)
+
+func TestAPublishersGateCoversAllThatItsExchangeFeeds(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"billing": nil, "mail": nil, "audit": {"x-queue-type": "stream"}})
+	ch := j.there.channel()
+	for _, name := range []string{"front", "fallback", "plain"} {
+		must(t, ch.ExchangeDeclare(name, "fanout", true, false, false, false, nil))
+	}
+	must(t, ch.ExchangeBind("events", "", "front", false, nil))
+	must(t, ch.QueueBind("billing", "", "plain", false, nil))
+	must(t, ch.QueueBind("mail", "", "amq.fanout", false, nil))
+	j.there.put("policies/shop/ae", `{"pattern":"^fallback$","apply-to":"exchanges","definition":{"alternate-exchange":"front"}}`)
+	stop := j.join("-except-queues mail")
+	j.mayMove("-vhost shop -exchange plain -wait 1m", 0)
+	for _, name := range []string{"events", "front", "fallback"} {
+		j.mayMove("-vhost shop -exchange "+name, 1, "exchange "+name+" must wait: it routes to stream 'audit'")
+	}
+	j.mayMove("-vhost shop -exchange events -to source", 0)
+	j.mayMove("-vhost shop -exchange amq.fanout", 1, "it routes to queue 'mail'")
+	j.mayMove("-vhost shop -exchange plan", 1, "no import reports the exchange plan")
+	j.mayMove("-exchange plain", 1, "-exchange needs -vhost")
+	stop()
+	j.mayMove("-vhost shop -exchange plain", 1, "exchange plain must wait: the sides are apart")
+}
+
+func TestAnAckPolicyPassesTheGateAndARollbackWarnsOfIt(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"billing": nil})
+	defer j.join("")()
+	j.inShop(`policy set keep .* {"ack-policy":"retain","retention-ms":3600000} -apply-to queues`, 0)
+	must(t, publishNumbered(j.here.channel(), "billing", 0, 1))
+	j.mayMove("-queue billing -wait 1m", 0)
+	j.mayMove("-queue billing -to source", 0, "Kafka consumers read any backlog twice")
+	j.inShop(`policy set keep .* {"ack-policy":"retain","max-length":5} -apply-to queues`, 0)
+	j.mayMove("-queue billing", 1, "mend the policy 'keep'")
+}
+
+func TestTheDryRunNamesThePresentClientsThatItAffects(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"billing": nil})
+	j.importSays("-both -dry-run", 0, "ends anonymous access", "kafka.anonymous=all")
+	j.here.put("vhosts/shop", "{}")
+	j.here.put("users/mover", `{"password":"for-kafka","tags":""}`)
+	j.here.put("permissions/shop/mover", `{"configure":"","write":"^payments$","read":""}`)
+	for _, mode := range []string{"", "-both"} {
+		j.importSays(mode+" -dry-run", 0, "another user: 'mover'", "need at the source: 'mover' in vhost 'shop'")
+	}
+}
+
+func TestTheGateWaitsForClientsThatCouldNotLogIn(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"billing": nil})
+	j.here.furnish(nil)
+	j.here.put("users/mover", `{"password":"other","tags":"administrator"}`)
+	stop := j.join("-user mover -password-file " + fileWith(t, "other"))
+	j.statusShows("clients of the user 'mover', who could not log in at Polylog: that user runs the importer")
+	j.mayMove("-queue billing", 1)
+	j.mayMove("-queue billing -to source", 0)
+	stop()
+	defer j.join("")()
+	j.mayMove("-queue billing -wait 1m", 0)
+	j.here.channel()
+	j.here.remove("permissions/shop/mover")
+	j.mayMove("-queue billing", 1, "add the user and its permissions")
+}
+
+func TestTheGateWaitsForAGroupThatCommitsWithoutMembers(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	m := newGatedMove(t, "orders")
+	m.there.write(10)
+	g := m.newGroup("job")
+	defer m.join("")()
+	for offset := range int64(4) {
+		g.commit(m.there, offset)
+		time.Sleep(8 * time.Second) // simulated
+	}
+	m.gate("-group "+g.name, 1, "its offsets at the source keep advancing")
+	m.gate("-group "+g.name+" -wait 1m", 0)
+}
+
+func TestTheGateWaitsUntilKafkaClientsCanReachTheVhost(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	m := newGatedMove(t, "orders")
+	here := rabbitSide{t, m.node.AMQP, m.node.HTTP}
+	here.put("vhosts/shop", "{}")
+	m.run("-vhost shop -dry-run").ends(t, 0, "set kafka.vhosts")
+	defer m.join("-vhost shop")()
+	m.gate("-topic orders -wait 20s", 1, "no Kafka listener defaults to vhost 'shop'")
+	here.furnish(nil)
+	m.gate("-topic orders -wait 1m", 0)
+	m.run("-vhost shop -dry-run").ends(t, 0, "the source admits anonymous clients")
+}

@@ -1,0 +1,13 @@
+package importapi
+
+// KafkaAccess describes how Kafka clients can reach a vhost. The zero value means no obstacle.
+type KafkaAccess struct {
+	// ClosesWithUsers means that storing a user or grant would end anonymous access from other hosts.
+	ClosesWithUsers bool `json:"closes_with_users,omitempty"`
+	// NeedsLogin means that clients on other hosts must log in.
+	NeedsLogin bool `json:"needs_login,omitempty"`
+	// LacksListener means that the vhost is no listener's default.
+	LacksListener bool `json:"lacks_listener,omitempty"`
+	// LacksUsers means that, in addition, no user but the caller may enter the vhost.
+	LacksUsers bool `json:"lacks_users,omitempty"`
+}
