@@ -98,11 +98,12 @@ func TestTheGateWaitsUntilKafkaClientsCanReachTheVhost(t *testing.T) {
 	sim.Only(t, 1)
 	m := newGatedMove(t, "orders")
 	here := rabbitSide{t, m.node.AMQP, m.node.HTTP}
-	here.put("vhosts/shop", "{}")
+	here.furnish(nil)
 	m.run("-vhost shop -dry-run").ends(t, 0, "set kafka.vhosts")
 	defer m.join("-vhost shop")()
 	m.gate("-topic orders -wait 20s", 1, "no Kafka listener defaults to vhost 'shop'")
-	here.furnish(nil)
+	here.put("users/app", `{"password":"secret","tags":""}`)
+	here.put("permissions/shop/app", allPermissions)
 	m.gate("-topic orders -wait 1m", 0)
 	m.run("-vhost shop -dry-run").ends(t, 0, "the source admits anonymous clients")
 }

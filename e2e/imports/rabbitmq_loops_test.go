@@ -88,6 +88,9 @@ func TestACutoverToTopicsWaitsForTheEndOfAMigration(t *testing.T) {
 	const cutOver = "move billing -to-group billing -topics paid"
 	j.inShop(cutOver, 0)
 	j.join("")()
+	j.inShop(cutOver, 0)
+	j.inShop("topic create sent", 0)
+	j.inShop(cutOver+",sent", 1, "during the migration")
 	j.inShop("move billing -from-group billing", 0)
 	j.inShop(cutOver+" -dry-run", 1, "during the migration of vhost 'shop'")
 	j.inShop(cutOver, 1, "during the migration of vhost 'shop'")

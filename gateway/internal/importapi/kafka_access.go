@@ -8,6 +8,6 @@ type KafkaAccess struct {
 	NeedsLogin bool `json:"needs_login,omitempty"`
 	// LacksListener means that the vhost is no listener's default.
 	LacksListener bool `json:"lacks_listener,omitempty"`
-	// LacksUsers means that, in addition, no user but the caller may enter the vhost.
+	// LacksUsers means that, in addition, only administrators may enter the vhost.
 	LacksUsers bool `json:"lacks_users,omitempty"`
 }

@@ -32,7 +32,8 @@ func (a *attempt) reachEnd(ctx context.Context, e, opposite *end) (side, error) 
 		t, err := a.b.Topics.Find(peer.Vhost, queue)
 		return err == nil && (t.Captures() || len(a.b.Router.BindingsTo(t)) > 0)
 	}
-	// Unrelated brokers can have the same cluster name, but only the source has the mark.
+	// Unrelated brokers can have the same cluster name, but only the source has the mark. One query
+	// is enough, because the importer declares the mark before it stores the name.
 	hasMark := sync.OnceValues(func() (bool, error) { return s.hasExchange(ctx, importapi.MarkExchange) })
 	return s, a.require(func() error {
 		if !moves.IsJoinedWith(a.b.Store, peer.Vhost, peer.Cluster) || !peer.MayDuplicate(isBound) {

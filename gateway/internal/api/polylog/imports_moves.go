@@ -57,13 +57,18 @@ func (c *call) forgetMoves() (any, error) {
 	return c.Done(err, "forgot the stopped imports of the vhost", c.Vhost)
 }
 
-// checkNotMigrating refuses a new cutover to event topics during a side-by-side migration.
-func (c *call) checkNotMigrating(t *topic.Topic) error {
-	if group, _ := c.Queues.CutoverOf(t); group != "" || !moves.IsJoined(c.Store, t.Namespace) {
-		return nil
+// checkNotMigrating refuses to cut further queues or topics over during a side-by-side migration.
+func (c *call) checkNotMigrating(first *queue.Queue, cut queue.Cutover) error {
+	for _, q := range append([]*queue.Queue{first}, cut.With...) {
+		t := q.Topic().Latest()
+		_, topics := c.Queues.CutoverOf(t)
+		isNew := func(name string) bool { return !slices.Contains(topics, name) }
+		if moves.IsJoined(c.Store, t.Namespace) && slices.ContainsFunc(cut.Topics, isNew) {
+			return api.BadRequest("cannot cut queue '%s' over to topics during the migration of vhost '%s': the topics would miss the messages "+
+				"that are published at RabbitMQ; run `polylog import rabbitmq -finish` first", t.Name, t.Namespace)
+		}
 	}
-	return api.BadRequest("cannot cut queue '%s' over to topics during the migration of vhost '%s': the topics would miss the messages "+
-		"that are published at RabbitMQ; run `polylog import rabbitmq -finish` first", t.Name, t.Namespace)
+	return nil
 }
 
 func (c *call) showKafkaAccess() (any, error) {
@@ -71,7 +76,8 @@ func (c *call) showKafkaAccess() (any, error) {
 	a := importapi.KafkaAccess{ClosesWithUsers: isOpen && c.IsKafkaAuto, NeedsLogin: !isOpen}
 	a.LacksListener = vhost != "" && !slices.Contains(c.KafkaVhosts, vhost)
 	a.LacksUsers = a.LacksListener && !slices.ContainsFunc(c.Table.Users(), func(u access.User) bool {
-		return u.Name != c.Caller.Identity.Name && c.Table.MayEnter(access.Identity{Name: u.Name, Serial: u.Serial}, vhost)
+		id := access.Identity{Name: u.Name, Serial: u.Serial}
+		return !c.Table.HasTag(id, admin) && c.Table.MayEnter(id, vhost)
 	})
 	return a, nil
 }

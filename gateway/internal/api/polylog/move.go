@@ -73,7 +73,7 @@ func move(p *httpcall.Parameters) queueAction {
 		case (cut.Topics != nil || cut.With != nil) && isBack:
 			answer.Moved, err = q.RollBack(c.Ctx, cut)
 		case cut.Topics != nil:
-			if err := c.checkNotMigrating(t); err != nil {
+			if err := c.checkNotMigrating(q, cut); err != nil {
 				return nil, err
 			}
 			answer.Moved, err = q.CutOver(c.Ctx, cut)

@@ -62,8 +62,10 @@ func (s *session) exchangeRows(rows []importapi.Row) (exchanges []importapi.Row)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.blockMigrations(exchanges)
-	for i, doubt := 0, s.doubt(); doubt != "" && i < len(exchanges); i++ {
-		exchanges[i].Withhold(doubt)
+	if doubt := s.doubt(); doubt != "" {
+		for i := range exchanges {
+			exchanges[i].Withhold(doubt)
+		}
 	}
 	return exchanges
 }

@@ -159,7 +159,10 @@ func (v *vhost) blockMigrations(rows []importapi.Row) {
 			reason = fmt.Sprintf("the source has clients of the user '%.255s', who could not log in at Polylog: %s", l.User, l.Reason)
 		}
 	}
-	for i := 0; reason != "" && i < len(rows); i++ {
+	if reason == "" {
+		return
+	}
+	for i := range rows {
 		rows[i].BlockMigration(reason)
 	}
 }

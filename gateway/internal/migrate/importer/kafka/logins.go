@@ -12,13 +12,13 @@ func (k *Kafka) checkLogins(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if a.NeedsLogin && k.SASL == nil && k.TLS == nil && k.DryRun {
+	if a.NeedsLogin && k.SASL == nil && k.TLS == nil && (k.DryRun || k.Back) {
 		k.WarnOnce("the source admits anonymous clients, but Polylog refuses those on other machines; give them logins, or set kafka.anonymous=all")
 	}
 	k.vhostObstacle = ""
 	if a.LacksListener {
 		problem := fmt.Sprintf("no Kafka listener defaults to vhost '%s', so clients would use another vhost; "+
-			"set kafka.vhosts, or give them users and let them log in as '%[1]s:USER'", k.Vhost)
+			"set kafka.vhosts, or give them users without the tag administrator, and let them log in as '%[1]s:USER'", k.Vhost)
 		k.WarnOnce("%s", problem)
 		if a.LacksUsers && k.SASL == nil {
 			k.vhostObstacle = problem
