@@ -31,15 +31,17 @@ func allowKeys(p *access.Principal, exchange string, keys [][]byte) error {
 // recordCheck judges a record of a batch that is produced.
 type recordCheck = func(index, timestamp int64, rec record.Record) error
 
-// CheckingKeys adds a producer's key rules to the check of its records, which may be nil. A record
-// for a topic with route.exchange is a publish to that exchange, whoever has set the route and
-// when. The added error is an *access.RefusedError. A record for the default exchange is judged
-// when it is routed, see WithProducer. The records are those of partition 0.
+// CheckingKeys is CheckingPartitionKeys for partition 0.
+//
+// Deprecated: Use CheckingPartitionKeys, because a routing key can depend on the partition.
 func (r *Router) CheckingKeys(p *access.Principal, t *topic.Topic, check recordCheck) recordCheck {
 	return r.CheckingPartitionKeys(p, t, 0, check)
 }
 
-// CheckingPartitionKeys is CheckingKeys for any partition, on which a routing key can depend.
+// CheckingPartitionKeys adds a producer's key rules to the check of its records, which may be nil.
+// A record for a topic with route.exchange is a publish to that exchange, whoever set the route and
+// when. The added error is an *access.RefusedError. A record for the default exchange is judged
+// when it is routed, see WithProducer.
 func (r *Router) CheckingPartitionKeys(p *access.Principal, t *topic.Topic, partition int, check recordCheck) recordCheck {
 	if p.IsUnrestricted() {
 		return check

@@ -89,14 +89,15 @@ func describeCutover(state *cutover.State) string {
 // cuttingOver is one call of CutOver.
 type cuttingOver struct {
 	Cutover
-	q      *Queue
-	queues cutQueues
-	topics []*topic.Topic
-	added  []*topic.Topic          // the topics that are not yet part of the cutover
-	starts map[topic.ID]groupStart // in the added topics
-	done   Moved
-	isCut  bool
-	ends   [][]int64 // of each queue's backlog, once it is complete
+	q       *Queue
+	queues  cutQueues
+	topics  []*topic.Topic
+	added   []*topic.Topic          // the topics that are not yet part of the cutover
+	starts  map[topic.ID]groupStart // in the added topics
+	done    Moved
+	skipped int64 // unread records of the topics with startAtEndBySample
+	isCut   bool
+	ends    [][]int64 // of each queue's backlog, once it is complete
 }
 
 // CutOver makes a group get the messages that are routed to both the queue and one of the topics,
@@ -347,6 +348,7 @@ func (c *cuttingOver) planStates(txn *logstore.Txn) {
 // planOffsets adds the group's offsets in the added topics to txn.
 func (c *cuttingOver) planOffsets(txn *logstore.Txn) (err error) {
 	v, starts := c.q.v, make([][]int64, len(c.topics))
+	c.skipped = 0
 	for i, t := range c.topics {
 		if !slices.Contains(c.added, t) {
 			continue
@@ -361,6 +363,10 @@ func (c *cuttingOver) planOffsets(txn *logstore.Txn) (err error) {
 			}
 		}
 		cutover.Begin(txn, listedTopics(c.queues.topics()), c.Group, t.ID, starts[i])
+	}
+	if c.skipped > 0 {
+		c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("the group skips %d unread records that the queue's bindings match; if a binding or "+
+			"route.exchange was missing for a while, the queue has not had them all, and polylog group reset returns them to the group", c.skipped))
 	}
 	c.done.Topics, err = v.moves.describeTopics(c.Group, c.topics, starts)
 	hasOffset := func(t MovedTopic) bool {

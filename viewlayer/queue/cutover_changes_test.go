@@ -65,7 +65,11 @@ func TestRepeatedCutoverSkipsOnlyWhatTheQueueHad(t *testing.T) {
 					s.expectRefusal(s.cutOver(again), "add -unread keep")
 					again.KeepUnread, again.SkipUnread = keeps, !keeps
 				}
-				s.check(s.cutOver(again))
+				done, err := s.find("q").CutOver(s.t.Context(), again)
+				s.check(err)
+				if c.unread == nil {
+					s.expectSentences(done.Warnings, "can miss all", "skips 1 unread")
+				}
 				if again.SkipUnread {
 					s.expectUnread()
 				} else {

@@ -25,7 +25,7 @@ const chunkBytes, chunkReadBytes = 4 << 20, 256 << 10
 
 const (
 	errChunkFull  = notYet("more records remain to be copied")
-	errQueueFull  = notYet("its consumers have not made room, and a rollback fills a queue only to half of its length limit")
+	errQueueFull  = notYet("it needs more consumers or a higher limit: a rollback fills a queue only to half of its length limit")
 	errOpenRecord = notYet("an open Kafka transaction holds up the remaining records")
 )
 

@@ -58,10 +58,11 @@ func (all cutQueues) rollbackMark() string {
 type groupStart uint8
 
 const (
-	startAtEnd       groupStart = iota
-	startAtCommitted            // or at the first record, in a partition without an offset
-	startUntouched              // the group may be running, so its offsets are not written
-	startUndecided              // the queues may or may not have had the unread records
+	startAtEnd         groupStart = iota
+	startAtEndBySample            // the queues have probably had the unread records
+	startAtCommitted              // or at the first record, in a partition without an offset
+	startUntouched                // the group may be running, so its offsets are not written
+	startUndecided                // the queues may or may not have had the unread records
 )
 
 // chooseStarts sets c.starts, and requires that the group is stopped wherever it gets new offsets.
@@ -92,6 +93,7 @@ func (c *cuttingOver) chooseStarts(txn *logstore.Txn) error {
 		case hasRead:
 			c.starts[t.ID] = startUndecided
 		case isRolledBack || extends:
+			c.starts[t.ID] = startAtEndBySample
 			if misses, err := sample.missesQueues(t, committed); err != nil {
 				return err
 			} else if misses {
@@ -106,7 +108,7 @@ func (c *cuttingOver) chooseStarts(txn *logstore.Txn) error {
 // reliesOnBacklog reports whether the group may skip messages that still wait in the queues.
 func (c *cuttingOver) reliesOnBacklog() bool {
 	return len(c.added) == 0 || slices.ContainsFunc(c.added, func(t *topic.Topic) bool {
-		return c.starts[t.ID] == startAtEnd || c.starts[t.ID] == startUndecided
+		return c.starts[t.ID] != startAtCommitted && c.starts[t.ID] != startUntouched
 	})
 }
 
@@ -130,6 +132,10 @@ func (c *cuttingOver) startOffsets(t *topic.Topic) (offsets []int64, _ error) {
 		}
 		offsets, unread = append(offsets, min(max(p.Offset, first), ends[i])), unread+p.Waiting
 	}
+	if start == startAtEndBySample {
+		c.skipped += unread
+		return ends, nil
+	}
 	if start == startUndecided && unread > 0 && c.queues.haveHadMessages() {
 		return nil, c.q.refuseMove(fmt.Sprintf("is not cut over to topic %q, because group %.255q has not read %d of its records, which the queue may not have had; "+
 			"add -unread keep to leave them to the group, or -unread skip if the queue's consumers have got them", t.Name, c.Group, unread))
@@ -139,8 +145,10 @@ func (c *cuttingOver) startOffsets(t *topic.Topic) (offsets []int64, _ error) {
 
 func (all cutQueues) haveHadMessages() bool {
 	return slices.ContainsFunc(all, func(c cutQueue) bool {
-		ends, err := c.q.v.endsOf(c.topic)
-		return err != nil || slices.Max(ends) > 0
+		return slices.ContainsFunc(c.topic.Shards, func(sh logstore.Shard) bool {
+			end, err := c.q.v.store.Next(sh)
+			return err != nil || end > partition.Skipped(c.q.v.store, sh, 0, end)
+		})
 	})
 }
 
@@ -170,6 +178,9 @@ func (s *routeSample) missesQueues(t *topic.Topic, committed []int64) (bool, err
 			return match != cutover.Unrouted
 		}
 		oldest := min(max(committed[part], first), end)
+		if gap, found := partition.GapAt(v.store, sh, end); found { // left by a restore
+			end = gap.From
+		}
 		for _, from := range []int64{oldest, max(oldest, end-sampleNewest)} {
 			if _, err := r.Load(v.store, sh, from, sampleBytes); err != nil {
 				return false, err
