@@ -40,6 +40,7 @@ func TestAnAckPolicyPassesTheGateAndARollbackWarnsOfIt(t *testing.T) {
 	j := newJoinedSides(t, map[string]amqp.Table{"billing": nil})
 	defer j.join("")()
 	j.inShop(`policy set keep .* {"ack-policy":"retain","retention-ms":3600000} -apply-to queues`, 0)
+	j.inShop("policy set -operator cap .* max-retention-ms=7200000", 0)
 	must(t, publishNumbered(j.here.channel(), "billing", 0, 1))
 	j.mayMove("-queue billing -wait 1m", 0)
 	j.mayMove("-queue billing -to source", 0, "Kafka consumers read any backlog twice")

@@ -166,7 +166,8 @@ var rabbitQueueKeys = strings.Fields(`message-ttl expires max-length max-length-
 // isOwnPolicyKey reports whether only Polylog has a key. RabbitMQ refuses it, so it must not count
 // as a difference.
 func isOwnPolicyKey(key string) bool {
-	return policykeys.IsQueueKey(key) && !slices.Contains(rabbitQueueKeys, key)
+	return key == policykeys.MaxRetentionMillis || key == policykeys.MaxRetentionBytes ||
+		policykeys.IsQueueKey(key) && !slices.Contains(rabbitQueueKeys, key)
 }
 
 // affectedQueues is matcher for a policy that only the node has. A policy with only Polylog's own
