@@ -57,6 +57,9 @@ func TestTheAuditLogNamesTheAuthorInEveryProtocol(t *testing.T) {
 	if _, err := client.OpenChannel(t, conn).QueueDelete("q", false, true, false); err == nil {
 		t.Error("if-empty has no effect")
 	}
+	if client.OpenChannel(t, conn).QueueBind("q", "k", "x", false, nil) == nil {
+		t.Error("a missing exchange was bound")
+	}
 	must(t, ch.ExchangeDeclare("x", "direct", true, false, false, false, nil))
 	must(t, ch.QueueBind("q", "k", "x", false, nil))
 	must(t, ch.QueueUnbind("q", "k", "x", nil))
@@ -88,6 +91,9 @@ func TestTheAuditLogNamesTheAuthorInEveryProtocol(t *testing.T) {
 	api("PUT policies/%2F/short", `{"pattern": "^z", "definition": {"max-length": 1}}`)
 	api("PUT parameters/federation-upstream/%2F/up", `{"value": {"uri": "amqp://a:hush@`+b.AMQP+`"}}`)
 	api("GET definitions", "")
+	api("GET users", "")
+	api("PUT polylog/topics/%2F/r", "")
+	done(adm.AlterPartitionAssignments(ctx, kadm.AlterPartitionAssignmentsReq{"r": {0: {99}}}))
 	admin.LoginSays(t, b, "queue pause s", 0)
 	ann, err := amqp.Dial("amqp://ann:hush@" + b.AMQP)
 	must(t, err)
@@ -101,6 +107,7 @@ func TestTheAuditLogNamesTheAuthorInEveryProtocol(t *testing.T) {
 	for _, want := range []string{
 		`guest amqp queue.create "q" success`,
 		`guest amqp queue.delete "q" failure`,
+		`guest amqp queue.bind "q" failure`,
 		`guest amqp exchange.create "x" success`,
 		`guest amqp queue.bind "q" success 1 {"key":"k","source":"x"}`,
 		`guest amqp queue.unbind "q" success`,
@@ -109,7 +116,7 @@ func TestTheAuditLogNamesTheAuthorInEveryProtocol(t *testing.T) {
 		`guest amqp queue.delete "q" success`,
 		`ann amqp access.delete "s\"}\n{\x1b\u202e\ufffd" refused`,
 		`guest amqp10 login "" success`,
-		`anonymous stomp queue.create "s" success`,
+		`guest stomp queue.create "s" success`,
 		`anonymous mqtt topic.create "m" success`,
 		`guest kafka topic.configure "t" success`,
 		`guest kafka IncrementalAlterConfigs "t" failure`,
@@ -123,6 +130,8 @@ func TestTheAuditLogNamesTheAuthorInEveryProtocol(t *testing.T) {
 		`guest http parameter.set "up" success`,
 		`guest http PUT policies/{vhost}/{name} "short" success 1 {"definition":{"max-length":1}`,
 		`guest http GET polylog/topics/{vhost}/{topic}/ready "q" success`,
+		`guest http GET users "" success`,
+		`guest kafka AlterPartitionAssignments "r" failure`,
 		`guest http GET definitions "" success`,
 		`guest http POST polylog/topics/{vhost}/{topic}/pause "s" success`,
 	} {

@@ -32,3 +32,10 @@ func (r *Router) auditBinding(ctx context.Context, verb string, b *Binding, err 
 	}
 	return err
 }
+
+func (b *Binding) destinationKind() string {
+	if b.ToExchange {
+		return "exchange"
+	}
+	return "queue"
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -34,7 +35,8 @@ func (b *Binding) check() error {
 
 // Bind adds a binding, unless an equal one exists. Errors: *UnknownError, *topic.UnknownError,
 // *ReservedError, *InternalTopicError, *ArgumentError, or the store's.
-func (r *Router) Bind(ctx context.Context, b Binding) error {
+func (r *Router) Bind(ctx context.Context, b Binding) (err error) {
+	defer audit.OnError(ctx, b.destinationKind()+".bind", b.Namespace, b.Destination, &err)
 	if err := b.check(); err != nil {
 		return err
 	}
@@ -101,7 +103,8 @@ func (r *Router) admitBinding(t Type, b *Binding) ([]byte, error) {
 
 // Unbind removes the binding with the same ends, key and arguments. As in RabbitMQ, it is no error
 // if the binding or one of its ends does not exist.
-func (r *Router) Unbind(ctx context.Context, b Binding) error {
+func (r *Router) Unbind(ctx context.Context, b Binding) (err error) {
+	defer audit.OnError(ctx, b.destinationKind()+".unbind", b.Namespace, b.Destination, &err)
 	if err := b.check(); err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ var (
 	// The views record a declaration if it changes anything, and publishes are not recorded.
 	auditsOnlyErrors = regexp.MustCompile(`^PUT (queues|exchanges)/|^POST bindings/|/publish$`)
 	// These routes return messages or password hashes, and do not say so in Route.Needs.
-	auditedReads = regexp.MustCompile(`^GET (definitions|polylog/(trace|delayed|retained)/)`)
+	auditedReads = regexp.MustCompile(`^GET (definitions|users(/[^/]*)?$|polylog/(trace|delayed|retained)/)`)
 )
 
 // auditedFields lists the fields of a body that an event may show, by the path's first part.
