@@ -12,7 +12,7 @@ import (
 // openTokens creates the verifier of tokens, if any are accepted.
 func (g *Gateway) openTokens() (err error) {
 	if g.plan.oauth.Issuer != "" {
-		issuers := append([]config.OAuth{g.plan.oauth}, g.opts.Config.OAuthIssuers...)
+		issuers := append([]config.OAuthIssuer{{OAuth: g.plan.oauth}}, g.opts.Config.OAuthIssuers...)
 		g.tokens, err = oauth.New(issuers, g.opts.Config.Roles, partLogger(g.log, "oauth"), g.now)
 	}
 	return err

@@ -49,7 +49,7 @@ type Config struct {
 	// KafkaVhosts is kafka.vhosts. It is not a field of Kafka, because programs compare that type.
 	KafkaVhosts KafkaVhosts
 	// OAuthIssuers is oauth.issuers. It is not a field of OAuth, because programs compare that type.
-	OAuthIssuers []OAuth
+	OAuthIssuers []OAuthIssuer
 	// Roles maps a value of a token's claims to scopes.
 	Roles map[string][]string
 

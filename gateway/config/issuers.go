@@ -10,10 +10,16 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// issuers is the list of the token issuers besides oauth.issuer.
-type issuers struct{ to *[]OAuth }
+// OAuthIssuer is an entry of oauth.issuers.
+type OAuthIssuer struct {
+	OAuth
+	NamePrefix string // of its users and roles
+}
 
-func (o *OAuth) fields() map[string]*string {
+// issuers is the list of the token issuers besides oauth.issuer.
+type issuers struct{ to *[]OAuthIssuer }
+
+func (o *OAuthIssuer) fields() map[string]*string {
 	return map[string]*string{
 		"issuer": &o.Issuer, "audience": &o.Audience, "name_prefix": &o.NamePrefix,
 		"jwks_url": &o.JWKSURL, "jwks_token_file": &o.JWKSTokenFile, "ca": &o.CA, "keys": &o.Keys,
@@ -69,7 +75,7 @@ func (v issuers) parseNode(n *yaml.Node, file string) error {
 	}
 	*v.to = nil
 	for _, entry := range entries {
-		o := Default().OAuth
+		o := OAuthIssuer{OAuth: Default().OAuth}
 		fields := o.fields()
 		for name, value := range entry {
 			if fields[name] == nil {

@@ -17,8 +17,7 @@ type OAuth struct {
 	AudienceClaim         string // empty: aud
 	ScopePrefix           string // empty: Audience and a dot; "none": no prefix
 	JWKSTokenFile         string
-	NamePrefix            string // only in Config.OAuthIssuers
-	LocalUsers            bool   // only in Config.OAuth
+	LocalUsers            bool // only in Config.OAuth
 }
 
 // checkOAuth refuses a setup under which a token would be checked only in part.

@@ -48,16 +48,16 @@ type Verifier struct {
 }
 
 type issuer struct {
-	config.OAuth
+	config.OAuthIssuer
 	keys *keyring
 }
 
 // New returns a verifier for one or more issuers. It fails if a file is unusable, but not if an
 // issuer is down.
-func New(issuers []config.OAuth, roles map[string][]string, log *slog.Logger, now func() time.Time) (*Verifier, error) {
+func New(issuers []config.OAuthIssuer, roles map[string][]string, log *slog.Logger, now func() time.Time) (*Verifier, error) {
 	v := &Verifier{roles: roles, now: now}
 	for _, settings := range issuers {
-		keys, err := openKeyring(settings, log.With("issuer", settings.Issuer))
+		keys, err := openKeyring(settings.OAuth, log.With("issuer", settings.Issuer))
 		if err != nil {
 			return nil, err
 		}

@@ -70,7 +70,7 @@ func tokenOf(t testing.TB, id string, changes claims) string {
 
 func open(s config.OAuth, now *time.Time) (*Verifier, error) {
 	s.Issuer, s.Audience, s.NameClaim, s.ScopeClaim = "us", "broker", "sub", "realm.roles"
-	return New([]config.OAuth{s}, nil, slog.New(slog.DiscardHandler), func() time.Time { return *now })
+	return New([]config.OAuthIssuer{{OAuth: s}}, nil, slog.New(slog.DiscardHandler), func() time.Time { return *now })
 }
 
 func fileOf(t testing.TB, text string) string {

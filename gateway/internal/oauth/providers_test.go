@@ -20,7 +20,7 @@ func TestClaimsOfProvidersBecomeNamesAndScopes(t *testing.T) {
 	type settings = config.OAuth
 	write := []string{"write:v/q"}
 	roles := map[string][]string{"admins": write, "Shop Team": write, "broker/write": write, "k8s/shop": {"read:{kubernetes.io.namespace}/*"}}
-	pods := settings{Issuer: "cluster", Audience: "broker", NamePrefix: "k8s/", NameClaim: "sub", ScopeClaim: "kubernetes.io.namespace", Keys: fileOf(t, keySetOf("two"))}
+	pods := settings{Issuer: "cluster", Audience: "broker", NameClaim: "sub", ScopeClaim: "kubernetes.io.namespace", Keys: fileOf(t, keySetOf("two"))}
 	entra, groups := settings{NameClaim: "preferred_username, sub", ScopeClaim: "scp,roles"}, settings{ScopeClaim: "groups"}
 	pod := func(namespace string) claims {
 		return claims{"iss": "cluster", "kubernetes.io": claims{"namespace": namespace}}
@@ -36,6 +36,7 @@ func TestClaimsOfProvidersBecomeNamesAndScopes(t *testing.T) {
 		"an Entra service":         {entra, claims{"roles": []string{"broker.write:v/q"}}, "one", writes},
 		"an Okta group":            {groups, claims{"groups": []string{"Everyone", "Shop Team"}}, "one", writes},
 		"a word of a group":        {groups, claims{"groups": "former admins"}, "one", nothing},
+		"a scope as a group":       {groups, claims{"groups": "x broker.write:*/*"}, "one", nothing},
 		"Cognito":                  {settings{AudienceClaim: "client_id"}, claims{"aud": nil, "client_id": "broker", "scope": "a broker/write"}, "one", writes},
 		"another Cognito client":   {settings{AudienceClaim: "client_id"}, claims{"client_id": "shop"}, "one", `audience is "shop"`},
 		"a prefix":                 {settings{ScopePrefix: "api://"}, claims{"scope": "api://write:v/q broker.read:*/*"}, "one", writes},
@@ -53,7 +54,7 @@ func TestClaimsOfProvidersBecomeNamesAndScopes(t *testing.T) {
 		s := c.settings
 		s.Issuer, s.Audience, s.Keys = "us", "broker", fileOf(t, keySetOf("one"))
 		s.NameClaim, s.ScopeClaim = cmp.Or(s.NameClaim, "sub"), cmp.Or(s.ScopeClaim, "scope")
-		v, err := New([]settings{s, pods}, roles, slog.New(slog.DiscardHandler), func() time.Time { return noon })
+		v, err := New([]config.OAuthIssuer{{OAuth: s}, {OAuth: pods, NamePrefix: "k8s/"}}, roles, slog.New(slog.DiscardHandler), func() time.Time { return noon })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -29,13 +29,16 @@ func (v *Verifier) scopesOf(from *issuer, claims map[string]any) (scopes []strin
 	}
 	for claim := range strings.SplitSeq(from.ScopeClaim, ",") {
 		claim = strings.TrimSpace(claim)
+		// Many providers let users create groups, and so name one like a scope. Without roles, such
+		// names are the only reason to list the claim.
+		hasOnlyRoles := len(v.roles) > 0 && strings.HasSuffix(claim, "groups")
 		for _, value := range texts(lookUp(claims, claim)) {
 			addRole(value)
 			for word := range strings.FieldsSeq(value) {
 				if claim == "scope" || claim == "scp" { // the group "former admins" is not the role "admins"
 					addRole(word)
 				}
-				if scope, ours := strings.CutPrefix(word, prefix); ours {
+				if scope, ours := strings.CutPrefix(word, prefix); ours && !hasOnlyRoles {
 					scopes = append(scopes, scope)
 				}
 			}
