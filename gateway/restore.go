@@ -80,6 +80,9 @@ func (g *Gateway) recordRestore(ctx context.Context, s *logstore.Store) error {
 	switch err := g.writeRestoreEvent(ctx, topics, gap, resubscribe); {
 	case errors.As(err, new(*logstore.DiskFullError)): // only consumers can make room, so the node must start
 		g.log.Warn(unpreparedAdvice, zap.Error(err))
+		if err := epoch.SkipOffsets(ctx, topics, 0); err != nil { // an unfinished gap would count as messages
+			return fmt.Errorf("recording the restore: %w; free some disk space", err)
+		}
 		return restored.MarkRecorded(dir) // a later event would hit clients that have lost nothing
 	case err != nil:
 		return fmt.Errorf("recording the restore: %w", err)

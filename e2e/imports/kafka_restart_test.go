@@ -2,6 +2,8 @@ package imports_test
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -52,4 +54,26 @@ func TestFollowWaitsForAKafkaThatIsAway(t *testing.T) {
 	m.awaitRow(m.topic, ":")
 	m.wantSame()
 	follower.stop()
+}
+
+func TestRecordsAndGroupsFlowBackAcrossTheGapOfARestore(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	old, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{Alone: true})
+	m := newMove(t, "orders", 1, old.Kafka, b)
+	m.there.write(3)
+	follower := m.follow()
+	m.finish()
+	m.here.write(2)
+	m.there.awaitEnd(5)
+	backup := t.TempDir()
+	must(t, errors.Join(b.Stop(), os.CopyFS(backup, os.DirFS(b.Dir)), os.WriteFile(filepath.Join(backup, "restored"), nil, 0o600), b.Start()))
+	m.here.write(4) // only Kafka keeps these
+	m.there.awaitEnd(9)
+	must(t, errors.Join(b.Kill(), os.RemoveAll(b.Dir), os.Rename(backup, b.Dir), b.Start()))
+	m.here.write(6)
+	m.there.awaitEnd(15)
+	g := m.newGroup("billing")
+	g.readAndStop(m.here, 7, follower)
+	g.read(m.there, 4)
 }

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/pieces"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 )
@@ -146,6 +147,19 @@ func TestAListThatIsCutOffFails(t *testing.T) {
 		return nil
 	})
 	expectError(t, "list", err, context.Canceled, "")
+}
+
+func TestAListBeginsAfterTheNameThatTheCallerHas(t *testing.T) {
+	t.Parallel()
+	b := servedBy(t, func(w http.ResponseWriter, r *http.Request) {
+		if start := r.URL.Query().Get("start-after"); start != "a/b/snapshots/7" {
+			t.Errorf("the list starts after %q", start)
+		}
+		io.WriteString(w, `<ListBucketResult></ListBucketResult>`)
+	})
+	if err := b.List(pieces.WithListStart(t.Context(), "snapshots/7"), "snapshots/", func(bucket.Entry) error { return nil }); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestAServerThatIsNoS3IsNamed(t *testing.T) {

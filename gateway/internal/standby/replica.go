@@ -39,9 +39,14 @@ func (f *Follower) candidates(listed []tier.Listed) (all []tier.Listed) {
 	for number := range f.incomplete {
 		all = append(all, tier.Listed{Number: number})
 	}
-	for i := 0; i < len(listed); i += 1 + i/consecutiveTries {
-		if _, isKnown := f.incomplete[listed[i].Number]; !isKnown {
-			all = append(all, listed[i])
+	next := 0
+	for i, l := range listed {
+		if i < next && i < len(listed)-1 { // the oldest is the most likely to be complete
+			continue
+		}
+		next = i + 1 + i/consecutiveTries
+		if _, isKnown := f.incomplete[l.Number]; !isKnown {
+			all = append(all, l)
 		}
 	}
 	slices.SortFunc(all, func(a, b tier.Listed) int { return cmp.Compare(b.Number, a.Number) })

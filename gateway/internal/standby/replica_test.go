@@ -63,3 +63,14 @@ func TestAStandbyDoesNotReadTheHistoryOfAReplica(t *testing.T) {
 		t.Errorf("an up-to-date standby makes %d GET requests", gets)
 	}
 }
+
+func TestFewSnapshotsOfALongHistoryAreTried(t *testing.T) {
+	t.Parallel()
+	var listed []tier.Listed
+	for number := uint64(100_000); number > 0; number-- {
+		listed = append(listed, tier.Listed{Number: number})
+	}
+	if tried := new(Follower).candidates(listed); len(tried) > 100 || tried[0] != listed[0] || tried[len(tried)-1].Number != 1 {
+		t.Errorf("the candidates are %v", tried)
+	}
+}
