@@ -3,6 +3,8 @@ package kafka
 import (
 	"fmt"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // BenchmarkAllMetadata measures a request for all topics, over a socket. The client does not
@@ -15,7 +17,7 @@ func BenchmarkAllMetadata(b *testing.B) {
 				for i := range shape.topics {
 					c.topic(fmt.Sprint("topic-", i), shape.partitions)
 				}
-				r, req := c.nodes[0].dial(), metadataRequest(12, false)
+				r, req := c.nodes[0].dial(), &kmsg.MetadataRequest{Version: 12}
 				b.ReportAllocs()
 				for b.Loop() {
 					r.send(req)
