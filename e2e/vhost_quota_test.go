@@ -170,9 +170,10 @@ func TestOneVhostExhaustsEachQuotaWhileAnotherWorks(t *testing.T) {
 		t.Errorf("MQTT got %v and %v", ack, err)
 	}
 
+	defer admin.LoginSays(t, n[0], "limit clear max-storage-bytes", 0) // a blocked connection cannot close
 	blocked := conn.NotifyBlocked(make(chan amqp.Blocking, 2))
 	stomp, tx := client.DialSTOMP(t, n[1].STOMP), client.OpenChannel(t, client.DialAMQP(t, n[1]))
-	_, session, err := client.DialAMQP10(t, n[2].AMQP, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain("guest", "guest")})
+	_, session, err := client.DialAMQP10(t, "amqp://"+n[2].AMQP, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain("guest", "guest")})
 	must(t, errors.Join(err, ch.Publish("", "jobs", false, false, amqp.Publishing{})))
 	must(t, client.ExpectText(client.Arrival(t, blocked).Reason, "max-storage-bytes"))
 	published := make(chan error, 4)

@@ -43,7 +43,7 @@ var quotaTable = [Shards]struct{ limit, remedy string }{
 	Topics:     {"max-topics", "delete unused topics"},
 	Partitions: {"max-partitions", "delete unused topics"},
 	Groups:     {"max-groups", "delete unused groups"},
-	Producers:  {"max-producers", "reuse producers"},
+	Producers:  {"max-producers", "reuse producers, lower kafka.producer_retention"},
 	Sessions:   {"max-mqtt-sessions", "delete unused sessions"},
 }
 

@@ -19,9 +19,10 @@ type Vhost struct {
 
 // account holds the measurements of a vhost.
 type account struct {
-	limits  [Shards]func() (int64, bool)
-	gauges  [resources]gauge
-	storage storage
+	limits   [Shards]func() (int64, bool)
+	gauges   [resources]gauge
+	storage  storage
+	creating chan struct{} // has a value while this node creates a topic under a quota
 }
 
 func (v Vhost) account() *account {
@@ -41,7 +42,7 @@ func (v Vhost) account() *account {
 }
 
 func (v Vhost) newAccount() *account {
-	a := &account{}
+	a := &account{creating: make(chan struct{}, 1)}
 	for r := range Shards {
 		a.limits[r] = v.q.Limits.Reader(v.name, r.LimitName())
 	}
@@ -97,6 +98,22 @@ func (v Vhost) AdmitTopics(txn *logstore.Txn, topics, partitions int64) error {
 		}
 	}
 	return nil
+}
+
+// BeginCreation waits for this node's other creations of topics if a quota applies to them, because
+// all but one would fail the condition of AdmitTopics. Without an error, the caller calls end.
+func (v Vhost) BeginCreation(ctx context.Context) (end func(), err error) {
+	_, limitsTopics := v.Limit(Topics)
+	if _, limitsPartitions := v.Limit(Partitions); !limitsTopics && !limitsPartitions {
+		return func() {}, nil
+	}
+	creating := v.account().creating
+	select {
+	case creating <- struct{}{}:
+		return func() { <-creating }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 // Measure returns a recent measurement of a resource. For Bytes it may read indexes from the disk.
