@@ -73,17 +73,19 @@ func BenchmarkAgeLongestConfirm(b *testing.B) {
 			}
 			b.ReportMetric(longest.Seconds()*1000, name+"-ms")
 		}
-		commit := func(op Op) error {
-			_, err := s.Commit(b.Context(), Txn{Do: []Op{op}})
-			return err
-		}
 		during("usual", func() error { return nil })
 		during("compact", func() error {
 			_, err := s.CompactKeys(b.Context(), old, Compaction{})
 			return err
 		})
-		during("trim", func() error { return commit(TrimBefore(old, records/2)) })
-		during("drop", func() error { return commit(DropShard(old)) })
+		during("trim", func() error {
+			_, err := s.Retain(b.Context(), old, Retention{Below: records / 2, MaxBytes: 1 << 40})
+			return err
+		})
+		during("drop", func() error {
+			_, err := s.Commit(b.Context(), Txn{Do: []Op{DropShard(old)}})
+			return err
+		})
 		mustClose(b, s)
 	}
 }

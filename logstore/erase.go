@@ -49,7 +49,8 @@ type eraseStatus struct {
 var errEraseIsSlow = errors.New("rewriting the segments takes too long")
 
 // ErasureOverdue returns the cause if the log's files may hold data that was deleted more than
-// Options.EraseAfter ago, and nil otherwise. The time counts from Open, unless the first pass fails.
+// Options.EraseAfter ago, and nil otherwise. The time counts from Open, unless the first pass
+// fails.
 func (s *Store) ErasureOverdue() error {
 	status := s.cleaner.eraser.status.Load()
 	if s.opts.EraseAfter <= 0 || time.Since(status.until) <= s.opts.EraseAfter {

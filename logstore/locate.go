@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"sort"
 
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
@@ -324,6 +325,12 @@ func (b *Buffer) keepLive(p *machine.ShardState) {
 		for i := range b.items {
 			b.items[i].whole = true
 		}
+		return
+	}
+	if b.skipsRuns {
+		b.items = slices.DeleteFunc(b.items, func(it located) bool {
+			return p.Deleted.NextAbsent(max(it.Base, p.First)) >= it.End()
+		})
 		return
 	}
 	kept := b.items[:0]

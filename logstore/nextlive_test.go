@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -40,4 +41,21 @@ func TestNextStoredStopsAtDeletedBatchesOnTheDisk(t *testing.T) {
 		sealAndWait(t, s)
 		expect("in a sealed segment", gap)
 	})
+}
+
+func TestAWalkOfTheIndexListsNoRuns(t *testing.T) {
+	t.Parallel()
+	s := openMem(t, vfs.NewMem())
+	defer mustClose(t, s)
+	sh, b := newShard(t, s, "q"), batchOf(1, "a", "b", "c")
+	mustCommit(t, s, AppendBatch(sh, b), AppendBatch(sh, b), AppendBatch(sh, b))
+	mustCommit(t, s, Delete(sh, Range{From: 1, To: 2}, Range{From: 3, To: 8}))
+	var bases []int64
+	err := s.walkShard(t.Context(), sh, 0, func(l *located) bool {
+		bases = append(bases, l.Base)
+		return l.from == l.to
+	})
+	if err != nil || !slices.Equal(bases, []int64{0, 6}) {
+		t.Errorf("the walk has visited %v: %v", bases, err)
+	}
 }

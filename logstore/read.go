@@ -47,6 +47,7 @@ type Buffer struct {
 	HeadersOnly bool
 
 	stubsOnly  bool // Read leaves out all other batches
+	skipsRuns  bool // locate finds the batches with live records, but not which records those are
 	stubsAhead int  // the depth of the read-ahead that the last read has earned, or 0
 
 	bytes   []byte

@@ -103,7 +103,7 @@ func (s *Store) LastPiece(ctx context.Context, sh Shard, r Range, size int64) (s
 // walkShard calls f for each readable batch of the shard that has live records, from offset from
 // on, until f returns false. It reads indexes only. An object counts as one batch.
 func (s *Store) walkShard(ctx context.Context, sh Shard, from int64, f func(b *located) bool) error {
-	var buf Buffer
+	buf := Buffer{skipsRuns: true} // one step could list millions, with the store's lock held
 	for {
 		if err := ctx.Err(); err != nil {
 			return err
