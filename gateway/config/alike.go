@@ -13,7 +13,7 @@ import (
 // whichever node leads or is asked. Users are compared by a digest, because the values are
 // published.
 var alike = []string{
-	"queue.counter_headers", "undelivered.time", "undelivered.bytes", "storage.pinned_revision",
+	"queue.counter_headers", "undelivered.time", "undelivered.bytes", "storage.pinned_revision", "storage.erase_after",
 	"tier.default", "tier.local_time", "tier.object_min", "tier.keep", "tier.snapshot_interval",
 	"cluster.replicas", "cluster.stream_bytes", "cluster.backlog_bytes", "cluster.gone_after",
 	"queue.ack_policy", "retention.time", "retention.bytes", "retention.tombstones", "group.offsets_retention",
