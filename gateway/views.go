@@ -14,7 +14,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/moves"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
-	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -82,7 +81,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	}
 	v.router, err = exchange.Open(ctx, exchange.Options{
 		Topics: v.topics, NewID: randomID, DeadLetters: queue.DeadLettersOf, Logger: partLogger(g.log, "exchanges"),
-		Resume: g.resumePairer,
+		Resume: v.logins.Table().Resume,
 	})
 	if err != nil {
 		return fmt.Errorf("exchanges: %w", err)
@@ -141,16 +140,6 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	v.topics.AttachOvertaken(v.sessions.CountOvertaken)
 	g.publishLeftWills(ctx)
 	return nil
-}
-
-// resumePairer returns the permissions of a user who has paired an exchange. A pairing lasts for
-// months, so it keeps the scopes of an expired token.
-func (g *Gateway) resumePairer(id access.Identity, vhost string) *access.Principal {
-	if id.Token != nil {
-		id.Token = new(*id.Token)
-		id.Token.Expires = g.now().Add(time.Hour)
-	}
-	return g.views.logins.Table().Resume(id, vhost, "")
 }
 
 func randomID() (id topic.ID) {

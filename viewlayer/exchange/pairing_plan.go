@@ -60,6 +60,9 @@ func (r *Router) planPairing(request *PairRequest, x *exchange, existing *pairin
 		p.Creator = new(request.By.Identity())
 	}
 	p.result = Paired{Pairing: p.Pairing, Created: []string{}, Changed: []string{}, Unchanged: []string{}, DryRun: request.DryRun}
+	if expiresWithToken(p.by) {
+		p.warn("after your token expires, a recreated exchange is not bound again; pair it as an administrator or a stored user")
+	}
 	wanted := request.Topics
 	if wanted == nil {
 		names, err := p.findNames()

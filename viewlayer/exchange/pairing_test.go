@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/polylog-broker/polylog/internal/racetest"
 	"github.com/polylog-broker/polylog/logstore"
@@ -241,4 +242,25 @@ func TestOvertakenCreationsStayPaired(t *testing.T) {
 		racetest.Race{Before: paired + "; delete x", Slow: "topic e", Quick: "declare x topic", After: "bound x", Ends: "1"},
 		racetest.Race{Before: paired + "; delete x", Slow: "declare x topic", Quick: "topic e", After: "bound x", Ends: "1"},
 	)
+}
+
+func TestOnlyAnAdministratorsPairingOutlivesItsToken(t *testing.T) {
+	t.Parallel()
+	for tag, want := range map[string]string{access.TagAdministrator: "order.paid", access.TagManagement: ""} {
+		s, _ := newShop(t)
+		now := time.Now()
+		table, err := access.Open(access.Options{Store: s.store, Vhosts: []string{"/"}, Now: func() time.Time { return now }})
+		s.must(err)
+		token := &access.Token{Expires: now.Add(time.Minute), Tags: []string{tag}}
+		for _, permission := range []string{"configure", "write", "read"} {
+			token.Scopes = append(token.Scopes, access.Scope{Permission: permission, Vhost: "*", Name: "*"})
+		}
+		by := table.Principal(access.Identity{Name: access.TokenPrefix + "ann", Token: token}, "/", "")
+		_, err = s.Pair(t.Context(), PairRequest{Pairing: Pairing{Exchange: "events", TopicPer: perKey}, Namespace: "/", By: by})
+		s.must(err)
+		s.resume, now = table.Resume, now.Add(time.Hour)
+		s.must(s.Delete(t.Context(), "/", "events", false))
+		s.declare("events", Topic)
+		s.expect(want, "events", "order.paid")
+	}
 }

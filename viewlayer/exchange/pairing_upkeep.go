@@ -19,12 +19,21 @@ func (r *Router) creatorOf(p *pairing) *access.Principal {
 	if p.Creator == nil || r.resume == nil {
 		return access.Unrestricted("", p.namespace)
 	}
-	return r.resume(*p.Creator, p.namespace)
+	return r.resume(*p.Creator, p.namespace, "")
+}
+
+// expiresWithToken reports whether a user's pairings lose their permissions when its token expires.
+// An administrator's do not, because an administrator could also create a permanent user.
+func expiresWithToken(by *access.Principal) bool {
+	return by.Identity().Token != nil && !by.HasTag(access.TagAdministrator)
 }
 
 // mayPair is allowPaired without its wait and its line in the log. It takes the exchange's type
 // from the pairing, because the exchange may not exist.
 func (p *pairing) mayPair(by *access.Principal, t *topic.Topic) bool {
+	if expiresWithToken(by) && by.Err() != nil {
+		return false
+	}
 	return by.May(access.Bind|access.Read, access.Topic(t)) && by.May(access.Read|access.Publish, access.Exchange(p.Exchange)) &&
 		(p.Type != Topic || by.MayUseKey(access.Read, p.Exchange, p.binding(t.Name).Key))
 }

@@ -23,7 +23,7 @@ type Options struct {
 	DeadLetters DeadLetters
 	// Resume returns the current permissions of a user who has paired an exchange. If it is nil, they
 	// are unrestricted.
-	Resume func(id access.Identity, vhost string) *access.Principal
+	Resume func(id access.Identity, vhost, clientID string) *access.Principal
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
@@ -46,7 +46,7 @@ type Router struct {
 	gate        publish.Gate
 	deadLetters DeadLetters
 
-	resume   func(access.Identity, string) *access.Principal
+	resume   func(access.Identity, string, string) *access.Principal
 	pairings atomic.Pointer[pairingSet]
 
 	table  atomic.Pointer[table]
