@@ -50,6 +50,8 @@ func TestPairingCoversLaterTopicsAndIsExported(t *testing.T) {
 	admin.AwaitAPI(t, b, "overview", `lacks the paired topic \"order.new\"`)
 	admin.AwaitAPI(t, b, "polylog/exchanges/%2F/events/pairing", `"lacking":["order.new"]`, `{"queues":["shipping"],"ready":0}`)
 
+	admin.LoginSays(t, b, "move billing -to-group billing -topics auto", 0, `topic "order.new", partition 0: continues at offset 1`)
+
 	file := admin.CallAPI(t, b.HTTP, "GET definitions/%2F", ``)
 	must(t, client.ExpectText(file, "the cutover of queue"))
 	admin.LoginSays(t, b, "vhost add copy", 0)
@@ -60,6 +62,7 @@ func TestPairingCoversLaterTopicsAndIsExported(t *testing.T) {
 	admin.LoginSays(t, b, "topic create order.later -vhost copy", 0, "record.key=message-id")
 
 	admin.LoginSays(t, b, "move billing -from-group billing -topics auto", 0)
+	admin.AwaitAPI(t, b, "polylog/exchanges/%2F/events/pairing", `"services":[{"queues":["billing"],"ready":0},`)
 	admin.LoginSays(t, b, "exchange unpair events -dry-run", 0, "would be unpaired")
 	admin.LoginSays(t, b, "exchange unpair events", 0, "from 2 topics", `warning: without the pairing, group "billing"`)
 	client.ExpectFetched(t, b, "order.new", 0, []string{"1"})

@@ -3,10 +3,15 @@ package queue
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
+
+// IsRollbackMark reports whether a rollback has committed an offset with this metadata. The records
+// from that offset on then belong to the queue.
+func IsRollbackMark(metadata string) bool { return strings.HasPrefix(metadata, rollbackMarkPrefix) }
 
 // routeProblems finds the changes of bindings and pairings that a cutover does not cover.
 func (v *View) routeProblems(queue *topic.Topic, state *cutover.State, topics []*topic.Topic) (problems []string) {

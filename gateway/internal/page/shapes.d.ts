@@ -358,7 +358,7 @@ declare namespace Api {
 
   // Clients.
 
-  type ListedGroup = Named & { members: number; lag: number; topics: string[]; behind_rate?: number }
+  type ListedGroup = Named & { members: number; lag: number; missed?: number; topics: string[]; behind_rate?: number }
   type GroupHistory = { lag: number[]; behind_rate?: number }
   type Position = { committed: number; end: number; lag: number; missed?: number }
   type Progress = { topic: string; lag: number; partitions: Position[]; competes?: boolean }

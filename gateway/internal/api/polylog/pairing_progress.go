@@ -88,8 +88,11 @@ func (c *call) addGroupServices(shown *pairingProgress, topics map[topic.ID]*top
 	for _, g := range groups {
 		s := &service{Group: &GroupLag{Name: g.Name, Members: len(g.Members)}}
 		for _, id := range c.topicsOf(&g) {
-			if t := topics[id]; t != nil {
-				p := c.progress(&g, t)
+			t := topics[id]
+			if t == nil {
+				continue
+			}
+			if p := c.progress(&g, t); !p.isRolledBack {
 				s.Topics, s.Group.Lag, s.Group.Missed = append(s.Topics, t.Name), s.Group.Lag+p.Lag, s.Group.Missed+p.Missed
 			}
 		}

@@ -65,6 +65,8 @@ type Progress struct {
 	Partitions []Position `json:"partitions"`
 	// Competes is set for the share group of a queue's name, which has no position of its own.
 	Competes bool `json:"competes,omitempty"`
+
+	isRolledBack bool // a queue has taken over from the stopped group
 }
 
 // Position says how far a group has read a partition.
@@ -89,19 +91,22 @@ func (c *call) topicsOf(g *group.Summary) []topic.ID { return c.Stats.TopicsOfGr
 // each.
 func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
 	committed := slices.Repeat([]int64{-1}, len(t.Shards))
+	isRolledBack := false
 	i, _ := slices.BinarySearchFunc(g.Offsets, t.ID, func(b group.Bookmark, id topic.ID) int {
 		return slices.Compare(b.Topic[:], id[:])
 	})
 	for ; i < len(g.Offsets) && g.Offsets[i].Topic == t.ID; i++ {
 		if _, ok := t.Partition(g.Offsets[i].Partition); ok {
 			committed[g.Offsets[i].Partition] = max(g.Offsets[i].Offset, -1)
+			isRolledBack = isRolledBack || queue.IsRollbackMark(g.Offsets[i].Metadata)
 		}
 	}
 	p := c.progressAt(t, committed)
 	p.Competes = g.Type == group.Share && queue.Competes(t, g.Name)
+	p.isRolledBack = isRolledBack && len(g.Members) == 0
 	// Members may have read more than they have committed. The gaps of compaction are no loss, and
 	// neither are the messages that a moved queue's workers have settled.
-	if len(g.Members) > 0 || g.Type == group.Share || t.Compacts() || t.IsReadOnly() || t.IsQueue() && t.MovedTo == g.Name {
+	if len(g.Members) > 0 || isRolledBack || g.Type == group.Share || t.Compacts() || t.IsReadOnly() || t.IsQueue() && t.MovedTo == g.Name {
 		return p
 	}
 	for i := range p.Partitions {

@@ -163,6 +163,10 @@ function lane(p, protocol, name, offset, lag, word, missed = 0) {
     `div.lane.${protocol}`,
     h('span.reader', badge(protocolNames[protocol], protocol), h('span', name)),
     h('div.track.progress', { style: `--at: ${(100 * share).toFixed(2)}%` }, h('i'), place),
-    h('span.lag', lag > 0 ? [h('strong', number(lag)), ` ${word}`] : missed === 0 && 'up to date', missed > 0 && [' ', badge(`${number(missed)} missed`, 'bad')]),
+    h(
+      'span.lag',
+      lag > 0 ? [h('strong', number(lag)), ` ${word}`] : missed === 0 && 'up to date',
+      missed > 0 && [' ', badge(`${number(missed)} missed`, 'bad')],
+    ),
   )
 }

@@ -84,7 +84,7 @@ function serviceBranch(vhost, { queues, ready, group, topics = [], lacking }, br
  * @param {Child} content
  */
 const branch = (look, label, content) =>
-  h(`li.${look}`, h('div.branch', h('span.label', label), h('div.path', content)))
+  h(`li.${look}`, h('div.branch', h('span.label', h('small', label)), h('div.path', content)))
 
 /**
  * Links to one topic or queue, or folds several into their count.

@@ -40,7 +40,12 @@ export async function groupsView() {
             ),
         },
         { title: 'Members', sort: 'members', look: 'number', cell: g => number(g.members) },
-        { title: 'Lag', sort: 'lag', look: 'number', cell: g => [number(g.lag), missed(g), growth(g) && h('small', growth(g))] },
+        {
+          title: 'Lag',
+          sort: 'lag',
+          look: 'number',
+          cell: g => [number(g.lag), missed(g), growth(g) && h('small', growth(g))],
+        },
       ],
     }),
   ]
