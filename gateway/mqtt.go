@@ -27,7 +27,7 @@ func mqttOptions(c *config.Config) mqtt.Options {
 // sessionOptions is what the configuration says of MQTT's sessions.
 func sessionOptions(c *config.Config) session.Options {
 	m := &c.MQTT
-	return session.Options{Node: c.Node, DeniedFilters: m.DeniedFilters, Rules: m.Rules, Limits: session.Limits{
+	return session.Options{Node: c.Node, DeniedFilters: m.DeniedFilters, Rules: m.Rules, EraseAfter: c.Storage.EraseAfter, Limits: session.Limits{
 		InFlight: m.InFlight, Subscriptions: m.Subscriptions, QoS0Backlog: m.QoS0Backlog, Partitions: m.Partitions,
 		Sessions: m.Sessions, Retained: m.Retained,
 		Backlog: session.Backlog{Time: m.BacklogTime, Bytes: m.BacklogBytes, Records: m.BacklogRecords},

@@ -31,6 +31,7 @@ type testCluster struct {
 	bucket   bucket.Bucket
 	restored epoch.RestorePoint
 	fault    func(vfs.Op) error // of all disks; may be nil
+	change   func(*Options)     // at the next start; may be nil
 }
 
 // coldCache is the cache of a node with a bucket.
@@ -71,6 +72,9 @@ func (c *testCluster) start() {
 		}
 		o.Router, err = exchange.Open(c.t.Context(), exchange.Options{Topics: o.Topics, NewID: newID})
 		must(c.t, err)
+		if c.change != nil {
+			c.change(&o)
+		}
 		v := Open(o)
 		ctx, cancel := context.WithCancel(context.Background())
 		n.View, n.stop = v, sync.OnceFunc(func() {

@@ -12,9 +12,10 @@ func TestSessionsCrossAGapInOneStep(t *testing.T) {
 	t.Parallel()
 	for limit, want := range map[int]string{0: "[1 2 3]", 3: "[1 2 3]", 2: "[2 3]"} {
 		synctest.Test(t, func(t *testing.T) {
-			n := newTestCluster(t, 1, nil).nodes[0]
-			synctest.Wait()
-			n.opts.Limits.Backlog.Records = limit
+			cluster := newTestCluster(t, 1, nil)
+			cluster.change = func(o *Options) { o.Limits.Backlog.Records = limit }
+			cluster.crash(nil)
+			n := cluster.nodes[0]
 			source, filters := n.connect("source", 0, 0), []string{"#", "site/x", "$share/g/site/x"}
 			source.publish(reading("site/x", 0, 1))
 			for _, filter := range filters {

@@ -121,9 +121,10 @@ type retainedPass struct {
 }
 
 // sweepRetained removes the expired ones among the next retained messages, so that they do not use
-// up the limit. It has to read each message, and so waits until half of the limit is used.
+// up the limit. It has to read each message, and so waits until half of the limit is used, unless
+// expired messages must be erased.
 func (v *View) sweepRetained() error {
-	if 2*v.retainedCount() < v.opts.Limits.Retained {
+	if v.opts.EraseAfter <= 0 && 2*v.retainedCount() < v.opts.Limits.Retained {
 		return nil
 	}
 	names := v.nextToSweep()
@@ -131,6 +132,14 @@ func (v *View) sweepRetained() error {
 		_, err := v.retained(unscoped(names[i]))
 		return err
 	})
+}
+
+// retainedPause returns the time between two passes. It leaves most of a deadline to the log.
+func (v *View) retainedPause() time.Duration {
+	if v.opts.EraseAfter > 0 {
+		return min(v.opts.EraseAfter/6, retainedPassPause)
+	}
+	return retainedPassPause
 }
 
 func (v *View) nextToSweep() (names []string) {
@@ -141,7 +150,7 @@ func (v *View) nextToSweep() (names []string) {
 		key, value, _ := v.store.Seek(retainedPrefix + p.from)
 		name, ok := strings.CutPrefix(key, retainedPrefix)
 		if !ok {
-			p.from, p.resume = "", now+retainedPassPause.Milliseconds()
+			p.from, p.resume = "", now+v.retainedPause().Milliseconds()
 			break
 		}
 		names, p.from = append(names, name), name+"\x00"

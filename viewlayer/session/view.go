@@ -34,6 +34,9 @@ type Options struct {
 	Rules []Rule
 	// Restored is where subscriptions begin that a restore may have lost (restore_subscribe.go).
 	Restored epoch.RestorePoint
+	// EraseAfter is logstore.Options.EraseAfter. If it is above 0, Sweep deletes expired retained
+	// messages however few there are.
+	EraseAfter time.Duration
 
 	// Node and Epoch name this process in its cluster, and Dead tells whether another's epoch has
 	// ended. A node that is alone leaves Epoch and Dead zero.
