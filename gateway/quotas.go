@@ -48,9 +48,7 @@ func (g *Gateway) findFullQuotas(l *problemList) {
 			}
 			facts := problem.Facts{Vhost: name, Detail: fmt.Sprintf("%s (%d of %d)", u.Name, u.Used, u.Limit)}
 			if u.Name == vhostquota.Bytes.LimitName() {
-				sizes := quota.TopicBytes()
-				topic, _ := largest(slices.Sorted(maps.Keys(sizes)), func(topic string) int64 { return sizes[topic] })
-				facts.Detail += fmt.Sprintf(". Its largest queue or topic is %q", topic)
+				facts.Detail += g.largestPart(name, u.Used)
 			}
 			if u.State == vhostquota.StateReached {
 				l.report("quota-reached", facts)
@@ -59,6 +57,23 @@ func (g *Gateway) findFullQuotas(l *problemList) {
 			}
 		}
 	}
+}
+
+// largestPart returns a sentence that says what takes the most of a vhost's stored bytes.
+func (g *Gateway) largestPart(vhost string, bytes int64) string {
+	sizes := g.quotaOf(vhost).TopicBytes()
+	name, most := largest(slices.Sorted(maps.Keys(sizes)), func(name string) int64 { return sizes[name] })
+	for _, size := range sizes {
+		bytes -= size
+	}
+	if bytes > most {
+		return ". Delayed or retained messages take the most"
+	}
+	text := fmt.Sprintf(". Its largest queue or topic is %q", name)
+	if t, err := g.views.topics.Find(vhost, name); err == nil && t.Compacts() {
+		text += ", which a lower max.compaction.lag.ms may shrink"
+	}
+	return text
 }
 
 func largest(names []string, size func(string) int64) (name string, most int64) {

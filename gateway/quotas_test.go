@@ -4,8 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/eclipse/paho.golang/paho"
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -41,5 +43,18 @@ func TestAPublisherAtItsQuotaReleasesMemoryThatOthersWaitFor(t *testing.T) {
 	seed.Await(t, "the publisher is disconnected", func() bool { return len(closed) > 0 })
 	if e := <-closed; e.Code != amqp091.ResourceError || !strings.Contains(e.Reason, "max-storage-bytes") {
 		t.Errorf("the publisher got %v", e)
+	}
+}
+
+func TestRetainedMessagesCountAndCanBeClearedAtTheQuota(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.manage("PUT", "vhost-limits/%2F/max-storage-bytes", `{"value":15000}`)
+	device := b.connectMQTT(&paho.Connect{CleanStart: true}, "")
+	for _, size := range []int{10_000, 0} {
+		_, err := device.Publish(t.Context(), &paho.Publish{Topic: "state", QoS: 1, Retain: true, Payload: make([]byte, size)})
+		b.must(err)
+		seed.Await(t, "the usage is the topic's record and the retained copy", func() bool {
+			return b.quotaOf("/").Measure(t.Context(), vhostquota.Bytes)/1000 == int64(10+size/1000)
+		})
 	}
 }

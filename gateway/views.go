@@ -136,6 +136,8 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	g.openTransactions()
 	g.openDelays()
 	g.openSessions()
+	usage := v.topics.Quotas()
+	usage.OtherBytes = append(usage.OtherBytes, (&delay.Usage{Topics: v.topics}).Bytes, v.sessions.RetainedBytes)
 	v.attachReaders()
 	v.topics.AttachOvertaken(v.sessions.CountOvertaken)
 	g.publishLeftWills(ctx)

@@ -1,21 +1,57 @@
 package logstore
 
-import "context"
+import (
+	"context"
+	"math"
+
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/segment"
+)
 
 // LocalSpan returns the bytes on the disk of the batches that have live records and begin in a
-// range. It stops after most batches, and end is where the next call continues. It reads
-// indexes only. Errors are those of Read.
-func (s *Store) LocalSpan(ctx context.Context, sh Shard, r Range, most int) (bytes, end int64, batches int, err error) {
-	end = r.To
-	err = s.walkShard(ctx, sh, max(r.From, s.Floor(sh)), func(b *located) bool {
-		if b.Base >= r.To || batches == most {
-			end = min(b.Base, r.To)
-			return false
+// range. It stops after most batches, and end is where the next call continues. With prorates, a
+// partly deleted batch counts by its share of live records, which costs a read of its header.
+// Otherwise only indexes are read. Errors are those of Read.
+func (s *Store) LocalSpan(ctx context.Context, sh Shard, r Range, most int, prorates bool) (bytes, end int64, batches int, err error) {
+	var buf Buffer
+	for from := max(r.From, s.Floor(sh)); from < r.To && ctx.Err() == nil; {
+		st, err := s.locateAgain(sh, from, math.MaxInt, false, &buf)
+		if err != nil || st.name == "" {
+			return bytes, r.To, batches, err
 		}
-		if b.Base >= r.From && !b.remote {
-			bytes, batches = bytes+int64(b.Size), batches+1
+		for i := range buf.items {
+			b := &buf.items[i]
+			switch {
+			case b.Base >= r.To || batches == most:
+				return bytes, min(b.Base, r.To), batches, nil
+			case b.Base < r.From:
+				continue
+			case prorates && !b.whole && !isStub(b.Loc):
+				bytes += s.liveShare(st.name, &b.Loc, buf.runs[b.from:b.to])
+			default:
+				bytes += int64(b.Size)
+			}
+			batches++
 		}
-		return true
-	})
-	return bytes, end, batches, err
+		from = max(from, st.end)
+	}
+	return bytes, r.To, batches, ctx.Err()
+}
+
+// liveShare returns the bytes that the live runs of a batch would have if its records were of equal
+// size. Only the header tells how many records the cleaner has left. An unreadable batch counts
+// whole, because readers and the scrub report damage.
+func (s *Store) liveShare(file string, l *segment.Loc, runs []Range) int64 {
+	var raw [record.HeaderSize]byte
+	if segment.ReadFull(cachedReader{s.files, file}, raw[:], int64(l.Pos)) != nil {
+		return int64(l.Size)
+	}
+	var live int64
+	for _, r := range runs {
+		live += r.To - r.From
+	}
+	if h, err := record.ParseHeader(raw[:]); err == nil && live < int64(h.Count) {
+		return int64(l.Size) * live / int64(h.Count)
+	}
+	return int64(l.Size)
 }

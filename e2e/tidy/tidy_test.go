@@ -509,6 +509,7 @@ var logCalls = []callRule{
 		"viewlayer/internal/partition",
 		"viewlayer/delay/namespace.go",   // envelopes
 		"viewlayer/delay/step.go",        // envelopes
+		"viewlayer/delay/usage.go",       // envelopes
 		"viewlayer/delay/waiting.go",     // envelopes
 		"viewlayer/queue/node_reap.go",   // the index topic
 		"viewlayer/producer/producer.go", // reads only batch headers

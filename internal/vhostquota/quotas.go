@@ -13,6 +13,7 @@
 package vhostquota
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"time"
@@ -39,7 +40,7 @@ const (
 )
 
 var quotaTable = [Shards]struct{ limit, remedy string }{
-	Bytes:      {"max-storage-bytes", "consume or delete messages"},
+	Bytes:      {"max-storage-bytes", "consume, delete or compact messages"},
 	Topics:     {"max-topics", "delete unused topics"},
 	Partitions: {"max-partitions", "delete unused topics"},
 	Groups:     {"max-groups", "delete unused groups"},
@@ -75,6 +76,8 @@ type Quotas struct {
 	Count [resources]func(vhost string) int64
 	// EachShard calls a function for each shard that holds messages of a vhost.
 	EachShard func(vhost string, f func(topic string, sh logstore.Shard))
+	// OtherBytes has a function for each kind of message that is stored outside of those shards.
+	OtherBytes []func(ctx context.Context, vhost string) int64
 
 	store *logstore.Store
 	now   func() time.Time

@@ -104,3 +104,16 @@ func TestABurstStopsAtTheQuotaAndConsumedBytesDoNotCount(t *testing.T) {
 		t.Errorf("after a deletion, with a clock that was set back: %v", err)
 	}
 }
+
+func TestDeletedRecordsOfALiveBatchDoNotCount(t *testing.T) {
+	f, b := newFixture(t, 50_000), record.NewBuilder()
+	for range 100 {
+		b.Append(0, nil, make([]byte, 1000), nil)
+	}
+	batch, _ := b.Build()
+	f.commit(logstore.AppendBatch(f.shard, batch))
+	f.commit(logstore.TrimBefore(f.shard, 50), logstore.Delete(f.shard, logstore.Range{From: 55, To: 95}))
+	if got, want := f.Measure(t.Context(), Bytes), int64(batch.Len()/10); got != want {
+		t.Errorf("measured %d bytes, want %d", got, want)
+	}
+}

@@ -23,14 +23,22 @@ const (
 
 // storage measures the bytes of a vhost. Only one goroutine calls measure at a time.
 type storage struct {
-	shards  map[logstore.Shard]*shardSize // without the empty shards
-	round   int
-	byTopic atomic.Pointer[map[string]int64]
+	shards   map[logstore.Shard]*shardSize // without the empty shards
+	round    int
+	hasQuota bool
+	byTopic  atomic.Pointer[map[string]int64]
 }
 
 func (s *storage) measure(ctx context.Context, v Vhost) (sum int64) {
-	if s.shards == nil {
-		s.shards = map[logstore.Shard]*shardSize{}
+	// Only a quota is worth reading more than indexes.
+	_, hasQuota := v.Limit(Bytes)
+	if s.shards == nil || hasQuota != s.hasQuota {
+		s.shards, s.hasQuota = map[logstore.Shard]*shardSize{}, hasQuota
+	}
+	if hasQuota {
+		for _, measure := range v.q.OtherBytes {
+			sum += measure(ctx, v.name) // first, so that a message that reaches its queue is not missed
+		}
 	}
 	s.round++
 	byTopic, now := map[string]int64{}, v.q.now()
@@ -40,7 +48,7 @@ func (s *storage) measure(ctx context.Context, v Vhost) (sum int64) {
 		}
 		size := s.shards[sh]
 		if size == nil {
-			size = &shardSize{store: v.q.store, shard: sh}
+			size = &shardSize{store: v.q.store, shard: sh, prorates: hasQuota}
 			s.shards[sh] = size
 		}
 		size.round = s.round
@@ -57,11 +65,12 @@ func (s *storage) measure(ctx context.Context, v Vhost) (sum int64) {
 
 // shardSize has the spans of one shard, in ascending order. They cover all live records below end.
 type shardSize struct {
-	store *logstore.Store
-	shard logstore.Shard
-	spans []span
-	end   int64
-	round int // of storage, when the shard was last seen
+	store    *logstore.Store
+	shard    logstore.Shard
+	prorates bool // see LocalSpan
+	spans    []span
+	end      int64
+	round    int // of storage, when the shard was last seen
 }
 
 // span is a range of whole batches.
@@ -81,7 +90,7 @@ func (s *shardSize) measure(ctx context.Context, now time.Time) (bytes int64) {
 		live := s.liveIn(p.Range, floor)
 		isCurrent := live == p.live && (live == p.To-p.From || now.Sub(p.at) < thinnedAfter)
 		if live > 0 && !isCurrent {
-			if size, _, batches, err := s.store.LocalSpan(ctx, s.shard, p.Range, spanBatches); err == nil {
+			if size, _, batches, err := s.store.LocalSpan(ctx, s.shard, p.Range, spanBatches, s.prorates); err == nil {
 				p = span{p.Range, live, size, batches, now}
 			}
 		}
@@ -92,7 +101,7 @@ func (s *shardSize) measure(ctx context.Context, now time.Time) (bytes int64) {
 	for _, next, _ := s.store.Bounds(s.shard); s.end < next; {
 		r := logstore.Range{From: s.end, To: next}
 		before := s.liveIn(r, floor)
-		size, end, batches, err := s.store.LocalSpan(ctx, s.shard, r, spanBatches)
+		size, end, batches, err := s.store.LocalSpan(ctx, s.shard, r, spanBatches, s.prorates)
 		if err != nil {
 			break
 		}

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"strings"
 	"sync"
 	"time"
@@ -66,6 +67,30 @@ func (v *View) countPersistent(namespace string) (n int64) {
 		return true
 	})
 	return n
+}
+
+// RetainedBytes returns the size of a namespace's retained messages.
+func (v *View) RetainedBytes(ctx context.Context, namespace string) (sum int64) {
+	v.store.Scan(retainedPrefix+scoped(namespace, ""), func(key string, value []byte) bool {
+		if len(value) > 0 {
+			sum += int64(len(value))
+		} else if sh, exists := v.largeShard(key[len(retainedPrefix):]); exists {
+			size, _ := v.store.LocalSize(ctx, sh) // it was just deleted, or the store reports the damage
+			sum += size
+		}
+		return true
+	})
+	return sum
+}
+
+// clearsRetained reports whether the only packet deletes a retained message. That must be possible
+// at the storage quota. Publish splits refused packets until each is alone.
+func (v *View) clearsRetained(namespace string, packets []Incoming) bool {
+	if len(packets) != 1 || !packets[0].Message.Retain || len(packets[0].Message.Payload) > 0 {
+		return false
+	}
+	_, exists := v.store.Get(retainedPrefix + scoped(namespace, string(packets[0].Message.Topic)))
+	return exists
 }
 
 // checkRetained returns ErrRetained if the transaction would add retained topics beyond the limit.
