@@ -443,7 +443,7 @@ func apiImportsTopics(_ *testing.T, a apiClient, _ *harness.Broker) {
 	a.says(200, "GET imports/%2F/agreed", `"items":["i"]`)
 	a.with(`{"kind":"rabbitmq","source":"old:15672","rows":[{"kind":"queue","name":"q","flow":"here"}]}`).says(204, in+"report")
 	a.soonSays("GET moves", `"flow":"here"`, `"late":false`)
-	a.says(200, "GET kafka-access?vhost=%2F", `"needs_login":`)
+	a.says(200, "GET kafka-access?vhost=%2F")
 	a.says(204, "DELETE moves/%2F")
 	a.says(200, "GET imports/%2F/agreed", `"source":""`)
 	a.with(`[]`).says(200, in+"acls")

@@ -37,7 +37,7 @@ func appendRecord(t *testing.T, s *logstore.Store, sh logstore.Shard, at time.Ti
 func wantFigures(t *testing.T, text string) {
 	t.Helper()
 	for _, d := range metrics.Table() {
-		if strings.HasPrefix(d.Name, "polylog_cluster_") {
+		if strings.HasPrefix(d.Name, "polylog_cluster_") || slices.Contains(d.Labels, "peer") {
 			continue // this node is alone; the end-to-end tests have others
 		}
 		if strings.HasPrefix(d.Name, "polylog_tls_") {
