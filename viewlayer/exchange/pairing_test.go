@@ -57,6 +57,18 @@ func (s *stand) expectProblems(want ...string) {
 	}
 }
 
+// tokenUser has all permissions, by a token that expires a minute from now.
+func (s *stand) tokenUser(tag string, now *time.Time) *access.Principal {
+	table, err := access.Open(access.Options{Store: s.store, Vhosts: []string{"/"}, Now: func() time.Time { return *now }})
+	s.must(err)
+	token := &access.Token{Expires: now.Add(time.Minute), Tags: []string{tag}}
+	for _, permission := range []string{"configure", "write", "read"} {
+		token.Scopes = append(token.Scopes, access.Scope{Permission: permission, Vhost: "*", Name: "*"})
+	}
+	s.resume = table.Resume
+	return table.Principal(access.Identity{Name: access.TokenPrefix + "ann", Token: token}, "/", "")
+}
+
 // newShop has the topic exchange "events" with the queue "billing".
 func newShop(t *testing.T) (*stand, *topic.Topic) {
 	s := newStand(t)
@@ -186,7 +198,7 @@ func TestAdoptionDeletionAndUnpairingDisconnectTopics(t *testing.T) {
 		t.Errorf("the queue has %v, and the incidents are %v", adopted.Config, all)
 	}
 	s.must(s.topics.Delete(t.Context(), s.add(kafkaSpec("order.deleted"))))
-	topics, err := s.Unpair(t.Context(), access.Unrestricted("", "/"), "events", false)
+	topics, err := s.Unpair(t.Context(), s.tokenUser(access.TagAdministrator, new(time.Now())), "events", false)
 	s.must(err)
 	s.expect("billing", "events", "order.paid")
 	if len(topics) != 1 || topics[0].Latest().IsRouted() || s.add(kafkaSpec("order.later")).IsRouted() || s.stored(pairedPrefix) > 0 {
@@ -249,16 +261,10 @@ func TestOnlyAnAdministratorsPairingOutlivesItsToken(t *testing.T) {
 	for tag, want := range map[string]string{access.TagAdministrator: "order.paid", access.TagManagement: ""} {
 		s, _ := newShop(t)
 		now := time.Now()
-		table, err := access.Open(access.Options{Store: s.store, Vhosts: []string{"/"}, Now: func() time.Time { return now }})
+		by := s.tokenUser(tag, &now)
+		_, err := s.Pair(t.Context(), PairRequest{Pairing: Pairing{Exchange: "events", TopicPer: perKey}, Namespace: "/", By: by})
 		s.must(err)
-		token := &access.Token{Expires: now.Add(time.Minute), Tags: []string{tag}}
-		for _, permission := range []string{"configure", "write", "read"} {
-			token.Scopes = append(token.Scopes, access.Scope{Permission: permission, Vhost: "*", Name: "*"})
-		}
-		by := table.Principal(access.Identity{Name: access.TokenPrefix + "ann", Token: token}, "/", "")
-		_, err = s.Pair(t.Context(), PairRequest{Pairing: Pairing{Exchange: "events", TopicPer: perKey}, Namespace: "/", By: by})
-		s.must(err)
-		s.resume, now = table.Resume, now.Add(time.Hour)
+		now = now.Add(time.Hour)
 		s.must(s.Delete(t.Context(), "/", "events", false))
 		s.declare("events", Topic)
 		s.expect(want, "events", "order.paid")
