@@ -20,13 +20,22 @@ type syncSample struct {
 func (s *syncSample) next(st *Status, stream *jetstream.StreamInfo, embedded bool) *syncSample {
 	before := cmp.Or(s, &syncSample{})
 	next, missing := &syncSample{map[string]uint64{}, before.holders}, nodeQuorum(st.Members).missing
+	unplaced := 0 // copies that no member holds, as after the loss of a disk
 	if embedded && hasLeader(stream) {
-		next.holders = st.Order.Holders
+		next.holders = slices.DeleteFunc(slices.Clone(st.Order.Holders), func(name string) bool {
+			return !slices.ContainsFunc(st.Members, func(m MemberStatus) bool { return m.Name == name })
+		})
+		if len(st.Order.Holders) > 0 { // a stream outside a NATS cluster names none
+			unplaced = meantCopies(&stream.Config) - len(next.holders)
+		}
 	}
 	for _, m := range st.Members {
 		isBehind := slices.Contains(st.Order.Behind, m.Server)
 		if !hasLeader(stream) {
 			isBehind = !before.has(m.Member)
+		} else if unplaced > 0 && !slices.Contains(next.holders, m.Name) {
+			// Some member has yet to receive the copy, so this one counts as a holder that is behind.
+			isBehind, unplaced, next.holders = true, unplaced-1, append(next.holders, m.Name)
 		}
 		if !slices.Contains(missing, m.Name) && !(embedded && isBehind) {
 			next.inSync[m.Name] = m.Epoch

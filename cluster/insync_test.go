@@ -32,3 +32,19 @@ func TestALiveMemberIsInSyncOnlyWithACurrentCopy(t *testing.T) {
 		t.Error("a member that has restarted since the sample is in sync")
 	}
 }
+
+func TestAReplacedMemberIsOutOfSyncUntilItHoldsACopy(t *testing.T) {
+	t.Parallel()
+	var st Status
+	for _, name := range []string{"n1", "n2", "n3"} {
+		st.Members = append(st.Members, MemberStatus{Member: Member{Name: name, Server: name + "-new", Live: true}})
+	}
+	stream := &jetstream.StreamInfo{Config: jetstream.StreamConfig{Replicas: 3}}
+	for i, holders := range [][]string{{"n1", "n2", "n3"}, {"n1", "n2", "n3-old"}, {"n1", "n2"}} {
+		st.Order.Holders = holders
+		s := new(syncSample).next(&st, stream, true)
+		if len(s.holders) != 3 || s.holders[2] != "n3" || !s.has(st.Members[0].Member) || s.has(st.Members[2].Member) != (i == 0) {
+			t.Errorf("the holders %v give %+v", holders, s)
+		}
+	}
+}
