@@ -21,14 +21,17 @@ import (
 type source struct {
 	// Explicit means that a Kafka client has set the value, or that it overrides an imported default.
 	Explicit bool `json:"explicit,omitempty"`
-	// Fallback is the inherited value, which a Reset of the explicit value restores. It may be nil.
+	// Fallback is the inherited value, which every Reset restores. It may be nil.
 	Fallback *string `json:"fallback,omitempty"`
 	// Imported means that Fallback is a default of the broker that the topic was imported from.
 	Imported bool `json:"imported,omitempty"`
 }
 
-func (s source) isOverride() bool        { return s.Explicit && s.Fallback != nil }
-func (s source) isImportedDefault() bool { return s.Imported && !s.Explicit }
+// retentionSettings decide which records a topic keeps. On an imported topic they count as
+// inherited unless a note says otherwise, because imports before revision 9 left no notes.
+var retentionSettings = []string{
+	ConfigRetentionMillis, ConfigRetentionBytes, ConfigCleanupPolicy, ConfigDeleteRetention, ConfigMinCompactionLag,
+}
 
 // recordsSources reports whether the cluster can note that a Kafka client has set a setting.
 func (t *Topic) recordsSources() bool {
@@ -45,8 +48,9 @@ func (t *Topic) IsExplicit(name string) bool {
 	if s, noted := t.notes.Sources[name]; noted {
 		return s.Explicit
 	}
+	mayBeImported := t.hasSource && slices.Contains(retentionSettings, name)
 	// While nothing can be noted, a tool would set an inherited setting again on each of its passes.
-	return !t.recordsSources() || !t.IsDeclared() && !IsOwnSetting(name)
+	return !t.recordsSources() || !t.IsDeclared() && !IsOwnSetting(name) && !mayBeImported
 }
 
 // Inherited returns the value that a setting has without its explicit value. ok is false if the
@@ -64,24 +68,16 @@ func (t *Topic) Inherited(name string) (value string, ok bool) {
 
 // reset applies a Reset to a copy of the topic's own settings.
 func (t *Topic) reset(config map[string]string, name string) {
-	if s := t.notes.Sources[name]; s.isOverride() {
+	if s := t.notes.Sources[name]; s.Fallback != nil {
 		config[name] = *s.Fallback
 	} else {
 		delete(config, name)
 	}
 }
 
-// AlterByKafka is Alter for a Kafka client. The settings that it sets become explicit. As on the
-// source broker, resetting an imported default has no effect.
+// AlterByKafka is Alter for a Kafka client. The settings that it sets become explicit.
 func (c *Catalog) AlterByKafka(ctx context.Context, t *Topic, changes []Change) error {
 	return c.alter(ctx, t, changes, true)
-}
-
-// sparingImported returns the changes without those that would remove an imported default.
-func (t *Topic) sparingImported(changes []Change) []Change {
-	return slices.DeleteFunc(slices.Clone(changes), func(c Change) bool {
-		return c.Op == Reset && t.notes.Sources[c.Name].isImportedDefault()
-	})
 }
 
 // notesAfter returns the topic's notes after changes that result in the settings config.
@@ -96,13 +92,15 @@ func (t *Topic) notesAfter(changes []Change, config map[string]string, byKafka b
 			s = source{}
 		case s.Imported:
 			s.Explicit = c.Op != Reset && (s.Explicit || byKafka || s.Fallback == nil || after != *s.Fallback)
+		case c.Op == Reset && (t.IsDeclared() || !IsOwnSetting(c.Name)):
+			s.Explicit = false // Fallback stays, or a repeated request would shorten the retention
 		case c.Op == Reset, !byKafka && wasSet && after != before:
 			s = source{}
 		case byKafka && !s.Explicit && t.recordsSources():
 			s.Explicit = true
 			// A client that repeats the value of a command takes the setting over. A queue's value
 			// may be an argument, which its application still declares.
-			if wasSet && (t.IsDeclared() || IsOwnSetting(c.Name) && after != before) {
+			if wasSet && (t.IsDeclared() || !t.IsExplicit(c.Name) && after != before) {
 				s.Fallback = &before
 			}
 		}

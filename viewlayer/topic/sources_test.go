@@ -24,10 +24,12 @@ func TestSourceFollowsWhoChangedTheSetting(t *testing.T) {
 		{plain, retention, "command 9 9*, kafka 1 1*, kafka - -, command 2 2*, replace - -"},
 		{plain, route, "command a a, replace - a, kafka b b*, kafka c c*, kafka - a, kafka - -"},
 		{plain, route, "command a a, kafka a a*, command a a*, kafka - -, kafka a a*, command b b"},
-		{Spec{Config: policy}, retention, "replace - 9, kafka 9 9*, kafka 1 1*, replace - 9, replace - 9, kafka - -"},
+		{Spec{Config: policy}, retention, "replace - 9, kafka 9 9*, kafka 1 1*, replace - 9, replace - 9, kafka - 9"},
+		{Spec{Config: policy}, retention, "kafka - -"},
+		{plain, retention, "command 9 9*, old-import - 9, replace - 9, kafka 1 1*, kafka - 9, kafka - 9"},
 		{Spec{Imposed: &Imposed{Defaults: policy}}, retention, "replace - 9, kafka 1 1*, kafka - 9, kafka - 9"},
 		{plain, retention, "import 9 9, replace - 9, kafka 1 1*, kafka - 9, kafka - 9, kafka 9 9*, replace - 9"},
-		{plain, retention, "import 9 9, import 8 8, command 1 1*, command - 8, command - -"},
+		{plain, retention, "import 9 9, import 8 8, command 1 1*, command - 8, command - 8"},
 		{plain, retention, "kafka 1 1*, adopt 1 1*"},
 		{plain, retention, "kafka 1 1*, adopt 2 2"},
 	} {
@@ -52,6 +54,8 @@ func TestSourceFollowsWhoChangedTheSetting(t *testing.T) {
 				err = topics.AlterByKafka(ctx, tp, tp.Replacing(nil))
 			case "import":
 				err = cmp.Or(topics.NoteImport(ctx, tp, 2, nil, config), topics.Alter(ctx, tp, changes))
+			case "old-import":
+				err = topics.BeginImport(ctx, tp, "source")
 			case "adopt":
 				_, err = topics.Adopt(ctx, tp, Spec{Name: "t", Config: config})
 			}

@@ -35,7 +35,7 @@ func (c *call) noteSources(t *topic.Topic, wish *importapi.Topic, copied map[str
 func (c *call) toolWarnings(wish *importapi.Topic) (warnings []string) {
 	if obstacle := upgrade.Obstacle(c.Store, revision.SettingSources); obstacle != "" && len(wish.Defaults) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the source's default retention becomes a setting of each topic, which Terraform "+
-			"and topic operators remove: declare it in their files, or finish the import once %s", obstacle))
+			"and topic operators remove: declare it in their files, or pause them until %s", obstacle))
 	}
 	if wish.ChecksVhost && !c.ProtectsQueues {
 		if hasQueues, _ := c.Topics.HasDeclared(c.Vhost, 1); hasQueues { // the advice is optional
