@@ -48,7 +48,7 @@ var managedObjects = []managed{
 	{request: "PUT queues/shop/jobs", body: `{"durable":true}`, fields: `{"type":"quorum","arguments":{"x-queue-type":"quorum"}}`},
 	{request: "POST bindings/%2F/e/tf-in/e/tf-out", body: `{"routing_key":"a.#","arguments":{}}`},
 	{request: "POST bindings/%2F/e/tf-out/q/tf-quorum", body: `{"routing_key":"","arguments":{"x-match":"any","size":2}}`},
-	{request: "PUT parameters/federation-upstream/shop/old", body: `{"value":{"uri":"amqp://127.0.0.1:1","ack-mode":"on-confirm","max-hops":2,"expires":60000}}`},
+	{request: "PUT parameters/federation-upstream/shop/old", body: `{"value":{"uri":"amqp://127.0.0.1:1","ack-mode":"on-confirm","max-hops":1,"expires":60000}}`},
 	{request: "PUT parameters/shovel/shop/copy", body: `{"value":{"src-protocol":"amqp091","src-uri":"amqp:///shop","src-queue":"jobs",
 		"dest-protocol":"amqp091","dest-uri":"amqp:///shop","dest-exchange":"amq.fanout","ack-mode":"on-confirm","reconnect-delay":5}}`},
 }
@@ -135,7 +135,7 @@ func TestManagedObjectsAreReadBackAsWritten(t *testing.T) {
 			}
 			must(t, b.Kill())
 			if size == 1 {
-				must(t, b.Restart())
+				must(t, b.Start())
 			}
 			expectManaged(t, "after a crash", other.HTTP, objects...)
 		})
