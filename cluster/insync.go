@@ -34,7 +34,7 @@ func (s *syncSample) next(st *Status, stream *jetstream.StreamInfo, embedded boo
 		if !hasLeader(stream) {
 			isBehind = !before.has(m.Member)
 		} else if unplaced > 0 && !slices.Contains(next.holders, m.Name) {
-			// Some member has yet to receive the copy, so this one counts as a holder that is behind.
+			// Until the copy is placed, this member counts as a holder that is behind.
 			isBehind, unplaced, next.holders = true, unplaced-1, append(next.holders, m.Name)
 		}
 		if !slices.Contains(missing, m.Name) && !(embedded && isBehind) {
