@@ -170,3 +170,16 @@ func TestADeclarationOfATopicIsRefusedIfItCannotBeReadBack(t *testing.T) {
 		admin.CallAPI(t, b.HTTP, "DELETE queues/%2F/orders", ``)
 	}
 }
+
+func TestAnAdoptionKeepsTheManagedDeclaration(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b := harness.Start(t, harness.Options{Alone: true})
+	client.CreateTopic(t, b, "orders", 1)
+	declared := managedQueue("orders", "")
+	applyManaged(t, b.HTTP, declared)
+	admin.LoginSays(t, b, "group reset billing orders -to 0", 0)
+	admin.LoginSays(t, b, "move orders -from-group billing", 0)
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders", amqp.Table{"x-queue-type": "quorum"})
+	expectManaged(t, "after the adoption", b.HTTP, declared, managed{request: declared.request, fields: `{"type":"quorum"}`})
+}

@@ -13,7 +13,7 @@ import (
 // Tools such as Terraform read a declaration back, and delete the queue if the arguments differ.
 // A Kafka topic has no arguments, but accepts some, such as x-queue-type. So does a queue that was
 // declared without any. The first declaration through the management API is therefore stored next
-// to such a topic. Applications' declarations are not, because they must not change the response.
+// to such a topic. Applications' declarations never change the response, even if they adopt it.
 //
 // The key needs no revision: it affects no message, and older releases ignore it.
 
@@ -93,16 +93,13 @@ func (v *View) AsManaged(t *topic.Topic, d Description) (Description, error) {
 		return d, err
 	}
 	d.Arguments = args
-	if kind, named := args.Get(argType); named && isClassic(kind) {
+	if kind, named := args.Get(argType); named && isClassic(kind) && t.Arguments == nil {
 		d.Type = "classic"
 	}
 	return d, nil
 }
 
 func (v *View) managedArguments(t *topic.Topic) (args message.Table, stored bool, err error) {
-	if t.Arguments != nil {
-		return args, false, nil
-	}
 	value, stored := v.store.Get(ofTopic(managedPrefix, t.ID))
 	if stored {
 		if args, _, err = message.ParseTable(value); err != nil {
