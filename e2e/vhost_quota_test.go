@@ -215,7 +215,7 @@ func TestARetentionCapDeletesRecordsAndSparesUnsettledMessages(t *testing.T) {
 	client.PublishConfirmed(t, conn, "audit", "settled")
 	client.PublishConfirmed(t, conn, "audit", "unsettled")
 	must(t, client.Get(t, ch, "audit").Ack(false))
-	admin.LoginSays(t, b, "policy set -operator cap events|audit max-retention-ms=1", 0, "set the policy cap")
+	admin.LoginSays(t, b, "policy set -operator cap events|audit max-retention-ms=1", 0, "also deletes old records", "set the policy cap")
 	admin.LoginSays(t, b, "policy explain events", 0, "max-retention-ms 1 operator policy cap")
 	await(t, "the cap to apply", func() error {
 		var firsts []int64
@@ -226,4 +226,33 @@ func TestARetentionCapDeletesRecordsAndSparesUnsettledMessages(t *testing.T) {
 		return client.ExpectText(fmt.Sprint(firsts), "[1 1 0]")
 	})
 	client.ExpectConsumed(t, conn, "audit", []string{"unsettled"})
+}
+
+func TestAFanoutStopsAtTheQuotaAndDoesNotDelayAShutdown(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
+	b := harness.Start(t, harness.Options{Alone: true})
+	conn := client.DialAMQP(t, b)
+	ch, blocked := client.OpenChannel(t, conn), conn.NotifyBlocked(make(chan amqp.Blocking, 2))
+	for _, name := range client.Numbered("q", 10) {
+		client.Declare(t, ch, name, nil)
+		must(t, ch.QueueBind(name, "", "amq.fanout", false, nil))
+	}
+	admin.LoginSays(t, b, "limit set max-storage-bytes 100kB", 0)
+	must(t, ch.Confirm(false))
+	publish := func() *amqp.DeferredConfirmation {
+		c, err := ch.PublishWithDeferredConfirm("amq.fanout", "", false, false, amqp.Publishing{DeliveryMode: 2, Body: make([]byte, 20_000)})
+		must(t, err)
+		return c
+	}
+	if !publish().Wait() {
+		t.Fatal("the first message was refused")
+	}
+	second := publish()
+	client.Arrival(t, blocked)
+	began := time.Now()
+	must(t, b.Stop())
+	if took, isConfirmed := time.Since(began), second.Wait(); took > 10*time.Second || isConfirmed {
+		t.Errorf("the shutdown took %v, and the blocked message is confirmed: %v", took, isConfirmed)
+	}
 }

@@ -51,7 +51,7 @@ func (c Choice) Always(error) Choice { return c }
 // other than logstore's UnknownOutcomeError or FailedError means that no message was stored.
 func (g *Gathering) Store(ctx context.Context, s *logstore.Store, p Plan) error {
 	if g.messages > 0 {
-		if err := g.Quota.Admit(vhostquota.Bytes, g.bytes); err != nil {
+		if err := g.Quota.Admit(vhostquota.Bytes, g.quotaBytes()); err != nil {
 			return err
 		}
 	}
@@ -75,6 +75,15 @@ func (g *Gathering) Store(ctx context.Context, s *logstore.Store, p Plan) error 
 		return &logstore.UnknownOutcomeError{Err: err} // the messages are stored, but may not be durable
 	}
 	return err
+}
+
+// quotaBytes is Bytes as a storage quota counts them: a shared batch once for each of its shards.
+func (g *Gathering) quotaBytes() int {
+	n := g.bytes
+	for _, b := range g.batches.list[:g.batches.n] {
+		n += max(len(b.shards)-1, 0) * b.records.Size()
+	}
+	return n
 }
 
 // Commit calls Store with a Plan that contains only txn. A full queue is not an error; see

@@ -28,13 +28,13 @@ func (c *Conn) SetReceived(bytes int) {
 	c.receiving.Set(bytes)
 }
 
-// starvesOthers reports whether a publisher must fail instead of waiting for its vhost's storage
-// quota, because other clients wait for the memory that it holds. A full disk blocks those too, but
-// a quota must not. gathered is the memory of its messages outside the reader.
-func (c *Conn) starvesOthers(cause error, gathered int) bool {
+// holdsUpOthers reports whether a publisher must fail instead of waiting for its vhost's storage
+// quota, because a shutdown waits for it, or other clients wait for its memory. A full disk affects
+// all vhosts, but a quota must not. gathered is the memory of its messages outside the reader.
+func (c *Conn) holdsUpOthers(cause error, gathered int) bool {
 	b := c.o.Store.Memory()
-	return errtype.Is[*vhostquota.Error](cause) && max(gathered, int(c.received.Load())) > budget.Small &&
-		b.IsTight(budget.Incoming) && b.Figures().Waiting > 0
+	holdsMemory := max(gathered, int(c.received.Load())) > budget.Small && b.IsTight(budget.Incoming) && b.Figures().Waiting > 0
+	return errtype.Is[*vhostquota.Error](cause) && (holdsMemory || c.forced.Load() != nil)
 }
 
 // AwaitMemory is SetReceived that waits until the budget has granted the memory. The client

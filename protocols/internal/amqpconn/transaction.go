@@ -155,7 +155,7 @@ func (s *Settler) Commit(h *queue.Holder, tx *Transaction, r *Routed) error {
 		c.o.Log.Warnf("connection %s: a transaction waits: %v", c.Name, err)
 		c.Block(reasonToWait(err, logstore.Durable))
 		defer c.Unblock()
-		for errtype.Is[*logstore.DiskFullError](err) && !c.starvesOthers(err, tx.Bytes) && c.Pause(RetryEvery) {
+		for errtype.Is[*logstore.DiskFullError](err) && !c.holdsUpOthers(err, tx.Bytes) && c.Pause(RetryEvery) {
 			err = c.AwaitBucket(commit)
 		}
 	}

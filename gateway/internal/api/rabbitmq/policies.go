@@ -84,7 +84,7 @@ func (k policyKind) set(c *call, f *api.Fields) (any, error) {
 	}
 	c.LogChange("set the "+p.Title(), p.Name)
 	answer := api.Stored(created)
-	warnings := slices.Concat(c.endedKeeping(keeping), []string{definitions.UnservedKeys(p), links.WarnOfPolicy(c.Broker, p)}, c.skipped(p))
+	warnings := slices.Concat(c.endedKeeping(keeping), []string{definitions.UnservedKeys(p), links.WarnOfPolicy(c.Broker, p), warnOfCap(p)}, c.skipped(p))
 	if answer.Warning = joinWarnings(warnings); answer.Warning != "" {
 		c.Log.Warnf("%s", answer.Warning)
 	}
