@@ -13,7 +13,8 @@ import (
 //
 //   - the values of policies;
 //   - the defaults of the broker that the topic was imported from;
-//   - Polylog's own settings and those of queues and streams, unless a Kafka client has set them.
+//   - Polylog's own settings, and those of queues, streams and routed topics (which includes all
+//     paired ones), unless a Kafka client has set them.
 //
 // The last rule needs no note, so it covers existing topics and every other way to set a setting.
 
@@ -50,7 +51,7 @@ func (t *Topic) IsExplicit(name string) bool {
 	}
 	mayBeImported := t.hasSource && slices.Contains(retentionSettings, name)
 	// While nothing can be noted, a tool would set an inherited setting again on each of its passes.
-	return !t.recordsSources() || !t.IsDeclared() && !IsOwnSetting(name) && !mayBeImported
+	return !t.recordsSources() || !t.IsDeclared() && !t.IsRouted() && !IsOwnSetting(name) && !mayBeImported
 }
 
 // Inherited returns the value that a setting has without its explicit value. ok is false if the
@@ -70,6 +71,8 @@ func (t *Topic) Inherited(name string) (value string, ok bool) {
 func (t *Topic) reset(config map[string]string, name string) {
 	if s := t.notes.Sources[name]; s.Fallback != nil {
 		config[name] = *s.Fallback
+	} else if t.IsDeclared() && !t.IsQueue() && (name == ConfigRetentionMillis || name == ConfigRetentionBytes) {
+		config[name] = "-1" // a stream without a limit keeps everything, whatever the broker's default
 	} else {
 		delete(config, name)
 	}

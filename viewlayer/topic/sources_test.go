@@ -30,6 +30,8 @@ func TestSourceFollowsWhoChangedTheSetting(t *testing.T) {
 		{Spec{Imposed: &Imposed{Defaults: policy}}, retention, "replace - 9, kafka 1 1*, kafka - 9, kafka - 9"},
 		{plain, retention, "import 9 9, replace - 9, kafka 1 1*, kafka - 9, kafka - 9, kafka 9 9*, replace - 9"},
 		{plain, retention, "import 9 9, import 8 8, command 1 1*, command - 8, command - 8"},
+		{Spec{AckPolicy: Retain, Config: map[string]string{route: "a", retention: "9"}}, retention, "replace - 9, kafka 1 1*, replace - 9"},
+		{Spec{AckPolicy: Retain, Arguments: make([]byte, 4), Config: policy}, retention, "replace - 9, kafka - -1, kafka - -1"},
 		{plain, retention, "kafka 1 1*, adopt 1 1*"},
 		{plain, retention, "kafka 1 1*, adopt 2 2"},
 	} {
