@@ -230,7 +230,8 @@ func TestARetentionCapDeletesRecordsAndSparesUnsettledMessages(t *testing.T) {
 
 func TestAFanoutStopsAtTheQuotaAndDoesNotDelayAShutdown(t *testing.T) {
 	t.Parallel()
-	sim.OrSoak(t)
+	sim.Needed(t)
+	sim.Test(t)
 	b := harness.Start(t, harness.Options{Alone: true})
 	conn := client.DialAMQP(t, b)
 	ch, blocked := client.OpenChannel(t, conn), conn.NotifyBlocked(make(chan amqp.Blocking, 2))

@@ -70,7 +70,8 @@ func explain(err error) *exception {
 		return &exception{code: wire.NotImplemented, text: text}
 	case errtype.Is[*queue.LockedError](err):
 		return &exception{code: wire.ResourceLocked, text: text}
-	case errtype.Is[*queue.InequivalentError](err), errtype.Is[*queue.ArgumentError](err), errtype.Is[*queue.MoveError](err), errtype.Is[*queue.InUseError](err), errtype.Is[*queue.NotEmptyError](err), errtype.Is[*topic.ConfigError](err),
+	case errtype.Is[*queue.InequivalentError](err), errtype.Is[*queue.ArgumentError](err), errtype.Is[*queue.MoveError](err), errtype.Is[*exchange.PairingError](err),
+		errtype.Is[*queue.InUseError](err), errtype.Is[*queue.NotEmptyError](err), errtype.Is[*topic.ConfigError](err),
 		errtype.Is[*queue.LimitError](err), errtype.Is[*amqpconn.TxLimitError](err):
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case errtype.Is[*topic.NameError](err), errtype.Is[*queue.ExclusiveError](err), errtype.Is[*queue.InternalError](err), errtype.Is[*exchange.InternalTopicError](err):

@@ -55,6 +55,7 @@ func TestEveryErrorOfTheViewsHasItsReplyCode(t *testing.T) {
 		"queue.GoneError":             {&queue.GoneError{}, wire.NotFound},
 		"queue.LimitError":            {&queue.LimitError{}, wire.PreconditionFailed},
 		"queue.NotAcquiredError":      {&queue.NotAcquiredError{}, wire.InternalError}, // only share groups get it
+		"exchange.PairingError":       {&exchange.PairingError{}, wire.PreconditionFailed},
 		"queue.MoveError":             {&queue.MoveError{}, wire.PreconditionFailed},
 		"queue.StreamError":           {&queue.StreamError{}, wire.NotImplemented},
 		"message.PropertiesError":     {&message.PropertiesError{}, wire.SyntaxErrorCode},
