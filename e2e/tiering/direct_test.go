@@ -282,11 +282,26 @@ func TestDirectTopicsAreRestored(t *testing.T) {
 			produce(largeBody(-1))
 			admin.CommandSoonSays(t, b, "topic show clicks", "no writes are direct, because the broker does not own the bucket")
 			admin.AwaitMetric(t, "polylog_tier_uploaded_bytes_total", 0, b)
-			sent = append(sent, largeBody(-1))
-			client.ExpectFetched(t, b, "clicks", 0, sent)
+			expectAfterGap := func(later ...string) {
+				t.Helper()
+				got, want := client.FetchAll(t, b, "clicks"), slices.Concat(sent, later)
+				if len(got) != len(want) {
+					t.Fatalf("got %d records, want %d", len(got), len(want))
+				}
+				for i, r := range got {
+					offset := int64(i)
+					if i >= len(sent) {
+						offset += 1 << 24 // restore.offset_gap
+					}
+					if r.Offset != offset || string(r.Value) != want[i] {
+						t.Fatalf("got %.20q at offset %d, want %.20q at %d", r.Value, r.Offset, want[i], offset)
+					}
+				}
+			}
+			expectAfterGap(largeBody(-1))
 			admin.LoginSays(t, b, "tier adopt", 0)
 			admin.LoginSays(t, b, "tier status", 0, "owner this broker")
-			client.ExpectFetched(t, b, "clicks", 0, append(sent, writeDirect(t, b, produce)...))
+			expectAfterGap(append([]string{largeBody(-1)}, writeDirect(t, b, produce)...)...)
 		})
 	}
 }
