@@ -71,6 +71,7 @@ func conditionOf(err error) string {
 	case errtype.Is[*topic.NameError](err):
 		return wire.InvalidField
 	case errtype.Is[*queue.InequivalentError](err), errtype.Is[*queue.ArgumentError](err), errtype.Is[*queue.MoveError](err),
+		errtype.Is[*exchange.PairingError](err),
 		errtype.Is[*queue.InUseError](err), errtype.Is[*queue.NotEmptyError](err), errtype.Is[*topic.ConfigError](err), errtype.Is[*topic.ImportError](err),
 		errtype.Is[*exchange.InequivalentError](err), errtype.Is[*exchange.ArgumentError](err), errtype.Is[*exchange.InUseError](err),
 		errtype.Is[*exchange.TypeError](err), errtype.Is[*publish.SchemaError](err), errtype.Is[*topic.MisfitError](err):
