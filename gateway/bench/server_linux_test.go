@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -102,9 +103,18 @@ func TestProcessorTimeOfDescendantsCounts(t *testing.T) {
 	if got := slices.Sorted(slices.Values(below(all, 3, 5, 6, 5, 4))); !slices.Equal(got, []int{3, 4, 5, 6}) {
 		t.Errorf("below several are %v, each should be there once", got)
 	}
-	spent := (&server{[]int{os.Getpid()}}).processorTime()
-	if own := ownProcessorTime(); spent > own+time.Second || (&server{[]int{os.Getpid()}}).memory() < 1<<20 {
+	// Simulated tests run in child processes. Both sides include those that have ended.
+	self, spent := &server{[]int{os.Getpid()}}, readProcesses("/proc")[os.Getpid()].used
+	var children syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_CHILDREN, &children); err != nil {
+		t.Fatal(err)
+	}
+	own := ownProcessorTime() + time.Duration(children.Utime.Nano()+children.Stime.Nano())
+	if spent > own+time.Second || self.memory() < 1<<20 {
 		t.Errorf("this process used %v by the one way and %v by the other", spent, own)
+	}
+	if withRunning := self.processorTime(); withRunning < spent {
+		t.Errorf("this process used %v, and only %v with its running children", spent, withRunning)
 	}
 	var unknown *server
 	if unknown.processorTime() != 0 || unknown.memory() != 0 || unknown.spentSince(0) != 0 {
