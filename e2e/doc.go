@@ -24,6 +24,7 @@
 //	scaleout    make scale-out
 //	syncgate    slow disks for real processes
 //	tidy        source code rules
+//	messages    lists the error and log messages
 //
 // This package has no API. It may import any other package, and none imports it.
 package e2e
