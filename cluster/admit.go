@@ -59,7 +59,7 @@ func (p *Peer) admit() (err error) {
 	}
 	to, err := setReplicaAside(o.Dir)
 	if to != "" {
-		o.log.Warnf("this node starts as a new voter; its former copy of the replicated log is in %s and can be deleted", to)
+		o.log.Warnf("this node starts as a new voter; its old replica of the replicated log is in %s and can be deleted", to)
 	}
 	return err
 }
@@ -88,35 +88,35 @@ func (g *greeting) objection(o *Options, h home) error {
 // notReplaced refuses a restored or recovered directory, because the greeting's node follows the
 // former replicated log. Only a node that takes writes proves that the directory is not needed.
 func (g *greeting) notReplaced(dir string) error {
-	state := "so the other nodes may hold newer data. If most of them still have their disks, the harmless step is"
+	state := "so the other nodes may have newer data. If most of them still have their disks, the safe step is"
 	if g.JoinInfo != nil {
-		state = "and takes writes, so the other nodes hold newer data. The harmless step is"
+		state = "and accepts writes, so the other nodes have newer data. The safe step is"
 	}
-	return fmt.Errorf("%s was restored or recovered, but node '%s' still follows the replicated log from before, %s "+
-		"to move THIS node's data directory away, and to start it with an empty one. Emptying the other nodes instead "+
-		"takes the cluster back to that backup or recovery, and loses what was confirmed since", dir, g.Node, state)
+	return fmt.Errorf("%s was restored or recovered, but node '%s' still follows the previous replicated log, %s to move "+
+		"THIS node's data directory away and start it with an empty one. Emptying the other nodes instead "+
+		"reverts the cluster to the restored data, and loses all writes confirmed since", dir, g.Node, state)
 }
 
 // hasReplaced refuses a member's directory, because the greeting's node was restored or recovered.
 func (g *greeting) hasReplaced(dir string) error {
 	harmless := ""
 	if g.Identity == "" { // no cluster has begun with that node's log yet
-		harmless = fmt.Sprintf("If most nodes still have their disks, the harmless step is to start '%s' with an "+
-			"empty data directory, and this node as it is. ", g.Node)
+		harmless = fmt.Sprintf("If most nodes still have their disks, the safe step is to start '%s' with "+
+			"an empty data directory, and to restart this node unchanged. ", g.Node)
 	}
-	return fmt.Errorf("node '%s' was restored or recovered, and %s follows the replicated log from before, so it may "+
-		"hold newer data. %sTo go on from that backup or recovery, and lose what was confirmed since, move this "+
-		"directory away, and start this node with an empty one", g.Node, dir, harmless)
+	return fmt.Errorf("node '%s' was restored or recovered, but %s still follows the previous replicated log "+
+		"and may hold newer data. %sTo use the restored data and lose all writes confirmed "+
+		"since, move this directory away, and start this node with an empty one", g.Node, dir, harmless)
 }
 
 func nameTaken(node string) error {
-	return fmt.Errorf("another process is the node '%s' already: give each node a unique name (--node)", node)
+	return fmt.Errorf("another process is already running as node '%s': give each node a unique name (--node)", node)
 }
 
 func otherReplicatedLog(o *Options, own, theirs string) error {
-	return fmt.Errorf("the log in %s follows another replicated log (%s) than that of cluster '%s' (%s): it belongs "+
-		"to another cluster, or this one was created again; correct cluster.seeds and cluster.name, or give "+
-		"the node an empty data directory and keep this one, whose messages the cluster may lack%s",
+	return fmt.Errorf("the log in %s follows another replicated log (%s) than cluster '%s' does (%s): it belongs to another "+
+		"cluster, or this cluster was recreated. Correct cluster.seeds and cluster.name, or give the node an "+
+		"empty data directory. Keep the old directory, because the cluster may lack its messages%s",
 		o.Dir, own, o.Name, theirs, o.refoundingAdvice())
 }
 

@@ -24,7 +24,7 @@ func TestGreetingsThatKeepANodeOut(t *testing.T) {
 		want  string
 	}{
 		"a fellow member":         {member, greeting{Identity: "old", JoinInfo: &joinInfo{}}, ""},
-		"a taken name":            {home{}, greeting{Node: "n1"}, "another process is the node 'n1'"},
+		"a taken name":            {home{}, greeting{Node: "n1"}, "another process is already running as node 'n1'"},
 		"another cluster":         {member, greeting{Identity: "new", JoinInfo: &joinInfo{}}, "belongs to another cluster"},
 		"a stranger that waits":   {member, greeting{Identity: "new"}, ""},
 		"removed":                 {member, removed, "was removed"},
@@ -32,12 +32,12 @@ func TestGreetingsThatKeepANodeOut(t *testing.T) {
 		"no epoch was noted":      {home{Node: "n1", Identity: "old"}, greeting{Node: "n1", Identity: "old", JoinInfo: &joinInfo{Epoch: 3}}, "give each node a unique"},
 		"removed and emptied":     {home{}, removed, ""},
 		"not emptied":             {member, greeting{Replaces: "old"}, "start this node with an empty one"},
-		"another was not emptied": {recovered, greeting{Identity: "old"}, "still follows the replicated log"},
-		"the others may be sound": {recovered, greeting{Identity: "old"}, "If most of them still have their disks, the harmless step"},
-		"the others are sound":    {recovered, greeting{Identity: "old", JoinInfo: &joinInfo{}}, "hold newer data. The harmless step is to move THIS"},
-		"the cost of going back":  {recovered, greeting{Identity: "old", JoinInfo: &joinInfo{}}, "loses what was confirmed since"},
-		"a restored node waits":   {member, greeting{Node: "n3", Replaces: "old"}, "harmless step is to start 'n3' with an empty"},
-		"a restored cluster runs": {member, greeting{Identity: "new", Replaces: "old"}, "may hold newer data. To go on from that backup"},
+		"another was not emptied": {recovered, greeting{Identity: "old"}, "still follows the previous replicated log"},
+		"the others may be sound": {recovered, greeting{Identity: "old"}, "If most of them still have their disks, the safe step"},
+		"the others are sound":    {recovered, greeting{Identity: "old", JoinInfo: &joinInfo{}}, "have newer data. The safe step is to move THIS"},
+		"the cost of going back":  {recovered, greeting{Identity: "old", JoinInfo: &joinInfo{}}, "loses all writes confirmed since"},
+		"a restored node waits":   {member, greeting{Node: "n3", Replaces: "old"}, "safe step is to start 'n3' with an empty"},
+		"a restored cluster runs": {member, greeting{Identity: "new", Replaces: "old"}, "may hold newer data. To use the restored data"},
 		"recovered long ago":      {home{Identity: "new", Replaces: "old"}, greeting{Identity: "old"}, ""},
 	} {
 		t.Run(name, func(t *testing.T) { wantError(t, c.other.objection(&Options{Node: "n1"}, c.own), c.want) })
@@ -85,7 +85,7 @@ func TestWrongStartsAreRefusedBeforeTheyVote(t *testing.T) {
 	refused("belongs to node 'n3'", func(o *Options) { o.Node = "n4" })
 	refused("belongs to the cluster 'test'", func(o *Options) { o.Name = "other" })
 	empty := t.TempDir()
-	refused("another process is the node 'n1'", func(o *Options) { o.Node, o.Dir = "n1", empty })
+	refused("another process is already running as node 'n1'", func(o *Options) { o.Node, o.Dir = "n1", empty })
 	if _, err := os.Stat(filepath.Join(OrderDir(empty), nameFile)); err == nil || len(first.p.b.voters()) > 3 {
 		t.Errorf("the refused process had a server; the voters are %v", first.p.b.voters())
 	}

@@ -15,17 +15,19 @@ func (o *Options) refoundingAdvice() string {
 	if len(o.External) == 0 {
 		return ""
 	}
-	return "; but if an empty node has founded the cluster before this one ran, keep this log, and see " +
-		"\"Mistakes\" in docs/recovery.md"
+	return "; if an empty node created the cluster before this node started, " +
+		"keep this log, and see \"Mistakes\" in docs/recovery.md"
 }
 
 // whyUnanswered explains that JetStream is silent.
 func (o *Options) whyUnanswered(ctx context.Context) string {
 	if o.isTied != nil && o.isTied() {
-		return "no answer yet; only half of the voters run: " + tieAdvice + "; if half of all nodes are lost for good, " + recoverAdvice
+		return "no answer yet; only half of the voters are running: " + tieAdvice + "; if " +
+			"half of all nodes are permanently lost, " + recoverAdvice
 	}
 	if o.lacksMajority != nil && o.lacksMajority(ctx) {
-		return "no answer yet; a majority of the nodes must be running and elect a leader; if it is lost for good, " + recoverAdvice
+		return "no answer yet; a majority of the nodes must be running and elect a " +
+			"leader; if the majority is permanently lost, " + recoverAdvice
 	}
 	return "no answer yet; the nodes of cluster.seeds are still starting, or slow, or have not elected a leader"
 }

@@ -30,7 +30,7 @@ func (n *Node) Answer(f func(question []byte) []byte) (stop func(), err error) {
 		m.Respond(nil)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("listening to the other nodes: %w", err)
+		return nil, fmt.Errorf("subscribing to requests from other nodes: %w", err)
 	}
 	return func() { s.Unsubscribe() }, nil // it fails only on a closed connection
 }
@@ -59,5 +59,5 @@ func (n *Node) Ask(ctx context.Context, node string, question []byte) (answer []
 		}
 		answer = append(answer, m.Data...)
 	}
-	return nil, fmt.Errorf("the answer of node '%s' has more than %d MiB", node, AnswerMax>>20)
+	return nil, fmt.Errorf("the response from node '%s' exceeds %d MiB", node, AnswerMax>>20)
 }

@@ -106,7 +106,7 @@ func (b *bodies) receive(data []byte, fetched bool) {
 	}
 	body, err := roster.ParseBody(data)
 	if err != nil {
-		b.noteDamage(fmt.Errorf("a body from another node: %w", err))
+		b.noteDamage(fmt.Errorf("receiving a large batch from another node: %w", err))
 		return
 	}
 	var synced func()
@@ -167,7 +167,7 @@ func (b *bodies) getWritten(ctx context.Context, id roster.BodyID) (roster.Body,
 
 func (b *bodies) noteDamage(err error) {
 	b.damaged.Add(1)
-	b.o.log.Warnf("%v; it is fetched if it is needed", err)
+	b.o.log.Warnf("%v; the batch will be fetched from another node if needed", err)
 }
 
 func (b *bodies) waitingFor(id roster.BodyID) *wantedBody {
@@ -217,12 +217,12 @@ func (b *bodies) find(ctx context.Context, sequence uint64, c *roster.Chunk) (ro
 		if time.Since(since) >= missingAfter {
 			err := &missingBodyError{w.id, c.Writer, sequence}
 			if w.passed.Load() {
-				return roster.Body{}, fmt.Errorf("%w, and another node has applied it: %w", err, &BehindError{Need: sequence, First: sequence, Damaged: true})
+				return roster.Body{}, fmt.Errorf("%w, although another node has already applied the entry: %w", err, &BehindError{Need: sequence, First: sequence, Damaged: true})
 			}
 			if b.o.othersServe != nil && b.o.othersServe(ctx) {
-				b.o.log.Errorf("%v yet: nothing behind it is applied meanwhile", err)
+				b.o.log.Errorf("%v yet: later entries cannot be applied until it arrives", err)
 			} else {
-				b.o.log.Errorf("%v: nothing behind it is applied until a node that has it runs; if none is left, %s", err, recoverAdvice)
+				b.o.log.Errorf("%v: later entries cannot be applied; start a node that has the batch, or if none is left, %s", err, recoverAdvice)
 			}
 			since = time.Now()
 		}
@@ -258,7 +258,7 @@ type missingBodyError struct {
 }
 
 func (e *missingBodyError) Error() string {
-	return fmt.Sprintf("entry %d of the replicated log names the body %v of node '%s', which no node has sent", e.sequence, e.id, e.writer)
+	return fmt.Sprintf("entry %d of the replicated log refers to the large batch %v from node '%s', which no node has sent", e.sequence, e.id, e.writer)
 }
 
 // reclaim frees the bodies that no node can ask for. first is the stream's first sequence.

@@ -48,13 +48,13 @@ func (n *Node) openBodies(freeMin int64) (err error) {
 		nats.ReconnectBufSize(-1), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})) // losses are fetched
 	if err != nil {
 		store.close()
-		return fmt.Errorf("connecting for bodies: %w", err)
+		return fmt.Errorf("opening the NATS connection for large batches: %w", err)
 	}
 	n.bodies = l
 	for subject, handle := range l.handlers() {
 		s, err := l.nc.Subscribe(n.o.subject(subject), func(m *nats.Msg) { handle(m.Data) })
 		if err != nil {
-			return fmt.Errorf("listening for bodies: %w", err)
+			return fmt.Errorf("subscribing to large batches from other nodes: %w", err)
 		}
 		if err := s.SetPendingLimits(-1, bodyQueueBytes); err != nil {
 			return errors.Join(err, s.Unsubscribe())

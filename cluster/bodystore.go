@@ -95,7 +95,7 @@ func openBodyStore(o bodyStoreOptions) (*bodyStore, error) {
 	go s.syncAll()
 	if err := s.load(); err != nil {
 		s.close()
-		return nil, fmt.Errorf("reading the bodies in %s: %w", o.dir, err)
+		return nil, fmt.Errorf("reading the large batches in %s: %w", o.dir, err)
 	}
 	return s, nil
 }
@@ -125,7 +125,7 @@ func (s *bodyStore) load() error {
 			}
 		})
 		if err != nil { // other nodes have these bodies too
-			s.warnf("the bodies in %s cannot be read: %v", f.path, err)
+			s.warnf("cannot read the large batches in %s: %v", f.path, err)
 		}
 	}
 	return s.fs.SyncDir(s.dir) // a killed process may have left a file whose name is not durable
@@ -225,9 +225,9 @@ func (s *bodyStore) get(id roster.BodyID) (b roster.Body, ok bool, err error) {
 	}
 	s.remove(e)
 	if err == nil {
-		err = errors.New("another body is in its place")
+		err = errors.New("the file has a different batch at that position")
 	}
-	return roster.Body{}, false, fmt.Errorf("the body %v in %s: %w", id, f.path, err)
+	return roster.Body{}, false, fmt.Errorf("reading the large batch %v in %s: %w", id, f.path, err)
 }
 
 // size returns the bytes of all bodies.
@@ -304,7 +304,7 @@ func (s *bodyStore) free(first uint64, now time.Time) {
 	s.writing.Unlock()
 	for _, f := range unused {
 		if err := s.discard(f); err != nil {
-			s.warnf("removing an unused file of bodies: %v", err)
+			s.warnf("cannot delete an unused file of large batches: %v", err)
 		}
 	}
 }

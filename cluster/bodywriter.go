@@ -77,7 +77,7 @@ func (s *bodyStore) fileFor(e *storedBody, log stager, staged logstore.Place) (f
 		if f, err = s.linkTo(log, staged.Segment); err == nil {
 			return f, int64(staged.Pos), nil
 		}
-		s.warnf("large batches are written twice from now on, because the log's files cannot be linked: %v", err)
+		s.warnf("cannot hard-link the log's files, so large batches will be written to disk twice: %v", err)
 		s.stageIn(nil)
 	}
 	if s.active == nil || s.active.end >= s.fileBytes || s.active.failed.Load() ||
@@ -198,6 +198,6 @@ func (s *bodyStore) settle(e *storedBody, err error) {
 // noteOutcome logs the first of a series of errors.
 func (s *bodyStore) noteOutcome(err error) {
 	if was := s.failing.Swap(err != nil); err != nil && !was {
-		s.warnf("this node keeps no bodies for now, and fetches what it needs: %v", err)
+		s.warnf("cannot store large batches on this node; fetching them from other nodes when needed: %v", err)
 	}
 }

@@ -65,7 +65,7 @@ func inRounds(round func() (time.Duration, error)) error {
 // that took. An error of check ends the wait.
 func (n *Node) applyToEnd(ctx context.Context, check func(context.Context) error) (time.Duration, error) {
 	var target uint64
-	err := retry(ctx, n.o, "asking for the end of the replicated log", func(ctx context.Context) error {
+	err := retry(ctx, n.o, "looking up the last entry of the replicated log", func(ctx context.Context) error {
 		info, err := n.s.info(ctx)
 		if err == nil {
 			target = info.State.LastSeq
@@ -94,5 +94,5 @@ func (n *Node) whyNotJoined() string {
 	if known, at := n.replicated.known.Load(), n.replicated.applied(n.store); at < known {
 		return fmt.Sprintf("%d entries of the replicated log are not applied yet", known-at)
 	}
-	return "the replicated log has not taken the join yet; the cluster may have no majority, or no leader"
+	return "this node's join request has not been replicated yet; the cluster may have no majority or no leader"
 }

@@ -127,7 +127,7 @@ func (n *Node) offer(c *copies, m *nats.Msg) {
 		}
 	}
 	if n.store.Stats().DamagedFiles > 0 {
-		n.o.log.Warnf("node '%s' gets no copy of this node's log while that is damaged", m.Data)
+		n.o.log.Warnf("cannot send a copy of the log to node '%s': this node's log is damaged", m.Data)
 		return
 	}
 	c.expire(time.Now().Add(-copyIdle))

@@ -23,7 +23,7 @@ const damagedFile = "damaged"
 func (b *natsServer) failDamaged(dir, line string) {
 	// Without the note, the next server reports the damage again.
 	os.WriteFile(filepath.Join(OrderDir(dir), damagedFile), []byte(line), 0o600) // see above
-	b.fail("a file of its copy is damaged (" + line + ")")
+	b.fail("a file of its replica is damaged (" + line + ")")
 }
 
 // damagedPeerList returns a Raft group's list of peers whose group size cannot be right, or "".
@@ -101,9 +101,9 @@ func (p *Peer) mayDropDamaged(others []greeting) bool {
 	}
 	_, majority := largestLog(others, identity)
 	if !majority {
-		text := "this node's copy of the replicated log is damaged, and is replaced once the other nodes are a majority and take writes"
+		text := "this node's replica is damaged; it will be replaced once the other nodes form a majority and accept writes"
 		if len(others) == 0 || tooFewFollow(others, len(p.o.Seeds)) {
-			text += "; if they stay too few for that, " + recoverAdvice
+			text += "; if they cannot form a majority, " + recoverAdvice
 		}
 		p.o.log.Warnf("%s", text)
 	}

@@ -136,8 +136,9 @@ func (h home) write(dir string) error {
 // Under another node's name it would be taken for the successor of that node's server.
 func (h home) check(o *Options) error {
 	if h.Cluster != "" && h.Cluster != o.Name {
-		return fmt.Errorf("the data directory %s belongs to the cluster '%s', and cluster.name is '%s': "+
-			"set cluster.name=%[2]s, or give the node an empty directory and keep this one, whose messages '%[3]s' lacks",
+		return fmt.Errorf("the data directory %s belongs to the cluster '%s', but cluster.name is '%s': "+
+			"set cluster.name=%[2]s, or give the node an empty directory. Keep the old "+
+			"directory, because cluster '%[3]s' does not have its messages",
 			o.Dir, h.Cluster, o.Name)
 	}
 	if h.Replaced {
@@ -147,7 +148,7 @@ func (h home) check(o *Options) error {
 	if err != nil || owner == o.Node {
 		return err
 	}
-	return fmt.Errorf("the data directory %s belongs to node '%s', and this node is called '%s': start it "+
+	return fmt.Errorf("the data directory %s belongs to node '%s', but this node is called '%s': start it "+
 		"with --node %[2]s, or give '%[3]s' its own directory or an empty one", o.Dir, owner, o.Node)
 }
 

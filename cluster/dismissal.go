@@ -21,8 +21,8 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 	}
 	// The sender never gives up a chunk, so it gets none until a write has shown a majority.
 	if err := n.proveMajority(ctx); err != nil {
-		return fmt.Errorf("node '%s' was not removed, because that needs a majority of the nodes (%w): "+
-			"start the stopped ones; if they are lost for good, %s", name, err, recoverAdvice)
+		return fmt.Errorf("node '%s' was not removed, because that needs a majority of the nodes "+
+			"(%w): start the stopped ones; if they are permanently lost, %s", name, err, recoverAdvice)
 	}
 	m, is, err := n.storedMember(name)
 	switch {
@@ -44,9 +44,9 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 		case err != nil || !is:
 			return err
 		case now.Epoch != m.Epoch:
-			return &permanentError{fmt.Errorf("node '%s' has started again meanwhile, and is a member", name)}
+			return &permanentError{fmt.Errorf("node '%s' restarted during its removal, and is still a member", name)}
 		}
-		return errors.New("it may still take effect; 'polylog cluster status' shows whether it has")
+		return errors.New("the removal may still take effect; check with 'polylog cluster status'")
 	})
 }
 
@@ -84,8 +84,9 @@ type dismissedError struct {
 
 func (e *dismissedError) Error() string {
 	if e.replaced {
-		return fmt.Sprintf("this node was replaced: another process is the node '%s' already, or has been since this "+
-			"one ran; leave this one stopped, or start it with an empty data directory and a unique name (--node)", e.node)
+		return fmt.Sprintf("this node was replaced: another process is already running as node '%s', or "+
+			"has used that name since this node stopped; leave this node stopped, or start "+
+			"it with an empty data directory and a unique name (--node)", e.node)
 	}
 	return fmt.Sprintf("node '%s' was removed from the cluster '%s': leave it stopped, or start it with "+
 		"an empty data directory to add it again", e.node, e.cluster)
@@ -141,7 +142,7 @@ func (n *Node) checkDismissal(ctx context.Context) error {
 	case hasJoined && epoch != 0 && now.Epoch > epoch:
 		return &dismissedError{n.o.Node, n.o.Name, true}
 	case keptServer && now.Server != p.b.name: // the leader removes such a server while it is down
-		return retry(ctx, n.o, "asking whether this disk still has its vote", func(ctx context.Context) error {
+		return retry(ctx, n.o, "checking whether this node is still a voter", func(ctx context.Context) error {
 			return p.checkVote(ctx, hasJoined)
 		})
 	}
@@ -157,10 +158,10 @@ func (p *Peer) checkVote(ctx context.Context, hasJoined bool) error {
 	case err != nil:
 		return err
 	case lostItsVote(p.b.name, all):
-		p.b.fail("its server belongs to no member, and has lost its vote")
+		p.b.fail("its embedded NATS server was removed from the cluster's voters")
 		return &permanentError{p.Fault()}
 	case hasJoined && !slices.ContainsFunc(all, func(g greeting) bool { return g.JoinInfo != nil }):
-		return errors.New("no other node takes writes yet")
+		return errors.New("no other node accepts writes yet")
 	}
 	return nil
 }

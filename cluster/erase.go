@@ -65,7 +65,7 @@ func (n *Node) keepErased() {
 			age, err = r.OldestAge(time.Now())
 		}
 		if err == nil && age > e.after {
-			err = fmt.Errorf("the replicated log's files have an entry that is %v old", age.Round(time.Second))
+			err = fmt.Errorf("the replicated log's files still contain an entry that is %v old", age.Round(time.Second))
 		}
 		e.overdue.Store(&err)
 		if age > e.padsAt(n.Leads()) && time.Since(padded) > e.after/8 && n.store.Available() == nil {

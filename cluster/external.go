@@ -21,7 +21,7 @@ const (
 // leaves a frozen server before the other nodes expire it.
 func (b *natsServer) watchExternal(o *Options) []nats.Option {
 	w := &frozen.Watch{Patience: min(frozenAfter, o.GoneAfter/3), Moved: func(from, to string) {
-		o.log.Warnf("the NATS server at %s is silent; moving to %s", from, to)
+		o.log.Warnf("the NATS server at %s is not responding; switching to %s", from, to)
 	}}
 	b.watch = w
 	noteServers := func(nc *nats.Conn) { w.SetServers(nc.Servers()) }

@@ -115,7 +115,7 @@ func (p *Peer) AwaitRoom(ctx context.Context) error {
 	for asked := (time.Time{}); ; {
 		if time.Since(asked) >= shrinkEvery {
 			if err := p.giveUpLog(ctx); err != nil {
-				p.o.log.Warnf("this node cannot make room by itself: %v", err)
+				p.o.log.Warnf("this node cannot free disk space automatically: %v", err)
 			}
 			asked = time.Now()
 		}
@@ -123,7 +123,7 @@ func (p *Peer) AwaitRoom(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		p.o.Errorf("this node waits until its disk takes writes again: %v", err)
+		p.o.Errorf("waiting for this node's disk to accept writes again: %v", err)
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -156,7 +156,7 @@ func (n *Node) roomTimer() (hasRoom func() bool) {
 		if applied != before || !n.store.WaitsForRoom() {
 			before, since = applied, time.Now()
 		} else if time.Since(since) >= logFullAfter {
-			n.p.b.fail("the disk of its log is full")
+			n.p.b.fail("the disk that holds its log is full")
 			return false
 		}
 		return true

@@ -52,11 +52,11 @@ func (p *Peer) findReplicatedLog(ctx context.Context, at *position) (s *stream, 
 			copies = min(copies, max(len(all), 2)) // resize adds the rest when there are nodes for them
 		}
 		if founder != p.o.Node {
-			return fmt.Errorf("node '%s' is about to create it", founder)
+			return fmt.Errorf("node '%s' is about to create the replicated log", founder)
 		}
 		s, err = createStream(ctx, p.js, &p.o, baseFor(at.last), at.origin(), copies)
 		if err == nil {
-			p.o.Logf("founded the replicated log of cluster '%s' with %d copies", p.o.Name, s.replicas)
+			p.o.Logf("created the replicated log of cluster '%s' with %d replicas", p.o.Name, s.replicas)
 		}
 		return err
 	})
@@ -123,15 +123,15 @@ func chooseFounder(all []greeting) (string, error) {
 	}
 	slices.SortFunc(all, func(a, b greeting) int { return cmp.Or(cmp.Compare(b.Last, a.Last), cmp.Compare(a.Node, b.Node)) })
 	if i := slices.IndexFunc(all, func(g greeting) bool { return g.JoinInfo != nil }); i >= 0 {
-		return "", fmt.Errorf("NATS does not find it, but node '%s' takes writes", all[i].Node) // it may be brand new
+		return "", fmt.Errorf("NATS cannot find the replicated log yet, although node '%s' accepts writes", all[i].Node) // it may be brand new
 	}
 	if i := slices.IndexFunc(all, func(g greeting) bool { return g.Identity != "" }); i >= 0 {
-		return "", &permanentError{fmt.Errorf("the log of node '%s' follows a replicated log that is not there any more, "+
-			"as after the loss of most disks or the restore of a backup: %s", all[i].Node, recoverAdvice)}
+		return "", &permanentError{fmt.Errorf("node '%s' follows a replicated log that no longer exists, probably "+
+			"because most disks were lost or a backup was restored: %s", all[i].Node, recoverAdvice)}
 	}
 	if len(all) > 1 && all[1].Last > 0 {
-		return "", &permanentError{fmt.Errorf("the nodes '%s' and '%s' both have data of their own, and a new cluster can take "+
-			"the data of only one node: choose it, and move the other data directories away; the cluster will lack their messages",
+		return "", &permanentError{fmt.Errorf("the nodes '%s' and '%s' both have existing data, but a new cluster can start from only one node's data: "+
+			"choose one, and move the other data directories away; their messages will not be in the cluster",
 			all[0].Node, all[1].Node)}
 	}
 	if i := slices.IndexFunc(all, func(g greeting) bool { return !g.Ready }); i >= 0 {
@@ -152,9 +152,9 @@ func (p *Peer) checkSeeds(ctx context.Context, all []greeting) error {
 			err = errors.New("it is starting, or belongs to another cluster")
 		}
 		if err != nil { // it is not wrapped, because retry would take a timeout for one of JetStream
-			return fmt.Errorf("no running node has a replicated log, and a new one needs all nodes of cluster.seeds, but %s is "+
-				"missing (%v): start that node with the cluster's settings, or, if it was removed from the cluster, "+
-				"correct cluster.seeds on all nodes", seed, err)
+			return fmt.Errorf("cannot create the replicated log until all nodes of cluster.seeds are running, "+
+				"and %s is missing (%v): start that node with the cluster's settings, or, if it "+
+				"was removed from the cluster, correct cluster.seeds on all nodes", seed, err)
 		}
 	}
 	return nil
@@ -185,7 +185,7 @@ func (o *Options) serverAt(ctx context.Context, address string) (string, error) 
 	}
 	var info server.Info
 	if text, is := strings.CutPrefix(line, "INFO "); !is || json.Unmarshal([]byte(text), &info) != nil || info.Name == "" {
-		return "", errors.New("another program listens there")
+		return "", errors.New("another program is listening on that address")
 	}
 	return info.Name, nil
 }

@@ -24,9 +24,9 @@ func TestTheFounderIsTheNodeWithData(t *testing.T) {
 		"all are empty":        {[]greeting{empty, empty}, "a", "", false},
 		"one has data":         {[]greeting{empty, data, empty}, "b", "", false},
 		"one has not looked":   {[]greeting{empty, {}, empty}, "", "'b' has not read its log", false},
-		"two have data":        {[]greeting{data, empty, data}, "", "'a' and 'c' both have data", true},
+		"two have data":        {[]greeting{data, empty, data}, "", "'a' and 'c' both have existing data", true},
 		"one has lost its own": {[]greeting{empty, {Ready: true, Identity: "x"}}, "", recoverAdvice, true},
-		"one was quicker":      {[]greeting{empty, {Ready: true, Identity: "x", JoinInfo: &joinInfo{}}}, "", "takes writes", false},
+		"one was quicker":      {[]greeting{empty, {Ready: true, Identity: "x", JoinInfo: &joinInfo{}}}, "", "accepts writes", false},
 	} {
 		for i := range c.nodes {
 			c.nodes[i].Node = "abc"[i : i+1]

@@ -41,7 +41,7 @@ type batchPiece struct {
 func (n *Node) giveBatch(m *nats.Msg) {
 	var r batchRequest
 	if json.Unmarshal(m.Data, &r) != nil || r.Identity != n.s.identity || r.Off < 0 {
-		reply(m, batchPiece{Err: "it follows another replicated log"})
+		reply(m, batchPiece{Err: "the node follows another replicated log"})
 		return
 	}
 	batch, seq, err := n.store.StoredBatch(r.Shard, r.Base, r.Since)
@@ -76,7 +76,7 @@ func (r *replicatedLog) FetchBatch(ctx context.Context, sh logstore.Shard, base 
 			errs = append(errs, fmt.Errorf("node '%s': %w", m.Name, err))
 		}
 		if round == fetchRounds || ctx.Err() != nil {
-			return nil, 0, fmt.Errorf("%d other nodes are live %v", len(errs), errs)
+			return nil, 0, fmt.Errorf("cannot fetch the batch from any of the %d other live nodes: %v", len(errs), errs)
 		}
 		time.Sleep(retryPause)
 	}
@@ -100,7 +100,7 @@ func (r *replicatedLog) fetchFrom(ctx context.Context, node string, request batc
 		case piece.Err != "":
 			return nil, 0, errors.New(piece.Err)
 		case size >= 0 && piece.Size != size || len(piece.Data) == 0 && piece.Size != 0:
-			return nil, 0, errors.New("the batch was cleaned while it was sent")
+			return nil, 0, errors.New("the cleaner rewrote the batch during the transfer")
 		}
 		batch, size, seq = append(batch, piece.Data...), piece.Size, piece.Seq
 	}
@@ -108,7 +108,7 @@ func (r *replicatedLog) fetchFrom(ctx context.Context, node string, request batc
 }
 
 // errDamagedMeanwhile makes a start look at its log again.
-var errDamagedMeanwhile = errors.New("the log was damaged during the start")
+var errDamagedMeanwhile = errors.New("damage was found in the log during startup")
 
 // afterFailedOpen returns errDamagedMeanwhile if the log was sound a moment ago and can be
 // replaced. Otherwise it returns err.
@@ -149,6 +149,6 @@ func (n *Node) watchDamage() {
 		n.p.mu.Lock()
 		n.p.logDamage = damage
 		n.p.mu.Unlock()
-		n.replicated.lose(fmt.Errorf("the node replaces its damaged log by a copy: %w", damage))
+		n.replicated.lose(fmt.Errorf("replacing this node's damaged log with a copy from another node: %w", damage))
 	})
 }

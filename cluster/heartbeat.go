@@ -124,7 +124,7 @@ func (n *Node) ownBeat(now time.Time) beat {
 func (n *Node) publishBeat(b *beat) {
 	data, err := json.Marshal(b)
 	if err != nil {
-		panic("a beat has no JSON form: " + err.Error())
+		panic("cannot encode a heartbeat as JSON: " + err.Error())
 	}
 	n.p.b.nc.Publish(n.o.subject("beat"), data) // a node that cannot send it should count as silent
 }

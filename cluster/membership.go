@@ -122,7 +122,7 @@ func (n *Node) follow() {
 			return
 		}
 		if err := n.view.refresh(n.store); err != nil {
-			n.o.log.Errorf("the members cannot be read: %v", err)
+			n.o.log.Errorf("cannot read the list of cluster members: %v", err)
 		}
 		n.nudge()
 	}
@@ -213,7 +213,7 @@ func (n *Node) lead(now time.Time) {
 func (n *Node) takeLead(epoch uint64) (leads bool) {
 	v, err := json.Marshal(leaderRef{n.o.Node, epoch})
 	if err != nil {
-		panic("the leader has no JSON form: " + err.Error())
+		panic("cannot encode the leader as JSON: " + err.Error())
 	}
 	raw, _ := n.store.Get(leaderKey)
 	is := logstore.KeyUnchanged(leaderKey, raw)

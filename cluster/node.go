@@ -84,7 +84,7 @@ func (p *Peer) lost(why error) {
 
 func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err error) {
 	if so.Sync != logstore.SyncAlways {
-		return nil, fmt.Errorf("sync.policy is %s: in a cluster it can only be always, because a power failure could otherwise lose confirmed messages", so.Sync)
+		return nil, fmt.Errorf("sync.policy is %s, but a cluster requires sync.policy=always: otherwise a power failure could lose confirmed messages", so.Sync)
 	}
 	n := &Node{o: &p.o, p: p, events: make(chan event, 64), changed: make(chan struct{}, 1), over: make(chan struct{})}
 	n.ctx, n.stop = context.WithCancel(context.Background())
@@ -112,7 +112,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	if err := retry(ctx, &p.o, "connecting to NATS", p.b.checkPayload); err != nil {
 		return nil, err
 	}
-	if err := retry(ctx, &p.o, "taking the node's name", p.checkAlone); err != nil {
+	if err := retry(ctx, &p.o, "registering the node's name", p.checkAlone); err != nil {
 		return nil, err
 	}
 	if n.s, err = p.findReplicatedLog(ctx, &at); err != nil {
@@ -183,7 +183,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	m.Serves[settingsEntry] = encodeSettings(n.o.Settings)
 	description, err := json.Marshal(m)
 	if err != nil {
-		return 0, fmt.Errorf("describing the node: %w", err)
+		return 0, fmt.Errorf("encoding the node's description: %w", err)
 	}
 	var w roster.Writer
 	if raw, ok := n.store.Get(roster.WriterPrefix + n.o.Node); ok {
@@ -221,7 +221,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	}
 	n.o.Logf("joined the cluster '%s' in epoch %d", n.o.Name, epoch)
 	if err := n.p.noteJoined(n); err != nil {
-		n.o.Errorf("recording the join in the node's data directory failed, and is tried at the next start: %v", err)
+		n.o.Errorf("cannot record the join in the data directory; will retry at the next start: %v", err)
 	}
 	for _, w := range differingSettings(n.Members()) {
 		n.o.Errorf("%s", w)

@@ -65,7 +65,7 @@ var namePattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
 // CheckName returns why a cluster or node cannot have this name.
 func CheckName(name string) error {
 	if !namePattern.MatchString(name) {
-		return fmt.Errorf("%q: a name in a cluster has 1 to 64 letters, digits, - or _", name)
+		return fmt.Errorf("invalid node or cluster name %q: use 1 to 64 letters, digits, - or _", name)
 	}
 	return nil
 }

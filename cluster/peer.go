@@ -144,7 +144,7 @@ func (p *Peer) hearBeat(m *nats.Msg) {
 // answer has f called for each message on a subject of the cluster's.
 func (p *Peer) answer(what string, f func(*nats.Msg)) error {
 	if _, err := p.b.nc.Subscribe(p.o.subject(what), f); err != nil { // it ends with the connection
-		return fmt.Errorf("listening to the other nodes: %w", err)
+		return fmt.Errorf("subscribing to requests from other nodes: %w", err)
 	}
 	return nil
 }
@@ -152,7 +152,7 @@ func (p *Peer) answer(what string, f func(*nats.Msg)) error {
 func reply(m *nats.Msg, v any) {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic("an answer has no JSON form: " + err.Error())
+		panic("cannot encode a response as JSON: " + err.Error())
 	}
 	m.Respond(b) // who asked asks again
 }

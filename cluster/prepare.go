@@ -51,8 +51,8 @@ func (n *Node) checkOrigin(at *position) error {
 	case at.identity != "" && at.identity != n.s.identity:
 		return otherReplicatedLog(n.o, at.identity, n.s.identity)
 	case at.identity == "" && at.last > 0 && at.origin() != n.s.origin:
-		return fmt.Errorf("the log in %s has data of its own, and the cluster '%s' began with other data: "+
-			"move that data away, or give the node another directory; the cluster will lack its messages%s",
+		return fmt.Errorf("cannot join: the log in %s has existing data, but the cluster '%s' was created from different data. Move "+
+			"the directory away, or give the node another one; its messages will not be in the cluster%s",
 			n.o.Dir, n.o.Name, n.o.refoundingAdvice())
 	}
 	return nil
@@ -72,11 +72,11 @@ func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
 	end, _ := n.s.split(at.last)
 	switch {
 	case at.damage != nil:
-		return &misfit{fmt.Sprintf("it is damaged (%v)", at.damage), true, true}, nil
+		return &misfit{fmt.Sprintf("its log is damaged (%v)", at.damage), true, true}, nil
 	case at.detached != 0:
-		return &misfit{why: "it was served without the cluster's settings, or repaired, and has left the replicated log", keep: true}, nil
+		return &misfit{why: "its log has diverged from the replicated log, because it was repaired or served without the cluster's settings", keep: true}, nil
 	case logDamage != nil:
-		return &misfit{why: fmt.Sprintf("it is damaged (%v)", logDamage)}, nil
+		return &misfit{why: fmt.Sprintf("its log is damaged (%v)", logDamage)}, nil
 	case damaged:
 		return &misfit{why: "a part of the replicated log that it needs is damaged"}, nil
 	case at.unfinished:
@@ -86,15 +86,15 @@ func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
 	case max(end, 1) < first:
 		return &misfit{why: fmt.Sprintf("the replicated log begins at %d and this node's log ends at %d", first, end)}, nil
 	case at.resumesAt(n.s.numbering) < first:
-		return &misfit{why: "it ends within a large transaction whose beginning was trimmed"}, nil
+		return &misfit{why: "its log ends within a large transaction whose beginning was trimmed"}, nil
 	case end == 0:
 		return nil, nil
 	}
 	if forked, err := n.forked(ctx, end, info.State.LastSeq, at.endsWith); err != nil || !forked {
 		return nil, err
 	}
-	return &misfit{fmt.Sprintf("it ends with an entry %d that the replicated log does not have, as when other nodes "+
-		"were put back to an earlier state", end), true, false}, nil
+	return &misfit{fmt.Sprintf("its log ends with entry %d, which the replicated log does not have; "+
+		"the other nodes may have been restored to an earlier state", end), true, false}, nil
 }
 
 // setLogAside moves the log out of the way of a copy, and tells the operator where it is.

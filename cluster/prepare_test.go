@@ -208,7 +208,7 @@ func TestALogAsLongAsTheFoundersIsNotTakenForIt(t *testing.T) {
 	serveAlone(t, stranger, func(s *logstore.Store) { put(t, s, "b", nil) })
 	_, stop := mustJoin(t, url, "n1", founder)
 	_, _, err := tryJoin(t, url, "n2", stranger)
-	wantError(t, err, "has data of its own")
+	wantError(t, err, "has existing data")
 	stop()
 	_, _, err = tryJoin(t, outsideServer(t), "n1", founder)
 	wantError(t, err, "polylog cluster recover")

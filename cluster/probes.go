@@ -46,7 +46,7 @@ func (n *Node) sendProbes() {
 	stop, err := m.listen()
 	defer stop()
 	if err != nil {
-		n.o.log.Warnf("the links are not measured, so a full one may cause refused writes: %v", err)
+		n.o.log.Warnf("cannot measure the network delay to other nodes, so congestion may cause refused writes: %v", err)
 		return
 	}
 	out := n.replicated.out
@@ -137,7 +137,7 @@ func (m *prober) handleProbeAck(msg *nats.Msg) {
 func (m *prober) publish(subject string, k probe) {
 	data, err := json.Marshal(k)
 	if err != nil {
-		panic("a mark has no JSON form: " + err.Error())
+		panic("cannot encode a network probe as JSON: " + err.Error())
 	}
 	m.n.p.b.nc.Publish(m.n.o.subject(subject), data)
 }

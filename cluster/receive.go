@@ -38,7 +38,7 @@ func (h *heldCopy) close() {
 	h.ask(context.Background(), pieceRequest{ID: h.id, Done: true, Damaged: h.damaged}, copyTry) // it is closed by itself too
 }
 
-var errCopyGone = errors.New("the other node does not have the copy open any more")
+var errCopyGone = errors.New("the other node has closed the log transfer")
 
 func (h *heldCopy) ask(ctx context.Context, r pieceRequest, wait time.Duration) ([]byte, error) {
 	q, err := json.Marshal(r)
@@ -87,10 +87,10 @@ func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *m
 	}
 	if size := o.size(); size > room() {
 		h.close()
-		return errors.Join(errors.New("the copy did not fit"), n.awaitSmallerLog(ctx, size, room))
+		return errors.Join(errors.New("not enough disk space to copy another node's log"), n.awaitSmallerLog(ctx, size, room))
 	}
 	if beside, _ := roomForCopy(so); keep && mayDelete && o.size() > beside {
-		n.o.Errorf("the damaged log is deleted, because the disk has no room for it beside a copy")
+		n.o.Errorf("deleting the damaged log to free disk space for a copy from another node")
 	} else if keep {
 		if err := n.setLogAside(so); err != nil {
 			return &permanentError{err}
@@ -131,15 +131,15 @@ func (n *Node) askForCopy(ctx context.Context, avoid string, wait time.Duration)
 		case err != nil && o.Node != "":
 			return o, nil
 		case err != nil && n.p.othersServe(ctx):
-			return o, fmt.Errorf("no member offers a sound copy of its log yet (%w): the members are slow, or heal their logs", err)
+			return o, fmt.Errorf("no member can provide an intact copy of its log yet (%w): the members are slow, or are repairing their logs", err)
 		case err != nil:
-			return o, fmt.Errorf("no member offers a sound copy of its log (%w): start the other nodes; if all of them say this, "+
-				"no node's log fits the replicated log: %s", err, recoverAdvice)
+			return o, fmt.Errorf("no member can provide an intact copy of its log (%w): start the other nodes; if all "+
+				"nodes report this error, no node's log matches the replicated log: %s", err, recoverAdvice)
 		case o.Node != "":
 			n.p.decline(o)
 		}
 		if o = (offer{}); json.Unmarshal(m.Data, &o) != nil {
-			return o, errors.New("an offer of a copy cannot be read")
+			return o, errors.New("cannot decode another node's response to a log copy request")
 		}
 		if soon := time.Now().Add(2 * copyTry); soon.Before(end) { // an offer does not last
 			end = soon
@@ -221,7 +221,7 @@ func (n *Node) receive(ctx context.Context, h *heldCopy, o offer, so logstore.Op
 					_, err = r.WriteAt(files[p.file], b, p.off)
 				}
 				if err != nil {
-					fail(fmt.Errorf("%s at %d: %w", o.Files[p.file].Name, p.off, err))
+					fail(fmt.Errorf("copying %s at byte %d: %w", o.Files[p.file].Name, p.off, err))
 					return
 				}
 				got.Add(int64(len(b)))
@@ -242,7 +242,7 @@ func (n *Node) receive(ctx context.Context, h *heldCopy, o offer, so logstore.Op
 		return errors.Join(context.Cause(ctx), r.Abort())
 	}
 	if err := h.verify(ctx, r); err != nil {
-		n.o.Errorf("the copy from node '%s' is refused: %v", o.Node, err)
+		n.o.Errorf("rejected the log copy from node '%s': %v", o.Node, err)
 		return errors.Join(err, r.Abort())
 	}
 	if err := r.Finish(); err != nil {
@@ -286,7 +286,7 @@ func (h *heldCopy) fetch(ctx context.Context, p piece) (b []byte, err error) {
 		}
 	}
 	if err == nil {
-		err = fmt.Errorf("%d bytes instead of %d", len(b), p.n)
+		err = fmt.Errorf("received %d bytes, expected %d", len(b), p.n)
 	}
 	return nil, err
 }

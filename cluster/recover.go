@@ -39,10 +39,10 @@ type Survivor struct {
 	remains *remains // nil: nothing can be taken in
 }
 
-var errUnfinished = errors.New("it holds an unfinished copy of another log")
+var errUnfinished = errors.New("the directory holds an unfinished copy of another log")
 
 // ErrNoOrder matches the error of Examine for a log that is empty, recovered, or a single node's.
-var ErrNoOrder = errors.New("its log follows no replicated log")
+var ErrNoOrder = errors.New("its log does not belong to a cluster")
 
 // Examine locks a directory and finds out how far it has come. It writes nothing.
 func Examine(dir string) (_ *Survivor, err error) {
@@ -110,9 +110,9 @@ func noOrderError(h home, last uint64) error {
 	case last == 0:
 		return fmt.Errorf("%w, and is empty; leave it out, and examine the nodes that still have their logs", ErrNoOrder)
 	case h.Replaces != "":
-		return fmt.Errorf("%w, because it was recovered or restored already; go on with the next step", ErrNoOrder)
+		return fmt.Errorf("%w, because it was recovered or restored already; continue with the next step", ErrNoOrder)
 	}
-	return fmt.Errorf("%w, so a cluster can begin with it as it is", ErrNoOrder)
+	return fmt.Errorf("%w, so a new cluster can start from it without recovery", ErrNoOrder)
 }
 
 // readOn visits the entries that following would read next, without a gap and each once. It returns
@@ -142,7 +142,7 @@ func Furthest(all []*Survivor) (*Survivor, error) {
 	best := all[0]
 	for _, s := range all[1:] {
 		if s.Order != best.Order {
-			return nil, fmt.Errorf("%s and %s follow different orders: name directories of one cluster", best.Dir, s.Dir)
+			return nil, fmt.Errorf("%s and %s follow different replicated logs: specify directories of the same cluster", best.Dir, s.Dir)
 		}
 		if s.Position > best.Position || s.Position == best.Position && best.Detached && !s.Detached {
 			best = s

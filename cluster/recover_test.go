@@ -189,7 +189,7 @@ func TestTheFurthestSurvivorIsOfOneOrder(t *testing.T) {
 		t.Errorf("the furthest is %+v", best)
 	}
 	_, err := Furthest([]*Survivor{whole, {Order: "other"}})
-	wantError(t, err, "different orders")
+	wantError(t, err, "different replicated logs")
 }
 
 func TestExamineSaysWhyThereIsNothingToRecover(t *testing.T) {
@@ -205,7 +205,7 @@ func TestExamineSaysWhyThereIsNothingToRecover(t *testing.T) {
 	serveAlone(t, dir, func(*logstore.Store) {})
 	want("is empty; leave it out")
 	serveAlone(t, dir, func(s *logstore.Store) { put(t, s, "key", []byte("value")) })
-	want("a cluster can begin with it")
+	want("a new cluster can start from it")
 	must(t, errors.Join(os.MkdirAll(OrderDir(dir), 0o750), home{Replaces: "old"}.write(dir)))
 	want("recovered or restored already")
 }

@@ -92,7 +92,7 @@ func (r *remains) readFrom(first uint64, fits func(uint64, *roster.Chunk) bool, 
 			return err
 		})
 		if err == nil && reached == before {
-			err = errors.New("a copy of the replicated log has changed while it was read")
+			err = errors.New("a replica changed while it was being read")
 		}
 	}
 	return reached, highest, err

@@ -74,7 +74,7 @@ func (r *replay) await(ctx context.Context, s *logstore.Store) error {
 		case delivered && pending == 0:
 			return nil
 		case s.WaitsForRoom():
-			return errors.New("the disk is full: make room and run the command again")
+			return errors.New("the disk is full: free disk space and run the command again")
 		}
 	}
 }

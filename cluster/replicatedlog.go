@@ -85,11 +85,11 @@ type BehindError struct {
 
 func (e *BehindError) Error() string {
 	if e.Damaged {
-		return fmt.Sprintf("entry %d of the replicated log is missing in the stream although it was not trimmed "+
-			"(the next one there is %d): a replica is damaged, on this node or on the one from which it has "+
-			"caught up; the node restarts with a copy of another one's log", e.Need, e.First)
+		return fmt.Sprintf("entry %d of the replicated log is missing but was not trimmed (the next "+
+			"entry is %d): a replica is damaged, on this node or on the node that it "+
+			"caught up from; restarting with a copy of another node's log", e.Need, e.First)
 	}
-	return fmt.Sprintf("entry %d of the replicated log was trimmed (the first one there is %d): this node was away for too long; it restarts with a copy of another node's log", e.Need, e.First)
+	return fmt.Sprintf("entry %d of the replicated log was trimmed (the oldest entry is %d): this node was offline for too long; restarting with a copy of another node's log", e.Need, e.First)
 }
 
 func newReplicatedLog(o *Options, b *natsServer, s *stream, events chan<- event) *replicatedLog {

@@ -40,6 +40,6 @@ func (n *Node) holdReserve() {
 		}
 	}
 	if err != nil {
-		n.o.log.Warnf("reserving disk space for the replicated log failed and is tried again: %v", err)
+		n.o.log.Warnf("cannot reserve disk space for the replicated log; will retry: %v", err)
 	}
 }

@@ -73,10 +73,10 @@ func (n *Node) resize(info *jetstream.StreamInfo) bool {
 	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
 	defer cancel()
 	if _, err := n.s.js.UpdateStream(ctx, c); err != nil {
-		n.o.log.Warnf("resizing the replicated log to %d MiB and %d copies failed and is tried again: %v", c.MaxBytes>>20, c.Replicas, err)
+		n.o.log.Warnf("cannot resize the replicated log to %d MiB and %d replicas; will retry: %v", c.MaxBytes>>20, c.Replicas, err)
 		return false
 	}
-	n.o.Logf("the replicated log now holds up to %d MiB, in %d copies", c.MaxBytes>>20, c.Replicas)
+	n.o.Logf("the replicated log now holds up to %d MiB, with %d replicas", c.MaxBytes>>20, c.Replicas)
 	return true
 }
 
@@ -92,9 +92,9 @@ func (n *Node) replenish(info *jetstream.StreamInfo, rounds int) int {
 	if rounds < replenishRounds {
 		return rounds + 1
 	}
-	n.o.Logf("the replicated log has %d of %d copies; NATS is asked to place the rest", 1+len(c.Replicas), info.Config.Replicas)
+	n.o.Logf("the replicated log has %d of %d replicas; asking NATS to add the rest", 1+len(c.Replicas), info.Config.Replicas)
 	if err := n.p.callAsSystem(n.ctx, server.JSApiLeaderStepDown, struct{}{}); err != nil {
-		n.o.log.Warnf("asking NATS to place a copy failed and is tried again: %v", err)
+		n.o.log.Warnf("cannot add a replica of the replicated log; will retry: %v", err)
 	}
 	return 0
 }

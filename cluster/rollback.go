@@ -67,7 +67,7 @@ func (n *Node) checkReplica(ctx context.Context) error {
 		}
 		if forked {
 			err := os.Remove(filepath.Join(OrderDir(n.o.Dir), nameFile))
-			n.p.b.fail(fmt.Sprintf("its copy has an entry %d that the other nodes have lost, as after a restore", sequence))
+			n.p.b.fail(fmt.Sprintf("its replica has entry %d, which the other nodes have lost, possibly in a restore", sequence))
 			return &permanentError{errors.Join(n.p.Fault(), err)}
 		}
 	}

@@ -90,7 +90,7 @@ func (r *memberRoom) refusal(size int64, moves bool) error {
 	if err := r.Refusal(where, moves); err != nil || fits {
 		return err
 	}
-	return &logstore.DiskFullError{Dir: where, Err: fmt.Errorf("%w: %d MiB are free, and replicating %d MiB takes %d times as much",
+	return &logstore.DiskFullError{Dir: where, Err: fmt.Errorf("%w: %d MiB are free, but replicating %d MiB needs %d times that size",
 		vfs.ErrNoSpace, r.Free>>20, size>>20, timesStored)}
 }
 
@@ -162,7 +162,7 @@ func (n *Node) updateAdmission() {
 	case disk.Alarm && !was && disk.node != n.o.Node: // the log tells of its own disk
 		n.o.log.Warnf("%s", disk.alarmText())
 	case was && !disk.Alarm:
-		n.o.Logf("no node has a disk alarm any more; publishers go on")
+		n.o.Logf("the disk alarm has cleared on all nodes; publishers are unblocked")
 	}
 }
 

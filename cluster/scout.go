@@ -42,7 +42,7 @@ func (p *Peer) scoutWith(tell func(*nats.Conn)) ([]greeting, error) {
 	}
 	srv, err := server.NewServer(opts)
 	if err != nil {
-		return nil, fmt.Errorf("the embedded NATS server: %w", err)
+		return nil, fmt.Errorf("creating the embedded NATS server: %w", err)
 	}
 	srv.Start()
 	defer srv.WaitForShutdown()

@@ -40,10 +40,10 @@ func (n *Node) removeServers() {
 		}
 		name := cmp.Or(voters[id], string(id))
 		if err := remove(n.ctx, id); err != nil {
-			n.o.log.Warnf("removing the server '%s', which belongs to no member, failed and is tried again: %v", name, err)
+			n.o.log.Warnf("cannot remove the unused NATS server '%s' from the voters; will retry: %v", name, err)
 			break
 		}
-		n.o.Logf("the server '%s' belongs to no member and was removed from the voters", name)
+		n.o.Logf("removed the NATS server '%s' from the voters, because no member uses it", name)
 	}
 	n.deadVoters = dead
 	n.forgetServers(dead)

@@ -152,7 +152,7 @@ func (p *Peer) giveUpLog(ctx context.Context) error {
 	if !covered && !at.unfinished {
 		return fmt.Errorf("its log cannot be replaced, because it may hold messages that the cluster lacks (%v)", err)
 	}
-	p.o.log.Warnf("this node gives up its log of %d MiB to make room, and will copy the %d MiB of the other nodes",
+	p.o.log.Warnf("deleting this node's log (%d MiB) to free disk space; it will copy another node's log (%d MiB)",
 		own>>20, theirs.Bytes>>20)
 	return logstore.Abandon(vfs.OS, dir)
 }
@@ -163,7 +163,7 @@ func (p *Peer) giveUpReplica(size, margin int64) error {
 	if size < margin {
 		return nil
 	}
-	p.o.log.Warnf("this node gives up its copy of the replicated log (%d MiB) to make room", size>>20)
+	p.o.log.Warnf("deleting this node's replica (%d MiB) to free disk space", size>>20)
 	aside, err := setReplicaAside(p.o.Dir, bodiesFolder)
 	if err != nil {
 		return err
@@ -188,8 +188,8 @@ func roomForCopy(so logstore.Options) (beside, instead int64) {
 // awaitSmallerLog returns when a member's log may fit into the room, or a member does not tell.
 func (n *Node) awaitSmallerLog(ctx context.Context, size int64, room func() int64) error {
 	for {
-		why := fmt.Sprintf("the log of the other nodes has %d MiB, and this node has room for %d MiB; it joins "+
-			"when messages are consumed or disk space is freed", size>>20, max(room(), 0)>>20)
+		why := fmt.Sprintf("not enough disk space to copy another node's log: %d MiB needed, %d MiB "+
+			"available; this node joins when messages are consumed or disk space is freed", size>>20, max(room(), 0)>>20)
 		n.o.Errorf("%s", why)
 		n.o.noteWait(why)
 		roomRequest{n.o.Node, true}.send(n.p.b.nc, n.o)

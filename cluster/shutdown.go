@@ -24,7 +24,7 @@ const (
 )
 
 // ErrServerHangs means that no other Peer can start in this process, whatever fault comes with it.
-var ErrServerHangs = errors.New("the embedded NATS server does not stop, so this process must be started again")
+var ErrServerHangs = errors.New("cannot stop the embedded NATS server; restart this process")
 
 // serverShutdown is the one attempt to shut a server down.
 type serverShutdown struct {

@@ -131,9 +131,9 @@ func (s situation) whyGone(p peerState) string {
 	case p.absence < s.goneAfter:
 		return ""
 	case p.beat.Stranded && p.isHeard():
-		return fmt.Sprintf("lacks a link, and could not write for %v", s.goneAfter)
+		return fmt.Sprintf("cannot reach some other nodes, and could not write for %v", s.goneAfter)
 	}
-	return fmt.Sprintf("was not heard for %v", s.goneAfter)
+	return fmt.Sprintf("has sent no heartbeat for %v", s.goneAfter)
 }
 
 // shouldTakeLead reports whether the cluster lacks a leader, and it is this node's turn to try.

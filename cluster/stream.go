@@ -62,14 +62,15 @@ func readStream(s jetstream.Stream, js jetstream.JetStream, o *Options) (*stream
 	c := s.CachedInfo().Config
 	format, err := strconv.Atoi(c.Metadata[metaFormat])
 	if err != nil {
-		return nil, fmt.Errorf("the stream %s was not created by Polylog (%q is its %s); choose another cluster.name", c.Name, c.Metadata[metaFormat], metaFormat)
+		return nil, fmt.Errorf("the stream %s was not created by Polylog (unexpected value %q "+
+			"for the metadata key %s); choose another cluster.name", c.Name, c.Metadata[metaFormat], metaFormat)
 	}
 	if format != streamFormat {
 		return nil, &VersionError{What: "the stream " + c.Name, Got: format, Know: streamFormat}
 	}
 	base, err := strconv.ParseUint(c.Metadata[metaBase], 10, 64)
 	if err != nil {
-		return nil, fmt.Errorf("the stream %s: its %s is %q", c.Name, metaBase, c.Metadata[metaBase])
+		return nil, fmt.Errorf("the stream %s has invalid metadata: %s is %q", c.Name, metaBase, c.Metadata[metaBase])
 	}
 	return &stream{numbering: numbering{base}, identity: c.Metadata[metaIdentity], origin: c.Metadata[metaOrigin], s: s, js: js, replicas: c.Replicas, disks: o.disks}, nil
 }
@@ -89,7 +90,7 @@ func createStream(ctx context.Context, js jetstream.JetStream, o *Options, base 
 		},
 	})
 	if api, is := errors.AsType[*jetstream.APIError](err); is && api.ErrorCode == jetstream.ErrorCode(server.JSStreamReplicasNotSupportedErr) {
-		return nil, &permanentError{fmt.Errorf("cluster.nats names a single server, which cannot keep %d copies: set cluster.replicas to 1", copies)}
+		return nil, &permanentError{fmt.Errorf("cluster.nats names a single server, which cannot keep %d replicas: set cluster.replicas to 1", copies)}
 	}
 	if err != nil {
 		return nil, err
@@ -121,7 +122,7 @@ func (s *stream) info(ctx context.Context) (*jetstream.StreamInfo, error) {
 // errStreamReplaced ends a node that was paused or cut off while another node founded the cluster
 // again. Otherwise the node would apply the new entries to its old log, and confirm writes that no
 // other node accepts.
-var errStreamReplaced = errors.New("the replicated log that this node follows was deleted, and another one has its name")
+var errStreamReplaced = errors.New("this node's replicated log was deleted, and a new one was created with the same name")
 
 // checkIdentity returns errStreamReplaced if an answer is about another stream of this one's name.
 func (s *stream) checkIdentity(info *jetstream.StreamInfo) error {

@@ -44,9 +44,9 @@ const (
 )
 
 var (
-	errSilent  = errors.New("the stream has stopped delivering although it has more entries; subscribing again")
-	errDropped = errors.New("entries of the stream were lost on their way to this node; subscribing again")
-	errOwnCopy = errors.New("this node's own copy of the stream is up to date again")
+	errSilent  = errors.New("the replicated log has more entries but stopped delivering them; subscribing again")
+	errDropped = errors.New("entries of the replicated log were lost in transit to this node; subscribing again")
+	errOwnCopy = errors.New("this node's replica is up to date again")
 )
 
 // avoidance names a server whose copy stopped delivering.
@@ -93,7 +93,7 @@ func (r *replicatedLog) awaitSubscription(ctx context.Context) (c *subscription,
 func (r *replicatedLog) subscribe(ctx context.Context, from uint64) (*subscription, error) {
 	consumer, err := r.placeConsumer(ctx, from)
 	if err != nil {
-		return nil, fmt.Errorf("following the replicated log from %d: %w", from, err)
+		return nil, fmt.Errorf("following the replicated log from entry %d: %w", from, err)
 	}
 	c := &subscription{r: r, name: consumer.CachedInfo().Name, server: serverOf(consumer)}
 	c.silence, c.stay = r.pace.times(2, pullSilence, 4*pullSilence), r.pace.times(10, pullSilence, avoidFor)
@@ -105,7 +105,7 @@ func (r *replicatedLog) subscribe(ctx context.Context, from uint64) (*subscripti
 	}
 	if err != nil {
 		r.removeConsumer(c.name)
-		return nil, fmt.Errorf("following the replicated log from %d: %w", from, err)
+		return nil, fmt.Errorf("following the replicated log from entry %d: %w", from, err)
 	}
 	return c, nil
 }

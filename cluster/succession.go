@@ -97,7 +97,7 @@ func (n *Node) steerElections() {
 			if s.steer(group, f, pause, time.Now()) {
 				wait = steerEvery
 				if s.failures > calls {
-					n.o.Logf("this node calls an election, because the Raft group %s lacks a leader", group.Group())
+					n.o.Logf("this node calls an election, because the Raft group %s has no leader", group.Group())
 				}
 			}
 			successions[group.Group()] = s

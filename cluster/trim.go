@@ -109,7 +109,7 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 		every: apiSlow, limit: apiSlow, disks: n.o.disks, syncs: syncsPerWrite, request: purge,
 	}.do(n.ctx)
 	if err != nil && n.ctx.Err() == nil {
-		n.o.log.Warnf("trimming the replicated log failed and is tried again: %v", err)
+		n.o.log.Warnf("cannot trim the replicated log; will retry: %v", err)
 	}
 }
 

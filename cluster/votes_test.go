@@ -86,7 +86,7 @@ func TestTwoNodesOutliveAThirdThatIsRefusedAtACommonStart(t *testing.T) {
 	var refused sync.WaitGroup
 	defer refused.Wait()
 	refused.Go(func() {
-		wantError(t, odd.join(limited(t)), "has data of its own")
+		wantError(t, odd.join(limited(t)), "has existing data")
 		odd.stop()
 	})
 	c.startTogether(c.nodes[1:]...)

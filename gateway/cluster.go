@@ -30,7 +30,7 @@ func startPeer(o Options) (*cluster.Peer, error) {
 	}
 	dir := p.cluster.Dir
 	if err := os.MkdirAll(dir, 0o750); err != nil {
-		return nil, fmt.Errorf("making the data directory: %w", withDirectoryAdvice(dir, err))
+		return nil, fmt.Errorf("creating the data directory: %w", withDirectoryAdvice(dir, err))
 	}
 	p.cluster.Logger = partLogger(o.Log, "cluster")
 	p.cluster.TLS = o.certs.ofNode()
@@ -212,7 +212,7 @@ func (g *Gateway) reapWhen(ctx context.Context, told <-chan struct{}) {
 			continue
 		}
 		if err := g.views.queues.Reap(ctx, g.node.Dead); err != nil && ctx.Err() == nil {
-			g.log.Warn("requeueing the messages of nodes that are gone failed and is tried again", zap.Error(err))
+			g.log.Warn("cannot requeue the unacknowledged messages of offline nodes; will retry", zap.Error(err))
 		}
 	}
 }
@@ -254,7 +254,7 @@ func (g *Gateway) clusterHandler() http.Handler {
 		trail := g.trailOf(r, "cluster.secret")
 		if !hasSecret(r, g.opts.Config.Cluster.Secret) {
 			trail.Add(audit.Event{Action: "login", Outcome: audit.Refused})
-			http.Error(w, "the cluster's secret (cluster.secret) is needed for this, as a bearer token", http.StatusUnauthorized)
+			http.Error(w, "this request requires cluster.secret as a bearer token", http.StatusUnauthorized)
 			return
 		}
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 4<<10))

@@ -32,12 +32,12 @@ func (g *Gateway) loadDefinitions(ctx, loops context.Context) error {
 		err = definitions.Load(g.asTask(ctx, definitionsAuthor), g.stats.Broker, definitionsAuthor, text)
 	}
 	if g.node != nil && errors.Is(err, definitions.ErrUnfinished) {
-		g.log.Warn("the definitions are imported as soon as the cluster can take them", zap.String("file", file), zap.Error(err))
+		g.log.Warn("the cluster cannot accept the definitions yet; they will be imported as soon as it can", zap.String("file", file), zap.Error(err))
 		g.loops.Go(func() { g.retryDefinitions(loops, text) })
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("the definitions in %s: %w", file, err)
+		return fmt.Errorf("importing the definitions in %s: %w", file, err)
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ func (g *Gateway) retryDefinitions(ctx context.Context, text []byte) {
 		case err == nil || ctx.Err() != nil:
 			return
 		case errors.Is(err, definitions.ErrUnfinished):
-			g.log.Warn("importing the definitions failed and is tried again", zap.Error(err))
+			g.log.Warn("cannot import the definitions; will retry", zap.Error(err))
 		default:
 			g.log.Error("the definitions were not imported", zap.Error(err))
 			return

@@ -49,18 +49,18 @@ func lockedError(dir string) error {
 // detach takes a cluster's log out of its order, before a single node writes to it.
 func (g *Gateway) detach(ctx context.Context, dir string) error {
 	if !g.opts.Config.Cluster.ServeAlone && cluster.IsAttached(g.store) {
-		return fmt.Errorf("the log in %s belongs to a cluster, which would never get what clients do here: start with the cluster.* "+
-			"settings. If that cluster is gone for good, run 'polylog cluster recover -apply' on the directory, "+
-			"or set cluster.serve_alone", dir)
+		return fmt.Errorf("the log in %s belongs to a cluster, and a standalone broker would not replicate its "+
+			"writes: start with the cluster.* settings. If the cluster is permanently lost, run "+
+			"'polylog cluster recover -apply' on the directory, or set cluster.serve_alone", dir)
 	}
 	wasClustered, err := cluster.Detach(ctx, g.store, dir)
 	if err != nil {
 		return g.openError(dir, err)
 	}
 	if wasClustered {
-		g.log.Warn("the log of a cluster is served alone, and what clients do here never reaches that cluster. "+
-			"If that is a mistake, start again with the cluster.* settings: the node then sets this log aside "+
-			"and copies another node's", zap.String("dir", dir))
+		g.log.Warn("serving a cluster node's log as a standalone broker: writes will never reach "+
+			"the cluster. If this is a mistake, restart with the cluster.* settings; the "+
+			"node then sets this log aside and copies another node's", zap.String("dir", dir))
 	}
 	return nil
 }
@@ -80,10 +80,10 @@ func checkNotAboveALog(dir string, log *zap.Logger) error {
 	}
 	for _, below := range logsBelow(dir) {
 		if restored.IsMarked(below) {
-			return fmt.Errorf("the data directory %s has no log, but %s holds a backup: move that folder out of it, "+
-				"and to restore it run 'polylog restore'", dir, below)
+			return fmt.Errorf("the data directory %s has no log, but %s holds a backup: move the backup out "+
+				"of the data directory, then restore it with 'polylog restore'", dir, below)
 		}
-		log.Warn("the data directory has no log, but a folder in it has one that is not served", zap.String("folder", below))
+		log.Warn("the data directory has no log; ignoring the log found in a subdirectory", zap.String("folder", below))
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ func (g *Gateway) drain(ctx context.Context, failed bool) error {
 	for _, f := range g.fronts {
 		wg.Go(func() {
 			if err := f.Drain(ctx); err != nil {
-				g.log.Warn("connections were cut off", zap.String("protocol", f.protocol), zap.Duration("after", g.now().Sub(began)), zap.Error(err))
+				g.log.Warn("connections were closed forcibly during shutdown", zap.String("protocol", f.protocol), zap.Duration("after", g.now().Sub(began)), zap.Error(err))
 			}
 		})
 	}
@@ -116,19 +116,20 @@ func (g *Gateway) Close() error {
 		l.stop()
 		if err := l.wait(ctx); err != nil {
 			orderly = false
-			g.log.Warn("some connections did not end; the log is closed anyway", zap.Error(err))
+			g.log.Warn("some connections did not close during shutdown; closing the log anyway", zap.Error(err))
 		}
 	}
 	g.loops.Wait()
 	if v := g.views; v != nil && v.queues != nil && orderly && g.store.Failure() == nil && g.store.Available() == nil && !g.isOver() {
 		if err := v.topics.StoreReliances(ctx); err != nil {
-			g.log.Warn("the next start may remove exchanges or topics that clients have just begun to use", zap.Error(err))
+			g.log.Warn("cannot record which exchanges and topics are in use; the next start "+
+				"may delete those that clients have just begun to use", zap.Error(err))
 		}
 		if err := v.queues.Close(ctx); err != nil {
-			g.log.Warn("after the next start, waiting messages will be marked as redelivered", zap.Error(err))
+			g.log.Warn("cannot shut down the queues cleanly; after the next start, waiting messages will be marked as redelivered", zap.Error(err))
 		}
 		if err := v.epochs.Close(ctx); err != nil {
-			g.log.Warn("the next start will begin a new leader epoch", zap.Error(err))
+			g.log.Warn("cannot record the clean shutdown; the next start will begin a new Kafka leader epoch", zap.Error(err))
 		}
 	}
 	var err error
@@ -172,6 +173,6 @@ func (g *Gateway) forgetAddresses() {
 		return
 	}
 	if err := os.Remove(g.opts.AddressesFile); err != nil && !errors.Is(err, os.ErrNotExist) {
-		g.log.Warn("the file of addresses could not be removed", zap.Error(err))
+		g.log.Warn("cannot remove the file that lists the broker's addresses", zap.Error(err))
 	}
 }

@@ -147,7 +147,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 		return nil, err
 	}
 	if err := restored.NoteAbsence(g.plan.store.Dir, g.now()); err != nil {
-		g.log.Warn("if this directory is a restored snapshot, the ids of schemas may be given out again", zap.Error(err))
+		g.log.Warn("cannot check the data directory for a restore; if it is a restored snapshot, schema IDs may be reused", zap.Error(err))
 	}
 	if o.peer == nil {
 		err = g.openStore(ctx)
@@ -219,7 +219,7 @@ func (e *LockedError) Error() string {
 	if e.PID != 0 {
 		by = fmt.Sprintf("process %d", e.PID)
 	}
-	return fmt.Sprintf("the data directory %s is in use by %s, and one process at a time may use it: stop that one, or name another directory with --data", e.Dir, by)
+	return fmt.Sprintf("the data directory %s is in use by %s: stop that process, or name another directory with --data", e.Dir, by)
 }
 
 // openStore opens the log.
@@ -253,7 +253,7 @@ func (g *Gateway) openError(dir string, err error) error {
 	case errors.Is(err, vfs.ErrLocked):
 		return lockedError(dir)
 	case errors.As(err, new(*logstore.CorruptError)):
-		return fmt.Errorf("opening the log in %s: %w; 'polylog check %s' says what is wrong with it, and with -repair drops what is damaged", dir, err, dir)
+		return fmt.Errorf("opening the log in %s: %w; run 'polylog check %s' for details, and add -repair to drop the damaged data", dir, err, dir)
 	}
 	return fmt.Errorf("opening the log in %s: %w", dir, withDirectoryAdvice(dir, err))
 }
@@ -264,7 +264,7 @@ func (g *Gateway) logOpened(dir string, began time.Time) {
 	g.log.Info("the log is open", zap.String("dir", dir), zap.Stringer("sync", o.Sync), zap.Int64("replayed_entries", r.ReplayedEntries),
 		zap.Int64("replayed_bytes", r.ReplayedBytes), zap.Duration("took", g.now().Sub(began)))
 	if r.TornFile != "" {
-		g.log.Warn("the end of the log was never confirmed and was cut off, as after a crash", zap.String("file", r.TornFile), zap.Int64("at", r.TornAt))
+		g.log.Warn("truncated unconfirmed writes at the end of the log; this is normal after a crash", zap.String("file", r.TornFile), zap.Int64("at", r.TornAt))
 	}
 	for _, bad := range r.BadCheckpoints {
 		g.log.Warn("a damaged checkpoint was skipped", zap.String("file", bad))
@@ -273,7 +273,7 @@ func (g *Gateway) logOpened(dir string, began time.Time) {
 		g.log.Warn("an index was rebuilt", zap.String("file", name))
 	}
 	if o.Sync != logstore.SyncAlways {
-		g.log.Warn("confirmed messages may be lost when the power fails, as sync.policy says", zap.Stringer("sync", o.Sync))
+		g.log.Warn("with this sync.policy, confirmed messages may be lost in a power failure", zap.Stringer("sync", o.Sync))
 	}
 }
 
@@ -325,7 +325,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 	case <-ctx.Done():
 		g.log.Info("stopping", zap.NamedError("cause", context.Cause(ctx)))
 	case cause = <-failed:
-		cause = fmt.Errorf("the log takes no more writes: %w; confirmed messages are on the disk; start again when the disk works", cause)
+		cause = fmt.Errorf("the log no longer accepts writes: %w; confirmed messages are on the disk; fix the disk and restart the broker", cause)
 		g.log.Error("stopping", zap.Error(cause))
 	}
 	err := g.drain(context.WithoutCancel(ctx), cause != nil)
@@ -376,7 +376,7 @@ func (g *Gateway) health() error {
 		return nil
 	}
 	if err := g.store.Failure(); err != nil {
-		return fmt.Errorf("the log takes no more writes: %w", err)
+		return fmt.Errorf("the log no longer accepts writes: %w", err)
 	}
 	return nil
 }

@@ -201,7 +201,7 @@ func TestSecondBrokerOnTheSameDataIsRefused(t *testing.T) {
 	if locked.Dir != c.Data || locked.PID != os.Getpid() && locked.PID != 0 {
 		t.Errorf("the directory %s of process %d is locked, says the error; it is %s of %d", locked.Dir, locked.PID, c.Data, os.Getpid())
 	}
-	if text := err.Error(); !strings.Contains(text, c.Data) || !strings.Contains(text, "stop that one, or name another directory with --data") {
+	if text := err.Error(); !strings.Contains(text, c.Data) || !strings.Contains(text, "stop that process, or name another directory with --data") {
 		t.Errorf("the error is %q", text)
 	}
 	if code, _ := b.get("/readyz"); code != 200 {
@@ -228,7 +228,7 @@ func TestStartSaysWhatStandsInItsWay(t *testing.T) {
 		{settings{"kafka.listen": taken.Addr().String()}, []string{"kafka.listen is", taken.Addr().String(), "(test)", "address already in use"}},
 		{settings{"http.listen": taken.Addr().String()}, []string{"http.listen is", "address already in use"}},
 		{settings{"data": file}, []string{"opening the log in " + file}},
-		{settings{"data": damaged}, []string{"opening the log in " + damaged, "'polylog check " + damaged + "' says what is wrong"}},
+		{settings{"data": damaged}, []string{"opening the log in " + damaged, "'polylog check " + damaged + "' for details"}},
 	} {
 		cfg := configure(t, c.set)
 		_, err := New(t.Context(), Options{Config: cfg, Log: zap.NewNop()})
@@ -264,7 +264,7 @@ func TestFailedLogEndsTheBroker(t *testing.T) {
 		t.Error("with a broken disk a topic is made")
 	}
 	b.wait()
-	if b.err == nil || !strings.Contains(b.err.Error(), "the log takes no more writes") || !strings.Contains(b.err.Error(), "the disk is gone") {
+	if b.err == nil || !strings.Contains(b.err.Error(), "the log no longer accepts writes") || !strings.Contains(b.err.Error(), "the disk is gone") {
 		t.Errorf("it ended with %v", b.err)
 	}
 	if err := b.health(); err == nil {

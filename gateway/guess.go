@@ -32,10 +32,10 @@ func (g *Gateway) discoverBridges() {
 	}
 	var err error
 	if g.bridges, err = container.Discover(); err != nil {
-		g.log.Info("only clients on the loopback count as local; others need an entry in users", zap.NamedError("because", err))
+		g.log.Info("only loopback clients count as local; other clients need an account in the users setting", zap.NamedError("because", err))
 	} else if g.plan.guess.guest {
-		g.log.Warn("guest may log in from the host and from containers on these networks, and so may every client that the engine's proxy relays "+
-			"(IPv6, rootless, Docker Desktop): publish ports on 127.0.0.1, or set users",
+		g.log.Warn("guest may log in from the host, from containers on these networks, and through the container "+
+			"engine's proxy (IPv6, rootless, Docker Desktop): publish ports on 127.0.0.1, or set users",
 			zap.Stringers("networks", g.bridges), zap.Bool("anonymous_mqtt", g.plan.guess.anonymous), zap.Bool("anonymous_stomp", g.plan.stomp.guesses))
 	}
 }

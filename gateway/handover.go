@@ -27,7 +27,7 @@ func (g *Gateway) handOver(ctx context.Context) {
 		return // after an error, the others learn of the shutdown when this node leaves
 	}
 	if err != nil {
-		g.log.Info("Kafka clients could not be sent to other nodes, and will look for them by themselves", zap.Error(err))
+		g.log.Info("cannot redirect Kafka clients before shutdown; they will find the other nodes when they reconnect", zap.Error(err))
 	}
 	if withdrawn {
 		g.kafka.Redirect(ctx)

@@ -23,7 +23,7 @@ func (g *Gateway) watchDisk() round {
 	return func(context.Context) (time.Duration, error) {
 		err := g.hungDisk()
 		if err != nil && !hung {
-			g.log.Error("nothing is stored until the disk answers", zap.Error(err))
+			g.log.Error("writes are stalled until the disk answers", zap.Error(err))
 		} else if err == nil && hung {
 			g.log.Info("the disk answers again")
 		}

@@ -147,7 +147,7 @@ func (l *listener) refuse(conn net.Conn, key string, limit int64) {
 	conn.Close() // it is gone either way
 	l.lastRefusal.since++
 	if now := l.now(); now.Sub(l.lastRefusal.told) >= tellAgain {
-		l.log.Warn("connections were refused because their limit is reached", zap.String("limit", key), zap.Int64("max", limit),
+		l.log.Warn("connections were refused because the connection limit is reached", zap.String("limit", key), zap.Int64("max", limit),
 			zap.Int64("refused", l.lastRefusal.since), zap.Stringer("last_from", peerOf(conn)))
 		l.lastRefusal = refusals{told: now}
 	}
@@ -173,6 +173,6 @@ func (l *listener) wait(ctx context.Context) error {
 	case <-done:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%s: %d connections did not end", l.name, l.own.used.Load())
+		return fmt.Errorf("%s: %d connections did not close", l.name, l.own.used.Load())
 	}
 }

@@ -101,7 +101,7 @@ func (g *Gateway) loop(ctx context.Context, name string, round round) {
 				next = sweepRetry
 			}
 			if err != nil && warnings.Due(time.Now(), sweepRetry) {
-				g.log.Warn(name+" failed and is tried again", zap.Error(err))
+				g.log.Warn(name+" failed; will retry", zap.Error(err))
 			}
 			t.Reset(max(tick.Pause(next), sweepMin))
 		}

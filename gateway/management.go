@@ -59,7 +59,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 	v.schemas.AttachSpread(g.stats.Spread)
 	stop, err := g.node.Answer(g.stats.Answer)
 	if err != nil {
-		g.log.Warn("other nodes will show this node as not running", zap.Error(err))
+		g.log.Warn("cannot serve management requests from other nodes, so they will show this node as not running", zap.Error(err))
 		return
 	}
 	context.AfterFunc(ctx, stop)

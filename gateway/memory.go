@@ -30,7 +30,7 @@ func (g *Gateway) openBudget() {
 		debug.SetMemoryLimit(limit)
 	}
 	g.plan.store.Memory = budget.New(clientMemory(limit, g.opts.Config.Clustered()))
-	g.log.Info("memory is limited", zap.String("limit", config.FormatSize(limit)))
+	g.log.Info("memory limit set", zap.String("limit", config.FormatSize(limit)))
 }
 
 // clientMemory returns the part of the limit that is the clients' budget.

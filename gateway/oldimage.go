@@ -44,11 +44,11 @@ func (o Options) checkNoOldPeers() error {
 	}
 	found := oldpeers.Find(os.Environ(), os.DirFS("/"))
 	if found.Several != "" {
-		return fmt.Errorf("%s, but each container would be a broker of its own, with a part of the messages: "+
-			"to form a cluster, %s; if this is the only broker, remove that setting", found.Several, clusterAdvice)
+		return fmt.Errorf("%s, but each container would run as a standalone broker with only some of the "+
+			"messages: to form a cluster, %s; if this is the only broker, remove that setting", found.Several, clusterAdvice)
 	}
 	if found.Doubt != "" {
-		o.Log.Warn("this broker runs alone: if other brokers have shared this setting with it, "+clusterAdvice, zap.String("setting", found.Doubt))
+		o.Log.Warn("this broker runs standalone; if this setting was meant to cluster several brokers, "+clusterAdvice, zap.String("setting", found.Doubt))
 	}
 	return nil
 }
@@ -60,10 +60,10 @@ func (g *Gateway) reportOldImage() {
 	}
 	c, root := g.opts.Config, os.DirFS("/")
 	if c.Followed != nil {
-		g.log.Info("following variables of another broker's image", zap.Strings("variables", c.Followed))
+		g.log.Info("applying environment variables of another broker's image", zap.Strings("variables", c.Followed))
 	}
 	for _, file := range unusedPaths(root, oldSettings, c.Definitions) {
-		g.log.Warn("this file of another broker is not read: POLYLOG_* variables hold the settings, and POLYLOG_DEFINITIONS names a file of definitions",
+		g.log.Warn("ignoring another broker's configuration file: use POLYLOG_* variables for settings, and POLYLOG_DEFINITIONS for a definitions file",
 			zap.String("file", file))
 	}
 	volumes := slices.Clone(oldData)
@@ -71,7 +71,7 @@ func (g *Gateway) reportOldImage() {
 		volumes = append(volumes, strings.Split(os.Getenv(name), ",")...)
 	}
 	for _, dir := range unusedPaths(root, volumes, c.Data) {
-		g.log.Warn("this volume of another broker is neither read nor written: mount a volume at the data directory, or messages go with the container",
+		g.log.Warn("ignoring another broker's volume: mount a volume at the data directory, or messages will be lost when the container is removed",
 			zap.String("volume", dir), zap.String("data", c.Data))
 	}
 }

@@ -14,7 +14,7 @@ func (g *Gateway) behindProxies(ln net.Listener) net.Listener {
 	}
 	log := partLogger(g.log, "proxy")
 	return &proxied.Listener{Listener: ln, Proxies: g.plan.proxies, Refused: func(proxy net.Addr, err error) {
-		log.Warn("a connection from an address in proxy.from is closed: "+err.Error(), "from", proxy.String(), "to", ln.Addr().String())
+		log.Warn("closed a connection from an address in proxy.from: "+err.Error(), "from", proxy.String(), "to", ln.Addr().String())
 	}}
 }
 

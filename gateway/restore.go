@@ -73,7 +73,7 @@ func (g *Gateway) recordRestore(ctx context.Context, s *logstore.Store) error {
 		g.log.Warn("a restored cluster serves no clients until you run 'polylog tier adopt'", zap.Error(err))
 	}
 	if obstacle := upgrade.Obstacle(s, revision.Restores); obstacle != "" {
-		g.log.Warn(unpreparedAdvice, zap.String("reason", "a restore tells them only if "+obstacle))
+		g.log.Warn(unpreparedAdvice, zap.String("reason", "clients are notified of a restore only if "+obstacle))
 		return restored.MarkRecorded(dir)
 	}
 	gap, resubscribe := g.offsetGap(s), restored.WantsResubscribe(dir)

@@ -54,14 +54,15 @@ func (g *Gateway) skipLostSchemaIDs(ctx context.Context) error {
 	}
 	if errors.As(err, new(*logstore.DiskFullError)) { // only consumers can make room, so the node must start
 		if mayLack {
-			g.log.Warn("the ids of schemas that a restore has lost may be given out again until the next start", zap.Error(err))
+			g.log.Warn("cannot advance the schema IDs after the restore, because the disk is "+
+				"full; IDs of lost schemas may be reused until the next start", zap.Error(err))
 		}
 		return nil
 	} else if err != nil || !mayLack {
 		return err
 	}
 	if isRestored {
-		g.log.Info("the log was restored or copied, so new schemas get ids above those that it may have lost")
+		g.log.Info("the log was restored or copied; advancing the schema IDs so that those of lost schemas are not reused")
 	}
 	return restored.Clear(dir)
 }

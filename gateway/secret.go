@@ -22,7 +22,7 @@ func (g *Gateway) guarded(serve http.HandlerFunc) http.HandlerFunc {
 			http.Error(w, "backups are off: set http.secret and restart the broker", http.StatusForbidden)
 		case !hasSecret(r, secret):
 			g.trailOf(r, "http.secret").Add(audit.Event{Action: "login", Outcome: audit.Refused})
-			http.Error(w, "the broker's http.secret is needed for this, as a bearer token", http.StatusUnauthorized)
+			http.Error(w, "this request requires http.secret as a bearer token", http.StatusUnauthorized)
 		case !g.opened.Load():
 			http.Error(w, "the broker is starting", http.StatusServiceUnavailable)
 		default:

@@ -32,7 +32,7 @@ func Serve(ctx context.Context, o Options) error {
 		}
 		g, err := New(ctx, o)
 		if err != nil && ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))) {
-			o.Log.Info("stopped during the start", zap.String("cause", context.Cause(ctx).Error()), zap.Error(err))
+			o.Log.Info("stopped during startup", zap.String("cause", context.Cause(ctx).Error()), zap.Error(err))
 			return nil
 		} else if err != nil {
 			return startError(err)
@@ -139,7 +139,7 @@ func (g *Gateway) fault() error {
 		return nil
 	}
 	if err := g.opts.peer.Fault(); err != nil {
-		return fmt.Errorf("%w; it starts again when the disk takes writes, or exits if NATS does not stop", err)
+		return fmt.Errorf("%w; the node will restart when the disk accepts writes, or exit if NATS cannot be stopped", err)
 	}
 	if g.opts.fault != nil && !g.opened.Load() {
 		return fmt.Errorf("starting again after a fault: %w", g.opts.fault)

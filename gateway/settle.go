@@ -20,8 +20,8 @@ const (
 	absentAfter = 2 * time.Second
 )
 
-var errSettling = errors.New("this node serves clients, but the cluster cannot tolerate the next stop yet; " +
-	"'polylog cluster status' says why")
+var errSettling = errors.New("this node serves clients, but the cluster cannot tolerate stopping " +
+	"another node yet; 'polylog cluster status' says why")
 
 // settle keeps a node that has joined unready until the next node may stop, because a rolling
 // update goes on as soon as it is ready. It is done once: a later failure of another node must not
@@ -34,7 +34,7 @@ func (g *Gateway) settle(ctx context.Context) {
 		others = others || !known
 		if !own && (!others || time.Since(began) > settleLimit) {
 			if others {
-				g.log.Warn("this node is ready, although the cluster cannot tolerate the stop of another",
+				g.log.Warn("this node is ready, although the cluster cannot tolerate stopping another node",
 					zap.String("because", strings.Join(st.Tolerates.Reasons, "; ")))
 			}
 			g.settling.Store(false)

@@ -52,6 +52,7 @@ func promoteStandby(ctx context.Context, o Options) error {
 	if s != nil {
 		log = log.With(zap.Time("snapshot", s.Time), zap.Duration("age", time.Since(s.Time).Round(time.Second)))
 	}
-	log.Warn("starting from a standby: the broker writes nothing to the bucket and dials no remote until you run 'polylog tier adopt'")
+	log.Warn("starting from a standby: the broker writes nothing to the bucket and does " +
+		"not connect to remote brokers until you run 'polylog tier adopt'")
 	return nil
 }

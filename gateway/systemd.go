@@ -19,13 +19,13 @@ func (o Options) tellSystemd(state string) {
 		return
 	}
 	if err := notifySystemd(o.NotifySocket, state); err != nil {
-		o.Log.Warn("systemd could not be told the broker's state", zap.Error(err))
+		o.Log.Warn("cannot notify systemd of the broker's state", zap.Error(err))
 	}
 }
 
 // limitSystemdsWait ends the start of the unit after aloneAtMost, unless stop is called before.
 func (o Options) limitSystemdsWait() (stop func() bool) {
-	o.tellSystemd("STATUS=Not ready yet: it opens its log, or waits for the other nodes")
+	o.tellSystemd("STATUS=Not ready yet: opening the log, or waiting for the other nodes")
 	return time.AfterFunc(aloneAtMost, func() { o.tellSystemd("READY=1") }).Stop
 }
 

@@ -53,23 +53,23 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 		{"expiry", everyNode, g.expiry()}, // it must notice when the node no longer leads
 		{"delayed retries", theLeader, g.retries()},
 		{"moved queues", theLeader, v.queues.NewMoveKeeper().Round},
-		{"bounding undelivered messages", theLeader, v.queues.SweepUndelivered},
+		{"limiting undelivered messages", theLeader, v.queues.SweepUndelivered},
 		{"releasing delayed messages", theLeader, g.releaseDelayed},
-		{"forgetting deduplication ids", theLeader, v.queues.NewIDSweeper().Round},
+		{"expiring deduplication ids", theLeader, v.queues.NewIDSweeper().Round},
 		{"following the queue changes of other nodes", clusterNodes, every(0, v.queues.Follow)},
-		{"withdrawing the requests of silent nodes", clusterNodes, every(suspendEvery, g.suspendSilent)},
+		{"withdrawing the requests of unresponsive nodes", clusterNodes, every(suspendEvery, g.suspendSilent)},
 
 		// During an upgrade the leader may know nothing of bindings.
 		{"removing leftover bindings", everyNode, every(bindingsStep, v.router.Sweep)},
 		{"finishing changes of policies", theLeader, v.router.Policies().NewFinisher().Round},
 		{"finishing the deletion of vhosts", theLeader, definitions.NewVhostSweeper(g.stats.Broker)},
-		{"following the quotas", clusterNodes, every(quota.Step, func(context.Context) error { return v.quotas.Refresh() })},
+		{"applying quotas", clusterNodes, every(quota.Step, func(context.Context) error { return v.quotas.Refresh() })},
 
 		// These run without their listeners too. An open transaction holds up every protocol.
 		{"aborting overdue transactions", theLeader, v.transactions.AbortOverdue},
-		{"forgetting transactions", theLeader, v.transactions.Expire},
-		{"forgetting offsets of groups", theLeader, g.sweepGroups()},
-		{"forgetting producers", theLeader, withoutContext(v.producers.Sweep)},
+		{"expiring transactions", theLeader, v.transactions.Expire},
+		{"expiring committed offsets", theLeader, g.sweepGroups()},
+		{"expiring producers", theLeader, withoutContext(v.producers.Sweep)},
 		{"sweeping MQTT sessions", theLeader, withoutContext(v.sessions.Sweep)},
 	}
 	if g.kafka != nil {
@@ -89,7 +89,7 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 			g.bucketTask("uploading a snapshot", g.tier.owner.SnapshotIfDue),
 			task{"moving records to the bucket", everyNode, g.upload},
 			task{"reading the bucket", clusterNodes, g.vouchForBucket},
-			task{"looking at the bucket", everyNode, g.lookAtBucket})
+			task{"checking the bucket", everyNode, g.lookAtBucket})
 	}
 	return all
 }

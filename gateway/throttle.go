@@ -99,7 +99,7 @@ func (t *throttle) print(line string, fields ...zap.Field) {
 		return
 	}
 	if dropped > 0 {
-		t.log.Warn("lines were dropped because there were too many in a second", zap.Int64("lines", dropped))
+		t.log.Warn("log lines were dropped by the rate limit", zap.Int64("lines", dropped))
 	}
 	if folded > 0 {
 		fields = append(fields, zap.Int("repeated", folded))

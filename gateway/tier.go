@@ -126,7 +126,7 @@ func (g *Gateway) bucketTask(name string, round round) task {
 			return next, nil
 		}
 		pause = min(max(2*pause, time.Second), sweepMax)
-		g.log.Warn(name+" failed and is tried again", zap.Error(err), zap.Duration("in", pause))
+		g.log.Warn(name+" failed; will retry", zap.Error(err), zap.Duration("in", pause))
 		return pause, nil
 	}}
 }

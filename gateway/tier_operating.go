@@ -79,7 +79,8 @@ func (g *Gateway) outdateBackup(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, outdateLimit)
 	defer cancel()
 	if err := g.tier.owner.OutdateCopies(ctx); err != nil && !errors.Is(err, tier.ErrNotOwner) {
-		g.log.Warn("the bucket does not know of this backup yet; until it answers, a broker started from the backup could own it", zap.Error(err))
+		g.log.Warn("cannot record this backup in the bucket; until the bucket is reachable, a "+
+			"broker restored from the backup could take ownership of it", zap.Error(err))
 	}
 }
 

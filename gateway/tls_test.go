@@ -233,7 +233,7 @@ func TestSlowHandshakeHoldsUpNobody(t *testing.T) {
 	if err := b.openAMQPS(i.trusting()); err != nil {
 		t.Error(err)
 	}
-	if err := b.end(); err != nil || b.logs.FilterMessageSnippet("did not end").Len() > 0 {
+	if err := b.end(); err != nil || b.logs.FilterMessageSnippet("did not close").Len() > 0 {
 		t.Errorf("the handshake held up the shutdown (%v)", err)
 	}
 }

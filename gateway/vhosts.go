@@ -30,7 +30,7 @@ func (g *Gateway) unmarkVhosts(loops context.Context) {
 	// The loop logs what still fails. It also finds a deletion that began just before this node
 	// joined.
 	if _, err := unmark(loops); err != nil || g.node != nil {
-		g.loop(loops, "keeping the vhosts of the settings", unmark)
+		g.loop(loops, "storing the configured vhosts", unmark)
 	}
 }
 
@@ -42,7 +42,7 @@ func (g *Gateway) warnOfUnservedVhosts() {
 		g.log.Warn("the vhosts of the stored data could not be listed", zap.Error(err))
 	}
 	if len(names) > 0 {
-		g.log.Warn("the log holds data of vhosts that this node does not serve; put each into the setting vhosts, or run `polylog vhost delete`",
+		g.log.Warn("the log holds data of vhosts that this node does not serve; add them to the vhosts setting, or run `polylog vhost delete`",
 			zap.Strings("vhosts", names))
 	}
 }

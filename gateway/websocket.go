@@ -37,7 +37,7 @@ func (g *Gateway) overWebSocket(f frontEnd, o wsconn.Options) frontEnd {
 	log := logging.To(partLogger(g.log, "websocket"), nil)
 	o.Origins = g.plan.origins
 	o.OriginRefused = func(origin string) {
-		log.Warnf("a page from %.200q may not connect; websocket.origins lists those that may", origin)
+		log.Warnf("WebSocket origin %.200q is not allowed; add it to websocket.origins", origin)
 	}
 	return &overWebSocket{f, o}
 }

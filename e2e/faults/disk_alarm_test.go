@@ -122,7 +122,7 @@ func TestANodeWithoutRoomReturnsWhenTheQueueIsDrained(t *testing.T) {
 	}
 	must(t, small.Begin())
 	await(t, "the node to find that it has no room", func() error {
-		if text := small.Log(); !strings.Contains(text, "this node has room for") && !strings.Contains(text, "cannot store the replicated log") {
+		if text := small.Log(); !strings.Contains(text, "MiB available; this node joins") && !strings.Contains(text, "cannot store the replicated log") {
 			return errors.New("it says nothing of that")
 		}
 		return nil
@@ -172,17 +172,17 @@ func TestANodeThatLeftGivesUpItsReplicaAndReturns(t *testing.T) {
 
 	must(t, small.Begin())
 	await(t, "the node to wait for room", func() error {
-		if !strings.Contains(small.Log(), "waits until its disk takes writes") {
+		if !strings.Contains(small.Log(), "waiting for this node's disk to accept writes") {
 			return errors.New("it says nothing of that")
 		}
 		return nil
 	})
-	if strings.Contains(small.Log(), "gives up") || server() != before {
+	if strings.Contains(small.Log(), "deleting this node's") || server() != before {
 		t.Fatal("the node has given up files that no majority has")
 	}
 
 	must(t, w.Start())
-	if !strings.Contains(small.Log(), "gives up its copy of the replicated log") || server() == before {
+	if !strings.Contains(small.Log(), "deleting this node's replica") || server() == before {
 		t.Errorf("the node still has the replica of the server %s", before)
 	}
 	must(t, admin.AwaitTolerance(1, w.Nodes...))

@@ -215,7 +215,7 @@ func TestWhoDoesNotBelongIsRefused(t *testing.T) {
 		b, err := c.Aside("n2")
 		must(t, err)
 		defer b.Close() // it was killed
-		refused(t, b, "another process is the node 'n2' already")
+		refused(t, b, "another process is already running as node 'n2'")
 	})
 	t.Run("WrongSecret", func(t *testing.T) {
 		b, err := c.Aside("n5", "POLYLOG_CLUSTER_SECRET=another")

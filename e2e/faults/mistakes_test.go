@@ -75,7 +75,7 @@ func TestMistakeOfServingADirectoryAlone(t *testing.T) {
 	}
 	alone := harness.Start(t, harness.Options{Alone: true, Dir: b.Dir})
 	bodies := traffic.PublishAndHold(t, alone)
-	if !strings.Contains(alone.Log(), "is served alone") {
+	if !strings.Contains(alone.Log(), "log as a standalone broker") {
 		t.Errorf("there is no warning:\n%s", alone.Log())
 	}
 	wantRefusal(t, b, "is in use by")
@@ -100,7 +100,7 @@ func TestMistakeOfServingAllDirectoriesAlone(t *testing.T) {
 	for _, b := range c.Nodes {
 		must(t, b.Begin())
 	}
-	awaitStatus(t, c.Nodes[0], "no member offers a sound copy")
+	awaitStatus(t, c.Nodes[0], "no member can provide an intact copy")
 	o := admin.NewOperator(t, c.Nodes...)
 	o.Survivors = c.Nodes
 	o.Follow("Recover from a lost majority")
@@ -117,7 +117,7 @@ func TestMistakeOfUsingANameTwice(t *testing.T) {
 		if i == 0 { // a cloned machine
 			must(t, errors.Join(c.Nodes[0].Stop(), os.CopyFS(twin.Dir, os.DirFS(c.Nodes[0].Dir)), c.Start()))
 		}
-		wantRefusal(t, twin, "another process is the node 'n1' already")
+		wantRefusal(t, twin, "another process is already running as node 'n1'")
 		must(t, twin.Close())
 	}
 	wantWhole(t, c, load)

@@ -39,7 +39,7 @@ func TestManualRestoresASingleNode(t *testing.T) {
 	b := harness.Start(t, harness.Options{Alone: true, Env: []string{admin.SecretEnv}})
 	bodies := traffic.PublishAndHold(t, b)
 	o := admin.NewOperator(t, b)
-	o.Fails(b, "polylog backup -http 127.0.0.1:15672 -secret wrong /backup/polylog", "http.secret is needed")
+	o.Fails(b, "polylog backup -http 127.0.0.1:15672 -secret wrong /backup/polylog", "requires http.secret")
 	o.Fails(harness.Start(t, harness.Options{Alone: true}), "polylog backup -http 127.0.0.1:15672 /backup/polylog", "backups are off")
 	o.Fails(b, "polylog cluster recover /backup/polylog", "there is no directory")
 	o.Follow("Make a backup")

@@ -84,7 +84,7 @@ func TestANodeWhoseServerHangsOnDamageExitsAndReturns(t *testing.T) {
 			must(t, c.Nodes[1].Restart())
 		}
 	}
-	if !strings.Contains(b.Log(), "this process must be started again") {
+	if !strings.Contains(b.Log(), "restart this process") {
 		t.Error("the log does not say why the node has exited")
 	}
 	must(t, b.Start())

@@ -62,7 +62,7 @@ func TestReadersGoOnBehindAnObjectThatWasGivenUp(t *testing.T) {
 		must(t, os.Truncate(file, int64(10*i)))
 		admin.LoginSays(t, b, "tier give-up -dry-run "+name, 0, "would delete 1 record at offsets 1 to 1 of")
 		admin.LoginSays(t, b, "tier give-up "+name, 0, "deleted 1 record at offsets 1 to 1 of")
-		admin.LoginSays(t, b, "tier give-up "+name, 1, "no live record is in an object of that name")
+		admin.LoginSays(t, b, "tier give-up "+name, 1, "no object with that name contains live records")
 	}
 	deliveries, err := ch.Consume("jobs", "", true, false, false, false, nil)
 	must(t, err)

@@ -199,7 +199,7 @@ func TestCopiesOfABrokerOnlyReadItsBucket(t *testing.T) {
 	must(t, client.ExpectText(admin.CallAPI(t, copied.HTTP, "GET overview", ""), "polylog tier adopt"))
 
 	o.Follow("Restore a single node")
-	admin.LoginSays(t, b, "tier status", 0, "owner not this broker", "another copy of its log")
+	admin.LoginSays(t, b, "tier status", 0, "owner not this broker", "another copy of this broker")
 	objects, err := filepath.Glob(filepath.Join(bucket, "*", "objects", "*"))
 	must(t, err)
 	for _, name := range objects {

@@ -43,12 +43,12 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 		return code
 	}
 	if len(given) != 1 {
-		return env.Misused("name one directory, got %d", len(given))
+		return env.Misused("expected one directory, got %d", len(given))
 	}
 	dir := given[0]
 	entries, _ := os.ReadDir(dir) // writing reports a directory that cannot be used
 	if unfinished, _ := logstore.Unfinished(nil, dir); len(entries) > 0 && !unfinished {
-		return env.Failed(fmt.Errorf("%s is not empty: name a new directory", dir))
+		return env.Failed(fmt.Errorf("%s is not empty: specify a new directory", dir))
 	}
 	stale, err := fetchBackup(ctx, &node, dir)
 	if err == nil {
@@ -62,9 +62,9 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 	case err != nil:
 		return env.Failed(err)
 	case !report.OK():
-		return env.Failed(fmt.Errorf("the copy is damaged, and the broker's log may be too; 'polylog check %s' says where", dir))
+		return env.Failed(fmt.Errorf("the backup is damaged, and the broker's log may be too; run 'polylog check %s' for details", dir))
 	case stale != "":
-		return env.Failed(fmt.Errorf("the backup in %s is usable, but may lack confirmed messages (%s): ask another node", dir, stale))
+		return env.Failed(fmt.Errorf("the backup in %s is usable, but may lack confirmed messages (%s): back up another node", dir, stale))
 	}
 	fmt.Fprintf(env.Stdout, "the backup in %s is complete and verified\n", dir)
 	if slices.ContainsFunc(report.Notes, func(note string) bool { return strings.Contains(note, "in the bucket") }) {
@@ -77,7 +77,7 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 func fetchBackup(ctx context.Context, node *nodeClient, dir string) (stale string, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(gateway.BackupStall, func() { cancel(errors.New("the broker has stopped sending")) })
+	silence := time.AfterFunc(gateway.BackupStall, func() { cancel(errors.New("the broker stopped sending the backup")) })
 	defer silence.Stop()
 	res, err := node.open(ctx, http.MethodGet, "/backup")
 	if err != nil {
@@ -86,7 +86,7 @@ func fetchBackup(ctx context.Context, node *nodeClient, dir string) (stale strin
 	defer res.Body.Close() // it was read
 	if err := logstore.RestoreArchive(nil, dir, watchedReader{res.Body, silence}); err != nil {
 		if errors.Is(err, io.ErrUnexpectedEOF) {
-			err = fmt.Errorf("%w (the broker ends a backup when it stops, or needs the room on a nearly full disk; see its log)", err)
+			err = fmt.Errorf("%w (the broker aborts a backup when it shuts down or its disk is nearly full; see its log)", err)
 		}
 		return "", fmt.Errorf("%w; %s holds no backup, run the command again", err, dir)
 	}

@@ -47,7 +47,7 @@ func runRecover(ctx context.Context, env Env, args []string) int {
 		return code
 	}
 	if fs.NArg() == 0 || slices.ContainsFunc(fs.Args(), func(a string) bool { return strings.HasPrefix(a, "-") }) {
-		return env.Misused("takes its flags first, and then at least one data directory")
+		return env.Misused("expected at least one data directory, after any flags")
 	}
 	var all []*cluster.Survivor
 	for _, dir := range fs.Args() {
@@ -100,8 +100,9 @@ func checkNothingLeftBehind(all []*cluster.Survivor, best *cluster.Survivor) err
 	if len(all) == 1 || !slices.ContainsFunc(all, reachesFurther) {
 		return nil
 	}
-	return fmt.Errorf("nothing was changed, because the entries after position %d cannot be applied, and may hold confirmed "+
-		"messages: name a further node's directory or a recent backup too, or give those messages up with -accept-loss", best.Position)
+	return fmt.Errorf("nothing was changed: the entries after position %d cannot be applied, and may "+
+		"hold confirmed messages. Add another node's directory or a recent backup to "+
+		"the command, or discard those messages with -accept-loss", best.Position)
 }
 
 // examineError adds the next step to the reason why a directory cannot be used.

@@ -58,7 +58,7 @@ func runRestore(ctx context.Context, env Env, args []string) int {
 		return code
 	}
 	if len(given) != 1 {
-		return env.Misused("name one backup, got %d; the data directory follows -data", len(given))
+		return env.Misused("expected one backup, got %d; specify the data directory with -data", len(given))
 	}
 	c, code := s.load(env)
 	if c == nil {
@@ -88,7 +88,7 @@ func restoreBackup(ctx context.Context, env Env, backup, dir string, effects *re
 	}
 	defer source.Close() // it only releases the lock
 	if unfinished, _ := logstore.Unfinished(nil, backup); unfinished {
-		return fmt.Errorf("%s is an unfinished copy of a log, and no backup", backup)
+		return fmt.Errorf("%s is an unfinished copy of a log, not a backup", backup)
 	}
 	err = logstore.RestoreCopy(dir, func() error {
 		if err := copyDataDirectory(ctx, env, backup, dir); err != nil {

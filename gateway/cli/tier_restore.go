@@ -59,7 +59,7 @@ func runTierRestore(ctx context.Context, env Env, args []string) int {
 		return code
 	}
 	if len(given) > 1 || len(given) == 0 && !*onlyList {
-		return env.Misused("name one directory, got %d", len(given))
+		return env.Misused("expected one directory, got %d", len(given))
 	}
 	if follow.isOn && (*onlyList || *number != 0) {
 		return env.Misused("-follow always takes the newest snapshot, and cannot be combined with -list or -snapshot")
@@ -68,7 +68,7 @@ func runTierRestore(ctx context.Context, env Env, args []string) int {
 		return env.Misused("-once and -metrics need -follow")
 	}
 	if *id != "" && (strings.Contains(*id, "/") || bucket.CheckName(*id) != nil) {
-		return env.Misused("%q is no cluster id; -list shows them", *id)
+		return env.Misused("%q is not a valid cluster ID; use -list to see the IDs", *id)
 	}
 	// The bucket must not lie in the new data directory. A list needs no such directory.
 	data := os.DevNull
@@ -82,7 +82,7 @@ func runTierRestore(ctx context.Context, env Env, args []string) int {
 	}
 	effects.config = c
 	if c.Tier.URL == "" {
-		return env.Misused("tier.url names no bucket: give the broker's settings with -config, or -set tier.url=...")
+		return env.Misused("tier.url is not set: pass the broker's settings with -config, or use -set tier.url=...")
 	}
 	if !*onlyList && !(follow.isOn && standby.IsStandby(given[0])) {
 		if err := checkNew(given[0]); err != nil {
@@ -104,9 +104,9 @@ func runTierRestore(ctx context.Context, env Env, args []string) int {
 	switch {
 	case err != nil:
 	case len(found) == 0 && *id != "":
-		err = fmt.Errorf("%s has no snapshot of the cluster id %s; -list shows those that it has", c.Tier.URL, *id)
+		err = fmt.Errorf("%s has no snapshot of the cluster id %s; use -list to see the available snapshots", c.Tier.URL, *id)
 	case len(found) == 0:
-		err = fmt.Errorf("%s has no snapshot; is tier.url that of the lost broker?", c.Tier.URL)
+		err = fmt.Errorf("%s has no snapshot; check that tier.url matches the lost broker's setting", c.Tier.URL)
 	case *onlyList:
 		err = printSnapshots(env.Stdout, found)
 	default:
@@ -231,9 +231,10 @@ func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, di
 	fmt.Fprintf(env.Stdout, "%s has the broker as it was at %s, and is verified.\nNext: %s, and run 'polylog tier adopt'.\n", dir, stamp(s.Time), start)
 	effects.print(ctx, env.Stdout, dir, s.Time)
 	if errors.As(remoteErr, new(*tier.IncompleteError)) {
-		fmt.Fprintf(env.Stderr, "warning: %v. Readers stop at their records. 'polylog tier check' names them, and 'adopt' needs -force.\n", remoteErr)
+		fmt.Fprintf(env.Stderr, "warning: %v. Consumers will block at the missing records. Run 'polylog tier "+
+			"check' to list them; 'polylog tier adopt' will need -force.\n", remoteErr)
 	} else if remoteErr != nil {
-		fmt.Fprintf(env.Stderr, "warning: it is not known whether the bucket has all remote records: %v\n", remoteErr)
+		fmt.Fprintf(env.Stderr, "warning: cannot verify that the bucket has all remote records: %v\n", remoteErr)
 	}
 	return nil
 }

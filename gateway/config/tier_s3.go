@@ -48,7 +48,7 @@ func (l *loader) checkS3() {
 		l.wrong("tier.endpoint is not set: name the server of tier.url, such as https://s3.eu-west-1.amazonaws.com")
 	}
 	if t.Addressing == "virtual" && namesAddress(t.Endpoint) {
-		l.wrong("%s: tier.addressing is virtual, so tier.endpoint needs a host's name, and not its address", c.Source("tier.addressing"))
+		l.wrong("%s: tier.addressing is virtual, so tier.endpoint needs a host name instead of an IP address", c.Source("tier.addressing"))
 	}
 	switch isInstance := t.Credentials == InstanceCredentials; {
 	case isInstance && t.AccessKey+t.SecretKey != "":

@@ -16,7 +16,7 @@ func TestS3SettingsAreCheckedAndShowNoKey(t *testing.T) {
 		"tier.url=https://app:hunter2@localhost/a": "belongs in tier.endpoint",
 		"tier.endpoint=http://app:hunter2@local":   "without keys or a path",
 		"tier.endpoint=localhost:9000":             "must be https://HOST",
-		"tier.addressing=virtual":                  "needs a host's name",
+		"tier.addressing=virtual":                  "needs a host name",
 		"tier.endpoint=":                           "tier.endpoint is not set",
 		"tier.secret_key=":                         "needs tier.access_key and tier.secret_key",
 		"tier.secret_key=hunter2\n":                "line break",

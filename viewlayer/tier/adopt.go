@@ -124,7 +124,7 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 	}
 	o.log.Infof("this broker has adopted the bucket")
 	if err := o.noteNewestSnapshot(ctx); err != nil {
-		o.log.Warnf("the age of the bucket's snapshot is not known until the next one: %v", err)
+		o.log.Warnf("cannot determine the age of the bucket's snapshot until the next snapshot is taken: %v", err)
 	}
 	return nil
 }

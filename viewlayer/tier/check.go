@@ -120,7 +120,7 @@ func (o *Owner) checkSnapshot(ctx context.Context, r *Report, patiently func(fun
 		r.Snapshot, r.Findings = nil, append(r.Findings[:before], o.stillListed(ctx, r.Findings[before:])...)
 	}
 	if failed := o.noteDamagedPieces(ctx, r.Findings[before:]); failed != nil {
-		return errors.Join(err, fmt.Errorf("no snapshot replaces the damaged parts until a check can note them in the log: %w", failed))
+		return errors.Join(err, fmt.Errorf("cannot record the damaged objects for the next snapshot to replace; run 'polylog tier check' again: %w", failed))
 	}
 	return err
 }

@@ -47,7 +47,7 @@ func (o *Owner) checkPacks(ctx context.Context, r *Report, patiently func(func()
 		progress(r.PackedBytes, max(total, r.PackedBytes))
 		batches = batches[:0]
 		if len(r.Findings) >= findingsMax {
-			return fmt.Errorf("it ends after %d findings", len(r.Findings))
+			return fmt.Errorf("stopped after %d findings", len(r.Findings))
 		}
 		return nil
 	}

@@ -66,11 +66,11 @@ func (o *Owner) dueWhenFull(ctx context.Context) ([]string, error) {
 		return 0 < round && round <= merged
 	})
 	if len(due) == 0 {
-		o.log.Warnf("the bucket is full, and its snapshot needs packs that are merged; " +
-			"raise its limit, or set tier.snapshot_interval to 0, which deletes the snapshot after tier.keep")
+		o.log.Warnf("the bucket is full, and merged packs cannot be deleted while its snapshot refers to them; raise the " +
+			"bucket's quota, or set tier.snapshot_interval to 0, which deletes the snapshot after tier.keep")
 	} else {
-		o.log.Warnf("the bucket is full, so %d objects whose records were deleted more than tier.keep ago go although "+
-			"a snapshot names them; a broker that is restored from that snapshot lacks those records", len(due))
+		o.log.Warnf("the bucket is full: deleting %d objects whose records were deleted more than tier.keep ago. A "+
+			"snapshot still refers to them, so a broker restored from it will lack those records", len(due))
 	}
 	return due, nil
 }
@@ -115,7 +115,7 @@ func (a *attempt) retreat(ctx context.Context) error {
 	// A list that could not be read this time may be that of the only snapshot.
 	if a.before != nil || len(a.lists) == 0 {
 		if err := a.prune(ctx, nil); err != nil {
-			return fmt.Errorf("making room: %w", err)
+			return fmt.Errorf("freeing space in the bucket: %w", err)
 		}
 	}
 	a.state.Attempt = ""

@@ -14,11 +14,11 @@ import (
 
 var (
 	// ErrUnknownObject means that no live record is in an object of that name.
-	ErrUnknownObject = errors.New("no live record is in an object of that name")
+	ErrUnknownObject = errors.New("no object with that name contains live records")
 	// ErrSoundObject means that an object can be read.
 	ErrSoundObject = errors.New("the object is neither missing nor damaged")
 	// ErrUnjudged means that the bucket fails, or is not the one that the broker has used.
-	ErrUnjudged = errors.New("it is not known whether the object is lost")
+	ErrUnjudged = errors.New("cannot determine whether the object is lost")
 )
 
 // Loss is the records that go with a lost object.
@@ -109,7 +109,7 @@ func (o *Owner) GiveUp(ctx context.Context, topics *topic.Catalog, l *Loss) (err
 		if l.Live, err = topics.RemoveRange(ctx, l.Topic, l.Records.Shard, r); err != nil {
 			return err
 		}
-		o.log.Warnf("the object %s was given up, and with it %d records at the offsets %d to %d in partition %d of topic '%s' in vhost '%s'",
+		o.log.Warnf("gave up the lost object %s: deleted %d records at offsets %d to %d in partition %d of topic '%s' in vhost '%s'",
 			l.Name, l.Live, r.From, r.To-1, l.Partition, l.Topic.Name, l.Topic.Namespace)
 	}
 	return nil

@@ -22,10 +22,10 @@ var (
 	// ErrNotOwner means that this log may read the bucket and must not change it.
 	ErrNotOwner = errors.New("this broker does not own the bucket")
 	// ErrNoRound means that the leader has not written to the bucket yet.
-	ErrNoRound = errors.New("the bucket has nothing of this broker yet")
+	ErrNoRound = errors.New("the bucket has no data from this broker yet")
 
 	// ErrNotUpgraded means that a program may read this log that knows nothing of the bucket.
-	ErrNotUpgraded = errors.New("the bucket is used once " + upgrade.Members)
+	ErrNotUpgraded = errors.New("the bucket cannot be used until " + upgrade.Members)
 
 	errOtherBucket = errors.New("this is not the bucket that the broker has used before")
 )
@@ -132,8 +132,8 @@ func (o *Owner) note(err error) {
 	o.trouble = err
 	switch foreign := errors.Is(err, ErrNotOwner); {
 	case foreign && !o.foreign:
-		o.log.Errorf("%v. It reads remote records, and uploads and deletes nothing. If no other copy of it runs or will run again, "+
-			"make it the owner with 'polylog tier adopt'", err)
+		o.log.Errorf("%v. The broker treats the bucket as read-only. If no other copy of this broker is "+
+			"running or will run again, make it the owner with 'polylog tier adopt'", err)
 		o.foreign = true
 	case err == nil:
 		o.foreign, o.confirmed = false, o.opts.Now()
@@ -164,14 +164,15 @@ func (o *Owner) compare(ctx context.Context) (r round, m mark, err error) {
 	case absent && used && errors.Is(markErr, bucket.ErrNoBucket):
 		err = markErr
 	case absent && used:
-		err = fmt.Errorf("%w: it has no object %s; check tier.url, or adopt it if it is to replace that one", errOtherBucket, markOf(o.opts.Cluster))
+		err = fmt.Errorf("%w: it has no object %s; check tier.url, or run 'polylog tier adopt' to switch to this bucket", errOtherBucket, markOf(o.opts.Cluster))
 	case !absent && !r.knows(m) && m.Home == o.opts.Home:
-		err = fmt.Errorf("%w: it was restored, or another copy of its log has run in its place, so it does not know round %d of %s",
+		err = fmt.Errorf("%w: it was restored, or another copy of this broker has run since (its "+
+			"log lacks the bucket's ownership marker %d, written at %s)",
 			ErrNotOwner, m.Number, m.Time.UTC().Format(time.RFC3339))
 	case !absent && !r.knows(m):
-		err = fmt.Errorf("%w: another copy of its log, in %s, began round %d at %s", ErrNotOwner, m.Home, m.Number, m.Time.UTC().Format(time.RFC3339))
+		err = fmt.Errorf("%w: another copy of this broker, in %s, wrote ownership marker %d at %s", ErrNotOwner, m.Home, m.Number, m.Time.UTC().Format(time.RFC3339))
 	case r.stored != nil && r.Home != o.opts.Home:
-		err = fmt.Errorf("%w: its log was in %s, and is now in %s", ErrNotOwner, r.Home, o.opts.Home)
+		err = fmt.Errorf("%w: its log has moved from %s to %s", ErrNotOwner, r.Home, o.opts.Home)
 	}
 	return r, m, err
 }

@@ -108,7 +108,7 @@ func (o *Owner) confirmLately(ctx context.Context) error {
 		r, m, err := o.compare(ctx)
 		isOnItsWay := m.Number+1 >= before.Number && o.opts.Now().Sub(r.Time) <= requestLimit
 		if err == nil && (m.Token == "" || m.Token != r.Token && !isOnItsWay) {
-			err = fmt.Errorf("the bucket lacks round %d: the leader cannot write it, or its tier.url names another bucket", r.Number)
+			err = fmt.Errorf("the bucket lacks ownership marker %d: the leader cannot write to the bucket, or has a different tier.url", r.Number)
 		}
 		return r, err
 	})

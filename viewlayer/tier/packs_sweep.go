@@ -123,7 +123,7 @@ func (o *Owner) missingPacks(ctx context.Context) ([]logstore.RemoteObject, erro
 
 // listSome returns up to packsAtOnce names, and whether the prefix may have more.
 func (o *Owner) listSome(ctx context.Context, prefix string) (names []string, more bool, err error) {
-	enough := errors.New("enough names are listed")
+	enough := errors.New("the listing limit was reached")
 	err = eachListed(ctx, o.bucket, prefix, func(e bucket.Entry) error {
 		if names = append(names, e.Name); len(names) == packsAtOnce {
 			return enough
@@ -143,7 +143,7 @@ func (o *Owner) removeFolder(ctx context.Context, permit Round, folder string) e
 	for {
 		names, more, err := o.listSome(ctx, folder)
 		if more && slices.Equal(names, deleted) {
-			return fmt.Errorf("the bucket still lists the packs in %s that it has deleted", folder)
+			return fmt.Errorf("the bucket still lists deleted packs in %s", folder)
 		}
 		deleted = names
 		if err == nil {

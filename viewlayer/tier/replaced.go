@@ -51,6 +51,6 @@ func (o *Owner) storeReplaced(ctx context.Context, r round, isReplaced bool) {
 		t.If, t.Do[0] = []logstore.Condition{logstore.KeyUnchanged(roundKey, r.stored)}, logstore.Put(replacedKey, []byte{1})
 	}
 	if _, err := o.store.Commit(ctx, t); err != nil && !errors.Is(err, logstore.ErrConflict) {
-		o.log.Warnf("recording the bucket's change of owner failed, and is tried again: %v", err)
+		o.log.Warnf("cannot record the bucket's change of owner; will retry: %v", err)
 	}
 }

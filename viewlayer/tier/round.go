@@ -152,10 +152,10 @@ func (o *Owner) writeMark(ctx context.Context, r round) error {
 	}
 	m, err := o.readMark(ctx)
 	if errors.Is(err, bucket.ErrNotFound) {
-		return fmt.Errorf("the bucket does not keep what it has accepted: %w", err)
+		return fmt.Errorf("cannot find an object that was just written to the bucket: %w", err)
 	}
 	if err == nil && m.Token != r.Token {
-		return fmt.Errorf("the bucket has round %d after round %d was written to it", m.Number, r.Number)
+		return fmt.Errorf("the bucket returned ownership marker %d after marker %d was written", m.Number, r.Number)
 	}
 	return err
 }

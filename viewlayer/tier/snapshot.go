@@ -97,7 +97,7 @@ func (o *Owner) TakeSnapshot(ctx context.Context, progress Progress) (*Snapshot,
 
 func (o *Owner) takeSnapshot(ctx context.Context, progress Progress) (_ *Snapshot, err error) {
 	if err := o.store.Damage(); err != nil {
-		return nil, fmt.Errorf("a damaged log must not replace a sound snapshot: %w", err)
+		return nil, fmt.Errorf("snapshot skipped, because the log is damaged: %w", err)
 	}
 	a := &attempt{o: o, progress: progress}
 	defer func() {

@@ -20,7 +20,7 @@ const (
 	listMax = 256 << 20
 )
 
-var errNewerSnapshot = errors.New("a newer release of Polylog has written it")
+var errNewerSnapshot = errors.New("written by a newer release of Polylog")
 
 // Snapshot describes a copy of a node's log in the bucket.
 type Snapshot struct {

@@ -293,7 +293,7 @@ func (o *Owner) oldestSnapshot(ctx context.Context, withKept bool) (uint64, erro
 	return oldest, err
 }
 
-var errStalePlan = errors.New("another sweep or an adoption has begun")
+var errStalePlan = errors.New("bucket sweep interrupted by another sweep or by 'polylog tier adopt'")
 
 // checkPermit comes before each batch of deletions.
 func (o *Owner) checkPermit(ctx context.Context, permit Round) error {

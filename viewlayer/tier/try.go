@@ -20,7 +20,7 @@ func (o *Owner) Try(ctx context.Context, node string, isOwner bool) error {
 	ctx, cancel := context.WithTimeout(ctx, requestLimit)
 	defer cancel()
 	if err := o.trying.LockContext(ctx); err != nil {
-		return fmt.Errorf("an earlier trial of the bucket has not ended: %w", err)
+		return fmt.Errorf("an earlier bucket test is still running: %w", err)
 	}
 	defer o.trying.Unlock()
 	prefix := trialsOf(o.opts.Cluster)

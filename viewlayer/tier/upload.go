@@ -127,7 +127,7 @@ func (u *Uploader) round(ctx context.Context, leads bool) (next time.Duration) {
 	}
 	if u.pressed && len(due) > 0 && began.Sub(u.toldOfPressure) >= pressureLogEvery {
 		u.toldOfPressure = began
-		u.log.Infof("a disk nears its alarm, so records move to the bucket before their local retention ends")
+		u.log.Infof("a disk is nearly full, so records are offloaded to the bucket before their local retention ends")
 	}
 	release := u.loadGroup(ctx, due)
 	moved, err := u.upload(ctx, due)
@@ -136,14 +136,14 @@ func (u *Uploader) round(ctx context.Context, leads bool) (next time.Duration) {
 		if stuck := u.merges.failure(); stuck != nil {
 			u.failure.Store(&stuck)
 		} else if u.failure.Swap(nil) != nil {
-			u.log.Infof("nothing keeps records from moving to the bucket any more")
+			u.log.Infof("offloading to the bucket has resumed")
 		}
 		u.retryPause = 0
 	} else if ctx.Err() == nil {
 		u.failure.Store(&err)
 		u.retryPause = min(max(2*u.retryPause, retryPauseMin), retryPauseMax)
 		if !errors.Is(err, ErrNotOwner) { // the Owner has logged that
-			u.log.Warnf("%d bytes wait for the bucket and stay local: %v", u.Waiting(), err)
+			u.log.Warnf("cannot offload %d bytes to the bucket, so they stay on local disk: %v", u.Waiting(), err)
 		}
 		next = u.retryPause
 	}

@@ -30,7 +30,7 @@ const (
 	dialLimit = 2 * time.Second
 )
 
-var errPassedOver = errors.New("another server of NATS has just answered")
+var errPassedOver = errors.New("skipped this NATS server, because another one has just responded")
 
 // Watch is the dialer of one NATS client, and watches the connection that it has dialed last.
 type Watch struct {

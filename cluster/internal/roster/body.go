@@ -72,7 +72,7 @@ func ParseBody(b []byte) (Body, error) {
 	}
 	c := SplitChunk(b)
 	if !(c.Kind - bodyMark).carriesProposals() {
-		return Body{}, fmt.Errorf("%w: a chunk of %v is no body", ErrBadChunk, c.Kind)
+		return Body{}, fmt.Errorf("%w: expected a large batch, got a chunk of type %v", ErrBadChunk, c.Kind)
 	}
 	return bodyOf(b, c), nil
 }
@@ -95,7 +95,7 @@ func (b *Body) Name() []byte {
 // parseName turns a chunk of kindNamed into the chunk that it stands for.
 func (c *Chunk) parseName() error {
 	if len(c.Body) < nameBytes || !Kind(c.Body[12]).carriesProposals() {
-		return fmt.Errorf("%w: it does not name a body", ErrBadChunk)
+		return fmt.Errorf("%w: invalid reference to a large batch", ErrBadChunk)
 	}
 	c.Named = BodyID{c.Incarnation, binary.LittleEndian.Uint64(c.Body), binary.LittleEndian.Uint32(c.Body[8:])}
 	c.Kind, c.Body = Kind(c.Body[12]), c.Body[nameBytes:]

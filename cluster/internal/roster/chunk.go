@@ -119,7 +119,7 @@ type VersionError struct {
 }
 
 func (e *VersionError) Error() string {
-	return fmt.Sprintf("%s has version %d, this program knows %d; update this node", e.What, e.Got, e.Know)
+	return fmt.Sprintf("%s has format version %d, but this release supports version %d; upgrade this node", e.What, e.Got, e.Know)
 }
 
 // ParseChunk reads a chunk: a *VersionError, or errBadChunk.
@@ -132,7 +132,7 @@ func ParseChunk(b []byte) (c Chunk, err error) {
 	}
 	switch c = SplitChunk(b); {
 	case c.Kind < KindData || c.Kind > kindNamed:
-		err = &VersionError{"a kind of chunk", int(c.Kind), int(kindNamed)}
+		err = &VersionError{"the chunk type", int(c.Kind), int(kindNamed)}
 	case c.Kind == kindNamed:
 		err = c.parseName()
 	}
@@ -142,13 +142,13 @@ func ParseChunk(b []byte) (c Chunk, err error) {
 // checkChunk verifies the checksum, and that the header is whole.
 func checkChunk(b []byte) error {
 	if len(b) < ChunkHeader {
-		return fmt.Errorf("%w: %d bytes are less than its header", ErrBadChunk, len(b))
+		return fmt.Errorf("%w: %d bytes is too short for the header", ErrBadChunk, len(b))
 	}
 	if got, want := chunkSum(b), binary.LittleEndian.Uint32(b[4:]); got != want {
-		return fmt.Errorf("%w: its CRC is %08x, stored %08x", ErrBadChunk, got, want)
+		return fmt.Errorf("%w: CRC mismatch: computed %08x, stored %08x", ErrBadChunk, got, want)
 	}
 	if n := int(binary.LittleEndian.Uint16(b[2:])); len(b) < ChunkHeader+n {
-		return fmt.Errorf("%w: a name of %d bytes in %d", ErrBadChunk, n, len(b)-ChunkHeader)
+		return fmt.Errorf("%w: invalid node name length %d in a chunk of %d bytes", ErrBadChunk, n, len(b)-ChunkHeader)
 	}
 	return nil
 }
@@ -169,7 +169,7 @@ func (c *Chunk) Proposals(f func(place, at int, proposal []byte) error) error {
 	for place := 1; len(b) > 0; place++ {
 		n, k := binary.Uvarint(b)
 		if k <= 0 || n > uint64(len(b)-k) || place > ProposalsMax {
-			return fmt.Errorf("%w: proposal %d is cut off, or one too many", ErrBadChunk, place)
+			return fmt.Errorf("%w: proposal %d is truncated, or the chunk has too many proposals", ErrBadChunk, place)
 		}
 		end := k + int(n)
 		if err := f(place, len(c.Body)-len(b)+k, b[k:end:end]); err != nil {

@@ -61,10 +61,10 @@ func (w *Writer) Encode() []byte {
 
 func ParseWriter(b []byte) (w Writer, err error) {
 	if len(b) != 34 {
-		return w, fmt.Errorf("the value %x is not a writer's epoch and chunk number", b)
+		return w, fmt.Errorf("cannot decode %x as a node's epoch and chunk number", b)
 	}
 	if b[0] != writerVersion {
-		return w, &VersionError{"a writer's place", int(b[0]), writerVersion}
+		return w, &VersionError{"a node's stored write position", int(b[0]), writerVersion}
 	}
 	u := binary.BigEndian.Uint64
 	return Writer{Live: b[1] == 1, Epoch: u(b[2:]), Number: u(b[10:]), Parts: u(b[18:]), Incarnation: u(b[26:])}, nil
@@ -121,7 +121,7 @@ func ReadMembers(s *logstore.Store) (ms []Member, err error) {
 	s.Scan(MemberPrefix, func(key string, v []byte) bool {
 		var m Member
 		if err = json.Unmarshal(v, &m); err != nil {
-			err = fmt.Errorf("the member under %q: %w", key, err)
+			err = fmt.Errorf("decoding the member at key %q: %w", key, err)
 		}
 		ms = append(ms, m)
 		return err == nil
@@ -189,7 +189,7 @@ func (r *Roster) Take(c *Chunk, sequence uint64) (ops []logstore.Op, whole []byt
 			w.Parts = sequence
 		}
 		if r.pieces[c.Writer].bytes+len(c.Body) > logstore.MaxTxn+logstore.MaxTxn/8 {
-			return nil, nil, fmt.Errorf("%w: a proposal of more than %d bytes", ErrBadChunk, logstore.MaxTxn)
+			return nil, nil, fmt.Errorf("%w: a proposal exceeds %d bytes", ErrBadChunk, logstore.MaxTxn)
 		}
 		r.pieces[c.Writer] = r.pieces[c.Writer].with(c.Body)
 	case KindLast:
@@ -208,7 +208,7 @@ func (r *Roster) Take(c *Chunk, sequence uint64) (ops []logstore.Op, whole []byt
 func (r *Roster) join(c *Chunk) ([]logstore.Op, error) {
 	var m Member
 	if err := json.Unmarshal(c.Body, &m); err != nil {
-		return nil, fmt.Errorf("%w: the description of node '%s': %w", ErrBadChunk, c.Writer, err)
+		return nil, fmt.Errorf("%w: decoding the description of node '%s': %w", ErrBadChunk, c.Writer, err)
 	}
 	m.Name, m.Epoch, m.Live, m.Left = c.Writer, c.Epoch, true, false
 	if m.ID == 0 || r.hasID(m.ID, c.Writer) {
@@ -291,7 +291,7 @@ func (r *Roster) end(c *Chunk) ([]logstore.Op, error) {
 func putMember(m Member) logstore.Op {
 	v, err := json.Marshal(m)
 	if err != nil {
-		panic("a member has no JSON form: " + err.Error())
+		panic("cannot encode a member as JSON: " + err.Error())
 	}
 	return logstore.Put(MemberPrefix+m.Name, v)
 }

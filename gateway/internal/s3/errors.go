@@ -44,7 +44,7 @@ func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 		}
 		if errors.As(err, new(*net.DNSError)) || errors.As(err, new(x509.HostnameError)) {
 			if b.opts.Addressing == "virtual" {
-				return fmt.Errorf("the bucket cannot be reached below %s: %s; check tier.addressing%s", server, b.quote(err.Error()), b.endpointAdvice())
+				return fmt.Errorf("the bucket cannot be reached as a subdomain of %s: %s; check tier.addressing%s", server, b.quote(err.Error()), b.endpointAdvice())
 			}
 			return fmt.Errorf("%s cannot be reached: %s%s", server, b.quote(err.Error()), cmp.Or(b.endpointAdvice(), "; check tier.endpoint"))
 		}
@@ -58,7 +58,7 @@ func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 	case answer.Code == minio.NoSuchKey && op == "get":
 		return bucket.ErrNotFound
 	case answer.Code == minio.NoSuchKey: // minio-go's word for any bare 404
-		return fmt.Errorf("%s answers with the status 404; does tier.endpoint name an S3 server, without the bucket?", server)
+		return fmt.Errorf("%s returned status 404; check that tier.endpoint is an S3 server's address, without the bucket name", server)
 	case answer.Code == minio.NoSuchBucket:
 		return fmt.Errorf("%w: %s has no bucket %q; create it, or correct tier.url or tier.addressing", bucket.ErrNoBucket, server, b.opts.Bucket)
 	case answer.Code == "AuthorizationHeaderMalformed" || answer.Code == minio.InvalidRegion || status == http.StatusMovedPermanently:
@@ -90,7 +90,7 @@ func (b *Bucket) endpointAdvice() string {
 	if !strings.HasPrefix(strings.ToLower(b.opts.Endpoint.Hostname()), b.opts.Bucket+".") {
 		return ""
 	}
-	return "; does tier.endpoint name the server, without the bucket? tier.addressing=virtual adds that"
+	return "; check that tier.endpoint omits the bucket name, which tier.addressing=virtual adds"
 }
 
 // withoutNames returns a server's message without the names that the operator has chosen, so that

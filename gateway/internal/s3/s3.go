@@ -217,7 +217,7 @@ func (b *Bucket) Get(ctx context.Context, name string, off int64, p []byte) (n i
 		}
 		defer body.Close() // it was only read
 		if sent := header.Get("Content-Range"); (off > 0 || sent != "") && !strings.HasPrefix(sent, fmt.Sprintf("bytes %d-", off)) {
-			return fmt.Errorf("the server was asked for the bytes from %d on, and has sent others", off)
+			return fmt.Errorf("requested a range starting at byte %d, but the server returned a different range", off)
 		}
 		n, err = fill(ctx, p, body)
 		return err

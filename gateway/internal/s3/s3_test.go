@@ -115,8 +115,8 @@ func TestRequestsToAServerThatHangsEnd(t *testing.T) {
 func TestWrongAnswersAreNotTakenForTheObject(t *testing.T) {
 	t.Parallel()
 	for words, header := range map[string][2]string{
-		"has sent others": {"Content-Length", "5"}, // the server ignores the range
-		"unexpected EOF":  {"Content-Range", "bytes 2-11/20"},
+		"returned a different range": {"Content-Length", "5"}, // the server ignores the range
+		"unexpected EOF":             {"Content-Range", "bytes 2-11/20"},
 	} {
 		b := servedBy(t, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/records/a/b/name" {
@@ -324,7 +324,7 @@ func TestABucketInTheEndpointIsNamed(t *testing.T) {
 		o := Options{Region: "here", Bucket: "records", AccessKey: testAccessKey, SecretKey: testSecretKey, Addressing: "path", dial: dial}
 		for host, isNamed := range map[string]bool{"records.store.invalid": true, "store.invalid": false} {
 			err := bucketAt(t, o, "http://"+host).List(t.Context(), "", func(bucket.Entry) error { return nil })
-			if err == nil || strings.Contains(err.Error(), "tier.endpoint name the server, without the bucket") != isNamed {
+			if err == nil || strings.Contains(err.Error(), "tier.endpoint omits the bucket name") != isNamed {
 				t.Errorf("%s at %s: %v", what, host, err)
 			}
 		}

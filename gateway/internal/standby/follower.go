@@ -150,7 +150,7 @@ func (f *Follower) find(ctx context.Context) ([]tier.Listed, error) {
 	case found[0].Cluster != found[len(found)-1].Cluster:
 		return nil, ErrAmbiguous
 	case s != nil && found[0].Number < s.Number:
-		return nil, fmt.Errorf("the newest snapshot in the bucket is %d, and a standby never goes back; check tier.url", found[0].Number)
+		return nil, fmt.Errorf("the newest snapshot in the bucket (%d) is older than the standby's; check tier.url", found[0].Number)
 	}
 	f.opts.Cluster = found[0].Cluster
 	return slices.DeleteFunc(found, func(e tier.Listed) bool { return s != nil && e.Number < s.Number }), nil

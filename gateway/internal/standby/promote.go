@@ -56,8 +56,8 @@ func (d directory) release() (_ *tier.Snapshot, err error) {
 	}
 	for name, size := range sizesOf(s) {
 		if info, err := d.fs.Stat(d.path(name)); err != nil || info.Size != size {
-			return nil, fmt.Errorf("%s is missing or truncated; download it again with 'polylog tier restore -follow -once', "+
-				"or give up its data with 'polylog check -repair'", name)
+			return nil, fmt.Errorf("%s is missing or truncated; download it again with 'polylog tier restore "+
+				"-follow -once', or discard its data with 'polylog check -repair'", name)
 		}
 	}
 	return s, d.remove(currentList)
