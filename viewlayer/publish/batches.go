@@ -8,15 +8,15 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// batches are the record batches of a gathering, in the order in which they are appended. A batch
-// takes a message only while it is the newest batch of all its shards, so that each shard gets its
+// batches are the record batches of a gathering, in the order in which they are appended. A message
+// may only join a batch that is the newest for all of the batch's shards. This keeps each shard's
 // messages in order.
 type batches struct {
 	list    []*batch // the first n are in use
 	n       int
 	newest  map[logstore.Shard]*batch
-	last    *batch // that open or begin returned last; most often the next message's too
-	appends int    // operations: one for each shard of each batch
+	last    *batch // caches the last result of open or begin
+	appends int    // append operations needed: one per shard and batch
 }
 
 // batch is a record batch for one shard, or shared by several.
@@ -25,15 +25,14 @@ type batch struct {
 	records  *record.Builder
 	refused  []candidate // during an admission
 	overlaps batchOverlaps
-	closed   bool // it takes no further message
+	closed   bool // no more messages may be added
 	required bool // the transaction must fail if the shard was dropped
 }
 
-// batchesKept bounds the batches that an empty gathering keeps the memory of.
-const batchesKept = 64
+// reusedBatchesMax is the maximum number of batches that reset keeps for reuse.
+const reusedBatchesMax = 64
 
-// open returns the batch that takes messages for exactly these shards, or nil. The shards differ
-// from each other.
+// open returns the open batch for exactly these shards, or nil. The shards must be distinct.
 func (l *batches) open(shards []logstore.Shard) *batch {
 	if l.last != nil && !l.last.closed && slices.Equal(l.last.shards, shards) {
 		return l.last
@@ -73,7 +72,7 @@ func (l *batches) begin(shards []logstore.Shard) *batch {
 	return b
 }
 
-// builder returns where the next message for exactly these shards goes.
+// builder returns the builder of the open batch for these shards, and starts a batch if needed.
 func (l *batches) builder(shards ...logstore.Shard) *record.Builder {
 	if b := l.open(shards); b != nil {
 		return b.records
@@ -126,7 +125,7 @@ func (l *batches) lacksRequired(s *logstore.Store) bool {
 	})
 }
 
-// dropDeleted takes the shards that the store has no more out of all batches.
+// dropDeleted removes deleted shards from all batches.
 func (l *batches) dropDeleted(s *logstore.Store) (dropped bool) {
 	for sh := range l.newest {
 		if _, err := s.Live(sh); err != nil {
@@ -141,9 +140,9 @@ func (l *batches) dropDeleted(s *logstore.Store) (dropped bool) {
 }
 
 func (l *batches) reset() {
-	if len(l.list) > batchesKept {
-		clear(l.list[batchesKept:])
-		l.list = l.list[:batchesKept]
+	if len(l.list) > reusedBatchesMax {
+		clear(l.list[reusedBatchesMax:])
+		l.list = l.list[:reusedBatchesMax]
 	}
 	clear(l.newest)
 	l.n, l.last, l.appends = 0, nil, 0

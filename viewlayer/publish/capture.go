@@ -12,10 +12,10 @@ import (
 type capturing struct {
 	all     []*topic.Topic   // the queues, followed by the capture topics
 	topics  []*topic.Topic   // the capture topics in all; empty outside the call
-	shards  []logstore.Shard // that have received the capture topics' records
+	shards  []logstore.Shard // the capture topics' shards that received the message
 	queued  int              // the number of queues that have received a record
-	follows bool             // the admission may leave the message out of all its queues
-	whenDue bool             // the next envelope is captured when it is due
+	follows bool             // all queues may reject the message, in which case it is not captured
+	whenDue bool             // capture the next delayed message when it is due
 	message message.Published
 }
 
@@ -33,27 +33,27 @@ func (c *capturing) targets(queues, captures []*topic.Topic) []*topic.Topic {
 	return c.all
 }
 
-// FitsCaptured is Fits for AddCaptured.
+// FitsCaptured is like Fits, but also counts the capture topics.
 func (g *Gathering) FitsCaptured(queues, captures []*topic.Topic, m *message.Published) bool {
 	return g.Fits(g.capturing.targets(queues, captures), m)
 }
 
-// AddCaptured is Add for a client's publish. The capture topics store the message too, unless it
-// has queues and all of them refuse or deduplicate it. A message that is delayed for all its queues
-// is captured when it is due.
+// AddCaptured is like Add, but also stores the message in the capture topics, unless it is routed
+// to queues that all refuse or deduplicate it. A message that is delayed for all its queues is
+// captured when it is due.
 func (g *Gathering) AddCaptured(queues, captures []*topic.Topic, m *message.Published, nowMillis int64) error {
 	if len(captures) == 0 {
 		return g.Add(queues, m, nowMillis)
 	}
 	c, l := &g.capturing, &g.limits
 	defer c.end()
-	if len(queues) > 0 && !slices.ContainsFunc(queues, func(t *topic.Topic) bool { return !isStandIn(t) }) {
+	if len(queues) > 0 && !slices.ContainsFunc(queues, func(t *topic.Topic) bool { return !isDelayedExchange(t) }) {
 		c.whenDue = true
 		return g.Add(queues, m, nowMillis)
 	}
 	all, before := c.targets(queues, captures), len(l.candidates)
 	c.topics, c.message = all[len(queues):], *m
-	c.follows = slices.ContainsFunc(queues, mayLeaveOut) && !slices.ContainsFunc(queues, getsEnvelope)
+	c.follows = slices.ContainsFunc(queues, mayReject) && !slices.ContainsFunc(queues, usesInbox)
 	c.message.ShowsAddress = true // in the queues' records too, so that all can share one batch
 	if err := g.Add(all, &c.message, nowMillis); err != nil {
 		return err
@@ -69,8 +69,9 @@ func (g *Gathering) AddCaptured(queues, captures []*topic.Topic, m *message.Publ
 	return nil
 }
 
-// getsEnvelope reports whether a message for the topic waits in the inbox, which refuses nothing.
-func getsEnvelope(t *topic.Topic) bool { return isStandIn(t) || t.Importing }
+// usesInbox reports whether messages for t go to the delay inbox first, which never rejects
+// them.
+func usesInbox(t *topic.Topic) bool { return isDelayedExchange(t) || t.Importing }
 
 // note records that a shard of t has received the message.
 func (c *capturing) note(t *topic.Topic, sh logstore.Shard) {

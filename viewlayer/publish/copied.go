@@ -9,36 +9,36 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// A Kafka program passes on the broker's headers of the records that it has read, and a reader
-// cannot know who has produced a batch. So before a batch is stored, it loses the user-ids that
-// its producer may not send, and its envelopes are marked as copies. A refusal would stop the
-// program at the same record after each restart.
+// A Kafka application that republishes records also copies the broker's headers, and consumers
+// cannot tell who produced a batch. Before storing a batch, the broker therefore strips user IDs
+// that the producer may not use, and marks the envelope headers as copies. Rejecting the batch
+// instead would block the application at the same record after every restart.
 
-// Producer is who has sent a batch.
+// Producer identifies the user who sent a batch.
 type Producer struct {
 	User         string
-	Impersonator bool // it may send every user-id
+	Impersonator bool // may send any user-id
 }
 
-// recordCheck is the function of record.Limits.Each.
+// recordCheck is the type of record.Limits.Each.
 type recordCheck = func(index, timestamp int64, rec record.Record) error
 
-// claims are what the records of a batch claim without the right to it.
-type claims struct {
+// copiedHeaders records which copied broker headers were found while validating a batch.
+type copiedHeaders struct {
 	screen    message.Screen
 	otherUser bool
-	marked    bool // an envelope was marked in the memory that the check saw
+	marked    bool // an envelope header was marked in place as a copy
 	bytes     int  // of the records, without their framing
 }
 
-// CheckingClaims adds the search for such claims to the check of the batch's records, which may be
-// nil. It refuses nothing: Append stores the batch without them. The check writes into the batch's
-// memory, and leaves its checksum to Append.
+// CheckingClaims wraps check, which may be nil, to also detect copied broker headers and other
+// users' IDs. These cause no error, because Append removes or marks them. The returned function
+// modifies the batch in place, and Append then corrects the checksum.
 func (p *Produced) CheckingClaims(s *logstore.Store, from Producer, check recordCheck) recordCheck {
-	c := &p.claims
-	*c = claims{screen: message.Screen{
+	c := &p.copiedHeaders
+	*c = copiedHeaders{screen: message.Screen{
 		User: from.User, Impersonator: from.Impersonator, Marks: s.AllHaveRevision(revision.CopiedEnvelopes),
-		MarksAll: p.Topic.DedupWindow > 0, // it must tell every Kafka record from the message whose id it has
+		MarksAll: p.Topic.DedupWindow > 0, // deduplication must tell a Kafka copy from its original
 	}}
 	return func(index, timestamp int64, rec record.Record) error {
 		c.bytes += rec.CopyLen()
@@ -53,15 +53,15 @@ func (p *Produced) CheckingClaims(s *logstore.Store, from Producer, check record
 	}
 }
 
-// isRewritten reports whether another batch is stored in place of the producer's. Marks need that
-// only in a compressed batch, where the check has seen a copy of the records.
+// isRewritten reports whether the batch must be rebuilt before it is stored. That is needed to
+// strip a user ID, or to mark headers in a compressed batch, which cannot be changed in place.
 func (p *Produced) isRewritten() bool {
-	return p.claims.otherUser || p.claims.marked && p.Batch.Codec() != record.None
+	return p.copiedHeaders.otherUser || p.copiedHeaders.marked && p.Batch.Codec() != record.None
 }
 
-// sealMarks corrects the checksum of a batch that was marked in its own memory.
-func (p *Produced) sealMarks() {
-	if p.claims.marked && !p.isRewritten() {
+// updateChecksum recomputes the checksum of a batch whose headers were marked in place.
+func (p *Produced) updateChecksum() {
+	if p.copiedHeaders.marked && !p.isRewritten() {
 		record.SetMaxTimestamp(p.Batch.Bytes(), p.Batch.MaxTimestamp())
 	}
 }
@@ -69,7 +69,7 @@ func (p *Produced) sealMarks() {
 // checkedBytes returns the size of the decompressed records that the check has seen.
 func (p *Produced) checkedBytes() int64 {
 	const framing = 32
-	return int64(p.claims.bytes) + framing*int64(p.Batch.Count())
+	return int64(p.copiedHeaders.bytes) + framing*int64(p.Batch.Count())
 }
 
 // rewriter holds the memory of a rewritten batch.
@@ -82,16 +82,17 @@ type rewriter struct {
 
 var rewriters = sync.Pool{New: func() any { return &rewriter{records: record.NewBuilder()} }}
 
-func (w *rewriter) giveBack() {
+func (w *rewriter) recycle() {
 	clear(w.headers[:cap(w.headers)]) // they point into the request
-	if w.scratch.Size()+w.records.Cap() <= routedKept {
+	if w.scratch.Size()+w.records.Cap() <= pooledBytesMax {
 		rewriters.Put(w)
 	}
 }
 
-// rewrite returns a batch without its claims, valid until giveBack. It has the same offsets,
-// timestamps, producer and sequence. The error of one that is too large matches record.ErrTooLarge.
-func (w *rewriter) rewrite(b record.Batch, c *claims) (record.Batch, error) {
+// rewrite returns a copy of b with other users' IDs stripped and envelopes marked. The copy is
+// valid until recycle, and has the same offsets, timestamps, producer and sequence. If it is too
+// large, the error matches record.ErrTooLarge.
+func (w *rewriter) rewrite(b record.Batch, c *copiedHeaders) (record.Batch, error) {
 	w.records.Reset()
 	beginPart(w.records, b)
 	w.records.SetProducer(b.ProducerID(), b.ProducerEpoch(), b.BaseSequence())

@@ -12,9 +12,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A queue that is cut over does not get the messages that its event topics get. A cutover may begin
-// or end between routing and commit. So a gathering always builds the queue's copy, notes which
-// topics have the same message, and decides before each attempt to commit (docs/design/cutover.md).
+// After a cutover, a message that goes to an event topic is omitted from the queue. A cutover may
+// begin or end between routing and commit. A Gathering therefore always builds the queue's copy and
+// records which topics get the same message. It decides whether to omit the copy before each commit
+// attempt (docs/design/cutover.md).
 
 // topicCopy is a message's record in a topic that could be the event topic of a cutover.
 type topicCopy struct {
@@ -28,20 +29,20 @@ const notStored = math.MaxInt64
 // copyRange is the part of overlaps.copies that belongs to one message.
 type copyRange struct{ from, to int32 }
 
-// overlaps is what a gathering knows of its messages for both queues and topics.
+// overlaps tracks the messages of a Gathering that go to both a queue and a topic.
 type overlaps struct {
 	source  topicCopy // of the Kafka batch that is being routed, if any
 	copies  []topicCopy
 	last    copyRange
 	adding  bool // last belongs to the message that is being added
 	vhosts  []string
-	omitted bool // the last decision has omitted a copy
+	omitted bool // the last ApplyCutovers omitted a copy
 }
 
-// batchOverlaps is the same for one batch.
+// batchOverlaps tracks the records of a batch that go to both a queue and a topic.
 type batchOverlaps struct {
-	first   int         // the first record that a topic has too
-	records []copyRange // from that record on
+	first   int         // index of the first such record
+	records []copyRange // one per record, starting at first
 	queues  []queueShard
 	omitted map[logstore.Shard][]bool // by the record's offset
 }
@@ -61,14 +62,15 @@ func (o *batchOverlaps) reset() {
 	*o = batchOverlaps{records: o.records[:0], queues: o.queues[:0]}
 }
 
-// storesAll reports whether a topic is no queue, and stores every message that is added for it. A
-// queue's copy is never omitted in favour of any other topic.
+// storesAll reports whether t is a plain topic that never rejects or diverts a message. Only such a
+// topic can replace a queue's copy.
 func storesAll(t *topic.Topic) bool {
 	return !t.IsQueue() && !t.Internal && !t.Importing && !t.IsGated() && !hasSchema(t)
 }
 
-// begin precedes the records of a message, and reports whether the message goes to both a queue and
-// a topic. The caller must then call end. also is one more destination, or has no topic.
+// begin must be called before a message's records are added. It reports whether the message goes to
+// both a queue and a topic, in which case the caller must call end. also is an optional extra
+// destination.
 func (o *overlaps) begin(to []*topic.Topic, also topicCopy) bool {
 	if o.adding || len(to) < 2 && also.topic == nil {
 		return false
@@ -113,7 +115,8 @@ func markBCC(m *message.Published) *message.Published {
 	return &marked
 }
 
-// AsOneMessage calls add, which adds one message for home and for the others in separate calls.
+// AsOneMessage runs add, and treats the records that it adds for home and others as copies of one
+// message, so that cutovers apply to them.
 func (g *Gathering) AsOneMessage(home *topic.Topic, others []*topic.Topic, add func() error) error {
 	if len(others) > 0 && g.overlaps.begin(others, topicCopy{topic: home, offset: notStored}) {
 		defer g.overlaps.end()
@@ -121,7 +124,7 @@ func (g *Gathering) AsOneMessage(home *topic.Topic, others []*topic.Topic, add f
 	return add()
 }
 
-// noteOverlap follows the addition of a record to a topic's shard.
+// noteOverlap records which topics have a copy of the record that was just added to queue t.
 func (g *Gathering) noteOverlap(t *topic.Topic, sh logstore.Shard) {
 	if !g.overlaps.adding || !t.IsQueue() {
 		return
@@ -164,7 +167,7 @@ func (g *Gathering) ApplyCutovers(ctx context.Context, s *logstore.Store) (condi
 		for _, to := range b.overlaps.queues {
 			q := cutover.Queue{Vhost: to.queue.Namespace, ID: to.queue.ID}
 			if !slices.Contains(inUse, q.Vhost) {
-				continue // a cutover that has begun since may be gone again, with its version, at the commit
+				continue // the version condition would miss a new cutover that ends before the commit
 			}
 			if err := q.AwaitFence(ctx, s); err != nil {
 				return nil, err
@@ -177,7 +180,7 @@ func (g *Gathering) ApplyCutovers(ctx context.Context, s *logstore.Store) (condi
 	return conditions, nil
 }
 
-// omit marks the records of a batch that the queue's group gets instead.
+// omit marks the records of b that q must not store, because its group reads them from a topic.
 func (g *Gathering) omit(s *logstore.Store, b *batch, q cutover.Queue, sh logstore.Shard) {
 	o, omitted := &b.overlaps, make([]bool, b.records.Len())
 	for i, r := range o.records {
@@ -196,7 +199,7 @@ func (g *Gathering) omit(s *logstore.Store, b *batch, q cutover.Queue, sh logsto
 	o.omitted[sh], g.overlaps.omitted = omitted, true
 }
 
-// replaces reports whether the group of a queue gets this record.
+// replaces reports whether q's consumer group reads this copy, so that q does not need its own.
 func (c topicCopy) replaces(s *logstore.Store, q cutover.Queue) bool {
 	starts := q.Starts(s, c.topic.ID)
 	if starts == nil || c.offset < starts.Of(c.partition) {

@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// errOutdated means that the admission is outdated, and must be made again.
-var errOutdated = errors.New("the id or the place of a message has changed since the admission")
+// errOutdated makes Store repeat the admission.
+var errOutdated = errors.New("a message's deduplication id or destination changed before the commit")
 
 // hasRoomForIDs reports whether the transaction can take a message's id for these topics.
 func (l *limits) hasRoomForIDs(to []*topic.Topic) bool {
@@ -26,9 +26,9 @@ func (l *limits) hasRoomForIDs(to []*topic.Topic) bool {
 	return n <= dedup.IDsMax
 }
 
-// judge decides whether a queue stores a message. A duplicate takes no room, and a message without
-// room takes no id, so that its publisher can try again.
-func (l *limits) judge(ctx context.Context, c *candidate) (stored bool, err error) {
+// admitCandidate decides whether a queue stores a message. A duplicate does not count against the
+// length limit. The ID of a rejected message is not recorded, so that the publisher can retry.
+func (l *limits) admitCandidate(ctx context.Context, c *candidate) (stored bool, err error) {
 	if c.key != "" {
 		if c.duplicate, err = l.ids.IsDuplicate(ctx, c.key); err != nil || c.duplicate {
 			return false, err
@@ -66,7 +66,7 @@ func (g *Gathering) commitIDs(ctx context.Context, txn logstore.Txn, commit func
 	}
 	if err == nil {
 		g.Gate.CountDuplicates(g.limits.duplicates)
-		g.endLeftOut(true, topic.EndDuplicate, topic.Dropped)
+		g.countExcluded(true, topic.EndDuplicate, topic.Dropped)
 	}
 	return err
 }

@@ -11,18 +11,20 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A delayed message is stored in the inbox as an envelope, whose timestamp is the due time. Package
-// delay releases it. A route names the inbox by the stand-in of a delayed exchange: an internal
-// topic with the exchange's name.
+// A delayed message is stored in a shard called the inbox. Its record, the envelope, has the due
+// time as its timestamp. Package delay releases it. In a route, the inbox appears as a stand-in: an
+// internal topic named after the delayed exchange.
 //
-// In the envelope of an AMQP message the value is the body, and the key holds four short strings
-// (vhost, delayed exchange, the publisher's exchange, routing key) followed by the properties. It
-// has no headers, unless route.exchange has made the message of a Kafka record: the header "source"
-// then holds the id of the topic that has the record already. A message that AMQP 1.0 has sent to
-// an exchange has a source of zeros, and then its sender in the headers "connection" and "client".
-// The header "routing" follows if the message has Optional or AlsoByName, or is to be captured,
-// with a bit for each. The sender of a message that is to be captured may be empty.
-// split.go has the envelope of a Kafka record.
+// For an AMQP message, the envelope's value is the body. Its key holds four short strings (vhost,
+// delayed exchange, original exchange, routing key) followed by the properties. These headers are
+// optional:
+//   - "source" is the ID of the topic whose route.exchange routed the message, and which therefore
+//     already has it. It is zero if the headers below are present.
+//   - "connection" and "client" identify the AMQP 1.0 sender of a message to an exchange. They may
+//     be empty if the message is to be captured.
+//   - "routing" has one bit each for Optional, AlsoByName and Captured.
+//
+// See split.go for the envelope of a Kafka record.
 
 const inboxKey = "delay/inbox"
 
@@ -75,10 +77,11 @@ func CreateInbox(ctx context.Context, s *logstore.Store) (logstore.Shard, error)
 	return 0, err
 }
 
-// isStandIn reports whether a topic in a route is a stand-in. A route has no other internal topics.
-func isStandIn(t *topic.Topic) bool { return t.Internal }
+// isDelayedExchange reports whether a topic in a route represents a delayed exchange. Routes
+// contain no other internal topics.
+func isDelayedExchange(t *topic.Topic) bool { return t.Internal }
 
-// addDelayed is Add for a route with stand-ins.
+// addDelayed implements Add for a route that includes delayed exchanges.
 func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMillis int64) error {
 	raw := m.Properties
 	if m.WithBCC != nil {
@@ -90,7 +93,7 @@ func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMilli
 	}
 	var queues []*topic.Topic
 	for _, t := range to {
-		if !isStandIn(t) {
+		if !isDelayedExchange(t) {
 			queues = append(queues, t)
 		}
 	}
@@ -105,11 +108,11 @@ func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMilli
 		return err
 	}
 	for _, t := range to {
-		if isStandIn(t) {
+		if isDelayedExchange(t) {
 			key := appendShort(appendShort(g.envelope[:0], t.Namespace), t.Name)
 			g.envelope = append(appendShort(appendShort(key, m.Exchange), m.RoutingKey), raw...)
 			g.AddRecord(t, t.Shards[0], max(nowMillis+properties.Delay(), m.Due), g.envelope, g.valueOf(m), g.envelopeHeaders(m))
-			g.capturing.whenDue = false // several delayed exchanges must not capture it several times
+			g.capturing.whenDue = false // capture only once, even with several delayed exchanges
 		}
 	}
 	return nil

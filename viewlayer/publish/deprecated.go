@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// AdmitAll returns an *OverflowError unless all messages have room, or a *SchemaError unless all
-// fit. In any case the caller ends the admission.
+// AdmitAll returns an *OverflowError if a queue is full, or a *SchemaError if a message is invalid.
+// The caller must always end the admission.
 //
 // Deprecated: Use Store with an OnRefusal.
 func (g *Gathering) AdmitAll(ctx context.Context) error {
@@ -19,7 +19,7 @@ func (g *Gathering) AdmitAll(ctx context.Context) error {
 	return g.refusalBy(full)
 }
 
-// EndAdmission ends the admission of AdmitAll. final says that its refusals are for good.
+// EndAdmission ends the admission of AdmitAll. Set final if rejected messages will not be retried.
 //
 // Deprecated: Store ends its admissions itself.
 func (g *Gathering) EndAdmission(ctx context.Context, final bool) { g.endAdmission(ctx, final) }
@@ -33,7 +33,7 @@ func (g *Gathering) CommitIDs(ctx context.Context, txn logstore.Txn, commit func
 
 // IsIDRace reports whether CommitIDs has failed because the admission is outdated.
 //
-// Deprecated: Store begins again by itself.
+// Deprecated: Store retries automatically.
 func IsIDRace(err error) bool { return errors.Is(err, errOutdated) }
 
 // CommitOr is Store with a transaction and an OnRefusal.
@@ -43,7 +43,7 @@ func (g *Gathering) CommitOr(ctx context.Context, s *logstore.Store, txn logstor
 	return g.Store(ctx, s, Plan{Txn: txn, OnRefusal: decide})
 }
 
-// Refused returns the numbers of Refusals.
+// Refused returns the indexes of the rejected messages.
 //
 // Deprecated: Use Refusals.
 func (g *Gathering) Refused() (numbers []int) {

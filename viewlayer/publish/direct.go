@@ -9,10 +9,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// This file offers batches to the bucket, and counts the way that they take. They are uploaded
-// before any admission, so that no other publisher waits for that, and once for all attempts.
-// A batch becomes a stub only if its topic is unchanged, because compaction or routing may have
-// begun during the upload, and both would need the bucket.
+// This file uploads the batches of direct topics to the bucket, and counts each batch's write path.
+// The upload happens once, before admission, so that it blocks no other publisher. The log stores a
+// stub only if the topic's settings are unchanged: compaction or routing, if enabled during the
+// upload, would have to read the batch back from the bucket.
 
 // MayGoDirect reports whether storing the batch may wait for an upload.
 func (p *Produced) MayGoDirect() bool { return p.Topic.WritesDirect() && !p.isCopied() }
@@ -43,7 +43,7 @@ func (a *Appender) pack(ctx context.Context, from *direct.Producer, batches []*P
 	}
 }
 
-// countBatch counts a batch of a write that has gone this way.
+// countBatch adds a batch to the topic's metrics for the given write path.
 func countBatch(t *topic.Topic, way direct.Way, bytes int) {
 	if bytes < direct.BatchMin {
 		way = direct.Small
@@ -51,7 +51,7 @@ func countBatch(t *topic.Topic, way direct.Way, bytes int) {
 	t.CountWritten(way, bytes)
 }
 
-// unchanged returns a condition for each of the topics, which may be listed several times.
+// unchanged returns an Unchanged condition for each distinct topic.
 func unchanged(topics []*topic.Topic) (conditions []logstore.Condition) {
 	seen := map[*topic.Topic]bool{}
 	for _, t := range topics {
@@ -62,12 +62,12 @@ func unchanged(topics []*topic.Topic) (conditions []logstore.Condition) {
 	return conditions
 }
 
-// packing is what a gathering knows of its direct topics.
+// packing holds a Gathering's upload state for direct topics.
 type packing struct {
 	shards    map[logstore.Shard]*topic.Topic
 	packed    *logstore.Packed
-	tried     bool // since the last message; a publisher that waits for room calls Store many times
-	hasOthers bool // topics
+	tried     bool // avoids a second upload when Store is retried with the same messages
+	hasOthers bool // some messages go to topics that are not direct
 }
 
 func (d *packing) reset() {
@@ -75,7 +75,7 @@ func (d *packing) reset() {
 	d.packed, d.tried, d.hasOthers = nil, false, false
 }
 
-// noteDirect follows the addition of a record to a topic's shard.
+// noteDirect records whether the last added record belongs to a direct topic.
 func (g *Gathering) noteDirect(t *topic.Topic, sh logstore.Shard) {
 	d := &g.packing
 	if !g.Direct || !t.WritesDirect() {
@@ -99,14 +99,14 @@ func (g *Gathering) pack(ctx context.Context, s *logstore.Store) *logstore.Packe
 	}
 	var appends []logstore.Op
 	var topics []*topic.Topic
-	var sizes []int // of the batch for each of the topics
+	var sizes []int // the batch size for each element of topics
 	for _, b := range g.batches.list[:g.batches.n] {
 		if len(b.shards) == 0 || b.records.Len() == 0 {
 			continue
 		}
 		if slices.ContainsFunc(b.shards, func(sh logstore.Shard) bool { return d.shards[sh] == nil }) {
 			d.countMixed(b)
-		} else if built, err := b.records.Build(); err == nil { // the commit meets an error again
+		} else if built, err := b.records.Build(); err == nil { // the commit reports any error
 			appends = append(appends, logstore.AppendBatch(b.shards[0], built))
 			for _, sh := range b.shards {
 				topics, sizes = append(topics, d.shards[sh]), append(sizes, built.Len())
@@ -121,7 +121,7 @@ func (g *Gathering) pack(ctx context.Context, s *logstore.Store) *logstore.Packe
 	return packed
 }
 
-// countMixed counts a batch that another topic has too.
+// countMixed counts a batch that is not uploaded because a non-direct topic shares it.
 func (d *packing) countMixed(b *batch) {
 	for _, sh := range b.shards {
 		if t := d.shards[sh]; t != nil {

@@ -10,11 +10,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A topic that is being imported refuses publishers. A dead letter, a will or a delayed message has
-// no publisher left to refuse. Its finished record goes into the inbox of delayed messages instead,
-// in the envelope of a Kafka record, and package delay holds it until the import ends.
+// A topic rejects publishes while it is being imported. Rejecting a dead letter, an MQTT will or a
+// delayed message would lose it, because no publisher can retry. Its record goes to the delay inbox
+// instead, wrapped like a delayed Kafka record, and package delay releases it after the import.
 
-// BeginImport is topic.Catalog.BeginImport, and also creates the inbox.
+// BeginImport creates the delay inbox and calls topic.Catalog.BeginImport.
 func BeginImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic, source string) error {
 	if _, err := CreateInbox(ctx, topics.Store()); err != nil {
 		return err
@@ -22,13 +22,14 @@ func BeginImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic, sou
 	return topics.BeginImport(ctx, t, source)
 }
 
-// heldRecord is the content of an envelope. The first header names its topic and partition.
+// heldRecord is a record that waits in the inbox for an import to end. The first header names its
+// topic and partition.
 type heldRecord struct {
 	key, value []byte
 	headers    []record.RecordHeader
 }
 
-// addHeld is Add for topics of which some are being imported.
+// addHeld implements Add when at least one topic is being imported.
 func (g *Gathering) addHeld(to []*topic.Topic, m *message.Published, nowMillis int64) error {
 	var open, closed []*topic.Topic
 	for _, t := range to {
@@ -43,8 +44,8 @@ func (g *Gathering) addHeld(to []*topic.Topic, m *message.Published, nowMillis i
 		func() error { return g.Add(open, m, nowMillis) })
 }
 
-// hold adds an envelope for each closed topic, with the record that convert adds to an empty
-// gathering. It adds none if addOthers fails, which may be nil.
+// hold adds an inbox record for each topic in closed, using convert to build it. The optional
+// addOthers adds the message for its other topics. If that fails, hold adds nothing.
 func (g *Gathering) hold(closed []*topic.Topic, nowMillis int64, convert func(*Gathering, *topic.Topic) error, addOthers func() error) error {
 	var inbox logstore.Shard
 	store, canHold := g.Log.(*logstore.Store)
@@ -79,7 +80,8 @@ func (g *Gathering) hold(closed []*topic.Topic, nowMillis int64, convert func(*G
 	return nil
 }
 
-// convertHeld returns the record that a topic would get if it were open, and a bound of its size.
+// convertHeld returns the record that t would store if it were not being imported, and an upper
+// bound on its size.
 func (g *Gathering) convertHeld(t *topic.Topic, convert func(*Gathering, *topic.Topic) error) (heldRecord, int, error) {
 	open, alone := *t, Gathering{Log: g.Log, Holds: true, turn: g.turn}
 	open.Importing, alone.schemas.skips = false, true

@@ -12,36 +12,36 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The log gives out offsets densely, so an import covers each offset without a record by a batch,
-// and then deletes it. A transaction cannot delete what it appends, so those are two transactions.
-// The partition's import key holds the end, and between the two also the holes that are still to be
-// deleted:
+// The log assigns consecutive offsets. To reproduce a gap in the source's offsets (a hole), an
+// import appends a batch that covers the gap, and then deletes those offsets. This takes two
+// transactions, because a transaction cannot delete what it appends. The partition's import key
+// holds the end offset and the holes that are not deleted yet:
 //
 //	uvarint end, then for each hole: uvarint distance from the hole before, uvarint length
 //
-// The end in the key differs from the shard's if another writer has got in.
+// If the key's end offset differs from the shard's, another writer has appended records.
 
 const (
-	stepBatches = 8192 // with stepHoles, the size at which an import's transaction is committed
+	stepBatches = 8192 // an import commits after this many batches, or stepHoles holes
 	stepHoles   = 16384
-	fillerSpan  = 1 << 30 // offsets that one batch without records covers
-	// coveredGap is the widest gap that the batch before it covers. That saves a batch without
-	// records for each of a Kafka transaction's markers.
+	fillerSpan  = 1 << 30 // the most offsets that one empty batch covers
+	// coveredGap is the largest offset gap that is filled by extending the previous batch. This avoids
+	// an empty batch for every Kafka transaction marker.
 	coveredGap = 1 << 16
-	// startMax bounds a gap at the beginning of a partition, which takes only batches. holeMax bounds
-	// a gap behind records, which also takes about a byte of each checkpoint for 5,000 offsets.
+	// startMax limits an offset gap at the start of a partition, which only costs empty batches.
+	// holeMax limits later gaps, which also add about one byte per 5,000 offsets to every checkpoint.
 	startMax, holeMax = 1 << 45, 1 << 34
 )
 
-// Import stores records in one partition at the offsets that they have. It belongs to one
-// goroutine. It does not wait for the disk.
+// Import stores records in one partition at their original offsets, without waiting for an fsync.
+// It is not safe for concurrent use.
 type Import struct {
 	store *logstore.Store
 	topic *topic.Topic
 	shard logstore.Shard
 	key   string
 
-	stored, end int64 // end includes ops
+	stored, end int64 // the end offset without and with the pending ops
 	ops         []logstore.Op
 	holes       []logstore.Range
 }
@@ -61,13 +61,13 @@ func OpenImport(ctx context.Context, s *logstore.Store, t *topic.Topic, partitio
 		return nil, &topic.ImportError{Name: t.Name, Reason: fmt.Sprintf("has no partition %d that is being imported", partition)}
 	}
 	im := &Import{store: s, topic: t, shard: t.Shards[partition], key: t.ImportKey(partition)}
-	next, err := s.Next(im.shard) // before the key, which another import may move on meanwhile
+	next, err := s.Next(im.shard) // read before the key, which a concurrent import may advance
 	value, _ := s.Get(im.key)
 	switch im.decode(value); {
 	case err != nil:
 		return nil, err
 	case next > im.end:
-		return nil, im.refuse("has got records from another writer; delete it and import it again")
+		return nil, im.refuse("received records from another writer during the import; delete it and import it again")
 	case from != im.end:
 		return nil, fmt.Errorf("%w: partition %d of '%s' is imported up to offset %d, not %d", logstore.ErrConflict, partition, t.Name, im.end, from)
 	}
@@ -78,8 +78,9 @@ func (im *Import) refuse(format string, args ...any) error {
 	return &topic.ImportError{Name: im.topic.Name, Reason: fmt.Sprintf(format, args...)}
 }
 
-// Store stores batches that ascend and lie below the offset to, which becomes the partition's end.
-// It changes the batches' headers: they lose their producers, whose ids are another broker's.
+// Store stores batches and advances the partition's end offset to the argument to. The batches must
+// be in ascending order and below that offset. Store clears their producer IDs in place, because
+// another broker assigned them.
 func (im *Import) Store(ctx context.Context, batches []record.Batch, to int64) error {
 	for i, b := range batches {
 		following := to
@@ -87,7 +88,7 @@ func (im *Import) Store(ctx context.Context, batches []record.Batch, to int64) e
 			following = batches[i+1].BaseOffset()
 		}
 		if b.Control() || b.BaseOffset() < im.end || b.LastOffset() >= following {
-			return im.refuse("cannot take the batch at offset %d, which is a marker or overlaps another", b.BaseOffset())
+			return im.refuse("cannot import the batch at offset %d: it is a transaction marker or overlaps another batch", b.BaseOffset())
 		}
 		if err := im.skipTo(ctx, b.BaseOffset()); err != nil {
 			return err
@@ -110,7 +111,7 @@ func (im *Import) Store(ctx context.Context, batches []record.Batch, to int64) e
 	return im.commit(ctx)
 }
 
-// add checks a batch's records, and lets the batch cover the offsets below end.
+// add validates a batch, extends its offset range up to end, and queues it for the next commit.
 func (im *Import) add(ctx context.Context, b record.Batch, end int64) error {
 	var newest int64
 	limits := record.Limits{Newest: &newest, Each: func(offset, _ int64, _ record.Record) error {
@@ -127,7 +128,7 @@ func (im *Import) add(ctx context.Context, b record.Batch, end int64) error {
 		})
 	})
 	if err != nil {
-		return cmp.Or(ctx.Err(), im.refuse("cannot take a batch: %v", err))
+		return cmp.Or(ctx.Err(), im.refuse("cannot import a batch: %v", err))
 	}
 	im.holeTo(end)
 	if b.Count() > 0 && newest != b.MaxTimestamp() { // searches by time and retention trust the header
@@ -138,7 +139,7 @@ func (im *Import) add(ctx context.Context, b record.Batch, end int64) error {
 	return nil
 }
 
-// holeTo notes that there is no record from the end up to an offset.
+// holeTo advances im.end to offset, and records the skipped range as a hole.
 func (im *Import) holeTo(offset int64) {
 	if n := len(im.holes); n > 0 && im.holes[n-1].To == im.end {
 		im.holes[n-1].To = offset
@@ -148,7 +149,7 @@ func (im *Import) holeTo(offset int64) {
 	im.end = offset
 }
 
-// skipTo covers the offsets up to this one with batches that have no records.
+// skipTo fills the gap up to offset with empty batches.
 func (im *Import) skipTo(ctx context.Context, offset int64) error {
 	gap := offset - im.end
 	if gap > holeMax {
@@ -171,7 +172,7 @@ func (im *Import) commit(ctx context.Context) error {
 	if len(im.ops) == 0 {
 		return nil
 	}
-	if err := im.note(ctx, logstore.Txn{Do: im.ops}, im.holes); err != nil {
+	if err := im.commitProgress(ctx, logstore.Txn{Do: im.ops}, im.holes); err != nil {
 		return err
 	}
 	im.ops = nil
@@ -188,12 +189,13 @@ func (im *Import) deleteHoles(ctx context.Context) error {
 		txn.Do, rest = append(txn.Do, logstore.Delete(im.shard, rest[:n]...)), rest[n:]
 	}
 	im.holes = nil
-	return im.note(ctx, txn, nil)
+	return im.commitProgress(ctx, txn, nil)
 }
 
-// note commits a transaction together with the key's new value. The key needs no condition: its end
-// moves only with the shard's, and two imports that delete the same holes write the same value.
-func (im *Import) note(ctx context.Context, txn logstore.Txn, holes []logstore.Range) error {
+// commitProgress commits txn and updates the import key. The key needs no condition: its end offset
+// only changes together with the shard's, and concurrent imports that delete the same holes write
+// the same value.
+func (im *Import) commitProgress(ctx context.Context, txn logstore.Txn, holes []logstore.Range) error {
 	value, last := binary.AppendUvarint(nil, uint64(im.end)), int64(0)
 	for _, h := range holes {
 		value, last = binary.AppendUvarint(binary.AppendUvarint(value, uint64(h.From-last)), uint64(h.To-h.From)), h.To

@@ -16,7 +16,7 @@ import (
 // streamBatchBytes is the size at which a batch of imported stream messages is closed.
 const streamBatchBytes = 256 << 10
 
-// StoreAMQP is Store for the messages of a stream, each of which has its entry in offsets.
+// StoreAMQP is like Store for AMQP stream messages. It stores messages[i] at offsets[i].
 func (im *Import) StoreAMQP(ctx context.Context, messages []message.Published, offsets []int64, nowMillis int64) error {
 	converter := message.Converter{TextHeaders: true} // every node that can import reads them
 	converter.CloudEvents = im.store.AllHaveRevision(revision.CloudEvents)
@@ -32,17 +32,17 @@ func (im *Import) StoreAMQP(ctx context.Context, messages []message.Published, o
 		}
 		built, err := b.Build()
 		if err != nil {
-			return im.refuse("cannot take a message: %v", err)
+			return im.refuse("cannot import a message: %v", err)
 		}
 		batches = append(batches, built)
 	}
 	return im.Store(ctx, batches, end)
 }
 
-// ImportToQueue appends another broker's messages to one queue, whatever their exchange and routing
-// key, and returns how many of the first ones the queue and one transaction had room for. It does
-// not wait for the disk. A repeated call with the same token stores nothing and returns the same
-// number.
+// ImportToQueue appends another broker's messages to one queue, ignoring their exchange and routing
+// key. It stores a prefix of messages that fits the queue and one transaction, and returns its
+// length. It does not wait for the disk. A repeated call with the same token stores nothing and
+// returns the same number.
 //
 // The queue's import key holds the last call's token, and that number as a uvarint.
 func ImportToQueue(ctx context.Context, s *logstore.Store, gate Gate, queue *topic.Topic, token [16]byte, messages []message.Published, nowMillis int64) (int, error) {
@@ -68,7 +68,7 @@ func ImportToQueue(ctx context.Context, s *logstore.Store, gate Gate, queue *top
 			Do:   []logstore.Op{logstore.Put(key, binary.AppendUvarint(token[:], uint64(n)))},
 			Wait: logstore.Relaxed,
 		}
-		err := g.Store(ctx, s, Plan{Txn: txn, OnRefusal: TryLater.Always}) // the source keeps what has no room
+		err := g.Store(ctx, s, Plan{Txn: txn, OnRefusal: TryLater.Always}) // rejected messages stay at the source
 		if _, full := errors.AsType[*OverflowError](err); !full {
 			return n, err
 		}

@@ -14,23 +14,24 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The records that a topic gets after its import can flow back to the Kafka that it came from
-// (docs/design/kafka-way-back.md). A key beside the partition's import key holds the fields of a
-// BackPosition as uvarints, in their order.
+// Records written to a topic after its import can be copied back to the source Kafka cluster, to
+// allow a rollback (docs/design/kafka-way-back.md). Each partition's progress is stored next to its
+// import key, as the fields of BackPosition encoded as uvarints.
 
-// BackPosition says how far a partition has flowed back. Each committed record from Finish up to
-// Here is at Kafka, below There. A stored position may lag, because Kafka's log tells the rest.
+// BackPosition is the progress of copying a partition back to Kafka. All committed records from
+// Finish up to the local offset Here are in Kafka, below its offset There. The stored position may
+// lag, because later progress can be recovered from Kafka's log.
 type BackPosition struct {
-	Producer int64 `json:"producer"` // the id at Kafka of all that flows back
-	Finish   int64 `json:"finish"`   // where the import has ended, on both sides
+	Producer int64 `json:"producer"` // the Kafka producer ID used for copying back
+	Finish   int64 `json:"finish"`   // the import's end offset, equal on both sides
 	Here     int64 `json:"here"`
 	There    int64 `json:"there"`
 	Sequence int64 `json:"sequence"` // of the producer's next record
 	Equal    int64 `json:"equal"`    // below this offset both sides have the same offsets
-	// Foreign counts the offsets that other producers have taken at Kafka, all below ForeignEnd.
+	// Foreign counts the offsets that other producers have written in Kafka, all below ForeignEnd.
 	Foreign    int64 `json:"foreign"`
 	ForeignEnd int64 `json:"foreign_end"`
-	Repeats    int64 `json:"repeats"` // records that Kafka has taken a second time
+	Repeats    int64 `json:"repeats"` // records written to Kafka twice
 }
 
 func (p *BackPosition) fields() []*int64 {
@@ -51,14 +52,14 @@ func decodeBack(value []byte) *BackPosition {
 	return p
 }
 
-// BackPositionOf returns nil if the partition does not flow back.
+// BackPositionOf returns the stored position, or nil if the partition is not copied back to Kafka.
 func BackPositionOf(s *logstore.Store, t *topic.Topic, partition int) *BackPosition {
 	value, _ := s.Get(backKey(t, partition))
 	return decodeBack(value)
 }
 
-// StoreBackPosition stores a position without waiting for the disk. It ignores one that does not
-// continue the stored position, so the first producer id stays, and a late copy sets nothing back.
+// StoreBackPosition stores a position without waiting for the disk. It ignores a position that is
+// behind the stored one or has another producer ID, so a slow second copier cannot undo progress.
 func StoreBackPosition(ctx context.Context, s *logstore.Store, t *topic.Topic, partition int, p BackPosition) error {
 	if obstacle := upgrade.Obstacle(s, revision.WayBack); obstacle != "" {
 		return &topic.ImportError{Name: t.Name, Reason: "can flow back once " + obstacle}
@@ -83,16 +84,16 @@ func StoreBackPosition(ctx context.Context, s *logstore.Store, t *topic.Topic, p
 	}
 	_, err = s.Commit(ctx, logstore.Txn{
 		If: []logstore.Condition{t.Unchanged(), logstore.KeyUnchanged(key, before)}, Do: []logstore.Op{logstore.Put(key, value)},
-		Wait: logstore.Relaxed, MakesRoom: true, // a full disk must not stop what leaves it
+		Wait: logstore.Relaxed, MakesRoom: true, // copying back must continue on a full disk
 	})
-	if errors.Is(err, logstore.ErrConflict) { // a second copy was faster
+	if errors.Is(err, logstore.ErrConflict) { // another copier stored its position first
 		return nil
 	}
 	return err
 }
 
-// ReadCommitted returns about so many bytes of a partition's committed batches, and the offset at
-// which to go on. The first batch may begin before from.
+// ReadCommitted reads a partition's committed batches, up to roughly the given size, and returns
+// them with the next offset to read. The first batch may begin before from.
 func ReadCommitted(s *logstore.Store, sh logstore.Shard, from int64, bytes int) (batches []record.Batch, next int64, err error) {
 	r := partition.Reader{PassesBatches: true}
 	if _, err := r.Load(s, sh, from, bytes); err != nil {
@@ -102,17 +103,17 @@ func ReadCommitted(s *logstore.Store, sh logstore.Shard, from int64, bytes int) 
 	return batches, next, nil
 }
 
-// ReopenImport takes one step towards importing a finished topic again. The first step closes the
-// topic to writers. A later step finds that all records have flowed back, and lets the import go on
-// at the topic's end. waiting counts the offsets that have not flowed back. If the offsets turn out
-// to differ at Kafka, the topic takes writers again, and the error is a *topic.ImportError.
+// ReopenImport resumes a finished import. Call it until done is true. The first call blocks writes
+// to the topic. Once all records have been copied back to Kafka, a later call resumes the import at
+// the topic's end. waiting is the number of offsets left to copy back. If the offsets differ from
+// Kafka's, it unblocks writes and returns a *topic.ImportError.
 func ReopenImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic) (waiting int64, done bool, err error) {
 	s, flowing := topics.Store(), 0
 	txn := logstore.Txn{If: []logstore.Condition{t.Unchanged()}, MakesRoom: true}
 	var obstacle string
 	var unsent int64
 	for i, sh := range t.Shards {
-		next, err := s.Next(sh) // before the keys, which an import may move on meanwhile
+		next, err := s.Next(sh) // read before the keys, which a concurrent import may advance
 		if err != nil {
 			return 0, false, err
 		}
@@ -124,7 +125,7 @@ func ReopenImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic) (w
 			}
 			continue
 		}
-		if reason := p.whyUnequal(s, sh, next); reason != "" {
+		if reason := p.offsetMismatch(s, sh, next); reason != "" {
 			obstacle = fmt.Sprintf("partition %d %s", i, reason)
 		}
 		flowing, waiting, unsent = flowing+1, waiting+next-p.Equal, unsent+next-p.Here
@@ -148,7 +149,7 @@ func ReopenImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic) (w
 			obstacle += fmt.Sprintf("; do not delete it yet, because %d offsets have not flowed back", unsent)
 		}
 		return 0, false, &topic.ImportError{Name: t.Name, Reason: "cannot be imported again: " + obstacle}
-	case !t.Importing: // writers that are under way still append, so this step is never the last
+	case !t.Importing: // writes in flight may still append, so another call is needed
 		return waiting, false, topics.ResumeImport(ctx, t)
 	case waiting > 0:
 		return waiting, false, nil
@@ -158,15 +159,15 @@ func ReopenImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic) (w
 	return 0, err == nil, err
 }
 
-// whyUnequal says why Kafka's partition cannot come to continue the one here, or returns "".
-func (p *BackPosition) whyUnequal(s *logstore.Store, sh logstore.Shard, next int64) string {
+// offsetMismatch returns why the partition's offsets cannot match Kafka's, or "" if they can.
+func (p *BackPosition) offsetMismatch(s *logstore.Store, sh logstore.Shard, next int64) string {
 	switch {
 	case partition.Held(s, sh) < next:
 		return "has an open transaction"
 	case p.Repeats > 0 || p.Foreign > 0 && next > p.Equal:
 		return "was written on both sides"
 	case p.Here > p.Equal:
-		return "has other offsets at Kafka, as after a transaction or compaction"
+		return "has other offsets at Kafka, for example because of a transaction or compaction"
 	}
 	return ""
 }

@@ -8,28 +8,32 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A record that is too large for Kafka would hold up all that flows back behind it. So while a
-// topic has a way back, its max.message.bytes binds the publishers of every protocol. A message
-// without a publisher passes, because a refusal would lose it (docs/design/kafka-way-back.md).
+// When a topic is copied back to Kafka, one record that is too large for Kafka would block all
+// later records. The topic's max.message.bytes therefore applies to publishers of every protocol.
+// Messages without a publisher are exempt, because rejecting them would lose them
+// (docs/design/kafka-way-back.md).
 
-// backRoom is what the way back may add to a record: the header with its offset here.
-const backRoom = 40
+// offsetHeaderBytes is the size of the offset header that may be added when a record is copied to
+// Kafka.
+const offsetHeaderBytes = 40
 
-// wayBackError is a *message.TooLargeError, so that each protocol answers as it does for that.
-type wayBackError struct {
+// copyBackSizeError wraps a *message.TooLargeError, which every protocol maps to its own error
+// code.
+type copyBackSizeError struct {
 	message.TooLargeError
 	topic string
 }
 
-func (e *wayBackError) Unwrap() error { return &e.TooLargeError }
+func (e *copyBackSizeError) Unwrap() error { return &e.TooLargeError }
 
-func (e *wayBackError) Error() string {
-	return fmt.Sprintf("topic '%s' flows back to Kafka, where this would take %d bytes; its max.message.bytes is %d", e.topic, e.Bytes, e.Max)
+func (e *copyBackSizeError) Error() string {
+	return fmt.Sprintf("topic '%s' flows back to Kafka, where this batch would be too large at %d bytes; its max.message.bytes is %d", e.topic, e.Bytes, e.Max)
 }
 
-// checkWayBack returns an error if the topic's Kafka would refuse a batch of this size. The import
-// has copied each limit except Kafka's default, so the node's own default does not count.
-func checkWayBack(t *topic.Topic, batchBytes int) error {
+// checkCopyBackSize returns an error if a batch of this size is too large to copy back to Kafka.
+// The import copies only non-default limits, so a topic without one gets Kafka's default here, not
+// this node's.
+func checkCopyBackSize(t *topic.Topic, batchBytes int) error {
 	if !t.WasImported() {
 		return nil
 	}
@@ -37,26 +41,27 @@ func checkWayBack(t *topic.Topic, batchBytes int) error {
 	if int64(batchBytes) <= most || !t.HasWayBack() {
 		return nil
 	}
-	return &wayBackError{message.TooLargeError{Bytes: batchBytes, Max: int(most)}, t.Name}
+	return &copyBackSizeError{message.TooLargeError{Bytes: batchBytes, Max: int(most)}, t.Name}
 }
 
-// checkWaysBack is checkWayBack for a record of this size, which the topics are about to get.
-func (g *Gathering) checkWaysBack(recordBytes int, to ...*topic.Topic) error {
+// checkCopyBackSizes calls checkCopyBackSize on each topic for a single record of this size.
+func (g *Gathering) checkCopyBackSizes(recordBytes int, to ...*topic.Topic) error {
 	for i := 0; i < len(to) && !g.Holds; i++ {
-		if err := checkWayBack(to[i], record.HeaderSize+recordBytes+backRoom); err != nil {
+		if err := checkCopyBackSize(to[i], record.HeaderSize+recordBytes+offsetHeaderBytes); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkWayBack leaves no room beside a batch of several records, because the way back splits it.
-func (p *Produced) checkWayBack() error {
+// checkCopyBackSize checks that the batch can be copied back to Kafka. Only a single-record batch
+// needs room for the offset header, because larger batches can be split.
+func (p *Produced) checkCopyBackSize() error {
 	if !p.Topic.WasImported() {
 		return nil
 	}
 	if p.Batch.Count() == 1 {
-		return checkWayBack(p.Topic, p.Batch.Len()+backRoom)
+		return checkCopyBackSize(p.Topic, p.Batch.Len()+offsetHeaderBytes)
 	}
-	return checkWayBack(p.Topic, p.Batch.Len())
+	return checkCopyBackSize(p.Topic, p.Batch.Len())
 }

@@ -9,23 +9,23 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Some messages count as delivered for their publishers although they find no place: a full queue
-// refuses one whose publisher cannot be told, or a delayed one is due without a queue. The
-// admission finds another place for them, in the transaction that stores the gathering.
+// Two kinds of messages would be lost without their publisher knowing: a message that a full queue
+// rejects when the publisher cannot be told, and a delayed message that is unroutable when it is
+// due. A Keeper stores them elsewhere, in the Gathering's transaction.
 
-// Keeper is an Admission that has a place for messages which nobody could send again.
+// Keeper is an Admission that stores undeliverable messages which no publisher will resend.
 type Keeper interface {
-	// BeginKeeping says how many bytes of the transaction are taken. If splits is set, a message
-	// that does not fit gives a *FullError. Otherwise that message is lost.
+	// BeginKeeping starts an attempt, given the bytes that the transaction already uses. If splits is
+	// set, a message that does not fit gives a *FullError. Otherwise that message is lost.
 	BeginKeeping(taken int, splits bool)
-	// KeepRefused takes the place of Admission.Refuse.
+	// KeepRefused keeps a message that a queue rejected. It is called instead of Admission.Refuse.
 	KeepRefused(ctx context.Context, queue *topic.Topic, rec record.Record, ts int64) error
-	// KeepUnrouted takes a delayed message for which its exchange has found no queue.
+	// KeepUnrouted keeps a delayed message that is unroutable.
 	KeepUnrouted(ctx context.Context, e *Envelope) error
-	// AppendKept appends the operations that store these messages.
+	// AppendKept appends the operations that store the kept messages.
 	AppendKept([]logstore.Op) ([]logstore.Op, error)
-	// EndKeeping gets the outcome of the transaction, and reports whether these messages have made it
-	// fail, so that the next attempt will differ.
+	// EndKeeping receives the commit's result. It returns true if the kept messages caused a failure
+	// that a retry can avoid.
 	EndKeeping(outcome error) (again bool)
 }
 
@@ -43,7 +43,7 @@ func (g *Gathering) AddUnrouted(e Envelope) {
 	g.limits.unrouted = append(g.limits.unrouted, e)
 }
 
-// SetAside leaves so many bytes of the transaction to others, until Reset.
+// SetAside reserves bytes of the transaction for the caller's own operations, until Reset.
 func (g *Gathering) SetAside(bytes int) { g.bytes += bytes }
 
 // keep passes the Keeper the refused and unrouted messages that must be kept. It adds to txn the
@@ -93,22 +93,22 @@ func (g *Gathering) refusedBytes() (n int) {
 	return n
 }
 
-// isFull reports whether a queue would refuse a body of this size now. A gathering asks once for
-// each queue.
+// isFull reports whether a queue would refuse a body of this size now. The result is cached per
+// queue until Reset.
 func (g *Gathering) isFull(t *topic.Topic, bytes int) bool {
-	full, known := g.schemas.fullAsides[t.ID]
+	full, known := g.schemas.fullDivertTopics[t.ID]
 	if known || !refuses(t) || g.Gate == nil {
 		return full
 	}
 	ctx := context.Background()
-	if a, err := g.Gate.Admit(ctx, []*topic.Topic{t}); err == nil { // the commit meets an error again
+	if a, err := g.Gate.Admit(ctx, []*topic.Topic{t}); err == nil { // the commit reports any error
 		takes, err := a.Takes(ctx, t, bytes)
 		a.End(ctx)
 		full = !takes && err == nil
 	}
-	if g.schemas.fullAsides == nil {
-		g.schemas.fullAsides = map[topic.ID]bool{}
+	if g.schemas.fullDivertTopics == nil {
+		g.schemas.fullDivertTopics = map[topic.ID]bool{}
 	}
-	g.schemas.fullAsides[t.ID] = full
+	g.schemas.fullDivertTopics[t.ID] = full
 	return full
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Topics that differ in record.key or header.profile get different records of one message. So the
-// message is added once for each variant, and taken out again if one of the records has no room.
+// A message's record depends on the topic's record.key and header.profile. The message is therefore
+// converted once for each variant of these settings. If one record does not fit, all are removed.
 
-// variant has the settings that shape a topic's record of a message.
+// variant holds the topic settings that affect how a message is converted to a record.
 type variant struct {
 	keySource string
 	profile   message.Profile
@@ -26,23 +26,23 @@ func compareVariants(a, b *topic.Topic) int {
 	return cmp.Or(strings.Compare(a.KeySource(), b.KeySource()), cmp.Compare(a.HeaderProfile(), b.HeaderProfile()))
 }
 
-// keyed is the memory for adding a message to topics with such settings.
+// keyed holds the reusable buffers of addKeyed.
 type keyed struct {
 	active bool
 	seen   []variant
 	topics []*topic.Topic   // sorted by their variant
-	shards []logstore.Shard // of those topics
+	shards []logstore.Shard // parallel to topics
 	key    []byte
 	undo   []builderMark
 }
 
-// builderMark is a batch as it was before the message.
+// builderMark is the position to which a batch is rewound if adding a message fails.
 type builderMark struct {
 	builder *record.Builder
 	mark    record.Mark
 }
 
-// variants returns how many different records the topics get of one message.
+// variants returns the number of distinct variants among the topics.
 func (k *keyed) variants(to []*topic.Topic) int {
 	k.seen = k.seen[:0]
 	plain := 0
@@ -56,14 +56,14 @@ func (k *keyed) variants(to []*topic.Topic) int {
 	return plain + len(k.seen)
 }
 
-// remember notes a batch that is about to get a record.
+// remember saves b's position, so that addKeyed can undo the next append.
 func (k *keyed) remember(b *record.Builder) {
 	if k.active {
 		k.undo = append(k.undo, builderMark{b, b.Mark()})
 	}
 }
 
-// addKeyed is Add for topics of which some set record.key or header.profile.
+// addKeyed implements Add when at least one topic sets record.key or header.profile.
 func (g *Gathering) addKeyed(to []*topic.Topic, m *message.Published, nowMillis int64) (err error) {
 	k, before := &g.keyed, g.bytes
 	k.topics, k.shards = append(k.topics[:0], to...), k.shards[:0]
@@ -74,7 +74,7 @@ func (g *Gathering) addKeyed(to []*topic.Topic, m *message.Published, nowMillis 
 		for n < len(rest) && variantOf(rest[n]) == variantOf(rest[0]) {
 			n++
 		}
-		reserved := left * g.reserve(m) // so that copies do not take the room of the other records
+		reserved := left * g.reserve(m) // leave room for the remaining variants
 		g.bytes += reserved
 		err = g.addVariant(rest[:n], *m, nowMillis)
 		g.bytes -= reserved
@@ -103,7 +103,7 @@ func (g *Gathering) addVariant(to []*topic.Topic, m message.Published, nowMillis
 		if err != nil {
 			return err
 		}
-		if len(key) > 0 { // it may lie in the converter's memory
+		if len(key) > 0 { // key may alias the converter's buffer
 			g.keyed.key = append(g.keyed.key[:0], key...)
 			key = g.keyed.key
 		}

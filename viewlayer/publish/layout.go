@@ -8,9 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// layout is how a gathering stores a message for several queues. The size of the layout "mixed"
-// depends on the order of all messages. The sizes of the others add up batch by batch, so a
-// Kafka transaction can be promised one of them.
+// layout is how a gathering stores a message for several queues. With mixed, the total size depends
+// on the order of all messages. With copied and shared, it can be summed batch by batch, so the
+// broker knows in advance whether a Kafka transaction will fit.
 type layout uint8
 
 const (
@@ -19,8 +19,8 @@ const (
 	shared               // the queues share the record: few bytes, and appends at each change of the route
 )
 
-// reserve returns the room that a message must find before it is converted. In a promised layout it
-// has been weighed, and an estimate could refuse it.
+// reserve returns the free space required before a message is converted. It is 0 for the copied and
+// shared layouts: their size was already checked, and an estimate could wrongly reject the message.
 func (g *Gathering) reserve(m *message.Published) int {
 	if g.layout != mixed {
 		return 0
@@ -32,28 +32,28 @@ func (g *Gathering) reserve(m *message.Published) int {
 // varints that count from the batch's first record, and its length is a varint too.
 const recordGrowth = 9 + 3 + 1
 
-// scale weighs the messages of one Kafka batch, as they are added to a gathering, for the layouts
-// "copied" and "shared". It adds them to the total of the batch's transaction.
-type scale struct {
+// sizeMeter measures the routed messages of one Kafka batch in both the copied and the shared
+// layout, and adds the sizes to the Kafka transaction's total.
+type sizeMeter struct {
 	*routedTotal
 	alone    bool                      // the next record needs a batch of its own; see candidate
-	newest   map[logstore.Shard]uint64 // the route of each shard's last record, or 0 if it was alone
+	newest   map[logstore.Shard]uint64 // routeOf each shard's last record; 0 if it has its own batch
 	overlaps bool                      // a shard needs more than one batch
-	routes   uint64                    // the sum of the routes
+	routes   uint64                    // the sum of the route digests
 	appends  int
 	copies   int
 }
 
-// aim announces the topics of the next record.
-func (s *scale) aim(to []*topic.Topic) {
-	s.alone = len(to) > 1 && slices.ContainsFunc(to, mayLeaveOut)
+// setTargets sets the destination topics of the next record.
+func (s *sizeMeter) setTargets(to []*topic.Topic) {
+	s.alone = len(to) > 1 && slices.ContainsFunc(to, mayReject)
 	for _, t := range to {
-		s.reach(t)
+		s.countPartitions(t)
 	}
 }
 
-// weigh counts a record for these shards.
-func (s *scale) weigh(shards []logstore.Shard, size int) {
+// measure counts a record for these shards.
+func (s *sizeMeter) measure(shards []logstore.Shard, size int) {
 	size += recordGrowth
 	s.sharedBytes, s.copiedBytes, s.copies = s.sharedBytes+size, s.copiedBytes+size*len(shards), s.copies+len(shards)
 	route := routeOf(shards)
@@ -80,16 +80,17 @@ func routeOf(shards []logstore.Shard) (sum uint64) {
 	return sum
 }
 
-// finish completes the total. tookTurns says that the commit may choose other partitions for the
-// messages, and relocated that it finds the records in another order.
-func (s *scale) finish(tookTurns, relocated bool) {
+// finish adds the batch's append count to the total. roundRobin means that partitions were chosen
+// round-robin, and may differ at commit. relocated means that priorities moved records, so the
+// commit reads them in a different order.
+func (s *sizeMeter) finish(roundRobin, relocated bool) {
 	if s.copies == 0 {
 		return
 	}
-	if tookTurns || relocated {
+	if roundRobin || relocated {
 		s.appends = s.copies
 	}
-	if tookTurns || s.overlaps || s.sharedAppends > 0 && s.steadyRoutes != s.routes {
+	if roundRobin || s.overlaps || s.sharedAppends > 0 && s.steadyRoutes != s.routes {
 		s.routes = 0
 	}
 	s.steadyRoutes, s.sharedAppends = s.routes, s.sharedAppends+s.appends

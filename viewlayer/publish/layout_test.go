@@ -40,13 +40,13 @@ func TestATotalBoundsBothLayouts(t *testing.T) {
 		for i := range batches {
 			total, err := decodeTotal(stored)
 			f.must(err)
-			g := Gathering{Log: f.topics.Store(), scale: &scale{routedTotal: total, newest: map[logstore.Shard]uint64{}}}
+			g := Gathering{Log: f.topics.Store(), sizeMeter: &sizeMeter{routedTotal: total, newest: map[logstore.Shard]uint64{}}}
 			for range 1 + r.IntN(40) {
 				m := message.Published{RoutingKey: keys[r.IntN(len(keys))], Properties: []byte{0, 0}, Body: make([]byte, r.IntN(200))}
 				batches[i] = append(batches[i], routed{routes[r.IntN(len(routes))], m})
 				f.must(g.Add(batches[i][len(batches[i])-1].to, &m, 0))
 			}
-			g.scale.finish(g.turn != 0, false)
+			g.sizeMeter.finish(g.turn != 0, false)
 			stored = total.encode()
 		}
 		total, err := decodeTotal(stored)
@@ -66,8 +66,8 @@ func TestATotalBoundsBothLayouts(t *testing.T) {
 
 func TestADamagedTotalIsAnError(t *testing.T) {
 	t.Parallel()
-	sound := (&routedTotal{topics: map[logstore.Shard]backlog{1: {2, 3}}}).encode()
-	for _, raw := range [][]byte{{}, sound[:3], sound[:len(sound)-1], append([]byte{totalVersion + 1}, sound[1:]...)} {
+	valid := (&routedTotal{topics: map[logstore.Shard]backlog{1: {2, 3}}}).encode()
+	for _, raw := range [][]byte{{}, valid[:3], valid[:len(valid)-1], append([]byte{totalVersion + 1}, valid[1:]...)} {
 		if _, err := decodeTotal(raw); err == nil {
 			t.Errorf("%v was decoded", raw)
 		}

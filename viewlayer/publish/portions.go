@@ -11,12 +11,12 @@ const (
 	// portionBytes bounds the batches of a transaction in a cluster. A node writes a transaction of up
 	// to 1 MiB once, and a larger one twice.
 	portionBytes = 1<<20 - 16<<10
-	// portionsAtOnce is enough for appendBytes.
+	// portionsAtOnce is the number of parallel commits, enough for a request of appendBytes.
 	portionsAtOnce = 16
 )
 
-// appendInPortions is appendTogether. In a cluster it commits large requests in several
-// transactions at the same time.
+// appendInPortions is like appendTogether, but in a cluster it splits a large request into parallel
+// transactions.
 func (a *Appender) appendInPortions(ctx context.Context, batches []*Produced) (seq uint64) {
 	if len(batches) == 1 || !a.Store.IsFollowing() {
 		return a.appendTogether(ctx, batches)
@@ -27,8 +27,9 @@ func (a *Appender) appendInPortions(ctx context.Context, batches []*Produced) (s
 	return slices.Max(seqs)
 }
 
-// portions divides batches into groups of up to portionBytes, if they may be stored in any order.
-// Two batches for one shard may not, and those of a Kafka transaction would conflict on its state.
+// portions splits batches into groups of up to portionBytes that can be committed in any order. It
+// returns a single group if two batches share a shard, or if a batch is transactional, because
+// parallel commits would conflict on the Kafka transaction's state.
 func portions(batches []*Produced) (all [][]*Produced) {
 	from, size, shards := 0, 0, make(map[logstore.Shard]bool, len(batches))
 	for i, p := range batches {

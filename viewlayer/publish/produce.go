@@ -14,15 +14,16 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Produced is a Kafka producer's batch for one partition, and what has become of it.
+// Produced is a Kafka producer's batch for one partition, and the result of appending it.
 type Produced struct {
 	Topic     *topic.Topic
 	Partition int32
 	Shard     logstore.Shard
 	Batch     record.Batch // valid, and checked by Checker
 	Sequence  Sequence     // nil unless the producer is idempotent
-	// TotalKey is where a Kafka transaction counts its routed messages. The end of the transaction
-	// must remove the key. Without one, each batch is judged as if it were the only one.
+	// TotalKey is the log key that stores the size of the Kafka transaction's routed messages. The
+	// caller must remove it when the transaction ends. If it is empty, each batch is checked on its
+	// own.
 	TotalKey string
 
 	// Append sets Stored, Repeated or Err.
@@ -30,23 +31,23 @@ type Produced struct {
 	Base     int64 // the offset of the stored batch, or UnknownOffset
 	Repeated bool  // the batch was stored earlier
 	Err      error
-	Worked   time.Duration // that Append has spent on copying and routing the records
+	Worked   time.Duration // time spent copying and routing the records
 
-	rules       recordRules
-	claims      claims
-	schemaCheck topic.SchemaCheck // nil unless the topic has a schema
-	misfitsFrom int64             // the records before this index have been counted if they do not fit
-	delayed     bool              // a record has asked for a delay
-	misplaced   bool              // a record belongs in another partition by its priority
-	parts       []logstore.Op     // store the batch, if it is split
-	shards      []logstore.Shard  // of the topic, to which parts append
-	packed      *logstore.Packed  // of the write, if the batch may go direct
-	counted     bool              // an earlier attempt has routed the records
-	reported    bool              // an earlier attempt has counted the misfits among its routed messages
-	conflicted  bool              // an earlier attempt had a conflict; see requireOnce
-	caughtUp    *bool             // shared by the batches of one Append; see CatchUpOnce
-	appendAt    int               // its place among the appends of the transaction
-	atCommit    bool              // the batch is stored, and its transaction commits
+	rules         recordRules
+	copiedHeaders copiedHeaders
+	schemaCheck   topic.SchemaCheck // nil unless the topic has a schema
+	misfitsFrom   int64             // schema violations below this index are already counted
+	delayed       bool              // a record has asked for a delay
+	misplaced     bool              // a record belongs in another partition by its priority
+	parts         []logstore.Op     // the appends of a split batch
+	shards        []logstore.Shard  // the topic's shards that parts append to
+	packed        *logstore.Packed  // the upload that may contain the batch
+	counted       bool              // an earlier attempt has routed the records
+	reported      bool              // an earlier attempt counted the routed messages' schema violations
+	conflicted    bool              // an earlier attempt had a conflict; see requireOnce
+	caughtUp      *bool             // shared by the batches of one Append; see CatchUpOnce
+	appendAt      int               // index among the transaction's appends
+	atCommit      bool              // the batch is already stored, and is being routed at commit
 }
 
 // UnknownOffset is the offset of a batch that was split, whose records have no consecutive offsets.
@@ -66,7 +67,7 @@ type Appender struct {
 	Gate   Gate   // nil if there are no queues
 	Router Router // nil if there are no exchanges
 	Now    func() time.Time
-	// Reserve waits until so many bytes of memory may be used for copying records.
+	// Reserve blocks until the given amount of memory is available for copying records.
 	Reserve func(bytes int64) (release func())
 }
 
@@ -74,12 +75,12 @@ const (
 	// appendBytes bounds the batches of one transaction, so that one request does not hold up all
 	// other writers. A larger batch is alone in its transaction.
 	appendBytes = 8 << 20
-	// copiedBytes bounds the decompressed records that are copied for one transaction, so that they
-	// and one copy of them make a portion.
+	// copiedBytes bounds the decompressed records that are copied for one transaction, so that the
+	// originals and one copy together fit portionBytes.
 	copiedBytes = portionBytes / 2
 )
 
-// Append is AppendFrom for batches without a producer.
+// Append calls AppendFrom with a nil producer.
 func (a *Appender) Append(ctx context.Context, batches []*Produced) (seq uint64) {
 	return a.AppendFrom(ctx, nil, batches)
 }
@@ -90,13 +91,13 @@ func (a *Appender) Append(ctx context.Context, batches []*Produced) (seq uint64)
 func (a *Appender) AppendFrom(ctx context.Context, from *direct.Producer, batches []*Produced) (seq uint64) {
 	caughtUp := false
 	for _, p := range batches {
-		p.sealMarks()
-		p.caughtUp, p.Err = &caughtUp, cmp.Or(p.Topic.CheckWritable(), p.checkWayBack(), p.checkTransactional())
+		p.updateChecksum()
+		p.caughtUp, p.Err = &caughtUp, cmp.Or(p.Topic.CheckWritable(), p.checkCopyBackSize(), p.checkTransactional())
 	}
-	batches = withinQuota(stillOpen(batches))
+	batches = withinQuota(pendingBatches(batches))
 	a.pack(ctx, from, batches)
 	for len(batches) > 0 {
-		some := batches[:together(batches)]
+		some := batches[:countCombinable(batches)]
 		switch {
 		case slices.ContainsFunc(some, (*Produced).isCopied):
 			seq = max(seq, a.appendCopied(ctx, some))
@@ -137,26 +138,27 @@ func (p *Produced) needsAdmission() bool {
 	return p.Topic.IsRouted() || p.Topic.Overflow != topic.Unlimited
 }
 
-// isAlone reports whether the batch needs a transaction of its own, because it replaces a key of
-// its Kafka transaction that the next batch must read.
-func (p *Produced) isAlone() bool {
+// needsOwnTxn reports whether the batch needs a transaction of its own, because it replaces a key
+// of its Kafka transaction that the next batch must read.
+func (p *Produced) needsOwnTxn() bool {
 	return p.Batch.Transactional() && (p.Topic.IsRouted() || p.isSplit())
 }
 
 // isDecided reports whether the batch is repeated or refused.
 func (p *Produced) isDecided() bool { return p.Err != nil || p.Repeated }
 
-// stillOpen returns the batches that are not decided. It does not change its argument.
-func stillOpen(batches []*Produced) []*Produced {
+// pendingBatches returns the batches that are neither duplicates nor rejected, without modifying
+// batches.
+func pendingBatches(batches []*Produced) []*Produced {
 	if !slices.ContainsFunc(batches, (*Produced).isDecided) {
 		return batches
 	}
 	return slices.DeleteFunc(slices.Clone(batches), (*Produced).isDecided)
 }
 
-// together returns how many of the first batches can share a transaction: at least one.
-func together(batches []*Produced) int {
-	if len(batches) == 1 || batches[0].isAlone() {
+// countCombinable returns how many of the first batches can share a transaction: at least one.
+func countCombinable(batches []*Produced) int {
+	if len(batches) == 1 || batches[0].needsOwnTxn() {
 		return 1
 	}
 	size, copied, sequenced := 0, int64(0), map[logstore.Shard]*Produced{}
@@ -165,13 +167,13 @@ func together(batches []*Produced) int {
 		if p.isCopied() {
 			copied += p.plainBytes()
 		}
-		if i > 0 && (p.isAlone() || size > appendBytes || copied > copiedBytes) {
+		if i > 0 && (p.needsOwnTxn() || size > appendBytes || copied > copiedBytes) {
 			return i
 		}
 		if p.Sequence == nil {
 			continue
 		}
-		// Any other batch may repeat one of this transaction, so its answer depends on the outcome.
+		// An out-of-sequence batch may duplicate one in this transaction, so it must wait for the commit.
 		if last := sequenced[p.Shard]; last != nil && !continues(p.Batch, last.Batch) {
 			return i
 		}
@@ -180,7 +182,7 @@ func together(batches []*Produced) int {
 	return len(batches)
 }
 
-// continues reports whether b is the batch that a producer sends after last.
+// continues reports whether b directly follows last in the same producer's sequence.
 func continues(b, last record.Batch) bool {
 	return b.ProducerID() == last.ProducerID() && b.ProducerEpoch() == last.ProducerEpoch() &&
 		b.BaseSequence() == last.BaseSequence()+last.LastOffsetDelta()+1
@@ -201,12 +203,12 @@ func copyBytes(b record.Batch) int64 {
 	return 4 * SplitMax
 }
 
-// plainBytes returns about the size of the decompressed batch.
+// plainBytes estimates the decompressed size of the batch.
 func (p *Produced) plainBytes() int64 {
 	switch {
 	case p.Batch.Codec() == record.None:
 		return int64(p.Batch.Len())
-	case p.claims.bytes > 0:
+	case p.copiedHeaders.bytes > 0:
 		return min(p.checkedBytes(), SplitMax)
 	}
 	return SplitMax
@@ -226,8 +228,8 @@ func (p *Produced) copyingBytes() (size int64) {
 	return size
 }
 
-// appendCopied is appendTogether for batches of which some are rewritten, split or routed. The
-// sequence of a split batch stays with the named partition, so a repeated batch is still
+// appendCopied rewrites and splits batches as needed, and then calls appendTogether. The sequence
+// of a split batch stays with the partition that the producer chose, so a repeated batch is still
 // recognized.
 func (a *Appender) appendCopied(ctx context.Context, batches []*Produced) (seq uint64) {
 	var memory int64
@@ -238,12 +240,12 @@ func (a *Appender) appendCopied(ctx context.Context, batches []*Produced) (seq u
 		}
 	}
 	defer a.Reserve(memory)()
-	for _, p := range stillOpen(batches) {
+	for _, p := range pendingBatches(batches) {
 		began := a.Now()
 		if p.isRewritten() {
 			w, sent := rewriters.Get().(*rewriter), p.Batch
-			defer func() { p.Batch = sent; w.giveBack() }()
-			if rewritten, err := w.rewrite(sent, &p.claims); err != nil {
+			defer func() { p.Batch = sent; w.recycle() }()
+			if rewritten, err := w.rewrite(sent, &p.copiedHeaders); err != nil {
 				p.Err = err
 			} else {
 				p.Batch = rewritten
@@ -259,15 +261,16 @@ func (a *Appender) appendCopied(ctx context.Context, batches []*Produced) (seq u
 	return a.appendTogether(ctx, batches)
 }
 
-// errSomeRefused means that nothing was committed, because some batches have got their errors.
+// errSomeRefused means that nothing was committed, because some batches were rejected. Their Err
+// fields are set.
 var errSomeRefused = errors.New("some batches of the transaction are refused")
 
 // appendTogether appends in one transaction. If some batches are refused, it tries again without
 // them. If it cannot tell which batch has made the transaction fail, it tries each half.
 func (a *Appender) appendTogether(ctx context.Context, batches []*Produced) (seq uint64) {
 	for conflicts := 0; ; {
-		txn := beginAll(ctx, stillOpen(batches))
-		if batches = stillOpen(batches); len(batches) == 0 {
+		txn := beginAll(ctx, pendingBatches(batches))
+		if batches = pendingBatches(batches); len(batches) == 0 {
 			return 0
 		}
 		res, err := a.commit(ctx, txn, batches)
@@ -282,7 +285,7 @@ func (a *Appender) appendTogether(ctx context.Context, batches []*Produced) (seq
 		switch {
 		case errors.Is(err, errSomeRefused) || a.refuseDeleted(batches, err):
 		case err == nil || isFinal(err) || len(batches) == 1:
-			return finish(stillOpen(batches), &res, err)
+			return finish(pendingBatches(batches), &res, err)
 		default:
 			half := len(batches) / 2
 			return max(a.appendTogether(ctx, batches[:half]), a.appendTogether(ctx, batches[half:]))
@@ -316,29 +319,29 @@ func (a *Appender) commit(ctx context.Context, txn logstore.Txn, batches []*Prod
 		return a.Store.Commit(ctx, txn)
 	}
 	g := a.takeGathering()
-	defer g.giveBack()
+	defer g.recycle()
 	for _, p := range batches {
 		g.SetAside(p.Batch.Len())
 	}
-	if batches[0].isAlone() {
-		return a.commitPromising(ctx, txn, batches[0], g)
+	if batches[0].needsOwnTxn() {
+		return a.commitIfRoutable(ctx, txn, batches[0], g)
 	}
 	return a.commitAdmitted(ctx, txn, batches, g)
 }
 
-// refuseDeleted refuses the batches of deleted topics if a commit has failed for one, and reports
-// whether there were any.
+// refuseDeleted sets Err on the batches of deleted topics if failure is an UnknownShardError. It
+// reports whether it found any.
 func (a *Appender) refuseDeleted(batches []*Produced, failure error) bool {
 	if _, unknown := errors.AsType[*logstore.UnknownShardError](failure); !unknown {
 		return false
 	}
-	for _, p := range stillOpen(batches) {
+	for _, p := range pendingBatches(batches) {
 		_, p.Err = a.Store.Live(p.Shard)
 	}
 	return slices.ContainsFunc(batches, (*Produced).isDecided)
 }
 
-// finish gives the batches the outcome of their transaction, and returns its number or 0.
+// finish records a commit's result in the batches, and returns its sequence number, or 0 on error.
 func finish(batches []*Produced, res *logstore.Result, err error) (seq uint64) {
 	for _, p := range batches {
 		if p.Stored, p.Base, p.Err = err == nil, UnknownOffset, err; p.Stored && !p.isSplit() {
@@ -354,7 +357,8 @@ func finish(batches []*Produced, res *logstore.Result, err error) (seq uint64) {
 	return res.Seq
 }
 
-// isFinal reports whether trying the parts of a failed transaction would be useless or harmful.
+// isFinal reports whether retrying a failed transaction in smaller parts would be useless or
+// harmful.
 func isFinal(err error) bool {
 	_, failed := errors.AsType[*logstore.FailedError](err)
 	_, unknown := errors.AsType[*logstore.UnknownOutcomeError](err)

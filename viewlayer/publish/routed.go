@@ -12,12 +12,12 @@ import (
 
 // Router routes the records of topics that set route.exchange. Package exchange implements it.
 type Router interface {
-	// RouteBatch adds each record of a batch for the other topics that the exchange sends it to. In
-	// a cluster it returns the condition that the bindings are still the same.
+	// RouteBatch routes each record through the exchange, and adds the copies to the Gathering. In a
+	// cluster it returns the condition that the bindings are still the same.
 	RouteBatch(ctx context.Context, p *Produced, to *Gathering, nowMillis int64) ([]logstore.Condition, error)
 }
 
-// RouteError means that the exchange which a topic's route.exchange names cannot take its records.
+// RouteError means that a topic's records cannot be routed through its route.exchange.
 type RouteError struct{ Topic, Reason string }
 
 func (e *RouteError) Error() string {
@@ -26,8 +26,8 @@ func (e *RouteError) Error() string {
 
 var routedGatherings = sync.Pool{New: func() any { return new(Gathering) }}
 
-// routedKept is the most memory that a pooled gathering has.
-const routedKept = 8 << 20
+// pooledBytesMax is the largest buffer capacity that is returned to a pool.
+const pooledBytesMax = 8 << 20
 
 func (a *Appender) takeGathering() *Gathering {
 	g := routedGatherings.Get().(*Gathering)
@@ -35,16 +35,16 @@ func (a *Appender) takeGathering() *Gathering {
 	return g
 }
 
-func (g *Gathering) giveBack() {
+func (g *Gathering) recycle() {
 	g.Reset()
 	g.Log, g.Gate, g.source = nil, nil, nil
-	g.Holds, g.layout, g.scale = false, mixed, nil
-	if g.Cap() <= routedKept {
+	g.Holds, g.layout, g.sizeMeter = false, mixed, nil
+	if g.Cap() <= pooledBytesMax {
 		routedGatherings.Put(g)
 	}
 }
 
-// route adds the messages that a batch's records become in other topics.
+// route routes a batch through its topic's route.exchange, and adds the copies to g.
 func (a *Appender) route(ctx context.Context, p *Produced, g *Gathering) ([]logstore.Condition, error) {
 	if a.Router == nil {
 		return nil, &RouteError{p.Topic.Name, "this broker does not support exchanges"}
@@ -60,8 +60,8 @@ func (a *Appender) route(ctx context.Context, p *Produced, g *Gathering) ([]logs
 	return unchanged, err
 }
 
-// routeAll adds the messages of all routed batches, and returns the conditions for storing them.
-// It goes on after a refused batch, so that one more attempt is enough for the others.
+// routeAll adds the messages of all routed batches, and returns the conditions for storing them. It
+// continues after a rejected batch, so that a single retry can exclude all rejected batches.
 func (a *Appender) routeAll(ctx context.Context, batches []*Produced, g *Gathering) (conditions []logstore.Condition, err error) {
 	for _, p := range batches {
 		if p.Topic.IsRouted() {
@@ -83,7 +83,7 @@ func (a *Appender) routeAll(ctx context.Context, batches []*Produced, g *Gatheri
 	return conditions, err
 }
 
-// routeConforming is route, and fails if a schema refuses one of the messages.
+// routeConforming calls route, and fails if a routed message fails schema validation.
 func (a *Appender) routeConforming(ctx context.Context, p *Produced, g *Gathering) ([]logstore.Condition, error) {
 	s := &g.schemas
 	earlier := len(s.misfits)
@@ -102,9 +102,9 @@ func (a *Appender) routeConforming(ctx context.Context, p *Produced, g *Gatherin
 	return unchanged, nil
 }
 
-// commitAdmitted commits the transaction that stores the batches, together with the messages that
-// their records become in other topics. Either all topics have room for a batch, or none gets
-// anything of it. One admission finds all batches without room. g is empty.
+// commitAdmitted commits txn, which stores the batches, together with their routed copies. If any
+// destination of a batch is full, the whole batch is rejected. A single admission finds all such
+// batches. g must be empty.
 func (a *Appender) commitAdmitted(ctx context.Context, txn logstore.Txn, batches []*Produced, g *Gathering) (logstore.Result, error) {
 	unchanged, err := a.routeAll(ctx, batches, g)
 	if err != nil {
@@ -125,10 +125,10 @@ func (a *Appender) commitAdmitted(ctx context.Context, txn logstore.Txn, batches
 	return g.result, err
 }
 
-// admitEach admits the batches to their own topics.
+// admitEach checks each batch against the length limit of the topic that it was produced to.
 func admitEach(ctx context.Context, admission Admission, batches []*Produced) (refused error) {
 	for _, p := range batches {
-		err := admitWhole(ctx, admission, p.Topic, p.Batch)
+		err := admitAllRecords(ctx, admission, p.Topic, p.Batch)
 		if _, full := errors.AsType[*OverflowError](err); full {
 			p.Err, refused = err, errSomeRefused
 		} else if err != nil {
@@ -138,9 +138,10 @@ func admitEach(ctx context.Context, admission Admission, batches []*Produced) (r
 	return refused
 }
 
-// requireOnce adds the condition of unchanged bindings until the batch has had a conflict. This
-// node has then applied all bindings that were confirmed before the request. The next attempt
-// therefore needs no condition, and bindings that keep changing starve nobody.
+// requireOnce appends the condition that the bindings are unchanged, unless the batch already had a
+// conflict. After a conflict, this node has applied all bindings confirmed before the request.
+// Omitting the condition is then safe, and keeps frequent binding changes from starving the
+// producer.
 func (p *Produced) requireOnce(conditions, unchanged []logstore.Condition) []logstore.Condition {
 	if p.conflicted {
 		return conditions

@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// RecordError means that a topic does not take a record of a Kafka producer's batch.
+// RecordError means that a topic rejected a record of a Kafka producer's batch.
 type RecordError struct {
 	Index  int64 // in the batch
 	Reason string
@@ -25,7 +25,7 @@ type TimestampError RecordError
 
 func (e *TimestampError) Error() string { return (*RecordError)(e).Error() }
 
-// recordRules are what a topic's settings demand of each record.
+// recordRules are the topic settings that apply to each produced record.
 type recordRules struct {
 	needsKey         bool
 	earliest, latest int64 // timestamps
@@ -40,9 +40,9 @@ var noRules = recordRules{earliest: math.MinInt64, latest: math.MaxInt64}
 // noTimestamp is the timestamp of a record that has none.
 const noTimestamp = -1
 
-// Checker returns the function for record.Limits.Each that holds the records of the batch to the
-// settings of p.Topic, or nil if there is nothing to check. All records must pass it before Append.
-// Its error is a *RecordError, *TimestampError or *SchemaError, or the store's.
+// Checker returns a record.Limits.Each callback that validates each record against the settings of
+// p.Topic, or nil if there is nothing to check. All records must pass it before Append. Its error
+// is a *RecordError, *TimestampError or *SchemaError, or the store's.
 func (p *Produced) Checker(nowMillis int64) func(index, timestamp int64, rec record.Record) error {
 	t := p.Topic
 	p.rules = recordRules{needsKey: t.Compacts(), delays: t.Delays(), prioritized: t.Priorities != nil, schema: t.SchemaRule()}

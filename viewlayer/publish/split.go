@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The envelope of a Kafka record is the record with one more header in front. That header has no
+// A delayed Kafka record is stored in the inbox with one more header in front. That header has no
 // name, and its value is the topic's id and the partition as a big-endian uint32.
 const (
 	idLength     = len(topic.ID{})
@@ -24,9 +24,9 @@ const (
 // smallest records are less than three times as large, and so fit into one transaction.
 const SplitMax = 16 << 20
 
-// Split returns the operations that store a Kafka producer's valid batch: its records with a
-// message.HeaderDelay in the inbox, and the others in the named partition or that of their
-// priority. The error of a batch that is too large matches record.ErrTooLarge.
+// Split returns the operations that store a validated Kafka batch. Records with a
+// message.HeaderDelay go to the inbox. The others go to the given partition, or to the partition
+// for their priority. If the batch is too large, the error matches record.ErrTooLarge.
 func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard, nowMillis int64) ([]logstore.Op, error) {
 	ops, _, err := split(b, t, partition, inbox, nowMillis)
 	return ops, err
@@ -34,7 +34,7 @@ func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard
 
 // split is Split, and also returns the topic's shards that get records.
 func split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard, nowMillis int64) ([]logstore.Op, []logstore.Shard, error) {
-	prompt, delayed := map[logstore.Shard]*record.Builder{}, record.NewBuilder()
+	immediate, delayed := map[logstore.Shard]*record.Builder{}, record.NewBuilder()
 	headers := []record.RecordHeader{targetHeader(t, partition)}
 	var negated []byte
 	it := b.Iter(&record.Scratch{Limit: SplitMax})
@@ -44,10 +44,10 @@ func split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard
 		ms := message.DelayOf(rec)
 		if ms == 0 || !t.Delays() {
 			sh := ShardOfRecord(t, t.Shards[partition], rec)
-			if prompt[sh] == nil {
-				prompt[sh] = newPart(b)
+			if immediate[sh] == nil {
+				immediate[sh] = newPart(b)
 			}
-			prompt[sh].Append(it.Timestamp(), rec.Key, rec.Value, headers[1:])
+			immediate[sh].Append(it.Timestamp(), rec.Key, rec.Value, headers[1:])
 			continue
 		}
 		negated = strconv.AppendInt(negated[:0], -ms, 10)
@@ -62,23 +62,24 @@ func split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard
 		return nil, nil, it.Err()
 	}
 	ops, err := appendBuilt(nil, inbox, delayed)
-	for sh, records := range prompt {
+	for sh, records := range immediate {
 		if err == nil {
 			ops, err = appendBuilt(ops, sh, records)
 		}
 	}
-	return ops, slices.Collect(maps.Keys(prompt)), err
+	return ops, slices.Collect(maps.Keys(immediate)), err
 }
 
 // newPart returns a builder for some of a batch's records. The part of a transactional batch is
-// committed or aborted with it. It has no sequence, because sequences count in the named partition.
+// committed or aborted with it. It has no sequence, because sequences belong to the partition that
+// the producer chose.
 func newPart(b record.Batch) *record.Builder {
 	part := record.NewBuilder()
 	beginPart(part, b)
 	return part
 }
 
-// beginPart is newPart with an empty builder.
+// beginPart initializes an existing, empty builder as newPart does.
 func beginPart(part *record.Builder, b record.Batch) {
 	part.SetLogAppendTime(b.LogAppendTime())
 	if c := b.Codec(); c != record.Gzip && c != record.Snappy { // their parts stay uncompressed
@@ -102,11 +103,10 @@ func targetHeader(t *topic.Topic, partition int32) record.RecordHeader {
 	return record.RecordHeader{Key: []byte{}, Value: binary.BigEndian.AppendUint32(t.ID[:], uint32(partition))}
 }
 
-// ParseTarget returns the topic and partition that the first header of a Kafka record's envelope
-// names.
+// ParseTarget decodes a delayed Kafka record's destination from the first header of its envelope.
 func ParseTarget(h record.RecordHeader) (id topic.ID, partition int32, err error) {
 	if len(h.Value) != targetLength {
-		return id, 0, errors.New("its envelope names no partition")
+		return id, 0, errors.New("the delayed record has an invalid destination header")
 	}
 	return topic.ID(h.Value), int32(binary.BigEndian.Uint32(h.Value[idLength:])), nil
 }

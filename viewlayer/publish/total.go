@@ -13,35 +13,35 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// These bound the routed messages of a Kafka transaction. They leave the rest of a transaction of
-// the log to the markers and offsets of the largest one.
+// Limits on the routed messages of a Kafka transaction. The commit is one log transaction, which
+// must also have room for the markers and offsets of the largest Kafka transaction.
 const (
 	routedBytesMax   = logstore.MaxTxn - 1<<20
 	routedAppendsMax = shardsMax / 2
-	routedIDsMax     = 4000 // each is a condition
+	routedIDsMax     = 4000 // each deduplication ID needs a condition
 )
 
-// routedTotal is an upper bound of what the commit of an open Kafka transaction stores in other
-// topics. Each routed batch replaces it, on the condition that it is unchanged, so it counts the
-// batches of all nodes. It is stored as uvarints: a version, the fields, and three for each topic.
+// routedTotal is an upper bound on the routed messages that an open Kafka transaction will store at
+// commit. Each routed batch updates it with a compare-and-swap, so it covers all nodes. It is
+// encoded as uvarints: a version, the fields, and three values per topic.
 type routedTotal struct {
 	ids                        int
 	copiedBytes, partitions    int // of the layout "copied"
 	sharedBytes, sharedAppends int // of the layout "shared"
-	// steadyRoutes is scale.routes if that was the same for all batches, none of which had an
-	// overlap. Each partition then needs one append. Otherwise it is 0.
+	// steadyRoutes is the digest of the routes if all batches used the same, disjoint routes, and
+	// otherwise 0. With such routes each partition needs only one append.
 	steadyRoutes uint64
-	// topics has, by their first shard, the topics whose partitions are counted.
+	// topics holds the topics already counted in partitions, keyed by their first shard.
 	topics map[logstore.Shard]backlog
 }
 
-// backlog is the messages that a transaction has for a queue with the overflow reject-publish.
+// backlog counts a Kafka transaction's pending messages for one reject-publish queue.
 type backlog struct{ messages, bytes int64 }
 
 const (
 	totalVersion = 1
-	// topicsKept bounds the stored topics without a backlog. Further topics are counted again in
-	// each batch.
+	// topicsKept limits how many topics without a backlog are encoded. Omitted topics are counted
+	// again by each batch, which only overestimates.
 	topicsKept = 1024
 )
 
@@ -65,34 +65,35 @@ func (t *routedTotal) encode() []byte {
 	return b
 }
 
-// decodeTotal takes nil for a transaction without routed batches.
+// decodeTotal decodes a stored total. nil gives an empty total.
 func decodeTotal(raw []byte) (*routedTotal, error) {
 	t := &routedTotal{topics: map[logstore.Shard]backlog{}}
 	if raw == nil {
 		return t, nil
 	}
-	sound := true
+	valid := true
 	next := func() uint64 {
 		n, size := binary.Uvarint(raw)
-		sound, raw = sound && size > 0, raw[max(size, 0):]
+		valid, raw = valid && size > 0, raw[max(size, 0):]
 		return n
 	}
 	version := next()
 	for _, n := range t.fields() {
 		*n = int(next())
 	}
-	for t.steadyRoutes = next(); sound && len(raw) > 0; {
+	for t.steadyRoutes = next(); valid && len(raw) > 0; {
 		sh := logstore.Shard(next())
 		t.topics[sh] = backlog{int64(next()), int64(next())}
 	}
-	if !sound || version != totalVersion {
+	if !valid || version != totalVersion {
 		return nil, errDamagedTotal
 	}
 	return t, nil
 }
 
-// reach counts the partitions of a topic that gets a message, once.
-func (t *routedTotal) reach(to *topic.Topic) {
+// countPartitions adds a destination topic's partitions to the total, unless they are already
+// counted.
+func (t *routedTotal) countPartitions(to *topic.Topic) {
 	if _, counted := t.topics[to.Shards[0]]; !counted {
 		t.topics[to.Shards[0]] = backlog{}
 		t.partitions += len(to.Shards)
@@ -107,7 +108,7 @@ func (t *routedTotal) appendsShared() int {
 	return t.sharedAppends
 }
 
-// excess says why no layout holds the messages, or is empty.
+// excess describes the limit that the messages exceed, or returns "" if they fit in some layout.
 func (t *routedTotal) excess() string {
 	holds := func(bytes, appends int) bool {
 		return appends <= routedAppendsMax && bytes+appends*record.HeaderSize <= routedBytesMax
@@ -125,12 +126,12 @@ func (t *routedTotal) excess() string {
 
 // Expecting is an Admission that can count messages which are not stored yet.
 type Expecting interface {
-	// Expect counts so many messages against the limit of a queue, even if they exceed it. Negative
+	// Expect counts pending messages against the limit of a queue, even if they exceed it. Negative
 	// numbers take back messages that were counted.
 	Expect(queue *topic.Topic, messages, bytes int64)
 }
 
-// backlogGate admits a batch's messages behind the earlier ones of its transaction.
+// backlogGate is a Gate that also counts a Kafka transaction's earlier messages against the limits.
 type backlogGate struct {
 	Gate
 	Admission

@@ -16,7 +16,7 @@ import (
 type TransactionError struct{ Topic, Reason string }
 
 func (e *TransactionError) Error() string {
-	return fmt.Sprintf("topic '%s' does not take these records in a transaction: %s", e.Topic, e.Reason)
+	return fmt.Sprintf("topic '%s' cannot accept these records in a transaction: %s", e.Topic, e.Reason)
 }
 
 // checkTransactional refuses a transactional batch whose effects an abort could not take back.
@@ -32,9 +32,9 @@ func (p *Produced) checkTransactional() error {
 	return nil
 }
 
-// Relocated returns the topic, and the partitions of it that the records go to, if their priorities
-// put some of them outside the named partition. Otherwise it returns no partitions. A Sequence
-// calls it to make those partitions part of the producer's transaction.
+// Relocated returns the topic and the partitions that receive the batch's records, if priorities
+// move any record out of the partition that the producer chose. Otherwise partitions is nil. A
+// Sequence uses it to add those partitions to the producer's transaction.
 func (p *Produced) Relocated() (t *topic.Topic, partitions []int32) {
 	if !p.misplaced {
 		return p.Topic, nil
@@ -53,10 +53,10 @@ func RoutingBytes(b record.Batch) int64 {
 	return copyBytes(b) + overheadOfRouting(b)
 }
 
-// Routable is the batches of a Kafka transaction in topics with route.exchange.
+// Routable lists the batches of a Kafka transaction in topics with route.exchange.
 type Routable struct {
 	Bytes int64 // the sum of RoutingBytes
-	// Each calls route for each batch, in the order of its partition.
+	// Each calls route for each batch, in offset order within each partition.
 	Each func(route func(*topic.Topic, record.Batch) error) error
 	// EachIn replaces Each if it is set. It also names the partition, which a cutover needs.
 	EachIn func(route func(*topic.Topic, int32, record.Batch) error) error
@@ -71,10 +71,10 @@ func (r *Routable) each(route func(*topic.Topic, int32, record.Batch) error) err
 	return r.Each(func(t *topic.Topic, b record.Batch) error { return route(t, 0, b) })
 }
 
-// commitPromising commits the transaction that stores a transactional batch, if CommitRoutable will
-// be able to route it with the transaction's other batches. A producer such as Flink cannot send
-// acknowledged records again, so the refusal must come now. g is empty.
-func (a *Appender) commitPromising(ctx context.Context, txn logstore.Txn, p *Produced, g *Gathering) (logstore.Result, error) {
+// commitIfRoutable stores a transactional batch after checking that CommitRoutable will be able to
+// route the whole Kafka transaction. Producers such as Flink cannot resend acknowledged records, so
+// a rejection at commit would be too late. g must be empty.
+func (a *Appender) commitIfRoutable(ctx context.Context, txn logstore.Txn, p *Produced, g *Gathering) (logstore.Result, error) {
 	var stored []byte
 	if p.TotalKey != "" {
 		stored, _ = a.Store.Get(p.TotalKey)
@@ -83,7 +83,7 @@ func (a *Appender) commitPromising(ctx context.Context, txn logstore.Txn, p *Pro
 	if err != nil {
 		return logstore.Result{}, err
 	}
-	g.scale = &scale{routedTotal: total, newest: map[logstore.Shard]uint64{}}
+	g.sizeMeter = &sizeMeter{routedTotal: total, newest: map[logstore.Shard]uint64{}}
 	turn := g.turn
 	unchanged, err := a.route(ctx, p, g)
 	if err != nil {
@@ -94,7 +94,7 @@ func (a *Appender) commitPromising(ctx context.Context, txn logstore.Txn, p *Pro
 		return logstore.Result{}, err
 	}
 	txn.If = p.requireOnce(txn.If, unchanged)
-	g.scale.finish(g.turn != turn, p.misplaced)
+	g.sizeMeter.finish(g.turn != turn, p.misplaced)
 	total.ids += g.limits.keys
 	if _, err := g.ApplyCutovers(ctx, a.Store); err != nil { // an omitted copy needs no room
 		return logstore.Result{}, err
@@ -134,7 +134,7 @@ func (g *Gathering) admitTotal(ctx context.Context, p *Produced, total *routedTo
 }
 
 // confirmRefusal returns the refusal, or logstore.ErrConflict if the total was outdated. A node
-// that lags may have read that of the producer's previous transaction.
+// that lags may have read the total of the producer's previous transaction.
 func (a *Appender) confirmRefusal(ctx context.Context, refusal error, key string, read []byte) error {
 	if read == nil {
 		return refusal
@@ -148,14 +148,14 @@ func (a *Appender) confirmRefusal(ctx context.Context, refusal error, key string
 	return refusal
 }
 
-// CommitRoutable commits the end of a Kafka transaction together with the messages that its records
-// become in other topics. The records were admitted when they were produced, so full queues take
-// them, an import holds them, and a schema that has changed diverts them. It refuses only if the
-// exchange, its bindings or the topic's route have changed, and commits nothing then.
+// CommitRoutable commits the end of a Kafka transaction together with the routed copies of its
+// records. The records were accepted when they were produced, so the copies may exceed length
+// limits, wait for an import, or be diverted by a changed schema. The commit is rejected, as a
+// whole, only if the exchange, its bindings or the topic's route have changed.
 func (a *Appender) CommitRoutable(ctx context.Context, txn logstore.Txn, r Routable) (err error) {
 	defer a.Reserve(min(r.Bytes, 4*GatheringMax))()
 	for _, l := range [...]layout{mixed, copied, shared} {
-		err = a.commitLaidOut(ctx, txn, r, l)
+		err = a.commitWithLayout(ctx, txn, r, l)
 		if !errors.As(err, new(*FullError)) && !errors.As(err, new(*logstore.LimitError)) {
 			break
 		}
@@ -163,9 +163,9 @@ func (a *Appender) CommitRoutable(ctx context.Context, txn logstore.Txn, r Routa
 	return err
 }
 
-func (a *Appender) commitLaidOut(ctx context.Context, txn logstore.Txn, r Routable, l layout) error {
+func (a *Appender) commitWithLayout(ctx context.Context, txn logstore.Txn, r Routable, l layout) error {
 	g := a.takeGathering()
-	defer g.giveBack()
+	defer g.recycle()
 	g.Holds, g.layout = true, l
 	if g.Gate != nil {
 		g.Gate = Overfilling(g.Gate)

@@ -6,12 +6,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// usualExpansion is the multiple of their size that compressed records are first allowed to expand
-// to. A batch that needs more is decompressed again with the full limit.
+// usualExpansion is the compression ratio that the first attempt allows for. A batch that needs
+// more is decompressed again with the full limit.
 const usualExpansion = 32
 
-// Validate walks the records of a batch. It decompresses within withMemory, which is told the bytes
-// that this may take, so that a crowd of small requests cannot each have the most.
+// Validate checks the records of a batch. It decompresses inside withMemory, which must reserve the
+// given bytes. This keeps many small requests from each allocating the maximum.
 func Validate(b record.Batch, limits record.Limits, withMemory func(bytes int, work func() error) error) error {
 	if b.Codec() == record.None {
 		return b.Validate(limits)
@@ -19,7 +19,7 @@ func Validate(b record.Batch, limits record.Limits, withMemory func(bytes int, w
 	limit := min(usualExpansion*b.Len()+64<<10, record.DefaultDecompressedLimit)
 	for {
 		limits.Decompressed = limit
-		// A buffer that grows is in memory beside its predecessor of half the size.
+		// While a buffer doubles, the old buffer is still in memory.
 		err := withMemory(limit+limit/2, func() error { return b.Validate(limits) })
 		if !errors.Is(err, record.ErrTooLarge) || limit == record.DefaultDecompressedLimit {
 			return err

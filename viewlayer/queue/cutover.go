@@ -22,7 +22,8 @@ import (
 type Cutover struct {
 	Move
 	Topics []string
-	// KeepOffsets is for a group that reads the topics already. The queue must be empty and unbound.
+	// KeepOffsets leaves the offsets of a group that already reads the topics unchanged. The queue
+	// must be empty and unbound.
 	KeepOffsets bool
 	// SkipUnrouted and CopyUnrouted say what a rollback does with a record that the bindings do not
 	// route to the queue. Without either, such a record stops the rollback. Both copy a record
@@ -31,9 +32,9 @@ type Cutover struct {
 	// KeepUnread and SkipUnread say whether the group gets the records that it has not read before
 	// the cutover. Without either, a cutover fails if the queue may not have had those records.
 	KeepUnread, SkipUnread bool
-	// With are further queues that move in the same transactions.
+	// With lists more queues to cut over or roll back atomically with this one.
 	With []*Queue
-	// MayName, if set, limits the other topics of the group that a warning names.
+	// MayName, if set, reports whether a warning may reveal the name of another topic of the group.
 	MayName func(*topic.Topic) bool
 }
 
@@ -46,10 +47,10 @@ type MovedTopic struct {
 // eventTopicsMax keeps the conditions of a cutover within one transaction.
 const eventTopicsMax = 250
 
-// notYet is the reason why a cutover or rollback has to wait.
-type notYet string
+// waitReason is the reason why a cutover or rollback has to wait.
+type waitReason string
 
-func (e notYet) Error() string { return string(e) }
+func (e waitReason) Error() string { return string(e) }
 
 func cutoverOf(t *topic.Topic) cutover.Queue { return cutover.Queue{Vhost: t.Namespace, ID: t.ID} }
 
@@ -86,8 +87,8 @@ func describeCutover(state *cutover.State) string {
 	return fmt.Sprintf("is cut over to group %.255q with the topics %.1000q", state.Group, strings.Join(topicNames(state), ","))
 }
 
-// cuttingOver is one call of CutOver.
-type cuttingOver struct {
+// cutoverRun holds the state of one CutOver call.
+type cutoverRun struct {
 	Cutover
 	q       *Queue
 	queues  cutQueues
@@ -97,15 +98,15 @@ type cuttingOver struct {
 	done    Moved
 	skipped int64 // unread records of the topics with startAtEndBySample
 	isCut   bool
-	ends    [][]int64 // of each queue's backlog, once it is complete
+	ends    [][]int64 // end offsets of each queue's pre-cutover backlog, once known
 }
 
-// CutOver makes a group get the messages that are routed to both the queue and one of the topics,
-// durably. It then waits until the queue's consumers have settled the earlier messages. The cutover
-// stays if that wait fails, and the call can be repeated, also with more topics. The errors are
-// those of MoveToGroup.
+// CutOver durably switches the queue to a group: messages routed to both the queue and one of the
+// topics now go only to the topic. It then waits until the queue's consumers have settled the
+// earlier messages. The cutover stays if that wait fails, and the call can be repeated, also with
+// more topics. The errors are those of MoveToGroup.
 func (q *Queue) CutOver(ctx context.Context, request Cutover) (Moved, error) {
-	c := cuttingOver{Cutover: request, q: q}
+	c := cutoverRun{Cutover: request, q: q}
 	reason, err := q.retryMove(ctx, c.Move, func() error {
 		if !c.isCut {
 			if err := c.cut(ctx); err != nil || c.DryRun || c.KeepOffsets || !c.reliesOnBacklog() {
@@ -132,9 +133,9 @@ func (q *Queue) retryMove(ctx context.Context, m Move, step func() error) (reaso
 	}
 	ended, interrupted := q.v.poll(ctx, m.Timeout, func() bool {
 		if err = step(); errors.Is(err, logstore.ErrConflict) && q.v.exists(q.t) {
-			err = notYet("the queue, the topics or the group keep changing")
+			err = waitReason("the queue, the topics or the group keep changing")
 		}
-		return !errors.As(err, new(notYet)) && !errors.Is(err, errPending)
+		return !errors.As(err, new(waitReason)) && !errors.Is(err, errPending)
 	})
 	switch {
 	case ended:
@@ -146,7 +147,7 @@ func (q *Queue) retryMove(ctx context.Context, m Move, step func() error) (reaso
 }
 
 // cut makes one attempt to store the cutover.
-func (c *cuttingOver) cut(ctx context.Context) (err error) {
+func (c *cutoverRun) cut(ctx context.Context) (err error) {
 	v := c.q.v
 	var txn logstore.Txn
 	if c.queues, err = c.q.loadCutover(ctx, c.With, &txn); err != nil {
@@ -185,7 +186,7 @@ func (c *cuttingOver) cut(ctx context.Context) (err error) {
 }
 
 // describeExisting answers a request that adds no topic to a cutover.
-func (c *cuttingOver) describeExisting(state *cutover.State) error {
+func (c *cutoverRun) describeExisting(state *cutover.State) error {
 	all, _, err := c.q.v.eventTopics(state)
 	if err != nil {
 		return err
@@ -200,7 +201,7 @@ func (c *cuttingOver) describeExisting(state *cutover.State) error {
 }
 
 // check finds the topics, the group's starts and the warnings, or returns why the cutover fails.
-func (c *cuttingOver) check(ctx context.Context, txn *logstore.Txn) error {
+func (c *cutoverRun) check(ctx context.Context, txn *logstore.Txn) error {
 	v := c.q.v
 	if err := c.checkMovable(); err != nil {
 		return err
@@ -210,7 +211,7 @@ func (c *cuttingOver) check(ctx context.Context, txn *logstore.Txn) error {
 	}
 	if !c.KeepOffsets {
 		c.done.Warnings = append(v.router.CompareBindingsOfAll(c.queues.topics(), c.topics),
-			c.queues.warnings(func(t *topic.Topic) []string { return v.stakesOfCutover(t, c.topics) })...)
+			c.queues.warnings(func(t *topic.Topic) []string { return v.cutoverWarnings(t, c.topics) })...)
 	}
 	if err := c.chooseStarts(txn); err != nil {
 		return err
@@ -226,7 +227,7 @@ func (c *cuttingOver) check(ctx context.Context, txn *logstore.Txn) error {
 	return nil
 }
 
-func (c *cuttingOver) checkMovable() error {
+func (c *cutoverRun) checkMovable() error {
 	q, state := c.q, c.queues[0].state
 	if obstacle := upgrade.Obstacle(q.v.store, revision.Cutovers); obstacle != "" {
 		return q.refuseMove("can be cut over to topics once " + obstacle)
@@ -248,7 +249,7 @@ func (c *cuttingOver) checkMovable() error {
 	return nil
 }
 
-func (c *cuttingOver) checkQueue(ctx context.Context, q *Queue, t *topic.Topic, txn *logstore.Txn) error {
+func (c *cutoverRun) checkQueue(ctx context.Context, q *Queue, t *topic.Topic, txn *logstore.Txn) error {
 	p := q.pause()
 	txn.If = append(txn.If, logstore.KeyUnchanged(p.key, p.raw))
 	ends, err := q.v.endsOf(t)
@@ -279,13 +280,13 @@ func (c *cuttingOver) checkQueue(ctx context.Context, q *Queue, t *topic.Topic, 
 	return nil
 }
 
-// isPolled reports whether a queue has had a worker that uses Get, which is never a consumer.
+// isPolled reports whether a queue's clients poll it with Get, and it has never had a consumer.
 func (v *View) isPolled(t *topic.Topic) bool {
 	return !v.hasHadConsumer(t) && (countsPolls(t) || v.hasPolledKey(t.ID))
 }
 
 // findTopics sets c.topics and c.added.
-func (c *cuttingOver) findTopics(txn *logstore.Txn) error {
+func (c *cutoverRun) findTopics(txn *logstore.Txn) error {
 	q, v, names, partitions := c.q, c.q.v, c.sortedTopics(), 0
 	if len(names) == 0 || len(names) > eventTopicsMax {
 		return q.refuseMove(fmt.Sprintf("can be cut over to between 1 and %d topics", eventTopicsMax))
@@ -317,7 +318,7 @@ func (c *cuttingOver) findTopics(txn *logstore.Txn) error {
 // requireStopped adds to txn the condition that no member of the group reads the topics.
 func (m *moves) requireStopped(move Move, topics []*topic.Topic, txn *logstore.Txn, done *Moved) error {
 	for _, t := range topics {
-		unread, err := m.unreadBy(move.Group, t)
+		unread, err := m.requireUnsubscribed(move.Group, t)
 		if err != nil {
 			return err
 		}
@@ -334,7 +335,7 @@ func (m *moves) requireStopped(move Move, topics []*topic.Topic, txn *logstore.T
 }
 
 // planStates adds the state of each queue to txn.
-func (c *cuttingOver) planStates(txn *logstore.Txn) {
+func (c *cutoverRun) planStates(txn *logstore.Txn) {
 	for i, each := range c.queues {
 		routes := c.q.v.router.RoutesTo(each.topic, c.topics)
 		if each.state != nil { // a rollback must still notice the routes that were removed earlier
@@ -346,14 +347,15 @@ func (c *cuttingOver) planStates(txn *logstore.Txn) {
 }
 
 // planOffsets adds the group's offsets in the added topics to txn.
-func (c *cuttingOver) planOffsets(txn *logstore.Txn) (err error) {
+func (c *cutoverRun) planOffsets(txn *logstore.Txn) (err error) {
 	v, starts := c.q.v, make([][]int64, len(c.topics))
 	c.skipped = 0
 	for i, t := range c.topics {
 		if !slices.Contains(c.added, t) {
 			continue
 		}
-		// A running group may have read uncommitted records. Without starts, no queue gets those.
+		// A running group may have read uncommitted records. With nil starts, their commit does not route
+		// them to the queue as well.
 		if c.starts[t.ID] != startUntouched {
 			if starts[i], err = c.startOffsets(t); err != nil {
 				return err
@@ -378,8 +380,8 @@ func (c *cuttingOver) planOffsets(txn *logstore.Txn) (err error) {
 	return err
 }
 
-// describeTopics reports a group's position in each topic: the given one, or else its committed
-// offsets.
+// describeTopics reports a group's position and lag in each topic. It uses offsets where given, and
+// otherwise the committed offsets.
 func (m *moves) describeTopics(group string, topics []*topic.Topic, offsets [][]int64) (all []MovedTopic, _ error) {
 	for i, t := range topics {
 		committed, _, err := m.groups.Committed(group, t)
@@ -402,15 +404,15 @@ func (m *moves) describeTopics(group string, topics []*topic.Topic, offsets [][]
 	return all, nil
 }
 
-// checkDrained returns a notYet until the messages from before the cutover are settled.
-func (c *cuttingOver) checkDrained(ctx context.Context) (err error) {
+// checkDrained returns a waitReason until the messages from before the cutover are settled.
+func (c *cutoverRun) checkDrained(ctx context.Context) (err error) {
 	v := c.q.v
 	if c.ends == nil {
 		for _, t := range c.topics {
 			starts := cutoverOf(c.q.t).Starts(v.store, t.ID)
 			for i, sh := range t.Shards {
 				if t.IsRouted() && partition.Held(v.store, sh) < starts.Of(i) {
-					return notYet(fmt.Sprintf("a Kafka transaction in topic %q is still open, whose earlier records will go to the queue", t.Name))
+					return waitReason(fmt.Sprintf("a Kafka transaction in topic %q is still open, and its earlier records will go to the queue", t.Name))
 				}
 			}
 		}
@@ -430,7 +432,7 @@ func (c *cuttingOver) checkDrained(ctx context.Context) (err error) {
 		unsettled += n
 	}
 	if unsettled > 0 {
-		return notYet(fmt.Sprintf("%d earlier messages are still unsettled", unsettled))
+		return waitReason(fmt.Sprintf("%d earlier messages are still unsettled", unsettled))
 	}
 	return nil
 }

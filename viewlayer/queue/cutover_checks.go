@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// This file protects a cutover from other operations, and finds what an operator must know of it.
+// This file rejects operations that would break a cutover, and builds its warnings and problems.
 
 // CutoverOf returns the group and the event topics to which a queue is cut over, if it is.
 func (v *View) CutoverOf(t *topic.Topic) (group string, topics []string) {
@@ -77,8 +77,8 @@ func (q *Queue) checkNoCutover(t *topic.Topic) error {
 	return q.v.CheckDeletion(t)
 }
 
-// checkCutoverGrowth refuses so many partitions for an event topic that no rollback would fit into
-// a transaction.
+// checkCutoverGrowth rejects adding partitions to an event topic if a rollback would then exceed
+// the size of one transaction.
 func (v *View) checkCutoverGrowth(t *topic.Topic, partitions int) error {
 	for _, q := range cutover.All(v.store) {
 		state, _, _ := q.Load(v.store)
@@ -108,8 +108,8 @@ func (v *View) isReplacedIn(queue *topic.Topic, destinations []*topic.Topic) boo
 	})
 }
 
-// stakesOfFinishing warns before the deletion of a queue that is cut over to a capture topic.
-func (v *View) stakesOfFinishing(t *topic.Topic) []string {
+// cutoverDeletionWarnings warns before the deletion of a queue that is cut over to a capture topic.
+func (v *View) cutoverDeletionWarnings(t *topic.Topic) []string {
 	if state, _, _ := cutoverOf(t).Load(v.store); state != nil {
 		if topics, _, _ := v.eventTopics(state); slices.ContainsFunc(topics, (*topic.Topic).Captures) {
 			return []string{"the queue was cut over to a capture topic, so " + capturedAndReturned + "; to avoid that, declare the queue and cut it over again"}
@@ -148,7 +148,7 @@ func (v *View) obstacleToCutover(queue *topic.Topic, topics []*topic.Topic) stri
 		}
 	}
 	if name := v.router.DelayedApart(queue, topics); name != "" {
-		return fmt.Sprintf("the delayed exchange %q lies before only one of the queue and its topics, so both would get a delayed message", name)
+		return fmt.Sprintf("the delayed exchange %q routes to the queue or to its topics but not to both, so a delayed message would be processed twice", name)
 	}
 	if err := v.checkDetours(queue, topics); err != nil {
 		return err.Error()
@@ -156,7 +156,8 @@ func (v *View) obstacleToCutover(queue *topic.Topic, topics []*topic.Topic) stri
 	return ""
 }
 
-// checkDetours refuses topics that store messages which reach the queue later, as dead letters.
+// checkDetours returns an error if a message stored in one of the topics could later reach the
+// queue as a dead letter, and so be processed twice.
 func (v *View) checkDetours(queue *topic.Topic, topics []*topic.Topic) error {
 	others, err := v.topics.List(queue.Namespace)
 	if err != nil {
@@ -174,7 +175,7 @@ func (v *View) checkDetours(queue *topic.Topic, topics []*topic.Topic) error {
 	return v.router.CheckDetours(queue, topics, all)
 }
 
-func (v *View) stakesOfCutover(queue *topic.Topic, topics []*topic.Topic) (warnings []string) {
+func (v *View) cutoverWarnings(queue *topic.Topic, topics []*topic.Topic) (warnings []string) {
 	if slices.ContainsFunc(topics, (*topic.Topic).Captures) {
 		warnings = append(warnings, "keep the queue as long as AMQP publishers use it: "+capturedAndReturned)
 	}
@@ -189,13 +190,13 @@ func (v *View) stakesOfCutover(queue *topic.Topic, topics []*topic.Topic) (warni
 	if queue.SchemaRule() != nil {
 		warnings = append(warnings, "the queue's schema does not apply to the topics, so the group also gets the messages that fail its validation")
 	}
-	if read, _ := v.hasReaders(queue); read { // only the warning depends on it
+	if read, _ := v.hasReaders(queue); read { // an error only omits the warning
 		warnings = append(warnings, "the Kafka groups and MQTT sessions that read the queue itself no longer get the messages of these topics")
 	}
 	return warnings
 }
 
-func (v *View) stakesOfRollback(queue *topic.Topic, topics []*topic.Topic, at []MovedTopic, deleted []string) (warnings []string) {
+func (v *View) queueRollbackWarnings(queue *topic.Topic, topics []*topic.Topic, at []MovedTopic, deleted []string) (warnings []string) {
 	for _, name := range deleted {
 		warnings = append(warnings, fmt.Sprintf("topic %q was deleted, so its unread records cannot be copied", name))
 	}
@@ -221,12 +222,12 @@ func (v *View) stakesOfRollback(queue *topic.Topic, topics []*topic.Topic, at []
 	return warnings
 }
 
-// idleGroups is the part of Groups that knows whether a group reads a topic.
+// idleGroups is an optional extension of Groups that reports whether a group ignores a topic.
 type idleGroups interface {
 	Neglects(group string, t *topic.Topic) bool
 }
 
-// MoveProblems says why messages of a queue that is moved or cut over may not be handled once.
+// MoveProblems lists the reasons why a moved or cut-over queue may miss or duplicate messages.
 func (v *View) MoveProblems(ctx context.Context, t *topic.Topic, d topic.Defaults) (problems []string) {
 	if t.MovedTo != "" {
 		return v.moves.problemsOfGroup(ctx, t.MovedTo, t, d)
@@ -257,7 +258,8 @@ func (v *View) MoveProblems(ctx context.Context, t *topic.Topic, d topic.Default
 	return problems
 }
 
-// problemsOfGroup looks at the records that wait for a group in a moved queue or an event topic.
+// problemsOfGroup reports a group's lag in t if no member subscribes, or if retention will soon
+// delete unread records.
 func (m *moves) problemsOfGroup(ctx context.Context, group string, t *topic.Topic, d topic.Defaults) (problems []string) {
 	groups, ok := m.groups.(idleGroups)
 	if !ok {
@@ -282,7 +284,7 @@ func (m *moves) problemsOfGroup(ctx context.Context, group string, t *topic.Topi
 		problems = append(problems, fmt.Sprintf("no member of group %.100q subscribes to %q, where %d messages wait", group, topic.KafkaName(t.Name), lag))
 	}
 	if old > 0 {
-		problems = append(problems, fmt.Sprintf("group %.100q has not read %d records of topic %q that have used half of its retention", group, old, t.Name))
+		problems = append(problems, fmt.Sprintf("group %.100q has not read %d records of topic %q that are halfway to being deleted by retention", group, old, t.Name))
 	}
 	return problems
 }

@@ -30,7 +30,7 @@ type unreadPartition struct {
 // timeMerge reads partitions in the order of their records' timestamps.
 type timeMerge struct {
 	store     *logstore.Store
-	room      int // the bytes that readers may still take
+	room      int // remaining memory budget in bytes
 	loadBytes int
 	waiting   []*unreadPartition // the one with the oldest record is last
 	isHeld    bool               // an open transaction hides the rest of a partition
@@ -70,7 +70,7 @@ func (m *timeMerge) run(partitions []*unreadPartition, use func(*unreadPartition
 	return nil
 }
 
-// enqueue makes a partition wait for the turn of its next record, if it has one.
+// enqueue inserts p into m.waiting by the timestamp of its next record, unless p is exhausted.
 func (m *timeMerge) enqueue(p *unreadPartition) error {
 	if err := m.advance(p); err != nil || p.reader == nil {
 		return err

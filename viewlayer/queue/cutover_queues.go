@@ -19,7 +19,7 @@ import (
 // cutQueuesMax keeps the conditions of a rollback within one transaction.
 const cutQueuesMax = 64
 
-// cutQueue is a queue of a cutover or rollback, as one attempt has loaded it.
+// cutQueue is a snapshot of one queue's state, loaded for one cutover or rollback attempt.
 type cutQueue struct {
 	q     *Queue
 	topic *topic.Topic
@@ -58,7 +58,7 @@ func (q *Queue) loadCutover(ctx context.Context, others []*Queue, txn *logstore.
 	return all, all.checkComplete()
 }
 
-// checkComplete refuses queues that are more or fewer than those of their cutover.
+// checkComplete returns an error unless the list has exactly the queues of their existing cutover.
 func (all cutQueues) checkComplete() error {
 	for _, c := range all {
 		if c.state == nil {
@@ -102,8 +102,8 @@ func (all cutQueues) warnings(about func(*topic.Topic) []string) (warnings []str
 	return warnings
 }
 
-// fenced calls commit while no message for both one of the queues and a topic can be stored. It
-// adds the end of the fences to txn, which commit must commit.
+// fenced calls commit with the queues' fences raised. A fence blocks publishes that go to both the
+// queue and a topic. fenced adds the removal of the fences to txn, so commit must commit txn.
 func (all cutQueues) fenced(ctx context.Context, txn *logstore.Txn, done *Moved, commit func() error) error {
 	v := all[0].q.v
 	token, raise, lower := v.uniqueValue(), logstore.Txn{MakesRoom: true}, logstore.Txn{}

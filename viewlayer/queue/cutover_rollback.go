@@ -18,18 +18,18 @@ import (
 
 // A rollback copies the records that the group has not committed into the queue. Each chunk
 // advances the group's offsets in the same transaction, so a rollback can stop at any point. The
-// last chunk is read behind the fence, and its transaction ends the cutover.
+// last chunk is read while a fence blocks publishers, and its transaction ends the cutover.
 
-// The bytes that a rollback reads for one transaction, and at once.
+// A rollback reads chunkBytes per transaction, and at most chunkReadBytes per read.
 const chunkBytes, chunkReadBytes = 4 << 20, 256 << 10
 
 const (
-	errChunkFull  = notYet("more records remain to be copied")
-	errQueueFull  = notYet("it needs more consumers or a higher limit: a rollback fills a queue only to half of its length limit")
-	errOpenRecord = notYet("an open Kafka transaction holds up the remaining records")
+	errChunkFull  = waitReason("more records remain to be copied")
+	errQueueFull  = waitReason("it needs more consumers or a higher limit: a rollback fills a queue only to half of its length limit")
+	errOpenRecord = waitReason("an open Kafka transaction holds up the remaining records")
 )
 
-// rollback is one call of RollBack.
+// rollback holds the state of one RollBack call.
 type rollback struct {
 	Cutover
 	q        *Queue
@@ -68,7 +68,7 @@ func (r *rollback) step(ctx context.Context) error {
 		return err
 	}
 	stopped := c.read(ctx)
-	if stopped != nil && !errors.As(stopped, new(notYet)) {
+	if stopped != nil && !errors.As(stopped, new(waitReason)) {
 		return stopped
 	}
 	if r.DryRun {
@@ -133,7 +133,7 @@ type chunk struct {
 
 	skipped      int64
 	report       unroutedReport // including the earlier chunks
-	changedRoute string         // since the start of the cutover, or ""
+	changedRoute string         // a route that has changed since the cutover, or ""
 }
 
 // copyTarget is a queue into which a chunk copies records.
@@ -178,11 +178,11 @@ func (r *rollback) newChunk(ctx context.Context) (c *chunk, err error) {
 		if r.done.Topics, err = v.moves.describeTopics(r.Group, c.topics, nil); err != nil {
 			return nil, err
 		}
-		if r.done.Warnings, err = c.stakesOfGroup(); err != nil {
+		if r.done.Warnings, err = c.groupWarnings(); err != nil {
 			return nil, err
 		}
 		r.done.Warnings = append(r.done.Warnings, c.queues.warnings(func(t *topic.Topic) []string {
-			return v.stakesOfRollback(t, c.topics, r.done.Topics, deleted)
+			return v.queueRollbackWarnings(t, c.topics, r.done.Topics, deleted)
 		})...)
 	}
 	return c, v.moves.requireStopped(r.Move, c.topics, &c.txn, &r.done)
@@ -198,8 +198,8 @@ func (r *rollback) newLastChunk(ctx context.Context) (*chunk, error) {
 	return c, err
 }
 
-// hasNoEndingTransaction reports false while a Kafka transaction has been routed, but still looks
-// open to readers because its commit is not durable yet.
+// hasNoEndingTransaction reports whether no Kafka transaction is in the middle of committing. Such
+// a transaction is already routed, but looks open to readers until its commit is durable.
 func (c *chunk) hasNoEndingTransaction() bool {
 	store := c.q.v.store
 	for _, t := range c.topics {
@@ -215,7 +215,7 @@ func (c *chunk) hasNoEndingTransaction() bool {
 }
 
 // read gathers the group's unread records, and adds the offsets after them to the transaction. It
-// returns a notYet if records remain; the chunk can still be committed then.
+// returns a waitReason if records remain; the chunk can still be committed then.
 func (c *chunk) read(ctx context.Context) (err error) {
 	v, ends := c.q.v, make([][]int64, len(c.topics))
 	for i, t := range c.topics {
@@ -258,8 +258,9 @@ func (c *chunk) read(ctx context.Context) (err error) {
 	return cmp.Or(c.planOffsets(unread, committed), stopped)
 }
 
-// unreadIn returns the records from the group's offset up to end. With isHeld it returns none,
-// because the group has read uncommitted records, which the queue must not get.
+// unreadIn returns the records from the group's offset up to end. If the group has read past the
+// start of an open transaction, the range is empty and isHeld is true, because the queue must not
+// get those records again.
 func (c *chunk) unreadIn(t *topic.Topic, part int, from, end int64) (_ *unreadPartition, isHeld bool, _ error) {
 	store, sh := c.q.v.store, t.Shards[part]
 	if from < 0 {
@@ -269,7 +270,7 @@ func (c *chunk) unreadIn(t *topic.Topic, part int, from, end int64) (_ *unreadPa
 		return &unreadPartition{topic: t, part: part, next: from, end: from}, true, nil
 	}
 	first, _, err := store.Bounds(sh)
-	passOpen := c.isLast && (t.IsRouted() || c.SkipUnrouted) // other commits route nothing
+	passOpen := c.isLast && (t.IsRouted() || c.SkipUnrouted) // without route.exchange, a commit would not reach the queue
 	return &unreadPartition{topic: t, part: part, next: max(from, first), end: end, passOpen: passOpen}, false, err
 }
 
@@ -293,7 +294,7 @@ func (c *chunk) planOffsets(unread []*unreadPartition, committed [][]int64) erro
 	return nil
 }
 
-// add gathers the current record of a partition.
+// add copies p's current record into the chunk, or skips it.
 func (c *chunk) add(p *unreadPartition) (err error) {
 	const framing = 64 // so that a chunk of empty records is bounded too
 	// Each deduplication id is a condition, and so is each partition.

@@ -13,7 +13,7 @@ import (
 // from that offset on then belong to the queue.
 func IsRollbackMark(metadata string) bool { return strings.HasPrefix(metadata, rollbackMarkPrefix) }
 
-// routeProblems finds the changes of bindings and pairings that a cutover does not cover.
+// routeProblems reports changes to bindings and pairings that could make a cutover miss messages.
 func (v *View) routeProblems(queue *topic.Topic, state *cutover.State, topics []*topic.Topic) (problems []string) {
 	if changed := state.ChangedRoutes(v.router.RoutesTo(queue, topics)); len(changed) > 0 {
 		problems = append(problems, changed[0].Name+" was changed or removed since, so the group or a rollback may miss messages; restore it")

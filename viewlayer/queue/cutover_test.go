@@ -384,7 +384,7 @@ func TestCutoverReportsMessagesThatNobodyHandles(t *testing.T) {
 		s.clock.Add(time.Hour.Milliseconds())
 		expect(`no member of group "g" subscribes to "a", where 1 messages`)
 		s.clock.Add(topic.StandardDefaults.Retention.Milliseconds() / 2)
-		expect("no member", "half of its retention")
+		expect("no member", "halfway to being deleted by retention")
 		s.commitInA(1)
 		s.emit("b1")
 		s.declareDelayedBefore("a")

@@ -18,7 +18,7 @@ import (
 // earlier messages. If the group has read a topic before, that can skip records which nobody has
 // handled. This file decides what happens to them (docs/design/cutover.md#unread-records).
 
-// metadataGroups is the part of Groups that stores metadata with the offsets.
+// metadataGroups is an optional extension of Groups that stores metadata with the offsets.
 type metadataGroups interface {
 	CommittedMetadata(namespace, group string) (map[topic.ID]string, error)
 	CommittingWithMetadata(group string, t *topic.Topic, first int, offsets []int64, metadata string) (logstore.Txn, error)
@@ -44,8 +44,8 @@ func (m *moves) commitOffsets(group string, t *topic.Topic, offsets []int64, met
 
 const rollbackMarkPrefix = "rollback"
 
-// rollbackMark returns the metadata of the offsets at which a rollback hands over to these queues.
-// It is valid base64, because Kafka Streams decodes the metadata of its offsets.
+// rollbackMark returns the offset metadata that marks a rollback to these queues. It is valid
+// base64, because Kafka Streams decodes the metadata of its offsets.
 func (all cutQueues) rollbackMark() string {
 	var ids topic.ID
 	for _, c := range all {
@@ -66,7 +66,7 @@ const (
 )
 
 // chooseStarts sets c.starts, and requires that the group is stopped wherever it gets new offsets.
-func (c *cuttingOver) chooseStarts(txn *logstore.Txn) error {
+func (c *cutoverRun) chooseStarts(txn *logstore.Txn) error {
 	m, extends := &c.q.v.moves, c.queues[0].state != nil
 	metadata, err := m.committedMetadata(c.q.t.Namespace, c.Group)
 	if err != nil {
@@ -80,7 +80,7 @@ func (c *cuttingOver) chooseStarts(txn *logstore.Txn) error {
 		if err != nil {
 			return err
 		}
-		_, running := m.unreadBy(c.Group, t)
+		_, running := m.requireUnsubscribed(c.Group, t)
 		isRolledBack := metadata[t.ID] == c.queues.rollbackMark()
 		hasRead := !isRolledBack && slices.Max(committed) >= 0
 		switch {
@@ -106,15 +106,15 @@ func (c *cuttingOver) chooseStarts(txn *logstore.Txn) error {
 }
 
 // reliesOnBacklog reports whether the group may skip messages that still wait in the queues.
-func (c *cuttingOver) reliesOnBacklog() bool {
+func (c *cutoverRun) reliesOnBacklog() bool {
 	return len(c.added) == 0 || slices.ContainsFunc(c.added, func(t *topic.Topic) bool {
 		return c.starts[t.ID] != startAtCommitted && c.starts[t.ID] != startUntouched
 	})
 }
 
 // startOffsets returns the offsets from which the records of an added topic belong to the group.
-// The result is exact only behind the fence.
-func (c *cuttingOver) startOffsets(t *topic.Topic) (offsets []int64, _ error) {
+// The result is exact only while the fence blocks publishers.
+func (c *cutoverRun) startOffsets(t *topic.Topic) (offsets []int64, _ error) {
 	v, start := c.q.v, c.starts[t.ID]
 	ends, err := v.endsOf(t)
 	if err != nil || start == startAtEnd {
@@ -162,7 +162,8 @@ type routeSample struct {
 // sampleBytes and sampleNewest bound a sample, because a group can be weeks behind.
 const sampleBytes, sampleNewest = 64 << 10, 16
 
-// missesQueues samples the oldest and the newest unread records of each partition.
+// missesQueues reports whether an unread record is routed to none of the queues. It only samples
+// the oldest and newest unread records of each partition.
 func (s *routeSample) missesQueues(t *topic.Topic, committed []int64) (bool, error) {
 	v, r := s.queues[0].q.v, &s.reader
 	for _, c := range s.queues[len(s.rerouters):] {
@@ -174,7 +175,7 @@ func (s *routeSample) missesQueues(t *topic.Topic, committed []int64) (bool, err
 			return false, err
 		}
 		reaches := func(reroute rerouter) bool {
-			_, match, _ := reroute(t, part, r.Current()) // an error comes with Unrouted
+			_, match, _ := reroute(t, part, r.Current()) // on error, match is Unrouted
 			return match != cutover.Unrouted
 		}
 		oldest := min(max(committed[part], first), end)
@@ -187,7 +188,7 @@ func (s *routeSample) missesQueues(t *topic.Topic, committed []int64) (bool, err
 			}
 			for r.NextBatch(true) {
 				for r.Next() {
-					isCaptured := t.Captures() && !message.IsFromKafka(r.Record()) // and possibly another service's
+					isCaptured := t.Captures() && !message.IsFromKafka(r.Record()) // may belong to another service
 					if !isCaptured && !slices.ContainsFunc(s.rerouters, reaches) {
 						return true, nil
 					}
@@ -201,8 +202,8 @@ func (s *routeSample) missesQueues(t *topic.Topic, committed []int64) (bool, err
 	return false, nil
 }
 
-// stakesOfGroup warns if the group's offsets may not show what the service has handled.
-func (c *chunk) stakesOfGroup() (warnings []string, _ error) {
+// groupWarnings warns if the group's offsets may not show what the service has handled.
+func (c *chunk) groupWarnings() (warnings []string, _ error) {
 	v, queue := c.q.v, c.queues[0].topic
 	unread, hasCommitted := int64(0), false
 	for i, t := range c.topics {

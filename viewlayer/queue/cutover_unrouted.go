@@ -11,7 +11,7 @@ import (
 // An event topic can hold other queues' messages too. A rollback skips a record only on request,
 // and not if it has reason to think that the record was routed to the queue.
 
-// shouldCopy decides on a record. An error stops the rollback before it.
+// shouldCopy reports whether the rollback copies a record. An error stops the rollback at it.
 func (c *chunk) shouldCopy(m *message.Published, match cutover.Match) (bool, error) {
 	if match == cutover.Routed || c.CopyUnrouted || c.SkipUnrouted && match == cutover.Uncertain {
 		return true, nil

@@ -13,8 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// applyWorkers is how many transactions a change of policies has under way. In a cluster each waits
-// for a round trip, and more of them would take the processor from clients.
+// applyWorkers is the number of concurrent transactions that apply a policy change. Concurrency
+// hides a cluster's round trips, but more workers would take CPU time from clients.
 const applyWorkers = 4
 
 // LimitError means that a vhost has as many queues as its limit max-queues allows.
@@ -27,10 +27,10 @@ func (e *LimitError) Error() string {
 	return fmt.Sprintf("cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", e.Name, e.Namespace, e.Limit)
 }
 
-// govern adds to a new queue what depends on the cluster's state: its members' releases, and the
-// vhost's policies and limit. waiting says that the topic has messages already. The spec gets
-// conditions that fail if the policies or the number of queues change.
-func (v *View) govern(s *topic.Spec, d Declaration, waiting bool) error {
+// applyVhostRules checks a new queue against the members' revisions and the vhost's queue limit,
+// and applies the vhost's policies to its spec. waiting means that the topic already has messages.
+// The spec gets conditions that fail if the policies or the number of queues change.
+func (v *View) applyVhostRules(s *topic.Spec, d Declaration, waiting bool) error {
 	if err := v.checkUpgraded(d); err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (v *View) govern(s *topic.Spec, d Declaration, waiting bool) error {
 		if err != nil {
 			return err
 		}
-		// Another client may have taken the last place with this very queue.
+		// Another client may have reached the limit by declaring this same queue.
 		if t, err := v.topics.Find(d.Namespace, d.Name); full && (err != nil || !t.IsDeclared()) {
 			return &LimitError{d.Namespace, d.Name, most}
 		}
@@ -54,7 +54,7 @@ func (v *View) govern(s *topic.Spec, d Declaration, waiting bool) error {
 	s.With.If = append(s.With.If, set.Unchanged())
 	if a := set.Match(kindOf(d.Arguments), d.Name); a.Policy != "" || a.OperatorPolicy != "" {
 		declared, _ := parseRules(d.Name, d.Arguments, v.requeue) // specOf has checked them
-		im, err := v.impose(d.Name, d.Arguments, a, &declared, waiting)
+		im, err := v.resolvePolicies(d.Name, d.Arguments, a, &declared, waiting)
 		if err != nil {
 			return err
 		}
@@ -66,8 +66,8 @@ func (v *View) govern(s *topic.Spec, d Declaration, waiting bool) error {
 	return v.addDefaultPolicy(d, s)
 }
 
-// ApplyPolicies implements policy.Target. A queue over its new limit is cut by its next use, or by
-// the Expirer.
+// ApplyPolicies implements policy.Target. A queue over its new limit is trimmed on its next use, or
+// by the Expirer.
 func (v *View) ApplyPolicies(ctx context.Context, c *policy.Change) error {
 	all, err := v.topics.List(c.Vhost())
 	if err != nil {
@@ -84,7 +84,7 @@ func (v *View) ApplyPolicies(ctx context.Context, c *policy.Change) error {
 	return context.Cause(ctx)
 }
 
-// SkipsOf counts the topics that match a policy and get nothing from it.
+// SkipsOf counts the topics that match a policy's pattern but are not affected by the policy.
 func SkipsOf(p policy.Policy, topics []*topic.Topic) policy.Skips {
 	return p.Skips(func(yield func(string, policy.Kind) bool) {
 		for _, t := range topics {
@@ -99,9 +99,9 @@ func SkipsOf(p policy.Policy, topics []*topic.Topic) policy.Skips {
 func (v *View) applyTo(ctx context.Context, c *policy.Change, topics []*topic.Topic) error {
 	txn := logstore.Txn{If: []logstore.Condition{c.Unchanged()}, Wait: logstore.Relaxed, MakesRoom: true}
 	var changes []topic.Imposition
-	known := map[situation]effectivePolicy{}
+	known := map[policyInputs]effectivePolicy{}
 	for _, t := range topics {
-		t, im, err := v.reimpose(ctx, c, t, known)
+		t, im, err := v.planPolicyChange(ctx, c, t, known)
 		if err != nil {
 			return err
 		}
@@ -119,17 +119,18 @@ func (v *View) applyTo(ctx context.Context, c *policy.Change, topics []*topic.To
 	return v.topics.Impose(ctx, changes, txn)
 }
 
-// situation is all that decides what a change makes of a queue. Most queues share theirs with many.
-type situation struct {
+// policyInputs holds all inputs that determine a queue's effective policy. It is a cache key,
+// because many queues have the same inputs.
+type policyInputs struct {
 	arguments, applied, ttls string
-	policy, operatorPolicy   string // that match now
+	policy, operatorPolicy   string // the policies that match after the change
 	waiting                  bool
 }
 
-// reimpose returns the present version of a topic and what the change makes of it. The effective
-// policy is zero if the topic keeps its policies. Partitions are added here, because a crash
-// between the two steps must find the queue with its former policies.
-func (v *View) reimpose(ctx context.Context, c *policy.Change, t *topic.Topic, known map[situation]effectivePolicy) (_ *topic.Topic, im effectivePolicy, err error) {
+// planPolicyChange returns the current topic and its effective policy after the change, or a zero
+// policy if nothing changes. It adds partitions before the caller stores the policy, so that the
+// change is applied again after a crash between the two steps.
+func (v *View) planPolicyChange(ctx context.Context, c *policy.Change, t *topic.Topic, known map[policyInputs]effectivePolicy) (_ *topic.Topic, im effectivePolicy, err error) {
 	if t, err = v.topics.Current(t); isUnknown(err) || err == nil && !t.IsDeclared() {
 		return nil, im, nil
 	} else if err != nil {
@@ -141,20 +142,20 @@ func (v *View) reimpose(ctx context.Context, c *policy.Change, t *topic.Topic, k
 		return nil, im, nil // every use of the queue reports the error
 	}
 	a := c.Match(kind, t.Name)
-	s := situation{arguments: string(t.Arguments), policy: a.Policy, operatorPolicy: a.OperatorPolicy, waiting: v.hasRecords(t)}
+	s := policyInputs{arguments: string(t.Arguments), policy: a.Policy, operatorPolicy: a.OperatorPolicy, waiting: v.hasRecords(t)}
 	if old := t.Imposed(); old != nil {
 		s.applied, s.ttls = old.Applied, old.TTLs
 	}
 	im, isKnown := known[s]
 	if !isKnown {
 		if before, unreadable := rulesOf(t, v.requeue); unreadable == nil && a.Encode() != s.applied {
-			if im, err = v.impose(t.Name, args, a, &before, s.waiting); err != nil {
+			if im, err = v.resolvePolicies(t.Name, args, a, &before, s.waiting); err != nil {
 				return nil, im, fmt.Errorf("queue '%s': %w", t.Name, err)
 			}
 		}
 		known[s] = im
 	}
-	// A policy matches many queues, so it takes the priorities of none.
+	// A policy matches many queues, so it never replaces a queue's priorities with partitions.
 	if im.partitions <= len(t.Shards) || t.Priorities != nil || v.topics.CheckGrowth(t, im.partitions) != nil {
 		return t, im, nil
 	}
@@ -165,7 +166,7 @@ func (v *View) reimpose(ctx context.Context, c *policy.Change, t *topic.Topic, k
 	if err != nil && !isUnknown(err) && !errors.As(err, new(*topic.GrowthError)) {
 		return nil, im, err
 	}
-	return v.reimpose(ctx, c, t, known)
+	return v.planPolicyChange(ctx, c, t, known)
 }
 
 func isUnknown(err error) bool { return errors.As(err, new(*topic.UnknownError)) }

@@ -28,15 +28,15 @@ const (
 type support int
 
 const (
-	allNodes    support = 0  // the first release serves the argument
-	olderIgnore support = -1 // hidden from the first release, which does no harm without it
+	allNodes    support = 0  // all releases support the argument
+	olderIgnore support = -1 // hidden from the first release, which can safely ignore it
 )
 
-// queueArgument is an argument of queue.declare that has a meaning.
+// queueArgument describes a queue.declare argument that the broker recognizes.
 type queueArgument struct {
 	name    string
 	support support
-	// read checks the value and notes its meaning. It is called only if the argument is present and
+	// read validates the value and stores it in r. It is called only if the argument is present and
 	// not void.
 	read func(a *arguments, name string, r *rules)
 }
@@ -54,7 +54,7 @@ var queueArguments = []queueArgument{
 	{argMessageTTL, olderIgnore, whole(0, message.TTLMax, func(r *rules, ms int64) { r.ttl = ms })},
 	{argExpires, olderIgnore, whole(1, message.TTLMax, func(r *rules, ms int64) { r.expires = millis(ms) })},
 
-	{"x-undelivered", allNodes, readUndelivered}, // nothing is kept while a node would ignore it
+	{"x-undelivered", allNodes, readUndelivered}, // takes effect only once all nodes support it
 
 	{"x-dead-letter-exchange", revision.First, readLetterExchange},
 	{"x-dead-letter-routing-key", revision.First, readLetterKey},
@@ -77,7 +77,7 @@ var queueArguments = []queueArgument{
 	{argSegmentBytes, revision.First, onlyStreams},
 }
 
-// findArgument returns the row of an argument, if the argument has a meaning.
+// findArgument looks up a recognized argument by name.
 func findArgument(name string) (queueArgument, bool) {
 	for _, row := range queueArguments {
 		if row.name == name {
@@ -120,7 +120,7 @@ func (v *View) checkUpgraded(d Declaration) error {
 	return nil
 }
 
-// whole returns the reader of a whole number within bounds.
+// whole returns a read function for an integer argument in the range [from, to].
 func whole(from, to int64, set func(*rules, int64)) func(*arguments, string, *rules) {
 	return func(a *arguments, name string, r *rules) {
 		if n, ok := a.number(name, from, to); ok {

@@ -17,8 +17,8 @@ func equivalent(name string, a, b message.Value) bool {
 	return a.Equal(b) || name == argType && isClassic(a) && isClassic(b)
 }
 
-// isCompared reports whether a second declaration must repeat an argument; has are the arguments of
-// the first. As in RabbitMQ, only those count that the queue's type knows, except
+// isCompared reports whether a redeclaration must match an argument, given the queue's existing
+// arguments. As in RabbitMQ, this applies to the arguments that the queue's type supports, except
 // x-consumer-timeout.
 func isCompared(name string, has message.Table) bool {
 	kind, _ := has.Get(argType)
@@ -42,30 +42,30 @@ func isClassic(queueType message.Value) bool {
 	return queueType.IsZero() || queueType.IsVoid() || string(text) == "classic"
 }
 
-// Limits of quorum queues, as RabbitMQ has them.
+// Quorum queue limits, as in RabbitMQ.
 const (
 	quorumTimeout       = 30 * time.Minute
 	quorumDeliveryLimit = 20
 	timeoutMax          = 1<<31 - 1 // ms, 24 days
 )
 
-// rulesOf reads what a topic's declaration and its policies say.
+// rulesOf builds a queue's rules from its arguments and policies.
 func rulesOf(t *topic.Topic, standard Placement) (rules, error) {
 	args, err := argumentsOf(t)
 	if err != nil {
 		return rules{}, err
 	}
-	r, err := parseImposed(t.Name, args, AppliedTo(t), standard)
+	r, err := parseWithPolicies(t.Name, args, AppliedTo(t), standard)
 	r.topic = t
-	r.retry.backsOff = r.retry.backsOff || !t.IsDeclared() // no argument or policy could choose
+	r.retry.backsOff = r.retry.backsOff || !t.IsDeclared() // an undeclared topic cannot configure retries
 	if t.Imposed() != nil {
 		r.earlierTTLs = parseTTLSteps(t.Imposed().TTLs)
 	}
 	return r, err
 }
 
-// parseRules checks the arguments of a declaration and says what they mean. Those that it does not
-// know are allowed and mean nothing, as in RabbitMQ.
+// parseRules validates a declaration's arguments and converts them to rules. Unknown arguments are
+// ignored, as in RabbitMQ.
 func parseRules(queue string, args message.Table, standard Placement) (rules, error) {
 	r := rules{placement: standard, limit: -1, ttl: never, length: lengthLimit{most: noLimit}}
 	if r.stream = declaresStream(args); r.stream {
@@ -90,11 +90,11 @@ func (d *Declaration) consistent() error {
 	if kind := a.word(argType, "classic", "quorum", typeStream); kind == "quorum" || kind == typeStream && d.Purpose != forFeed {
 		switch {
 		case !d.Durable:
-			a.refuse("durable", "a "+kind+" queue is durable")
+			a.refuse("durable", "a "+kind+" queue must be durable")
 		case d.Exclusive:
-			a.refuse("exclusive", "a "+kind+" queue is not exclusive")
+			a.refuse("exclusive", "a "+kind+" queue cannot be exclusive")
 		case d.AutoDelete:
-			a.refuse("auto_delete", "a "+kind+" queue is not deleted with its last consumer")
+			a.refuse("auto_delete", "a "+kind+" queue cannot be auto-delete")
 		}
 	}
 	if deduplicates(d.Arguments) {
@@ -103,7 +103,7 @@ func (d *Declaration) consistent() error {
 	return a.err
 }
 
-// arguments reads a table and remembers the first thing that is wrong with it.
+// arguments reads typed values from a table, and keeps the first error.
 type arguments struct {
 	queue string
 	table message.Table
@@ -116,7 +116,7 @@ func (a *arguments) refuse(name, reason string) {
 	}
 }
 
-// word returns a text that must be one of some; "" if it is not there.
+// word returns a string argument that must have one of the given values, or "" if it is absent.
 func (a *arguments) word(name string, some ...string) string {
 	v, ok := a.table.Get(name)
 	if !ok || v.IsVoid() {
@@ -124,7 +124,7 @@ func (a *arguments) word(name string, some ...string) string {
 	}
 	text, ok := v.Text()
 	if !ok {
-		a.refuse(name, "it must be a text, and is '"+valueText(v)+"'")
+		a.refuse(name, "it must be a string, but is '"+valueText(v)+"'")
 		return ""
 	}
 	for _, s := range some {
@@ -132,7 +132,7 @@ func (a *arguments) word(name string, some ...string) string {
 			return s
 		}
 	}
-	a.refuse(name, fmt.Sprintf("it must be %s, and is '%s'", strings.Join(some, " or "), text))
+	a.refuse(name, fmt.Sprintf("it must be %s, but is '%s'", strings.Join(some, " or "), text))
 	return ""
 }
 
@@ -141,12 +141,13 @@ func (a *arguments) shortText(name string) []byte {
 	v, _ := a.table.Get(name)
 	text, ok := v.Text()
 	if !ok || len(text) > math.MaxUint8 {
-		a.refuse(name, "it must be a text of at most 255 bytes, and is '"+valueText(v)+"'")
+		a.refuse(name, "it must be a string of at most 255 bytes, but is '"+valueText(v)+"'")
 	}
 	return append([]byte{}, text...)
 }
 
-// number returns a whole number that must lie between two; ok is false if it is not there.
+// number returns an integer argument in the range [from, to]. ok is false if it is absent or
+// invalid.
 func (a *arguments) number(name string, from, to int64) (n int64, ok bool) {
 	v, ok := a.table.Get(name)
 	if !ok || v.IsVoid() {
@@ -154,11 +155,11 @@ func (a *arguments) number(name string, from, to int64) (n int64, ok bool) {
 	}
 	n, isNumber := v.Int()
 	if !isNumber {
-		a.refuse(name, "it must be a whole number, and is '"+valueText(v)+"'")
+		a.refuse(name, "it must be a whole number, but is '"+valueText(v)+"'")
 		return 0, false
 	}
 	if n < from || n > to {
-		a.refuse(name, fmt.Sprintf("it must be from %d to %d, and is %d", from, to, n))
+		a.refuse(name, fmt.Sprintf("it must be from %d to %d, but is %d", from, to, n))
 		return 0, false
 	}
 	return n, true
@@ -169,12 +170,12 @@ func (a *arguments) flag(name string) bool {
 	v, _ := a.table.Get(name)
 	on, ok := v.Bool()
 	if !ok {
-		a.refuse(name, "it must be a boolean, and is '"+valueText(v)+"'")
+		a.refuse(name, "it must be a boolean, but is '"+valueText(v)+"'")
 	}
 	return on
 }
 
-// valueText shows a value in an error.
+// valueText formats a value for an error message.
 func valueText(v message.Value) string {
 	if v.IsZero() || v.IsVoid() {
 		return "none"

@@ -2,12 +2,12 @@ package queue
 
 import "github.com/polylog-broker/polylog/viewlayer/message"
 
-// AttachDefaultType gives the view the type of each namespace's queues whose declaration names
-// none. An empty type is classic. It is called before the view is used.
+// AttachDefaultType sets the function that returns a vhost's default queue type, where "" means
+// classic. Call it before using the view.
 func (v *View) AttachDefaultType(of func(namespace string) string) { v.defaultType = of }
 
-// withDefaultType adds the namespace's type to a declaration. Like RabbitMQ, it leaves a queue
-// classic that no other type could serve.
+// withDefaultType adds the vhost's default queue type to a declaration that has none. As in
+// RabbitMQ, a queue stays classic if only that type supports its properties.
 func (v *View) withDefaultType(d Declaration) (_ Declaration, err error) {
 	named, _ := d.Arguments.Get(argType)
 	if v.defaultType == nil || !named.IsZero() || d.Passive || !d.Durable || d.Exclusive || d.AutoDelete || d.ServerNamed {
@@ -21,7 +21,7 @@ func (v *View) withDefaultType(d Declaration) (_ Declaration, err error) {
 	return d, err
 }
 
-// withText returns the arguments with one more.
+// withText returns a copy of args with a string argument added.
 func withText(args message.Table, name, text string) (message.Table, error) {
 	var b message.TableBuilder
 	for it := args.Fields(); it.Next(); {

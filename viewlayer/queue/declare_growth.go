@@ -11,10 +11,10 @@ type extender interface {
 	Extending(t *topic.Topic, partitions int) (logstore.Txn, error)
 }
 
-// Growing gives the groups that read a queue or an until-read topic the offset 0 in new partitions.
-// Without an offset, a member that starts at the latest one would skip the messages that arrive
-// before it notices the partitions. The event topics of a cutover count as queues. Other topics
-// grow as they do in Kafka.
+// Growing returns a transaction that commits offset 0 in new partitions for the groups that read a
+// queue or an until-read topic. Without an offset, a member that starts at the latest one would
+// skip the messages that arrive before it notices the partitions. The event topics of a cutover
+// count as queues. Other topics grow as they do in Kafka.
 func (v *View) Growing(t *topic.Topic, partitions int) (txn logstore.Txn, err error) {
 	replacesQueue := cutover.AnyQueueOf(v.store, t.ID) != ""
 	if replacesQueue {

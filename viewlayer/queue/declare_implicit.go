@@ -37,11 +37,11 @@ func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic
 	if v.prefersPartitions(t, &s, read) {
 		s.Priorities = nil
 	}
-	if err := v.govern(&s, d, v.hasRecords(t)); err != nil {
+	if err := v.applyVhostRules(&s, d, v.hasRecords(t)); err != nil {
 		return nil, err
 	}
 	if (d.Exclusive || d.AutoDelete) && (read || v.hasRecords(t)) {
-		return t, nil // the end of one connection would delete the topic
+		return t, nil // closing one connection would delete the topic
 	}
 	if policy, ok := adoptedPolicy(t, &s, read); ok && !d.namesAckPolicy() {
 		if err := s.Set(topic.ConfigAckPolicy, policy.String()); err != nil {
@@ -62,16 +62,16 @@ func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic
 	return adopted, err
 }
 
-// prefersPartitions reports whether a quorum queue gives up its priorities for the partitions of
-// the topic that it adopts. Priorities would send all records to one partition, and so break the
-// order of each key for the topic's readers, here or at the Kafka that it came from. A queue with
-// x-max-priority has asked for them, and lists them from the start.
+// prefersPartitions reports whether a quorum queue should disable priorities to keep the partitions
+// of the topic that it adopts. Priorities would send all records to one partition, which breaks
+// per-key order for the topic's readers, here or in the source Kafka cluster. A queue with
+// x-max-priority, whose Priorities.Of is not empty, always keeps its priorities.
 func (v *View) prefersPartitions(t *topic.Topic, s *topic.Spec, hasReaders bool) bool {
 	return len(t.Shards) > 1 && s.Priorities != nil && len(s.Priorities.Of) == 0 &&
 		(hasReaders || v.topics.ImportSource(t) != "") && v.store.AllHaveRevision(revision.QuorumGrowth)
 }
 
-// adoptedPolicy returns the ack policy that replaces the default one of an adopting declaration.
+// adoptedPolicy returns the ack policy for an adopted topic, and whether it overrides the default.
 func adoptedPolicy(t *topic.Topic, s *topic.Spec, hasReaders bool) (_ topic.AckPolicy, replaces bool) {
 	_, chosen := t.Config[topic.ConfigAckPolicy]
 	switch queue := s.Preview(); {
@@ -91,15 +91,16 @@ func (v *View) hasRecords(t *topic.Topic) bool {
 	})
 }
 
-// AttachOfflineReaders lets RemoveAbandoned report what offline sessions have missed in a topic,
-// which they cannot find out once it is gone. It is called before the view is used.
+// AttachOfflineReaders sets the function with which RemoveAbandoned reports messages that offline
+// sessions missed. The sessions cannot detect the loss once the topic is deleted. Call it before
+// using the view.
 func (v *View) AttachOfflineReaders(count func(*topic.Topic) (report func())) {
 	v.unreadOffline = count
 }
 
 // RemoveAbandoned deletes the topics that MQTT publishes created and that nobody uses any more:
 // retention has emptied them, they have no binding or group, and only MQTT clients have used them.
-// MQTT subscribers do not count, because they do not notice when a topic goes and comes back.
+// MQTT subscribers do not count, because they do not notice when a topic is deleted and recreated.
 func (v *View) RemoveAbandoned(ctx context.Context, d topic.Defaults, groups Readers) error {
 	if err := v.topics.StoreReliances(ctx); err != nil {
 		return err

@@ -5,10 +5,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A queue can be set up in ways that have no effect, or not the expected one, without an error for
-// anybody. The broker asks for them from time to time, and shows them as problems.
+// Some queue configurations silently have no effect, or an unexpected one. The broker polls the
+// functions in this file, and reports the results as problems.
 
-// SkippedPolicies returns the policies that a queue passes over because its type lacks a key.
+// SkippedPolicies returns the matching policies that a queue ignores, because its type does not
+// support one of their keys.
 func (v *View) SkippedPolicies(t *topic.Topic) []policy.Skipped {
 	args, err := argumentsOf(t)
 	if err != nil || !t.IsDeclared() {
@@ -18,8 +19,8 @@ func (v *View) SkippedPolicies(t *topic.Topic) []policy.Skipped {
 }
 
 // IgnoresSchemaArgument reports whether a queue was declared with x-schema-validation and lacks
-// that setting. A release without schemas has stored the argument without reading it, or it was
-// reset.
+// that setting. This happens if a release without schema support stored the argument, or if the
+// setting was reset.
 func IgnoresSchemaArgument(t *topic.Topic) bool {
 	if t.Config[topic.ConfigSchemaValidation] != "" || t.SchemaRule() != nil {
 		return false

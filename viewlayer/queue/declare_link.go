@@ -6,21 +6,21 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A link of AMQP 1.0 cannot give arguments to the queue that the broker declares for it, so such a
-// queue has defaults of its own. An argument marks it, and so travels with exported definitions.
-// The argument has no row in queueArguments, because a later declaration need not repeat it.
+// argDeclaredFor marks a queue that the broker declared for an AMQP 1.0 link. Links cannot pass
+// arguments, so such queues have their own defaults. The mark is an argument so that exported
+// definitions include it. It is not in queueArguments, because a redeclaration need not repeat it.
 const argDeclaredFor = "x-declared-for"
 
 // ArgSubscriptionExchange is an argument of every durable or shared subscription.
 const ArgSubscriptionExchange = "x-subscription-exchange"
 
-// Purpose says why the broker has declared a queue. It is empty if a client has.
+// Purpose is the reason why the broker declared a queue. It is empty for client-declared queues.
 type Purpose string
 
 const (
-	ForLink         Purpose = "link"         // a receiver has come, or a sender has asked for a queue
-	ForSubscription Purpose = "subscription" // the queue has a subscriber's messages of a topic
-	ForMessage      Purpose = "message"      // a sender has not said whether it means a queue or a topic
+	ForLink         Purpose = "link"         // a receiver attached, or a sender asked for a queue
+	ForSubscription Purpose = "subscription" // the queue holds a topic subscription
+	ForMessage      Purpose = "message"      // a sender's address could mean a queue or a topic
 )
 
 // PurposeOf returns why the broker has declared a queue.
@@ -46,14 +46,14 @@ func IsSubscription(t *topic.Topic) bool {
 	return isSubscription(args)
 }
 
-// isSubscription also knows the durable and shared subscriptions that are older than the mark.
+// isSubscription also recognizes durable and shared subscriptions that predate argDeclaredFor.
 func isSubscription(args message.Table) bool {
 	_, isDefined := args.Get(ArgSubscriptionExchange)
 	return isDefined || purposeIn(args) == ForSubscription
 }
 
-// withPurpose adds the mark to a declaration, unless an older node would choose other policies for
-// the queue.
+// withPurpose adds argDeclaredFor to a declaration, unless an older node would choose other
+// policies for the queue.
 func (v *View) withPurpose(d Declaration) (_ Declaration, err error) {
 	if d.Purpose != "" && v.store.AllHaveRevision(revision.LinkQueues) {
 		d.Arguments, err = withText(d.Arguments, argDeclaredFor, string(d.Purpose))
@@ -61,15 +61,15 @@ func (v *View) withPurpose(d Declaration) (_ Declaration, err error) {
 	return d, err
 }
 
-// IsTaken reports whether a name surely means the queue, and not the key of amq.topic: a client has
-// asked for a queue or a stream, or has consumed from it. A topic of Kafka or MQTT says nothing of
-// the kind. Nor does a queue that only holds the messages of a sender that has not said.
+// IsTaken reports whether an ambiguous address means this queue rather than a routing key of
+// amq.topic. It does once a client has explicitly declared or consumed from the queue or stream. A
+// Kafka or MQTT topic, or a queue declared ForMessage, is not enough.
 func (v *View) IsTaken(t *topic.Topic) bool {
 	return t.IsReadOnly() || t.MovedTo != "" || v.hasHadConsumer(t) || t.IsDeclared() && PurposeOf(t) != ForMessage
 }
 
-// MeetTopic is called when a client has not said whether it means the queue or the topic of the
-// same name. A node warns once of a queue that may grow unread, and once of starved subscribers.
+// MeetTopic logs a warning when a client's address could mean both this queue and a topic. Each
+// node warns once that the queue may grow unread, and once that subscribers get no messages.
 func (q *Queue) MeetTopic() {
 	t, state := q.Topic(), q.v.states.of(q.t)
 	effect, reported := "only the queue is used", &state.starvingReported
@@ -79,9 +79,9 @@ func (q *Queue) MeetTopic() {
 		}
 		effect, reported = "both get its messages", &state.sharingReported
 	}
-	// Somebody has set a bound queue up, and it may be the subscriber itself.
+	// A bound queue was set up on purpose, and may itself be the subscriber.
 	if !reported.Load() && !q.v.router.IsBound(t) && !reported.Swap(true) {
-		q.v.log.Warnf("'%s' in vhost '%s' is a queue and a topic; a client of AMQP 1.0 may not say which it means, "+
-			"and then %s; put queue:// or topic:// before the address, and delete the queue if no client of any protocol needs it", t.Name, t.Namespace, effect)
+		q.v.log.Warnf("'%s' in vhost '%s' is a queue and a topic; if an AMQP 1.0 client does not say which it means, "+
+			"%s; put queue:// or topic:// before the address, and delete the queue if no client of any protocol needs it", t.Name, t.Namespace, effect)
 	}
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Setting is a setting of a queue, under the name that a policy has for it.
+// Setting is a queue setting, named by its policy key.
 type Setting struct {
 	Name string
-	// Ranked has the value in force, and then those that it overrides.
+	// Ranked lists the effective value first, followed by the overridden values.
 	Ranked []policy.Choice
 }
 
@@ -73,8 +73,8 @@ func (v *View) Settings(t *topic.Topic) (all []Setting, err error) {
 	return all, nil
 }
 
-// addTopicSettings puts the topic's own settings in their place. They begin as the arguments say,
-// and may have been changed or reset since.
+// addTopicSettings adds the topic's own settings to ranked. They are initialized from the queue's
+// arguments, but may have been changed or reset since.
 func addTopicSettings(ranked map[string][]policy.Choice, t *topic.Topic, implied map[string]string) {
 	keyOf := map[string]string{}
 	for _, key := range settingKeys {
@@ -91,7 +91,7 @@ func addTopicSettings(ranked map[string][]policy.Choice, t *topic.Topic, implied
 			ranked[key] = slices.Insert(ranked[key], 0, policy.Choice{Value: valueOf(value), Origin: policy.FromSetting})
 		}
 	}
-	// Partitions are added by other means too, and are never taken away.
+	// The actual partition count can differ: operators can add partitions, and none are ever removed.
 	if n, _ := first(ranked["partitions"]).Int(); t.Priorities != nil {
 		delete(ranked, "partitions")
 	} else if int(max(n, 1)) != len(t.Shards) {
@@ -99,7 +99,7 @@ func addTopicSettings(ranked map[string][]policy.Choice, t *topic.Topic, implied
 	}
 }
 
-// addMove puts what holds for a moved queue before the values that rest until it moves back.
+// addMove adds the values that override a queue's settings while it is moved to a group.
 func addMove(ranked map[string][]policy.Choice, t *topic.Topic) {
 	override := func(key string, value message.Value) {
 		ranked[key] = slices.Insert(ranked[key], 0, policy.Choice{Value: value, Origin: policy.FromMove})
@@ -120,7 +120,7 @@ func first(ranked []policy.Choice) message.Value {
 	return ranked[0].Value
 }
 
-// defaultsOf returns the values that hold for a queue although nobody has set them.
+// defaultsOf returns the default values that apply to a queue.
 func defaultsOf(r *rules) map[string]string {
 	defaults := map[string]string{"ack-policy": r.topic.Unmoved().AckPolicy.String()}
 	if r.limit >= 0 {

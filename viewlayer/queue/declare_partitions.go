@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A queue may have several partitions of equal rank, so that several members of a Kafka group can
-// share it. Its messages then keep their order within a partition only.
+// A queue may have several partitions that are unrelated to priorities, so that several members of
+// a Kafka group can share it. Its messages then keep their order within a partition only.
 
 const argPartitions = "x-partitions"
 
@@ -24,7 +24,7 @@ func (d *Declaration) partition(s *topic.Spec, r *rules) error {
 	case r.stream:
 		a.refuse(argPartitions, "a stream has one partition")
 	case r.priorityMax > 0 && !r.counted:
-		a.refuse(argPartitions, "the partitions of a queue with x-max-priority hold its priorities")
+		a.refuse(argPartitions, "it cannot be combined with x-max-priority, which uses one partition per priority")
 	default:
 		s.Partitions, s.Priorities = int(n), nil
 	}
@@ -37,16 +37,16 @@ func hasPartitions(t *topic.Topic, argument string, wanted message.Value) bool {
 	return argument == argPartitions && ok && n == int64(len(t.Shards)) && t.Priorities == nil
 }
 
-// arrival is the time of the message at a partition's head, as it was last read.
+// arrival caches the offset and timestamp of a partition's first ready message.
 type arrival struct {
 	known      bool
 	offset, ts int64
 }
 
-// trimOldest is trim for several partitions of equal rank. Each step drops a share of the excess
-// from the partition whose head is oldest. The taking lock is held.
+// trimOldest enforces a drop-head limit on a partitioned queue without priorities. Each step drops
+// a share of the excess from the partition whose head is oldest. The caller holds q.taking.
 func (q *Queue) trimOldest(ctx context.Context) error {
-	spared := map[int]bool{} // their heads are on the way to a consumer
+	spared := map[int]bool{} // partitions whose first message is being delivered
 	for {
 		l, err := q.v.overLimit(q.Topic())
 		if err != nil || l.messages == 0 {

@@ -25,7 +25,7 @@ func (v *View) eachStoredShard(namespace string, f func(name string, sh logstore
 	}
 }
 
-// capsOf returns the caps of one kind on a topic's retention, with the one in force first.
+// capsOf returns the policies' retention caps for a key, with the effective cap first.
 func (v *View) capsOf(t *topic.Topic, key string) []policy.Choice {
 	if t.IsReadOnly() || !t.Deletes() {
 		return nil
@@ -44,7 +44,7 @@ func (v *View) retentionCap(t *topic.Topic) (millis, bytes int64) {
 	return lowest(policy.MaxRetentionMillis), lowest(policy.MaxRetentionBytes)
 }
 
-// kindOfTopic returns 0 for a topic that Kafka or MQTT made.
+// kindOfTopic returns the queue type for policy matching, or 0 for a Kafka or MQTT topic.
 func kindOfTopic(t *topic.Topic) policy.Kind {
 	if !t.IsDeclared() {
 		return 0

@@ -6,20 +6,21 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// rules are what a queue's declaration, its policies and its topic's settings say. A rules value
-// never changes: a changed topic replaces it. An operation whose steps must agree loads it once.
+// rules is a queue's effective configuration, built from its arguments, policies and topic
+// settings. It is immutable, and replaced when the topic changes. An operation that needs
+// consistent rules must load them only once.
 type rules struct {
 	topic *topic.Topic // the version that the rules were read from
 
 	placement   Placement
-	timeout     time.Duration // how long a message may be held; 0: for ever
-	limit       int64         // a message that failed more often dies; negative: never
-	counted     bool          // deliveries show the count of failures
-	ttl         int64         // ms that a message may wait, or never
-	earlierTTLs ttlSteps      // of the messages that arrived before a policy changed the TTL
+	timeout     time.Duration // consumer timeout; 0: none
+	limit       int64         // delivery limit; negative: none
+	counted     bool          // deliveries carry the failure count
+	ttl         int64         // message TTL in ms, or never
+	earlierTTLs ttlSteps      // TTLs of messages that arrived before a policy change
 	expires     time.Duration // how long the queue may be unused; 0: for ever
 	dedupWindow int64         // ms for which an id is remembered; 0: no deduplication
-	stream      bool          // consumers take nothing away, see stream.go
+	stream      bool          // consuming removes no messages; see stream.go
 	letters     deadLettering
 	length      lengthLimit
 
@@ -33,11 +34,11 @@ type rules struct {
 // retains reports whether settling a message leaves its record in the log.
 func (r *rules) retains() bool { return r.topic.AckPolicy != topic.Delete }
 
-// rules returns the rules that this node knows. They may lag behind the log for a moment.
+// rules returns the cached rules, which may briefly lag behind the log.
 func (q *Queue) rules() *rules { return q.current.Load() }
 
-// latestRules returns the rules of the topic as the log has it now. It costs one look-up of a key
-// if the topic has not changed. A deleted queue keeps its last rules.
+// latestRules refreshes the cached rules from the log, and returns them. It costs one look-up of a
+// key if the topic has not changed. A deleted queue keeps its last rules.
 func (q *Queue) latestRules() *rules {
 	for {
 		old := q.rules()
@@ -46,7 +47,7 @@ func (q *Queue) latestRules() *rules {
 			return old
 		}
 		r, err := rulesOf(t, q.v.requeue)
-		if err != nil { // no declaration stores arguments that it cannot read
+		if err != nil { // unreachable: stored arguments were validated
 			return old
 		}
 		if q.current.CompareAndSwap(old, &r) {
@@ -76,7 +77,7 @@ func (q *Queue) wakeStreamers() {
 	}
 }
 
-// latest returns the topic as the log has it now, or t if it was deleted.
+// latest returns the current version of t, or t itself if it was deleted.
 func (v *View) latest(t *topic.Topic) *topic.Topic {
 	if now, err := v.topics.Current(t); err == nil {
 		return now

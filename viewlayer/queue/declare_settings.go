@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Some arguments of a declaration are settings of the queue's topic under another name. They give
-// the settings their first values. The settings may change later; the declared arguments do not.
+// Some queue arguments set the initial value of a topic setting. The setting can change later, but
+// the declared argument does not.
 
 const (
 	argAckPolicy     = "x-ack-policy"
@@ -18,7 +18,7 @@ const (
 	argRemoteWrite   = "x-remote-write"
 )
 
-// addSettings adds the settings that the declaration's arguments name to a new topic.
+// addSettings copies the arguments that correspond to topic settings into s.
 func (d *Declaration) addSettings(s *topic.Spec) error {
 	for it := d.Arguments.Fields(); it.Next(); {
 		name, v := string(it.Field().Name), it.Field().Value
@@ -28,7 +28,7 @@ func (d *Declaration) addSettings(s *topic.Spec) error {
 		}
 		value, ok := settingValue(v)
 		if !ok {
-			return &ArgumentError{d.Name, name, "it must be a text, a boolean or a whole number, and is '" + valueText(v) + "'"}
+			return &ArgumentError{d.Name, name, "it must be a string, a boolean or a whole number, but is '" + valueText(v) + "'"}
 		}
 		var invalid *topic.ConfigError
 		if err := s.Set(setting, value); errors.As(err, &invalid) {
@@ -51,7 +51,7 @@ func (v *View) checkBucket(s *topic.Spec) error {
 	return nil
 }
 
-// settingValue returns an argument's value as the text that a setting has.
+// settingValue formats an argument's value as a topic setting.
 func settingValue(v message.Value) (string, bool) {
 	if n, ok := v.Int(); ok {
 		return strconv.FormatInt(n, 10), true

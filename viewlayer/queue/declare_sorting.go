@@ -16,32 +16,31 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// An implicit topic stores a record where its producer has sent it, whatever its delay and
-// priority. The queue that adopts the topic sorts those records: one transaction deletes them all,
-// and appends them where the queue would have stored them. Whatever that transaction cannot do
-// right is left in the order of the log, and the operator is told why.
+// An implicit topic ignores delays and priorities. When a queue adopts it, the affected records are
+// sorted: one transaction deletes them and appends copies to the delay inbox or their priority's
+// partition. Records that cannot be sorted safely stay in log order, and a problem reports why.
 //
-// The partitions of the priorities come with the adoption, so the sorting has to follow it. The
-// adoption's own transaction pauses the queue, and that pause is the only state. A copy never needs
-// sorting, so any node can begin again (docs/design/queues.md#adoption).
+// Sorting must follow the adoption, which creates the priority partitions. The adoption's
+// transaction pauses the queue, and that pause is the only stored state. Copies never need sorting
+// again, so any node can restart the process (docs/design/queues.md#adoption).
 
-// sortTries bounds how often a sorting begins again because producers were faster.
+// sortTries limits the attempts to sort when concurrent publishes cause conflicts.
 const sortTries = 32
 
-// skipReason says why adopted records stay unsorted. It ends the sentence of the problem.
+// skipReason says why adopted records stay unsorted. It is appended to the problem's text.
 type skipReason string
 
 func (h skipReason) Error() string { return string(h) }
 
 const (
-	wasRead      skipReason = "the topic has had readers, which would get the records twice"
-	notUpgraded  skipReason = "not all members of the cluster are upgraded, or storage.downgradable is on"
-	tooWide      skipReason = "the topic has too many partitions"
-	tooLong      skipReason = "the topic has more than the 100,000 records or 16 MiB that the broker looks at"
-	tooBusy      skipReason = "new records kept arriving during the sorting"
-	behindOpen   skipReason = "those in or behind an open Kafka transaction were not looked at, and may have some"
-	notAtHand    skipReason = "those in the bucket or in a damaged file were not looked at, and may have some"
-	sortingFails skipReason = "their sorting has failed, and the log says why"
+	wasRead           skipReason = "the topic has had readers, which would get the records twice"
+	notUpgraded       skipReason = "not all members of the cluster are upgraded, or storage.downgradable is on"
+	tooManyPartitions skipReason = "the topic has too many partitions"
+	tooLong           skipReason = "the topic has more than the 100,000 records or 16 MiB that the broker can sort"
+	tooBusy           skipReason = "new records kept arriving during the sorting"
+	behindOpenTxn     skipReason = "records in or behind an open Kafka transaction could not be checked, and may be affected"
+	unreadableRecords skipReason = "records in the bucket or in a damaged file could not be checked, and may be affected"
+	sortingFails      skipReason = "sorting them failed; see the broker's log"
 )
 
 // planSorting adds the pause to the spec of an adoption if records need sorting. If they cannot be
@@ -72,7 +71,7 @@ func (v *View) planSorting(ctx context.Context, t *topic.Topic, s *topic.Spec, h
 	case !v.store.AllHaveRevision(revision.SortedAdoption):
 		return notUpgraded, nil
 	case len(cursors) > topic.MovedPartitionsMax:
-		return tooWide, nil
+		return tooManyPartitions, nil
 	}
 	p := v.readPause(ofTopic(pausePrefix, t.ID))
 	pausing := v.changePause(p, p.reasons()|pausedForSorting)
@@ -84,11 +83,11 @@ func (v *View) planSorting(ctx context.Context, t *topic.Topic, s *topic.Spec, h
 	return "", nil
 }
 
-// findUnsorted reports whether the start of a topic has a record that a queue would delay or rank.
-// Most topics have none, and their adoption must stay quick whatever the backlog. If it finds none,
-// it returns what the operator should know of the records that it has not seen.
+// findUnsorted reports whether the start of a topic has a record that a queue would delay or
+// prioritize. Most topics have none, and their adoption must stay quick whatever the backlog. If it
+// finds none, unseen says why some records were not checked.
 func (v *View) findUnsorted(t, queue *topic.Topic) (found bool, unseen skipReason) {
-	var ranks *topic.Priorities // of the topic's partitions, which get the default priority
+	var ranks *topic.Priorities // existing partitions get the default priority
 	if p := queue.PrioritiesInUse(); p != nil {
 		ranks = &topic.Priorities{Max: p.Max, Default: p.Default}
 	}
@@ -98,11 +97,11 @@ func (v *View) findUnsorted(t, queue *topic.Topic) (found bool, unseen skipReaso
 	f := v.finders.Get().(*finder)
 	defer v.recycle(f)
 	var seen length
-	open := slices.ContainsFunc(t.Shards, v.isHeld) // asked first, because a commit may come meanwhile
+	open := slices.ContainsFunc(t.Shards, v.isHeld) // check before reading, as a transaction may commit meanwhile
 	for _, sh := range t.Shards {
 		for it, err := range f.between(v.store, sh, 0, maxOffset) {
 			if err != nil {
-				unseen = notAtHand
+				unseen = unreadableRecords
 				break
 			}
 			if delayOf(queue, it) > 0 || isMisplaced(ranks, 0, it) {
@@ -115,7 +114,7 @@ func (v *View) findUnsorted(t, queue *topic.Topic) (found bool, unseen skipReaso
 		}
 	}
 	if open {
-		return false, behindOpen
+		return false, behindOpenTxn
 	}
 	return false, unseen
 }
@@ -123,7 +122,8 @@ func (v *View) findUnsorted(t, queue *topic.Topic) (found bool, unseen skipReaso
 // isHeld reports whether an open Kafka transaction hides records of a partition.
 func (v *View) isHeld(sh logstore.Shard) bool { return partition.Held(v.store, sh) < math.MaxInt64 }
 
-// delayOf returns the milliseconds by which a queue delays a record. It delays only Kafka's.
+// delayOf returns the milliseconds by which a queue delays a record. Only records from Kafka
+// producers are delayed.
 func delayOf(queue *topic.Topic, it *item) int64 {
 	if ms := message.DelayOf(it.rec); ms > 0 && queue.Delays() && message.IsFromKafka(it.rec) {
 		return ms
@@ -143,8 +143,8 @@ func (v *View) IsSorting(t *topic.Topic) bool {
 	return t.Adopted && v.readPause(ofTopic(pausePrefix, t.ID)).has(pausedForSorting)
 }
 
-// sortAdopted sorts the queue if it is paused for that, and resumes it. A failure that would last
-// resumes it too, because the consumers may have to make room.
+// sortAdopted sorts and resumes a queue that is paused for sorting. It also resumes the queue after
+// a permanent failure, because consumers may be needed to free space.
 func (q *Queue) sortAdopted(ctx context.Context) error {
 	for try := 1; ; try++ {
 		p := q.pause()
@@ -160,7 +160,7 @@ func (q *Queue) sortAdopted(ctx context.Context) error {
 			why = tooBusy
 		case isDeleted(q.goneOr(err)) || errors.As(err, new(*topic.UnknownError)):
 			return nil
-		case ctx.Err() != nil || isPassing(err):
+		case ctx.Err() != nil || isTransient(err):
 			return err
 		default:
 			q.v.log.Warnf("sorting the records that queue '%s' in vhost '%s' has adopted: %v", q.t.Name, q.t.Namespace, err)
@@ -171,7 +171,7 @@ func (q *Queue) sortAdopted(ctx context.Context) error {
 	}
 }
 
-func isPassing(err error) bool {
+func isTransient(err error) bool {
 	return errors.As(err, new(*logstore.UnavailableError)) || errors.As(err, new(*logstore.UnknownOutcomeError)) ||
 		errors.Is(err, logstore.ErrClosed)
 }
@@ -190,7 +190,7 @@ func (q *Queue) endSorting(ctx context.Context) error {
 	return nil
 }
 
-// sorter gathers the one transaction of a sorting.
+// sorter builds the transaction that sorts an adopted topic.
 type sorter struct {
 	q       *Queue
 	f       *finder
@@ -214,7 +214,7 @@ func (q *Queue) sortAll(ctx context.Context, p pause) error {
 			continue // the partition was added for a priority
 		}
 		if q.v.isHeld(sh) {
-			unseen = behindOpen
+			unseen = behindOpenTxn
 		}
 		if err := s.sortPartition(ctx, part); err != nil {
 			return err
@@ -223,10 +223,10 @@ func (q *Queue) sortAll(ctx context.Context, p pause) error {
 	if len(s.txn.Do) == 0 {
 		return unseen
 	}
-	if err := s.keepNewcomersLast(ctx); err != nil {
+	if err := s.moveNewRecordsLast(ctx); err != nil {
 		return err
 	}
-	// This comes last, because no condition can stand for all subscriptions that may come.
+	// Check for readers as late as possible, because no condition can guard against new subscriptions.
 	if read, err := q.v.hasReaders(t); err != nil {
 		return err
 	} else if read || q.v.hasSubscribers(t) {
@@ -236,7 +236,7 @@ func (q *Queue) sortAll(ctx context.Context, p pause) error {
 		return err
 	}
 	if q.v.hasSubscribers(t) {
-		q.v.log.Warnf("an MQTT client has subscribed to queue '%s' in vhost '%s' just as it sorted its adopted records, and may get those",
+		q.v.log.Warnf("an MQTT client has subscribed to queue '%s' in vhost '%s' while its adopted records were being sorted, and may receive those older records",
 			t.Name, t.Namespace)
 	}
 	return unseen
@@ -258,12 +258,12 @@ func (s *sorter) sortPartition(ctx context.Context, part int) error {
 		if !s.hasRoomFor(it) {
 			return tooLong
 		}
-		arrival, _ := r.arrival(part, it) // never before the true one, so that no delay ends early
+		arrival, _ := r.arrival(part, it) // never earlier than the real arrival, so no delay ends early
 		switch delay := delayOf(t, it); {
 		case delay > 0 && arrival+delay > now:
 			delayed.add(arrival, it)
 		case !isMisplaced(t.PrioritiesInUse(), part, it) || now >= r.deadline(part, it):
-			continue // an expired message stays, because a copy's TTL would count anew
+			continue // copying an expired message would restart its TTL
 		default:
 			priority := message.PriorityOf(it.rec)
 			if err := v.topics.AddPriority(t, priority); err != nil {
@@ -289,9 +289,10 @@ func (s *sorter) sortPartition(ctx context.Context, part int) error {
 	return err
 }
 
-// keepNewcomersLast moves the records that have reached the targets since the adoption behind the
-// copies, which are older. The transaction fails if yet another one comes.
-func (s *sorter) keepNewcomersLast(ctx context.Context) error {
+// moveNewRecordsLast preserves publish order in the target partitions. It moves records published
+// since the adoption behind the older, sorted copies. The transaction fails if another record
+// arrives.
+func (s *sorter) moveNewRecordsLast(ctx context.Context) error {
 	v, ends := s.q.v, map[logstore.Shard]int64{}
 	for sh := range s.targets {
 		ends[sh], _ = v.store.Next(sh) // the transaction fails if the queue is deleted
@@ -335,7 +336,8 @@ func (s *sorter) hasRoomFor(it *item) bool {
 	return !s.seen.exceeds(expirySearch)
 }
 
-// replace deletes records and stores their copies. Retention would take the first of them first.
+// replace deletes records and stores their copies. Retention deletes in offset order, so a
+// condition on the first record covers all of them.
 func (s *sorter) replace(sh logstore.Shard, gone []int64, copies ...logstore.Op) {
 	s.txn.If = append(s.txn.If, logstore.Live(sh, gone[0]))
 	s.txn.Do = append(append(s.txn.Do, copies...), logstore.Delete(sh, rangesOf(gone)...))

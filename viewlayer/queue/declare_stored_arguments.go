@@ -41,7 +41,7 @@ func argumentsOf(t *topic.Topic) (message.Table, error) {
 		args, _, err = message.ParseTable(rest)
 	}
 	if err != nil {
-		return args, fmt.Errorf("the arguments of queue '%s': %w", t.Name, err)
+		return args, fmt.Errorf("reading the arguments of queue '%s': %w", t.Name, err)
 	}
 	return args, nil
 }

@@ -31,9 +31,9 @@ func declaresStream(args message.Table) bool {
 	return isStreamType(v)
 }
 
-// onlyStreams reads a stream's argument in the declaration of another queue.
+// onlyStreams rejects a stream-only argument on other queue types.
 func onlyStreams(a *arguments, name string, _ *rules) {
-	a.refuse(name, "only a queue with x-queue-type stream has it")
+	a.refuse(name, "it requires x-queue-type stream")
 }
 
 // streamConfig checks the arguments of a stream, and returns the settings of its topic.
@@ -50,7 +50,7 @@ func (d *Declaration) streamConfig() (map[string]string, error) {
 		case argMaxAge:
 			ms, ok := stream.ParseAge(v)
 			if !ok || ms == 0 {
-				a.refuse(row.name, "it must be a positive number and one of Y, M, D, h, m, s, and is '"+valueText(v)+"'")
+				a.refuse(row.name, "it must be a positive number and one of Y, M, D, h, m, s, but is '"+valueText(v)+"'")
 			}
 			config[topic.ConfigRetentionMillis] = strconv.FormatInt(ms, 10)
 		case argMaxBytes:
@@ -59,7 +59,7 @@ func (d *Declaration) streamConfig() (map[string]string, error) {
 		case argSegmentBytes: // retention removes batches, so a stream needs no segments
 			a.number(row.name, 0, math.MaxInt64)
 		default:
-			a.refuse(row.name, "a stream does not have it")
+			a.refuse(row.name, "streams do not support it")
 		}
 	}
 	return config, a.err

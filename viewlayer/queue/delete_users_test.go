@@ -174,9 +174,9 @@ func TestNoMessageGivesWayToAnOpenTransaction(t *testing.T) {
 func TestAMoveBackSaysWhatTheQueuesRulesWillTake(t *testing.T) {
 	t.Parallel()
 	for words, args := range map[string][]any{
-		"max-length-bytes of 2 wait, so after the move back the oldest messages are dropped": {"x-max-length-bytes", 2},
-		"past their TTL, so after the move back they become dead letters":                    {argMessageTTL, 1000, "x-dead-letter-exchange", ""},
-		"x-expires deletes it with the waiting messages unless it is used within 1m0s":       {"x-expires", 60_000},
+		"max-length-bytes of 2, so after the move back the oldest messages are dropped": {"x-max-length-bytes", 2},
+		"past their TTL, so after the move back they become dead letters":               {argMessageTTL, 1000, "x-dead-letter-exchange", ""},
+		"x-expires deletes it with the waiting messages unless it is used within 1m0s":  {"x-expires", 60_000},
 		"": {"x-expires", 60_000, "x-ack-policy", "until-read", "x-max-length", 1, "x-overflow", "reject-publish", argMessageTTL, 1001},
 	} {
 		s := withGroups(newStand(t))

@@ -146,7 +146,7 @@ func (q *Queue) owedInLog(ctx context.Context, silent []string) (o owed, err err
 // AtStake names the messages that go with a topic although they are not among its records. The
 // deletion does not depend on it, so what cannot be counted is said too.
 func (v *View) AtStake(ctx context.Context, t *topic.Topic) (lines []string) {
-	lines = v.stakesOfFinishing(t)
+	lines = v.cutoverDeletionWarnings(t)
 	parts := []owed{{parked: v.letters.countParked(t)}}
 	if v.countHeldBack != nil {
 		n, err := v.countHeldBack(ctx, t)

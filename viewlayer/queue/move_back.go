@@ -23,7 +23,7 @@ func (q *Queue) MoveFromGroup(ctx context.Context, m Move) (done Moved, err erro
 	ended, interrupted := q.v.poll(ctx, m.Timeout, func() bool {
 		for err = logstore.ErrConflict; errors.Is(err, logstore.ErrConflict); {
 			if err = q.v.awaitLatest(ctx); err == nil {
-				done, err = q.tryReturn(ctx, m)
+				done, err = q.tryMoveBack(ctx, m)
 			}
 		}
 		return !errors.Is(err, errPending)
@@ -37,7 +37,7 @@ func (q *Queue) MoveFromGroup(ctx context.Context, m Move) (done Moved, err erro
 	return Moved{}, q.pendingTimeoutError(m)
 }
 
-func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
+func (q *Queue) tryMoveBack(ctx context.Context, m Move) (Moved, error) {
 	p, t := q.pause(), q.latestRules().topic
 	switch {
 	case q.v.moves.groups == nil:
@@ -47,7 +47,7 @@ func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
 	case t.MovedTo != m.Group:
 		return Moved{}, q.refuseMove(fmt.Sprintf("is moved to group %.255q, not to %.255q", t.MovedTo, m.Group))
 	}
-	unread, err := q.v.moves.unreadBy(m.Group, t)
+	unread, err := q.v.moves.requireUnsubscribed(m.Group, t)
 	if err != nil {
 		return Moved{}, err
 	}
@@ -55,11 +55,11 @@ func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
 	if pending && !m.DryRun {
 		return Moved{}, errPending
 	}
-	done, follow, err := q.planReturn(t)
+	done, follow, err := q.planMoveBack(t)
 	if err != nil {
 		return Moved{}, err
 	}
-	done.Warnings = append(done.Warnings, q.stakesOfReturn(t, done.Partitions)...)
+	done.Warnings = append(done.Warnings, q.moveBackWarnings(t, done.Partitions)...)
 	if pending {
 		done.Warnings = append(done.Warnings, pendingWarning())
 	}
@@ -81,8 +81,8 @@ func (q *Queue) tryReturn(ctx context.Context, m Move) (Moved, error) {
 	return done, nil
 }
 
-// planReturn returns the transaction that sets a moved queue's cursors to the group's offsets.
-func (q *Queue) planReturn(t *topic.Topic) (Moved, logstore.Txn, error) {
+// planMoveBack returns the transaction that sets a moved queue's cursors to the group's offsets.
+func (q *Queue) planMoveBack(t *topic.Topic) (Moved, logstore.Txn, error) {
 	committed, unchanged, err := q.v.moves.groups.Committed(t.MovedTo, t)
 	if err != nil {
 		return Moved{}, logstore.Txn{}, err
@@ -96,8 +96,9 @@ func (q *Queue) planReturn(t *topic.Topic) (Moved, logstore.Txn, error) {
 	return done, txn, err
 }
 
-// followOffsets returns the transaction that sets the cursors to a group's offsets, and where they
-// stand then. A cursor stays where the group has no offset, and never passes the partition's end.
+// followOffsets returns the transaction that sets the cursors to a group's offsets, and the new
+// positions. A cursor is unchanged if the group has no offset, and never passes the partition's
+// end.
 func (m *moves) followOffsets(t *topic.Topic, committed []int64) (offsets []int64, txn logstore.Txn, err error) {
 	cursors, err := m.v.readCursors(t)
 	if err != nil {
@@ -105,7 +106,7 @@ func (m *moves) followOffsets(t *topic.Topic, committed []int64) (offsets []int6
 	}
 	offsets = positions(cursors)
 	for i, sh := range t.Shards {
-		next, err := m.v.store.Next(sh) // the group may have read records elsewhere that are not readable here
+		next, err := m.v.store.Next(sh) // the group may have read further on another node
 		if err != nil {
 			return nil, txn, err
 		}
@@ -141,8 +142,9 @@ func (m *moves) followGroup(ctx context.Context, t *topic.Topic) error {
 	return err
 }
 
-// restoreOffsets gives the group of a moved queue its offsets back. An earlier release lets them be
-// deleted or expire, and a member that starts at the latest offset would then skip the backlog.
+// restoreOffsets recreates the missing offsets of a moved queue's group from the cursors. An
+// earlier release lets them be deleted or expire, and a member that starts at the latest offset
+// would then skip the backlog.
 func (m *moves) restoreOffsets(ctx context.Context, t *topic.Topic) error {
 	if t.MovedTo == "" || m.groups == nil {
 		return nil
@@ -151,7 +153,7 @@ func (m *moves) restoreOffsets(ctx context.Context, t *topic.Topic) error {
 	if err != nil || slices.Max(committed) >= 0 {
 		return err
 	}
-	unread, err := m.unreadBy(t.MovedTo, t)
+	unread, err := m.requireUnsubscribed(t.MovedTo, t)
 	if err != nil {
 		return nil // its members have chosen their positions already
 	}
@@ -165,19 +167,19 @@ func (m *moves) restoreOffsets(ctx context.Context, t *topic.Topic) error {
 	}
 	txn, err := m.groups.Committing(t.MovedTo, t, 0, offsets)
 	if err != nil {
-		return nil // the name is a share group's now, which has no offsets
+		return nil // a share group now has this name, and needs no offsets
 	}
 	txn.If, txn.MakesRoom = append(append(txn.If, unchanged...), unread, t.Unchanged()), true
 	if _, err = m.v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
 		return nil
 	} else if err == nil {
-		m.v.log.Warnf("group '%s' had lost its offsets in the moved queue '%s' in vhost '%s', and has them again", t.MovedTo, t.Name, t.Namespace)
+		m.v.log.Warnf("group '%s' had lost its offsets in the moved queue '%s' in vhost '%s'; they were restored from the queue's position", t.MovedTo, t.Name, t.Namespace)
 	}
 	return err
 }
 
 const (
-	keeperPause = time.Second
+	keeperInterval = time.Second
 	// moveAbandoned is how long the pause of a move may stay unchanged before the move counts as
 	// dead. A move that was only slow pauses the queue again.
 	moveAbandoned = 3 * moveRenewal
@@ -188,11 +190,11 @@ const (
 // cluster runs it; two at once do no harm. A MoveKeeper belongs to one goroutine.
 type MoveKeeper struct {
 	v    *View
-	seen map[string]sighting // by pause key
+	seen map[string]observedPause // by pause key
 }
 
-// sighting is the value of a move's pause, and when this node first saw it.
-type sighting struct {
+// observedPause is the value of a move's pause, and when this node first saw it.
+type observedPause struct {
 	raw   []byte
 	since time.Time
 }
@@ -200,7 +202,7 @@ type sighting struct {
 // NewMoveKeeper returns a MoveKeeper for all queues of the log.
 func (v *View) NewMoveKeeper() *MoveKeeper { return &MoveKeeper{v: v} }
 
-// Round looks at every paused queue, and returns the pause before the next round.
+// Round checks every paused queue, and returns the time to wait before the next round.
 func (k *MoveKeeper) Round(ctx context.Context) (_ time.Duration, err error) {
 	var pauses []pause
 	k.v.store.Scan(pausePrefix, func(key string, raw []byte) bool {
@@ -208,16 +210,16 @@ func (k *MoveKeeper) Round(ctx context.Context) (_ time.Duration, err error) {
 		return true
 	})
 	before := k.seen
-	k.seen = map[string]sighting{}
+	k.seen = map[string]observedPause{}
 	for _, p := range pauses {
 		if failed := k.tend(ctx, p, before[p.key]); !isOvertaken(failed) {
 			err = cmp.Or(err, failed)
 		}
 	}
-	return keeperPause, cmp.Or(err, k.v.sweepCutovers(ctx))
+	return keeperInterval, cmp.Or(err, k.v.sweepCutovers(ctx))
 }
 
-func (k *MoveKeeper) tend(ctx context.Context, p pause, last sighting) error {
+func (k *MoveKeeper) tend(ctx context.Context, p pause, last observedPause) error {
 	v := k.v
 	t, err := v.topics.FindID(p.queueID())
 	if _, deleted := errors.AsType[*topic.UnknownIDError](err); deleted {
@@ -239,7 +241,7 @@ func (k *MoveKeeper) tend(ctx context.Context, p pause, last sighting) error {
 		return v.moves.restoreOffsets(ctx, t)
 	}
 	if !bytes.Equal(last.raw, p.raw) {
-		last = sighting{raw: p.raw, since: v.now()}
+		last = observedPause{raw: p.raw, since: v.now()}
 	}
 	k.seen[p.key] = last
 	if v.now().Sub(last.since) < moveAbandoned {

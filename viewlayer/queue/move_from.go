@@ -9,14 +9,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// AMQP consumers can also take over from a group to which nothing was moved. The group was one
-// reader among others, so the cursors only move forward, and the log keeps what the others need.
+// AMQP consumers can take over from a group even if the queue was never moved to it. The topic may
+// have other readers, so the cursors only move forward, and records are kept for those readers.
 
-// tryTakeOver is tryReturn for a queue or topic that is not moved.
+// tryTakeOver is tryMoveBack for a queue or topic that is not moved.
 func (q *Queue) tryTakeOver(ctx context.Context, m Move, p pause, t *topic.Topic) (Moved, error) {
 	v := q.v
-	// This is asked before the offsets are read, and reported only if there is something to take over.
-	unread, hasMembers := v.moves.unreadBy(m.Group, t)
+	// Check for members before reading the offsets, but report errors about the offsets first.
+	unread, hasMembers := v.moves.requireUnsubscribed(m.Group, t)
 	pending := v.moves.hasPending(m.Group, t)
 	committed, unchanged, err := v.moves.groups.Committed(m.Group, t)
 	if err != nil {
@@ -50,7 +50,7 @@ func (q *Queue) tryTakeOver(ctx context.Context, m Move, p pause, t *topic.Topic
 		return Moved{}, err
 	}
 	done.TakenOver = true
-	done.Warnings = append(done.Warnings, stakesOfTakeOver(t, done.Partitions, obstacle)...)
+	done.Warnings = append(done.Warnings, takeOverWarnings(t, done.Partitions, obstacle)...)
 	var passed int64
 	if t.IsQueue() {
 		if passed = v.countBefore(t, offsets); passed > 0 {
@@ -71,8 +71,8 @@ func (q *Queue) tryTakeOver(ctx context.Context, m Move, p pause, t *topic.Topic
 	return done, nil
 }
 
-// advanceTo adds to txn that the cursors move up to a group's offsets, and returns where they stand
-// then. isAhead is false if that changes nothing, as when a move is repeated.
+// advanceTo adds operations to txn that advance the cursors to a group's offsets, and returns the
+// new positions. isAhead is false if that changes nothing, as when a move is repeated.
 func (m *moves) advanceTo(t *topic.Topic, committed []int64, txn *logstore.Txn) (offsets []int64, isAhead bool, err error) {
 	cursors, err := m.v.readCursors(t)
 	if err != nil {
@@ -93,8 +93,8 @@ func (m *moves) advanceTo(t *topic.Topic, committed []int64, txn *logstore.Txn) 
 	return offsets, isAhead, nil
 }
 
-// checkTakeOver also refuses a queue whose consumers are at work. They may be another service than
-// the group, and would then miss messages.
+// checkTakeOver is like checkMovable, but also rejects a queue with active consumers. They may
+// belong to a different service than the group, and would then miss messages.
 func (q *Queue) checkTakeOver(p pause, t *topic.Topic) error {
 	switch err := q.checkMovable(t); {
 	case err != nil:
@@ -116,16 +116,16 @@ func (m *moves) obstacleToAdoption(t *topic.Topic) string {
 	case t.Captures():
 		return "it is a capture topic"
 	case topic.CheckAMQPName(t.Name) != nil:
-		return "no queue can have its name"
+		return "its name is not a valid queue name"
 	case t.Implicit == topic.Explicit && m.v.shares.namesake(t) != nil:
-		return "the share group of its name would lose messages to the workers"
+		return "the share group with the same name would lose messages to the workers"
 	}
 	return ""
 }
 
-// stakesOfTakeOver says where the workers do not begin at the group's offset, and what becomes of a
-// topic.
-func stakesOfTakeOver(t *topic.Topic, parts []MovedPartition, obstacle string) (warnings []string) {
+// takeOverWarnings warns about partitions in which AMQP consumers do not start at the group's
+// offset, and says whether the topic can become a queue.
+func takeOverWarnings(t *topic.Topic, parts []MovedPartition, obstacle string) (warnings []string) {
 	var uncommitted, further int
 	for _, p := range parts {
 		if p.Previous < 0 && p.Waiting > 0 {
@@ -135,10 +135,10 @@ func stakesOfTakeOver(t *topic.Topic, parts []MovedPartition, obstacle string) (
 		}
 	}
 	if uncommitted > 0 {
-		warnings = append(warnings, fmt.Sprintf("the group has no offset in %d of the partitions, so the workers get all that waits there", uncommitted))
+		warnings = append(warnings, fmt.Sprintf("the group has no offset in %d of the partitions, so the workers get all messages in those partitions", uncommitted))
 	}
 	if further > 0 {
-		warnings = append(warnings, fmt.Sprintf("AMQP consumers have taken more than the group in %d of the partitions, and go on from there", further))
+		warnings = append(warnings, fmt.Sprintf("AMQP consumers are ahead of the group in %d of the partitions, and keep their position there", further))
 	}
 	switch {
 	case t.IsQueue():
@@ -146,7 +146,7 @@ func stakesOfTakeOver(t *topic.Topic, parts []MovedPartition, obstacle string) (
 		warnings = append(warnings, "the topic cannot become a queue, so its workers have no delayed retries or dead letters: "+obstacle)
 	default:
 		warnings = append(warnings, "the next declaration makes the topic a queue with that declaration's arguments; "+
-			"producers with limited rights then need the right to write to that queue")
+			"producers then need write permission on that queue")
 	}
 	return warnings
 }

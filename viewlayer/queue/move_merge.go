@@ -10,9 +10,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
-// Messages that were claimed one at a time come back in a returned record each, and a move cannot
-// have a condition for so many. It first merges the records. That changes no message's state or
-// counters, so a move that fails afterwards has nothing to undo.
+// A move needs one condition per "returned" index record, and messages requeued one at a time have
+// one record each. If there are too many, the move merges them first. Merging changes no message's
+// state or counters, so a move that fails afterwards has nothing to undo.
 
 // mergeReturned replaces the queue's returned records by fewer ones. The error matches
 // logstore.ErrConflict if a consumer has taken from one of them.
@@ -34,7 +34,7 @@ func (q *Queue) mergeReturned(ctx context.Context) error {
 	}
 	if after == before && after > handedOverMax {
 		return q.refuseMove(fmt.Sprintf("cannot be moved, because its requeued messages lie in too many separate runs of offsets "+
-			"(a move takes about %d); let a consumer work some off", handedOverMax*returnedSpansMax))
+			"(a move takes about %d); let a consumer process some of them first", handedOverMax*returnedSpansMax))
 	}
 	return nil
 }
@@ -49,8 +49,8 @@ func (q *Queue) liveReturned(part int) []*returnedRecord {
 	return records
 }
 
-// mergeRecords rewrites records in one transaction, if that makes fewer, and returns how many there
-// are then. The taking lock is held.
+// mergeRecords merges records in one transaction if that reduces their number, and returns the
+// resulting number. The caller holds q.taking.
 func (q *Queue) mergeRecords(ctx context.Context, part int, records []*returnedRecord) (int, error) {
 	txn := logstore.Txn{If: []logstore.Condition{q.t.Exists()}, Wait: logstore.Relaxed, MakesRoom: true}
 	var spans []claims.Span

@@ -127,7 +127,7 @@ func TestAMoveSaysWherePrioritiesDoNotHold(t *testing.T) {
 		s.check(s.publishWithPriority(s.find("q").Topic(), 2, "urgent"))
 	}
 	s.declare("q", "x-max-priority", 2)
-	s.expectWarning((*Queue).MoveToGroup, "priorities order nothing")
+	s.expectWarning((*Queue).MoveToGroup, "priorities have no effect")
 	publishBoth()
 	s.moveBack()
 	s.expectAll("q", "urgent", "routine")

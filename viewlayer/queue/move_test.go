@@ -174,8 +174,8 @@ func TestRequeuedMessagesWithoutAConsumerGoToTheGroup(t *testing.T) {
 	s.get("q", h)
 	s.check(h.Close(t.Context(), ChannelClosed))
 	_, err := s.tryMove(time.Millisecond) // the group would get message 1 again
-	s.expectRefusal(err, "3 requeued and waiting for a consumer; "+amongSettledText)
-	if done, err := s.find("q").MoveToGroup(t.Context(), Move{Group: "g", DryRun: true}); !slices.Contains(done.Warnings, amongSettledText) {
+	s.expectRefusal(err, "3 requeued and waiting for a consumer; "+interleavedText)
+	if done, err := s.find("q").MoveToGroup(t.Context(), Move{Group: "g", DryRun: true}); !slices.Contains(done.Warnings, interleavedText) {
 		t.Errorf("the dry run says %+v, %v", done, err)
 	}
 	s.settleNext("q")
@@ -281,7 +281,7 @@ func TestAnInterruptedMoveDoesNotLeaveTheQueuePaused(t *testing.T) {
 	s.expectDrained("q", "a")
 
 	s.publish("q", "b")
-	dying, keeper := moving{q: q}, s.v.NewMoveKeeper()
+	dying, keeper := moveRun{q: q}, s.v.NewMoveKeeper()
 	pass := func(d time.Duration) {
 		s.clock.Add(d.Milliseconds())
 		_, err := keeper.Round(t.Context())

@@ -51,7 +51,7 @@ func (v *View) WouldStream(d Declaration, consumerArguments message.Table) (bool
 	}
 	s, err := v.specOf(d)
 	if err == nil {
-		err = v.govern(&s, d, false)
+		err = v.applyVhostRules(&s, d, false)
 	}
 	if err != nil || !declaresStream(d.Arguments) && !startsIn(s.Preview(), consumerArguments) {
 		return false, err

@@ -50,8 +50,8 @@ func kindOf(args message.Table) policy.Kind {
 	return policy.Classic
 }
 
-// rank returns the values that a queue's arguments and policies have for a key, with the one in
-// force first.
+// rank returns the values that a queue's arguments and policies have for a key, ordered by
+// precedence.
 func rank(key string, args message.Table, a policy.Applied) []policy.Choice {
 	argument, _ := args.Get(argumentPrefix + key)
 	if strings.HasPrefix(key, retryKeys) && hasRetryArgument(args) {
@@ -69,7 +69,7 @@ func hasRetryArgument(args message.Table) bool {
 	return false
 }
 
-// merged returns the arguments in force: the declared ones, and the policies' where those win.
+// merged returns the effective arguments, after applying the policies to the declared ones.
 func merged(args message.Table, a policy.Applied) (message.Table, error) {
 	var b message.TableBuilder
 	replaced := map[string]bool{}
@@ -102,8 +102,8 @@ func addArgument(b *message.TableBuilder, name string, v message.Value) {
 	}
 }
 
-// parseImposed is parseRules for a queue with policies.
-func parseImposed(queue string, args message.Table, a policy.Applied, standard Placement) (rules, error) {
+// parseWithPolicies is parseRules for a queue with policies.
+func parseWithPolicies(queue string, args message.Table, a policy.Applied, standard Placement) (rules, error) {
 	if a.Policy == "" && a.OperatorPolicy == "" {
 		return parseRules(queue, args, standard)
 	}
@@ -117,23 +117,23 @@ func parseImposed(queue string, args message.Table, a policy.Applied, standard P
 	return r, nil
 }
 
-// countsFromArrival reports whether the queue's records need the time of their arrival, whatever
-// time a Kafka producer sets. The TTL and the arrivalGrace count from it.
+// countsFromArrival reports whether records must carry their arrival time instead of a Kafka
+// producer's timestamp. The TTL and arrivalGrace are measured from that time.
 func (r *rules) countsFromArrival() bool {
 	return r.ttl != never || r.earlierTTLs.expire() || r.length.overflow() == topic.DropHead
 }
 
-// effectivePolicy is what policies make of a queue.
+// effectivePolicy is the result of applying policies to a queue.
 type effectivePolicy struct {
 	rules      rules
 	imposed    *topic.Imposed
-	partitions int // the least number that a policy asks for; 0: none
+	partitions int // the minimum partition count from a policy, or 0
 }
 
-// impose works out what policies make of a queue whose rules have been before. If messages wait,
-// they keep their TTL.
-func (v *View) impose(name string, args message.Table, a policy.Applied, before *rules, waiting bool) (im effectivePolicy, err error) {
-	if im.rules, err = parseImposed(name, args, a, v.requeue); err != nil {
+// resolvePolicies applies policies to a queue, given its previous rules. If the queue has waiting
+// messages, they keep their previous TTL.
+func (v *View) resolvePolicies(name string, args message.Table, a policy.Applied, before *rules, waiting bool) (im effectivePolicy, err error) {
+	if im.rules, err = parseWithPolicies(name, args, a, v.requeue); err != nil {
 		return im, err
 	}
 	r := &im.rules
@@ -160,7 +160,7 @@ func (v *View) impose(name string, args message.Table, a policy.Applied, before 
 	return im, err
 }
 
-// settingsOf returns the settings of a topic that policies name.
+// settingsOf returns the topic settings that the policies define.
 func settingsOf(name string, a policy.Applied) (map[string]string, error) {
 	args, err := merged(message.Table{}, a)
 	if err != nil {
@@ -191,7 +191,7 @@ func streamOverrides(name string, a policy.Applied) (map[string]string, error) {
 func (v *View) CheckPolicy(definition message.Table) error {
 	var ofQueue, ofStream message.TableBuilder
 	if _, has := definition.Get("dead-letter-exchange"); !has {
-		ofQueue.Text("x-dead-letter-exchange", "") // a routing key may go with a declared exchange
+		ofQueue.Text("x-dead-letter-exchange", "") // the exchange may come from the queue's arguments
 	}
 	for it := definition.Fields(); it.Next(); {
 		key := string(it.Field().Name)

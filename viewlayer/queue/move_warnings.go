@@ -10,10 +10,10 @@ import (
 )
 
 // errPending means that a move has to wait for a transaction that has offsets of the group. Its
-// commit would change the group's position after the cut.
+// commit would change the group's position after the move.
 var errPending = errors.New("an open Kafka transaction has offsets of the group")
 
-// pendingGroups is the part of Groups that knows of offsets in open transactions.
+// pendingGroups is an optional extension of Groups that knows of offsets in open transactions.
 type pendingGroups interface {
 	HasPending(group string, t *topic.Topic) bool
 }
@@ -25,17 +25,17 @@ func (m *moves) hasPending(group string, t *topic.Topic) bool {
 	return ok && groups.HasPending(group, t)
 }
 
-// pendingWarning is what a dry run says in place of errPending.
+// pendingWarning returns the warning that replaces errPending in a dry run.
 func pendingWarning() string { return errPending.Error() + "; the move would wait for its end" }
 
 func (q *Queue) pendingTimeoutError(m Move) error {
 	return q.refuseMove(fmt.Sprintf("stays where it is, because after %v %v; let its producer end it, or wait for its transaction.timeout.ms", m.Timeout, errPending))
 }
 
-// stakesOfMove says what a group cannot keep of a queue's messages.
-func stakesOfMove(t *topic.Topic, returned []surveyedRecord) (warnings []string) {
+// moveWarnings warns that a group ignores priorities and delivery counts, if the queue has any.
+func moveWarnings(t *topic.Topic, returned []surveyedRecord) (warnings []string) {
 	if t.Priorities != nil && len(t.Shards) > 1 {
-		warnings = append(warnings, "a group reads the partitions side by side, so priorities order nothing until the queue moves back")
+		warnings = append(warnings, "a group reads the partitions in parallel, so priorities have no effect until the queue moves back")
 	}
 	if slices.ContainsFunc(returned, func(r surveyedRecord) bool { return r.live > 0 && r.delivered > 0 }) {
 		warnings = append(warnings, "the group cannot tell that the requeued messages were delivered before; "+
@@ -44,8 +44,8 @@ func stakesOfMove(t *topic.Topic, returned []surveyedRecord) (warnings []string)
 	return warnings
 }
 
-// stakesOfRewind warns if the group has read further than the queue's consumers.
-func stakesOfRewind(parts []MovedPartition) []string {
+// rewindWarnings warns if the group has read further than the queue's consumers.
+func rewindWarnings(parts []MovedPartition) []string {
 	var back int64
 	for _, p := range parts {
 		back += max(p.Previous-p.Offset, 0)
@@ -57,9 +57,9 @@ func stakesOfRewind(parts []MovedPartition) []string {
 		"so the group gets those records again", back)}
 }
 
-// stakesOfReturn says which of the waiting messages the queue's own rules remove once it is back
-// from its group.
-func (q *Queue) stakesOfReturn(t *topic.Topic, parts []MovedPartition) (warnings []string) {
+// moveBackWarnings warns about messages that the queue's TTL, limits or ack policy will remove
+// after it is moved back.
+func (q *Queue) moveBackWarnings(t *topic.Topic, parts []MovedPartition) (warnings []string) {
 	r, err := rulesOf(t.Unmoved(), q.v.requeue)
 	if err != nil {
 		return nil // every use of the queue reports the error
@@ -73,7 +73,7 @@ func (q *Queue) stakesOfReturn(t *topic.Topic, parts []MovedPartition) (warnings
 		most = r.length.most
 	}
 	waiting, found, err := q.inspectBacklog(t, &r, parts, most.bytes)
-	if err != nil { // a damaged record must not block the way back
+	if err != nil { // a damaged record must not block the rollback
 		warnings = append(warnings, fmt.Sprintf("the waiting messages could not be checked against the queue's TTL and limit: %v", err))
 	}
 	if waiting.messages > most.messages {
@@ -81,7 +81,7 @@ func (q *Queue) stakesOfReturn(t *topic.Topic, parts []MovedPartition) (warnings
 			most.messages, waiting.messages-most.messages, waiting.messages, fate))
 	}
 	if waiting.bytes > most.bytes {
-		warnings = append(warnings, fmt.Sprintf("more than the queue's max-length-bytes of %d wait, so after the move back the oldest messages %s", most.bytes, fate))
+		warnings = append(warnings, fmt.Sprintf("the backlog exceeds the queue's max-length-bytes of %d, so after the move back the oldest messages %s", most.bytes, fate))
 	}
 	if found.misplaced {
 		warnings = append(warnings, "waiting messages have priorities that the queue has no partition for, so they keep their place in the log")
@@ -95,19 +95,19 @@ func (q *Queue) stakesOfReturn(t *topic.Topic, parts []MovedPartition) (warnings
 	if r.expires > 0 && waiting.messages > 0 && q.v.countConsumers(t.ID) == 0 {
 		warnings = append(warnings, fmt.Sprintf("the queue has no consumer, so x-expires deletes it with the waiting messages unless it is used within %v", r.expires))
 	}
-	return append(warnings, q.stakesOfOtherReaders(t, parts)...)
+	return append(warnings, q.otherReaderWarnings(t, parts)...)
 }
 
-// stakesOfOtherReaders says what other readers miss when a queue that has retained its records for
-// the time of a move deletes the settled ones again.
-func (q *Queue) stakesOfOtherReaders(t *topic.Topic, parts []MovedPartition) []string {
+// otherReaderWarnings warns about records that other readers will miss. A moved queue retains
+// settled records, but deletes them once it is moved back.
+func (q *Queue) otherReaderWarnings(t *topic.Topic, parts []MovedPartition) []string {
 	ends := make([]int64, len(parts))
 	for i, p := range parts {
 		ends[i] = p.Offset
 	}
 	switch n, err := q.v.unreadBelow(t, ends); {
 	case err != nil:
-		return []string{fmt.Sprintf("what other readers have yet to read could not be counted: %v", err)}
+		return []string{fmt.Sprintf("cannot count the records that other Kafka groups or MQTT sessions have not read: %v", err)}
 	case n > 0:
 		return []string{fmt.Sprintf("after the move back ack.policy=delete removes %d not yet read by other Kafka groups or MQTT sessions; until-read would keep them", n)}
 	}
@@ -115,17 +115,17 @@ func (q *Queue) stakesOfOtherReaders(t *topic.Topic, parts []MovedPartition) []s
 }
 
 // expirySearch bounds how much of a backlog is searched for expired messages, beyond the head of
-// each partition. The way back must stay quick whatever the backlog.
+// each partition. A rollback must be fast even with a large backlog.
 var expirySearch = length{messages: 100_000, bytes: 16 << 20}
 
-// findings say what kinds of messages a backlog has.
+// findings is the result of inspectBacklog.
 type findings struct {
 	expired   bool
-	misplaced bool // in the partition of another priority, because a moved queue gains none
+	misplaced bool // in another priority's partition, because a moved queue adds no partitions
 }
 
-// inspectBacklog returns the length of what waits, and what it has found there. It stops adding
-// bytes once they exceed a limit.
+// inspectBacklog measures the backlog, and searches it for expired and misplaced messages. It may
+// stop counting bytes once they exceed bytesMax.
 func (q *Queue) inspectBacklog(t *topic.Topic, r *rules, parts []MovedPartition, bytesMax int64) (waiting length, found findings, err error) {
 	f, now := q.v.finders.Get().(*finder), q.v.now().UnixMilli()
 	defer q.v.recycle(f)
