@@ -12,7 +12,7 @@ var deliveryCalls = []callRule{
 		"viewlayer/queue/index_writer.go", "viewlayer/queue/take_dealing.go",
 	}, "entryWriter.appendOps"},
 	// The other three files load records that are in the index already.
-	{"viewlayer/queue", []string{"comeBack"}, []string{
+	{"viewlayer/queue", []string{"makeAvailable"}, []string{
 		"viewlayer/queue/index_return.go", "viewlayer/queue/node_follow.go", "viewlayer/queue/node_reap.go", "viewlayer/queue/delete_purge.go",
 	}, "entryWriter.planReturn"},
 }

@@ -20,7 +20,7 @@ type removal struct {
 // topic. A place is a function, or a file that deletes only from the broker's own shards.
 var removals = map[string]removal{
 	"viewlayer/queue/settle.go plan":                 {countedIn: "done"},
-	"viewlayer/queue/take.go commitTake":             {countedIn: "hand"},
+	"viewlayer/queue/take.go commitTake":             {countedIn: "deliverTake"},
 	"viewlayer/queue/expiry_ttl.go proposeTake":      {countedIn: "proposeTake"},
 	"viewlayer/queue/delete_withdraw.go withdraw":    {countedIn: "step tryDrop"},
 	"viewlayer/queue/delete_purge.go purgeFresh":     {countedIn: "purge"},

@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/waitlock"
 )
 
-// commitLock is a lock that is held during a commit. While a cluster has no majority nobody waits
-// for it: lock returns the store's *logstore.UnavailableError.
+// commitLock is a mutex that may be held during a commit. If the cluster has no quorum, lock
+// returns a *logstore.UnavailableError instead of blocking.
 type commitLock struct{ mu waitlock.Lock }
 
 func newCommitLock() commitLock { return commitLock{waitlock.New()} }

@@ -12,8 +12,9 @@ import (
 // When messages wait and no consumer is active, the node of the first in line activates it. The
 // activation is conditional on the queue's ticket counter, so two nodes cannot both succeed.
 
-// line returns the active consumer and the first in line. The key of an absent one is empty.
-func (q *Queue) line() (active, first consumerEntry) {
+// activeAndNext returns the active consumer and the consumer that is first in line. A result has an
+// empty key if there is no such consumer.
+func (q *Queue) activeAndNext() (active, first consumerEntry) {
 	q.eachConsumerEntry(func(s consumerEntry) {
 		if s.state == consumerActive {
 			active = s
@@ -25,7 +26,8 @@ func (q *Queue) line() (active, first consumerEntry) {
 	return active, first
 }
 
-// precedes orders consumers by arrival. As in RabbitMQ, only a quorum queue heeds their priorities.
+// precedes orders consumers by arrival. As in RabbitMQ, only a quorum queue considers their
+// priorities first.
 func (q *Queue) precedes(a, b consumerEntry) bool {
 	if q.rules().counted && a.priority != b.priority {
 		return a.priority > b.priority
@@ -43,14 +45,14 @@ func (q *Queue) local(s consumerEntry) []*Consumer {
 }
 
 // mayServe returns the consumers of this node that may get messages now. It activates or
-// deactivates a single active consumer if that is due. The taking lock is held.
+// deactivates a single active consumer if that is due. The caller holds the taking lock.
 func (q *Queue) mayServe() ([]*Consumer, error) {
 	for q.rules().singleActive {
-		counter, err := q.ticketCounter() // before the consumers, so that it guards what they say
+		counter, err := q.ticketCounter() // read first, so that its condition covers the consumers' keys
 		if err != nil {
 			return nil, err
 		}
-		switch active, first := q.line(); {
+		switch active, first := q.activeAndNext(); {
 		case active == first:
 			return q.local(active), nil
 		case active.key != "": // it yields to a higher priority once it has settled its messages
@@ -77,7 +79,7 @@ func (q *Queue) activate(s consumerEntry, counter cursor) error {
 	txn := s.change(consumerActive)
 	txn.If, txn.Do = append(txn.If, counter.unchanged()), append(txn.Do, raise)
 	if q.v.clustered {
-		txn.Wait = logstore.Durable // index records are readable only then
+		txn.Wait = logstore.Durable // index records become readable once they are durable
 	}
 	if _, err := q.v.commit(context.Background(), txn); err != nil || !q.v.clustered {
 		return err
@@ -98,11 +100,11 @@ func (c *Consumer) holdsAny() bool {
 	return false
 }
 
-// CancelAfter is Cancel for a caller that has settlements under way, which flush waits for. The
-// consumer gets no more messages, but keeps its place meanwhile. So its queue is not deleted as
-// unused before the rejections have become dead letters, and the successor of a single active
-// consumer gets requeued messages first. If flush fails, the consumer keeps its place until the
-// caller closes the holder.
+// CancelAfter is like Cancel, but first calls flush to wait for the caller's pending settlements.
+// Meanwhile the consumer gets no messages but stays registered. This keeps its queue from being
+// deleted as unused before rejected messages are dead-lettered, and lets the next single active
+// consumer get requeued messages first. If flush fails, the consumer stays registered until its
+// holder is closed.
 func (c *Consumer) CancelAfter(ctx context.Context, flush func() error) error {
 	first, err := c.stop(ctx)
 	if !first {
@@ -116,8 +118,8 @@ func (c *Consumer) CancelAfter(ctx context.Context, flush func() error) error {
 }
 
 // CancelBeforeClose is Cancel for a consumer whose holder is about to be closed. A single active
-// consumer keeps its place until Holder.Close has requeued its messages, so that its successor gets
-// them in order.
+// consumer stays registered until Holder.Close has requeued its messages, so that its successor
+// gets them in order.
 func (c *Consumer) CancelBeforeClose(ctx context.Context) error {
 	if !c.q.rules().singleActive {
 		return c.Cancel(ctx)
@@ -129,7 +131,7 @@ func (c *Consumer) CancelBeforeClose(ctx context.Context) error {
 	return err
 }
 
-// leaveWithHolder has Holder.Close unregister a consumer that is stopped.
+// leaveWithHolder defers unregistering a stopped consumer until Holder.Close.
 func (c *Consumer) leaveWithHolder() {
 	h := c.sub.Holder
 	h.mu.Lock()
@@ -137,7 +139,7 @@ func (c *Consumer) leaveWithHolder() {
 	h.leaving = append(h.leaving, c.reg)
 }
 
-// handOver unregisters the consumers that were left to the holder.
+// handOver unregisters the consumers that leaveWithHolder has deferred.
 func (h *Holder) handOver(ctx context.Context) (err error) {
 	h.mu.Lock()
 	leaving := h.leaving

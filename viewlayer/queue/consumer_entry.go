@@ -10,12 +10,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// consumerEntry is what all nodes know of a consumer. It is the value of the consumer's key, which
-// the consumer's own node changes. Another node only marks it as blocked, see awaitTurn.
+// consumerEntry is a consumer's cluster-wide state, stored under its key. Only the consumer's own
+// node changes it, except that other nodes may mark it as blocked (see awaitTurn).
 type consumerEntry struct {
 	key      string
 	priority int64
-	ticket   uint64 // orders the consumers of a queue with a single active consumer by arrival
+	ticket   uint64 // arrival order, used to choose the single active consumer
 	state    consumerState
 }
 
@@ -27,29 +27,29 @@ const (
 	consumerActive                // it is the single active consumer
 )
 
-// standingVersion begins the value of a consumer's key. State (u8), priority (i64) and ticket (u64)
-// follow, unless all are 0.
+// consumerEntryVersion is the first byte of the value of a consumer's key. State (u8), priority
+// (i64) and ticket (u64) follow, unless all are 0.
 const (
-	standingVersion = 1
-	standingSize    = 18
+	consumerEntryVersion = 1
+	consumerEntrySize    = 18
 )
 
 func (s consumerEntry) value() []byte {
 	if s == (consumerEntry{key: s.key}) {
-		return []byte{standingVersion}
+		return []byte{consumerEntryVersion}
 	}
-	b := binary.BigEndian.AppendUint64([]byte{standingVersion, byte(s.state)}, uint64(s.priority))
+	b := binary.BigEndian.AppendUint64([]byte{consumerEntryVersion, byte(s.state)}, uint64(s.priority))
 	return binary.BigEndian.AppendUint64(b, s.ticket)
 }
 
 func parseConsumerEntry(key string, value []byte) consumerEntry {
-	if len(value) < standingSize {
+	if len(value) < consumerEntrySize {
 		return consumerEntry{key: key}
 	}
 	return consumerEntry{key, int64(binary.BigEndian.Uint64(value[2:])), binary.BigEndian.Uint64(value[10:]), consumerState(value[1])}
 }
 
-// change returns the transaction that gives the consumer another state, unless it has left.
+// change returns a transaction that sets the consumer's state, provided that its key is unchanged.
 func (s consumerEntry) change(to consumerState) logstore.Txn {
 	was := logstore.KeyIs(s.key, s.value())
 	s.state = to
@@ -59,7 +59,7 @@ func (s consumerEntry) change(to consumerState) logstore.Txn {
 	}
 }
 
-// setState tells all nodes the state of a consumer, if the state is new.
+// setState stores a consumer's state in the log, if the state has changed.
 func (v *View) setState(key string, to consumerState) error {
 	value, ok := v.store.Get(key)
 	s := parseConsumerEntry(key, value)
@@ -80,16 +80,16 @@ func (q *Queue) eachConsumerEntry(f func(consumerEntry)) {
 	})
 }
 
-// ticketCounter reads the counter that rises with each new consumer and each activation. A queue
-// whose consumers are all served alike has none.
+// ticketCounter reads the counter that rises with each new consumer and each activation. It exists
+// only if the queue uses consumer priorities or a single active consumer.
 func (q *Queue) ticketCounter() (cursor, error) {
 	c := cursor{key: ofTopic(ticketPrefix, q.t.ID)}
 	err := c.read(q.v.store)
 	return c, err
 }
 
-// enrol adds the key of a new consumer to the transaction that registers it.
-func (q *Queue) enrol(txn *logstore.Txn, s consumerEntry) error {
+// addConsumerKey adds the key of a new consumer to the transaction that registers it.
+func (q *Queue) addConsumerKey(txn *logstore.Txn, s consumerEntry) error {
 	if q.rules().singleActive || s.priority != 0 {
 		counter, err := q.ticketCounter()
 		if err != nil {

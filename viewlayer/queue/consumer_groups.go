@@ -1,8 +1,8 @@
 package queue
 
-// NoteGroup says that a consumer has got a message of a group, such as one with a JMSXGroupID.
-// Other brokers keep a group with one consumer, and a queue does not. So a node warns once for each
-// queue whose consumers compete.
+// NoteGroup is called when a message with a group ID, such as JMSXGroupID, is delivered. Unlike
+// other brokers, Polylog does not pin a message group to one consumer. Each node therefore warns
+// once per queue that has competing consumers.
 func (q *Queue) NoteGroup() {
 	reported := &q.v.states.of(q.Topic()).groupsReported
 	if !reported.Load() && !q.rules().singleActive && q.Consumers() > 1 && !reported.Swap(true) {

@@ -6,7 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// ConsumerDescription is a consumer as an operator sees it.
+// ConsumerDescription describes a consumer for the management API.
 type ConsumerDescription struct {
 	Exclusive bool
 	// On a queue with a single active consumer, one of these is set. The first in line counts as
@@ -20,7 +20,7 @@ type ConsumerDescription struct {
 func (c *Consumer) Describe() ConsumerDescription {
 	d := ConsumerDescription{Exclusive: c.reg.exclusive, Timeout: c.timeout, Arguments: c.sub.Arguments}
 	if c.streamer == nil && c.q.rules().singleActive {
-		active, first := c.q.line()
+		active, first := c.q.activeAndNext()
 		d.SingleActive = active.key == c.reg.key || active.key == "" && first.key == c.reg.key
 		d.Waiting = !d.SingleActive
 	}

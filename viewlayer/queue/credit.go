@@ -15,7 +15,8 @@ import (
 // Credit is how many more messages consumers would accept. Nodes exchange it as JSON.
 type Credit struct {
 	Messages int64
-	// Seat is set for a consumer that the log deals to. Its node has seen Dealt such messages.
+	// Seat is set if the log dispatches directly to the consumer. Dealt is the number of those
+	// messages that the consumer's node has received.
 	Seat  []byte `json:",omitempty"`
 	Dealt int64  `json:",omitempty"`
 }
@@ -55,7 +56,8 @@ func (v *View) Credit(ctx context.Context, id topic.ID) ([]Credit, error) {
 	return q.localCredit(), nil
 }
 
-// localCredit sums up the consumers without a seat in the first entry. The taking lock is held.
+// localCredit returns one entry with the total credit of the consumers without a seat, followed by
+// one entry per seated consumer with credit. The caller holds the taking lock.
 func (q *Queue) localCredit() []Credit {
 	all, consumers := make([]Credit, 1), q.localConsumers()
 	for _, c := range consumers[:countAtLeast(consumers, 0)] {

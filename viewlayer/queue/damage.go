@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// damageGrace is how long consumers may take to settle the messages before damage that the log
-// cannot heal. Those messages would otherwise be requeued and delivered again for ever.
+// damageGrace is how long consumers get to settle earlier messages before an unrepairable record
+// cancels them. Without it, those messages would be requeued and redelivered forever.
 const damageGrace = 5 * time.Second
 
 // FailingSink is a Sink that can tell its client why deliveries have stopped.
@@ -21,8 +21,8 @@ type FailingSink interface {
 
 func isDamage(err error) bool { return errors.As(err, new(*logstore.CorruptError)) }
 
-// reportDamage tells the consumers if a dispatch has failed on damage. retries counts the failed
-// dispatches before it, which are fullRetry apart.
+// reportDamage notifies the consumers if a dispatch failed on a corrupt record. retries is the
+// number of earlier failed attempts, which are fullRetry apart.
 func (q *Queue) reportDamage(err error, retries int) {
 	if !isDamage(err) || q.out.Load() > 0 && time.Duration(retries)*fullRetry < damageGrace {
 		return

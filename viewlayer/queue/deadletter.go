@@ -16,10 +16,10 @@ import (
 // delivery limit. The transaction that removes it also appends its dead letters, so after any crash
 // the message is in its queue or in the targets (docs/decisions/0033-dead-letters.md).
 
-// deadLettering is what a queue's rules say about its dead letters.
+// deadLettering is a queue's dead-letter configuration.
 type deadLettering struct {
 	exchange    []byte // nil: messages that die are dropped
-	routingKey  []byte // nil: they keep their own
+	routingKey  []byte // nil: keep the original routing key
 	atLeastOnce bool   // letters that cannot be delivered are parked, see deadletter_parked.go
 
 	dropsUndelivered bool // see undelivered.go
@@ -51,7 +51,7 @@ func (v *View) ReusesKeys(t *topic.Topic) bool {
 type deaths struct {
 	runs   []deathRun
 	writer *deadLetterWriter // nil until a message needs a dead letter
-	// whole says that the transaction is a client's, which cannot leave messages to the next one.
+	// whole is set for a client's transaction, which must not be split into several.
 	whole  bool
 	memory *budget.Reservation // for reading the messages; see finder.memory
 
@@ -70,12 +70,13 @@ type deathRun struct {
 // transaction never gets it.
 var errNoRoom = errors.New("the transaction has no room for more dead letters")
 
-// add notes the death of a message that has been read, and writes its dead letter.
+// add records that a message died, and writes its dead letter.
 func (d *deaths) add(ctx context.Context, q *Queue, part int, it *item, reason message.Reason) error {
 	return d.addBy(ctx, &q.rules().letters, q, part, it, reason)
 }
 
-// addBy is add under rules that the caller has loaded. The message is nil if no copy of it is due.
+// addBy is like add, but uses the given configuration. The item may be nil if no dead letter or
+// kept copy is needed.
 func (d *deaths) addBy(ctx context.Context, letters *deadLettering, q *Queue, part int, it *item, reason message.Reason) (err error) {
 	if d.writer != nil && !d.whole && d.writer.letters.Bytes() > moveBytes {
 		return errNoRoom
@@ -120,7 +121,7 @@ func (d *deaths) note(q *Queue, reason message.Reason, f fate) {
 	d.runs[len(d.runs)-1].n++
 }
 
-// addHeld is add for a message of a claim. It reads the message only if a copy is due.
+// addHeld is like add for a claimed message. It reads the message only if it must be copied.
 func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason message.Reason) error {
 	q, letters := c.q, &c.q.rules().letters
 	if letters.exchange == nil && (reason != message.DeliveryLimit || !q.keepsAtLimit()) {
@@ -128,7 +129,7 @@ func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason mes
 	}
 	it, err := d.open(q.v).finder.find(q.v.store, c.shard, offset)
 	if partition.IsCold(err) && len(d.runs) > 0 && !d.whole {
-		return errNoRoom // the letters before it go, and need not stay in the cache
+		return errNoRoom // commit the earlier letters now, so they need not stay cached
 	}
 	if err != nil && !isDeleted(q.goneOr(err)) {
 		return fmt.Errorf("reading queue '%s' for a dead letter: %w", q.t.Name, err)
@@ -148,8 +149,8 @@ func (d *deaths) open(v *View) *deadLetterWriter {
 	return d.writer
 }
 
-// conditions returns the conditions for storing the dead letters. It precedes appendOps. If one of
-// them fails, the caller collects the deaths again.
+// conditions returns the conditions for storing the dead letters. Call it before appendOps. If a
+// condition fails, the caller collects the deaths again.
 func (d *deaths) conditions(ctx context.Context) ([]logstore.Condition, error) {
 	if d.writer == nil {
 		return nil, nil
@@ -212,7 +213,7 @@ func (d *deaths) reset() {
 	d.runs, d.writer, d.annotations = d.runs[:0], nil, message.Table{}
 }
 
-// planRejects collects the deaths of the rejected messages among those touched in a claim.
+// planRejects collects the dead letters for the messages of a claim that this settlement rejects.
 func (h *Holder) planRejects(ctx context.Context, end *claimEnd, how *settlement) error {
 	c := end.c
 	for k, i := range c.touched {

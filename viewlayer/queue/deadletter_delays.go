@@ -9,16 +9,18 @@ import (
 )
 
 // Celery, Laravel, Symfony and many applications delay a job by letting it expire in a queue that
-// nobody consumes, whose dead letters go to the work queue. Such a job has an x-death, and has not
-// failed. No argument marks a delay queue, so this file judges by how the two queues are used.
+// nobody consumes, whose dead letters go to the work queue. Such a job has an x-death, although it
+// has not failed. No argument marks a delay queue, so this file infers it from how the two queues
+// are used.
 
-// delayName matches what frameworks and their users call such queues.
+// delayName matches common names of delay queues.
 var delayName = regexp.MustCompile(`(?i:delay|retry|retries)|(^|[^aA])(?i:wait)`)
 
-// failureName matches what users call a queue for dead letters.
+// failureName matches common names of dead-letter queues.
 var failureName = regexp.MustCompile(`(?i)(^|[^a-z])(dead|dl[qx]|errors?|fail(ed|ures?)|expired|poison|parking|morgue)([^a-z]|$)|(?i:deadletter)|[a-z](?-i:DL[QX]|Dl[qx])`)
 
-// lettersOnlyName matches names that cannot mean a kind of job, as "failed-payments" can.
+// lettersOnlyName matches names that can only mean a dead-letter queue. By contrast,
+// "failed-payments" could be a work queue.
 var lettersOnlyName = regexp.MustCompile(`(?i)dlq|dead.?letter`)
 
 // hasHadWorkers reports whether a queue has ever had a consumer, or a client has settled its
@@ -29,10 +31,10 @@ func (d *deadLetters) hasHadWorkers(t *topic.Topic) bool {
 	return d.v.hasHadConsumer(t) || t.MovedTo != "" || n[topic.Acknowledged]+n[topic.GotNoAck] > 0 && !delayName.MatchString(t.Name)
 }
 
-// isGivenUp reports whether a client must have put a job of a delay queue into a queue for dead
-// letters, as a worker does after its last try. Some applications deliver their delayed jobs to a
-// queue of such a name, so the delay queue must have no way there.
-func (d *deadLetters) isGivenUp(origin, in *topic.Topic) bool {
+// wasMovedByWorker reports whether a client must have moved a job from the delay queue origin to
+// the dead-letter queue in, as workers do after the last retry. Some applications give their work
+// queue such a name, so it also requires that origin cannot dead-letter to that queue.
+func (d *deadLetters) wasMovedByWorker(origin, in *topic.Topic) bool {
 	if !lettersOnlyName.MatchString(in.Name) || !origin.IsQueue() {
 		return false
 	}
@@ -55,10 +57,10 @@ func (v *View) IsDelayQueue(t *topic.Topic) bool {
 	return err == nil && r.letters.exchange != nil && (r.ttl != never || delayName.MatchString(t.Name))
 }
 
-// HasOnlyWaited reports whether a dead letter in a queue may be a job that is still to be done: it
-// is on its way to another try, or its last death was the end of a delay. Failures get dropped, so
-// an expiry counts as one only on evidence: the origin has had a consumer, or the message lies in a
-// queue that is named for failures and that nobody works on.
+// HasOnlyWaited reports whether a dead letter may be a pending job rather than a failure: it is in
+// a retry loop, or it last expired from a delay queue. Callers drop failures, so an expired message
+// counts as failed only with evidence. Either its origin has had a consumer, or it is in an
+// unconsumed queue whose name suggests failures.
 func (v *View) HasOnlyWaited(in *topic.Topic, death *message.DeathSummary) bool {
 	if death == nil || in.Undelivered {
 		return false
@@ -70,12 +72,12 @@ func (v *View) HasOnlyWaited(in *topic.Topic, death *message.DeathSummary) bool 
 	if death.Reason != message.Expired.String() {
 		return false
 	}
-	// A delay queue with x-expires is soon deleted. An operator may have drained one with a consumer.
+	// The origin may be gone because of x-expires, or an operator may have consumed from it.
 	origin, err := v.topics.Find(in.Namespace, death.Queue)
 	if err == nil && (v.hasHadConsumer(origin) || origin.MovedTo != "") {
 		return isNamedDelay && !isForFailures
 	}
-	if !isForFailures || isNamedDelay && (err != nil || !v.letters.isGivenUp(origin, in)) {
+	if !isForFailures || isNamedDelay && (err != nil || !v.letters.wasMovedByWorker(origin, in)) {
 		return true
 	}
 	if countsPolls(in) || v.hasPolledKey(in.ID) || v.letters.hasHadWorkers(in) || v.IsDelayQueue(in) {
@@ -85,14 +87,14 @@ func (v *View) HasOnlyWaited(in *topic.Topic, death *message.DeathSummary) bool 
 	return isRead || err != nil
 }
 
-// DropFailed is DropLetters, but spares the messages of HasOnlyWaited, unless the caller names
-// their origin or position.
+// DropFailed is like DropLetters, but keeps messages for which HasOnlyWaited is true, unless the
+// caller selects them by origin or position.
 func (q *Queue) DropFailed(ctx context.Context, which Letters) (int64, error) {
 	if which.Origin != "" || which.At != nil || q.t.Undelivered {
 		return q.DropLetters(ctx, which)
 	}
 	var converter message.Converter
-	var judged message.DeathSummary // most letters have the origin and the reason of the one before
+	var judged message.DeathSummary // cached, because consecutive letters usually share origin and reason
 	var waited bool
 	hasFailed := func(it *item) bool {
 		var letter message.Delivered

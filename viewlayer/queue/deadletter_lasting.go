@@ -20,12 +20,13 @@ func DeadLettersOf(t *topic.Topic) (exchange, routingKey []byte) {
 	return r.letters.exchange, r.letters.routingKey
 }
 
-// NoteReliance is Catalog.NoteReliance for the queue's topic.
+// NoteReliance calls topic.Catalog.NoteReliance for the queue's topic.
 func (q *Queue) NoteReliance(r topic.Reliance) { q.v.topics.NoteReliance(q.Topic(), r) }
 
-// spareTargets returns the transient queues that go with their node. It makes those lasting
-// that get the dead letters of a queue whose readers cannot declare them.
-func (d *deadLetters) spareTargets(ctx context.Context, transient []*topic.Topic) ([]*topic.Topic, error) {
+// keepLetterTargets returns the transient queues that may be deleted with their node. It excludes
+// dead-letter targets that the source queue's readers cannot redeclare, and makes them lasting
+// queues.
+func (d *deadLetters) keepLetterTargets(ctx context.Context, transient []*topic.Topic) ([]*topic.Topic, error) {
 	named := slices.DeleteFunc(slices.Clone(transient), func(t *topic.Topic) bool { return t.Hidden })
 	targets, err := d.v.router.AwaitingLetters(named)
 	if err != nil {

@@ -14,13 +14,14 @@ import (
 
 const (
 	parkedPrefix = "parked/"
-	// The pause between two tries is parkedPause ms, and one more for each parkedPerMilli letters
-	// that stayed. That bounds the share of a processor that undeliverable letters take.
+	// Retries are parkedPause ms apart, plus 1 ms per parkedPerMilli letters that are still parked.
+	// This bounds the CPU time spent on undeliverable letters.
 	parkedPause    = 1000
 	parkedPerMilli = 10
 )
 
-// creatingParked returns the operation that creates the shard, if the queue needs one.
+// creatingParked returns the operation that creates the shard for parked messages, if the queue
+// needs one.
 func (d *deadLetters) creatingParked(t *topic.Topic) []logstore.Op {
 	if r, err := rulesOf(t, d.v.requeue); err != nil || !r.letters.atLeastOnce {
 		return nil

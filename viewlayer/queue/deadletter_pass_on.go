@@ -12,31 +12,31 @@ import (
 // exchange, as it does with a message that a client publishes. That happens in the transaction in
 // which the message has first died.
 
-// refusals is what a writer knows about the letters that full queues have passed on.
+// refusals tracks the dead letters that full target queues have dead-lettered again.
 type refusals struct {
 	deaths []deathRun // to be counted when the transaction has succeeded
 
-	// These concern the message that is being sent.
+	// The counts of letters and deaths before the current message.
 	lettersBefore, deathsBefore int
-	// passers pass the message on only once, because full queues that lead to each other would
-	// otherwise do so on every path.
-	passers map[topic.ID]bool
+	// forwarders holds the queues that have already forwarded the current message. Each does so only
+	// once, or full queues that dead-letter to each other would duplicate it on every path.
+	forwarders map[topic.ID]bool
 }
 
 func (r *refusals) begin(letters int) {
 	r.lettersBefore, r.deathsBefore = letters, len(r.deaths)
-	clear(r.passers)
+	clear(r.forwarders)
 }
 
 // undo forgets the deaths of a message that was not sent after all.
 func (r *refusals) undo() { r.deaths = r.deaths[:r.deathsBefore] }
 
-// missTargets handles the full targets of the letter in p.route, and returns the letter's fate.
-// sent says that other targets have the letter. It is kept once for each target that does not pass
-// it on. Each such copy is counted for its target, except one that stands for the fate of the whole
-// letter.
-func (p *deadLetterWriter) missTargets(ctx context.Context, from *Queue, full []*topic.Topic, sent bool) (fate, error) {
-	var passers []*Queue
+// handleFullTargets handles the full target queues of the dead letter in p.route, and returns its
+// fate. sent means that other targets accepted it. Each full target either dead-letters it again or
+// causes a copy to be kept in __undelivered. Kept copies count for their targets, except one whose
+// fate is returned.
+func (p *deadLetterWriter) handleFullTargets(ctx context.Context, from *Queue, full []*topic.Topic, sent bool) (fate, error) {
+	var forwarders []*Queue
 	var missed []deathRun
 	for _, t := range full {
 		q, err := p.v.queue(t)
@@ -44,19 +44,19 @@ func (p *deadLetterWriter) missTargets(ctx context.Context, from *Queue, full []
 			return 0, err
 		}
 		if q.rules().passesRefusedOn() {
-			passers = append(passers, q)
+			forwarders = append(forwarders, q)
 			continue
 		}
 		k := keptFrom(from, keptTargetFull, t.Name, fateTargetFull)
 		k.dropped = k.dropped || q.rules().letters.dropsUndelivered
-		f, err := p.unlessBegun(p.keep(ctx, k, &p.route.Message))
+		f, err := p.finalIfPartial(p.keep(ctx, k, &p.route.Message))
 		if err != nil {
 			return 0, err
 		}
 		missed = append(missed, deathRun{q, message.MaxLength, f, 1})
 	}
-	passed, err := p.passOn(ctx, passers)
-	f := fateCycle // all targets have passed the message on before
+	passed, err := p.passOn(ctx, forwarders)
+	f := fateCycle // every target has already forwarded this message
 	if sent || passed {
 		f = fateSent
 	} else if len(missed) > 0 {
@@ -66,22 +66,22 @@ func (p *deadLetterWriter) missTargets(ctx context.Context, from *Queue, full []
 	return f, err
 }
 
-// unlessBegun is orTooLarge if the transaction has another letter of the message already. The
-// message cannot be left to the next transaction then.
-func (p *deadLetterWriter) unlessBegun(f fate, err error) (fate, error) {
+// finalIfPartial turns errNoRoom into fateTooLarge if the transaction already has a dead letter for
+// this message, because the message can then no longer be deferred to the next transaction.
+func (p *deadLetterWriter) finalIfPartial(f fate, err error) (fate, error) {
 	if p.letters.Len() > p.refusals.lettersBefore {
 		return orTooLarge(f, err)
 	}
 	return f, err
 }
 
-// passOn adds the dead letters that full targets make of the letter in p.route, and reports whether
-// any target makes one. What becomes of such a letter is counted for that target.
+// passOn dead-letters the message in p.route again on behalf of each full target, and counts the
+// outcome for that target. It reports whether any target did so.
 func (p *deadLetterWriter) passOn(ctx context.Context, full []*Queue) (passed bool, err error) {
 	r, refused := &p.refusals, (*item)(nil)
 	for _, q := range full {
 		t, rules := q.t, q.rules()
-		if r.passers[t.ID] {
+		if r.forwarders[t.ID] {
 			continue
 		}
 		if refused == nil {
@@ -89,13 +89,13 @@ func (p *deadLetterWriter) passOn(ctx context.Context, full []*Queue) (passed bo
 				return false, nil
 			}
 		}
-		if r.passers == nil {
-			r.passers = map[topic.ID]bool{}
+		if r.forwarders == nil {
+			r.forwarders = map[topic.ID]bool{}
 		}
-		r.passers[t.ID], passed = true, true
+		r.forwarders[t.ID], passed = true, true
 		f := fateTooLarge
 		if p.write(&rules.letters, q, 0, refused, message.MaxLength) {
-			f, err = p.unlessBegun(p.deliver(ctx, q, false))
+			f, err = p.finalIfPartial(p.deliver(ctx, q, false))
 		}
 		if err != nil {
 			return false, err
@@ -105,8 +105,8 @@ func (p *deadLetterWriter) passOn(ctx context.Context, full []*Queue) (passed bo
 	return passed, nil
 }
 
-// asItem returns a letter as its target would have stored it, or nil if none could. The item shares
-// only the body with the letter.
+// asItem converts a dead letter to its stored form, or returns nil if that fails. Only the body is
+// shared with the argument.
 func asItem(letter *message.Published, now int64) *item {
 	head, b := *letter, record.NewBuilder()
 	head.Body = nil

@@ -11,17 +11,17 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Redriven counts the messages that a redrive has moved, and by cause those that it has left.
+// Redriven counts the messages that a redrive moved, and those that it skipped for each reason.
 type Redriven struct {
 	Moved       int64 `json:"moved"`
 	NoOrigin    int64 `json:"no_origin"`    // x-death names no other queue
-	OtherOrigin int64 `json:"other_origin"` // the caller has asked for another origin or reason
+	OtherOrigin int64 `json:"other_origin"` // excluded by the origin or reason filter
 	OriginGone  int64 `json:"origin_gone"`
 	OriginFull  int64 `json:"origin_full"`
 	Invalid     int64 `json:"invalid,omitempty"` // they do not fit the schema of their origin
 }
 
-// Letters chooses among the ready dead letters of a queue.
+// Letters is a filter for the ready dead letters of a queue.
 type Letters struct {
 	Origin, Reason string    // of the last death; empty: any
 	At             *Position // nil: anywhere
@@ -32,34 +32,34 @@ type Letters struct {
 type redrive struct {
 	Redriven
 	Letters
-	drops bool // the letters go nowhere
+	drops bool // drop the letters instead of moving them
 	// chosen, if set, chooses the messages that are dropped, whether or not they are dead letters.
 	chosen func(*item) bool
-	below  int64        // the offset at which it ends; 0: the end of the queue
-	why    topic.Reason // for which the messages end
+	below  int64        // stop at this offset; 0: at the end of the queue
+	why    topic.Reason // reported in the metrics, together with how
 	how    topic.EndOutcome
 
 	part int
-	left logstore.Range // the offsets of the partition that are still to be looked at
+	left logstore.Range // the partition's remaining offsets
 
 	targets map[topic.ID]*topic.Topic // of the current step
 }
 
 // Redrive moves up to limit ready dead letters to the tails of the queues in which they died last.
 // Unless origin is empty, it moves only the letters from that queue. It leaves out letters that
-// arrive after its start, so it ends even if they all die again. After an error, the counts are
-// those of the steps that are known to be done.
+// arrive after its start, so it ends even if they all die again. After an error, the counts cover
+// the transactions known to have committed.
 func (q *Queue) Redrive(ctx context.Context, origin string, limit int64) (Redriven, error) {
 	return q.RedriveLetters(ctx, Letters{Origin: origin, Limit: limit})
 }
 
-// RedriveLetters is Redrive with a finer choice. The error is an *ArgumentError if no ready message
-// is at the chosen position.
+// RedriveLetters is like Redrive, with more filters. The error is an *ArgumentError if no ready
+// message is at the chosen position.
 func (q *Queue) RedriveLetters(ctx context.Context, which Letters) (Redriven, error) {
 	return redrive{Letters: which, why: topic.EndRedriven, how: topic.Handled}.run(ctx, q, "redrive")
 }
 
-// DropLetters removes the letters that RedriveLetters would look at, and returns their number.
+// DropLetters deletes the dead letters that match a filter, and returns their number.
 func (q *Queue) DropLetters(ctx context.Context, which Letters) (int64, error) {
 	done, err := redrive{Letters: which, drops: true, why: topic.EndRemoved, how: topic.Dropped}.run(ctx, q, "drop")
 	return done.Moved, err
@@ -101,7 +101,7 @@ func (r redrive) run(ctx context.Context, q *Queue, operation string) (Redriven,
 	return r.Redriven, q.v.awaitReadable(ctx)
 }
 
-// step looks at a bounded number of messages, and moves those that can go in one transaction.
+// step examines a bounded number of messages, and moves the eligible ones in one transaction.
 func (r *redrive) step(ctx context.Context, q *Queue) error {
 	q, err := q.lock(ctx)
 	if err != nil {
@@ -158,7 +158,8 @@ func (r *redrive) gather(ctx context.Context, q *Queue, p *deadLetterWriter) (wi
 	return w, err
 }
 
-// judge adds a message to the writer if it goes somewhere, and returns the counter of its outcome.
+// judge decides what to do with a message, and adds it to the writer if it is to be moved. It
+// returns the counter to increment.
 func (r *redrive) judge(ctx context.Context, q *Queue, p *deadLetterWriter, it *item) (*int64, error) {
 	switch {
 	case r.chosen != nil && r.chosen(it):
@@ -166,7 +167,7 @@ func (r *redrive) judge(ctx context.Context, q *Queue, p *deadLetterWriter, it *
 	case r.chosen != nil:
 		return &r.OtherOrigin, nil
 	case q.t.Undelivered:
-		return r.offerAgain(ctx, q, p, it)
+		return r.redriveUndelivered(ctx, q, p, it)
 	}
 	var letter message.Delivered
 	p.converter.KeepSections = true
@@ -176,7 +177,8 @@ func (r *redrive) judge(ctx context.Context, q *Queue, p *deadLetterWriter, it *
 	return r.sendBack(ctx, q, p, &letter)
 }
 
-// sendBack adds a letter to the writer if it can go back, and returns the counter of its outcome.
+// sendBack adds a dead letter for its origin queue, if possible. It returns the counter to
+// increment.
 func (r *redrive) sendBack(ctx context.Context, q *Queue, p *deadLetterWriter, letter *message.Delivered) (*int64, error) {
 	death, isLetter := message.LastDeath(letter)
 	name, revived, ok := message.Revive(letter)
@@ -191,7 +193,7 @@ func (r *redrive) sendBack(ctx context.Context, q *Queue, p *deadLetterWriter, l
 	return r.sendTo(ctx, q, p, name, &revived)
 }
 
-// sendTo adds a message for the queue of a name, and returns the counter of its outcome.
+// sendTo adds a message for the named queue, and returns the counter to increment.
 func (r *redrive) sendTo(ctx context.Context, q *Queue, p *deadLetterWriter, name string, m *message.Published) (*int64, error) {
 	t, err := q.v.topics.Find(q.t.Namespace, name)
 	if isUnknown(err) || err == nil && t.IsReadOnly() {
@@ -203,7 +205,7 @@ func (r *redrive) sendTo(ctx context.Context, q *Queue, p *deadLetterWriter, nam
 	return r.addFor(ctx, p, []*topic.Topic{t}, m)
 }
 
-// addFor adds a message for all of some queues or for none, and returns the counter of its outcome.
+// addFor adds a message for all the given queues or for none, and returns the counter to increment.
 func (r *redrive) addFor(ctx context.Context, p *deadLetterWriter, to []*topic.Topic, m *message.Published) (_ *int64, err error) {
 	for _, t := range to {
 		// A drop-head queue counts as full too: the letters would push other messages out.

@@ -11,15 +11,16 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A full disk refuses a settlement that copies much data, to dead-letter queues or to the tail. The
-// messages that need a copy then stall: they stay claimed, even after their holder is closed, and
-// the sweep settles them once the disk has room. The holder's other settlements go on and make that
-// room. Only memory knows of a stalled settlement, so a restart requeues its messages.
-// A message that must be copied stalls in the same way while it is cold, and only the
-// messages of its own queue wait with it.
+// Dead-lettering and requeuing at the tail copy a message, which can fail on a full disk. Such
+// messages stall: they stay claimed, even after their holder is closed, and the sweep settles them
+// once there is space. The holder's other settlements continue, and free that space. Stalled
+// settlements are kept only in memory, so a restart requeues their messages.
+//
+// A message also stalls while it is downloaded from the bucket to be copied. That only delays
+// messages of the same queue.
 
-// stalledMax bounds the stalled messages of a holder. Beyond it, a settlement passes the others or
-// gets the store's error.
+// stalledMax bounds the stalled messages of a holder. Beyond it, a settlement overtakes the stalled
+// ones or fails with the store's error.
 const stalledMax = 64 << 10
 
 // stalls are the settlements of one holder that wait for room. The acting lock guards them.
@@ -34,17 +35,17 @@ type stall struct {
 	how    settlement
 }
 
-// weight is what the stall counts towards stalledMax. Annotations count by their memory.
+// weight returns the stall's size for stalledMax: its messages, plus the memory of its annotations.
 func (s *stall) weight() int {
 	const leaseBytes = 16
 	return len(s.leases) + len(s.how.annotations.Bytes())/leaseBytes
 }
 
 // stalledRejects counts the rejected messages that stall on this node, by queue. Their consumers
-// take them for dead letters, so if-empty and auto-delete must not destroy them. Those ask
-// View.countStalled, which knows of the other nodes too.
+// assume that they were dead-lettered, so if-empty and auto-delete must not delete them.
+// View.countStalled includes the other nodes.
 type stalledRejects struct {
-	storing commitLock // is held while the counts become keys
+	storing commitLock // held while the counts are written to the log
 
 	mu     sync.Mutex
 	counts map[topic.ID]int64
@@ -89,7 +90,7 @@ func (how *settlement) copies(h *Holder, q *Queue, m *held) bool {
 }
 
 // stall takes the messages that need a copy out of the current settlement, and reports whether
-// there were any. The acting lock is held.
+// there were any. The caller holds the acting lock.
 func (h *Holder) stall(ctx context.Context, claims []*claim, how *settlement, cause error) bool {
 	if !h.mayStall(how) {
 		return false
@@ -107,7 +108,7 @@ func (h *Holder) stall(ctx context.Context, claims []*claim, how *settlement, ca
 	}
 	if isFirst {
 		h.stalls.cold = map[*Queue]bool{}
-		if isDiskFull(cause) { // the store logs a failing bucket
+		if isDiskFull(cause) { // the store already logs bucket failures
 			h.v.log.Warnf("dead letters or requeued messages of '%s' wait for room on the disk", h.name)
 		}
 		h.v.later(h.resume)
@@ -120,8 +121,8 @@ func (h *Holder) stall(ctx context.Context, claims []*claim, how *settlement, ca
 	return true
 }
 
-// stallBehindCold is stall for the dead letters that would overtake an earlier one of their queue.
-// A requeue does not wait, because other consumers could work on its messages.
+// stallBehindCold stalls dead letters that would overtake one of the same queue that awaits a
+// download. A requeue does not wait, because other consumers could work on its messages.
 func (h *Holder) stallBehindCold(ctx context.Context, claims []*claim, how *settlement) bool {
 	return len(h.stalls.cold) > 0 && how.discard && h.mayStall(how) && h.stallCopies(ctx, claims, how, h.stalls.cold)
 }
@@ -152,7 +153,8 @@ func (h *Holder) stallCopies(ctx context.Context, claims []*claim, how *settleme
 	return true
 }
 
-// resume repeats the stalled settlements, those of one queue in their order. The sweep calls it.
+// resume retries the stalled settlements, preserving their order within each queue. The sweep calls
+// it.
 func (h *Holder) resume(ctx context.Context) (done bool, err error) {
 	if err := h.acting.lock(ctx, h.v); err != nil {
 		return false, err

@@ -65,7 +65,7 @@ func (v *View) storeStalls(ctx context.Context) error {
 }
 
 // stalls removes the keys of dead epochs, whose rejected messages are requeued by now.
-func (r *reaping) stalls(ctx context.Context) error {
+func (r *reaper) stalls(ctx context.Context) error {
 	var ops []logstore.Op
 	r.v.eachStalledKey(func(key string, id topic.ID, o origin) {
 		if !r.dead(o) {
@@ -73,7 +73,7 @@ func (r *reaping) stalls(ctx context.Context) error {
 		}
 		ops = append(ops, logstore.Remove(key))
 		if t, err := r.v.topics.FindID(id); err == nil {
-			r.v.log.Warnf("rejected messages of queue '%s' in vhost '%s' are requeued, because node %s has stopped while their dead letters waited",
+			r.v.log.Warnf("rejected messages of queue '%s' in vhost '%s' are requeued, because node %s stopped before it could dead-letter them",
 				t.Name, t.Namespace, o.node)
 		}
 	})
@@ -84,7 +84,7 @@ func (v *View) changeStalledKeys(ctx context.Context, ops []logstore.Op) error {
 	const atOnce = 64 // a full disk accepts only small transactions
 	for some := range slices.Chunk(ops, atOnce) {
 		if _, err := v.store.Commit(ctx, logstore.Txn{Do: some, Wait: logstore.Relaxed, MakesRoom: true}); err != nil {
-			return fmt.Errorf("noting the queues whose dead letters wait: %w", err)
+			return fmt.Errorf("recording which queues have stalled dead letters: %w", err)
 		}
 	}
 	return nil

@@ -122,7 +122,7 @@ func (v *View) RemoveAbandoned(ctx context.Context, d topic.Defaults, groups Rea
 	}
 	return logstore.TryInParallel(v.spawn, deletedAtOnce, len(topics), func(i int) error {
 		t := topics[i]
-		u := v.takersOf(t)
+		u := v.consumersOf(t)
 		still, abandoned := v.topics.IsAbandoned(t, d)
 		if !abandoned || read[t.ID] || u.some() || u.shares || v.router.IsBound(t) {
 			return nil
@@ -131,7 +131,7 @@ func (v *View) RemoveAbandoned(ctx context.Context, d topic.Defaults, groups Rea
 		if v.unreadOffline != nil {
 			report = v.unreadOffline(t)
 		}
-		err := v.deleteTopic(ctx, t, append(still, u.noneCame...)...)
+		err := v.deleteTopic(ctx, t, append(still, u.noArrivals...)...)
 		if err == nil {
 			report()
 		} else if !errors.Is(err, logstore.ErrConflict) {

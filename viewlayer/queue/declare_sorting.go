@@ -64,7 +64,7 @@ func (v *View) planSorting(ctx context.Context, t *topic.Topic, s *topic.Spec, h
 		return "", err
 	}
 	unfetched, fetched := v.topics.WasFetched(t)
-	u, taken := v.takersOf(t), slices.ContainsFunc(cursors, func(c cursor) bool { return c.raw != nil })
+	u, taken := v.consumersOf(t), slices.ContainsFunc(cursors, func(c cursor) bool { return c.raw != nil })
 	switch {
 	case hasReaders || fetched || taken || u.some() || u.shares || v.hasSubscribers(t):
 		return wasRead, nil
@@ -75,7 +75,7 @@ func (v *View) planSorting(ctx context.Context, t *topic.Topic, s *topic.Spec, h
 	}
 	p := v.readPause(ofTopic(pausePrefix, t.ID))
 	pausing := v.changePause(p, p.reasons()|pausedForSorting)
-	s.With.If, s.With.Do = slices.Concat(s.With.If, pausing.If, u.noneCame), slices.Concat(s.With.Do, pausing.Do)
+	s.With.If, s.With.Do = slices.Concat(s.With.If, pausing.If, u.noArrivals), slices.Concat(s.With.Do, pausing.Do)
 	s.With.If = append(s.With.If, unfetched)
 	for _, c := range cursors {
 		s.With.If = append(s.With.If, c.unchanged())

@@ -14,7 +14,7 @@ import (
 
 const (
 	argDedup = "x-message-deduplication"
-	// These two have a meaning only beside argDedup: the first release stored them with any value.
+	// These two are parsed only if argDedup is set, because the first release stored any value.
 	argCacheTTL  = "x-cache-ttl"
 	argCacheSize = "x-cache-size"
 
@@ -39,13 +39,13 @@ func readDedup(a *arguments, name string, r *rules) {
 
 func isCacheArgument(name string) bool { return name == argCacheTTL || name == argCacheSize }
 
-// cacheSize returns how many ids the queue remembers. It is no part of the rules, so that a stored
+// cacheSize returns how many ids the queue remembers. It is not part of the rules, so that a stored
 // queue with an invalid size still opens.
 func (a *arguments) cacheSize() int {
 	if n, ok := a.number(argCacheSize, 1, math.MaxInt32); ok {
 		return int(n)
 	}
-	return math.MaxInt // any default would let duplicates into a queue that is fast enough
+	return math.MaxInt // any default size would let duplicates into a busy queue
 }
 
 // CheckIDs implements exchange.Gate.
@@ -55,7 +55,8 @@ func (v *View) CheckIDs() *dedup.Check {
 	return c
 }
 
-// settledSoFar returns a function that finds out once for each queue what it has settled.
+// settledSoFar returns a function that reports whether a message is settled. It caches each queue's
+// backlog.
 func (v *View) settledSoFar() dedup.Settled {
 	var known map[topic.ID][]partitionBacklog
 	return func(ctx context.Context, id topic.ID, sh logstore.Shard, offset int64) (bool, error) {

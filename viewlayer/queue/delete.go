@@ -13,17 +13,18 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// arrivalsMax is how often new records may overtake a deletion with if-empty before it is refused.
-// A dealt message is never ready, so a steady flow would otherwise keep it trying for ever.
+// arrivalsMax is how often an if-empty deletion may conflict with new messages before it fails.
+// Messages dispatched on arrival never count as ready, so steady traffic would otherwise cause
+// endless retries.
 const arrivalsMax = 3
 
-// Delete deletes a queue and returns how many messages waited in it; a queue that is not there is
-// no error. The error matches *InUseError or *NotEmptyError if the queue should be deleted only
-// when unused or empty, and is not. Others are a *LockedError, an *InternalError or the store's.
+// Delete deletes a queue and returns its number of waiting messages. A missing queue is not an
+// error. If ifUnused or ifEmpty is not satisfied, the error matches *InUseError or *NotEmptyError.
+// Other errors are a *LockedError, an *InternalError or the store's.
 func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnused, ifEmpty bool) (_ int64, err error) {
 	defer audit.OnError(ctx, "queue.delete", namespace, name, &err)
 	for arrivals := 0; ; {
-		if ifUnused || ifEmpty { // what other nodes have confirmed counts
+		if ifUnused || ifEmpty { // include changes confirmed by other nodes
 			if err := v.awaitLatest(ctx); err != nil {
 				return 0, err
 			}
@@ -36,7 +37,7 @@ func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnus
 			return 0, err
 		}
 		if arrivals == arrivalsMax {
-			return 0, because(&NotEmptyError{q.t.Namespace, q.t.Name}, "messages keep arriving")
+			return 0, withReason(&NotEmptyError{q.t.Namespace, q.t.Name}, "messages keep arriving")
 		}
 		ends := q.ends()
 		ready, err := q.delete(ctx, ifUnused, ifEmpty)
@@ -52,8 +53,7 @@ func (v *View) Delete(ctx context.Context, namespace, name, owner string, ifUnus
 	}
 }
 
-// DeleteUnused is View.Delete with ifUnused for this very queue, and not for a later one of its
-// name.
+// DeleteUnused is like View.Delete with ifUnused, but never deletes a newer queue of the same name.
 func (q *Queue) DeleteUnused(ctx context.Context) error {
 	for {
 		if err := q.v.awaitLatest(ctx); err != nil {
@@ -67,7 +67,8 @@ func (q *Queue) DeleteUnused(ctx context.Context) error {
 	}
 }
 
-// delete returns a conflict if a user or a message has come since it looked.
+// delete makes one attempt. It returns a conflict if a consumer or message arrives after its
+// checks.
 func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64, err error) {
 	q.v.trimBeforeDeletion(ctx, q.t)
 	if err := q.settleAutoAcks(ctx); err != nil {
@@ -80,9 +81,9 @@ func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64
 			return 0, err
 		}
 		if u.some() {
-			return 0, because(&InUseError{q.t.Namespace, q.t.Name}, u.others())
+			return 0, withReason(&InUseError{q.t.Namespace, q.t.Name}, u.others())
 		}
-		also.If = u.noneCame
+		also.If = u.noArrivals
 	}
 	if ifEmpty {
 		o, err := q.owed(ctx)
@@ -90,21 +91,21 @@ func (q *Queue) delete(ctx context.Context, ifUnused, ifEmpty bool) (ready int64
 			return 0, err
 		}
 		if o.some() {
-			return 0, because(&NotEmptyError{q.t.Namespace, q.t.Name}, o.others())
+			return 0, withReason(&NotEmptyError{q.t.Namespace, q.t.Name}, o.others())
 		}
-		also.If, also.Do = append(also.If, o.noneCame...), spareKept(q.t)
-	} else if ready, err = q.countDoomed(ctx); err != nil {
+		also.If, also.Do = append(also.If, o.noArrivals...), spareKept(q.t)
+	} else if ready, err = q.countForDeletion(ctx); err != nil {
 		return 0, err
 	}
-	look := q.v.lookAgain(q.Topic(), ifUnused, ifEmpty)
+	look := q.v.recheckAfterDelete(q.Topic(), ifUnused, ifEmpty)
 	if err = q.v.deleteTopicWith(ctx, q.t, also); err == nil {
 		look(ctx)
 	}
 	return ready, err
 }
 
-// because adds a reason to an error, if there is one.
-func because(err error, reason string) error {
+// withReason appends reason to err, unless reason is empty.
+func withReason(err error, reason string) error {
 	if reason == "" {
 		return err
 	}
@@ -125,17 +126,18 @@ func (v *View) deleteTopicWith(ctx context.Context, t *topic.Topic, also logstor
 	return err
 }
 
-// lookAgain returns what is to be called after the deletion of a queue that was found unused or
-// empty. Readers and delayed records change no key of the queue, so no condition can stop the
-// deletion when they come just before it. The second look makes an incident of that.
-func (v *View) lookAgain(t *topic.Topic, wasUnused, wasEmpty bool) func(context.Context) {
+// recheckAfterDelete returns a function to call after deleting a queue as unused or empty. New
+// readers and delayed records change none of the queue's keys, so no condition can stop a deletion
+// that races with them. The function checks for them again, and reports an incident if it finds
+// any.
+func (v *View) recheckAfterDelete(t *topic.Topic, wasUnused, wasEmpty bool) func(context.Context) {
 	owesReaders := wasUnused && t.AckPolicy != topic.Delete && v.hasRecords(t)
 	note := func(late string) {
 		v.topics.NoteIncident(topic.IncidentDeletedInUse, t.Namespace, t.Name, 1, func() string { return late })
 	}
 	return func(ctx context.Context) {
 		if owesReaders {
-			if found, _ := v.hasReaders(t); found { // the deletion stands, whatever fails here
+			if found, _ := v.hasReaders(t); found { // the queue is already deleted, so ignore errors
 				note("a Kafka group or an MQTT session")
 			}
 		}
@@ -167,7 +169,7 @@ func (v *View) OwnerGone(ctx context.Context, owner string) error {
 	return cmp.Or(errs...)
 }
 
-// Deleted implements topic.Dependent: consumers and watchers are told.
+// Deleted implements topic.Dependent. It notifies the queue's consumers and watchers.
 func (v *View) Deleted(t *topic.Topic) {
 	v.deletions.tell(t.ID)
 	if q, records := v.dismiss(t); q != nil {
@@ -175,8 +177,8 @@ func (v *View) Deleted(t *topic.Topic) {
 	}
 }
 
-// dismiss tells the consumers of a queue that was deleted, and lets go of it. It returns the Queue
-// if there was one, and the records of what had come back to it.
+// dismiss cancels a deleted queue's consumers and unloads it. It returns the Queue, if it was
+// loaded, and the index records of its requeued messages.
 func (v *View) dismiss(t *topic.Topic) (q *Queue, records []logstore.Range) {
 	v.mu.Lock()
 	q = v.queues[t.ID]
@@ -219,8 +221,7 @@ func (v *View) dismiss(t *topic.Topic) (q *Queue, records []logstore.Range) {
 	return q, records
 }
 
-// forget takes the index records of a deleted queue away. They mean nothing any more; a crash
-// before that leaves them to the next start.
+// forget deletes the index records of a deleted queue. After a crash, the next start deletes them.
 func (v *View) forget(q *Queue, records []logstore.Range) {
 	ctx := context.Background()
 	if len(records) > 0 {
@@ -242,8 +243,9 @@ func (v *View) forget(q *Queue, records []logstore.Range) {
 	}
 }
 
-// forgetLate has the sweep delete index records that were on their way when the queue was deleted.
-func (q *Queue) forgetLate(rs []*returnedRecord) {
+// deleteRecordsLater makes the sweep delete index records that were in flight when the queue was
+// deleted.
+func (q *Queue) deleteRecordsLater(rs []*returnedRecord) {
 	var records []logstore.Range
 	for _, r := range rs {
 		records = append(records, one(r.rec))

@@ -11,15 +11,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Purged counts all that a purge removes.
+// Purged counts the messages that a purge removed.
 type Purged struct {
 	Waiting int64 // ready, or waiting for a retry
 	Parked  int64 // dead letters that no target has taken
 	Kept    int64 // the queue's messages in __undelivered
 }
 
-// Purge is PurgeAll for a protocol that can tell only of the waiting messages. The operator learns
-// of the others as a problem.
+// Purge is like PurgeAll for protocols that can only return the number of waiting messages. Purged
+// parked and kept messages are reported to the operator as a problem.
 func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64, error) {
 	q, err := v.Find(namespace, name, owner)
 	if err != nil {
@@ -31,8 +31,8 @@ func (v *View) Purge(ctx context.Context, namespace, name, owner string) (int64,
 	return p.Waiting, err
 }
 
-// PurgeAll deletes the messages that no consumer holds, and counts them, also after an error. The
-// error matches *InUseError if messages lie behind a Kafka transaction that stays open.
+// PurgeAll deletes the messages that no consumer holds. The counts are valid even after an error.
+// The error matches *InUseError if messages lie behind a Kafka transaction that stays open.
 func (q *Queue) PurgeAll(ctx context.Context) (p Purged, err error) {
 	defer func() { q.t.Audit(ctx, "purge", map[string]any{"messages": p.Waiting}, err) }()
 	if err := q.preparePurge(ctx); err != nil {
@@ -46,7 +46,7 @@ func (q *Queue) PurgeAll(ctx context.Context) (p Purged, err error) {
 		return p, err
 	}
 	p.Parked = parked
-	q.v.topics.End(topic.EndPurged, topic.Dropped, parked) // for the queue, they ended when they were parked
+	q.v.topics.End(topic.EndPurged, topic.Dropped, parked) // the queue's own metrics counted them when they were parked
 	p.Kept, err = q.v.keeping.purge(ctx, q.t)
 	return p, err
 }
@@ -65,7 +65,8 @@ func (q *Queue) CountPurge(ctx context.Context) (p Purged, err error) {
 	return p, err
 }
 
-// preparePurge returns when all waiting messages can be counted, or says why there is no purge.
+// preparePurge waits until all waiting messages can be counted. It fails if the queue cannot be
+// purged.
 func (q *Queue) preparePurge(ctx context.Context) error {
 	if q.rules().stream {
 		return &StreamError{q.t.Namespace, q.t.Name, "queue.purge"}
@@ -85,11 +86,11 @@ func (q *Queue) preparePurge(ctx context.Context) error {
 	return nil
 }
 
-// transactionWait is how long a purge waits for open transactions. Most last a tenth of it.
+// transactionWait is how long a purge waits for open transactions. Most take about 100 ms.
 const transactionWait = time.Second
 
-// awaitTransactions returns when no message that is here now lies behind an open transaction. The
-// cursor cannot pass one, so a purge would leave those messages.
+// awaitTransactions waits until no existing message is blocked by an open Kafka transaction. The
+// cursor cannot pass an open transaction, so a purge would miss those messages.
 func (q *Queue) awaitTransactions(ctx context.Context) error {
 	ends := q.ends()
 	behind, err := q.countBehindOpen(ctx, ends)
@@ -110,8 +111,8 @@ func (q *Queue) awaitTransactions(ctx context.Context) error {
 	if behind, err = q.countBehindOpen(ctx, ends); behind == 0 || err != nil {
 		return err
 	}
-	return because(&InUseError{q.t.Namespace, q.t.Name},
-		fmt.Sprintf("nothing was purged, because it has %d behind an open Kafka transaction; repeat the purge when that has ended", behind))
+	return withReason(&InUseError{q.t.Namespace, q.t.Name},
+		fmt.Sprintf("nothing was purged, because it has %d behind an open Kafka transaction; repeat the purge after the transaction ends", behind))
 }
 
 func (q *Queue) purge(ctx context.Context) (int64, error) {
@@ -126,7 +127,7 @@ func (q *Queue) purge(ctx context.Context) (int64, error) {
 	q.expireBeforeCount(ctx)
 	q.taker.ahead = q.taker.ahead[:0]
 	n, err := q.purgeDelayed(ctx)
-	defer func() { q.end(topic.EndPurged, topic.Dropped, n) }() // also those before an error
+	defer func() { q.end(topic.EndPurged, topic.Dropped, n) }() // count partial progress on error too
 	if err != nil {
 		return n, err
 	}
@@ -146,8 +147,8 @@ func (q *Queue) purge(ctx context.Context) (int64, error) {
 	return n, nil
 }
 
-// purgePart deletes what waits in a partition, and returns how many messages also with an error,
-// which is a *logstore.ConflictError if somebody took from it meanwhile.
+// purgePart deletes a partition's ready messages. The count is valid even after an error. A
+// concurrent take causes a *logstore.ConflictError.
 func (q *Queue) purgePart(ctx context.Context, part int) (int64, error) {
 	n, err := q.purgeReturned(ctx, part)
 	if err != nil {
@@ -157,10 +158,10 @@ func (q *Queue) purgePart(ctx context.Context, part int) (int64, error) {
 	return n + k, err
 }
 
-// purgeFresh deletes what lies behind the cursor.
+// purgeFresh deletes the messages from the cursor on, which were never dispatched.
 func (q *Queue) purgeFresh(ctx context.Context, part int) (int64, error) {
 	p, s := &q.parts[part], q.v.store
-	unmoved, err := q.refuseIfMoving() // a move leaves the cursor as it is
+	unmoved, err := q.refuseIfMoving() // the cursor's condition alone would not detect a move
 	if err != nil {
 		return 0, err
 	}
@@ -173,14 +174,14 @@ func (q *Queue) purgeFresh(ctx context.Context, part int) (int64, error) {
 	}
 	next = max(next, p.cursor.at)
 	n, err := q.v.counter.Between(s, p.shard, p.cursor.at, next, partition.Whole)
-	if err != nil { // a queue with a damaged record can be purged
+	if err != nil { // a damaged record must not prevent the purge
 		n, err = s.LiveBetween(p.shard, p.cursor.at, next)
 	}
 	if err != nil {
 		return 0, err
 	}
 	move, moved := p.cursor.move(next)
-	txn := logstore.Txn{If: []logstore.Condition{p.cursor.unchanged(), unmoved}, Do: p.passing([]logstore.Op{move}, q, part, next)}
+	txn := logstore.Txn{If: []logstore.Condition{p.cursor.unchanged(), unmoved}, Do: p.appendMarkRemoval([]logstore.Op{move}, q, part, next)}
 	if p.cursor.at < next && !q.retains() {
 		txn.Do = append(txn.Do, logstore.Delete(p.shard, logstore.Range{From: p.cursor.at, To: next}))
 	}
@@ -191,7 +192,7 @@ func (q *Queue) purgeFresh(ctx context.Context, part int) (int64, error) {
 	return n, nil
 }
 
-// purgeReturned deletes what has come back, in as many transactions as it takes.
+// purgeReturned deletes the requeued messages, in as many transactions as it takes.
 func (q *Queue) purgeReturned(ctx context.Context, part int) (n int64, err error) {
 	q.mu.Lock()
 	rs := q.returned[part].drop()
@@ -201,11 +202,11 @@ func (q *Queue) purgeReturned(ctx context.Context, part int) (n int64, err error
 		var conflict *logstore.ConflictError
 		if errors.As(err, &conflict) && conflict.Condition < len(rs) {
 			q.v.counts.conflicts.Add(1)
-			rs = without(rs, conflict.Condition) // somebody else took this one
+			rs = without(rs, conflict.Condition) // another node took this record
 			continue
 		}
 		if err != nil {
-			q.comeBack(part, rs)
+			q.makeAvailable(part, rs)
 			return n, err
 		}
 		n, rs = n+k, rs[records:]
@@ -213,10 +214,10 @@ func (q *Queue) purgeReturned(ctx context.Context, part int) (n int64, err error
 	return n, nil
 }
 
-// purgeRecords deletes the messages of the first of some returned records, and says of how many
-// records and how many messages they were.
+// purgeRecords purges as many of rs as fit one transaction, and returns the number of index records
+// and of messages.
 func (q *Queue) purgeRecords(ctx context.Context, part int, rs []*returnedRecord) (records int, n int64, err error) {
-	if err := ctx.Err(); err != nil { // the log may order a transaction without noticing that ctx has ended
+	if err := ctx.Err(); err != nil { // Commit may succeed without checking ctx
 		return 0, 0, err
 	}
 	shard, s := q.parts[part].shard, q.v.store

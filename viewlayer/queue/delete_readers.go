@@ -2,16 +2,16 @@ package queue
 
 import "github.com/polylog-broker/polylog/viewlayer/topic"
 
-// Readers reports who reads some topics without taking their messages: Kafka groups, or MQTT
-// sessions. For each partition that has readers it calls need, once or more, with an offset that a
-// reader has not passed. It sees the readers of all nodes.
+// Readers reports the positions of the Kafka groups or MQTT sessions that read the topics, on all
+// nodes. For each partition with readers, it calls need at least once with an offset that a reader
+// still needs.
 type Readers func(topics []*topic.Topic, need func(t *topic.Topic, partition int, offset int64)) error
 
-// AttachReaders makes the ack policy until-read wait for these readers. It is called before the
-// view is used.
+// AttachReaders makes the ack policy until-read wait for these readers. Call it before using the
+// view.
 func (v *View) AttachReaders(r Readers) { v.readers = append(v.readers, r) }
 
-// hasReaders reports whether anybody reads the topic.
+// hasReaders reports whether any Kafka group or MQTT session reads the topic.
 func (v *View) hasReaders(t *topic.Topic) (found bool, err error) {
 	for _, readers := range v.readers {
 		if err := readers([]*topic.Topic{t}, func(*topic.Topic, int, int64) { found = true }); err != nil {
@@ -32,8 +32,8 @@ func (v *View) lowerToReaders(t *topic.Topic, offsets []int64) error {
 	return nil
 }
 
-// AttachSubscribers lets a requeue at the tail ask whether MQTT sessions read a topic. It is called
-// before the view is used.
+// AttachSubscribers lets a requeue at the tail ask whether MQTT sessions read a topic. Call it
+// before using the view.
 func (v *View) AttachSubscribers(subscribed func(*topic.Topic) bool) { v.subscribed = subscribed }
 
 func (v *View) hasSubscribers(t *topic.Topic) bool { return v.subscribed != nil && v.subscribed(t) }

@@ -13,7 +13,7 @@ import (
 // asks usersOf, so a new kind of user is added here and nowhere else
 // (docs/decisions/0110-three-questions.md).
 type users struct {
-	consumers    int64  // of AMQP, and the members of the share group that has the queue's name
+	consumers    int64  // AMQP consumers, and members of the share group named after the queue
 	shareMembers int64  // of all other share groups
 	movedTo      string // the group that has taken the queue over
 	importing    bool
@@ -21,19 +21,19 @@ type users struct {
 	// policy delete promises them nothing.
 	readers bool
 
-	// These are away, and cannot make the topic again when they return. They stop only a deletion that
-	// time alone brings about.
+	// These users may be offline, and cannot recreate the topic when they return. They only prevent
+	// deletions that are triggered by a timeout.
 	shares  bool // a share group has a position in the topic
 	workers bool // the share group that has the queue's name exists
 
-	// noneCame holds while no consumer has come and no move or import has begun.
-	noneCame []logstore.Condition
+	// noArrivals are conditions that fail if a consumer registers, or a move or import begins.
+	noArrivals []logstore.Condition
 }
 
-// usersOf returns the users of a topic. Its cost follows the members of all groups, unless the ack
-// policy is delete.
+// usersOf returns the users of a topic. It scans the members of all groups, unless the ack policy
+// is delete.
 func (v *View) usersOf(t *topic.Topic) (users, error) {
-	u := v.takersOf(t)
+	u := v.consumersOf(t)
 	t = v.latest(t)
 	u.workers = v.hasWorkers(t)
 	if t.AckPolicy == topic.Delete || u.some() {
@@ -44,13 +44,13 @@ func (v *View) usersOf(t *topic.Topic) (users, error) {
 	return u, err
 }
 
-// takersOf is usersOf without the readers and workers. It costs a few look-ups of keys.
-func (v *View) takersOf(t *topic.Topic) users {
+// consumersOf is a cheap version of usersOf that omits readers and workers.
+func (v *View) consumersOf(t *topic.Topic) users {
 	t = v.latest(t)
-	noConsumer, _ := v.noneCame(t.ID) // before the count, so that a later consumer breaks it
+	noConsumer, _ := v.noArrivals(t.ID) // read before counting, so that a later consumer causes a conflict
 	u := users{
 		consumers: v.countConsumers(t.ID), movedTo: t.MovedTo, importing: t.Importing,
-		noneCame: []logstore.Condition{noConsumer, t.Unchanged(), cutoverOf(t).Absent()},
+		noArrivals: []logstore.Condition{noConsumer, t.Unchanged(), cutoverOf(t).Absent()},
 	}
 	if group, _ := v.CutoverOf(t); group != "" {
 		u.movedTo = group
@@ -65,13 +65,13 @@ func (v *View) takersOf(t *topic.Topic) users {
 	return u
 }
 
-// shareGroups is the part of Groups that knows of share groups.
+// shareGroups is an optional extension of Groups that knows of share groups.
 type shareGroups interface {
 	IsShareGroup(namespace, group string) (logstore.Condition, error)
 }
 
-// hasWorkers leaves out the queues that go with their connection or have the broker's name for
-// them.
+// hasWorkers reports whether a share group is named after the queue. It is always false for
+// exclusive, auto-delete and server-named queues.
 func (v *View) hasWorkers(t *topic.Topic) bool {
 	groups, ok := v.moves.groups.(shareGroups)
 	return ok && t.IsQueue() && !t.Hidden && slices.ContainsFunc([]string{t.Name, topic.KafkaName(t.Name)}, func(name string) bool {
@@ -82,7 +82,7 @@ func (v *View) hasWorkers(t *topic.Topic) bool {
 
 func (u users) some() bool { return u.consumers > 0 || u.others() != "" }
 
-// others names a user that the queue's count of consumers does not show, or returns "".
+// others describes a user other than the queue's consumers, or returns "" if there is none.
 func (u users) others() string {
 	switch {
 	case u.movedTo != "":

@@ -16,8 +16,8 @@ type deletionWatchers struct {
 	waiting map[topic.ID]map[*func()]struct{}
 }
 
-// AfterDeleted calls f at most once, when the queue was deleted on any node, so that its senders
-// can be told as its consumers are. f must not block, and may still run after stop has returned.
+// AfterDeleted calls f at most once, when the queue was deleted on any node, so that publishers can
+// be notified. f must not block, and may still run after stop has returned.
 func (q *Queue) AfterDeleted(f func()) (stop func()) {
 	w, id := &q.v.deletions, q.t.ID
 	w.mu.Lock()

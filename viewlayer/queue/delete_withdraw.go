@@ -15,8 +15,8 @@ import (
 )
 
 // An operator can withdraw ready messages from anywhere in a queue. Deleting them is not enough,
-// because a node may have read them ahead. A withdrawal therefore changes the cursor or the
-// returned record that a take of them has as its condition
+// because a node may have read them ahead. A withdrawal therefore also changes the cursor or the
+// returned record, so that a concurrent take gets a conflict
 // (docs/design/queues.md#redrive-drop-and-replay).
 
 // Position is where a message is stored in its queue's topic.
@@ -28,10 +28,10 @@ type Position struct {
 // readySpan is a span whose live offsets are ready.
 type readySpan struct {
 	claims.Span
-	of *returnedRecord // nil: the span is behind the cursor
+	of *returnedRecord // nil: the span is at or after the cursor
 }
 
-// awaitLatest returns when the view can read all that any node has answered before the call.
+// awaitLatest waits until this node can read every change that any node confirmed before the call.
 func (v *View) awaitLatest(ctx context.Context) error {
 	if err := v.awaitReadable(ctx); err != nil || !v.clustered {
 		return err
@@ -39,7 +39,7 @@ func (v *View) awaitLatest(ctx context.Context) error {
 	return v.catchUp(ctx)
 }
 
-// lockLatest is lock for a caller that must see the latest messages and settlements.
+// lockLatest is like lock, but first waits for the latest messages and settlements of all nodes.
 func (q *Queue) lockLatest(ctx context.Context) (*Queue, error) {
 	if err := q.v.awaitLatest(ctx); err != nil {
 		return nil, err
@@ -47,8 +47,8 @@ func (q *Queue) lockLatest(ctx context.Context) (*Queue, error) {
 	return q.lockQuiesced(ctx, afterCatchUp)
 }
 
-// readySpans returns the ready spans of a partition within a range, in order. The taking lock is
-// held.
+// readySpans returns the ready spans of a partition within a range, in order. The caller holds the
+// taking lock.
 func (q *Queue) readySpans(part int, within logstore.Range) (ready []readySpan, err error) {
 	if err := q.load(part); err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func (q *Queue) readySpans(part int, within logstore.Range) (ready []readySpan, 
 }
 
 // eachReady reads the ready messages of a partition within a range, until visit returns an error.
-// The taking lock is held.
+// The caller holds the taking lock.
 func (q *Queue) eachReady(part int, within logstore.Range, visit func(*item, *returnedRecord) error) error {
 	ready, err := q.readySpans(part, within)
 	if err != nil {
@@ -95,20 +95,20 @@ func (q *Queue) eachReady(part int, within logstore.Range, visit func(*item, *re
 	return nil
 }
 
-// countFrom sets a message's counters from its span. A span that a withdrawal has passed over has
-// none, and a message that was moved to the tail then has them in its record.
+// countFrom sets a message's delivery counts from its span. A span that a withdrawal skipped has no
+// counts. They then come from the record, which has them if it was requeued at the tail.
 func (it *item) countFrom(q *Queue, sp *claims.Span) {
 	if it.acquired, it.failed = sp.Acquired, sp.Failed; it.acquired == 0 {
 		it.acquired, it.failed = q.movedCounters(it.rec, it.offset)
 	}
 }
 
-// withdrawal holds ascending offsets of one partition, by readySpan.of.
+// withdrawal holds the sorted offsets to remove from one partition, keyed by readySpan.of.
 type withdrawal map[*returnedRecord][]int64
 
-// withdraw removes ready messages in one transaction with further operations. The caller counts
-// their ends. The error matches logstore.ErrConflict if another node was quicker. The taking lock
-// is held.
+// withdraw removes ready messages in one transaction with further operations. The caller updates
+// the metrics. The error matches logstore.ErrConflict if another node was quicker. The caller holds
+// the taking lock.
 func (q *Queue) withdraw(ctx context.Context, part int, w withdrawal, with []logstore.Op, only ...logstore.Condition) error {
 	p := &q.parts[part]
 	txn := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: len(with) == 0}
@@ -144,12 +144,13 @@ func (q *Queue) withdraw(ctx context.Context, part int, w withdrawal, with []log
 	return q.load(part)
 }
 
-// passedRecordsMax bounds the returned records for the messages that one withdrawal passes over.
+// passedRecordsMax limits the returned records that one withdrawal writes for the messages it
+// skips.
 const passedRecordsMax = 4096
 
-// passOver adds to txn that the cursor moves behind the last offset, and returns the spans of the
-// other messages on its way. They come in pieces, because a limit in bytes measures a returned
-// record again after each take from it.
+// passOver makes txn move the cursor past the last offset, and returns the spans of the skipped
+// messages. The spans are split into small pieces, because a byte limit remeasures a whole returned
+// record after each take from it.
 func (q *Queue) passOver(txn *logstore.Txn, part int, offsets []int64) (pieces [][]claims.Span, err error) {
 	p, end := &q.parts[part], offsets[len(offsets)-1]+1
 	first, err := q.v.store.NextLive(p.shard, p.cursor.at)
@@ -179,7 +180,7 @@ func (q *Queue) commitReturning(ctx context.Context, txn logstore.Txn, part int,
 	return q.commitWithReturned(ctx, txn, part, lists...)
 }
 
-// commitWithReturned is commitReturning for a queue that may be moving.
+// commitWithReturned is like commitReturning, but is also allowed during a move.
 func (q *Queue) commitWithReturned(ctx context.Context, txn logstore.Txn, part int, lists ...[]claims.Span) error {
 	var w entryWriter
 	w.Reset()
@@ -247,7 +248,7 @@ func (q *Queue) tryDrop(ctx context.Context, at Position) error {
 	return err
 }
 
-// mustBeReady is readyAt with an *ArgumentError for every message that is not ready.
+// mustBeReady is like readyAt, but returns an *ArgumentError if the message is not ready.
 func (q *Queue) mustBeReady(at Position) (*readySpan, error) {
 	ready, err := q.readyAt(at)
 	if ready == nil && err == nil {
@@ -257,7 +258,7 @@ func (q *Queue) mustBeReady(at Position) (*readySpan, error) {
 }
 
 // readyAt returns the span of a ready message, nil for another stored message, and an
-// *ArgumentError if no message is stored at the position. The taking lock is held.
+// *ArgumentError if no message is stored at the position. The caller holds the taking lock.
 func (q *Queue) readyAt(at Position) (*readySpan, error) {
 	if err := q.checkPartition(at.Partition); err != nil {
 		return nil, err

@@ -8,14 +8,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Census measures many queues quickly: it loads none of them. So unlike Describe it counts expired
-// messages that are not removed yet, and in a topic that is no queue the markers of transactions.
-// Consumers, and unacknowledged and delayed messages, are as of View.Census.
+// Census measures the depth of many queues without loading them. Unlike Describe, it therefore
+// counts expired messages that are not removed yet, and transaction markers in plain topics. The
+// counts of consumers and of unacknowledged and delayed messages date from the call of View.Census.
 type Census struct {
 	store                    *logstore.Store
 	counter                  *partition.Counter
 	held, delayed, consumers map[topic.ID]int64
-	returned                 map[topic.ID]int64 // of the queues that may hold settled records
+	returned                 map[topic.ID]int64 // requeued messages, for queues that may retain settled records
 	noAck                    map[topic.ID]int64 // delivered, and about to be deleted
 }
 
@@ -30,7 +30,7 @@ type Depth struct {
 // Messages returns the number of messages that are not settled.
 func (d Depth) Messages() int64 { return d.Ready + d.Unacknowledged + d.Delayed }
 
-// Census begins a census.
+// Census takes a snapshot of all queues' consumers and unacknowledged and delayed messages.
 func (v *View) Census(ctx context.Context) (c *Census, err error) {
 	c = &Census{
 		store: v.store, held: map[topic.ID]int64{}, delayed: map[topic.ID]int64{}, consumers: map[topic.ID]int64{},
@@ -71,7 +71,7 @@ func (q *Queue) sumReturned() (n int64) {
 	return n
 }
 
-// Of measures a queue. One that has been deleted has no messages.
+// Of returns a queue's depth. A deleted queue has no messages.
 func (c *Census) Of(t *topic.Topic) Depth {
 	d := Depth{Unacknowledged: c.held[t.ID], Delayed: c.delayed[t.ID], Consumers: c.consumers[t.ID]}
 	for part, sh := range t.Shards {

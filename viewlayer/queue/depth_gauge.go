@@ -23,11 +23,10 @@ func (l length) exceeds(limit length) bool {
 	return l.messages > limit.messages || l.bytes > limit.bytes
 }
 
-// gauge measures the ready messages of a queue with a length limit. The log knows their number. For
-// a limit in bytes, the gauge reads each message once and keeps sums. It takes nobody's word for a
-// change, so it is right whichever node or protocol has added or removed messages. The bytes of
-// messages that have moved to the bucket before the limit was set come from the manifest, or from
-// the headers of their batches.
+// gauge measures the ready messages of a queue with a length limit. The log provides their count.
+// For a byte limit, the gauge reads each message once and caches the sums. It relies only on the
+// log, so it sees changes from every node and protocol. For messages offloaded before the limit was
+// set, it uses the sizes in the manifest or the batch headers.
 type gauge struct {
 	mu       sync.Mutex
 	weighs   bool // the lengths below include bytes
@@ -35,7 +34,7 @@ type gauge struct {
 	returned map[int64]length // by the offset of the index record
 }
 
-// weights are the lengths of consecutive pieces of a shard.
+// weights caches the sizes of consecutive offset ranges of a shard.
 type weights struct {
 	pieces []piece
 	sum    length
@@ -43,20 +42,20 @@ type weights struct {
 	from   int64 // where the last measurement began
 }
 
-// piece is the messages from the previous piece up to an offset, as last read.
+// piece is the cached size of the messages between the previous piece and the offset end.
 type piece struct {
 	end int64
 	length
 }
 
-// A piece ends at this length. It is read again when a part of it has left the queue.
+// pieceMax limits the size of a piece, which must be reread when some of its messages are removed.
 var pieceMax = length{128, 256 << 10}
 
-// precision says how much work a measurement may save.
+// precision selects an exact measurement or a cheaper upper bound.
 type precision bool
 
 const (
-	atMost  precision = false // the result may include markers, and messages that have left
+	atMost  precision = false // may include transaction markers and removed messages
 	exactly precision = true
 )
 
@@ -65,8 +64,8 @@ type omission func(t *topic.Topic, part int) bool
 
 func omitNone(*topic.Topic, int) bool { return false }
 
-// measuring is one measurement of a queue.
-type measuring struct {
+// measurement holds the state of one measurement of a queue.
+type measurement struct {
 	*gauge
 	v         *View
 	precision precision
@@ -81,7 +80,7 @@ func (v *View) measure(a *localState, limit length, p precision) (length, error)
 }
 
 func (v *View) measureWithout(omits omission, a *localState, limit length, p precision) (total length, err error) {
-	m := measuring{gauge: &a.gauge, v: v, precision: p, omits: omits}
+	m := measurement{gauge: &a.gauge, v: v, precision: p, omits: omits}
 	if limit.bytes != never {
 		m.finder = v.finders.Get().(*finder)
 		m.finder.reader.HeadersOnly = true
@@ -94,7 +93,7 @@ func (v *View) measureWithout(omits omission, a *localState, limit length, p pre
 		m.weighs, m.shards, m.returned = weighs, nil, nil
 	}
 	t, parts := v.latest(a.t), partReady|partBlocked
-	if t.Overflow == topic.DropHead { // no message gives way to one that may be aborted
+	if t.Overflow == topic.DropHead { // never drop a message for one that may be aborted
 		parts = partReady
 	}
 	for part, sh := range t.Shards {
@@ -109,7 +108,7 @@ func (v *View) measureWithout(omits omission, a *localState, limit length, p pre
 			return total, err
 		}
 	}
-	// Parked letters hold publishers back, as in RabbitMQ. They must not push other messages out.
+	// As in RabbitMQ, parked letters count for reject-publish. They must not cause drop-head drops.
 	if sh, ok := v.letters.parkedShard(t); ok && t.Overflow == topic.RejectPublish {
 		if err := m.addShard(&total, sh, 0, parts); err != nil {
 			return total, err
@@ -119,8 +118,8 @@ func (v *View) measureWithout(omits omission, a *localState, limit length, p pre
 	return total, err
 }
 
-// count returns the number of messages that a partition owes from a cursor on.
-func (m *measuring) count(sh logstore.Shard, from int64, parts owedParts) (int64, error) {
+// count returns the number of a partition's undelivered messages from an offset on.
+func (m *measurement) count(sh logstore.Shard, from int64, parts owedParts) (int64, error) {
 	if m.precision == atMost {
 		return m.v.store.LiveBetween(sh, from, maxOffset)
 	}
@@ -129,7 +128,7 @@ func (m *measuring) count(sh logstore.Shard, from int64, parts owedParts) (int64
 }
 
 // addShard adds the messages from a cursor on.
-func (m *measuring) addShard(total *length, sh logstore.Shard, from int64, parts owedParts) error {
+func (m *measurement) addShard(total *length, sh logstore.Shard, from int64, parts owedParts) error {
 	n, err := m.count(sh, from, parts)
 	total.messages += n
 	if err != nil || m.finder == nil {
@@ -153,15 +152,15 @@ func (m *measuring) addShard(total *length, sh logstore.Shard, from int64, parts
 		return err
 	}
 	if m.precision == exactly {
-		err = m.reweigh(w, sh, from)
+		err = m.remeasure(w, sh, from)
 	}
 	total.bytes += w.sum.bytes
 	return err
 }
 
-// each visits the messages of a range above the floor. A local message is a piece of its own. The
-// others come by the batch, and those of one batch count as equally large.
-func (m *measuring) each(sh logstore.Shard, from, end int64, visit func(piece)) error {
+// each visits the sizes of the messages in a range above the shard's floor. Local messages are
+// visited one by one. Messages in the bucket are visited per batch, using the batch's average size.
+func (m *measurement) each(sh logstore.Shard, from, end int64, visit func(piece)) error {
 	for from < end {
 		for it, err := range m.finder.between(m.v.store, sh, from, end) {
 			if err != nil {
@@ -184,8 +183,8 @@ func (m *measuring) each(sh logstore.Shard, from, end int64, visit func(piece)) 
 	return nil
 }
 
-// remoteBytes returns the bytes that a range has below the floor, and where its rest begins.
-func (m *measuring) remoteBytes(sh logstore.Shard, from, end int64) (bytes, local int64) {
+// remoteBytes returns the size of the offloaded part of a range, and the offset after that part.
+func (m *measurement) remoteBytes(sh logstore.Shard, from, end int64) (bytes, local int64) {
 	if local = min(m.v.store.Floor(sh), end); local <= from {
 		return 0, from
 	}
@@ -212,10 +211,10 @@ func (w *weights) add(p piece) {
 	*last = piece{w.end, last.plus(l)}
 }
 
-// reweigh reads the pieces again that have lost messages. Usually that is the first one.
-func (m *measuring) reweigh(w *weights, sh logstore.Shard, from int64) error {
+// remeasure remeasures the pieces from which messages were removed, usually only the first.
+func (m *measurement) remeasure(w *weights, sh logstore.Shard, from int64) error {
 	all, err := m.v.counter.Between(m.v.store, sh, from, w.end, partition.Whole)
-	marked := partition.HasMarkers(m.v.store, sh) // then an equal number of records proves nothing
+	marked := partition.HasMarkers(m.v.store, sh) // with markers, an equal count does not mean unchanged
 	for i := 0; err == nil && i < len(w.pieces) && w.sum.messages > all; i++ {
 		p := &w.pieces[i]
 		var now length
@@ -230,7 +229,7 @@ func (m *measuring) reweigh(w *weights, sh logstore.Shard, from int64) error {
 }
 
 // between returns the length of the messages at from <= offset < end.
-func (m *measuring) between(sh logstore.Shard, from, end int64) (l length, err error) {
+func (m *measurement) between(sh logstore.Shard, from, end int64) (l length, err error) {
 	if m.finder == nil {
 		l.messages, err = m.v.store.LiveBetween(sh, from, end)
 		return l, err
@@ -247,7 +246,7 @@ func (m *measuring) between(sh logstore.Shard, from, end int64) (l length, err e
 }
 
 // addReturned adds the messages that were requeued.
-func (m *measuring) addReturned(total *length, t *topic.Topic) error {
+func (m *measurement) addReturned(total *length, t *topic.Topic) error {
 	m.v.mu.Lock()
 	q := m.v.queues[t.ID]
 	m.v.mu.Unlock()
@@ -275,7 +274,7 @@ func (m *measuring) addReturned(total *length, t *topic.Topic) error {
 }
 
 // addRecord adds the messages of a returned record. After a crash its spans include settled ones.
-func (m *measuring) addRecord(total *length, sh logstore.Shard, r *returnedRecord, known map[int64]length) error {
+func (m *measurement) addRecord(total *length, sh logstore.Shard, r *returnedRecord, known map[int64]length) error {
 	l, measured := known[r.rec]
 	for i := 0; !measured && i < len(r.spans); i++ {
 		part, err := m.between(sh, r.spans[i].First, r.spans[i].End)

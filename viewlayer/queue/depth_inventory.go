@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Description is a topic as a queue, on all nodes.
+// Description is a queue's configuration and cluster-wide state.
 type Description struct {
 	Type          string // classic, quorum or stream; a topic that AMQP did not declare is a stream
 	Arguments     message.Table
@@ -52,7 +52,8 @@ func (v *View) Describe(t *topic.Topic) (d Description, err error) {
 	return d, err
 }
 
-// DescribeBy is Describe with the counts of a census. It neither writes nor waits for a write.
+// DescribeBy is like Describe, but takes the counts from a Census. It neither writes nor waits for
+// a write.
 func (v *View) DescribeBy(c *Census, t *topic.Topic) (Description, error) {
 	d, err := v.describeRules(t)
 	depth := c.Of(t)
@@ -114,7 +115,7 @@ func (v *View) countClaimed(ctx context.Context) (held, noAck map[topic.ID]int64
 	return held, noAck, err
 }
 
-// Check returns the error that Declare would return for the declaration itself, whatever the state.
+// Check validates a declaration as Declare does, but without looking at existing queues.
 func (v *View) Check(d Declaration) error {
 	s, err := v.specOf(d)
 	if err == nil {

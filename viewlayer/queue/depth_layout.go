@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// State is what has become of a stored message in its queue.
+// State is the delivery state of a stored message.
 type State string
 
 // The states. A requeued message is ready.
@@ -41,7 +41,7 @@ type Layout struct {
 	runs   []Run // the unsettled offsets below the cursor, in ascending order
 }
 
-// Runs yields the runs that make up a range, in ascending order and cut to it.
+// Runs yields the runs that make up a range, in ascending order and clipped to the range.
 func (l *Layout) Runs(within logstore.Range) iter.Seq[Run] {
 	return func(yield func(Run) bool) {
 		// upTo yields r for the offsets from within.From up to end, and advances within.From past them.
@@ -70,7 +70,7 @@ func (l *Layout) At(offset int64) (at Run) {
 	return at
 }
 
-// Layouts returns the layout of each partition of a topic. Its cost follows the topic's
+// Layouts returns the layout of each partition of a topic. Its cost is proportional to the topic's
 // claims and retries, not the backlog.
 func (v *View) Layouts(ctx context.Context, t *topic.Topic) ([]Layout, error) {
 	var all []Layout

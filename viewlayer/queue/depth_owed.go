@@ -10,37 +10,36 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// owed counts the messages that a queue has yet to hand to somebody. Markers and aborted records
-// are in no part. As in RabbitMQ, neither are the messages that consumers hold; depth_survey.go
-// finds those (docs/decisions/0110-three-questions.md).
+// owed counts the messages that a queue still has to deliver. It excludes transaction markers and
+// aborted records. As in RabbitMQ, it also excludes unacknowledged messages, which depth_survey.go
+// counts (docs/decisions/0110-three-questions.md).
 type owed struct {
-	heldBack int64 // Kafka records whose x-delay has not passed; counted only if nothing else is owed
+	heldBack int64 // delayed by x-delay; counted only if all other counts are 0
 	ready    int64 // of a moved queue: the group's lag
 	retrying int64 // wait for a delayed retry
 	stalled  int64 // rejected, and their dead letters wait for the disk or the bucket; a lower bound
 	parked   int64 // dead letters that wait for a target
 	blocked  int64 // lie in or behind an open Kafka transaction
-	open     int64 // of the blocked ones, those in an open transaction, which may yet be aborted
-	unread   int64 // settled under until-read, and a reader has not passed them
+	open     int64 // the subset of blocked that is uncommitted, and may be aborted
+	unread   int64 // settled, but retained for a reader under until-read
 
-	// stranded has the claims of nodes that do not answer. Those may not have been delivered.
+	// stranded lists the claims of unresponsive nodes, whose messages may not have been delivered.
 	stranded []Holding
 
-	// noneCame holds while no record has been appended. It is empty if there are too many partitions.
-	noneCame []logstore.Condition
+	// noArrivals fails once a record is appended. It is empty if there are too many partitions.
+	noArrivals []logstore.Condition
 }
 
-// owedParts chooses among the parts of owed that lie behind a position in a partition.
+// owedParts selects the counts that owedFrom computes.
 type owedParts uint8
 
 const (
 	partReady   owedParts = 1 << iota
-	partBlocked           // with open
+	partBlocked           // also computes open
 )
 
-// owedFrom returns the chosen parts of what a partition owes from an offset on. Counts, length
-// limits, moves and if-empty all ask here. The reach bounds what is read to find the ready
-// messages.
+// owedFrom counts a partition's ready or blocked messages from an offset on. Queue depth, length
+// limits, moves and if-empty all use it. reach limits how much it reads to count ready messages.
 func (v *View) owedFrom(sh logstore.Shard, from int64, parts owedParts, reach partition.Reach) (o owed, err error) {
 	end, err := partition.CountedEnd(v.store, sh)
 	if err == nil && parts&partReady != 0 {
@@ -50,24 +49,24 @@ func (v *View) owedFrom(sh logstore.Shard, from int64, parts owedParts, reach pa
 		return o, err
 	}
 	rest := logstore.Range{From: max(from, end), To: maxOffset}
-	// A record that cannot be read counts as a message, so a damaged one stops no caller.
+	// Unreadable records count as messages, so that damage does not fail the caller.
 	found, _ := partition.CountBlocked(context.Background(), v.store, sh, rest, partition.Near)
 	live, err := v.store.LiveBetween(sh, rest.From, rest.To)
 	o.blocked, o.open = max(live-found.Hidden, found.Open), found.Open
 	return o, err
 }
 
-// AttachDelayed tells the view how to count the records that wait outside a topic for their time.
-// It is called before the view is used.
+// AttachDelayed sets the function that counts a topic's delayed records. Call it before using the
+// view.
 func (v *View) AttachDelayed(count func(context.Context, *topic.Topic) (int64, error)) {
 	v.countHeldBack = count
 }
 
-// owed returns what the queue owes, after the other nodes have returned what they have claimed and
-// not delivered. If it seems to owe nothing, all delayed messages are read.
+// owed counts the queue's outstanding messages, after asking other nodes to requeue their claimed
+// but undelivered ones. If it finds none, it also scans all delayed messages.
 func (q *Queue) owed(ctx context.Context) (o owed, err error) {
-	// The conditions come first, because a node's answer does not cover what is dealt to it later.
-	noneCame, err := q.noneAppended()
+	// Read the conditions first, because a recall misses messages dispatched after it.
+	noArrivals, err := q.noneAppended()
 	if err != nil {
 		return o, err
 	}
@@ -82,16 +81,16 @@ func (q *Queue) owed(ctx context.Context) (o owed, err error) {
 		return o, err
 	}
 	o, err = q.owedInLog(ctx, silent)
-	o.noneCame = noneCame
+	o.noArrivals = noArrivals
 	if err != nil || o.some() || q.v.countHeldBack == nil {
 		return o, err
 	}
-	// A record that becomes due from now on breaks o.noneCame.
+	// A record that becomes due from now on fails o.noArrivals.
 	o.heldBack, err = q.v.countHeldBack(ctx, q.latestRules().topic)
 	return o, err
 }
 
-// noneAppended returns the conditions of owed.noneCame.
+// noneAppended returns the conditions of owed.noArrivals.
 func (q *Queue) noneAppended() ([]logstore.Condition, error) {
 	t := q.latestRules().topic
 	if len(t.Shards) > logstore.MaxConditions/2 {
@@ -108,7 +107,7 @@ func (q *Queue) noneAppended() ([]logstore.Condition, error) {
 	return all, nil
 }
 
-// owedInLog counts all parts but heldBack. Under until-read it asks all readers.
+// owedInLog computes all counts except heldBack. Under until-read it queries all readers.
 func (q *Queue) owedInLog(ctx context.Context, silent []string) (o owed, err error) {
 	v, t := q.v, q.latestRules().topic
 	cursors, err := v.readCursors(t)
@@ -122,14 +121,14 @@ func (q *Queue) owedInLog(ctx context.Context, silent []string) (o owed, err err
 		}
 		o.blocked, o.open = o.blocked+inPartition.blocked, o.open+inPartition.open
 	}
-	// The parts are counted in the order in which messages pass through them. Counting the ready
-	// ones parks those that have expired.
+	// Count the states in the order in which messages pass through them, so that none is missed.
+	// Counting the ready messages may park expired ones.
 	o.retrying = q.Delayed()
 	if o.ready, err = q.undelivered(); err != nil {
 		return o, err
 	}
 	if v.clustered && !o.some() {
-		// Another node may return a claim at any time. One survey finds its messages in either state.
+		// Another node may requeue at any time, so count claimed and requeued messages in one snapshot.
 		u, err := q.Unsettled(ctx)
 		if err != nil {
 			return o, err
@@ -143,32 +142,33 @@ func (q *Queue) owedInLog(ctx context.Context, silent []string) (o owed, err err
 	return o, q.goneOr(err)
 }
 
-// AtStake names the messages that go with a topic although they are not among its records. The
-// deletion does not depend on it, so what cannot be counted is said too.
+// AtStake returns warnings about messages that are stored outside a topic but are lost if it is
+// deleted. A failure to count them is also returned as a warning, because it must not block the
+// deletion.
 func (v *View) AtStake(ctx context.Context, t *topic.Topic) (lines []string) {
 	lines = v.cutoverDeletionWarnings(t)
 	parts := []owed{{parked: v.letters.countParked(t)}}
 	if v.countHeldBack != nil {
 		n, err := v.countHeldBack(ctx, t)
 		if err != nil {
-			lines = append(lines, fmt.Sprintf("records that x-delay holds back go too, and cannot be counted: %v", err))
+			lines = append(lines, fmt.Sprintf("records delayed by x-delay are also deleted, but counting them failed: %v", err))
 		}
 		parts = append(parts, owed{heldBack: n})
 	}
 	for _, o := range parts {
-		if o.heldBack > 0 { // an AMQP message is routed by the name when it is due
-			lines = append(lines, "further messages go with it: "+o.others()+"; those from AMQP can still reach a new queue of its name")
+		if o.heldBack > 0 { // a delayed AMQP message is routed by name when it is due
+			lines = append(lines, "other messages are deleted with it: "+o.others()+"; those from AMQP can still reach a new queue with the same name")
 		} else if o.some() {
-			lines = append(lines, "further messages go with it: "+o.others())
+			lines = append(lines, "other messages are deleted with it: "+o.others())
 		}
 	}
 	return lines
 }
 
-// countDoomed counts the messages that a deletion takes from the queue's consumers: those that a
-// purge would count, and those behind an open transaction. A damaged record must not stop the
+// countForDeletion counts the messages that a deletion takes from the queue's consumers: those that
+// a purge would count, and those behind an open transaction. A damaged record must not stop the
 // deletion, so it only makes the count less exact.
-func (q *Queue) countDoomed(ctx context.Context) (int64, error) {
+func (q *Queue) countForDeletion(ctx context.Context) (int64, error) {
 	if q.Consumers() > 0 {
 		if _, err := q.recall(ctx); err != nil {
 			return 0, err
@@ -180,8 +180,8 @@ func (q *Queue) countDoomed(ctx context.Context) (int64, error) {
 	return n + q.Delayed() + behind, err
 }
 
-// findMarkers reads the whole backlog of the partitions that have markers, so that the counts
-// which follow are exact. The taking lock is not held, so consumers go on meanwhile.
+// findMarkers reads the whole backlog of the partitions that have markers, so that the counts which
+// follow are exact. It does not take the taking lock, so consumers go on meanwhile.
 func (q *Queue) findMarkers() {
 	t := q.Topic()
 	cursors, _ := q.v.readCursors(t) // the count that follows reports errors
@@ -199,7 +199,7 @@ func (q *Queue) ends() map[logstore.Shard]int64 {
 	return ends
 }
 
-// countBehindOpen counts the messages below the ends that wait for others' open transactions.
+// countBehindOpen counts the messages below ends that another producer's open transaction blocks.
 func (q *Queue) countBehindOpen(ctx context.Context, ends map[logstore.Shard]int64) (n int64, err error) {
 	for sh, end := range ends {
 		blocked, err := partition.CountBlocked(ctx, q.v.store, sh, logstore.Range{To: end}, partition.Whole)
@@ -247,7 +247,7 @@ func (v *View) unreadBelow(t *topic.Topic, ends []int64) (n int64, err error) {
 
 func (o owed) some() bool { return o.ready > 0 || o.others() != "" }
 
-// others names messages that the queue's count of ready ones does not show, or returns "".
+// others describes outstanding messages that are not ready, or returns "" if there are none.
 func (o owed) others() string {
 	switch {
 	case o.blocked > 0:

@@ -25,7 +25,7 @@ type Holding struct {
 	Messages int64  `json:"messages"`
 }
 
-// Unsettled counts the queue's unsettled messages. Its cost follows the queue's claims.
+// Unsettled counts the queue's unsettled messages. Its cost is proportional to the queue's claims.
 func (q *Queue) Unsettled(ctx context.Context) (Unsettled, error) {
 	s, err := q.survey(ctx)
 	return s.Unsettled, err
@@ -39,10 +39,10 @@ func (u Unsettled) Unacknowledged() (n int64) {
 	return n
 }
 
-// holdersNamed bounds the holders that a text lists.
+// holdersNamed is the maximum number of holders that String lists.
 const holdersNamed = 5
 
-// String returns a line for people, or "" if everything is settled.
+// String returns a human-readable summary, or "" if everything is settled.
 func (u Unsettled) String() string {
 	var items []string
 	for i, h := range u.Held {
@@ -61,7 +61,7 @@ func (u Unsettled) String() string {
 	return strings.Join(items, ", ")
 }
 
-// survey is one look at a queue's index records and retries.
+// survey is a snapshot of a queue's index records and retries.
 type survey struct {
 	Unsettled
 	returned []surveyedRecord
@@ -73,17 +73,17 @@ type surveyedRecord struct {
 	part  int
 	first int64 // the lowest offset of its messages
 	live  int64 // how many of them are in the log
-	// delivered is the offset behind the last one that a consumer has had, or 0.
+	// delivered is the offset after the last message that was delivered before, or 0.
 	delivered int64
 }
 
-// survey finds the queue's unsettled messages as of one point of the log. Its cost follows the
-// queue's claims, not the backlog.
+// survey finds the queue's unsettled messages as of one point of the log. Its cost is proportional
+// to the queue's claims, not the backlog.
 func (q *Queue) survey(ctx context.Context) (survey, error) {
 	var s survey
 	err := q.v.atMoment(ctx, func(m *moment) (err error) {
 		s, err = q.surveyAt(ctx, m)
-		if err != nil && !q.v.exists(q.t) { // no later moment has its partitions either
+		if err != nil && !q.v.exists(q.t) { // retrying with a later snapshot would fail too
 			return &GoneError{q.t.Namespace, q.t.Name}
 		}
 		return err
@@ -93,7 +93,7 @@ func (q *Queue) survey(ctx context.Context) (survey, error) {
 
 func (q *Queue) surveyAt(ctx context.Context, m *moment) (s survey, err error) {
 	v, t := q.v, q.latestRules().topic
-	if s.Delayed = q.Delayed(); s.Delayed == 0 { // a retry may have ended since the moment
+	if s.Delayed = q.Delayed(); s.Delayed == 0 { // a retry may have ended since the snapshot
 		parts := make([]partitionBacklog, len(t.Shards))
 		if err := addRetries(ctx, m, t.ID, parts); err != nil {
 			return s, err

@@ -8,8 +8,8 @@ import (
 
 // HeadTimestamp returns the lowest AMQP property timestamp among the first messages of a queue's
 // partitions. It reads one batch of each, and holds up no delivery. An unacknowledged message
-// counts, unless the queue keeps settled ones too. A partition that cannot be read is passed over,
-// and so is one whose first message is cold.
+// counts, unless the queue keeps settled ones too. It skips partitions that are unreadable or whose
+// first message is only in the bucket.
 func (v *View) HeadTimestamp(t *topic.Topic) (seconds uint64, found bool) {
 	reader := partition.Reader{NoWait: true, NoDownload: true}
 	var converter message.Converter

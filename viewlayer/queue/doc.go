@@ -57,7 +57,7 @@
 // are checked.
 //
 // Dispatch order depends on message priorities (take_priority.go), consumer priorities
-// (consumer_rank.go), rotation between nodes (node_rotation.go), the single active consumer
+// (consumer_priority.go), rotation between nodes (node_rotation.go), the single active consumer
 // (consumer_active.go) and delayed retries (settle_retry.go).
 //
 // Package internal/schedule chooses how a cluster node gets messages: by a take, by preclaiming or
@@ -79,6 +79,14 @@
 //
 // The package does not route (see package exchange), does not track delivery tags, and gets its
 // clock from Options.
+//
+// Other terms:
+//
+//   - A holder owns unacknowledged messages, as an AMQP channel does.
+//   - A message dies when it is rejected, expires or exceeds a limit. A letter is a dead letter.
+//   - A cold record must be downloaded from the bucket before it can be read.
+//   - A desk enables dealing for a queue. A seat registers a consumer at the desk, and a request is
+//     its credit. A dealt claim is also called a receipt or, while it can be revoked, an offer.
 //
 // Keys and shards:
 //

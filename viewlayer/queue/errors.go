@@ -13,7 +13,7 @@ func (e *LockedError) Error() string {
 	return fmt.Sprintf("cannot obtain exclusive access to locked queue '%s' in vhost '%s': it belongs to another connection, or was declared with another value of 'exclusive'", e.Name, e.Namespace)
 }
 
-// InequivalentError means that a queue was declared that exists with other properties.
+// InequivalentError means that a declaration differs from the existing queue.
 type InequivalentError struct {
 	Namespace, Name, Property string
 	Has, Wanted               string
@@ -23,29 +23,29 @@ func (e *InequivalentError) Error() string {
 	return fmt.Sprintf("inequivalent arg '%s' for queue '%s' in vhost '%s': received '%s' but current is '%s'", e.Property, e.Name, e.Namespace, e.Wanted, e.Has)
 }
 
-// ArgumentError means that a declaration or subscription has an argument that it cannot have.
+// ArgumentError means that a declaration or subscription has an invalid argument.
 type ArgumentError struct{ Queue, Argument, Reason string }
 
 func (e *ArgumentError) Error() string {
 	return fmt.Sprintf("invalid arg '%s' for queue '%s': %s", e.Argument, e.Queue, e.Reason)
 }
 
-// InternalError means that a client wanted to change a topic of the broker's own.
+// InternalError means that a client tried to change an internal topic.
 type InternalError struct{ Name string }
 
 func (e *InternalError) Error() string {
 	return fmt.Sprintf("'%s' is an internal topic of the broker: Kafka clients can read it, but nobody can consume, change or delete it", e.Name)
 }
 
-// InUseError means that a queue should be deleted if nobody consumes from it, and somebody does.
-// It also means that an open Kafka transaction is in the way of a purge.
+// InUseError means that an if-unused deletion found the queue in use, or that an open Kafka
+// transaction blocks a purge.
 type InUseError struct{ Namespace, Name string }
 
 func (e *InUseError) Error() string {
 	return fmt.Sprintf("queue '%s' in vhost '%s' in use", e.Name, e.Namespace)
 }
 
-// NotEmptyError means that a queue should be deleted if it is empty, and is not.
+// NotEmptyError means that an if-empty deletion found messages in the queue.
 type NotEmptyError struct{ Namespace, Name string }
 
 func (e *NotEmptyError) Error() string {

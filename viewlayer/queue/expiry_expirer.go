@@ -13,18 +13,18 @@ import (
 )
 
 const (
-	// expiryPause is the longest pause between two rounds, and so the longest time until a change of a
-	// queue is noticed. A deadline that is known ends the pause.
-	expiryPause      = 100 * time.Millisecond
-	expiryPauseLeast = 10 * time.Millisecond
-	// shortTTL is the TTL in milliseconds below which a queue cannot afford expiryPause.
+	// expiryPause is the maximum time between rounds, and so the longest delay in noticing a queue's
+	// change. A known earlier deadline shortens it.
+	expiryPause    = 100 * time.Millisecond
+	expiryPauseMin = 10 * time.Millisecond
+	// shortTTL is the TTL in ms below which a delay of expiryPause would be too inaccurate.
 	shortTTL = 1000
 )
 
-// Expirer removes the expired messages that no take meets, and deletes the queues that have been
-// unused for their x-expires. It looks only at the queues that have changed or have reached a
-// deadline. One node of a cluster runs it; two at once remove nothing twice. An Expirer belongs to
-// one goroutine, and follows the log from its first round until Reset.
+// Expirer removes expired messages from idle queues, and deletes the queues that have been unused
+// for their x-expires. It looks only at the queues that have changed or have reached a deadline.
+// One node of a cluster runs it; two at once remove nothing twice. An Expirer belongs to one
+// goroutine, and follows the log from its first round until Reset.
 type Expirer struct {
 	v        *View
 	delays   Delays      // may be nil
@@ -32,24 +32,24 @@ type Expirer struct {
 	expiry   *expiry     // nil before the first round
 
 	tidied    bool   // removeStrayUses has succeeded
-	annotated string // where removeStrayAnnotations goes on
+	annotated string // the key at which removeStrayAnnotations resumes
 }
 
 // Delays is the scheduler of delayed messages.
 type Delays interface {
-	// IsBehind reports whether messages may wait that were due before a time in Unix ms.
+	// IsBehind reports whether any message due before the given Unix ms may still be unreleased.
 	IsBehind(millis int64) bool
 }
 
 // NewExpirer returns an Expirer for all queues of the log.
 func (v *View) NewExpirer() *Expirer { return &Expirer{v: v} }
 
-// WaitFor keeps queues from expiring before the delayed messages that were due first. It is called
-// before the first round.
+// WaitFor makes a queue's expiry wait until delayed messages with earlier due times are released.
+// Call it before the first round.
 func (e *Expirer) WaitFor(d Delays) { e.delays = d }
 
-// PauseWhile makes StartRound count no time towards x-expires while a node is out of reach, because
-// its clients cannot use their queues then.
+// PauseWhile makes StartRound stop the x-expires clocks while a node is unreachable, because its
+// clients cannot use their queues then.
 func (e *Expirer) PauseWhile(isOutOfReach func() bool) { e.isPaused = isOutOfReach }
 
 // Reset restarts the x-expires period of every queue. The caller resets the Expirer while the node
@@ -61,16 +61,17 @@ func (e *Expirer) Reset() {
 	e.expiry, e.tidied = nil, false
 }
 
-// Round expires what is due, and returns the pause before the next round. The pause holds after an
-// error too, because a queue that has failed waits by itself.
+// Round expires due messages and queues, and returns the time until the next round. That time is
+// valid after an error too, because failed queues back off individually.
 func (e *Expirer) Round(ctx context.Context) (pause time.Duration, err error) {
 	err = e.start(ctx, e.v.spawn)
 	e.expiry.times.await()
 	return e.outcome(cmp.Or(err, ctx.Err()))
 }
 
-// StartRound is Round without the wait for the work, so that a slow queue delays no other. A later
-// call returns the errors. The caller waits for the goroutines of spawn before it closes the view.
+// StartRound is like Round, but does not wait for the work, so that a slow queue delays no other. A
+// later call returns the errors. The caller waits for the goroutines of spawn before it closes the
+// view.
 func (e *Expirer) StartRound(ctx context.Context, spawn func(func())) (pause time.Duration, err error) {
 	if e.expiry != nil {
 		e.expiry.stalls.noteRound(e.v.now(), e.isPaused != nil && e.isPaused())
@@ -91,25 +92,25 @@ func (e *Expirer) start(ctx context.Context, spawn func(func())) error {
 		e.tidied = true
 	}
 	if err := e.removeStrayAnnotations(ctx); err != nil {
-		return fmt.Errorf("removing the annotations of ended messages: %w", err)
+		return fmt.Errorf("removing the annotations of deleted messages: %w", err)
 	}
 	return nil
 }
 
 func (e *Expirer) outcome(err error) (time.Duration, error) {
 	times := e.expiry.times
-	return max(times.pause(e.v.now().UnixMilli(), expiryPause), expiryPauseLeast), cmp.Or(times.takeFailure(), err)
+	return max(times.pause(e.v.now().UnixMilli(), expiryPause), expiryPauseMin), cmp.Or(times.takeFailure(), err)
 }
 
-// Rest spends the part of a round's pause that a new, earlier deadline may cut short, and returns
-// the remainder.
+// Rest sleeps for most of pause, or until an earlier deadline appears. It returns the minimum time
+// that the caller must still wait.
 func (e *Expirer) Rest(ctx context.Context, pause time.Duration) time.Duration {
 	select {
 	case <-ctx.Done():
 	case <-e.v.expiries.wake:
-	case <-e.v.after(pause - expiryPauseLeast):
+	case <-e.v.after(pause - expiryPauseMin):
 	}
-	return min(pause, expiryPauseLeast)
+	return min(pause, expiryPauseMin)
 }
 
 // expiry is an Expirer's state between two resets. The Expirer's goroutine owns the feeds. The
@@ -149,8 +150,8 @@ func (x *expiry) stop() {
 	x.times.abandon()
 }
 
-// markChanged marks the queues whose keys have changed. If a feed has missed changes, it restarts
-// the feed of the topics, which marks every queue that can have a deadline.
+// markChanged schedules a visit for each queue whose keys have changed. If a feed missed changes,
+// it restarts the topic feed, which schedules every queue that can have a deadline.
 func (x *expiry) markChanged() {
 	for i, feed := range x.keys {
 		feed.Poll(x.topics.Stop, func(e logstore.Event) {
@@ -176,7 +177,7 @@ func (x *expiry) track(t *topic.Topic) {
 		r, _ = rulesOf(t, x.v.requeue) // every use of the queue reports the error
 	}
 	x.times.follow(t.ID, r.isShortTimer(), t.Shards...)
-	parked, parks := x.v.letters.parkedShard(t) // it outlives the policy that asked for it
+	parked, parks := x.v.letters.parkedShard(t) // the shard can outlive the policy that created it
 	if parks {
 		x.times.follow(t.ID, false, parked)
 	}
@@ -185,14 +186,14 @@ func (x *expiry) track(t *topic.Topic) {
 	}
 }
 
-// isShortTimer reports whether applications use the queue as a timer, to which expiryPause would
-// add too much.
+// isShortTimer reports whether the queue dead-letters after a TTL so short that it needs prompt
+// expiry.
 func (r *rules) isShortTimer() bool { return r.letters.exchange != nil && r.ttl < shortTTL }
 
-// expiries tells the Expirers of a view what they cannot see in the log in time.
+// expiries notifies a view's Expirers of changes that they would see too late in the log.
 type expiries struct {
 	v       *View
-	wake    chan struct{} // holds one token, which ends a Rest
+	wake    chan struct{} // capacity 1; interrupts Rest
 	running sync.Map      // the keys are *expiry
 }
 
@@ -203,7 +204,7 @@ func (e *expiries) noteRules(r *rules) {
 	}
 }
 
-// noteRequeue marks a queue for every running expiry, because messages were requeued in it.
+// noteRequeue makes every running Expirer revisit a queue after a requeue.
 func (e *expiries) noteRequeue(id topic.ID) {
 	for x := range e.running.Range {
 		x.(*expiry).times.mark(id)

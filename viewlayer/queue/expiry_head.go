@@ -9,7 +9,7 @@ import (
 )
 
 // As in RabbitMQ, messages expire at the head of their queue. A partition has two heads: its lowest
-// requeued message, and the first message behind its cursor.
+// requeued message, and the first message at or after its cursor.
 
 // noHead is the offset of a head when no message waits there.
 const noHead = -1
@@ -30,7 +30,7 @@ func (v *View) headsOf(q *Queue, part int, sh logstore.Shard, c cursor) (heads, 
 	if err := c.read(v.store); err != nil {
 		return h, err
 	}
-	fresh, err := v.store.NextLive(sh, c.at) // an abort may have deleted records behind the cursor
+	fresh, err := v.store.NextLive(sh, c.at) // an abort may have deleted records after the cursor
 	if err != nil {
 		return h, err
 	}
@@ -53,8 +53,8 @@ type nextExpiry struct {
 	due   int64 // Unix ms
 }
 
-// look updates a partition's nextExpiry. The taking lock is held.
-func (q *Queue) look(part int) error {
+// refreshNextExpiry updates a partition's nextExpiry. The caller holds the taking lock.
+func (q *Queue) refreshNextExpiry(part int) error {
 	p := &q.parts[part]
 	h, err := q.v.headsOf(q, part, p.shard, p.cursor)
 	if err != nil || h == p.nextExpiry.heads {
@@ -69,7 +69,7 @@ func (q *Queue) look(part int) error {
 		if err != nil {
 			return fmt.Errorf("reading queue '%s': %w", q.t.Name, err)
 		}
-		if !found && offset == h.fresh { // only markers follow, so the next message will move no head
+		if !found && offset == h.fresh { // only markers follow; make sure that the next message is noticed
 			o.heads.fresh = noHead
 		}
 		o.due = min(o.due, deadline)
@@ -78,7 +78,7 @@ func (q *Queue) look(part int) error {
 	return nil
 }
 
-// deadlineAt returns the deadline of the first message at or behind an offset.
+// deadlineAt returns the deadline of the first message at or after an offset.
 func (q *Queue) deadlineAt(part int, offset int64) (deadline int64, found bool, err error) {
 	if t := &q.taker; t.part == part && len(t.ahead) > 0 && t.ahead[0].offset == offset {
 		return q.rules().deadline(part, &t.ahead[0]), true, nil
@@ -93,9 +93,9 @@ func (q *Queue) deadlineAt(part int, offset int64) (deadline int64, found bool, 
 }
 
 // expireHeads removes the messages at the heads of all partitions that have expired or exceed the
-// length limit, and updates each partition's nextExpiry. The taking lock is held.
+// length limit, and updates each partition's nextExpiry. The caller holds the taking lock.
 func (q *Queue) expireHeads(ctx context.Context) error {
-	if t := q.Topic(); t.MovedTo != "" { // its heads move only with its group
+	if t := q.Topic(); t.MovedTo != "" { // only the group advances a moved queue
 		return q.goneOr(q.v.moves.followGroup(ctx, t))
 	}
 	if err := q.trim(ctx); err != nil {
@@ -108,7 +108,7 @@ func (q *Queue) removeExpired(ctx context.Context) error {
 	now := q.v.now().UnixMilli()
 	var cold partition.Cold
 	for part := range q.parts {
-		err := q.look(part)
+		err := q.refreshNextExpiry(part)
 		if err == nil && now >= q.parts[part].nextExpiry.due {
 			err = q.takeDead(ctx, part, demand{asOf: now})
 		}
@@ -120,15 +120,16 @@ func (q *Queue) removeExpired(ctx context.Context) error {
 }
 
 // expireBeforeCount keeps expired messages out of a count. A failure is only logged, so that a
-// queue with a damaged record can still be counted, purged and deleted. A cold head stays.
+// queue with a damaged record can still be counted, purged and deleted. Messages that are only in
+// the bucket are not expired here.
 func (q *Queue) expireBeforeCount(ctx context.Context) {
 	if err := q.expireHeads(ctx); err != nil && !isDeleted(err) && !partition.IsCold(err) {
 		q.v.log.Warnf("the count of queue '%s' in vhost '%s' may include expired messages: %v", q.t.Name, q.t.Namespace, err)
 	}
 }
 
-// takeDead removes the dead messages at the head of a partition's requeued messages, and at the
-// head of its fresh ones. It does so by takes that deliver nothing.
+// takeDead removes expired and over-limit messages from both heads of a partition, using takes that
+// deliver nothing.
 func (q *Queue) takeDead(ctx context.Context, part int, d demand) error {
 	t := &q.taker
 	q.mu.Lock()
@@ -137,14 +138,14 @@ func (q *Queue) takeDead(ctx context.Context, part int, d demand) error {
 	if local > 0 {
 		d.grace = graceLocal
 	} else {
-		defer func() { *t = taker{} }() // a queue without consumers must not keep what was read
+		defer func() { *t = taker{} }() // free the read-ahead of a queue without consumers
 	}
 	if q.v.clustered && q.Consumers() > local {
 		d.grace = graceAll
 	}
 	t.grants = t.grants[:0]
 	if t.part != part {
-		q.putAside()
+		q.saveReadAhead()
 	}
 	if _, err := q.takeReturned(ctx, part, d); err != nil {
 		return err
@@ -152,5 +153,5 @@ func (q *Queue) takeDead(ctx context.Context, part int, d demand) error {
 	if _, err := q.takeFresh(ctx, part, d); err != nil {
 		return err
 	}
-	return q.look(part)
+	return q.refreshNextExpiry(part)
 }

@@ -10,24 +10,24 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// An unused queue does not expire while it owes a dead letter that was due first, whatever has held
-// that letter up (docs/design/timers.md#the-order-of-deadlines).
+// An unused queue does not expire until it has sent all dead letters that were due earlier,
+// whatever delayed them (docs/design/timers.md#the-order-of-deadlines).
 
-// lastLetters bounds the messages that an overdue queue waits for, so that publishers cannot keep
-// the queue for ever. It is set when the overdue queue is first found with messages. Only a delay
-// queue also waits for later ones.
+// lastLetters fixes the set of messages that must be dead-lettered before an overdue queue is
+// deleted, so that publishers cannot keep the queue alive forever. It is set when the queue is
+// first found overdue with messages. Only a delay queue also waits for later messages.
 type lastLetters struct {
 	ends  map[logstore.Shard]int64
 	dueBy int64 // Unix ms
 }
 
-// emptiesBeforeExpiry reports whether the queue's TTL passes its messages on before it expires.
+// emptiesBeforeExpiry reports whether the queue dead-letters by a TTL shorter than its x-expires.
 func (r *rules) emptiesBeforeExpiry() bool {
 	return r.letters.exchange != nil && r.ttl < r.expires.Milliseconds()
 }
 
-// sendLastLetters makes the dead letters that an overdue queue owes. It returns when to try again,
-// or else never and the conditions under which the queue may be deleted.
+// sendLastLetters sends an overdue queue's pending dead letters. If some remain, again is the time
+// to retry. Otherwise again is never, and only holds the conditions for deleting the queue.
 func (x *expiry) sendLastLetters(ctx context.Context, w *watch) (again int64, only []logstore.Condition, err error) {
 	q, err := x.v.queue(w.t)
 	if err != nil || q.rules().letters.exchange == nil {
@@ -39,7 +39,7 @@ func (x *expiry) sendLastLetters(ctx context.Context, w *watch) (again int64, on
 	}
 	now, ends := x.v.now().UnixMilli(), q.ends()
 	r, isEmpty := q.rules(), !x.v.hasRecords(w.t)
-	isDelay := r.emptiesBeforeExpiry() && !x.v.letters.hasHadWorkers(w.t) // an abandoned subscriber's queue must go
+	isDelay := r.emptiesBeforeExpiry() && !x.v.letters.hasHadWorkers(w.t) // an abandoned subscriber's queue must still expire
 	if isEmpty || isDelay {
 		for _, sh := range w.t.Shards[:min(len(w.t.Shards), logstore.MaxConditions/2)] {
 			only = append(only, logstore.NextIs(sh, ends[sh]))
@@ -48,7 +48,7 @@ func (x *expiry) sendLastLetters(ctx context.Context, w *watch) (again int64, on
 	switch {
 	case isEmpty:
 		return never, only, nil
-	case isDelay: // a message that has come late has begun its TTL late
+	case isDelay: // also wait for the TTL of messages that arrived late
 		w.idle.last = &lastLetters{ends, now + r.expires.Milliseconds()}
 	case w.idle.last == nil:
 		w.idle.last = &lastLetters{ends, now}
@@ -56,17 +56,17 @@ func (x *expiry) sendLastLetters(ctx context.Context, w *watch) (again int64, on
 			w.idle.last.dueBy += r.ttl
 		}
 	}
-	if owes, err := x.owesLetters(ctx, w); owes || err != nil {
+	if owes, err := x.hasPendingLetters(ctx, w); owes || err != nil {
 		return now + recheckSoon, nil, err
 	}
 	return never, only, nil
 }
 
-// owesLetters expires what it can, and reports whether dead letters are still to come. It looks at
-// the states of a message in the order in which the message passes through them.
-func (x *expiry) owesLetters(ctx context.Context, w *watch) (bool, error) {
+// hasPendingLetters expires due messages, and reports whether dead letters are still pending. It
+// checks the states in the order in which a message passes through them, so that it misses none.
+func (x *expiry) hasPendingLetters(ctx context.Context, w *watch) (bool, error) {
 	last := w.idle.last
-	// A rejection that waits for the disk or the bucket, on any node, is a claim like any other.
+	// This includes stalled rejections on any node, because they remain claimed.
 	if claimed, err := x.hasClaims(ctx, w.t); claimed || err != nil {
 		return true, err
 	}
@@ -97,8 +97,8 @@ func (x *expiry) hasClaims(ctx context.Context, t *topic.Topic) (bool, error) {
 	return x.hasEntry(ctx, t, func(e indexRecord) bool { return e.Kind == claims.KindClaim })
 }
 
-// hasUnseenRequeues reports whether the log has requeued messages of a partition whose head was
-// last read without any. A requeue reaches the queue's memory a moment after the log.
+// hasUnseenRequeues reports whether the log has requeued messages that the last read of the heads
+// missed. A requeue appears in the log shortly before it appears in memory.
 func (x *expiry) hasUnseenRequeues(ctx context.Context, w *watch) (bool, error) {
 	return x.hasEntry(ctx, w.t, func(e indexRecord) bool {
 		return e.Partition >= 0 && e.Partition < len(w.parts) && w.parts[e.Partition].nextExpiry.heads.requeued == noHead

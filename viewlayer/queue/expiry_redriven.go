@@ -10,9 +10,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A redrive takes messages from a safe place, so their target must not expire with them. The
-// redrive counts as a use, which is enough for a delay queue. Any other queue with x-expires gets a
-// key that keeps the queue until it has been empty.
+// A queue must not expire with messages that an operator has just redriven into it. The redrive
+// counts as a use, which is enough for a delay queue. Any other queue with x-expires gets a key
+// that blocks its expiry until it has been drained.
 
 func redrivenKey(id topic.ID) string { return ofTopic(usePrefix, id) + "redriven" }
 

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// stallLeast is a gap between two rounds that no pause explains.
-const stallLeast = 10 * expiryPause
+// stallMin is the shortest gap between rounds that counts as a stall of the broker.
+const stallMin = 10 * expiryPause
 
-// stallClock sums the times in which the broker stood still. They do not count for x-expires: no
-// client could use a queue, and the messages on their way to it are late by as much.
+// stallClock measures how long the broker was stalled. That time does not count towards x-expires,
+// because clients could not use their queues and incoming messages were delayed too.
 type stallClock struct {
 	mu    sync.Mutex
 	round time.Time // when the last round began
@@ -25,7 +25,8 @@ func (s *stallClock) noteRound(now time.Time, isPaused bool) {
 	s.ended, s.round = s.ended+s.current(now), now
 }
 
-// until includes a stall that no round has noticed yet, because a visit may resume first.
+// until returns the total stall time up to now. It includes a stall that no round has recorded yet,
+// because a visit may resume before the next round.
 func (s *stallClock) until(now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -33,7 +34,7 @@ func (s *stallClock) until(now time.Time) time.Duration {
 }
 
 func (s *stallClock) current(now time.Time) time.Duration {
-	if gap := now.Sub(s.round); !s.round.IsZero() && gap >= stallLeast {
+	if gap := now.Sub(s.round); !s.round.IsZero() && gap >= stallMin {
 		return gap
 	}
 	return 0

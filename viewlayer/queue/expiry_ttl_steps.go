@@ -27,8 +27,8 @@ func (s ttlSteps) at(arrival, present int64) int64 {
 	return present
 }
 
-// with returns the steps after a TTL has ended. Beyond ttlStepsMax the two oldest become one with
-// the longer TTL, so no message expires early.
+// with returns a copy of s with a step appended. Beyond ttlStepsMax, it merges the two oldest steps
+// and keeps the longer TTL, so no message expires early.
 func (s ttlSteps) with(last ttlStep) ttlSteps {
 	s = append(slices.Clone(s), last)
 	if len(s) > ttlStepsMax {

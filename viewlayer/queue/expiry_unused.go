@@ -11,8 +11,9 @@ import (
 )
 
 // A queue with x-expires is deleted when it has been unused for that long. Every use changes a key:
-// a new consumer changes the queue's latest consumer, a declaration or a Get its use key. The
-// Expirer measures how long both keys stay unchanged, and makes that a condition of the deletion.
+// a new consumer changes the "latest consumer" key, and a declaration or Get changes the use key.
+// The Expirer measures how long both keys stay unchanged, and makes that a condition of the
+// deletion.
 
 // noteUse records a declaration or a Get, if the queue has x-expires. It returns a *GoneError if
 // the queue's deletion came first.
@@ -45,30 +46,30 @@ func (u lastUse) equal(o lastUse) bool {
 	return bytes.Equal(u.consumer, o.consumer) && bytes.Equal(u.other, o.other)
 }
 
-// idleness is what the expiry knows of a queue's use.
+// idleness tracks how long a queue has been unused.
 type idleness struct {
 	expires time.Duration // 0: the queue does not expire
 	use     lastUse
 	since   time.Time     // zero while the queue has consumers
-	stalled time.Duration // the length of all stalls at the last visit
-	wasRead bool          // the last look for readers has found some
+	stalled time.Duration // the stallClock's total at the last visit
+	wasRead bool          // the last check found readers
 	last    *lastLetters  // nil until the queue is overdue
 }
 
 func (i *idleness) restart(at time.Time) { i.since, i.last = at, nil }
 
-// tendUnused deletes a queue that has been idle for its x-expires, and returns when to look again.
-func (x *expiry) tendUnused(ctx context.Context, w *watch) (next int64, err error) {
+// checkUnused deletes a queue that has been idle for its x-expires, and returns when to look again.
+func (x *expiry) checkUnused(ctx context.Context, w *watch) (next int64, err error) {
 	idle := &w.idle
 	if idle.expires == 0 {
 		return never, nil
 	}
-	use := x.v.expiries.lastUseOf(w.t.ID) // first, so that a later consumer or redrive changes it
+	use := x.v.expiries.lastUseOf(w.t.ID) // read first, so that a later use causes a conflict
 	redriven, err := x.keepsRedriven(ctx, w)
 	if err != nil {
 		return 0, err
 	}
-	u, now := x.v.takersOf(w.t), x.v.now()
+	u, now := x.v.consumersOf(w.t), x.v.now()
 	next = never
 	if u.shares || redriven { // share members and acks change no key of the queue
 		next = now.UnixMilli() + min(recheckSoon, idle.expires.Milliseconds())
@@ -92,15 +93,15 @@ func (x *expiry) tendUnused(ctx context.Context, w *watch) (next int64, err erro
 	return x.expireUnused(ctx, w)
 }
 
-// expireUnused deletes an overdue queue, unless it has readers or owes dead letters. Readers change
-// no key and are dear to find, so they are looked for once a period. The queue goes when two looks
-// in a row have found none.
+// expireUnused deletes an overdue queue, unless it has readers or pending dead letters. Readers
+// change no key and are expensive to find, so it checks once per x-expires period. It deletes the
+// queue after two consecutive checks find none.
 func (x *expiry) expireUnused(ctx context.Context, w *watch) (next int64, err error) {
 	u, err := x.v.usersOf(w.t)
 	if err != nil {
 		return 0, err
 	}
-	if read := u.others() != "" || u.workers; read || w.idle.wasRead { // a new consumer breaks the deletion's conditions
+	if read := u.others() != "" || u.workers; read || w.idle.wasRead { // the deletion's conditions cover new consumers
 		w.idle.wasRead = read
 		w.idle.restart(x.v.now())
 		return nextRound, nil
@@ -118,7 +119,7 @@ func (x *expiry) expireUnused(ctx context.Context, w *watch) (next int64, err er
 // deleteExpired deletes a queue, unless it was used after u, has changed or is deleted already.
 func (x *expiry) deleteExpired(ctx context.Context, t *topic.Topic, u lastUse, only ...logstore.Condition) error {
 	v := x.v
-	look := v.lookAgain(t, true, false)
+	look := v.recheckAfterDelete(t, true, false)
 	err := v.topics.Delete(ctx, t, append(only, t.Unchanged(),
 		logstore.KeyUnchanged(ofTopic(latestPrefix, t.ID), u.consumer),
 		logstore.KeyUnchanged(ofTopic(usePrefix, t.ID), u.other))...)

@@ -15,15 +15,16 @@ import (
 const (
 	// expiryRetry is how long a queue is left alone after a failure.
 	expiryRetry = 30_000
-	// recheckSoon is the time until a visit that waits for something unannounced, such as room on the
-	// disk or the take of a requeued message.
+	// recheckSoon is the polling interval for events without a notification, such as freed disk space
+	// or the take of a requeued message.
 	recheckSoon = 1000
-	// packedHeadPause is how long a head in a pack must stay unmoved before a visit reads it. The
-	// leader would otherwise download much of what all nodes write to direct queues.
+	// packedHeadPause is how long a queue's first message must stay unconsumed before a visit
+	// downloads its pack. Otherwise the leader would download much of the data written to direct
+	// queues.
 	packedHeadPause = 2000
 )
 
-// watch is what the expiry remembers of a queue between two visits.
+// watch is the Expirer's state for one queue.
 type watch struct {
 	t            *topic.Topic
 	parts        []partWatch
@@ -33,13 +34,13 @@ type watch struct {
 	idle         idleness
 }
 
-// partWatch is what the expiry remembers of a partition.
+// partWatch is the Expirer's state for one partition.
 type partWatch struct {
 	cursor     cursor
 	nextExpiry nextExpiry // until the heads have been read, due says when to read them
 }
 
-// update makes the watch follow a version of its queue. A change of policies restarts the watch.
+// update points the watch at the queue's current version, and resets it if the policies changed.
 func (w *watch) update(t *topic.Topic, requeue Placement) {
 	if w.t == nil || w.t != t && !w.t.Imposed().Equal(t.Imposed()) {
 		*w = watch{}
@@ -55,7 +56,8 @@ func (w *watch) update(t *topic.Topic, requeue Placement) {
 	}
 }
 
-// visit does what is due in a queue, and returns the time of its next visit.
+// visit expires a queue's due messages, or the queue itself, and returns the time of its next
+// visit.
 func (x *expiry) visit(ctx context.Context, id topic.ID, w *watch) (next int64, err error) {
 	t, err := x.v.topics.FindID(id)
 	if err != nil || !t.IsQueue() { // in other topics, takes and counts skip what has expired
@@ -63,14 +65,14 @@ func (x *expiry) visit(ctx context.Context, id topic.ID, w *watch) (next int64, 
 	}
 	w.update(t, x.v.requeue)
 	now := x.v.now().UnixMilli()
-	if next = w.retryAt; now >= next || next > now+expiryRetry { // or the clock was set back
-		if next, err = x.tendMessages(ctx, w, now); err != nil {
+	if next = w.retryAt; now >= next || next > now+expiryRetry { // the second case means that the clock was set back
+		if next, err = x.expireMessages(ctx, w, now); err != nil {
 			next, err = x.backOff(w, err)
 			w.retryAt = next
 		}
 	}
 	// A queue without dead letters expires even if its messages cannot be read.
-	end, failed := x.tendUnused(ctx, w)
+	end, failed := x.checkUnused(ctx, w)
 	if failed != nil {
 		end, failed = x.backOff(w, failed)
 	}
@@ -96,9 +98,10 @@ func (x *expiry) backOff(w *watch, err error) (next int64, _ error) {
 	return next, fmt.Errorf("queue '%s' in vhost '%s': %w", w.t.Name, w.t.Namespace, err)
 }
 
-// tendMessages sends parked letters and removes dead messages. A moved queue removes none.
-func (x *expiry) tendMessages(ctx context.Context, w *watch, now int64) (next int64, err error) {
-	resend, err := x.tendParked(ctx, w, now)
+// expireMessages retries parked letters and, unless the queue is moved, removes expired and
+// over-limit messages.
+func (x *expiry) expireMessages(ctx context.Context, w *watch, now int64) (next int64, err error) {
+	resend, err := x.retryParked(ctx, w, now)
 	if err != nil || w.t.MovedTo != "" || !x.v.hasRecords(w.t) {
 		return resend, err
 	}
@@ -109,12 +112,12 @@ func (x *expiry) tendMessages(ctx context.Context, w *watch, now int64) (next in
 	if q != nil {
 		next = min(next, now+recheckSoon)
 	}
-	unsure := x.hasUnreadable(w.t) // before the heads are read, so that no record slips between
+	unsure := x.hasUnreadable(w.t) // check before reading the heads, so that no record is missed
 	if over := x.isOverLimit(w.t); x.isHeadDue(w, q, now) || over {
 		if err := x.expireHeads(ctx, w); err != nil {
 			return 0, err
 		}
-		unsure = unsure || over // messages on their way to a consumer were spared
+		unsure = unsure || over // messages within their arrivalGrace may remain
 	}
 	for _, p := range w.parts {
 		if p.nextExpiry.heads != noHeads {
@@ -130,7 +133,7 @@ func (x *expiry) tendMessages(ctx context.Context, w *watch, now int64) (next in
 	return nextRound, nil
 }
 
-func (x *expiry) tendParked(ctx context.Context, w *watch, now int64) (next int64, err error) {
+func (x *expiry) retryParked(ctx context.Context, w *watch, now int64) (next int64, err error) {
 	if x.v.letters.countParked(w.t) == 0 {
 		return never, nil
 	}

@@ -11,38 +11,38 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// These calls are for a consumer within the broker that passes its messages on, such as a shovel.
+// This file serves consumers inside the broker that forward messages, such as shovels.
 
-// CommitPlan is Commit with the caller's own conditions, operations and choice after a refusal. An
-// operation on a topic needs the condition that the topic exists.
+// CommitPlan is like Commit, but takes a publish.Plan. An operation on a topic needs the condition
+// that the topic exists.
 func (h *Holder) CommitPlan(ctx context.Context, settled []Lease, published *publish.Gathering, plan publish.Plan) error {
 	return h.commitPlan(ctx, settled, &settlement{}, published, plan)
 }
 
 // Keeping returns a transaction that stores a message in a vhost's queue __undelivered. The caller
-// commits it together with the message's end. Unlike a dead letter, such a message can wait, so it
-// is an error if it cannot be kept.
+// commits it together with the message's settlement. The caller can retry later, so Keeping returns
+// an error rather than dropping a message that it cannot keep.
 func (v *View) Keeping(ctx context.Context, namespace string, m *message.Published, u message.Undelivered) (txn logstore.Txn, err error) {
-	// The operations point into the writer, so it is none of the pool.
+	// The returned operations reference the writer's memory, so it must not come from the pool.
 	p := &deadLetterWriter{v: v, now: v.now().UnixMilli(), letters: publish.Gathering{Log: v.store}, undelivered: map[string]*topic.Topic{}, origins: map[topic.ID]string{}}
 	switch f, err := p.keep(ctx, kept{Undelivered: u, namespace: namespace, otherwise: fateNotKept}, m); {
 	case err != nil:
 		return txn, err
 	case f != fateKept:
-		return txn, errors.New("__undelivered does not take it")
+		return txn, errors.New("cannot store the message in __undelivered")
 	}
 	txn.If = []logstore.Condition{p.undelivered[namespace].Exists()}
 	txn.Do, err = p.letters.AppendOps(nil)
 	return txn, err
 }
 
-// HasConsumersFrom reports whether a consumer on any node has a priority or a higher one.
+// HasConsumersFrom reports whether a consumer on any node has at least the given priority.
 func (q *Queue) HasConsumersFrom(priority int64) (has bool) {
 	q.eachConsumerEntry(func(s consumerEntry) { has = has || s.priority >= priority })
 	return has
 }
 
-// MessagesFrom counts what a stream's reader has yet to get, given its offset in each partition.
+// MessagesFrom returns a stream consumer's lag, given its offset in each partition.
 func (q *Queue) MessagesFrom(offsets []int64) (n int64, err error) {
 	for i, sh := range q.Topic().Grown().Shards {
 		var from int64
@@ -58,5 +58,5 @@ func (q *Queue) MessagesFrom(offsets []int64) (n int64, err error) {
 	return n, nil
 }
 
-// Key returns a key that the store has for as long as the consumer may take messages.
+// Key returns the consumer's log key, which exists as long as the consumer may take messages.
 func (c *Consumer) Key() string { return c.reg.key }

@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// IDSweeper forgets the deduplication ids that are free or exceed their queue's x-cache-size. One
-// node of a cluster runs it, on one goroutine.
+// IDSweeper deletes the deduplication IDs that are no longer needed or exceed their queue's
+// x-cache-size. One node of a cluster runs it, on one goroutine.
 type IDSweeper struct {
 	v      *View
 	logged map[topic.ID]bool // the queues whose eviction was logged in the current minute

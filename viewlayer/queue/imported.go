@@ -10,7 +10,7 @@ import (
 // NoteImport counts an import as a use of a queue, and returns for how long the queue may now be
 // unused, or 0 for ever. An import repeats the call within that time, so the queue outlives it.
 //
-// Deprecated: Use Renew, which is not taken for a client's use.
+// Deprecated: Use Renew, which does not count as a client's use.
 func (v *View) NoteImport(ctx context.Context, t *topic.Topic) (expires time.Duration, err error) {
 	q, err := v.queue(t)
 	if err != nil {
@@ -19,13 +19,13 @@ func (v *View) NoteImport(ctx context.Context, t *topic.Topic) (expires time.Dur
 	return q.rules().expires, q.noteUse(ctx)
 }
 
-// RoomForImport returns how many more messages a queue takes before it refuses one, if it refuses
-// any. Under a limit in bytes that is an estimate from the messages that the queue has.
+// RoomForImport returns how many more messages a reject-publish queue accepts. For a byte limit, it
+// estimates this from the average message size.
 func (v *View) RoomForImport(ctx context.Context, t *topic.Topic) (messages int64, isLimited bool, err error) {
 	if t.Overflow != topic.RejectPublish {
 		return 0, false, nil
 	}
-	if v.clustered { // messages that other nodes have confirmed or delivered count
+	if v.clustered { // include publishes and deliveries on other nodes
 		if err := v.catchUp(ctx); err != nil {
 			return 0, true, err
 		}

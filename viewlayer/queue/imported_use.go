@@ -12,13 +12,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// An import that joins two brokers keeps a queue with x-expires alive while the other broker has
-// it, and tells that broker of the clients' uses here. It must not take its own renewals for such
-// uses, or the queue would never expire. So a renewal writes the use key as renewalMark, the digest
-// of the last client's value, and a unique value.
+// While two brokers run side by side, the import renews a queue with x-expires as long as it exists
+// on the other broker, and reports local client activity to that broker. Renewals must not count as
+// client activity, or the queue would never expire. A renewal therefore sets the use key to
+// renewalMark, a digest of the last value written for a client, and a unique value.
 
 const (
-	renewalMark = 0xff // no value of a client's use begins with it
+	renewalMark = 0xff // values written for clients never start with this byte
 	digestBytes = 8
 )
 
@@ -62,7 +62,7 @@ func (v *View) Renew(ctx context.Context, t *topic.Topic) (expires time.Duration
 	_, err = v.store.Commit(ctx, logstore.Txn{
 		If:   []logstore.Condition{t.Exists(), logstore.KeyUnchanged(key, last)},
 		Do:   []logstore.Op{logstore.Put(key, slices.Concat([]byte{renewalMark}, clientsUse(last), v.uniqueValue()))},
-		Wait: logstore.Relaxed, MakesRoom: true, // a full disk must not cost the queue
+		Wait: logstore.Relaxed, MakesRoom: true, // a full disk must not make the queue expire
 	})
 	if errors.Is(err, logstore.ErrConflict) { // another use has renewed the queue, unless it is deleted
 		if _, err = v.topics.FindID(t.ID); err != nil {

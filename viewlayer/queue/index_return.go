@@ -11,14 +11,15 @@ import (
 )
 
 // Requeues, retries, revocations, replays and drops all return messages in the same steps:
-// entryWriter.planReturn, entryWriter.commit and pendingReturn.finish. The transaction closes the
-// queue's desk, and this node does not open it again between commit and finish.
+// entryWriter.planReturn, entryWriter.commit and pendingReturn.finish. The transaction stops the
+// log from dispatching the queue's messages (it closes the desk), and this node does not restart
+// that between commit and finish.
 
-// pendingReturn is messages of one partition that a transaction returns to their queue.
+// pendingReturn holds the messages of one partition that a transaction requeues.
 type pendingReturn struct {
 	q       *Queue
 	part    int
-	records []*returnedRecord // until the commit, their offsets are places in the batch
+	records []*returnedRecord // until the commit, their offsets are relative to the batch
 }
 
 // planReturn adds the records of returned messages for each list of spans.
@@ -67,11 +68,11 @@ func (p *pendingReturn) abort() {
 // dispatcher the caller wakes after it has updated its counts.
 func (p *pendingReturn) finish() *Queue {
 	defer p.q.v.returning.add(p.q.t.ID, -1)
-	return p.q.comeBack(p.part, p.records)
+	return p.q.makeAvailable(p.part, p.records)
 }
 
-// returning counts this node's transactions that return messages, until their queues know the
-// outcome. The node passes over its own records in the index, so nothing else would tell.
+// returning counts, per queue, this node's requeues that are in flight or not yet applied in
+// memory. The node skips its own records when it reads the index, so it cannot find them there.
 type returning struct {
 	mu sync.Mutex
 	of map[topic.ID]int

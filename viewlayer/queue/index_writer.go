@@ -8,7 +8,7 @@ import (
 )
 
 // IndexTopic is the name of the topic, in the default namespace, whose records say which messages
-// are claimed and which have come back. Kafka clients can read it.
+// are claimed and which are requeued. Kafka clients can read it.
 const IndexTopic = "__claims"
 
 // entryWriter gathers the index records of a transaction. It belongs to one goroutine at a time.
@@ -18,13 +18,12 @@ type entryWriter struct {
 	pending   []*pendingReturn
 }
 
-// Reset begins a batch.
 func (w *entryWriter) Reset() {
 	w.records.Reset()
 	w.returning, w.pending = nil, nil
 }
 
-// Len returns the number of records, which is the next record's place in the batch.
+// Len returns the number of records, which is the next record's index in the batch.
 func (w *entryWriter) Len() int { return w.records.Len() }
 
 // appendOps appends the operations that store the batch. They also close the desk of each queue
@@ -45,7 +44,7 @@ func (w *entryWriter) claim(q *Queue, part int, spans []claims.Span, h *Holder, 
 	w.records.Add(claims.KindClaim, q.subject, part, spans, h.suffix, at)
 }
 
-// returned adds a record of messages that have come back.
+// returned adds a record for requeued messages.
 func (w *entryWriter) returned(q *Queue, part int, spans []claims.Span, at int64) {
 	w.records.Add(claims.KindReturned, q.subject, part, spans, q.v.stamp, at)
 	if !slices.Contains(w.returning, q) {

@@ -12,14 +12,14 @@ import (
 // after a publish, a take without deliveries removes its oldest messages. The other two modes
 // refuse messages instead, see limit_reject.go (docs/design/queues.md#length-limits).
 
-// lengthLimit is what a queue's rules say about its length.
+// lengthLimit is a queue's length limit and overflow mode.
 type lengthLimit struct {
 	most           length
 	refuses        bool
 	lettersRefused bool // refused messages are dead-lettered
 }
 
-// trimReadBytes is the first read of a trim, which often drops only one message.
+// trimReadBytes is the size of the first read of a trim, which often drops only one message.
 const trimReadBytes = 4 << 10
 
 func readOverflow(a *arguments, name string, r *rules) {
@@ -40,7 +40,7 @@ func (l *lengthLimit) overflow() topic.Overflow {
 	return topic.DropHead
 }
 
-// overLimit returns the length of a queue that has to drop messages, and zero for any other.
+// overLimit returns the length of a drop-head queue that exceeds its limit, and otherwise zero.
 func (v *View) overLimit(t *topic.Topic) (length, error) { return v.overLimitWithout(omitNone, t) }
 
 func (v *View) overLimitWithout(omits omission, t *topic.Topic) (l length, err error) {
@@ -61,14 +61,14 @@ func (v *View) overLimitWithout(omits omission, t *topic.Topic) (l length, err e
 }
 
 // trim drops messages from the head until the queue is within its limit. It spares the messages
-// that are on their way to a waiting consumer. The taking lock is held.
+// that are on their way to a waiting consumer. The caller holds the taking lock.
 func (q *Queue) trim(ctx context.Context) error {
 	if l, err := q.v.overLimit(q.Topic()); err != nil {
 		return q.goneOr(err)
 	} else if l.messages == 0 {
 		return nil
 	}
-	if err := q.removeExpired(ctx); err != nil { // no live message gives way to an expired one
+	if err := q.removeExpired(ctx); err != nil { // remove expired messages before dropping live ones
 		return err
 	}
 	if q.byPriority == nil && len(q.parts) > 1 {
@@ -89,9 +89,9 @@ func (q *Queue) trim(ctx context.Context) error {
 	return nil
 }
 
-// droppedBefore omits the priorities that lose their messages before a partition does, so that the
-// partition never gives way to them. A trim may have passed such messages because they or their
-// partition were too new. Their own trim drops them.
+// droppedBefore returns a filter that omits the priorities which are dropped before part, so that
+// their messages never cause drops in part. Such messages can remain if they or their partition
+// were too new for this trim. The trim that they trigger drops them.
 func (q *Queue) droppedBefore(part int) omission {
 	lowestFirst := q.rules().counted
 	return func(t *topic.Topic, other int) bool {
@@ -106,9 +106,10 @@ func (q *Queue) droppedBefore(part int) omission {
 	}
 }
 
-// weigh sets d.waiting before each transaction of a trim, because other nodes may take or trim too.
-// Fresh messages stay while an older one has just been requeued; the requeue starts its own trim.
-func (q *Queue) weigh(d *demand, part int, fresh bool) (err error) {
+// measureForTrim sets d.waiting before each transaction of a trim, because other nodes may take or
+// trim too. It prevents dropping new messages if an older one was just requeued, because that
+// requeue starts its own trim.
+func (q *Queue) measureForTrim(d *demand, part int, fresh bool) (err error) {
 	if d.trimBelow == 0 {
 		return nil
 	}
@@ -157,13 +158,13 @@ func (v *View) trimSoon(queues ...*topic.Topic) {
 	}
 }
 
-// trimBeforeDeletion makes the dead letters of the messages that earlier publishes have pushed out.
+// trimBeforeDeletion dead-letters a drop-head queue's excess messages before the queue is deleted.
 // A failure does not stop the deletion, which may be what makes room on the disk.
 func (v *View) trimBeforeDeletion(ctx context.Context, t *topic.Topic) {
 	if t = v.latest(t); t.Overflow != topic.DropHead || v.awaitReadable(ctx) != nil {
 		return
 	}
-	// The queue may be within its limit only because a trim holds messages, so this takes the lock.
+	// Always take the lock: the queue may only seem within its limit because a trim is in progress.
 	_ = v.lockAndTrim(ctx, t)
 }
 
@@ -187,7 +188,7 @@ func (v *View) lockAndTrim(ctx context.Context, t *topic.Topic) error {
 	return q.expireHeads(ctx)
 }
 
-// awaitReadable waits until all messages that have been ordered can be read.
+// awaitReadable waits until all committed messages are durable, and therefore readable.
 func (v *View) awaitReadable(ctx context.Context) error {
 	return v.store.AwaitDurable(ctx)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// fill is how full a queue with the overflow reject-publish is, during one transaction.
+// fill tracks a queue's length against its limit during one transaction.
 type fill struct {
 	*localState
 	most          length // the limit when the transaction began
@@ -38,7 +38,8 @@ func (v *View) fillOf(ctx context.Context, a *localState, p precision) (r *fill,
 	return r, err
 }
 
-// measure sets r.stored. A publisher does not wait for the bucket, so markers that are cold count.
+// measure sets r.stored. To keep publishers from waiting for the bucket, it counts offloaded
+// transaction markers as messages.
 func (r *fill) measure(v *View, p precision) (err error) {
 	if r.stored, err = v.measure(r.localState, r.most, p); partition.IsCold(err) {
 		r.stored, err = v.measure(r.localState, r.most, atMost)
@@ -46,8 +47,8 @@ func (r *fill) measure(v *View, p precision) (err error) {
 	return err
 }
 
-// fits reports whether one more message stays within the limit. The messages for which consumers
-// have credit will not wait, and are taken to be of average size.
+// fits reports whether one more message stays within the limit. It subtracts the messages that
+// consumers have credit for, assuming that they have the average size.
 func (r *fill) fits(size int) bool {
 	l := r.stored.plus(r.added).plus(length{1, int64(size)})
 	if gone := min(r.credit, l.messages-1); gone > 0 {
@@ -74,12 +75,12 @@ type admission struct {
 func (v *View) Admit(ctx context.Context, queues []*topic.Topic) (publish.Admission, error) {
 	a := &admission{v: v, queues: queues, fills: map[topic.ID]*fill{}}
 	refusing := slices.DeleteFunc(slices.Clone(queues), func(t *topic.Topic) bool { return t.Overflow != topic.RejectPublish })
-	if len(refusing) > 0 && v.clustered { // messages that other nodes have confirmed or delivered count
+	if len(refusing) > 0 && v.clustered { // include publishes and deliveries on other nodes
 		if err := v.catchUp(ctx); err != nil {
 			return nil, err
 		}
 	}
-	// All admissions lock in the same order, so none waits for another that waits for it.
+	// Lock the queues in ID order to avoid deadlocks.
 	slices.SortFunc(refusing, func(a, b *topic.Topic) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	for _, t := range refusing {
 		localState := v.states.of(t)
@@ -109,8 +110,8 @@ func (a *admission) Takes(ctx context.Context, t *topic.Topic, size int) (bool, 
 	return true, nil
 }
 
-// survey looks closely before the first refusal: it removes expired messages, measures exactly and
-// asks the consumers for their credit.
+// survey refines a queue's estimated length before the first rejection. It removes expired
+// messages, measures exactly, and reads the consumers' credit.
 func (a *admission) survey(ctx context.Context, r *fill) error {
 	r.surveyed = true
 	q, err := a.v.lockQueue(ctx, r.t)
@@ -126,7 +127,8 @@ func (a *admission) survey(ctx context.Context, r *fill) error {
 // creditMax bounds the credit of a consumer without a prefetch.
 const creditMax = 1 << 16
 
-// credit returns how many messages this node's consumers would take now. The taking lock is held.
+// credit returns how many messages this node's consumers would take now. The caller holds the
+// taking lock.
 func (q *Queue) credit() (sum int64) {
 	if q.pause().raw != nil {
 		return 0
@@ -156,8 +158,8 @@ func (a *admission) Refuse(ctx context.Context, t *topic.Topic, rec record.Recor
 	}
 }
 
-// storeRefused commits the dead letters of refused messages. They need no place in the publisher's
-// transaction, because the publisher is told that the messages were not stored.
+// storeRefused commits the dead letters of refused messages. They need not be part of the
+// publisher's transaction, because the publisher is told that the messages were not stored.
 func (a *admission) storeRefused(ctx context.Context) {
 	if p := a.refused.writer; p != nil && p.letters.Len() > 0 {
 		txn := logstore.Txn{Do: p.appendOrigins(nil), Wait: logstore.Relaxed}

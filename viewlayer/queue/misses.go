@@ -8,11 +8,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Share groups and the consumers of streams get no error when they pass a removed record, so the
-// broker counts it. A record that compaction has removed is no miss: a later one has its key.
+// Share groups and stream consumers get no error when they skip a deleted record, so the broker
+// counts such misses. Compacted records do not count, because a later record has the same key.
 
-// noteShareMiss counts the removed records in a range that a share has passed to take some
-// messages.
+// noteShareMiss counts the deleted records that a share group's take skipped in the range passed.
 func (q *Queue) noteShareMiss(sh logstore.Shard, passed logstore.Range, taken int) {
 	offsets := passed.To - passed.From
 	if offsets == int64(taken) || !isShare(q.t) {
@@ -23,7 +22,7 @@ func (q *Queue) noteShareMiss(sh logstore.Shard, passed logstore.Range, taken in
 	if err != nil || t.Compacts() {
 		return
 	}
-	// Markers are live. Taken records may have been deleted since they were read.
+	// The live count includes markers, and may lack taken records that were deleted since.
 	if live, err := q.v.store.LiveBetween(sh, passed.From, passed.To); err == nil {
 		aborted := partition.AbortedHoles(q.v.store, sh, passed.From, passed.To)
 		q.v.topics.NoteMiss(t, topic.MissShare, offsets-aborted-max(live, int64(taken)), func() string {

@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Messages move between cursors, claims, returned records and retries all the time. Whoever needs
-// a consistent picture of them reads all as of one logstore.Moment.
+// Messages constantly move between cursors, claims, returned records and retries. For a consistent
+// view, all of these must be read from one snapshot, a logstore.Moment.
 
 // moment is a snapshot of the log. places has the ranges of the index topic in which the chosen
 // queues have their records.
@@ -22,8 +22,7 @@ type moment struct {
 	places []logstore.Range
 }
 
-// momentOf returns the log as it is now, for questions about some queues, or about all if none is
-// named.
+// momentOf returns a snapshot of the log for the given queues, or for all queues if none is given.
 func (v *View) momentOf(queues []topic.ID) (m *moment, err error) {
 	if len(queues) == 0 {
 		return &moment{Moment: v.store.Moment(), index: v.index, places: []logstore.Range{{To: maxOffset}}}, nil
@@ -36,8 +35,8 @@ func (v *View) momentOf(queues []topic.ID) (m *moment, err error) {
 	return m, err
 }
 
-// atMoment calls read with momentOf the queues. It begins again with a later moment if a record or
-// an idle retry shard has gone meanwhile.
+// atMoment calls read with a snapshot for the queues. It retries with a newer snapshot if a record
+// or an idle retry shard was removed in the meantime.
 func (v *View) atMoment(ctx context.Context, read func(*moment) error, queues ...topic.ID) error {
 	for {
 		m, err := v.momentOf(queues)
@@ -67,7 +66,7 @@ func (m *moment) eachEntry(ctx context.Context, visit func(indexRecord) error) e
 	for _, place := range m.places {
 		err := m.EachIn(ctx, m.index, place, func(offset int64, rec record.Record) error {
 			if id, ok := claims.TopicOf(rec.Value); ok && !m.isAbout(id) {
-				return nil // parsing is far dearer
+				return nil // skip the expensive parsing
 			}
 			e, id, spans, err := claims.Parse(rec.Value)
 			if err != nil || !m.isAbout(id) {

@@ -9,23 +9,24 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// directory knows where each queue has its records in the index topic, so that a question about one
-// queue does not read the claims of the others. Only questions fill it: each reads the live records
-// that have come since the last one. Takes and settlements do not touch it.
+// directory maps each queue to its offset ranges in the index topic, so that a query for one queue
+// need not read other queues' claims. Each query updates it with the records added since the last
+// query. Takes and settlements do not touch it.
 type directory struct {
 	mu     sync.Mutex
 	reader indexReader
-	known  int64 // each live record below this offset is in a place of its queue
-	// places ascend, and have no live records of other queues.
+	known  int64 // places covers every live record below this offset
+	// places holds each queue's ranges in ascending order. They contain no live records of other
+	// queues.
 	places map[topic.ID][]logstore.Range
-	size   int64 // the number of all places
+	size   int64 // total number of ranges
 }
 
-// sparePlaces is how many places without records the directory may have in any case.
+// sparePlaces is the number of stale ranges that the directory tolerates before a full prune.
 const sparePlaces = 1024
 
-// locate returns the log as it is now, and the ranges of the index topic that have all records of
-// some queues at that moment, in ascending order.
+// locate returns a snapshot of the log, and the sorted ranges of the index topic that contain all
+// of the queues' records in that snapshot.
 func (d *directory) locate(v *View, queues []topic.ID) (*logstore.Moment, []logstore.Range, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -42,8 +43,8 @@ func (d *directory) locate(v *View, queues []topic.ID) (*logstore.Moment, []logs
 		d.prune(v, id)
 		ranges = append(ranges, d.places[id]...)
 	}
-	// The moment is taken last, so it lacks the records that were skipped or pruned as deleted. Those
-	// that are not readable yet may be any queue's.
+	// Take the snapshot last, so that it has none of the records that were skipped or pruned as
+	// deleted. Records from d.known on may belong to any queue.
 	return v.store.Moment(), unite(append(ranges, logstore.Range{From: d.known, To: maxOffset})), nil
 }
 
@@ -72,7 +73,7 @@ func (d *directory) readNew(v *View) error {
 	})
 }
 
-// prune forgets the places of a queue whose records are all deleted.
+// prune removes a queue's ranges that have no live records.
 func (d *directory) prune(v *View, id topic.ID) {
 	before := len(d.places[id])
 	left := slices.DeleteFunc(d.places[id], func(r logstore.Range) bool {

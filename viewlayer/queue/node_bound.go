@@ -9,9 +9,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A queue that is exclusive, or not durable, goes with the node on which it was declared, as with
-// RabbitMQ. Which one that is, and which epoch of it, stands under a key that appears and
-// disappears with the queue. node_redeclared.go adds further nodes.
+// As in RabbitMQ, an exclusive or non-durable queue is bound to the node that declared it, and is
+// deleted when that node stops. A key, created and deleted with the queue, stores the node and its
+// epoch. node_redeclared.go binds a queue to more nodes.
 
 // origin is a node in one of its epochs.
 type origin struct {
@@ -19,19 +19,20 @@ type origin struct {
 	epoch uint64
 }
 
-// value is what an origin is in the log: version u8 (1), epoch u64, node.
+// value encodes the origin: version u8 (1), epoch u64, node.
 func (o origin) value() []byte { return append(number(o.epoch), o.node...) }
 
 func parseOrigin(raw []byte) (o origin, err error) {
 	if len(raw) < 9 || raw[0] != numberVersion {
-		return o, fmt.Errorf("the value %x is not a node's epoch of version %d", raw, numberVersion)
+		return o, fmt.Errorf("the value %x is not a valid node epoch (format version %d)", raw, numberVersion)
 	}
 	return origin{string(raw[9:]), binary.BigEndian.Uint64(raw[1:])}, nil
 }
 
 func isBound(t *topic.Topic) bool { return !t.OutlivesRestart() }
 
-// Creating implements topic.Dependent: a queue that goes with this node says so.
+// Creating implements topic.Dependent. It creates a new queue's keys, including the one that binds
+// a transient queue to this node.
 func (v *View) Creating(t *topic.Topic) []logstore.Op {
 	ops := append(v.letters.creatingParked(t), creatingFeed(t)...)
 	if t.Undelivered {
@@ -43,12 +44,12 @@ func (v *View) Creating(t *topic.Topic) []logstore.Op {
 	return ops
 }
 
-// removedAtOnce bounds the consumers that go in the transaction that deletes their queue. Others go
-// when they are told.
+// removedAtOnce limits the keys that one transaction removes. If a deleted queue has more
+// consumers, the rest are removed when they are cancelled.
 const removedAtOnce = 10_000
 
-// Deleting implements topic.Dependent: the cursors go with the topic, and what says who consumes
-// from it. Its index records go after it, as far as this node knows them.
+// Deleting implements topic.Dependent. It removes the queue's cursors, consumers and other keys
+// together with the topic. Deleted then removes the index records that this node knows of.
 func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 	ops := make([]logstore.Op, 0, 2*len(t.Shards)+3)
 	for i := range t.Shards {
@@ -72,7 +73,7 @@ func (v *View) Deleting(t *topic.Topic) []logstore.Op {
 		ops = append(ops, logstore.Remove(ofTopic(usePrefix, t.ID)), logstore.Remove(redrivenKey(t.ID)))
 		ops = append(ops, v.letters.deletingParked(t)...)
 	}
-	if !t.Durable || t.Owner != "" { // a queue that has come to outlive a restart still has the key
+	if !t.Durable || t.Owner != "" { // a queue that was made lasting still has the key
 		ops = append(ops, logstore.Remove(ofTopic(boundPrefix, t.ID)))
 	}
 	if t.Owner == "" {

@@ -15,9 +15,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Follow keeps the view up with the other nodes of the cluster, until ctx ends or the store is
-// closed: what has come back there is served here, and consumers hear of queues that were deleted
-// there. It is run on a goroutine beside the others when Options.Shared is set.
+// Follow applies other nodes' changes to the view, until ctx ends or the store is closed. It makes
+// their requeued messages available here, and cancels the consumers of queues that they delete. Run
+// it in its own goroutine if Options.Shared is set.
 func (v *View) Follow(ctx context.Context) error {
 	within, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -26,7 +26,7 @@ func (v *View) Follow(ctx context.Context) error {
 		ended <- v.topics.FollowDeletions(within, v.deletedElsewhere, v.lookForDeleted)
 		cancel()
 	})
-	v.spawn(func() { _ = v.topics.FollowCreations(within, v.topicChanged) }) // it ends as the above does
+	v.spawn(func() { _ = v.topics.FollowCreations(within, v.topicChanged) }) // stops for the same reasons as FollowDeletions
 	v.spawn(func() { v.followConsumers(within) })
 	v.spawn(func() { v.followKeys(within, rotationPrefix, (*Queue).nudge) })
 	v.spawn(func() { v.followPauses(within) })
@@ -40,7 +40,7 @@ func (v *View) Follow(ctx context.Context) error {
 		err := v.readIndex()
 		if err != nil {
 			if !failing {
-				v.log.Warnf("reading the messages that other nodes requeued failed and is tried again: %v", err)
+				v.log.Warnf("cannot read the messages that other nodes requeued, retrying: %v", err)
 			}
 			again = v.after(followRetry)
 		}
@@ -58,16 +58,16 @@ func (v *View) Follow(ctx context.Context) error {
 	return err
 }
 
-// followRetry is how long it takes until what could not be read is tried again.
+// followRetry is the delay before a failed read of the index is retried.
 const followRetry = time.Second
 
-// commit is Store.Commit for a transaction whose outcome the view must know.
+// commit is like propose, but sets Txn.Patient, because the view must learn the outcome.
 func (v *View) commit(ctx context.Context, txn logstore.Txn) (logstore.Result, error) {
 	txn.Patient = true
 	return v.propose(ctx, txn)
 }
 
-// propose is Store.Commit. After an unknown outcome, the view reads its own index records too.
+// propose calls Store.Commit. After an unknown outcome, the view reads its own index records too.
 func (v *View) propose(ctx context.Context, txn logstore.Txn) (logstore.Result, error) {
 	res, err := v.store.Commit(ctx, txn)
 	var unknown *logstore.UnknownOutcomeError
@@ -77,17 +77,16 @@ func (v *View) propose(ctx context.Context, txn logstore.Txn) (logstore.Result, 
 	return res, err
 }
 
-// What this view returns it knows when the transaction is done, and passes over when it reads the
-// index. That ends when the outcome of one is unknown: from then on it takes its own in too,
-// beginning with those that it has passed over.
+// States of View.unsure. A view normally applies its own requeues at commit, and skips them when it
+// reads the index. After a transaction with an unknown outcome, it rereads the index from the
+// start, and no longer skips its own records.
 const (
 	sure        = int32(iota)
 	unsureSince // the index is to be read from its beginning
 	unsure
 )
 
-// catchUp returns when the view knows all that was answered to anybody, on any node, before the
-// call.
+// catchUp waits until the view has applied every change that any node confirmed before the call.
 func (v *View) catchUp(ctx context.Context) error {
 	if err := v.store.CatchUp(ctx); err != nil {
 		return err
@@ -95,7 +94,7 @@ func (v *View) catchUp(ctx context.Context) error {
 	return v.readIndex()
 }
 
-// readIndex reads what is new in the index topic.
+// readIndex applies the index records added since the last call.
 func (v *View) readIndex() error {
 	v.reading.Lock()
 	defer v.reading.Unlock()
@@ -131,19 +130,19 @@ func (v *View) readIndex() error {
 	}
 }
 
-// following returns how far the index was read, and whether Follow is at work, so that whose claims
-// lie before that was seen.
+// following returns the offset up to which the index was read, and whether Follow is running. If it
+// is, v.seen has the epochs of all claims below that offset.
 func (v *View) following() (followed int64, whole bool) {
 	return v.followed.Load(), v.followers.Load() > 0
 }
 
-// sightings are the epochs whose claims were read in the index.
-type sightings struct {
+// epochSet are the epochs whose claims were read in the index.
+type epochSet struct {
 	mu     sync.Mutex
 	epochs map[origin]struct{}
 }
 
-func (s *sightings) add(o origin) {
+func (s *epochSet) add(o origin) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.epochs == nil {
@@ -152,20 +151,20 @@ func (s *sightings) add(o origin) {
 	s.epochs[o] = struct{}{}
 }
 
-// mark is add for an index record.
-func (s *sightings) mark(value []byte) {
+// mark adds the epoch that wrote an index record.
+func (s *epochSet) mark(value []byte) {
 	if o, ok := originOf(value); ok {
 		s.add(o)
 	}
 }
 
-func (s *sightings) all() []origin {
+func (s *epochSet) all() []origin {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Collect(maps.Keys(s.epochs))
 }
 
-func (s *sightings) forget(os []origin) {
+func (s *epochSet) forget(os []origin) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range os {
@@ -182,23 +181,23 @@ func (v *View) readReturnedRecord(offset int64, value []byte) error {
 	var unknown *topic.UnknownIDError
 	switch {
 	case errors.As(err, &unknown) || err == nil && !q.hasPartition(e.Partition):
-		return nil // the queue was deleted, and who did it forgets the record
+		return nil // the node that deleted the queue removes the record
 	case err != nil:
 		return err
 	case v.isRecordLive(offset):
-		q.comeBack(e.Partition, []*returnedRecord{{rec: offset, spans: spans}}).nudge()
+		q.makeAvailable(e.Partition, []*returnedRecord{{rec: offset, spans: spans}}).nudge()
 	}
 	return nil
 }
 
-// isRecordLive reports whether an index record is still there, as far as this node has heard.
+// isRecordLive reports whether an index record still exists in this node's copy of the log.
 func (v *View) isRecordLive(rec int64) bool {
 	n, err := v.store.LiveBetween(v.index, rec, rec+1)
 	return err != nil || n > 0
 }
 
-// alive returns those of the records that nobody has taken, as far as this node has heard. Only
-// other nodes take what is not in this one's memory any more.
+// alive filters out the returned records that other nodes are known to have taken. A single node
+// needs no check, because its own takes update its memory.
 func (v *View) alive(rs []*returnedRecord) []*returnedRecord {
 	if !v.clustered {
 		return rs
@@ -215,10 +214,10 @@ func (v *View) alive(rs []*returnedRecord) []*returnedRecord {
 // prunedAtOnce bounds the records that one prune looks at.
 const prunedAtOnce = 4096
 
-// prune forgets what has come back and was taken by other nodes, in some of a partition's records.
+// prune checks some of a partition's returned records, and forgets those that other nodes took.
 func (q *Queue) prune(part int) {
 	q.mu.Lock()
-	recs := q.returnedTo(part).some(prunedAtOnce)
+	recs := q.returnedTo(part).sample(prunedAtOnce)
 	q.mu.Unlock()
 	gone := recs[:0]
 	for _, rec := range recs {
@@ -243,7 +242,7 @@ func (v *View) deletedElsewhere(id topic.ID) {
 		return
 	}
 	if q, records := v.dismiss(q.Topic()); q != nil {
-		v.spawn(func() { v.forget(q, records) }) // which may take long, and others wait to be told
+		v.spawn(func() { v.forget(q, records) }) // can be slow, and must not delay other notifications
 	}
 }
 

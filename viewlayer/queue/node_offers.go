@@ -12,8 +12,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/dealing"
 )
 
-// A dealt claim is an offer to a node. This file has both sides of the protocol that package offers
-// describes: a node accepts its own offers, and revokes those of nodes that have failed or lag.
+// A claim that the log dispatches to a node is called an offer. This file has both sides of the
+// protocol that package offers describes: a node accepts its own offers, and revokes those of nodes
+// that have failed or lag.
 
 // revoker is a node's state for revoking the offers of other nodes.
 type revoker struct {
@@ -22,7 +23,7 @@ type revoker struct {
 	scanned  map[string]int64        // by node: the index has nothing to revoke below this offset
 }
 
-// revokeOffers returns the undelivered offers of all suspects to their queues.
+// revokeOffers returns the undelivered offers of failed or lagging nodes to their queues.
 func (v *View) revokeOffers(ctx context.Context) error {
 	if v.revoker.suspects == nil {
 		return nil
@@ -65,7 +66,7 @@ func (v *View) revokeFrom(ctx context.Context, s offers.Suspect) error {
 	if hasSeats, err := v.withdrawRequests(ctx, s.Node); err != nil || !hasSeats {
 		return err
 	}
-	r := reaping{v: v, dead: func(o origin) bool { return o == origin{s.Node, s.Epoch} }}
+	r := reaper{v: v, dead: func(o origin) bool { return o == origin{s.Node, s.Epoch} }}
 	next, err := r.readOffers(ctx, max(s.Lowest(), v.revoker.scanned[s.Node]))
 	if err != nil {
 		return err
@@ -114,8 +115,9 @@ func chunkByQueue(cs []deadClaim, limit int) (chunks [][]deadClaim) {
 	return chunks
 }
 
-// readOffers collects dealt claims from an offset of the index on, and returns where it stopped.
-func (r *reaping) readOffers(ctx context.Context, from int64) (next int64, err error) {
+// readOffers collects dealt claims from the index, starting at an offset, and returns where it
+// stopped.
+func (r *reaper) readOffers(ctx context.Context, from int64) (next int64, err error) {
 	if err := r.v.awaitReadable(ctx); err != nil {
 		return 0, err
 	}
@@ -141,7 +143,7 @@ func (q *Queue) noteOffer(rec int64) {
 }
 
 // acceptOffers returns the claims of the receipts, and reports whether this node may deliver them.
-// The taking lock is held.
+// The caller holds the taking lock.
 func (q *Queue) acceptOffers(receipts []dealing.Receipt[*Consumer]) (cs []*claim, ok bool) {
 	v, dealtAt := q.v, receipts[0].Time
 	cs, ok = make([]*claim, len(receipts)), v.store.Available() == nil

@@ -13,23 +13,22 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Reap ends what dead epochs of nodes have left: what they held is available again, their consumers
-// are gone, and so are the queues that go with them, or with the last of them. dead tells which
-// epochs have ended, and must not say so before that has its place in the order: nothing of such an
-// epoch may be applied any more. Several views may do this at once, and after an error it is done
-// again; each claim comes back once.
+// Reap cleans up after dead node epochs. It requeues their messages, removes their consumers, and
+// deletes their transient queues and the auto-delete queues left without consumers. dead must
+// report an epoch only after it is fenced in the log, so that none of its transactions can still be
+// applied. Reap may run on several nodes at once and may be retried. Each claim is requeued only
+// once.
 func (v *View) Reap(ctx context.Context, dead func(node string, epoch uint64) bool) error {
-	r := reaping{v: v, dead: func(o origin) bool { return o != origin{v.node, v.epoch} && dead(o.node, o.epoch) }}
+	r := reaper{v: v, dead: func(o origin) bool { return o != origin{v.node, v.epoch} && dead(o.node, o.epoch) }}
 	return r.run(ctx)
 }
 
-// recover does when the view is opened what Reap does, for earlier epochs of this node, and takes
-// in what has come back. Who is alone with the log knows all other epochs to be dead. Its cost
-// follows what is out, not what was ever delivered, since the records of settled claims are
-// deleted.
+// recover runs when the view is opened. It reaps this node's earlier epochs, or all epochs on a
+// single node, and loads the requeued messages. Its cost is proportional to the unsettled messages,
+// because settled claims are deleted.
 func (v *View) recover(ctx context.Context) error {
-	r := reaping{v: v, opening: true, dead: func(o origin) bool {
-		// A cluster counts epochs apart, so its backup may have one with this start's number.
+	r := reaper{v: v, opening: true, dead: func(o origin) bool {
+		// A single node reaps even its own epoch number, which a restored cluster backup may have used.
 		return !v.clustered || o.node == v.node && o.epoch != v.epoch
 	}}
 	return r.run(ctx)
@@ -38,20 +37,20 @@ func (v *View) recover(ctx context.Context) error {
 // reapedAtOnce bounds the claims of one transaction; each is a condition.
 const reapedAtOnce = 1024
 
-// reaping is one round of it.
-type reaping struct {
+// reaper holds the state of one cleanup of dead epochs.
+type reaper struct {
 	v       *View
 	dead    func(origin) bool
 	opening bool
 
 	w        entryWriter
-	gone     []logstore.Range // index records that mean nothing
+	gone     []logstore.Range // obsolete index records
 	back     []deadClaim
 	claims   int
 	messages int64
 }
 
-// deadClaim is a claim that is to come back.
+// deadClaim is a claim whose messages must be requeued.
 type deadClaim struct {
 	rec   int64
 	q     *Queue
@@ -59,8 +58,8 @@ type deadClaim struct {
 	spans []claims.Span
 	at    int64 // Unix ms
 
-	isOffer  bool // it is revoked from a member, and waits for no retry; see node_offers.go
-	isUnsent bool // no client has seen its messages, so their counters stay
+	isOffer  bool // a revoked offer, which gets no retry delay; see node_offers.go
+	isUnsent bool // never delivered, so the delivery counts do not change
 }
 
 func (c *deadClaim) why() Why {
@@ -70,12 +69,12 @@ func (c *deadClaim) why() Why {
 	return NodeLost
 }
 
-func (r *reaping) run(ctx context.Context) error {
+func (r *reaper) run(ctx context.Context) error {
 	var full error
 	// Claims come before consumers, so that a single active consumer's successor keeps the order.
 	for _, step := range []func(context.Context) error{r.seats, r.bound, r.index, r.stalls, r.consumers, r.unused} {
 		if err := step(ctx); errors.As(err, new(*logstore.DiskFullError)) {
-			full = err // dead consumers must still make way for those that can empty the disk
+			full = err // still remove dead consumers, so that others can free the disk
 		} else if err != nil {
 			return err
 		}
@@ -86,8 +85,8 @@ func (r *reaping) run(ctx context.Context) error {
 	return full
 }
 
-// consumers takes dead consumers away.
-func (r *reaping) consumers(ctx context.Context) error {
+// consumers removes the consumers of dead epochs.
+func (r *reaper) consumers(ctx context.Context) error {
 	v := r.v
 	var ops []logstore.Op
 	var err error
@@ -129,8 +128,8 @@ func (r *reaping) consumers(ctx context.Context) error {
 	return nil
 }
 
-// bound deletes the queues that go with dead epochs.
-func (r *reaping) bound(ctx context.Context) error {
+// bound deletes the queues that are bound only to dead epochs.
+func (r *reaper) bound(ctx context.Context) error {
 	v := r.v
 	var ids []topic.ID
 	var err error
@@ -159,13 +158,13 @@ func (r *reaping) bound(ctx context.Context) error {
 		}
 		unchanged[id] = still
 		t, err := v.topics.FindID(id)
-		if err == nil && isBound(t) { // a move has left the key in place
+		if err == nil && isBound(t) { // a move makes a queue lasting, but leaves the key
 			ts = append(ts, t)
 		} else if err != nil && !errors.As(err, new(*topic.UnknownIDError)) {
 			return err
 		}
 	}
-	if ts, err = v.letters.spareTargets(ctx, ts); err != nil {
+	if ts, err = v.letters.keepLetterTargets(ctx, ts); err != nil {
 		return err
 	}
 	errs := make([]error, len(ts))
@@ -177,7 +176,7 @@ func (r *reaping) bound(ctx context.Context) error {
 	if err := cmp.Or(errs...); err != nil || !r.opening {
 		return err
 	}
-	// Earlier versions did not write down what such a queue goes with. It was the process.
+	// Earlier releases stored no key for a transient queue, and bound it to the process.
 	all, err := v.topics.All()
 	if err != nil {
 		return err
@@ -190,9 +189,9 @@ func (r *reaping) bound(ctx context.Context) error {
 }
 
 // unused deletes the auto-delete queues whose last consumer is gone. At its start a single node
-// keeps them and their messages, because it expects the consumers to reconnect. It deletes only the
-// feeds that a cluster's backup has brought.
-func (r *reaping) unused(ctx context.Context) error {
+// keeps them and their messages, because it expects the consumers to reconnect. It then deletes
+// only feeds restored from a cluster's backup.
+func (r *reaper) unused(ctx context.Context) error {
 	v := r.v
 	onlyFeeds := r.opening && !v.clustered
 	var ids []topic.ID
@@ -220,9 +219,9 @@ func (r *reaping) unused(ctx context.Context) error {
 
 // index requeues the messages that dead epochs have claimed. It is called often, so it reads the
 // whole index topic only if such claims may exist.
-func (r *reaping) index(ctx context.Context) error {
+func (r *reaper) index(ctx context.Context) error {
 	v := r.v
-	// What a dead epoch did last may not be readable yet.
+	// A dead epoch's last transactions may not be readable yet.
 	if err := v.store.AwaitDurable(ctx); err != nil {
 		return err
 	}
@@ -230,7 +229,7 @@ func (r *reaping) index(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	followed, whole := v.following() // before seen is looked at: it has all that lies before
+	followed, whole := v.following() // read before v.seen, so that seen covers all claims below followed
 	ended := r.ended()
 	if whole && !r.opening && len(ended) == 0 {
 		from = max(from, followed)
@@ -262,11 +261,11 @@ func (r *reaping) index(ctx context.Context) error {
 }
 
 // ended returns the dead epochs that had claims as far as Follow has seen.
-func (r *reaping) ended() []origin {
+func (r *reaper) ended() []origin {
 	return slices.DeleteFunc(r.v.seen.all(), func(o origin) bool { return !r.dead(o) })
 }
 
-// indexReader reads the index topic, and keeps the memory for it.
+// indexReader reads the index topic, with reusable buffers.
 type indexReader struct {
 	v       *View
 	buf     logstore.Buffer
@@ -302,14 +301,15 @@ func (x *indexReader) each(from, next int64, f func(offset int64, value []byte) 
 	return nil
 }
 
-// concerns reports whether a record may be a dead epoch's claim, and parses none that is not.
-func (r *reaping) concerns(value []byte) bool {
+// concerns cheaply checks whether a record may be a dead epoch's claim.
+func (r *reaper) concerns(value []byte) bool {
 	o, ok := originOf(value)
 	return !ok || r.dead(o)
 }
 
-// record looks at one index record.
-func (r *reaping) record(offset int64, value []byte) error {
+// record collects an index record if it is a dead claim or obsolete. On startup, it also loads
+// returned records.
+func (r *reaper) record(offset int64, value []byte) error {
 	e, id, spans, err := claims.Parse(value)
 	if err != nil {
 		return err
@@ -336,14 +336,14 @@ func (r *reaping) record(offset int64, value []byte) error {
 	case dead:
 		r.back = append(r.back, deadClaim{rec: offset, q: q, part: e.Partition, spans: spans, at: e.Time})
 	case !claimed:
-		q.comeBack(e.Partition, []*returnedRecord{{rec: offset, spans: spans}})
+		q.makeAvailable(e.Partition, []*returnedRecord{{rec: offset, spans: spans}})
 	}
 	return nil
 }
 
-// flush puts what was found into the order. A claim that somebody else takes away first is left
-// out.
-func (r *reaping) flush(ctx context.Context) error {
+// flush requeues the collected claims and deletes the obsolete records. It skips claims that
+// another node has already removed.
+func (r *reaper) flush(ctx context.Context) error {
 	for _, c := range r.back {
 		for i, s := range c.spans {
 			c.spans[i].Acquired, c.spans[i].Failed = c.why().counters(s.Acquired, s.Failed|c.q.interruption(c.why()))

@@ -19,7 +19,8 @@ import (
 
 func mayBeRedeclared(t *topic.Topic) bool { return !t.Durable && t.Owner == "" }
 
-// redeclarers returns a queue's further nodes, and the condition that none has been added.
+// redeclarers returns the nodes that redeclared a queue, and the condition that none has been
+// added.
 func (v *View) redeclarers(id topic.ID) (all []origin, unchanged logstore.Condition, err error) {
 	key := ofTopic(redeclaredPrefix, id)
 	raw, _ := v.store.Get(key)
@@ -49,7 +50,7 @@ func (v *View) noteRedeclared(ctx context.Context, t *topic.Topic) error {
 		if _, err := v.topics.Current(t); isUnknown(err) {
 			return logstore.ErrConflict
 		}
-		return nil // an earlier version has bound the queue to no node
+		return nil // an earlier release stored no node for the queue
 	}
 	others, unchanged, err := v.redeclarers(t.ID)
 	if err != nil || slices.Equal(first, self.value()) || slices.Contains(others, self) {
@@ -63,7 +64,7 @@ func (v *View) noteRedeclared(ctx context.Context, t *topic.Topic) error {
 	_, err = v.store.Commit(ctx, logstore.Txn{
 		If:        []logstore.Condition{logstore.KeyIs(boundKey, first), unchanged},
 		Do:        []logstore.Op{logstore.Put(ofTopic(redeclaredPrefix, t.ID), list)},
-		MakesRoom: true, // a consumer declares the queue that it is about to drain
+		MakesRoom: true, // consumers must be able to redeclare on a full disk
 	})
 	return err
 }

@@ -12,18 +12,18 @@ import (
 )
 
 // The nodes that have consumers of a queue take turns, or the fastest node would take all that its
-// consumers have credit for. Each take writes into the queue's rotation key how far the round has
-// come. A node without credit leaves the rotation and then takes whenever it can
+// consumers have credit for. Each take records the round's progress in the queue's rotation key. A
+// node without credit leaves the rotation and then takes whenever it can
 // (docs/design/queues.md#turns-between-nodes).
 
 const (
 	rotationPrefix = "rotation/"
-	// turnPatience is how long messages wait for the node whose turn it is before it is passed over.
-	turnPatience = 500 * time.Millisecond
+	// turnTimeout is how long a node may leave its turn unused before the other nodes skip it.
+	turnTimeout = 500 * time.Millisecond
 )
 
-// rotation is a node's knowledge of the turns. The taking lock guards the fields that are not
-// atomic.
+// rotation is a node's state for taking turns with other nodes. The taking lock guards the fields
+// that are not atomic.
 type rotation struct {
 	key    string
 	stale  atomic.Bool             // a consumer's key has changed since rings was read
@@ -119,7 +119,7 @@ func (q *Queue) awaitTurn(holder schedule.Member, turn string) error {
 	rot := &q.rotation
 	awaited := rot.awaited.Load()
 	if awaited == nil || awaited.name != turn {
-		awaited = &awaitedTurn{name: turn, patience: q.v.after(turnPatience)}
+		awaited = &awaitedTurn{name: turn, patience: q.v.after(turnTimeout)}
 		rot.awaited.Store(awaited)
 	}
 	if !awaited.overdue.Load() {
@@ -135,7 +135,7 @@ func (q *Queue) awaitTurn(holder schedule.Member, turn string) error {
 func (rot *rotation) stopWaiting() { rot.awaited.Store(nil) }
 
 // sleep returns when the dispatcher is woken, when the awaited turn is overdue, or when the timer
-// fires. It reports the last.
+// fires. It returns true only if the timer fired.
 func (rot *rotation) sleep(wake <-chan struct{}, timer <-chan time.Time) (hasFired bool) {
 	var patience <-chan time.Time
 	awaited := rot.awaited.Load()
@@ -183,8 +183,8 @@ func (q *Queue) limitToTurn(priority int64) error {
 	return nil
 }
 
-// appendPass appends the operation that records this node's turn, if the take that is being
-// committed is one and delivers something.
+// appendPass appends the update of the rotation key, if the current take uses this node's turn and
+// delivers messages.
 func (rot *rotation) appendPass(ops []logstore.Op, grants []grant) []logstore.Op {
 	if rot.own.Quota == 0 {
 		return ops
@@ -217,7 +217,7 @@ func (q *Queue) rejoin() error {
 	return nil
 }
 
-// hasCredit asks the sink, unless it had no credit and has not reported any since.
+// hasCredit reports whether the consumer has credit. It does not poll a sink that is marked spent.
 func (c *Consumer) hasCredit() bool {
 	if c.isPartial() || c.spent.Swap(true) || c.sink().Reserve(1) == 0 {
 		return false

@@ -27,7 +27,7 @@ type workers struct {
 }
 
 func newWorkers(t *testing.T, args ...any) *workers {
-	return newWorkersWithTimers(t, turnPatience, args...)
+	return newWorkersWithTimers(t, turnTimeout, args...)
 }
 
 // newWorkersWithTimers leaves the timers of one duration to expireTimers.

@@ -9,19 +9,20 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// The log deals messages to a request whether its node lives or not (take_dealing.go).
+// The log keeps dispatching to a registered consumer even if its node is dead (take_dealing.go).
+// This file withdraws the requests of such nodes.
 
-// Suspend withdraws the requests of silent nodes, and requeues the messages that were dealt to
-// suspects and not delivered. Any node may do so at any time, because a healthy node asks again.
-// Call it several times a second while the store is available. A longer gap counts as a stall of
-// this node, and costs the next delivery a round trip.
+// Suspend withdraws the requests of unresponsive nodes, and requeues the messages that were dealt
+// to failed or lagging nodes and not delivered. Any node may do so at any time, because a healthy
+// node asks again. Call it several times a second while the store is available. A longer gap counts
+// as a stall of this node, and costs the next delivery a round trip.
 func (v *View) Suspend(ctx context.Context, silent func() (nodes []string)) error {
 	v.gate.Tick(v.now())
 	var nodes []string
 	if v.store.HasDesks() {
 		nodes = silent()
 	}
-	// A node that lags must not ask again. The others withdraw its requests sooner than it could.
+	// A lagging node must not renew its requests. Other nodes withdraw them faster than it could.
 	v.lags.Store(slices.Contains(nodes, v.node))
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return node == v.node })
 	if len(nodes) > 0 {
@@ -32,7 +33,8 @@ func (v *View) Suspend(ctx context.Context, silent func() (nodes []string)) erro
 	return v.revokeOffers(ctx)
 }
 
-// withdrawRequests ends the dealing to some nodes, and reports whether they have seats.
+// withdrawRequests stops the log from dispatching to the given nodes, and reports whether they have
+// seats.
 func (v *View) withdrawRequests(ctx context.Context, nodes ...string) (hasSeats bool, err error) {
 	var ops []logstore.Op
 	for _, s := range v.store.Seats() {
@@ -46,11 +48,11 @@ func (v *View) withdrawRequests(ctx context.Context, nodes ...string) (hasSeats 
 	return hasSeats, v.removeAll(ctx, ops)
 }
 
-// seats removes the seats of dead epochs. That must precede the return of their claims, or those
-// would not be the last.
-func (r *reaping) seats(ctx context.Context) error {
+// seats removes the seats of dead epochs. It must run before their claims are requeued, or the log
+// could dispatch more messages to them.
+func (r *reaper) seats(ctx context.Context) error {
 	v := r.v
-	if v.clustered && v.store.AllHaveRevision(revision.Dealing) { // what a dead epoch did last may not be applied yet
+	if v.clustered && v.store.AllHaveRevision(revision.Dealing) { // a dead epoch's last transactions may not be applied yet
 		if err := v.store.AwaitDurable(ctx); err != nil {
 			return err
 		}
@@ -67,14 +69,14 @@ func (r *reaping) seats(ctx context.Context) error {
 			v.seen.add(o)
 		}
 	}
-	r.dead = func(o origin) bool { return !spared[o] && dead(o) } // one that ends now waits for the next round
+	r.dead = func(o origin) bool { return !spared[o] && dead(o) } // an epoch that ends from now on is reaped next time
 	return v.removeAll(ctx, ops)
 }
 
 func (v *View) removeAll(ctx context.Context, ops []logstore.Op) error {
 	for some := range slices.Chunk(ops, removedAtOnce) {
 		if _, err := v.store.Commit(ctx, logstore.Txn{Do: some}); err != nil {
-			return fmt.Errorf("withdrawing the requests of another node: %w", err)
+			return fmt.Errorf("stopping dispatch to another node's consumers: %w", err)
 		}
 	}
 	return nil

@@ -8,31 +8,32 @@ import (
 	"time"
 )
 
-// strand remembers a closed holder whose messages could not be given back.
-func (v *View) strand(h *Holder, why Why) {
+// retryCloseLater records a closed holder whose messages could not be requeued, so that the sweep
+// retries.
+func (v *View) retryCloseLater(h *Holder, why Why) {
 	v.mu.Lock()
-	v.stranded[h] = why
+	v.failedCloses[h] = why
 	v.mu.Unlock()
 }
 
-// later has the sweep do something until it says that it is done.
+// later makes each sweep call f until it returns done without an error.
 func (v *View) later(f func(context.Context) (done bool, err error)) {
 	v.mu.Lock()
-	v.chores = append(v.chores, f)
+	v.deferredTasks = append(v.deferredTasks, f)
 	v.mu.Unlock()
 }
 
 // repeatFailed repeats the requeues and removals that have failed.
 func (v *View) repeatFailed(ctx context.Context) error {
 	v.mu.Lock()
-	stranded, chores := v.stranded, v.chores
-	v.stranded, v.chores = map[*Holder]Why{}, nil
+	failedCloses, deferredTasks := v.failedCloses, v.deferredTasks
+	v.failedCloses, v.deferredTasks = map[*Holder]Why{}, nil
 	v.mu.Unlock()
 	var all error
-	for h, why := range stranded {
+	for h, why := range failedCloses {
 		all = errors.Join(all, h.Close(ctx, why))
 	}
-	for _, f := range chores {
+	for _, f := range deferredTasks {
 		done, err := f(ctx)
 		if !done || err != nil {
 			v.later(f)
@@ -42,13 +43,13 @@ func (v *View) repeatFailed(ctx context.Context) error {
 	return errors.Join(all, v.sweepOrphans(ctx), v.topics.StoreReliances(ctx))
 }
 
-// sweepEvery is how long it takes until the sweep is due again.
+// sweepEvery is the interval between sweeps.
 const sweepEvery = time.Second
 
-// Sweep gives messages back that were held longer than their queue's consumer timeout, and does
-// what could not be done before; it lets go of memory of queues at rest, and of what other nodes
-// took. It returns when it is due again. Its cost follows the claims that are live. Without a
-// majority of the cluster it changes nothing.
+// Sweep requeues messages that exceed their consumer timeout, and retries failed cleanups. It also
+// unloads idle queues, and forgets requeued messages that other nodes took. It returns the time
+// until the next sweep. Its cost is proportional to the live claims. Without a quorum it writes
+// nothing.
 func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 	v.mu.Lock()
 	holders := slices.Collect(maps.Keys(v.holders))
@@ -71,14 +72,14 @@ func (v *View) Sweep(ctx context.Context) (next time.Duration, err error) {
 				q.prune(part)
 			}
 		}
-		v.rest(q)
+		v.unloadIfIdle(q)
 	}
 	v.states.prune()
 	return sweepEvery, err
 }
 
-// expire gives back what the holder has had for too long. A consumer that had it is cancelled
-// first, or it might get it once more.
+// expire requeues the holder's messages that exceed the consumer timeout. It cancels their consumer
+// first, which could otherwise receive them again.
 func (h *Holder) expire(ctx context.Context) error {
 	if s := h.share.Load(); s != nil {
 		return s.expire(ctx)
@@ -87,7 +88,7 @@ func (h *Holder) expire(ctx context.Context) error {
 	if len(late) == 0 {
 		return nil
 	}
-	defer h.handOver(ctx) // a later sweep repeats what fails
+	defer h.handOver(ctx) // a later sweep retries on failure
 	for _, c := range late {
 		if c.c != nil {
 			if err := c.c.CancelBeforeClose(ctx); err != nil {
@@ -95,7 +96,7 @@ func (h *Holder) expire(ctx context.Context) error {
 			}
 		}
 	}
-	late, n, err := h.takeBack(ctx, late)
+	late, n, err := h.requeueTimedOut(ctx, late)
 	if err != nil {
 		return err
 	}
@@ -124,9 +125,9 @@ func (h *Holder) overdue(now int64) (late []*claim) {
 	return late
 }
 
-// takeBack requeues those of the claims that still hold something, and returns them and how many
-// messages they had.
-func (h *Holder) takeBack(ctx context.Context, cs []*claim) (late []*claim, n int64, err error) {
+// requeueTimedOut requeues the claims' unsettled messages. It returns the affected claims and the
+// number of messages.
+func (h *Holder) requeueTimedOut(ctx context.Context, cs []*claim) (late []*claim, n int64, err error) {
 	if err := h.acting.lock(ctx, h.v); err != nil {
 		return nil, 0, err
 	}
@@ -138,13 +139,13 @@ func (h *Holder) takeBack(ctx context.Context, cs []*claim) (late []*claim, n in
 	return late, n, h.end(ctx, slices.Clone(late), &settlement{requeue: true, why: TimedOut})
 }
 
-// rest lets go of a queue that is not in use, or of its memory.
-func (v *View) rest(q *Queue) {
+// unloadIfIdle frees a queue's idle read-ahead, and unloads the queue if it is not in use.
+func (v *View) unloadIfIdle(q *Queue) {
 	if !q.taking.tryLock() {
 		return
 	}
 	defer q.taking.unlock()
-	q.restReadAhead()
+	q.freeIdleReadAhead()
 	if q.dealer.table.IsOverdue() {
 		q.dealer.recounts = true
 		q.nudge()
@@ -161,8 +162,7 @@ func (v *View) rest(q *Queue) {
 			return
 		}
 	}
-	// Nobody has the queue but those who are about to use it, and for them it works as well as a new
-	// one.
+	// A caller may still have a pointer to q, which remains usable after q is retired.
 	q.retired = true
 	q.dropReadAhead()
 	delete(v.queues, q.t.ID)

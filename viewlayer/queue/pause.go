@@ -12,10 +12,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A paused queue hands out no message from behind its cursors. It still delivers requeued messages,
-// so its consumers can finish what they have begun. The pause is a key, and every take from behind
-// a cursor has the condition that the key is unchanged. So no node takes after the pause is
-// ordered.
+// A paused queue dispatches no new messages. It still delivers requeued ones, so that consumers can
+// finish their work. The pause is stored in a key, and every take of new messages is conditional on
+// that key. No node can therefore take new messages once the pause is committed.
 
 const pausePrefix = "pause/"
 
@@ -65,7 +64,7 @@ func (p pause) has(some pauseReasons) bool { return p.reasons()&some != 0 }
 func (p pause) unchanged() logstore.Condition { return logstore.KeyUnchanged(p.key, p.raw) }
 
 // allows reports whether a take may move a cursor. Messages of a paused queue still expire, except
-// during a move or a sorting, whose transactions need cursors that stand still.
+// during a move or a sorting, whose transactions require unchanged cursors.
 func (p pause) allows(d demand) bool {
 	return p.raw == nil || d.want == 0 && !p.has(pausedForMove|pausedAsMoved|pausedForSorting)
 }
@@ -84,8 +83,8 @@ func (v *View) uniqueValue() []byte {
 	return append(number(v.serial.Add(1)), origin{v.node, v.epoch}.value()...)
 }
 
-// IsPaused reports whether an operator has paused the queue, a move waits for its consumers, or
-// the queue sorts what it has adopted.
+// IsPaused reports whether an operator has paused the queue, a move waits for its consumers, or the
+// queue is sorting adopted records.
 func (v *View) IsPaused(t *topic.Topic) bool {
 	return v.readPause(ofTopic(pausePrefix, t.ID)).has(pausedByOperator | pausedForMove | pausedForSorting)
 }

@@ -19,7 +19,7 @@ var errEnough = errors.New("no more messages are wanted")
 // meanwhile, so show must not block.
 func (q *Queue) Peek(ctx context.Context, from Position, show func(*Delivery) bool) error {
 	p := peeking{from: from, show: show, next: from.Offset}
-	err := q.v.store.AwaitRemote(ctx, func() error { return p.goOn(ctx, q) })
+	err := q.v.store.AwaitRemote(ctx, func() error { return p.resume(ctx, q) })
 	if errors.Is(err, errEnough) {
 		return nil
 	}
@@ -30,11 +30,11 @@ func (q *Queue) Peek(ctx context.Context, from Position, show func(*Delivery) bo
 type peeking struct {
 	from  Position
 	show  func(*Delivery) bool
-	parts []int // that are left; nil at first
-	next  int64 // in the first of them
+	parts []int // remaining partitions; nil before the first attempt
+	next  int64 // next offset in parts[0]
 }
 
-func (p *peeking) goOn(ctx context.Context, q *Queue) error {
+func (p *peeking) resume(ctx context.Context, q *Queue) error {
 	q, err := q.lockLatest(ctx)
 	if err != nil {
 		return err
@@ -64,7 +64,8 @@ func (p *peeking) goOn(ctx context.Context, q *Queue) error {
 	return err
 }
 
-// serviceOrder returns all partitions, the highest priority first. The taking lock is held.
+// serviceOrder returns all partitions, the highest priority first. The caller holds the taking
+// lock.
 func (q *Queue) serviceOrder() []int {
 	parts := make([]int, len(q.parts))
 	for i := range parts {

@@ -22,8 +22,8 @@ func NoteRestore(ctx context.Context, topics *topic.Catalog) error {
 	return v.flagReturned(ctx)
 }
 
-// flagReturned counts one delivery for the messages that were claimed and returned unsent. They lie
-// behind their cursor, where redeliveredBelow does not persist.
+// flagReturned sets the delivery count to 1 for messages that were requeued without being
+// delivered. The cursor has already passed them, so no stored redeliveredBelow would cover them.
 func (v *View) flagReturned(ctx context.Context) error {
 	index, err := v.indexTopic(ctx)
 	if err != nil {
@@ -61,7 +61,7 @@ func (v *View) flagReturned(ctx context.Context) error {
 	})
 }
 
-// withoutGaps cuts the offsets that restores have skipped out of spans. In a returned record they
+// withoutGaps removes from spans the offsets that a restore skipped. In a returned record they
 // would count as ready messages.
 func (v *View) withoutGaps(sh logstore.Shard, spans []claims.Span) (rest []claims.Span) {
 	gaps := partition.Gaps(v.store, sh)

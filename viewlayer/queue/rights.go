@@ -12,8 +12,8 @@ func (v *View) Allow(p *access.Principal, rights access.Right, name string) erro
 	return p.Allow(rights, access.FindQueue(v.topics, p.Vhost(), name))
 }
 
-// RightsToConsume returns what a consumer with these arguments needs on the queue. A reader that
-// takes nothing needs only Read, unless its cancel could delete the queue.
+// RightsToConsume returns the permissions that a consumer with these arguments needs. A stream
+// consumer needs only Read, unless cancelling it could delete the queue.
 func (q *Queue) RightsToConsume(consumerArguments message.Table) access.Right {
 	if q.Streams(consumerArguments) && !q.Topic().AutoDelete {
 		return access.Read
@@ -21,8 +21,8 @@ func (q *Queue) RightsToConsume(consumerArguments message.Table) access.Right {
 	return access.Consume
 }
 
-// RightsToExclude returns what an exclusive consumer needs too, because it locks out those that
-// take. Streams and quorum queues ignore the flag.
+// RightsToExclude returns the extra permission that an exclusive consumer needs, because it locks
+// out other consumers. Streams and quorum queues ignore the exclusive flag.
 func (q *Queue) RightsToExclude() access.Right {
 	if rules := q.rules(); rules.counted || rules.stream {
 		return 0
@@ -33,7 +33,7 @@ func (q *Queue) RightsToExclude() access.Right {
 // AllowDeclare checks that a principal may make a declaration. The error is an *access.RefusedError
 // or an *ArgumentError.
 //
-// If the principal may use only some of MQTT's keys, AllowDeclare closes the new queue to MQTT. The
+// If the principal may use only some MQTT topics, AllowDeclare closes the new queue to MQTT. The
 // queue would otherwise receive what every device publishes under its name.
 func (v *View) AllowDeclare(p *access.Principal, d *Declaration) error {
 	if p.IsUnrestricted() {

@@ -81,7 +81,7 @@ func TestStaleActivationChangesNothing(t *testing.T) {
 	q := s.find("q")
 	counter, err := q.ticketCounter()
 	s.check(err)
-	_, first := q.line()
+	_, first := q.activeAndNext()
 	s.subscribe(0, "x-priority", 1)
 	if err := q.activate(first, counter); !isOvertaken(err) {
 		t.Errorf("a consumer that is no longer first was activated: %v", err)

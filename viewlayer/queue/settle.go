@@ -252,7 +252,7 @@ func (e *ending) done(res *logstore.Result) {
 			// The queue was deleted, so nothing will settle the rest of this claim.
 			end.finishReturn()
 			if len(c.touched) < c.left {
-				q.forgetLate([]*returnedRecord{{rec: c.rec}})
+				q.deleteRecordsLater([]*returnedRecord{{rec: c.rec}})
 			}
 			c.lose()
 			continue
@@ -295,13 +295,14 @@ func (q *Queue) isGone() bool {
 	return q.gone
 }
 
-// comeBack makes requeued messages available in q or its successor, and returns the Queue it used.
-func (q *Queue) comeBack(part int, rs []*returnedRecord) *Queue {
+// makeAvailable adds requeued messages to q or its successor, and returns the Queue it used.
+// used.
+func (q *Queue) makeAvailable(part int, rs []*returnedRecord) *Queue {
 	for {
 		q.mu.Lock()
 		if q.gone {
 			q.mu.Unlock()
-			q.forgetLate(rs)
+			q.deleteRecordsLater(rs)
 			return q
 		}
 		if !q.retired {

@@ -14,15 +14,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A requeued message stays where it is in the log, so the annotations that its consumer gives it
-// are kept in a key, and are added at each delivery. The key goes with the message's settlement.
-// The Expirer removes the keys of messages that have ended in another way.
-// A message that moves to the tail takes them along in its copy instead (message.Moved).
+// A requeued message's record is not rewritten, so annotations from its consumer are stored in a
+// key and added at each delivery. Settling the message deletes the key. The Expirer deletes the
+// keys of messages that were removed in other ways. A message requeued at the tail carries its
+// annotations in the new record instead (message.Moved).
 
 const (
 	annotatedPrefix = "annotated/"
 	// AnnotationsMax bounds the bytes of a requeued message's annotations, which every node holds in
-	// memory. message.Annotate chooses among larger ones.
+	// memory. message.Annotate decides which ones to drop above this limit.
 	AnnotationsMax = 8 << 10
 	// annotatedAtOnce bounds the keys that one transaction changes.
 	annotatedAtOnce = 512
@@ -67,8 +67,8 @@ func withAnnotations(earlier *message.Table, added message.Table) *message.Table
 	return &all
 }
 
-// Origin adds to what all deliveries of a consumer share that which the queue knows of this one:
-// its place, its counters if the queue shows them, and what consumers have added at a requeue.
+// Origin returns o, which has a consumer's common fields, with this delivery's fields added: its
+// position, its delivery counts if the queue shows them, and annotations from earlier requeues.
 func (d *Delivery) Origin(o message.Origin) message.Origin {
 	o.Partition, o.Offset, o.Profile = d.Partition, d.Offset, d.Queue.Topic().HeaderProfile()
 	o.Partitioned = o.Streamed && len(d.Queue.Topic().Shards) > 1 // the topic may have grown
@@ -82,8 +82,8 @@ func (d *Delivery) Origin(o message.Origin) message.Origin {
 	return o
 }
 
-// annotate plans the key of a message that is requeued in its place. The message goes back without
-// the new annotations if memory is short.
+// annotate plans to store the annotations of a message that is requeued in place. If memory is
+// short, the new annotations are dropped.
 func (h *Holder) annotate(q *Queue, at Position, added message.Table) {
 	if added.IsEmpty() || !h.v.store.AllHaveRevision(revision.Annotations) {
 		return
@@ -95,7 +95,7 @@ func (h *Holder) annotate(q *Queue, at Position, added message.Table) {
 	}
 }
 
-// forgetAnnotations plans the removal of the keys of some messages of a claim, which end or move.
+// forgetAnnotations plans to delete the annotation keys of the given messages of a claim.
 func (h *Holder) forgetAnnotations(c *claim, indexes ...int32) {
 	for _, i := range indexes {
 		if m := &c.held[i]; m.acquired > 0 && len(h.annotating) < annotatedAtOnce {
@@ -106,8 +106,8 @@ func (h *Holder) forgetAnnotations(c *claim, indexes ...int32) {
 	}
 }
 
-// removeStrayAnnotations looks at the keys behind those of the last round, and removes the ones
-// whose records are deleted.
+// removeStrayAnnotations checks the next batch of annotation keys, and removes those whose messages
+// are deleted.
 func (e *Expirer) removeStrayAnnotations(ctx context.Context) error {
 	var ops []logstore.Op
 	for range annotatedAtOnce {
@@ -128,7 +128,8 @@ func (e *Expirer) removeStrayAnnotations(ctx context.Context) error {
 	return err
 }
 
-// isStray reports whether the record is deleted that the end of an annotatedKey names.
+// isStray reports whether an annotation key's message is deleted. name is the key without its
+// prefix.
 func (v *View) isStray(name []byte) bool {
 	const idSize = len(topic.ID{})
 	if len(name) != idSize+4+8 {

@@ -7,35 +7,36 @@ import (
 	"time"
 )
 
-// A take for a no-ack consumer deletes its messages, but the log deals only claims. The node
-// settles such a claim itself, after the delivery. If the node failed in between, the messages
-// would be delivered twice. So only exclusive queues, which are deleted with their node, deal to
-// no-ack consumers. That covers RPC replies.
+// A take for a no-ack consumer deletes its messages, but dispatch by the log always creates a
+// claim. The node settles such a claim itself, after the delivery. If the node failed in between,
+// the messages would be delivered twice. So only exclusive queues, which are deleted with their
+// node, deal to no-ack consumers. That covers RPC replies.
 
 // noAckHolder is the holder's name in these claims. They do not count as unacknowledged.
 const noAckHolder = "no-ack consumers"
 
-// mayDealWithoutAcks reports whether a late settlement is invisible to clients. It would keep a
-// deduplication id in use, and prevent the replay of a retained message.
+// mayDealWithoutAcks reports whether the log may dispatch to no-ack consumers. Their messages are
+// settled late, which clients must not notice: it would keep a deduplication ID in use, or block
+// the replay of a retained message.
 func (q *Queue) mayDealWithoutAcks() bool {
 	r := q.rules()
 	return r.topic.Owner != "" && r.dedupWindow == 0 && !r.topic.MayHoldSettled()
 }
 
-// autoAckDelay is how long those settlements gather. Even on slow disks an answer to the
-// message has arrived by then, and has waited for no sync of theirs.
+// autoAckDelay is how long no-ack settlements are batched. Even on slow disks, a client's response
+// to a message arrives sooner, and so does not wait for the settlement's fsync.
 const autoAckDelay = 400 * time.Millisecond
 
 // autoAcks has the messages that were dealt to no-ack consumers.
 type autoAcks struct {
-	holder *Holder // of their claims; a consumer's own holder would requeue them when it closes
+	holder *Holder // separate, because a consumer's holder would requeue them on close
 
-	mu        sync.Mutex // after the holder's acting lock
+	mu        sync.Mutex // acquired after holder.acting
 	delivered []Lease
 	isDue     bool // a goroutine will settle them
 }
 
-// add has the first n messages of a claim settled soon.
+// add schedules the settlement of a claim's first n messages.
 func (u *autoAcks) add(cl *claim, n int) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -84,7 +85,8 @@ func (u *autoAcks) settle(ctx context.Context) error {
 	return nil
 }
 
-// settleAutoAcks precedes what must not count delivered messages as held, such as a deletion.
+// settleAutoAcks settles the queue's no-ack deliveries now. Call it before an operation that must
+// not count them as unacknowledged, such as a deletion.
 func (q *Queue) settleAutoAcks(ctx context.Context) error {
 	u := &q.v.autoAcks
 	u.mu.Lock()

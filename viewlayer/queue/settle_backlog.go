@@ -11,10 +11,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Where records outlive their messages, the log does not say directly what is settled. A message is
-// settled if it lies below the cursor and no claim, returned record or retry covers it.
+// If a queue retains settled records, the log does not mark them as settled. A message is settled
+// if it lies below the cursor and no claim, returned record or retry covers it.
 
-// partitionBacklog is what a queue had not settled in a partition at one point of the log.
+// partitionBacklog is a snapshot of a partition's unsettled offsets.
 type partitionBacklog struct {
 	cursor int64
 	// below are the claimed, requeued and delayed offsets, in ascending order. They may include
@@ -44,7 +44,7 @@ func (b *partitionBacklog) settled(within logstore.Range) (ranges []logstore.Ran
 }
 
 // unsettled returns the backlog of each partition of the topics, on all nodes, as of one point of
-// the log during the call. Its cost follows the claims of these topics.
+// the log during the call. Its cost is proportional to the claims of these topics.
 func (v *View) unsettled(ctx context.Context, topics ...*topic.Topic) (map[topic.ID][]partitionBacklog, error) {
 	var all map[topic.ID][]partitionBacklog
 	if len(topics) == 0 {

@@ -5,24 +5,26 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
-// A requeued message comes before all others, so one that always fails would stop its consumer for
-// good. JMS applications count on their broker to prevent that. In a queue that the broker has
-// declared for a link, such a message therefore becomes a delayed retry, which loses nothing.
-// The same holds in a topic of Kafka or MQTT, whose producer may have come before the link.
+// A requeued message is redelivered first, so one that always fails would block its consumer
+// forever. JMS applications expect the broker to prevent that. In a queue that the broker declared
+// for an AMQP 1.0 link, such a message is therefore retried with a backoff, and never dropped. This
+// also applies to Kafka and MQTT topics, which a producer may have created before the link
+// attached.
 
 const (
-	// backoffAfter is the number of failures after which Artemis ends a message.
+	// backoffAfter is the number of failures at which the backoff starts. It matches Artemis's default
+	// delivery limit.
 	backoffAfter = 10
 	// The pause doubles from 1 s to 32 s. A longer one would hide the message from Loops.
 	backoffFirstMillis = 1000
 	backoffDoublings   = 5
 )
 
-// BackOff makes the messages wait that keep failing at this holder, in the queues that the broker
-// has declared for links, and in topics. It is called before the holder is used.
+// BackOff enables the backoff for messages that keep failing at this holder. It applies to plain
+// topics and to queues declared for links. Call it before using the holder.
 func (h *Holder) BackOff() { h.backsOff = true }
 
-// delays reports whether a requeued message waits for a retry. failed includes this return.
+// delays reports whether a requeued message waits for a retry. failed includes the current requeue.
 func (h *Holder) delays(q *Queue, why Why, failed uint32) bool {
 	r := &q.rules().retry
 	if !r.backsOff {

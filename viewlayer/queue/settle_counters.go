@@ -1,16 +1,17 @@
 package queue
 
 // ShowsCounters reports whether deliveries show how often a message was requeued. A plain classic
-// queue adds no header, because some clients refuse a message with a header that is no text.
+// queue adds no header, because some clients refuse a message with a header that is not a string.
 func (q *Queue) ShowsCounters() bool {
 	r := q.rules()
 	return r.counted || r.limit >= 0 || r.retry.enabled() || q.v.alwaysShowCounters
 }
 
-// endlessRequeues is after how many requeues that no delivery limit counts a message is reported.
+// endlessRequeues is the number of requeues, not counting failures, after which a message is
+// logged.
 const endlessRequeues = 1000
 
-// reportEndless logs a message that has come back endlessRequeues times without a failure. A node
+// reportEndless logs a message that was requeued endlessRequeues times without a failure. A node
 // does so once for each queue, since a consumer that requeues one message often requeues them all.
 func (q *Queue) reportEndless(part int, offset int64) {
 	if !q.v.states.of(q.Topic()).endlessReported.Swap(true) {

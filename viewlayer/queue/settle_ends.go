@@ -7,26 +7,26 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A queue's message ends when it is settled, whether or not its record is deleted then.
+// The metrics count a message as ended when it is settled, even if its record is retained.
 
-// end counts messages that have left the queue. The ends of a share count only in the totals,
-// because the topic's own queue still has those messages.
+// end counts messages that have left the queue. For a share group they count only in the broker's
+// totals, because the topic's own queue still has those messages.
 func (q *Queue) end(why topic.Reason, how topic.EndOutcome, n int64) {
 	if isShare(q.t) {
 		q.v.topics.End(why, how, n)
-		q.noteGivenUp(why, n)
+		q.reportDropped(why, n)
 	} else {
 		q.t.End(why, how, n)
 	}
 }
 
-// CountUnstored counts published messages that a protocol has given to no topic.
+// CountUnstored counts published messages that were not stored in any topic.
 func (v *View) CountUnstored(why topic.Reason, how topic.EndOutcome, n int64) {
 	v.topics.End(why, how, n)
 }
 
 // countBefore returns how many messages lie between a queue's cursors and higher offsets. The group
-// of a moved queue has acknowledged them. Errors leave the count low.
+// of a moved queue has acknowledged them. After an error, the count may be too low.
 func (v *View) countBefore(t *topic.Topic, offsets []int64) (n int64) {
 	cursors, _ := v.readCursors(t)
 	for part, c := range cursors {
@@ -39,11 +39,11 @@ func (v *View) countBefore(t *topic.Topic, offsets []int64) (n int64) {
 }
 
 // CountUnended returns how many of a queue's messages are ready, held, parked or wait for a retry.
-// The catalog asks before it deletes the queue, which must not fail for a count, so errors leave it
+// The catalog calls it before a deletion, which must not fail, so errors only make the count too
 // low.
 func (v *View) CountUnended(ctx context.Context, t *topic.Topic) (n int64) {
 	backlog := make([]partitionBacklog, len(t.Shards))
-	if t.MayHoldSettled() && !v.isBare(t) {
+	if t.MayHoldSettled() && !v.hasNoRecords(t) {
 		all, err := v.unsettled(ctx, t)
 		if err != nil {
 			return 0

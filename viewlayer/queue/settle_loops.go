@@ -6,34 +6,34 @@ import (
 	"time"
 )
 
-// The log counts a message's returns, but does not know when they began. So a node follows one
-// message of each queue while its own consumers keep returning that message.
+// The log counts a message's requeues, but not when they began. To detect redelivery loops, each
+// node tracks one message per queue that its consumers keep requeuing.
 
 const (
-	// A message is followed from its loopFollowed-th return on. It is reported when it has been
-	// returned loopReturns times, and was followed for loopMillis.
+	// Tracking starts after loopFollowed requeues. A message is reported after loopReturns requeues,
+	// once it has been tracked for loopMillis.
 	loopFollowed = 3
 	loopReturns  = 10
 	loopMillis   = 2 * 60_000
-	// A loop has ended after three times its usual pause, and at least loopQuietMillis. Until the node
-	// has seen a second return, it knows no usual pause and waits loopSlowMillis.
+	// A loop ends when there is no requeue for three times its average interval, and at least for
+	// loopQuietMillis. Until a second requeue gives an interval, the timeout is loopSlowMillis.
 	loopQuietMillis = 60_000
 	loopSlowMillis  = 15 * 60_000
 )
 
-// Loop is a message that consumers return again and again.
+// Loop describes a message that consumers keep requeuing.
 type Loop struct {
 	Namespace, Queue string
 	Position         // where the message was stored first
 	Returns          uint32
-	Lasts            time.Duration // at least
+	Lasts            time.Duration // a lower bound
 }
 
-// loop is what a node has seen of a Loop. It is immutable.
+// loop is a node's tracking state for a Loop. It is immutable.
 type loop struct {
 	Position
 	moves          bool   // each return gives the message a new offset
-	returns, noted uint32 // in all, and on this node since first
+	returns, noted uint32 // total requeues, and those that this node has tracked
 	first, last    int64  // Unix ms
 }
 
@@ -44,8 +44,8 @@ func (l *loop) hasEnded(now int64) bool {
 	return now-l.last > max(loopQuietMillis, 3*(l.last-l.first)/int64(l.noted-1))
 }
 
-// noteReturn is told of a message that is about to be requeued. Another message takes the place of
-// the one that is followed only with twice its returns, so that two of them do not take turns.
+// noteReturn tracks a requeue for loop detection. Another message replaces the tracked one only if
+// it has twice as many requeues, so that two looping messages do not keep replacing each other.
 func (q *Queue) noteReturn(first Position, returns uint32, moves bool) {
 	if returns < loopFollowed {
 		return

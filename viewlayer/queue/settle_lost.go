@@ -15,7 +15,7 @@ const lostAckFor = 5 * time.Minute
 
 var errLostAck = errors.New("an acknowledged message had been requeued while this node was unreachable")
 
-// lostAcks are a holder's acks and rejections that came after their offers were revoked.
+// lostAcks records acks and rejections that arrived after another node had revoked their claims.
 type lostAcks struct {
 	mu      sync.Mutex
 	offsets map[logstore.Shard]logstore.Range // one covering range for each queue bounds the memory
@@ -35,7 +35,8 @@ func (l *lostAcks) add(shard logstore.Shard, offset int64, now time.Time) {
 	l.offsets[shard], l.latest = r, now
 }
 
-// noteRevoked follows an acknowledgement or a rejection. The acting lock is held.
+// noteRevoked records the leases that were revoked before their ack or rejection. The caller holds
+// the acting lock.
 func (h *Holder) noteRevoked(ls []Lease) {
 	for _, l := range ls {
 		if c := l.c; c != nil && c.isDealt && c.gone && !c.held[l.i].done && !c.isOfDeletedQueue() {

@@ -25,10 +25,11 @@ func (v *View) sweepOrphans(ctx context.Context) error {
 	return nil
 }
 
-// requeueOrphans reads the index before it asks the holders. A claim that was read and that no
-// holder has afterwards is an orphan, or was settled meanwhile and fails the requeue's condition.
+// requeueOrphans requeues this node's claims that no holder has. It reads the index before it asks
+// the holders, so such a claim is either an orphan or was just settled. In the second case the
+// requeue's condition fails.
 func (v *View) requeueOrphans(ctx context.Context) error {
-	r := reaping{v: v, dead: func(o origin) bool { return o == origin{v.node, v.epoch} }}
+	r := reaper{v: v, dead: func(o origin) bool { return o == origin{v.node, v.epoch} }}
 	if err := r.readOwnClaims(ctx); err != nil {
 		return err
 	}
@@ -48,12 +49,12 @@ func (v *View) requeueOrphans(ctx context.Context) error {
 }
 
 // readOwnClaims collects the claims that this view has in the index.
-func (r *reaping) readOwnClaims(ctx context.Context) error {
+func (r *reaper) readOwnClaims(ctx context.Context) error {
 	v := r.v
 	if err := v.store.CatchUp(ctx); err != nil {
 		return err
 	}
-	if err := v.awaitReadable(ctx); err != nil { // the claims of lazy queues start no sync
+	if err := v.awaitReadable(ctx); err != nil { // claims of lazy queues may not be synced yet
 		return err
 	}
 	from, next, err := v.store.Bounds(v.index)
@@ -75,7 +76,7 @@ func (v *View) heldRecords(ctx context.Context) (map[int64]bool, error) {
 	v.mu.Lock()
 	queues, holders := slices.Collect(maps.Values(v.queues)), slices.Collect(maps.Keys(v.holders))
 	v.mu.Unlock()
-	if v.clustered { // the caller has read the claims in question, so their receipts can be read
+	if v.clustered { // pass any dealt claims that the caller has read to their seats
 		if err := v.readIndex(); err != nil {
 			return nil, err
 		}

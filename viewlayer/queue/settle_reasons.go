@@ -5,8 +5,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
-// A message's counters say how often it came back, but not why. So each node counts the returns of
-// a queue by reason, in memory (docs/reference/metrics.md#returns).
+// A message's counters say how often it was requeued, but not why. So each node counts a queue's
+// requeues by reason, in memory (docs/reference/metrics.md#returns).
 
 // returnReasons are the names of the reasons in the API and the metrics. Undelivered has none,
 // because no consumer gets such a message twice.
@@ -15,11 +15,10 @@ var returnReasons = map[Why]string{
 	TimedOut: "timed_out", lockEnded: "timed_out", NodeLost: "node_lost", BrokerClosed: "broker_closed",
 }
 
-// replayedReason is that of a settled message which an operator has brought back.
+// replayedReason is the reason reported when an operator replays a settled message.
 const replayedReason = "replayed"
 
-// countReturns counts messages that will be delivered again. Those of a share are not the returns
-// of the topic's own queue.
+// countReturns adds requeues to the topic's metrics. It ignores a share group's requeues.
 func (q *Queue) countReturns(reason string, n int64) {
 	if reason != "" && !isShare(q.t) {
 		q.t.CountReturns(reason, n)

@@ -87,7 +87,7 @@ func (h *Holder) Close(ctx context.Context, why Why) error {
 	h.closed = true
 	h.mu.Unlock()
 	if err := h.requeueAll(ctx, why); err != nil {
-		h.v.strand(h, why)
+		h.v.retryCloseLater(h, why)
 		return err
 	}
 	h.v.mu.Lock()

@@ -16,13 +16,14 @@ import (
 )
 
 const (
-	// retryPause is the longest pause between two rounds, and so until a new retry is noticed.
+	// retryPause is the maximum time between rounds, and so the longest delay in noticing a new retry.
 	retryPause = 50 * time.Millisecond
-	// retrySteps bounds the transactions of one shard in a round, so that it holds up no other.
+	// retrySteps bounds the transactions of one shard in a round, so that it cannot starve other
+	// shards.
 	retrySteps = 16
 	// retryReadBytes is enough for retriesAtOnce records, even if each has a batch of its own.
 	retryReadBytes = 96 << 10
-	// retryFirstBytes is the first piece that is read of a shard. Four steps lead to retryReadBytes.
+	// retryFirstBytes is the size of the first read. Reads quadruple until they reach retryReadBytes.
 	retryFirstBytes = retryReadBytes >> 8
 	// retryShardIdle is how many milliseconds an empty retry shard is kept for the next message.
 	retryShardIdle = 10_000
@@ -35,10 +36,10 @@ type Retrier struct {
 	v         *View
 	times     *timetable[retryShard, retryWatch] // nil before the first round
 	shards    *prefix.Feed
-	deletions *prefix.Feed // of latestPrefix, whose key goes only with its queue
+	deletions *prefix.Feed // watches latestPrefix, whose keys are removed only with their queues
 }
 
-// retryWatch is what the Retrier remembers of a retry shard between two visits.
+// retryWatch is the Retrier's state for one retry shard.
 type retryWatch struct {
 	retryShard
 	first int64 // the shard's first offset
@@ -51,8 +52,8 @@ func (v *View) NewRetrier() *Retrier {
 	return &Retrier{v: v, shards: prefix.NewFeed(v.store, retryPrefix), deletions: prefix.NewFeed(v.store, latestPrefix)}
 }
 
-// Round requeues what is due, and returns the pause before the next round. The pause holds after an
-// error too, because a shard that has failed waits by itself.
+// Round requeues the due messages, and returns the time until the next round. That time is valid
+// after an error too, because failed shards back off individually.
 func (r *Retrier) Round(ctx context.Context) (pause time.Duration, err error) {
 	r.start(ctx, r.v.spawn)
 	r.times.await()
@@ -62,11 +63,12 @@ func (r *Retrier) Round(ctx context.Context) (pause time.Duration, err error) {
 	return pause, cmp.Or(r.times.takeFailure(), ctx.Err())
 }
 
-// StartRound is Round without the wait for the work, so that a slow queue delays no other. A later
-// call returns the errors. The caller waits for the goroutines of spawn before it closes the view.
+// StartRound is like Round, but does not wait for the work, so that a slow queue delays no other. A
+// later call returns the errors. The caller waits for the goroutines of spawn before it closes the
+// view.
 func (r *Retrier) StartRound(ctx context.Context, spawn func(func())) (pause time.Duration, err error) {
 	r.start(ctx, spawn)
-	return max(r.times.pause(r.v.now().UnixMilli(), retryPause), expiryPauseLeast), r.times.takeFailure()
+	return max(r.times.pause(r.v.now().UnixMilli(), retryPause), expiryPauseMin), r.times.takeFailure()
 }
 
 func (r *Retrier) start(ctx context.Context, spawn func(func())) {
@@ -91,7 +93,7 @@ func (r *Retrier) start(ctx context.Context, spawn func(func())) {
 	r.times.start(ctx, spawn, r.v.now().UnixMilli())
 }
 
-// visit does what is due in a retry shard, and returns the time of its next visit.
+// visit processes a retry shard, and returns the time of its next visit.
 func (r *Retrier) visit(ctx context.Context, s retryShard, w *retryWatch) (next int64, err error) {
 	first, end, err := r.v.store.Bounds(s.shard)
 	if err != nil {
@@ -140,7 +142,7 @@ func (r *Retrier) tend(ctx context.Context, w *retryWatch, now int64) error {
 	return err
 }
 
-// isOvertaken reports whether somebody else has changed or dropped a shard first.
+// isOvertaken reports whether err is a conflict, or means that a shard was dropped concurrently.
 func isOvertaken(err error) bool {
 	return errors.Is(err, logstore.ErrConflict) || errors.As(err, new(*logstore.UnknownShardError))
 }
@@ -149,16 +151,16 @@ func isOvertaken(err error) bool {
 type retryHead struct {
 	retries    []retry
 	first, end int64 // the offsets of those records
-	nextDue    int64 // of the record that follows; 0: unknown; never: the shard is empty
+	nextDue    int64 // due time of the next record; 0: unknown; never: the shard is empty
 }
 
-// readRetries reads the first records of a retry shard, as far as they are due at a time.
+// readRetries reads the leading records of a retry shard that are due at asOf.
 func (v *View) readRetries(shard logstore.Shard, asOf int64) (h retryHead, err error) {
 	m := v.finders.Get().(*finder)
 	defer v.recycle(m)
 	m.items = m.items[:0] // they point into the buffer
 	it := &m.reader
-	// Often one record of many is due, so the pieces begin small.
+	// Often only one record is due, so start with a small read.
 	for from, piece := int64(0), retryFirstBytes; piece <= retryReadBytes; from, piece = it.Resume(), 4*piece {
 		more, err := it.Load(v.store, shard, from, piece)
 		if err != nil || !more && len(h.retries) == 0 {
@@ -171,7 +173,7 @@ func (v *View) readRetries(shard logstore.Shard, asOf int64) (h retryHead, err e
 	return h, nil
 }
 
-// addDue adds the due records of a piece, and reports whether the head ends within it.
+// addDue adds the reader's due records. done means that it reached a later record, or the limit.
 func (h *retryHead) addDue(it *partition.Reader, asOf int64) (done bool, err error) {
 	for it.NextBatch(true) {
 		for it.Next() {
@@ -192,7 +194,7 @@ func (h *retryHead) addDue(it *partition.Reader, asOf int64) (done bool, err err
 	return false, it.Err()
 }
 
-// removal returns the transaction that removes the records, unless somebody else has done so.
+// removal returns the transaction that removes the records, if they still exist.
 func (h *retryHead) removal(shard logstore.Shard) logstore.Txn {
 	return logstore.Txn{
 		If: []logstore.Condition{logstore.Live(shard, h.first)}, Do: []logstore.Op{logstore.TrimBefore(shard, h.end)},

@@ -22,9 +22,9 @@ const argRetryMin = "x-delayed-retry-min"
 
 // retryRules say which requeued messages are delayed, and for how many milliseconds.
 type retryRules struct {
-	failed, returned bool // requeues that raise the delivery count; all others
+	failed, returned bool // whether to delay failed deliveries, and other requeues
 	min, max         int64
-	backsOff         bool // nobody has chosen a type, and settle_backoff.go decides
+	backsOff         bool // no retry type is configured, so settle_backoff.go applies
 }
 
 func readRetryMin(a *arguments, name string, r *rules) {
@@ -47,7 +47,7 @@ func readRetryType(a *arguments, name string, r *rules) {
 
 func (r *retryRules) enabled() bool { return r.failed || r.returned }
 
-// delays reports whether a message that comes back for this reason is delayed.
+// delays reports whether a message requeued for this reason is delayed.
 func (r *retryRules) delays(why Why) bool {
 	acquired, failed := why.counters(0, 0)
 	if failed > 0 {
@@ -61,7 +61,7 @@ func (r *retryRules) delay(failed uint32) int64 {
 	if r.backsOff {
 		return backoff(failed)
 	}
-	// r.min is 0 if a policy has ended the delays since the caller decided on one.
+	// r.min is 0 if a policy has just disabled delayed retries.
 	if steps := int64(max(1, failed)); steps <= r.max/max(r.min, 1) {
 		return steps * r.min
 	}
@@ -125,7 +125,7 @@ func (v *View) countWaiting(prefix string) (n int64) {
 
 // Delayed returns how many messages wait for a retry. They are neither ready nor unacknowledged.
 func (q *Queue) Delayed() int64 {
-	// Some may wait from the time of a former policy, or from before an adoption.
+	// Retries may remain from an earlier policy, or from before an adoption.
 	if r := q.rules(); !r.retry.enabled() && !r.retry.backsOff && r.topic.Imposed() == nil && !r.topic.Adopted {
 		return 0
 	}

@@ -7,19 +7,19 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
-// returnedRecord is an index record of messages that have come back, in memory.
+// returnedRecord is the in-memory form of an index record of requeued messages.
 type returnedRecord struct {
 	rec   int64 // its offset in the index topic
 	spans []claims.Span
-	begun bool // only while a pick is under way: the spans are what it has not picked of a record
+	begun bool // marks the temporary remainder of a record during pick
 }
 
-// returnedSet is what has come back to a partition, the lowest offset first. Queue.mu guards it.
+// returnedSet holds a partition's requeued messages, ordered by offset. Queue.mu guards it.
 type returnedSet struct {
 	heap returnedHeap
 	n    int64              // offsets in all spans
-	recs map[int64]struct{} // the records of the heap, so that none is in it twice
-	seen int                // place in the heap behind what some returned last
+	recs map[int64]struct{} // index offsets of the heap's records, to prevent duplicates
+	seen int                // heap index at which sample resumes
 }
 
 // returnedTo returns the requeued messages of a partition. Queue.mu is held.
@@ -45,10 +45,10 @@ func (s *returnedSet) add(r *returnedRecord) {
 	s.n += size(r.spans)
 }
 
-// pick returns the spans of the n lowest offsets, in order, and takes the records that they are of
-// out of the set. They go back by add, whole or what stays of them.
+// pick returns the spans of the n lowest offsets in order, and removes their records from the set.
+// The caller must add back any records or remainders that it does not take.
 func (s *returnedSet) pick(n int64) (spans []claims.Span, from []*returnedRecord) {
-	begun := 0 // records in the heap that stand for what is left of one in from
+	begun := 0 // number of temporary remainders in the heap
 	for n > 0 && len(s.heap) > 0 && (len(from) < pickedMax || s.heap[0].begun) {
 		r := heap.Pop(&s.heap).(*returnedRecord)
 		if r.begun {
@@ -79,8 +79,8 @@ func (s *returnedSet) pick(n int64) (spans []claims.Span, from []*returnedRecord
 	return spans, from
 }
 
-// some returns up to n of the records, by turns.
-func (s *returnedSet) some(n int) (recs []int64) {
+// sample returns the index offsets of up to n records. Successive calls cycle through the set.
+func (s *returnedSet) sample(n int) (recs []int64) {
 	for range min(n, len(s.heap)) {
 		if s.seen >= len(s.heap) {
 			s.seen = 0
@@ -91,7 +91,7 @@ func (s *returnedSet) some(n int) (recs []int64) {
 	return recs
 }
 
-// forget takes records out.
+// forget removes the records with the given index offsets.
 func (s *returnedSet) forget(recs []int64) {
 	for _, rec := range recs {
 		delete(s.recs, rec)
@@ -131,7 +131,7 @@ func size(spans []claims.Span) (n int64) {
 	return n
 }
 
-// drop forgets everything.
+// drop empties the set and returns its records.
 func (s *returnedSet) drop() []*returnedRecord {
 	rs := s.heap
 	*s = returnedSet{}

@@ -23,15 +23,15 @@ const (
 	settledPausePerTopic = 200 * time.Microsecond
 	settledPausePerWork  = 4
 	settledPauseMax      = time.Minute
-	// leftoverPause is the time between two searches for settled records in a topic whose policy is
-	// delete again, once a search has found none. Only a node that lagged can have added some.
+	// leftoverPause is the interval between searches for settled records in a topic that switched back
+	// to ack policy delete, once a search has found none. Only a lagging node can add more.
 	leftoverPause = time.Minute
 	// rangesAtOnce keeps a deletion small enough to be accepted on a full disk.
 	rangesAtOnce = 1024
 )
 
 // SettledSweeper deletes the records of settled messages once their topic's ack policy or a queue's
-// retention lets them go. One node of a cluster runs it; two at once do no harm. A SettledSweeper
+// retention allows it. One node of a cluster runs it; two at once do no harm. A SettledSweeper
 // belongs to one goroutine.
 type SettledSweeper struct {
 	// Undiscovered, if set, selects the until-read topics that a reader may not have found yet. Only
@@ -57,15 +57,16 @@ func (v *View) NewSettledSweeper(d topic.Defaults, retentionInterval time.Durati
 	}
 }
 
-// MakeRetentionDue has the next round apply retention, although the interval has not passed.
+// MakeRetentionDue makes the next round apply retention, even if the interval has not passed.
 func (s *SettledSweeper) MakeRetentionDue() { s.retentionDue = time.Time{} }
 
-// removal is what one round may delete from one topic.
+// removal describes the records that one round may delete from a topic.
 type removal struct {
 	t       *topic.Topic
 	cursors []int64
 	ends    []int64 // settled records below these offsets may go
-	// unchanged are the conditions of the deletions: the settings stand, and nothing was replayed.
+	// unchanged are the conditions of the deletions: the settings are the same, and nothing was
+	// replayed.
 	unchanged []logstore.Condition
 	deleted   bool
 }
@@ -90,7 +91,7 @@ func (s *SettledSweeper) Round(ctx context.Context) (pause time.Duration, err er
 	for _, t := range s.topics {
 		_, quiet := s.quietUntil[t]
 		if !quiet && (t.AckPolicy != topic.Retain || withRetention) {
-			if !withRetention && s.v.isBare(t) { // retention also looks at empty queues, to reset their clocks
+			if !withRetention && s.v.hasNoRecords(t) { // retention also looks at empty queues, to reset their clocks
 				continue
 			}
 			r, e := s.v.newRemoval(t)
@@ -128,9 +129,9 @@ func (v *View) newRemoval(t *topic.Topic) (*removal, error) {
 	return r, nil
 }
 
-// sweep works on all topics, and returns one of their errors.
+// sweep applies all removals, even if some fail, and returns the first error.
 func (s *SettledSweeper) sweep(ctx context.Context, removals []*removal, withRetention bool) (failed error) {
-	if err := s.v.spareUnread(removals, s.Undiscovered); err != nil {
+	if err := s.v.limitToRead(removals, s.Undiscovered); err != nil {
 		return err
 	}
 	var due []*removal
@@ -163,7 +164,7 @@ func (s *SettledSweeper) sweep(ctx context.Context, removals []*removal, withRet
 	return failed
 }
 
-// explain names the topic in an error. That the topic has changed or is gone is no error.
+// explain adds the topic's name to err. It returns nil if the topic was only changed or deleted.
 func (r *removal) explain(err error) error {
 	if err == nil || isOvertaken(err) || errors.As(err, new(*topic.UnknownError)) {
 		return nil
@@ -171,8 +172,8 @@ func (r *removal) explain(err error) error {
 	return fmt.Errorf("queue '%s' in vhost '%s': %w", r.t.Name, r.t.Namespace, err)
 }
 
-// spareUnread lowers the ends of until-read topics to what their readers have passed.
-func (v *View) spareUnread(removals []*removal, undiscovered func([]*topic.Topic) []*topic.Topic) error {
+// limitToRead limits the removals from until-read topics to records that all readers have read.
+func (v *View) limitToRead(removals []*removal, undiscovered func([]*topic.Topic) []*topic.Topic) error {
 	var topics []*topic.Topic
 	ends := map[topic.ID][]int64{}
 	for _, r := range removals {
@@ -198,7 +199,7 @@ func (v *View) spareUnread(removals []*removal, undiscovered func([]*topic.Topic
 	return nil
 }
 
-// applyRetention raises the ends to where the queue's retention begins.
+// applyRetention extends a removal to the records that are past the queue's retention.
 func (s *SettledSweeper) applyRetention(ctx context.Context, r *removal) error {
 	for part, cursor := range r.cursors {
 		end, err := s.v.topics.FirstRetained(ctx, r.t, part, cursor, s.defaults)
@@ -210,8 +211,8 @@ func (s *SettledSweeper) applyRetention(ctx context.Context, r *removal) error {
 	return nil
 }
 
-// isBare reports whether no partition of the topic has a record.
-func (v *View) isBare(t *topic.Topic) bool {
+// hasNoRecords reports whether no partition of the topic has a record.
+func (v *View) hasNoRecords(t *topic.Topic) bool {
 	return !slices.ContainsFunc(t.Shards, func(sh logstore.Shard) bool {
 		first, next, err := v.store.Bounds(sh)
 		return err == nil && first < next

@@ -12,10 +12,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
-// Commit settles and discards leases and stores messages in one durable transaction. The parts
-// that concern a deleted queue are left out. If a lease was taken away, another consumer may have
-// processed its message: nothing takes effect then, and the error matches logstore.ErrConflict.
-// Nothing takes effect either if a queue is full, and the error is an *publish.OverflowError.
+// Commit settles and discards leases and stores messages in one durable transaction. The parts that
+// concern a deleted queue are left out. If a lease was revoked, another consumer may have processed
+// its message: nothing takes effect then, and the error matches logstore.ErrConflict. Nothing takes
+// effect either if a queue is full, and the error is an *publish.OverflowError.
 func (h *Holder) Commit(ctx context.Context, settled, discarded []Lease, published *publish.Gathering) error {
 	return h.CommitWith(ctx, settled, discarded, nil, published)
 }
@@ -47,7 +47,7 @@ func (h *Holder) commitPlan(ctx context.Context, leases []Lease, how *settlement
 	}
 }
 
-// errPlanAgain means that an attempt to commit has learned something, such as that a claim is gone.
+// errPlanAgain means that the transaction's plan is stale, for example because a claim is gone.
 var errPlanAgain = errors.New("the transaction must be planned again")
 
 // settleWith makes one attempt to end leases in the transaction that stores a client's messages.
@@ -79,8 +79,8 @@ func (h *Holder) settleWith(ctx context.Context, leases []Lease, how *settlement
 	return err
 }
 
-// commitClaims adds the end of what is touched of the claims to txn, and commits it. Nothing is
-// touched when it returns.
+// commitClaims adds the settlement of the claims' touched messages to txn, and commits it. It
+// always clears the touched lists.
 func (h *Holder) commitClaims(ctx context.Context, claims []*claim, how *settlement, txn logstore.Txn) error {
 	for _, c := range claims {
 		c.order()
@@ -108,8 +108,9 @@ func (h *Holder) commitClaims(ctx context.Context, claims []*claim, how *settlem
 	return err
 }
 
-// secureUnguarded returns nil if the claims need no conditions, because they exist and no other
-// node can revoke them. It turns offers into ordinary claims, and then returns errPlanAgain.
+// secureUnguarded handles claims that exceed the transaction's limit on conditions. It returns nil
+// if they all exist and no other node can revoke them. Otherwise it converts revocable offers to
+// ordinary claims, and returns errPlanAgain.
 func (h *Holder) secureUnguarded(ctx context.Context, claims []*claim) error {
 	live := h.loseRevoked(claims)
 	if len(live) < len(claims) {

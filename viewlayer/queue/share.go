@@ -14,14 +14,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A Kafka share group takes from a topic through a queue of its own, its "share". A share is a
-// Queue on a stand-in topic, which has the shards of the real one, another id and the ack policy
-// retain. So it has its own cursors, claims and consumers, and settles without deleting a record
+// A Kafka share group consumes a topic through a queue of its own, its "share". A share is a Queue
+// on a stand-in topic, which has the shards of the real one, another id and the ack policy retain.
+// So it has its own cursors, claims and consumers, and settles without deleting a record
 // (docs/decisions/0092-a-share-group-is-a-queue.md).
 //
 // A group that has the name of the queue it reads gets no share. It takes from that queue itself.
 //
-// Removing or replacing a share changes one key. The sweeps then remove what it has left.
+// Removing or replacing a share changes one key. The sweeps then remove its other keys.
 
 const (
 	sharePrefix   = "share/"
@@ -30,7 +30,7 @@ const (
 	shareBytes = 256
 )
 
-// shares is a view's part for share groups.
+// shares holds a View's state for Kafka share groups.
 type shares struct {
 	v     *View
 	locks groupLocks
@@ -56,7 +56,8 @@ func parseShareKey(key string) (id topic.ID, group string) {
 	return topic.ID([]byte(rest[:len(id)])), rest[len(id):]
 }
 
-// A stand-in is the only internal topic that has an owner, which is the key of its share.
+// isShare reports whether t is a share's stand-in topic. No other internal topic has an Owner,
+// which holds the share's key.
 func isShare(t *topic.Topic) bool { return t.Internal && t.Owner != "" }
 
 // at returns the stand-in of the share with this key, or a *topic.UnknownIDError.
@@ -80,7 +81,7 @@ func standIn(id topic.ID, t *topic.Topic, group string) *topic.Topic {
 	}
 }
 
-// findID is Catalog.FindID that also finds the stand-ins of shares.
+// findID is like Catalog.FindID, but also finds the stand-in topics of shares.
 func (v *View) findID(id topic.ID) (*topic.Topic, error) {
 	key, ok := v.store.Get(ofTopic(shareIDPrefix, id))
 	if !ok {
@@ -93,7 +94,7 @@ func (v *View) findID(id topic.ID) (*topic.Topic, error) {
 	return t, err
 }
 
-// current is Catalog.Current that also knows the stand-ins of shares.
+// current is like Catalog.Current, but also accepts the stand-in topics of shares.
 func (v *View) current(t *topic.Topic) (*topic.Topic, error) {
 	if !isShare(t) {
 		return v.topics.Current(t)
@@ -105,8 +106,8 @@ func (v *View) current(t *topic.Topic) (*topic.Topic, error) {
 	return v.findID(t.ID)
 }
 
-// stillThere is the condition that a topic or a share has been neither deleted nor replaced.
-func stillThere(t *topic.Topic) logstore.Condition {
+// stillExists is the condition that a topic or a share has been neither deleted nor replaced.
+func stillExists(t *topic.Topic) logstore.Condition {
 	if isShare(t) {
 		return logstore.KeyIs(t.Owner, t.ID[:])
 	}
@@ -142,8 +143,8 @@ func (s *shares) begin(t *topic.Topic, group string, starts []int64) (logstore.T
 	return txn, err
 }
 
-// create is shares.begin for a share that may have begun before its cursors. began is nil if that
-// is not known.
+// create is like begin, but also records the share's original start offsets, which may be below its
+// cursors. began is nil if they are unknown.
 func (s *shares) create(t *topic.Topic, group string, starts, began []int64) (*topic.Topic, logstore.Txn, error) {
 	key := shareKey(t.ID, group)
 	sum := sha256.Sum256(fmt.Appendf(s.v.uniqueValue(), "%s%d", key, s.v.now().UnixNano()))
@@ -159,7 +160,7 @@ func (s *shares) create(t *topic.Topic, group string, starts, began []int64) (*t
 	return standIn(id, t, group), txn, s.v.store.Memory().AdmitState(shareBytes*(1+len(starts)) + 2*len(key))
 }
 
-// SharePosition says how far a share group is in a partition.
+// SharePosition is a share group's progress in one partition.
 type SharePosition struct {
 	Start int64 // all messages below it are settled
 	Lag   int64 // the messages that are not settled, and the markers and aborted records among them
@@ -224,7 +225,8 @@ func (s *shares) eachStartIn(ctx context.Context, namespace string, groups []str
 	return err
 }
 
-// topicsOf returns for each group the topics that it has a share of, and its namesake queue.
+// topicsOf returns for each group the topics that it has a share of, and the queue with the group's
+// name.
 func (s *shares) topicsOf(namespace string, groups ...string) map[string][]*topic.Topic {
 	all := make(map[string][]*topic.Topic, len(groups))
 	for _, group := range groups {
@@ -263,11 +265,11 @@ func (s *shares) positions(ctx context.Context, queues []*topic.Topic) ([][]Shar
 	return all, nil
 }
 
-// position counts nothing in a partition that has just been deleted.
+// position computes a share's start offset and lag. The lag of a deleted partition is 0.
 func (s *shares) position(sh logstore.Shard, b *partitionBacklog) SharePosition {
 	first, _, _ := s.v.store.Bounds(sh)
-	// No take moves the cursor past a marker that no message follows, and the lag must still reach 0.
-	start, _ := partition.SkipHidden(s.v.store, sh, max(b.cursor, first)) // an error leaves it lower
+	// Skip trailing transaction markers. No take moves the cursor past them, but the lag must reach 0.
+	start, _ := partition.SkipHidden(s.v.store, sh, max(b.cursor, first)) // on error, start is only too low
 	p := SharePosition{Start: start}
 	p.Lag, _ = s.v.store.LiveBetween(sh, p.Start, maxOffset)
 	for _, r := range b.below {
@@ -321,7 +323,7 @@ func (s *shares) removing(namespace, group string) (ops []logstore.Op) {
 // canShare returns an error unless a group can have a share of t.
 func canShare(t *topic.Topic, group string) error {
 	if Competes(t, group) {
-		return &MoveError{t.Namespace, t.Name, "shares its position with the share group of its name, which has none of its own; replay or purge the queue instead"}
+		return &MoveError{t.Namespace, t.Name, "is consumed directly by the share group with the same name, which has no offsets of its own; replay or purge the queue instead"}
 	}
 	return usable(t, "")
 }
@@ -344,7 +346,7 @@ func (s *shares) sweep(ctx context.Context) (err error) {
 func (s *shares) removeKeys(ctx context.Context, id topic.ID, key string) error {
 	now, _ := s.v.store.Get(key)
 	unchanged := logstore.KeyUnchanged(key, now)
-	if slices.Equal(now, id[:]) { // the topic is gone; no take may write a cursor behind the sweep
+	if slices.Equal(now, id[:]) { // the topic is deleted; keep takes from recreating a cursor
 		_, err := s.v.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{unchanged}, Do: []logstore.Op{logstore.Remove(key)}, MakesRoom: true})
 		if err != nil {
 			return err

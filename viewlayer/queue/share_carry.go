@@ -14,15 +14,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A share's progress passes to another queue on the same shards when a reset replaces the share, or
-// when its topic is adopted as the queue that the group then takes from. The new queue gets the
-// cursors, and a returned record for what is unsettled. A message that the share settles after its
-// progress was read is delivered again, and its member is told so (share_closing.go); none is lost.
+// A share's progress is transferred to another queue in two cases: a reset replaces the share, or
+// its topic is adopted as the queue that the group will consume. The new queue gets the cursors,
+// and the unsettled messages as requeued ones. A message settled during the transfer is
+// redelivered, and its member gets an error (share_closing.go). No message is lost.
 
-// progress is how far a share is in a partition.
+// progress is a share's cursor and unsettled messages in one partition.
 type progress struct {
 	cursor int64
-	open   []claims.Span // the unsettled messages below the cursor, ascending, as they would come back
+	open   []claims.Span // unsettled messages below the cursor, sorted, with their counts after a requeue
 }
 
 // progressOf returns a share's progress in each partition, as of one point of the log.
@@ -58,7 +58,7 @@ func (s *shares) progressAt(ctx context.Context, m *moment, share *topic.Topic) 
 	return parts, err
 }
 
-// carry gives a queue the unsettled messages of a share. The zero value has none.
+// carry transfers a share's unsettled messages to another queue. The zero value transfers nothing.
 type carry struct {
 	to   *topic.Topic
 	from int64 // the index topic has the returned records at this offset or later
@@ -85,11 +85,11 @@ func (c *carry) plan(v *View, to *topic.Topic, parts []progress, txn *logstore.T
 	return err
 }
 
-// commit calls f, which commits the planned transaction, and has this node serve the returned
-// records. The other nodes read them from the index topic.
+// commit calls f, which commits the planned transaction, and loads the returned records on this
+// node. The other nodes read them from the index topic.
 func (c *carry) commit(ctx context.Context, v *View, f func(context.Context) error) error {
 	if !v.clustered {
-		ctx = context.WithoutCancel(ctx) // nothing would find the records of an unknown outcome
+		ctx = context.WithoutCancel(ctx) // a single node could not recover from an unknown outcome
 	}
 	err := f(ctx)
 	if c.to == nil {
@@ -118,14 +118,14 @@ func (c *carry) readIndex(v *View) error {
 	})
 }
 
-// A share may have begun behind records that it never delivered. The queue that adopts its topic
-// owes those, so a share that may become that queue remembers where it began.
+// A share may start after existing records, and never deliver them. A queue that adopts the topic
+// must deliver those records, so a share that may become that queue stores its start offsets.
 const (
 	shareBeganPrefix = "share-began/"
 	numberBytes      = 9
 )
 
-// noteBeginning adds to a new share's transaction where the share begins, if that may matter.
+// noteBeginning stores a new share's start offsets in txn, if a later adoption may need them.
 func (s *shares) noteBeginning(txn *logstore.Txn, t *topic.Topic, group string, share topic.ID, offsets []int64) {
 	if offsets == nil || t.Implicit == topic.Explicit || !hasNameOf(t, group) || !s.v.store.AllHaveRevision(revision.ShareBeginnings) {
 		return
@@ -147,14 +147,14 @@ func (s *shares) beginningOf(share *topic.Topic) ([]int64, error) {
 	for part := range min(len(offsets), len(raw)/numberBytes) {
 		n, err := parseNumber(raw[part*numberBytes:][:numberBytes])
 		if err != nil {
-			return nil, fmt.Errorf("the beginning of '%s': %w", share.Name, err)
+			return nil, fmt.Errorf("reading the start offsets of '%s': %w", share.Name, err)
 		}
 		offsets[part] = int64(n)
 	}
 	return offsets, nil
 }
 
-// adoptWith is Catalog.Adopt. If a share group is going to take from the adopted queue, the
+// adoptWith wraps Catalog.Adopt. If a share group is going to take from the adopted queue, the
 // messages that the group has settled stay settled.
 func (s *shares) adoptWith(ctx context.Context, t *topic.Topic, spec topic.Spec) (adopted *topic.Topic, err error) {
 	share := s.namesake(t)
@@ -189,8 +189,8 @@ func (s *shares) namesake(t *topic.Topic) *topic.Topic {
 	return nil
 }
 
-// planAdoption moves the cursors of t to those of the share. Below its own cursors the queue keeps
-// what AMQP consumers have made of the messages.
+// planAdoption moves the cursors of t to those of the share. Messages that AMQP consumers have
+// already taken keep their state.
 func (s *shares) planAdoption(ctx context.Context, t, share *topic.Topic, c *carry, txn *logstore.Txn) error {
 	began, err := s.beginningOf(share)
 	if began == nil {
@@ -214,20 +214,21 @@ func (s *shares) planAdoption(ctx context.Context, t, share *topic.Topic, c *car
 			return err
 		}
 		p := &parts[part]
-		p.owe(max(own.at, first), began[part])
+		p.reopenBelow(max(own.at, first), began[part])
 		p.open = s.v.withoutGaps(t.Shards[part], p.open)
 		if p.cursor > max(own.at, first) {
 			move, _ := own.move(p.cursor)
 			txn.If, txn.Do = append(txn.If, own.unchanged()), append(txn.Do, move)
 		}
 	}
-	txn.If, txn.Do = append(txn.If, stillThere(share)), append(txn.Do, logstore.Remove(share.Owner))
+	txn.If, txn.Do = append(txn.If, stillExists(share)), append(txn.Do, logstore.Remove(share.Owner))
 	return c.plan(s.v, t, parts, txn)
 }
 
-// owe makes the messages below began unsettled, and leaves out those below from. The cursor goes
-// back over messages that were never delivered, which may belong to an open transaction.
-func (p *progress) owe(from, began int64) {
+// reopenBelow marks the messages below began as unsettled, and discards the state below from. It
+// rewinds the cursor over trailing messages that were never delivered, because they may belong to
+// an open transaction.
+func (p *progress) reopenBelow(from, began int64) {
 	if began > 0 {
 		p.open = slices.Insert(p.open, 0, claims.Span{End: began})
 	}

@@ -14,11 +14,11 @@ import (
 // locksMax bounds the messages that a share session has acquired and not acknowledged.
 const locksMax = 20_000
 
-// ShareFetch says how much a session acquires, and on which terms.
+// ShareFetch holds the limits and timeouts of one fetch.
 type ShareFetch struct {
 	Records, Bytes int           // at most; the first record may be larger
 	Wait           time.Duration // for the first record
-	Lock           time.Duration // after which a record comes back unless it is acknowledged
+	Lock           time.Duration // unacknowledged records are requeued after this time
 	// DeliveryLimit is how often a share delivers a record. A queue has its own limit instead.
 	DeliveryLimit int
 	// LocksMax bounds the records of a partition that the group holds at this node; 0: no bound.
@@ -33,7 +33,7 @@ type Acquired struct {
 	Ranges    []AcquiredRange // ascending
 	Err       error           // the messages are locked, but could not be encoded
 
-	encoder *batchEncoder // has the memory of Batches
+	encoder *batchEncoder // owns the memory of Batches
 }
 
 // Free lets another fetch use the memory of Batches. A caller need not call it.
@@ -56,13 +56,13 @@ type shareFetch struct {
 	ShareFetch
 	acquired []Acquired
 	count    int                     // of the records in acquired
-	most     int                     // records that the answer may have, given their delivery counts
+	most     int                     // record limit of the response; see responseMax
 	served   map[sharePartition]bool // a second take could have lower offsets, which clients refuse
-	reserved int                     // credit that takes under way have
-	starved  []*shareSink            // that asked for credit while others had reserved it
+	reserved int                     // credit reserved by takes in progress
+	starved  []*shareSink            // sinks to wake when reserved credit is released
 	ending   bool                    // no further take gets credit
 	over     bool                    // no further delivery is accepted
-	changed  chan struct{}           // holds one token
+	changed  chan struct{}           // capacity 1
 }
 
 func (f *shareFetch) signal() {
@@ -90,9 +90,9 @@ func (s *ShareSession) Fetch(ctx context.Context, terms ShareFetch) []Acquired {
 			c.Wake()
 		}
 	}
-	hasSome := func() bool { return len(f.acquired) > 0 || f.ending }
-	if !s.holds(hasSome) {
-		s.await(ctx, f, s.v.after(max(f.Wait, takePatience)), hasSome)
+	hasMessages := func() bool { return len(f.acquired) > 0 || f.ending }
+	if !s.holds(hasMessages) {
+		s.await(ctx, f, s.v.after(max(f.Wait, fetchWaitMin)), hasMessages)
 	}
 	s.holds(func() bool { f.end(); return true })
 	s.await(ctx, f, nil, func() bool { return f.reserved == 0 || s.closed })
@@ -105,12 +105,12 @@ func (s *ShareSession) Fetch(ctx context.Context, terms ShareFetch) []Acquired {
 	return f.acquired
 }
 
-// takePatience is the least time that a fetch leaves the dispatchers to notice its credit.
-const takePatience = 10 * time.Millisecond
+// fetchWaitMin is a fetch's minimum wait, which gives the dispatchers time to notice its credit.
+const fetchWaitMin = 10 * time.Millisecond
 
-// gather takes in the dispatcher's place for as long as the fetch gains by it, which fills one
-// answer from many partitions. It reports whether the fetch has messages. In a cluster it leaves
-// the takes to the dispatcher, because they wait as long as there is no majority.
+// gather dispatches on the caller's goroutine while that adds messages, to fill one response from
+// many partitions. It reports whether the fetch has messages. In a cluster it does nothing, because
+// a take blocks while there is no quorum.
 func (s *ShareSession) gather(ctx context.Context, c *Consumer, f *shareFetch) bool {
 	had := 0
 	for gains := !s.v.clustered; gains; {
@@ -150,9 +150,9 @@ type shareSink struct {
 	ShareTopic
 	cancelled atomic.Bool
 
-	fetch      *shareFetch // whose credit the current take has
+	fetch      *shareFetch // the fetch whose credit the current take reserved
 	recordSize int         // on average in the last delivery
-	single     bool        // the last message had to come alone, so the next is likely to
+	single     bool        // the last message had to be sent alone, so reserve only one
 }
 
 // serves reports whether the sink still consumes from the queue through which its group reads t.
@@ -208,7 +208,7 @@ func (k *shareSink) release(n int) {
 	f.signal()
 }
 
-// Deliver locks as many messages as fit into the answer.
+// Deliver locks as many messages as fit into the response.
 func (k *shareSink) Deliver(ds []Delivery) int {
 	s := k.s
 	s.mu.Lock()
@@ -219,7 +219,7 @@ func (k *shareSink) Deliver(ds []Delivery) int {
 		return 0
 	}
 	a := Acquired{Topic: k.Topic, Partition: ds[0].Partition, encoder: batchEncoders.Get().(*batchEncoder)}
-	k.single = f.answerMax(&ds[0], offered) == 1
+	k.single = f.responseMax(&ds[0], offered) == 1
 	p := sharePartition{k.Topic.ID, a.Partition}
 	ds, most := f.admit(ds[:min(offered, s.lockRoom(p, f.LocksMax))])
 	ds, a.Batches, a.Err = a.encoder.encode(ds, f.Bytes, f.count == 0, k.Topic.LogAppendTime())
@@ -237,7 +237,7 @@ func (k *shareSink) Deliver(ds []Delivery) int {
 	}
 	f.acquired, f.served[p] = append(f.acquired, a), true
 	f.Records, f.Bytes, k.recordSize = f.Records-len(ds), f.Bytes-len(a.Batches), len(a.Batches)/len(ds)
-	// A further take from a queue with priorities would be of a lower one.
+	// With priorities, another take would return lower-priority messages.
 	f.ending = f.ending || f.Bytes <= 0 || f.count >= f.most || len(ds) < offered || k.Topic.Priorities != nil
 	return len(ds)
 }
@@ -245,7 +245,7 @@ func (k *shareSink) Deliver(ds []Delivery) int {
 func appendAcquired(ranges []AcquiredRange, d *Delivery) []AcquiredRange {
 	deliveries := int(d.Acquired) + 1
 	if d.Redelivered {
-		deliveries = max(deliveries, 2) // a crash may have hidden the first
+		deliveries = max(deliveries, 2) // a crash may have lost the first delivery's claim
 	}
 	if last := len(ranges) - 1; last >= 0 && ranges[last].Last+1 == d.Offset && ranges[last].Deliveries == deliveries {
 		ranges[last].Last++
@@ -262,7 +262,7 @@ type batchEncoder struct {
 
 var batchEncoders = sync.Pool{New: func() any { return &batchEncoder{builder: record.NewBuilder()} }}
 
-// encode encodes as many messages as fit into so many bytes, and returns which. With atLeastOne the
+// encode encodes as many messages as fit into the byte limit, and returns them. With atLeastOne the
 // first may be larger. With appendTime each batch has one timestamp, because clients then give it
 // to all its records.
 func (e *batchEncoder) encode(ds []Delivery, bytes int, atLeastOne, appendTime bool) (encoded []Delivery, batches []byte, err error) {
@@ -295,7 +295,7 @@ func (e *batchEncoder) encode(ds []Delivery, bytes int, atLeastOne, appendTime b
 }
 
 // narrow limits a take from a partition to the grants that want its messages, and reports whether
-// the take goes on. Only share consumers choose partitions. The taking lock is held.
+// the take goes on. Only share consumers choose partitions. The caller holds the taking lock.
 func (q *Queue) narrow(d *demand, part int) bool {
 	if d.want == 0 {
 		return true

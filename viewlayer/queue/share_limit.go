@@ -8,17 +8,17 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A record that makes its worker fail brings back all records that the worker held with it. So that
-// these are not given up too, an answer has fewer records as their deliveries near the limit, and a
-// last delivery comes alone.
+// When a poison record crashes a worker, all of the worker's records are redelivered. To keep the
+// good ones from reaching the delivery limit too, responses get smaller as records near the limit.
+// A record's last delivery is sent alone.
 
 // isOverShareLimit reports whether a message of a share was delivered as often as its group allows.
 func (h *Holder) isOverShareLimit(q *Queue, acquired uint32) bool {
 	return isShare(q.t) && int64(acquired) >= h.share.Load().deliveryLimit.Load()
 }
 
-// noteGivenUp notes the ends of a share's records as an incident, if no member has asked for them.
-func (q *Queue) noteGivenUp(why topic.Reason, n int64) {
+// reportDropped reports an incident if a share group drops records at its delivery limit.
+func (q *Queue) reportDropped(why topic.Reason, n int64) {
 	if why != topic.EndDeliveryLimit {
 		return
 	}
@@ -28,9 +28,9 @@ func (q *Queue) noteGivenUp(why topic.Reason, n int64) {
 	}
 }
 
-// answerMax returns how many records an answer may have if d is one of them. d is one of so many
-// offered messages. The number halves with each delivery in the second half of those allowed.
-func (f *shareFetch) answerMax(d *Delivery, offered int) int {
+// responseMax returns the maximum number of records in a response that contains d, given the number
+// offered. Once d has used half of its allowed deliveries, the maximum halves with each delivery.
+func (f *shareFetch) responseMax(d *Delivery, offered int) int {
 	if d.Acquired == 0 {
 		return math.MaxInt
 	}
@@ -50,12 +50,12 @@ func (f *shareFetch) answerMax(d *Delivery, offered int) int {
 	return math.MaxInt
 }
 
-// admit returns those of the messages that may join the answer, and the most records that the
-// answer may have with them.
+// admit returns the prefix of ds that may be added to the response, and the response's new record
+// limit.
 func (f *shareFetch) admit(ds []Delivery) (admitted []Delivery, most int) {
 	most = f.most
 	for i := range ds {
-		with := min(most, f.answerMax(&ds[i], len(ds)))
+		with := min(most, f.responseMax(&ds[i], len(ds)))
 		if f.count+i >= with {
 			return ds[:i], most
 		}
@@ -65,9 +65,9 @@ func (f *shareFetch) admit(ds []Delivery) (admitted []Delivery, most int) {
 }
 
 // groupLocks counts the locks that each group has in each partition at this node. Members fetch
-// from a partition's leader, so those are all of them, except just after the leader has changed.
+// from a partition's leader, so the count is complete, except just after the leader has changed.
 type groupLocks struct {
-	mu sync.Mutex // after ShareSession.mu
+	mu sync.Mutex // acquired after ShareSession.mu
 	in map[groupPartition]lockCount
 }
 
@@ -78,7 +78,7 @@ type groupPartition struct {
 
 type lockCount struct {
 	n      int
-	wanted bool // a take has found no room
+	wanted bool // a take is waiting for locks to be released
 }
 
 // lockRoom returns how many further records of a partition the session's group may lock.
@@ -96,8 +96,8 @@ func (s *ShareSession) lockRoom(p sharePartition, most int) int {
 	return max(most-n, 0)
 }
 
-// countLocks notes that the session has more or fewer locks, and wakes the fetches that wait for
-// room. The caller holds mu.
+// countLocks adjusts the group's lock count by added, and wakes the fetches that wait for room. The
+// caller holds mu.
 func (s *ShareSession) countLocks(p sharePartition, added int) {
 	if added == 0 {
 		return

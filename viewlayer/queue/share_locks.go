@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// lock is a message that a member has acquired, and when it comes back unless it is acknowledged.
+// lock is a member's time-limited hold on a message, which is requeued when the lock expires.
 type lock struct {
 	Lease
 	offset int64
@@ -37,7 +37,8 @@ func (ls locks) with(ds []Delivery, until int64) locks {
 	return ls
 }
 
-// between returns the locks on the offsets from first to last, up to the first that has none.
+// between returns the locks for the offsets in [first, last], stopping at the first unlocked
+// offset.
 func (ls locks) between(first, last int64) locks {
 	from, _ := slices.BinarySearchFunc(ls, first, lock.compareTo)
 	to := from

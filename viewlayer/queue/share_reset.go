@@ -8,9 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// ShareGroups is what a reset needs of the share groups. *group.Coordinator implements it.
+// ShareGroups gives ResetShare access to share groups. *group.Coordinator implements it.
 type ShareGroups interface {
-	// ShareBeginning returns the offsets at which a group's settings make it begin to read t.
+	// ShareBeginning returns a group's initial offsets in t, according to the group's settings.
 	ShareBeginning(ctx context.Context, group string, t *topic.Topic) ([]int64, error)
 	// ChangeShareGroup commits a transaction if the group has no members.
 	ChangeShareGroup(ctx context.Context, namespace, group string, change func() (logstore.Txn, error)) error
@@ -61,11 +61,11 @@ func (s *shares) restarting(ctx context.Context, t *topic.Topic, group string, s
 	return s.planReset(ctx, atTheEnd, t, group, starts, nil)
 }
 
-// shareBeginning is ShareGroups.ShareBeginning.
+// shareBeginning is the type of ShareGroups.ShareBeginning.
 type shareBeginning func(ctx context.Context, group string, t *topic.Topic) ([]int64, error)
 
-// planReset returns the transaction that replaces a group's share. Without a carry, a partition
-// goes back to its first unsettled message.
+// planReset returns the transaction that replaces a group's share. If c is nil, each partition
+// without a new start is rewound to its first unsettled message.
 func (s *shares) planReset(ctx context.Context, beginning shareBeginning, t *topic.Topic, group string, starts map[int]int64, c *carry) (txn logstore.Txn, err error) {
 	if t, err = s.v.topics.FindID(t.ID); err != nil {
 		return txn, err

@@ -21,24 +21,24 @@ type ShareSession struct {
 	group         string
 	deliveryLimit atomic.Int64 // as of the last fetch
 
-	subscribing sync.Mutex // held while consumers come and go; before mu
+	subscribing sync.Mutex // held while adding or removing consumers; acquired before mu
 
 	mu       sync.Mutex
-	sinks    map[topic.ID]*shareSink // changes with subscribing held too
+	sinks    map[topic.ID]*shareSink // changing it also requires subscribing
 	locks    map[sharePartition]locks
-	locked   int   // in all of locks
-	earliest int64 // Unix ms; no lock ends before
+	locked   int   // total number of locks
+	earliest int64 // Unix ms; no lock expires earlier
 	fetch    *shareFetch
 	closed   bool
 }
 
-// sharePartition is a partition of a real topic.
+// sharePartition identifies a partition by the real topic's ID, not the stand-in's.
 type sharePartition struct {
 	topic     topic.ID
 	partition int32
 }
 
-// OpenShareSession returns a session that reads nothing yet. The name stands in its claims.
+// OpenShareSession returns a session without subscriptions. The name is recorded in its claims.
 func (v *View) OpenShareSession(group, name string) *ShareSession {
 	s := &ShareSession{v: v, group: group, sinks: map[topic.ID]*shareSink{}, locks: map[sharePartition]locks{}, earliest: never}
 	s.h = v.NewHolder(name, nil)
@@ -52,8 +52,7 @@ type ShareTopic struct {
 	Partitions map[int32]bool // the session keeps the map
 }
 
-// ShareStart returns the offsets at which a group begins to read a topic, and the condition under
-// which it may.
+// ShareStart returns a group's initial offsets in a topic, and a condition for creating its share.
 type ShareStart func(*topic.Topic) ([]int64, logstore.Condition, error)
 
 // Subscribe makes the session read exactly these partitions, and returns the errors of the topics
@@ -90,9 +89,10 @@ func (s *ShareSession) subscribe(ctx context.Context, t *topic.Topic, start Shar
 		return err
 	}
 	if q.rules().singleActive {
-		return &MoveError{t.Namespace, t.Name, "has a single active consumer, which a member of a share group cannot be"}
+		return &MoveError{t.Namespace, t.Name, "has a single active consumer, which share groups do not support"}
 	}
-	// A member cannot declare the queue again, and would skip records of the topic that replaces it.
+	// Make the queue survive restarts. A member cannot redeclare it, and would skip records of the
+	// topic that replaced it.
 	if Competes(t, s.group) && !t.OutlivesRestart() && !t.Hidden {
 		if _, err := s.v.topics.MakeLasting(ctx, t); err != nil {
 			return err
@@ -144,7 +144,7 @@ func (s *ShareSession) unsubscribe(ctx context.Context, id topic.ID) {
 	delete(s.sinks, id)
 	sink.Partitions = nil
 	s.mu.Unlock()
-	sink.consumer.Cancel(ctx) // the sweep repeats what fails
+	sink.consumer.Cancel(ctx) // the sweep retries on failure
 }
 
 // Close ends the session, and releases the messages that it has acquired.
@@ -166,7 +166,7 @@ func (s *ShareSession) Close(ctx context.Context, why Why) error {
 	return s.h.Close(ctx, why)
 }
 
-// Verdict is what a member says of a message that it has acquired.
+// Verdict is a member's acknowledgement type for an acquired message.
 type Verdict uint8
 
 const (
@@ -193,8 +193,8 @@ type PartitionAcknowledgements struct {
 	Partition int32
 	Ranges    []Acknowledgement
 	// Err is a *NotAcquiredError if the session has not acquired one of the offsets; nothing changes
-	// in the partition then. It is one too if an adoption has taken the messages over. Acknowledge
-	// skips a partition that already has an error.
+	// in the partition then. It is also a *NotAcquiredError if an adoption has taken the messages
+	// over. Acknowledge skips a partition that already has an error.
 	Err error
 
 	has   [verdicts]bool
@@ -240,7 +240,8 @@ func (s *ShareSession) isSuperseded(share *topic.Topic) bool {
 	return err == nil && (Competes(t, s.group) || hasNameOf(t, s.group) && s.v.shares.isClosed(share))
 }
 
-// unlock renews locks, and removes those with another verdict. It adds their leases to leases.
+// unlock renews the locks with the verdict Renew. It removes the other acknowledged locks, and adds
+// their leases to leases by verdict.
 func (s *ShareSession) unlock(p *PartitionAcknowledgements, renewed int64, leases *[verdicts][]Lease) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -281,8 +282,8 @@ func (s *ShareSession) setLocks(p sharePartition, ls locks) {
 	}
 }
 
-// releaseLater has the sweep requeue messages whose verdict could not be stored. The client is told
-// of the failure and does not repeat the verdict.
+// releaseLater makes the sweep requeue messages whose verdict could not be stored. The client is
+// told of the failure and does not repeat the verdict.
 func (s *ShareSession) releaseLater(leases []Lease) {
 	s.v.later(func(ctx context.Context) (bool, error) { return true, s.h.Requeue(ctx, leases, BrokerClosed) })
 }

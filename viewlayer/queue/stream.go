@@ -18,10 +18,10 @@ const (
 	argStreamUnfiltered = "x-stream-match-unfiltered"
 )
 
-// streamerPriority is the lowest, so that a stream's reader holds up no consumer that competes.
+// streamerPriority is the lowest priority, so that a stream consumer never blocks queue consumers.
 const streamerPriority = math.MinInt64
 
-// StreamError refuses an operation that streams do not have.
+// StreamError means that streams do not support an operation.
 type StreamError struct{ Namespace, Name, Operation string }
 
 func (e *StreamError) Error() string {
@@ -29,7 +29,7 @@ func (e *StreamError) Error() string {
 }
 
 // Streams reports whether a consumer with these arguments reads the queue as a stream. Such a
-// consumer takes nothing away, and its deliveries have the zero Lease.
+// consumer removes no messages, and its deliveries have the zero Lease.
 func (q *Queue) Streams(consumerArguments message.Table) bool {
 	return q.rules().stream || startsIn(q.Topic(), consumerArguments)
 }
@@ -39,8 +39,8 @@ func startsIn(t *topic.Topic, consumerArguments message.Table) bool {
 	return hasStart && t.AckPolicy == topic.Retain
 }
 
-// WouldStream is Streams for the queue that a declaration would create, and creates nothing. The
-// error is the one that the declaration, or such a reader of a stream, would get.
+// WouldStream reports what Streams would return for the queue that d declares, without creating it.
+// It returns any error that the declaration or the stream consumer would get.
 func (v *View) WouldStream(d Declaration, consumerArguments message.Table) (bool, error) {
 	if v.asksForUndelivered(d) {
 		return false, nil

@@ -17,8 +17,8 @@ const forFeed Purpose = feeds.Purpose
 
 func isFeed(t *topic.Topic) bool { return t.AutoDelete && !t.IsQueue() && PurposeOf(t) == forFeed }
 
-// creatingFeed makes a new feed look as if it had had a reader. If its node dies before the first
-// one has come, Reap then deletes it. On a single node a feed is transient.
+// creatingFeed marks a new feed as having had a consumer, so that Reap deletes it if its node dies
+// before the first consumer arrives. A single node's feeds are transient, and need no mark.
 func creatingFeed(t *topic.Topic) []logstore.Op {
 	if !t.Durable || !isFeed(t) {
 		return nil
@@ -26,8 +26,8 @@ func creatingFeed(t *topic.Topic) []logstore.Op {
 	return []logstore.Op{logstore.Put(ofTopic(latestPrefix, t.ID), append([]byte{latestAutoDelete}, t.ID[:]...))}
 }
 
-// feedMark is where a feed ended at some time. Feeds are trimmed by their marks, because retention
-// runs too seldom for them, and goes by times that publishers can set.
+// feedMark records a feed's end offset at a point in time. Feeds are trimmed by these marks,
+// because retention runs too rarely and uses timestamps that publishers control.
 type feedMark struct {
 	t   *topic.Topic
 	at  time.Time // zero until the sweeper has looked
@@ -66,7 +66,8 @@ func (v *View) trimFeed(ctx context.Context, m feedMark) error {
 	return (&removal{t: m.t}).explain(err)
 }
 
-// noteFeed follows the change of the topic under a key, which is nil if it was deleted.
+// noteFeed starts or stops tracking a feed after a catalog change. t is nil if the topic was
+// deleted.
 func (s *SettledSweeper) noteFeed(key string, t *topic.Topic) {
 	if t == nil || !isFeed(t) {
 		delete(s.feeds, key)

@@ -14,15 +14,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// streamRest is how long a stream's consumer may get nothing before its memory is freed.
+// streamRest is the idle time after which a stream consumer's buffers are freed.
 const streamRest = time.Second
 
 // feed is where a streamer gets its messages.
 type feed interface {
-	// step does a bounded amount of work. It reports whether the streamer has to wait, which is for
-	// credit unless it is at the end.
+	// step does a bounded amount of work. If waits is true, the streamer must wait: for messages if
+	// atEnd is true, and otherwise for credit.
 	step(st *streamer) (waits, atEnd bool, err error)
-	// These are as those of stream.Reader.
+	// See stream.Reader for these methods.
 	Grow(*topic.Topic)
 	Pause()
 	Rest()
@@ -63,16 +63,16 @@ type streamer struct {
 	deliveries []Delivery
 
 	woken, grown chan struct{}
-	unwatch      []func()         // one for each partition that signals grown
-	rest         <-chan time.Time // nil while no memory is to be freed
+	unwatch      []func()         // cancels each partition's growth notification
+	rest         <-chan time.Time // idle timer; nil if there are no buffers to free
 	active       bool             // the reader was used since rest was set
 
-	drains  chan chan struct{} // takes a channel, which is closed when the streamer next has to wait
-	drained chan struct{}      // the one that it took last, until it is closed
+	drains  chan chan struct{} // drain requests; each is closed when the streamer next waits
+	drained chan struct{}      // the pending drain request, or nil
 	ended   chan struct{}
 
 	mu      sync.Mutex // held during a delivery, and to cancel or rewind
-	rewinds []Position // that the reader has yet to go back to, one for each partition at most
+	rewinds []Position // pending rewinds, at most one per partition
 	ctx     context.Context
 	cancel  context.CancelFunc
 }
@@ -121,7 +121,8 @@ func (st *streamer) takeRewinds() (all []Position) {
 	return all
 }
 
-// attach lists the streamer in its Queue, which then stays in the view and learns of a deletion.
+// attach registers the streamer with its Queue. This keeps the Queue loaded, so that the streamer
+// is told if it is deleted.
 func (st *streamer) attach() (detach func()) {
 	q := st.q.lockCurrent()
 	defer q.mu.Unlock()

@@ -6,43 +6,44 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
-// A take turns to another partition when an urgent message arrives, or when a share consumer wants
-// only that partition. The messages that were read ahead are then set aside until their partition's
-// next turn, so that they are read only once. The taking lock guards all of this.
+// A take switches to another partition when a higher-priority message arrives, or when a share
+// consumer wants only that partition. The messages that were read ahead are then set aside until
+// their partition's next turn, so that they are read only once. The taking lock guards all of this.
 
-// asideMax bounds the partitions whose messages a queue keeps aside.
-const asideMax = 4
+// savedReadAheadMax is the maximum number of partitions with saved read-ahead.
+const savedReadAheadMax = 4
 
-// setAside is the read-ahead of a partition that is not being taken from.
-type setAside struct {
-	reader       partition.Reader // has the memory of the records
+// savedReadAhead is the read-ahead of a partition that is not being taken from.
+type savedReadAhead struct {
+	reader       partition.Reader // owns the records' memory
 	ahead, space []item
 	part         int
 	from         int64 // no message lies between this offset and ahead
 }
 
-// putAside empties taker.ahead, and keeps its messages for takeUp.
-func (q *Queue) putAside() {
+// saveReadAhead empties taker.ahead, and keeps its messages for restoreReadAhead.
+func (q *Queue) saveReadAhead() {
 	t := &q.taker
 	if len(t.ahead) == 0 {
 		return
 	}
-	if len(t.aside) == asideMax {
+	if len(t.aside) == savedReadAheadMax {
 		t.aside = slices.Delete(t.aside, 0, 1)
 	}
 	memory := t.reader.Memory
 	t.reader.Memory = nil // the reservation goes back to a pool
 	p := &q.parts[t.part]
-	t.aside = append(t.aside, setAside{t.reader, t.ahead, t.space, t.part, max(p.from, p.cursor.at)})
+	t.aside = append(t.aside, savedReadAhead{t.reader, t.ahead, t.space, t.part, max(p.from, p.cursor.at)})
 	t.reader, t.ahead, t.space = partition.Reader{Memory: memory}, nil, nil
-	t.lastPiece = 0 // the next partition may be left as soon, so its pieces begin small
+	t.lastPiece = 0 // start with small reads, in case of another switch soon
 }
 
-// takeUp moves the messages that were set aside for a partition to taker.ahead, which is empty. It
-// reports false if there are none, or if they no longer are the partition's next messages.
-func (q *Queue) takeUp(part int) bool {
+// restoreReadAhead moves the messages that were set aside for a partition to taker.ahead, which is
+// empty. It reports false if there are none, or if they no longer are the partition's next
+// messages.
+func (q *Queue) restoreReadAhead(part int) bool {
 	p, t := &q.parts[part], &q.taker
-	i := slices.IndexFunc(t.aside, func(a setAside) bool { return a.part == part })
+	i := slices.IndexFunc(t.aside, func(a savedReadAhead) bool { return a.part == part })
 	if i < 0 {
 		return false
 	}
@@ -51,7 +52,7 @@ func (q *Queue) takeUp(part int) bool {
 	for len(a.ahead) > 0 && a.ahead[0].offset < p.from { // other nodes have taken these
 		a.ahead = a.ahead[1:]
 	}
-	if len(a.ahead) == 0 || p.from < a.from { // a move sets the cursor back
+	if len(a.ahead) == 0 || p.from < a.from { // a move has rewound the cursor
 		return false
 	}
 	live, err := q.v.store.LiveBetween(p.shard, a.ahead[0].offset, a.ahead[len(a.ahead)-1].offset+1)

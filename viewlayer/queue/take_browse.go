@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// browseMax bounds the messages that a browser looks at while the queue's deliveries wait.
+// browseMax is the most messages that a browser reads while it holds the taking lock.
 const browseMax = 256
 
 // Browse shows the sink each ready message once, and later ones as they come. It takes nothing, and

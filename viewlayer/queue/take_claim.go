@@ -9,39 +9,39 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
-// claim is what one holder took in one transaction from one partition, and has not settled whole.
-// The holder's acting lock guards it, but for the immutable fields.
+// claim is a set of messages that one holder took from one partition in one transaction. It exists
+// until all are settled. The holder's acting lock guards its mutable fields.
 type claim struct {
 	q     *Queue
 	part  int
 	shard logstore.Shard // of the partition
 	h     *Holder
-	c     *Consumer // that it was delivered to; nil for Get
+	c     *Consumer // the recipient; nil for Get
 	at    int64     // Unix ms
 
 	rec     int64  // the offset of its record in the index topic
 	held    []held // ascending offsets
-	left    int    // of held, those not done
-	gone    bool   // taken away by somebody else: the sweep, or with the queue
+	left    int    // number of unsettled messages in held
+	gone    bool   // the claim was revoked, or its queue was deleted
 	isDealt bool   // its record may still be an offer, which another node can revoke
 
-	touched []int32 // of held, what the current settlement is about
-	later   []int32 // what of it its current transaction has no room for
+	touched []int32 // indexes into held of the messages being settled
+	later   []int32 // indexes deferred to the settlement's next transaction
 }
 
 // held is one message of a claim.
 type held struct {
 	offset           int64
-	acquired, failed uint32 // when it was taken
+	acquired, failed uint32 // delivery counts at the time of the take
 	done             bool
 	stalled          bool // its settlement waits for room on the disk, see deadletter_stalled.go
 }
 
-// isOpen reports whether the holder has yet to say what becomes of the message.
+// isOpen reports whether the message still awaits an ack, reject or requeue.
 func (m held) isOpen() bool { return !m.done && !m.stalled }
 
-// Lease is one message that a holder has and has not settled. It is a small value; the zero Lease
-// is none.
+// Lease is a handle for one unsettled message. It is cheap to copy. The zero Lease refers to no
+// message.
 type Lease struct {
 	c *claim
 	i int32
@@ -59,7 +59,7 @@ func (l Lease) Queue() *Queue { return l.c.q }
 type Holder struct {
 	v      *View
 	name   string
-	suffix []byte // of its claims' records
+	suffix []byte // the pre-encoded end of this holder's index records
 	// expired is called after a message was requeued because it was held beyond its queue's consumer
 	// timeout. It may be nil.
 	expired func(q *Queue, c *Consumer)
@@ -77,15 +77,15 @@ type Holder struct {
 	// annotating has the operations on annotations while a settlement is planned.
 	annotating []logstore.Op
 
-	mu      sync.Mutex // after acting
+	mu      sync.Mutex // acquired after acting
 	claims  map[*claim]struct{}
 	closed  bool
 	leaving []registration // single active consumers that are unregistered after the requeue
 }
 
-// NewHolder returns a holder with nothing. The name stands in its claims, for people to read.
-// expired is called, without any lock, when a message was held longer than its queue's consumer
-// timeout and has gone back to the queue; c is the consumer that had it, nil if it came from Get.
+// NewHolder returns an empty holder. The name appears in its claims, for operators. expired is
+// called with no lock held after a consumer timeout has requeued a message. Its argument c is the
+// message's consumer, or nil for Get.
 func (v *View) NewHolder(name string, expired func(q *Queue, c *Consumer)) *Holder {
 	h := &Holder{v: v, name: name, suffix: claims.Suffix(name, v.stamp), expired: expired, acting: newCommitLock(), claims: map[*claim]struct{}{}}
 	v.mu.Lock()
@@ -94,7 +94,7 @@ func (v *View) NewHolder(name string, expired func(q *Queue, c *Consumer)) *Hold
 	return h
 }
 
-// add makes the claim the holder's, unless the holder is closed.
+// add registers a claim with the holder. It returns false if the holder is closed.
 func (h *Holder) add(c *claim) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -105,14 +105,14 @@ func (h *Holder) add(c *claim) bool {
 	return true
 }
 
-// drop forgets a claim with nothing left. The acting lock is held.
+// drop removes a finished claim. The caller holds the acting lock.
 func (h *Holder) drop(c *claim) {
 	h.mu.Lock()
 	delete(h.claims, c)
 	h.mu.Unlock()
 }
 
-// all returns every claim of the holder. The acting lock is held.
+// all returns every claim of the holder. The caller holds the acting lock.
 func (h *Holder) all() []*claim {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -120,13 +120,13 @@ func (h *Holder) all() []*claim {
 	for c := range h.claims {
 		cs = append(cs, c)
 	}
-	// Oldest first, so that what comes back does so in order, and the same way each time.
+	// Sort oldest first, so that requeues are ordered and deterministic.
 	slices.SortFunc(cs, func(a, b *claim) int { return int(a.rec - b.rec) })
 	return cs
 }
 
-// touch marks the leases that are still held and returns the claims they belong to, each once, in
-// the order in which they are first met.
+// touch adds the unsettled leases to their claims' touched lists. It returns the distinct claims,
+// in order of first appearance.
 func touch(ls []Lease) []*claim {
 	var cs []*claim
 	for _, l := range ls {
@@ -142,7 +142,7 @@ func touch(ls []Lease) []*claim {
 	return cs
 }
 
-// touchAll marks the open messages of the claims, and returns the claims that have some.
+// touchAll selects all open messages of the claims for settlement, and returns the affected claims.
 func touchAll(cs []*claim) []*claim {
 	some := cs[:0]
 	for _, c := range cs {
@@ -167,7 +167,7 @@ func stillTouched(cs []*claim) []*claim {
 	return slices.DeleteFunc(slices.Clone(cs), func(c *claim) bool { return len(c.touched) == 0 })
 }
 
-// order sorts the touched messages by offset and takes out what was named twice.
+// order sorts c.touched by offset and removes duplicates.
 func (c *claim) order() {
 	if !slices.IsSorted(c.touched) {
 		slices.Sort(c.touched)
@@ -188,9 +188,9 @@ func (c *claim) ranges(dst []logstore.Range) []logstore.Range {
 	return dst
 }
 
-// appendSpan adds a message to spans. Between two neighbours of a claim there are only offsets that
-// are deleted, or that the claim once had; after is whether the message before it is such a
-// neighbour.
+// appendSpan adds a message to dst, extending the last span if the message is adjacent and has the
+// same counts. Set after to extend the span across a gap that holds only deleted offsets or offsets
+// of the same claim.
 func appendSpan(dst []claims.Span, o int64, acquired, failed uint32, after bool) []claims.Span {
 	if n := len(dst); n > 0 && (after || dst[n-1].End == o) && dst[n-1].Acquired == acquired && dst[n-1].Failed == failed {
 		dst[n-1].End = o + 1
@@ -199,7 +199,7 @@ func appendSpan(dst []claims.Span, o int64, acquired, failed uint32, after bool)
 	return append(dst, claims.Span{First: o, End: o + 1, Acquired: acquired, Failed: failed})
 }
 
-// rest returns the spans of what the claim will still hold when the touched messages are done.
+// rest returns the spans that remain unsettled after the current settlement.
 func (c *claim) rest(dst []claims.Span) []claims.Span {
 	t := 0
 	for i := range c.held {
@@ -214,7 +214,7 @@ func (c *claim) rest(dst []claims.Span) []claims.Span {
 	return dst
 }
 
-// finish marks the touched messages done. The acting lock is held.
+// finish marks the touched messages done. The caller holds the acting lock.
 func (c *claim) finish() {
 	for _, i := range c.touched {
 		c.held[i].done = true
@@ -226,7 +226,8 @@ func (c *claim) finish() {
 	}
 }
 
-// lose forgets a claim that somebody else took away. The acting lock is held.
+// lose forgets a claim whose index record or queue no longer exists. The caller holds the acting
+// lock.
 func (c *claim) lose() {
 	if v := c.h.v; v.unsure.Load() != sure {
 		v.claimLost.Store(true)
@@ -240,7 +241,7 @@ func (c *claim) lose() {
 // untouch ends the current settlement without effect.
 func (c *claim) untouch() { c.touched, c.later = c.touched[:0], nil }
 
-// postpone leaves the touched messages from the k-th on to the settlement's next transaction.
+// postpone defers c.touched[k:] to the settlement's next transaction.
 func (c *claim) postpone(k int) {
 	c.touched, c.later = c.touched[:k], append(c.later, c.touched[k:]...)
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
-// No read under the taking lock waits for the bucket. It starts the download and fails, and its
-// caller comes back: the dispatcher and the streamers for ever, the Expirer in its next round, and
-// a client's request for some seconds. So a queue with a cold head can be counted, purged and
-// deleted (docs/design/tiering.md#cold-reads).
+// A record that must be downloaded from the bucket is called cold. A read under the taking lock
+// never waits for one: it starts the download and returns an error. The dispatcher and streamers
+// then retry indefinitely, the Expirer in its next round, and client requests for a few seconds. A
+// queue whose first message is cold can therefore still be counted, purged and deleted
+// (docs/design/tiering.md#cold-reads).
 
-// hasRemoteHead reports whether the first waiting message of a partition may be in the bucket.
-// The taking lock is held.
+// hasRemoteHead reports whether the first waiting message of a partition may be in the bucket. The
+// caller holds the taking lock.
 func (q *Queue) hasRemoteHead() bool {
 	for part := range q.parts {
 		p := &q.parts[part]
@@ -29,9 +30,9 @@ func (q *Queue) hasRemoteHead() bool {
 	return false
 }
 
-// downloadRejected waits for the remote messages of which a transaction makes dead letters. If the
-// bucket fails, the transaction so fails before it takes the acting lock, for which the sweep and
-// the deletion of any queue wait.
+// downloadRejected downloads the offloaded messages that a transaction will dead-letter. If the
+// bucket is down, the transaction then fails without holding the acting lock, which would block the
+// sweep and all queue deletions.
 func (h *Holder) downloadRejected(ctx context.Context, rejected []Lease) error {
 	if len(rejected) == 0 || h.v.store.Bucket() == nil {
 		return nil
@@ -51,7 +52,7 @@ func (h *Holder) downloadRejected(ctx context.Context, rejected []Lease) error {
 	for sh, offsets := range remote {
 		for _, offset := range offsets {
 			if _, err := f.find(h.v.store, sh, offset); partition.IsCold(err) {
-				return err // the transaction meets other errors again
+				return err // the transaction itself reports other errors
 			}
 		}
 	}
@@ -61,7 +62,7 @@ func (h *Holder) downloadRejected(ctx context.Context, rejected []Lease) error {
 // coldLogEvery is how often a consumer's wait for a failing bucket is logged.
 const coldLogEvery = time.Minute
 
-// coldLog limits those lines for one goroutine.
+// coldLog rate-limits one goroutine's warnings about a failing bucket.
 type coldLog struct{ loglimit.Limiter }
 
 func (l *coldLog) note(q *Queue, err error) {

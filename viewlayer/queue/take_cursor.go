@@ -24,8 +24,8 @@ const (
 	retryPrefix      = "retry/"
 )
 
-// cursor is how far the messages of one partition have been taken, as last read. It is only a guess
-// until a transaction with its condition goes through.
+// cursor is a cached copy of the offset up to which a partition was dispatched. It may be stale, so
+// transactions must include its unchanged condition.
 type cursor struct {
 	key string
 	raw []byte // the value that was read; nil: there was none
@@ -45,14 +45,14 @@ func (c *cursor) read(s *logstore.Store) error {
 	}
 	n, err := parseNumber(raw)
 	if err != nil {
-		return fmt.Errorf("the cursor %q: %w", c.key, err)
+		return fmt.Errorf("reading the cursor %q: %w", c.key, err)
 	}
 	c.raw, c.at = raw, int64(n)
 	return nil
 }
 
-// numberVersion begins the values that are numbers: of a cursor, of an epoch. They are a byte
-// longer than that of a shard's key, so that nobody takes one for the other.
+// numberVersion is the first byte of a stored number, such as a cursor or an epoch. It makes the
+// value one byte longer than a stored shard ID, so that the two cannot be confused.
 const numberVersion = 1
 
 func number(n uint64) []byte {
@@ -61,7 +61,7 @@ func number(n uint64) []byte {
 
 func parseNumber(raw []byte) (uint64, error) {
 	if len(raw) != 9 || raw[0] != numberVersion {
-		return 0, fmt.Errorf("the value %x is not a number of version %d", raw, numberVersion)
+		return 0, fmt.Errorf("the value %x is not a valid stored number (format version %d)", raw, numberVersion)
 	}
 	return binary.BigEndian.Uint64(raw[1:]), nil
 }
@@ -69,7 +69,7 @@ func parseNumber(raw []byte) (uint64, error) {
 // unchanged is the condition that the cursor is still as it was read.
 func (c *cursor) unchanged() logstore.Condition { return logstore.KeyUnchanged(c.key, c.raw) }
 
-// move is the operation that moves the cursor, and moved what the cursor is after that.
+// move returns the operation that moves the cursor, and the cursor's state after the commit.
 func (c *cursor) move(to int64) (logstore.Op, cursor) {
 	raw := number(uint64(to))
 	return logstore.Put(c.key, raw), cursor{c.key, raw, to}

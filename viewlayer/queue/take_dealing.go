@@ -14,52 +14,53 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// In a cluster, consumers that wait for messages have requests in the log, and a publish claims its
-// messages for them in its own transaction. A backlog and requeued messages are taken as ever
-// (docs/design/queues.md#dealing). This file decides when a node asks, take_desk.go when the desk
-// is open, and take_dealt.go delivers.
+// In a cluster, idle consumers register their credit in the log as requests. A publish then claims
+// its messages for them in the same transaction, which is called dealing. Backlogs and requeued
+// messages still use takes (docs/design/queues.md#dealing). This file decides when a node sends
+// requests, take_desk.go when dealing is enabled, and take_dealt.go delivers the messages.
 //
-// A node takes nothing for its consumers while it expects a dealt claim, or the take would overtake
-// that. stopDealing brings that about.
+// A node must not take while a dealt claim may be in flight, because the take could overtake it. It
+// calls stopDealing first.
 
 const (
-	// requestMax bounds a consumer's request, and so the messages that wait for its node if that dies.
+	// requestMax limits a consumer's requested credit, and so the messages delayed if its node dies.
 	requestMax = 256
-	// seatsMax bounds a node's consumers of a queue that is dealt. Each delivery asks all for credit.
+	// seatsMax is the most consumers per node and queue for which dealing is used, because each
+	// delivery polls all of them for credit.
 	seatsMax = 128
-	// dealingCooldown is how long a queue must be calm before it is dealt. Consumers that come and
-	// go, or that keep requeueing, so pay for no requests.
+	// dealingCooldown is how long a queue must go without new consumers or requeues before dealing
+	// starts. Short-lived consumers and frequent requeues thus avoid the cost of requests.
 	dealingCooldown = 300 * time.Millisecond
 )
 
 type seat = dealing.Seat[*Consumer]
 
-// dealer is a node's part in the dealing of a queue. The taking lock guards the fields that are not
+// dealer is a node's dealing state for one queue. The taking lock guards the fields that are not
 // atomic.
 type dealer struct {
 	table    *dealing.Table[*Consumer] // nil until a consumer has had a seat
-	asking   commitLock                // held while requests are on their way
+	asking   commitLock                // held while requests are being committed
 	cooldown atomic.Pointer[cooldown]
 
 	schedule.Dealer
 
-	hasRivals bool   // other nodes had consumers at the last look
-	unseated  string // the key of a consumer elsewhere that had no seat at the last look
+	hasRivals bool   // other nodes had consumers at the last check
+	unseated  string // key of a remote consumer without a seat at the last check
 
-	mark string // the index can be read up to this mark of the desk; asking guards it
+	mark string // the desk mark up to which the index is readable; guarded by asking
 
 	recounts bool    // stopDealing has to run, because offers may have been revoked
 	refusing bool    // nothing is delivered until stopDealing has run
-	refused  []Lease // dealt messages that have to go back
+	refused  []Lease // dealt messages to requeue
 }
 
-// cooldown is a time in which a node does not open the desk.
+// cooldown is a period during which a node does not start dealing.
 type cooldown struct {
 	timer   <-chan time.Time // only the dispatcher receives from it
-	isWhole bool             // it does not ask at an open desk either
+	isWhole bool             // also send no requests if dealing is already on
 }
 
-// beginCooldown begins a cooldown, or begins it anew.
+// beginCooldown starts or restarts the cooldown.
 func (q *Queue) beginCooldown(isWhole bool) {
 	if v := q.v; v.clustered {
 		last := q.dealer.cooldown.Load()
@@ -67,7 +68,7 @@ func (q *Queue) beginCooldown(isWhole bool) {
 	}
 }
 
-// isCoolingDown is for the dispatcher.
+// isCoolingDown reports whether a cooldown forbids requests. Only the dispatcher may call it.
 func (d *dealer) isCoolingDown(deskIsOpen bool) bool {
 	r := d.cooldown.Load()
 	if r == nil {
@@ -93,7 +94,7 @@ func (q *Queue) sleep() {
 	}
 }
 
-// modes returns the mechanisms that the queue's rules allow. The taking lock is held.
+// modes returns the mechanisms that the queue's rules allow. The caller holds the taking lock.
 func (q *Queue) modes() schedule.Modes {
 	r := q.rules()
 	t := r.topic
@@ -106,9 +107,10 @@ func (q *Queue) modes() schedule.Modes {
 
 func (q *Queue) mayBeDealt() bool { return q.v.store.CanDeal() && q.modes().Dealing }
 
-// maySit reports whether messages may be dealt to the consumer. With a shared prefetch, its
-// requests at other queues would outlast its credit, and hold messages back from idle workers.
-func (c *Consumer) maySit() bool {
+// isDealable reports whether messages may be dealt to the consumer. A shared prefetch rules that
+// out: deliveries from one queue would use up the credit requested at others, whose messages would
+// then be withheld from idle workers.
+func (c *Consumer) isDealable() bool {
 	if c.sub.NoAck && !c.q.mayDealWithoutAcks() {
 		return false
 	}
@@ -116,9 +118,9 @@ func (c *Consumer) maySit() bool {
 	return c.sub.wants == nil && !c.drains.Load() && !(shares && s.SharesPrefetch())
 }
 
-// credit returns for how many messages the consumer could ask.
+// credit returns how many messages may be requested for the consumer.
 func (c *Consumer) credit() int {
-	if c.preclaimer.isInTheWay() {
+	if c.preclaimer.hasPending() {
 		return 0
 	}
 	if s, shares := c.sub.Sink.(sharingSink); shares {
@@ -131,8 +133,8 @@ func (c *Consumer) credit() int {
 	return n
 }
 
-// dispatchDealt delivers what the log has dealt, or asks for more. Unless it reports the consumers
-// as served, the dispatcher has to take. The taking lock is held.
+// dispatchDealt delivers dealt messages, or requests more. If served is false, the dispatcher must
+// run a take instead. The caller holds the taking lock.
 func (q *Queue) dispatchDealt() (n int, served bool, err error) {
 	if !q.v.clustered {
 		return 0, false, nil
@@ -148,8 +150,8 @@ func (q *Queue) dispatchDealt() (n int, served bool, err error) {
 	return 0, served, err
 }
 
-// request leaves requests for the credit of this node's consumers, if they would get all that
-// waits.
+// request registers the credit of this node's consumers with the log, if it covers the whole
+// backlog.
 func (q *Queue) request(ctx context.Context) (served bool, err error) {
 	d, store, consumers := &q.dealer, q.v.store, q.localConsumers()
 	if err := q.grow(); err != nil || len(consumers) == 0 || !q.mayBeDealt() {
@@ -160,14 +162,14 @@ func (q *Queue) request(ctx context.Context) (served bool, err error) {
 	if d.Observe(isOpen, hasReturned) {
 		q.beginCooldown(false)
 	}
-	if len(consumers) > seatsMax || slices.ContainsFunc(consumers, func(c *Consumer) bool { return !c.maySit() }) {
+	if len(consumers) > seatsMax || slices.ContainsFunc(consumers, func(c *Consumer) bool { return !c.isDealable() }) {
 		return false, q.closeDeskFor(ctx, consumers, isOpen)
 	}
 	if hasReturned || d.isCoolingDown(isOpen) || store.Available() != nil || q.v.lags.Load() {
 		return false, nil
 	}
 	if !d.asking.tryLock() {
-		return d.table.Expects(), nil // its end wakes the dispatcher
+		return d.table.Expects(), nil // the request in flight wakes the dispatcher when it ends
 	}
 	send, served, err := q.planRequests(consumers)
 	if send == nil {
@@ -187,12 +189,12 @@ func (q *Queue) request(ctx context.Context) (served bool, err error) {
 	return served, nil
 }
 
-// closeDeskFor closes the desk, or the consumers elsewhere would get everything. Those that may not
-// sit lose their seats, so that no other node opens it again.
+// closeDeskFor stops dealing because local consumers cannot use it, and other nodes would get all
+// messages. It removes the seats of ineligible consumers, so that no other node restarts dealing.
 func (q *Queue) closeDeskFor(ctx context.Context, consumers []*Consumer, isOpen bool) error {
 	var leaving []*seat
 	for _, c := range consumers {
-		if c.seat != nil && !c.maySit() {
+		if c.seat != nil && !c.isDealable() {
 			leaving = append(leaving, c.seat)
 		}
 	}
@@ -221,11 +223,11 @@ func (q *Queue) dealingState(consumers []*Consumer) (schedule.State, logstore.De
 	return schedule.AtClosedDesk(q.othersAreSeated(), !slices.ContainsFunc(consumers, lacksSeat)), desk
 }
 
-// planRequests returns what is due in the log, or nil. The asking lock is held, and stays so until
-// send has returned.
+// planRequests returns a function that commits the needed requests, or nil if there are none. The
+// caller must hold the asking lock until send returns.
 func (q *Queue) planRequests(consumers []*Consumer) (send func(context.Context) error, served bool, err error) {
 	d, p := &q.dealer, &q.parts[0]
-	mark, asItIs := q.v.store.DeskMark(p.shard)
+	mark, deskUnchanged := q.v.store.DeskMark(p.shard)
 	state, desk := q.dealingState(consumers)
 	if state == schedule.Taking {
 		return nil, false, nil
@@ -261,13 +263,13 @@ func (q *Queue) planRequests(consumers []*Consumer) (send func(context.Context) 
 	if state == schedule.Opening {
 		if mark == "" || mark != d.mark {
 			shard := p.shard
-			return func(ctx context.Context) error { return q.markDesk(ctx, shard, mark, asItIs) }, false, nil
+			return func(ctx context.Context) error { return q.markDesk(ctx, shard, mark, deskUnchanged) }, false, nil
 		}
 		if none, err := q.hasNoneReturned(); !none {
 			return nil, false, err
 		}
-		txn.If = append(append(txn.If, asItIs), desk.While...)
-		// The removal wakes the other nodes, whose turns are over.
+		txn.If = append(append(txn.If, deskUnchanged), desk.While...)
+		// Removing the rotation key wakes the other nodes, which stop taking turns.
 		txn.Do = []logstore.Op{logstore.OpenDesk(p.shard, desk), logstore.Remove(q.rotation.key)}
 	}
 	if served && waiting > 0 {
@@ -282,15 +284,15 @@ func (q *Queue) planRequests(consumers []*Consumer) (send func(context.Context) 
 		return nil, served, nil
 	}
 	return func(ctx context.Context) error {
-		_, err := q.v.commit(ctx, txn) // the outcome must be known, or a withdrawal might come first
+		_, err := q.v.commit(ctx, txn) // wait for the outcome, so that a withdrawal cannot overtake it
 		return err
 	}, served, nil
 }
 
-// waitingForDeal counts the messages behind the cursor, readable or not.
+// waitingForDeal counts the undispatched messages, including those that are not readable yet.
 func (q *Queue) waitingForDeal() (int64, error) {
 	p := &q.parts[0]
-	next, err := q.v.store.Next(p.shard) // before the cursor, which a publish moves too
+	next, err := q.v.store.Next(p.shard) // read before the cursor, which a publish also moves
 	if err == nil {
 		err = q.load(0)
 	}
@@ -319,7 +321,8 @@ func (q *Queue) seatOf(c *Consumer) *seat {
 }
 
 // stopDealing withdraws this node's requests, and removes some seats. When it returns nil, each
-// message that was dealt to the node has been delivered or has gone back. The taking lock is held.
+// message that was dealt to the node has been delivered or requeued. The caller holds the taking
+// lock.
 func (q *Queue) stopDealing(ctx context.Context, leaving ...*seat) error {
 	d, v := &q.dealer, q.v
 	if len(leaving) > 0 || d.table.Expects() {
@@ -327,7 +330,7 @@ func (q *Queue) stopDealing(ctx context.Context, leaving ...*seat) error {
 			return err
 		}
 		d.asking.unlock()
-		// It is not patient, because it can be repeated. Durable makes the receipts readable.
+		// The withdrawal can be retried, so it need not be Patient. Durable makes the receipts readable.
 		if _, err := v.store.Commit(ctx, logstore.Txn{Do: d.table.Withdrawal(leaving), Wait: logstore.Durable}); err != nil {
 			return err
 		}
@@ -354,7 +357,7 @@ func (q *Queue) stopDealing(ctx context.Context, leaving ...*seat) error {
 	return nil
 }
 
-// seats returns the consumer's seat, if it has one. The taking lock is held.
+// seats returns the consumer's seat, if it has one. The caller holds the taking lock.
 func (c *Consumer) seats() []*seat {
 	if c.seat == nil {
 		return nil
@@ -362,7 +365,7 @@ func (c *Consumer) seats() []*seat {
 	return []*seat{c.seat}
 }
 
-// unseatAll removes the seats of a deleted queue. It is a chore.
+// unseatAll removes the seats of a deleted queue. The sweep calls it until it is done.
 func (q *Queue) unseatAll(ctx context.Context) (done bool, err error) {
 	if !q.taking.tryLock() {
 		return false, nil

@@ -9,12 +9,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/dealing"
 )
 
-// The log has seen neither the messages of a dealt claim nor the consumer's present credit. So what
-// cannot be read, has expired or finds no credit is refused: it goes back unchanged, and an
-// ordinary take deals with it. The node's later claims follow it, or they would overtake it.
+// The log deals messages without reading them or knowing the consumer's current credit. The node
+// therefore refuses a message that is unreadable, expired or beyond the credit. It is requeued
+// unchanged, and an ordinary take handles it. The node also refuses its later claims, to keep the
+// order.
 //
-// Consumers on other nodes may have later messages already. Beside those, a node refuses as little
-// as it can: a claim waits for credit as one that was claimed ahead does.
+// If other nodes have consumers, they may already have later messages. The node then refuses as
+// little as possible, and lets a claim wait for credit like a preclaimed one.
 
 // readDealtClaim passes a claim that the log has made for this node to its queue.
 func (v *View) readDealtClaim(rec int64, value []byte) error {
@@ -25,8 +26,8 @@ func (v *View) readDealtClaim(rec int64, value []byte) error {
 	return err
 }
 
-// deliverDealt delivers the claims that have come, and returns how many messages that was. The
-// taking lock is held.
+// deliverDealt delivers the received claims, and returns the number of messages. The caller holds
+// the taking lock.
 func (q *Queue) deliverDealt(ctx context.Context) (int, error) {
 	return q.handDealt(), q.returnRefused(ctx)
 }
@@ -41,7 +42,7 @@ func (q *Queue) handDealt() (n int) {
 	cs, isAccepted := q.acceptOffers(receipts)
 	d.recounts = d.recounts || !isAccepted
 	returned := q.firstReturned()
-	// The work returns no error, so this waits for no memory.
+	// The callback never fails, so withMemory never waits for memory.
 	_, _ = withMemory(context.Background(), q.v, func(memory *budget.Reservation) (struct{}, error) {
 		q.taker.charge(memory)
 		defer q.taker.charge(nil)
@@ -69,25 +70,28 @@ func (q *Queue) handDealt() (n int) {
 	return n
 }
 
-// wouldOvertake reports whether a receipt has to yield to the first message that has come back.
+// wouldOvertake reports whether a dealt claim must be refused so that a requeued message goes
+// first.
 func (q *Queue) wouldOvertake(r dealing.Receipt[*Consumer], returned *returnedRecord) bool {
 	if returned == nil || r.First < returned.spans[0].First {
 		return false
 	}
-	// A requeue that follows the claim in the log has met a delivery under way.
+	// If the requeue follows the claim in the log, this delivery was already in flight.
 	isLaterRequeue := returned.rec > r.Record && returned.spans[0].Acquired > 0
 	return !isLaterRequeue || !q.hasConsumersElsewhere()
 }
 
 func (q *Queue) hasConsumersElsewhere() bool { return len(q.otherConsumingNodes()) > 0 }
 
-// isLeaving reports whether the consumer is cancelled, or is about to be. The taking lock is held.
+// isLeaving reports whether the consumer is cancelled, or is about to be. The caller holds the
+// taking lock.
 func (c *Consumer) isLeaving() bool {
 	s, tells := c.sub.Sink.(endingSink)
 	return tells && s.IsClosing() || !slices.Contains(c.q.localConsumers(), c)
 }
 
-// reserveDealt returns for how many of the messages the consumer has credit, or may wait for some.
+// reserveDealt returns how many of the messages the consumer can accept now or buffer until it has
+// credit.
 func (q *Queue) reserveDealt(c *Consumer, ds []Delivery) int {
 	n, now := c.sink().Reserve(len(ds)), q.v.now()
 	if n == len(ds) || c.preclaimer == nil || c.isLeaving() {
@@ -154,18 +158,18 @@ func (q *Queue) handClaim(c *Consumer, cl *claim) (took int) {
 	return took
 }
 
-// readDealt returns deliveries for the claim's messages from the i-th on, as far as one read has
-// them and each is as the log has assumed: a new message that is alive.
+// readDealt reads a claim's messages from index i on, with one read. It stops at the first message
+// that is deleted, expired or was delivered before, because the log assumed that none is.
 func (q *Queue) readDealt(cl *claim, i int) []Delivery {
 	t, first := &q.taker, cl.held[i].offset
-	if _, err := q.readBack(cl.shard, []claims.Span{{First: first, End: first + int64(len(cl.held)-i)}}); err != nil {
-		return nil // the take meets the error again
+	if _, err := q.readSpans(cl.shard, []claims.Span{{First: first, End: first + int64(len(cl.held)-i)}}); err != nil {
+		return nil // the next take reports the error
 	}
 	t.deliveries = t.deliveries[:0]
 	now := q.v.now().UnixMilli()
 	for k := range t.back.items {
 		it := &t.back.items[k]
-		hasExpired := now >= q.rules().deadline(0, it) && !q.spares(0, it, graceLocal, now)
+		hasExpired := now >= q.rules().deadline(0, it) && !q.isInGrace(0, it, graceLocal, now)
 		if it.offset != first+int64(k) || it.acquired > 0 || it.failed > 0 || hasExpired {
 			break
 		}
@@ -174,7 +178,7 @@ func (q *Queue) readDealt(cl *claim, i int) []Delivery {
 	return t.deliveries
 }
 
-// returnRefused gives the refused messages back to the queue. The taking lock is held.
+// returnRefused gives the refused messages back to the queue. The caller holds the taking lock.
 func (q *Queue) returnRefused(ctx context.Context) error {
 	d := &q.dealer
 	for len(d.refused) > 0 {

@@ -10,28 +10,29 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
-// The log deals new messages only, so a queue must have no desk while it has returned ones. Each
-// transaction that writes a record of returned messages removes the desk. An opening must not cross
-// such a transaction, and so it has three steps:
+// A desk is the key that tells the log to deal a queue's messages. The log deals only new messages,
+// so the desk must be closed while requeued ones exist. Every transaction that writes a returned
+// record therefore removes the desk. Opening it takes three steps, to avoid a race with a requeue:
 //
-//  1. A node puts a unique mark in the desk's place, which that removal takes away too.
+//  1. A node writes a unique mark to the desk's key. A requeue would remove this mark too.
 //  2. It reads the index up to the mark, and finds no returned message.
 //  3. It opens the desk, on the condition that the mark is still there.
 
-// deskMax bounds the value of a desk, which each publish reads. Only huge arguments exceed it.
+// deskMax limits the encoded size of a desk, which every publish reads. Only a queue with huge
+// arguments exceeds it.
 const deskMax = 16 << 10
 
-// desk returns the queue's desk, unless it would be closed. Each new consumer closes it, so it is
-// read before the consumers.
+// desk builds the queue's desk. ok is false if dealing is not allowed now. Call it before reading
+// the consumers, so that its conditions cover any new consumer.
 func (q *Queue) desk() (d logstore.Desk, ok bool) {
 	t, p := q.Topic(), &q.parts[0]
-	noneCame, _ := q.v.noneCame(t.ID)
+	noArrivals, _ := q.v.noArrivals(t.ID)
 	d = logstore.Desk{
 		Cursor: p.cursor.key, Receipts: q.v.index, ReceiptKey: q.subject.Key(),
-		While:  []logstore.Condition{t.Unchanged(), noneCame},
+		While:  []logstore.Condition{t.Unchanged(), noArrivals},
 		Unless: append(partition.TransactionKeys(p.shard), q.pauseKey, ofTopic(ticketPrefix, t.ID), doubtKey(t.ID, 0)),
 	}
-	// The rules may have changed since the caller has judged them.
+	// The rules may have changed since the caller checked them.
 	ok = d.Size() <= deskMax && q.mayBeDealt() && q.Topic() == t
 	return d, ok && !slices.ContainsFunc(d.Unless, func(prefix string) bool {
 		key, _, _ := q.v.store.Seek(prefix)
@@ -57,8 +58,8 @@ func (q *Queue) othersAreSeated() bool {
 	return d.unseated == ""
 }
 
-// closeDesk appends the operation that ends the dealing. It does not ask whether there is a desk,
-// because this node may not have heard of it yet.
+// closeDesk appends the operation that ends the dealing. It does so even if this node sees no open
+// desk, because the node may lag.
 func (q *Queue) closeDesk(ops []logstore.Op) []logstore.Op {
 	if t := q.Topic(); q.v.clustered && t.IsQueue() && !isShare(t) {
 		return append(ops, logstore.CloseDesk(t.Shards[0]))
@@ -66,13 +67,13 @@ func (q *Queue) closeDesk(ops []logstore.Op) []logstore.Op {
 	return ops
 }
 
-// markDesk returns when the index can be read up to the desk's mark. It makes one if there is none.
-// The asking lock is held.
-func (q *Queue) markDesk(ctx context.Context, sh logstore.Shard, mark string, asItIs logstore.Condition) error {
+// markDesk writes a mark on the desk if it has none, and waits until the index is readable up to
+// that mark. The caller holds the asking lock.
+func (q *Queue) markDesk(ctx context.Context, sh logstore.Shard, mark string, deskUnchanged logstore.Condition) error {
 	txn := logstore.Txn{Wait: logstore.Durable}
 	if mark == "" {
 		mark = string(q.v.uniqueValue())
-		txn.If, txn.Do = []logstore.Condition{q.t.Exists(), asItIs}, []logstore.Op{logstore.MarkDesk(sh, mark)}
+		txn.If, txn.Do = []logstore.Condition{q.t.Exists(), deskUnchanged}, []logstore.Op{logstore.MarkDesk(sh, mark)}
 	}
 	_, err := q.v.store.Commit(ctx, txn)
 	if err == nil {
@@ -81,15 +82,15 @@ func (q *Queue) markDesk(ctx context.Context, sh logstore.Shard, mark string, as
 	return err
 }
 
-// hasDeskChanged reports whether a mark or an opening has failed because another node was quicker,
-// or messages have come back. That is the second condition of both.
+// hasDeskChanged reports whether marking or opening the desk conflicted with another node or with a
+// requeue. In both transactions, condition 1 guards the desk.
 func hasDeskChanged(err error) bool {
 	var conflict *logstore.ConflictError
 	return errors.As(err, &conflict) && conflict.Condition == 1
 }
 
 // hasNoneReturned reports whether the readable part of the index has no returned messages of the
-// queue. If it is not sure, the dispatcher is woken later. The taking lock is held.
+// queue. If it is not sure, the dispatcher is woken later. The caller holds the taking lock.
 func (q *Queue) hasNoneReturned() (bool, error) {
 	if q.v.returning.has(q.t.ID) {
 		return false, nil
@@ -100,8 +101,8 @@ func (q *Queue) hasNoneReturned() (bool, error) {
 	return q.firstReturned() == nil, nil
 }
 
-// firstReturned returns the record of the first message that has come back, or nil. It forgets
-// earlier ones that other nodes have taken. The taking lock is held.
+// firstReturned returns the record of the first requeued message, or nil. It forgets earlier ones
+// that other nodes have taken. The caller holds the taking lock.
 func (q *Queue) firstReturned() *returnedRecord {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -10,23 +10,22 @@ import (
 )
 
 // Messages are sent before their claim is durable. After a crash, a waiting message may therefore
-// have been delivered: it is in doubt, and marked as redelivered. A key of the queue has the offset
-// at which the doubt ends, until the cursor has passed it.
+// have been delivered: it is in doubt, and marked as redelivered. A key stores the offset below
+// which this applies, until the cursor passes it.
 //
-// A queue's first take is durable: without a cursor nothing was ever out.
+// A queue's first take is durable, so a queue without a cursor has never delivered a message.
 //
-// In a cluster no transaction that was answered is ever lost, so a crash leaves nothing in doubt
-// there.
+// A cluster never loses a committed transaction, so a crash leaves no message in doubt there.
 
 func doubtKey(id topic.ID, partition int) string {
 	return doubtPrefix + string(binary.BigEndian.AppendUint32(id[:], uint32(partition)))
 }
 
-// Close notes that this process ends in order: what then waits has not been delivered. It is called
-// when nobody consumes any more.
+// Close records a clean shutdown, so that the next start does not mark ready messages as
+// redelivered. Call it after all consumers have stopped.
 func (v *View) Close(ctx context.Context) error {
 	if !v.counted {
-		return nil // who gave the epoch knows when it ends
+		return nil // the cluster assigned the epoch, and tracks its end
 	}
 	txn := logstore.Txn{Do: []logstore.Op{logstore.Put(closedPrefix+v.node, number(v.epoch))}}
 	if _, err := v.store.Commit(ctx, txn); err != nil {
@@ -38,17 +37,17 @@ func (v *View) Close(ctx context.Context) error {
 // doubtsAtOnce bounds the keys of one transaction.
 const doubtsAtOnce = 10_000
 
-// doubtWaiting notes what is in doubt, if the process before this one crashed. If this one crashes
-// on the way, the next does it all again.
-func (v *View) doubtWaiting(ctx context.Context) error {
+// markRedeliveredAfterCrash marks the ready messages as redelivered if the previous process
+// crashed. If this process crashes too, the next start repeats the work.
+func (v *View) markRedeliveredAfterCrash(ctx context.Context) error {
 	if !v.crashed {
 		return nil
 	}
 	return v.writeDoubts(ctx, false)
 }
 
-// writeDoubts puts all waiting messages in doubt. After a restore that includes the queues without
-// a cursor, because their first take may have been lost.
+// writeDoubts marks all ready messages as redelivered. After a restore that includes the queues
+// without a cursor, because their first take may have been lost.
 func (v *View) writeDoubts(ctx context.Context, isRestored bool) error {
 	all, err := v.topics.All()
 	if err != nil {
@@ -85,8 +84,8 @@ func (v *View) writeDoubts(ctx context.Context, isRestored bool) error {
 	return commit()
 }
 
-// appendDoubts keeps the mark "redelivered" of the requeued messages that a move hands to a group.
-// They lie behind the cursor again, and get the mark if the queue moves back before they are read.
+// appendDoubts preserves the redelivered flag of requeued messages that a move hands to a group.
+// The move rewinds the cursor over them, so they would look new if the queue moved back.
 func (v *View) appendDoubts(ops []logstore.Op, t *topic.Topic, returned []surveyedRecord) ([]logstore.Op, error) {
 	ends := make([]int64, len(t.Shards))
 	for _, r := range returned {
@@ -106,7 +105,7 @@ func (v *View) appendDoubts(ops []logstore.Op, t *topic.Topic, returned []survey
 	return ops, nil
 }
 
-// readDoubt reads the offset below which a partition's messages are in doubt; 0: none is.
+// readDoubt returns the offset below which a partition's messages count as redelivered, or 0.
 func (v *View) readDoubt(id topic.ID, partition int) (int64, error) {
 	raw, ok := v.store.Get(doubtKey(id, partition))
 	if !ok {
@@ -119,8 +118,8 @@ func (v *View) readDoubt(id topic.ID, partition int) (int64, error) {
 	return int64(n), nil
 }
 
-// passing appends the removal of the doubt's key if the cursor moves past all offsets in doubt.
-func (p *partitionState) passing(ops []logstore.Op, q *Queue, part int, to int64) []logstore.Op {
+// appendMarkRemoval appends the removal of the redelivery mark if the cursor is moving past it.
+func (p *partitionState) appendMarkRemoval(ops []logstore.Op, q *Queue, part int, to int64) []logstore.Op {
 	if p.redeliveredBelow > 0 && p.cursor.at < p.redeliveredBelow && to >= p.redeliveredBelow {
 		return append(ops, logstore.Remove(doubtKey(q.t.ID, part)))
 	}

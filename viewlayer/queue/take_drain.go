@@ -7,10 +7,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
-// Drain returns when the sink has refused a message, or when nothing is ready for the consumer.
-// That includes all messages that any node had confirmed before the call, and those that this node
-// had preclaimed. Like a Get, a drain does not wait for its node's turn. It gets nothing while the
-// consumer is not the single active one, or while a consumer of a higher priority has credit.
+// Drain delivers messages until the sink is full or none are ready. That includes all messages that
+// any node had confirmed before the call, and those that this node had preclaimed. Like a Get, a
+// drain does not wait for its node's turn. It gets nothing while the consumer is not the single
+// active one, or while a consumer of a higher priority has credit.
 //
 // Drain calls the sink, so the caller holds no lock that the sink needs.
 func (c *Consumer) Drain(ctx context.Context) error {
@@ -54,7 +54,7 @@ func (c *Consumer) takeAlone(ctx context.Context, r *budget.Reservation) (n int,
 	if err := q.quiesce(ctx, beforeDrain, c.seats()...); err != nil {
 		return 0, false, err
 	}
-	if some, err := q.hasSome(); err != nil || !some {
+	if some, err := q.hasMessages(); err != nil || !some {
 		return 0, false, err
 	}
 	ctx = context.WithoutCancel(ctx) // the outcome of a take must be known
@@ -79,8 +79,8 @@ func (c *Consumer) takeAlone(ctx context.Context, r *budget.Reservation) (n int,
 	return n, false, err
 }
 
-// comesFirst reports whether no other consumer has a better right to the next message. The taking
-// lock is held.
+// comesFirst reports whether consumer priorities and single active consumer allow c to get the next
+// message. The caller holds the taking lock.
 func (c *Consumer) comesFirst() (bool, error) {
 	consumers, err := c.q.mayServe()
 	if !slices.Contains(consumers, c) || c.priority < c.q.rivals().ready {
@@ -89,7 +89,7 @@ func (c *Consumer) comesFirst() (bool, error) {
 	return !slices.ContainsFunc(consumers, func(o *Consumer) bool { return o.priority > c.priority && o.hasCredit() }), nil
 }
 
-// drain returns when the streamer has looked for messages once more, and has to wait.
+// drain makes the streamer read again, and waits until it runs out of messages or credit.
 func (st *streamer) drain(ctx context.Context) error {
 	done := make(chan struct{})
 	for ask := st.drains; ; {
@@ -106,7 +106,7 @@ func (st *streamer) drain(ctx context.Context) error {
 	}
 }
 
-// answerDrain ends the drain that the streamer has taken, if there is one.
+// answerDrain completes the pending drain request, if any.
 func (st *streamer) answerDrain() {
 	if st.drained != nil {
 		close(st.drained)
@@ -114,7 +114,7 @@ func (st *streamer) answerDrain() {
 	}
 }
 
-// answerDrains also ends a drain that the streamer has not taken yet.
+// answerDrains is like answerDrain, but also completes a request still waiting on st.drains.
 func (st *streamer) answerDrains() {
 	st.answerDrain()
 	select {

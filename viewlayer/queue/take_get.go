@@ -9,10 +9,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// getter is a Get in the eyes of a take.
+// getter is the Sink for one Get.
 type getter struct {
 	f      func(*Delivery)
-	event  topic.Event // that a message is counted as
+	event  topic.Event // the metric that counts the delivery
 	took   bool
 	memory *budget.Reservation
 
@@ -36,9 +36,9 @@ func (g *getter) Deliver(ds []Delivery) int {
 	return 1
 }
 
-// Get takes the first message that waits, for h, and passes it to f. It uses the cursor and the
-// claims that consumers use. Without a message ok is false and f is not called. left is how many
-// messages wait after that.
+// Get claims the first ready message for h and passes it to f, using the same cursor and claims as
+// consumers. If the queue is empty, ok is false and f is not called. left is the number of
+// remaining ready messages.
 func (q *Queue) Get(ctx context.Context, h *Holder, noAck bool, f func(*Delivery)) (left int64, ok bool, err error) {
 	if q.rules().stream {
 		return 0, false, &StreamError{q.t.Namespace, q.t.Name, "basic.get"}
@@ -93,7 +93,7 @@ func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (l
 	defer q.taking.unlock()
 	n, err := q.takeFor(ctx, h, noAck, g)
 	if err == nil && n == 0 && !q.v.clustered {
-		// A dead letter is counted as soon as it is ordered, and is readable a disk sync later.
+		// A dead letter counts as ready once it is committed, but is readable only after the fsync.
 		if left, err = q.ready(); left > 0 {
 			if err = q.v.awaitReadable(ctx); err == nil {
 				n, err = q.takeFor(ctx, h, noAck, g)
@@ -101,9 +101,9 @@ func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (l
 		}
 	}
 	if err == nil && n == 0 && q.v.clustered {
-		// To who asks, what another node has confirmed is there.
+		// Before reporting an empty queue, catch up with messages that other nodes have confirmed.
 		if err = q.v.catchUp(ctx); err == nil {
-			err = q.quiesce(ctx, afterCatchUp) // what finds no credit is the Get's
+			err = q.quiesce(ctx, afterCatchUp) // frees offers without credit for this Get
 		}
 		if err == nil {
 			n, err = q.takeFor(ctx, h, noAck, g)
@@ -118,7 +118,7 @@ func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (l
 	return q.ready()
 }
 
-// takeFor takes a message for a Get, if there is one. The taking lock is held.
+// takeFor takes a message for a Get, if there is one. The caller holds the taking lock.
 func (q *Queue) takeFor(ctx context.Context, h *Holder, noAck bool, g *getter) (int, error) {
 	// A consumer with credit has waited longer than the Get, even if its goroutine has not run yet.
 	if len(q.localConsumers()) > 0 {
@@ -127,7 +127,7 @@ func (q *Queue) takeFor(ctx context.Context, h *Holder, noAck bool, g *getter) (
 		}
 		q.nudge()
 	}
-	some, err := q.hasSome()
+	some, err := q.hasMessages()
 	if err != nil || !some {
 		return 0, err
 	}

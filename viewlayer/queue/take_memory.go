@@ -10,16 +10,17 @@ import (
 )
 
 const (
-	// deliveryCopies is how often a take holds a message: as read, and as the sink encodes it.
+	// deliveryCopies is the number of copies of a message that a take holds in memory: as read, and as
+	// the sink encodes it.
 	deliveryCopies = 2
 	// guessedBytes is how much a queue's first read fetches for each message that is wanted.
 	guessedBytes = 4 << 10
-	// idleSweeps is how many sweeps without a take the records that were read ahead survive.
+	// idleSweeps is the number of sweeps without a take after which the read-ahead is dropped.
 	idleSweeps = 5
 )
 
 // withMemory runs work that locks a queue and calls takeWithin. If memory is short, the work is
-// repeated after a wait without the lock, so the queue can be counted, purged and left meanwhile.
+// repeated after a wait without the lock, so that counts, purges and cancellations are not blocked.
 func withMemory[T any](ctx context.Context, v *View, work func(*budget.Reservation) (T, error)) (result T, err error) {
 	err = v.store.Memory().Run(ctx, budget.Outgoing, deliveryCopies, func(r *budget.Reservation) (err error) {
 		result, err = work(r)
@@ -28,7 +29,7 @@ func withMemory[T any](ctx context.Context, v *View, work func(*budget.Reservati
 	return result, err
 }
 
-// takeWithin is take with reads that r must admit. The taking lock is held.
+// takeWithin calls take, and charges its reads to r. The caller holds the taking lock.
 func (q *Queue) takeWithin(ctx context.Context, r *budget.Reservation) (int, error) {
 	q.taker.idle = 0
 	q.taker.charge(r)
@@ -42,18 +43,18 @@ func (t *taker) charge(r *budget.Reservation) {
 	t.reader.Memory, t.back.reader.Memory = r, r
 }
 
-// pieceFor returns how much to read for a take of so many messages. A queue begins with little, and
-// doubles that each time it has used it up.
+// pieceFor returns the read size for a take of want messages. It starts small, and doubles with
+// each read up to readBytes.
 func (t *taker) pieceFor(want int) int {
 	return min(max(max(want, 1)*guessedBytes, 2*t.lastPiece), readBytes)
 }
 
-// pieceForTrip is pieceFor in a cluster, where a piece grows until it holds a whole take.
+// pieceForTrip is like pieceFor for a cluster, where reads grow until one covers a whole take.
 func (t *taker) pieceForTrip(want int) int {
 	return max(t.pieceFor(want), min(want*guessedBytes/2, 2*t.lastPiece, schedule.PreclaimBytes))
 }
 
-// size returns the memory of what was read.
+// size returns the memory used by the read buffers.
 func (t *taker) size() int {
 	n := t.reader.Size() + t.back.reader.Size()
 	items := cap(t.space) + cap(t.back.items)
@@ -63,8 +64,8 @@ func (t *taker) size() int {
 	return n + items*int(unsafe.Sizeof(item{}))
 }
 
-// countReadAhead counts what the queue keeps between takes, or drops it if the budget has no room.
-// The next take then reads it again. The taking lock is held.
+// countReadAhead charges the read-ahead to the memory budget, or drops it if the budget has no
+// room. The next take then reads it again. The caller holds the taking lock.
 func (q *Queue) countReadAhead() {
 	size := q.taker.size()
 	if q.readAhead == nil && size > budget.Small {
@@ -80,7 +81,8 @@ func (q *Queue) dropReadAhead() {
 	q.readAhead.Set(0)
 }
 
-// dropWhenFree drops the read-ahead of a deleted queue, unless a take is under way. It is a chore.
+// dropWhenFree drops the read-ahead of a deleted queue, unless a take is under way. The sweep
+// retries it.
 func (q *Queue) dropWhenFree(context.Context) (done bool, _ error) {
 	if done = q.taking.tryLock(); done {
 		q.dropReadAhead()
@@ -89,10 +91,10 @@ func (q *Queue) dropWhenFree(context.Context) (done bool, _ error) {
 	return done, nil
 }
 
-// restReadAhead drops the buffers of a queue from which nothing was taken since the last sweep.
-// Records that were read ahead stay a little longer, unless busy queues need the room. The taking
-// lock is held.
-func (q *Queue) restReadAhead() {
+// freeIdleReadAhead drops the buffers of a queue from which nothing was taken since the last sweep.
+// Records that were read ahead stay a little longer, unless busy queues need the room. The caller
+// holds the taking lock.
+func (q *Queue) freeIdleReadAhead() {
 	t := &q.taker
 	worthKeeping := len(t.ahead) > 0 && t.idle < idleSweeps && !q.v.store.Memory().IsTight(budget.ReadAhead)
 	if t.idle > 0 && !worthKeeping {
@@ -102,8 +104,8 @@ func (q *Queue) restReadAhead() {
 	q.countReadAhead()
 }
 
-// copyKept is the most memory that the buffers for reading or copying single messages keep.
-const copyKept = 8 << 20
+// reusedBufferMax is the largest read or copy buffer that is kept for reuse.
+const reusedBufferMax = 8 << 20
 
 // planAndCommit commits one transaction of endSome. It waits for memory if large messages must be
 // copied to the tail or to dead-letter queues. The ending is nil if the planning has failed.
@@ -122,7 +124,7 @@ func (h *Holder) planAndCommit(ctx context.Context, claims []*claim, how *settle
 			res, err = h.w.commit(ctx, h.v, e.txn)
 		}
 		h.mover.finder.memory, h.deaths.memory = nil, nil
-		if h.mover.finder.size() > copyKept {
+		if h.mover.finder.size() > reusedBufferMax {
 			h.mover = mover{}
 		}
 		return err

@@ -10,16 +10,17 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A worker that polls with Get has no consumer's key, and a node's counts end with its process. So
-// the sweep stores what the counts show, and every node knows the worker, also after a restart.
+// A worker that polls with Get has no consumer key, and shows up only in one node's in-memory
+// counters. The sweep therefore stores a key for each polled queue, which all nodes see and which
+// survives restarts.
 
 // pollsAtOnce keeps a transaction small enough to be accepted on a full disk.
 const pollsAtOnce = 64
 
 func polledKey(id topic.ID) string { return ofTopic(usePrefix, id) + "polled" }
 
-// countsPolls reports whether this node's counts show a worker. A Get that is requeued shows none,
-// because an operator may have looked at the message.
+// countsPolls reports whether this node's counters show a polling worker. A Get followed by a
+// requeue does not count, because an operator may have been inspecting the message.
 func countsPolls(t *topic.Topic) bool {
 	n := t.Counts()
 	return n[topic.GotNothing]+n[topic.GotNoAck] > 0 || n[topic.Got] > 0 && n[topic.Acknowledged] > 0
@@ -30,8 +31,8 @@ func (v *View) hasPolledKey(id topic.ID) bool {
 	return has
 }
 
-// storePolling gives a key to the queues whose counts show a worker. It does not wait for the
-// disk. After a conflict, the next use of a queue leads here again.
+// storePolling writes the key of each newly polled queue, without waiting for the disk. After a
+// conflict, it is retried when the queue is next in use.
 func (v *View) storePolling(ctx context.Context, queues []*Queue) error {
 	if !v.store.AllHaveRevision(revision.PolledQueues) {
 		return nil

@@ -22,25 +22,27 @@ import (
 // preclaimFor is the longest time between the claim of a message and its delivery.
 const preclaimFor = schedule.PreclaimFor
 
-// preclaimer stands between the takes and a consumer's sink. A nil preclaimer holds nothing.
+// preclaimer wraps a consumer's Sink and buffers its preclaimed messages. A nil preclaimer is
+// empty.
 type preclaimer struct {
 	Sink
 	c *Consumer
 
 	acks    atomic.Int64  // messages settled since the last take
-	feeding atomic.Bool   // the goroutine feed runs; it changes with mu held
-	wake    chan struct{} // holds one token: feed may have something to do
+	feeding atomic.Bool   // the feed goroutine is running; written under mu
+	wake    chan struct{} // capacity 1; wakes feed
 
-	mu      sync.Mutex // after Queue.taking; held during calls of the sink
+	mu      sync.Mutex // acquired after Queue.taking; held while calling the sink
 	takes   []*preclaimed
 	count   int // of the messages in takes
 	bytes   int // of their records
 	memory  *budget.Account
-	revoked []Lease // messages that will not be delivered, and have to go back
+	revoked []Lease // messages to requeue instead of delivering
 	// halted says that nothing is preclaimed or delivered until requeueRevoked has run, because a
 	// later message would overtake the revoked ones.
 	halted bool
-	// credit and extra are the parts of the current grant that the sink has, and has not, reserved.
+	// The current grant consists of credit, which the sink has reserved, and extra, which is
+	// preclaimed.
 	credit, extra int
 	isExtraDealt  bool // extra is for a dealt claim, not for a take
 	refused       bool // a take got no extra because enough messages were waiting
@@ -48,14 +50,14 @@ type preclaimer struct {
 	jobs          jobTimer
 }
 
-// preclaimed is the waiting messages of one take.
+// preclaimed holds the buffered messages of one take.
 type preclaimed struct {
 	deliveries []Delivery
 	bytes      int
 	isDealt    bool
 	until      time.Time
-	// overdue ends the wait too, since the clock may be set back. The clock ends it for a process
-	// that was suspended, and whose claims other nodes have requeued meanwhile.
+	// overdue is a timer that backs up until, in case the clock is set back. until is still needed for
+	// a suspended process, whose claims other nodes may have requeued.
 	overdue <-chan time.Time
 }
 
@@ -63,10 +65,10 @@ func newPreclaimer(c *Consumer, v *View) *preclaimer {
 	return &preclaimer{Sink: c.sub.Sink, c: c, wake: make(chan struct{}, 1), memory: v.store.Memory().Account(budget.ReadAhead, nil)}
 }
 
-// Reserve reserves credit of the sink, unless earlier messages wait for that.
+// Reserve reserves the sink's credit, unless buffered messages need it first.
 func (p *preclaimer) Reserve(n int) int { return p.reserve(n, func(bool) int { return 0 }) }
 
-// reserve is Reserve, and adds as many messages as may be preclaimed, up to what room returns.
+// reserve is like Reserve, but adds the number of messages to preclaim, which room limits.
 func (p *preclaimer) reserve(n int, room func(byJobs bool) int) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -101,8 +103,8 @@ func (p *preclaimer) extend(n int) int {
 	return n
 }
 
-// isInTheWay reports whether earlier messages keep new ones from the sink.
-func (p *preclaimer) isInTheWay() bool {
+// hasPending reports whether buffered or revoked messages must be handled before new ones.
+func (p *preclaimer) hasPending() bool {
 	if p == nil {
 		return false
 	}
@@ -111,7 +113,7 @@ func (p *preclaimer) isInTheWay() bool {
 	return p.halted || p.count > 0
 }
 
-// Release gives back a part of the grant, the sink's credit last.
+// Release shrinks the grant by n, first the preclaimed part and then the sink's credit.
 func (p *preclaimer) Release(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -155,7 +157,7 @@ func (p *preclaimer) Deliver(ds []Delivery) int {
 	return len(ds)
 }
 
-// preclaimUntil returns how long the messages may wait: no message may outlive its TTL.
+// preclaimUntil returns the time until which the messages may be buffered, which their TTLs limit.
 func (q *Queue) preclaimUntil(ds []Delivery, now time.Time) time.Time {
 	return now.Add(millis(min(max(q.firstDeadline(ds)-now.UnixMilli(), 0), preclaimFor.Milliseconds())))
 }
@@ -171,7 +173,7 @@ func (q *Queue) firstDeadline(ds []Delivery) int64 {
 	return first
 }
 
-// keep copies messages and has them fed to the sink. The lock is held.
+// keep copies messages into the buffer, and starts feed if needed. The caller holds p.mu.
 func (p *preclaimer) keep(ds []Delivery, until time.Time) {
 	v, size := p.c.q.v, 0
 	for i := range ds {
@@ -221,7 +223,8 @@ func (p *preclaimer) feed() {
 	}
 }
 
-// deliverWaiting delivers what the sink has credit for, and returns the first take that is left.
+// deliverWaiting delivers buffered messages while the sink has credit. It returns the first take
+// that remains buffered, or nil.
 func (p *preclaimer) deliverWaiting(overdue *preclaimed) *preclaimed {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -263,7 +266,8 @@ func (q *Queue) hasSeveralPriorities() bool {
 	return t.Priorities != nil && len(t.Shards) > 1
 }
 
-// halt revokes the waiting messages, and asks the dispatcher to requeue them. The lock is held.
+// halt revokes the waiting messages, and asks the dispatcher to requeue them. The caller holds the
+// lock.
 func (p *preclaimer) halt() {
 	for _, t := range p.takes {
 		for i := range t.deliveries {
@@ -280,7 +284,7 @@ func (p *preclaimer) halt() {
 	p.c.q.nudge()
 }
 
-// revoke ends the delivery of the messages that wait, and of those that a take is preclaiming.
+// revoke cancels the delivery of buffered messages, and of those that a take is now preclaiming.
 func (p *preclaimer) revoke() {
 	if p == nil {
 		return
@@ -310,8 +314,8 @@ func (p *preclaimer) yieldToRequeue() {
 	}
 }
 
-// requeueRevoked gives the revoked messages back to the queue, with their counters unchanged.
-// The taking lock is held, unless the holder is closed.
+// requeueRevoked gives the revoked messages back to the queue, with their counters unchanged. The
+// caller holds the taking lock, unless the holder is closed.
 func (p *preclaimer) requeueRevoked(ctx context.Context) error {
 	if p == nil {
 		return nil
@@ -333,7 +337,7 @@ func (p *preclaimer) requeueRevoked(ctx context.Context) error {
 	return nil
 }
 
-// requeueRevoked requeues the revoked messages of all consumers. The taking lock is held.
+// requeueRevoked requeues the revoked messages of all consumers. The caller holds the taking lock.
 func (q *Queue) requeueRevoked(ctx context.Context) error {
 	if !q.anyHalted.Swap(false) {
 		return nil
@@ -347,7 +351,7 @@ func (q *Queue) requeueRevoked(ctx context.Context) error {
 	return nil
 }
 
-// undelivered is Ready, and also counts the messages that this node has preclaimed.
+// undelivered is like Ready, but also counts the messages that this node has preclaimed.
 func (q *Queue) undelivered() (int64, error) {
 	n, err := q.Ready()
 	for _, c := range q.localConsumers() {
@@ -360,7 +364,7 @@ func (q *Queue) undelivered() (int64, error) {
 	return n, err
 }
 
-// requeuePreclaimed requeues what was preclaimed for the consumers of a holder that is closed.
+// requeuePreclaimed requeues the preclaimed messages of a closed holder's consumers.
 func (h *Holder) requeuePreclaimed(ctx context.Context) error {
 	h.mu.Lock()
 	claims := slices.Collect(maps.Keys(h.claims))
@@ -374,7 +378,7 @@ func (h *Holder) requeuePreclaimed(ctx context.Context) error {
 	return nil
 }
 
-// preclaimer returns that of the consumer that the claim was made for, or nil.
+// preclaimer returns the preclaimer of the claim's consumer, or nil.
 func (c *claim) preclaimer() *preclaimer {
 	if c == nil || c.c == nil {
 		return nil

@@ -14,7 +14,7 @@ import (
 type jobTimer struct {
 	schedule.Jobs
 	began time.Time
-	begun int64        // jobs
+	begun int64        // number of jobs started
 	acks  int64        // as of the last take
 	ended atomic.Int64 // Unix ns
 	isOff atomic.Bool  // the consumer has had credit for several messages, which hides the round trip
@@ -22,11 +22,12 @@ type jobTimer struct {
 
 // workload is shared by the job timers of a queue.
 type workload struct {
-	mu sync.Mutex // innermost
+	mu sync.Mutex // no other lock is acquired while it is held
 	schedule.Workload
 }
 
-// noteWake takes no lock, because a sink may call Wake during a delivery.
+// noteWake records the possible end of a job. It takes no lock, because a sink may call Wake during
+// a delivery.
 func (p *preclaimer) noteWake() {
 	if p != nil && !p.jobs.isOff.Load() {
 		p.jobs.ended.Store(p.c.q.v.now().UnixNano())
@@ -40,7 +41,8 @@ func (p *preclaimer) noteCredit(n int) {
 	}
 }
 
-// beginJob precedes a delivery, and records the previous job. The lock is held.
+// beginJob records the previous job's length, and starts timing the next delivery. The caller holds
+// the lock.
 func (p *preclaimer) beginJob(now time.Time) {
 	j, w := &p.jobs, &p.c.q.workload
 	if ended := j.ended.Swap(0); ended != 0 && j.begun > 1 { // the first job includes the start-up
@@ -53,7 +55,8 @@ func (p *preclaimer) beginJob(now time.Time) {
 	j.began, j.begun = now, j.begun+1
 }
 
-// steadyShortfall returns how many messages to preclaim by the job lengths. The lock is held.
+// steadyShortfall returns how many messages to preclaim by the job lengths. The caller holds the
+// lock.
 func (p *preclaimer) steadyShortfall(now time.Time) int {
 	if p.jobs.isOff.Load() || p.jobs.acks < schedule.TrustedFrom {
 		return 0

@@ -7,11 +7,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/schedule"
 )
 
-// gatherClaimsFor is how long messages gather for the next claim after a take has preclaimed all
-// that there was. Each claim is an entry that every node syncs, and publishes queue behind it.
+// gatherClaimsFor is how long the dispatcher lets messages accumulate after it has preclaimed the
+// whole backlog. Each claim is an entry that every node syncs, and publishes queue behind it.
 const gatherClaimsFor = 10 * time.Millisecond
 
-// noteTake passes a take's messages to the pace. The lock is held.
+// noteTake updates the consumer's rate estimate after a take. The caller holds the lock.
 func (p *preclaimer) noteTake(now time.Time, ds []Delivery) {
 	size := 0
 	for i := range ds {
@@ -23,9 +23,9 @@ func (p *preclaimer) noteTake(now time.Time, ds []Delivery) {
 }
 
 // preclaimRoom returns how many messages a take may preclaim for one consumer. A queue allows none
-// if its rules depend on which messages wait or on who has credit. Several consumers leave each
-// other half of the backlog, so that a short one goes to those that are idle.
-// byJobs asks for a consumer that qualifies only by its job lengths.
+// if its rules depend on which messages wait or on who has credit. Competing consumers together
+// preclaim at most half of the backlog, so that a short backlog goes to idle ones. byJobs means
+// that the consumer qualifies only by its job lengths.
 func (q *Queue) preclaimRoom(byJobs bool) int {
 	_, ranked := q.v.store.Get(ofTopic(ticketPrefix, q.t.ID))
 	if ranked || !q.modes().Preclaims || q.pause().raw != nil || q.v.store.Memory().IsTight(budget.ReadAhead) {
@@ -43,7 +43,7 @@ func (q *Queue) preclaimRoom(byJobs bool) int {
 }
 
 // hasPreclaimedAll reports whether the last take went beyond a consumer's credit, and left none of
-// the messages that were there when it began. The taking lock is held.
+// the messages that were there when it began. The caller holds the taking lock.
 func (q *Queue) hasPreclaimedAll() bool {
 	if !q.taker.preclaimed {
 		return false

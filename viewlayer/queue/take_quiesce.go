@@ -11,8 +11,8 @@ import "context"
 type barrier uint8
 
 const (
-	withdrawOwn    barrier = 1 << iota // end the requests and deliver their offers; a round trip
-	awaitOffers                        // read the offers that are applied; a local fsync
+	withdrawOwn    barrier = 1 << iota // withdraw requests and deliver their offers; costs a round trip
+	awaitOffers                        // read the applied offers; costs a local fsync
 	deliverOffers                      // deliver or return the offers that were read
 	settleNoAck                        // delete the messages that no-ack consumers have received
 	returnBuffered                     // requeue the preclaimed messages
@@ -21,7 +21,7 @@ const (
 // Each operation has only the steps that it needs, or a get would cost another round trip.
 const (
 	beforeTake        = withdrawOwn
-	beforeUnseating   = withdrawOwn // a cancel, or the end of a deleted queue's seats
+	beforeUnseating   = withdrawOwn // a cancel, or the cleanup of a deleted queue
 	beforeDrain       = withdrawOwn | deliverOffers | returnBuffered
 	beforeGet         = returnBuffered
 	beforePurge       = returnBuffered                 // follows a recall
@@ -31,8 +31,8 @@ const (
 	beforeOrphanCheck = deliverOffers
 )
 
-// quiesce runs the steps of a barrier. withdrawOwn also removes the leaving seats. The taking lock
-// is held.
+// quiesce runs the steps of a barrier. withdrawOwn also removes the leaving seats. The caller holds
+// the taking lock.
 func (q *Queue) quiesce(ctx context.Context, b barrier, leaving ...*seat) (err error) {
 	if !q.v.clustered {
 		return nil

@@ -24,7 +24,7 @@ type race struct {
 	schedule.Race
 }
 
-// isRacing reports whether the current take, of so many messages, is part of the race.
+// isRacing reports whether the current take is small and competes with other nodes without turns.
 func (q *Queue) isRacing(messages int) bool {
 	return q.race.dispatching && q.race.rivals && messages > 0 && messages <= schedule.SmallTake*len(q.taker.grants)
 }
@@ -49,10 +49,12 @@ func (q *Queue) takeRacing(take func() (int, error)) (int, error) {
 	return n, err
 }
 
-// letOthersTake waits for the moment of the dispatcher's next take. The caller holds no lock.
+// letOthersTake delays the dispatcher's next take to give other nodes a fair chance. The caller
+// must hold no lock.
 //
-// A take that is made while a round of the replicated log is under way is only sent with the next
-// one. By then a rival has moved the cursor, and the dispatcher spends that round on a sure loss.
+// It first waits for the current round of the replicated log. A take prepared during a round is
+// only sent with the next one. By then another node has moved the cursor, so the take would always
+// conflict.
 func (q *Queue) letOthersTake() {
 	r := &q.race
 	hasWaited := r.hadRivals && q.v.awaitRound != nil && q.v.awaitRound()

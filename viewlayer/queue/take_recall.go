@@ -16,24 +16,24 @@ import (
 // node recalls them: it writes the key recall/<topic id><node>, and that node requeues its
 // preclaimed messages and removes the key (docs/design/queues.md#recalling-claims).
 //
-// The asker removes a key that gets no answer. So that no other asker takes that for an answer, the
-// key ends with recallSeparator and a unique value once all nodes understand that.
+// The requester removes its key after a timeout. Another requester must not mistake that for a
+// reply, so the key ends with recallSeparator and a unique value once all nodes support this.
 
 const (
 	recallPrefix = "recall/"
 	recallNodeAt = len(recallPrefix) + len(topic.ID{})
-	// recallSeparator is in no node's name.
+	// recallSeparator cannot occur in a node name.
 	recallSeparator = "\x00"
 	// recallWait bounds the wait for a node that has died or hangs.
 	recallWait = 2 * time.Second
-	// recallCooldown is how long a recalled consumer preclaims nothing, so that the caller finds the
-	// messages although it has waited for a slower node.
+	// recallCooldown is how long preclaiming stays off after a recall, so that the messages are still
+	// ready if the requester has to wait for a slower node.
 	recallCooldown = 2 * recallWait
 )
 
-// recall has the other nodes requeue the messages that they have preclaimed, and returns when this
-// node knows those messages. It asks the nodes with consumers and those of the given holders, and
-// names the ones that have not answered. The taking lock is not held.
+// recall makes the other nodes requeue the messages that they have preclaimed, and returns when
+// this node knows those messages. It asks the nodes with consumers and those of the given holders,
+// and returns those that did not reply. The caller must not hold the taking lock.
 func (q *Queue) recall(ctx context.Context, holders ...Holding) (silent []string, err error) {
 	v := q.v
 	if !v.clustered || !v.store.AllHaveRevision(revision.Recalls) { // an older node would not answer
@@ -103,7 +103,7 @@ func (v *View) followRecalls(ctx context.Context) {
 			return
 		}
 		if node, _, _ := strings.Cut(e.Key[recallNodeAt:], recallSeparator); node == v.node {
-			v.spawn(func() { _ = v.answerRecall(ctx, e) }) // after an error, the caller's wait runs out
+			v.spawn(func() { _ = v.answerRecall(ctx, e) }) // on error, the requester times out
 		}
 	})
 }

@@ -15,21 +15,21 @@ import (
 const (
 	// expiryWorkers is how many queues are worked on at once, so that they share disk syncs.
 	expiryWorkers = 16
-	// slowVisit is the time in milliseconds after which a visit's worker is replaced, so that queues
-	// that wait for a lock or for memory leave the others their workers.
+	// slowVisit is the time in ms after which a running visit no longer counts against expiryWorkers,
+	// so that queues blocked on a lock or memory cannot occupy all workers.
 	slowVisit = 100
-	// expiryWorkersMax bounds the workers, the replaced ones included.
+	// expiryWorkersMax limits all workers, including those in slow visits.
 	expiryWorkersMax = 1024
-	// nextRound is the time of a visit that has no deadline, and so shortens no pause.
+	// nextRound is a special due time: visit in the next round, but do not start that round early.
 	nextRound = 0
-	// recheckIdle is the longest time in milliseconds between two visits of waiting messages. It
-	// covers the deletions of records, which the store does not announce.
+	// recheckIdle is the longest time in milliseconds between two visits of a queue that has messages.
+	// It covers the deletions of records, which the store does not announce.
 	recheckIdle = 60_000
 )
 
-// timetable visits keys when their deadlines have come or their shards have grown. Its cost follows
-// the visits, and not the number of keys. Visits run on workers, so a slow or failing key delays no
-// other. A key has one visit at a time, which owns the key's state S.
+// timetable visits keys when their deadlines have come or their shards have grown. Its cost is
+// proportional to the visits, not to the number of keys. Visits run on workers, so a slow or
+// failing key delays no other. A key has one visit at a time, which owns the key's state S.
 //
 // One goroutine calls start and await. Any goroutine may call the other methods.
 type timetable[K comparable, S any] struct {
@@ -38,25 +38,25 @@ type timetable[K comparable, S any] struct {
 	wake    chan<- struct{} // is signalled if a round is needed before the pause is over; may be nil
 	workers sync.WaitGroup
 
-	mu      sync.Mutex // the log's writer waits for it, so no holder calls the store
+	mu      sync.Mutex // the log's writer takes mu, so never call the store while holding it
 	shards  map[logstore.Shard]shardOwner[K]
-	checked int               // how many shards forgetDropped has left
+	checked int               // len(shards) after the last forgetDropped
 	slots   map[K]*slot[K, S] // each is in one of marked, timed, ready and running
 	marked  []*slot[K, S]     // for the next round
 	timed   slotHeap[K, S]
 	ready   []*slot[K, S]         // wait for a worker
 	running map[*slot[K, S]]int64 // the time of the first round that found it running, or 0
-	active  int                   // workers
-	wanted  int                   // workers, as of the last round
+	active  int                   // current number of workers
+	wanted  int                   // target number of workers
 	began   int64                 // the time of the last round
 	planned int64                 // the time of the next round
 	failure error                 // the first one since takeFailure
 }
 
-// shardOwner is the key that a shard's growth marks.
+// shardOwner names the key to visit when a shard grows.
 type shardOwner[K any] struct {
 	key    K
-	urgent bool // the growth ends the pause
+	urgent bool // start the next round early
 }
 
 type slot[K comparable, S any] struct {
@@ -74,7 +74,7 @@ func newTimetable[K comparable, S any](wake chan<- struct{}, visit func(context.
 	}
 }
 
-// follow makes the growth of shards mark a key.
+// follow schedules a visit of key whenever one of the shards grows.
 func (t *timetable[K, S]) follow(key K, urgent bool, shards ...logstore.Shard) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -121,7 +121,7 @@ func (t *timetable[K, S]) grew(shards []logstore.Shard) {
 	}
 }
 
-// mark has the next round visit a key.
+// mark schedules a visit of key in the next round.
 func (t *timetable[K, S]) mark(key K) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -144,7 +144,7 @@ func (t *timetable[K, S]) markLocked(key K) {
 // start begins a round: it hands the due keys to workers, soonest first, and then the marked ones.
 func (t *timetable[K, S]) start(ctx context.Context, spawn func(func()), now int64) {
 	t.mu.Lock()
-	setBack := now < t.began // times that were counted from the old clock would come late
+	setBack := now < t.began // if the clock was set back, all deadlines must be recomputed
 	for len(t.timed) > 0 && (t.timed[0].due <= now || setBack) {
 		t.ready = append(t.ready, heap.Pop(&t.timed).(*slot[K, S]))
 	}
@@ -161,7 +161,7 @@ func (t *timetable[K, S]) start(ctx context.Context, spawn func(func()), now int
 }
 
 // countSlow returns how many visits have lasted for slowVisit since a round first found them. The
-// lock is held.
+// caller holds the lock.
 func (t *timetable[K, S]) countSlow(now int64) (n int) {
 	for s, found := range t.running {
 		if found == 0 {
@@ -188,13 +188,13 @@ func (t *timetable[K, S]) work(ctx context.Context) {
 		t.mu.Lock()
 		delete(t.running, s)
 		s.due, t.failure = next, cmp.Or(t.failure, err)
-		t.file(s)
+		t.reschedule(s)
 	}
 	t.active--
 }
 
-// file puts a slot back after its visit. The lock is held.
-func (t *timetable[K, S]) file(s *slot[K, S]) {
+// reschedule reschedules a slot after its visit. The caller holds the lock.
+func (t *timetable[K, S]) reschedule(s *slot[K, S]) {
 	switch {
 	case s.again || s.due == nextRound:
 		t.marked = append(t.marked, s)

@@ -18,47 +18,49 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A message that the broker has accepted, and that would end although nobody has asked for that and
-// nobody is told, goes to its vhost's queue __undelivered. deadLetterWriter.keep adds the message
-// to the transaction that ends it, and undelivered_restore.go has the only other way into the
-// queue. undelivered_sweep.go bounds it, and undelivered_redrive.go offers its messages again.
+// An accepted message that would otherwise be lost silently goes to its vhost's __undelivered
+// queue. deadLetterWriter.keep stores it there in the transaction that removes it. The only other
+// writer is undelivered_restore.go. undelivered_sweep.go enforces the queue's limits, and
+// undelivered_redrive.go redrives its messages.
 
-// Keeping bounds what the queues __undelivered of all vhosts hold. The zero value keeps nothing.
+// Keeping sets the retention limits shared by all __undelivered queues. The zero value keeps
+// nothing.
 type Keeping struct {
 	Time  time.Duration // 0: nothing is kept
 	Bytes int64
-	// HasVhost keeps the queue out of a vhost that is deleted. Nil stands for all vhosts.
+	// HasVhost reports whether a vhost exists, so that no queue is created in a deleted one. If it is
+	// nil, all vhosts are assumed to exist.
 	HasVhost func(name string) bool
 	// UnroutableUntil ends the reconnect window of the last restore. It is zero without a restore.
 	UnroutableUntil time.Time
 }
 
-// The values of x-undelivered-reason.
+// The values of x-undelivered-reason. Unless noted, the message's From and To are the same.
 const (
-	keptUnroutable    = "unroutable"     // a dead letter, from its queue to an exchange
-	keptTargetFull    = "target_full"    // a dead letter, from its queue to another
-	keptNoQueue       = "no_queue"       // a delayed message, from and to its exchange
-	keptAfterRestore  = "after_restore"  // an unroutable publish, from and to its exchange
-	keptFull          = "full"           // from and to the queue that has refused it
-	keptDeliveryLimit = "delivery_limit" // from and to the queue whose default limit it has exceeded
+	keptUnroutable    = "unroutable"     // a dead letter; From is its queue, To the exchange
+	keptTargetFull    = "target_full"    // a dead letter; From is its queue, To the full queue
+	keptNoQueue       = "no_queue"       // an unroutable delayed message; From is its exchange
+	keptAfterRestore  = "after_restore"  // an unroutable publish; From is its exchange
+	keptFull          = "full"           // From is the full queue that rejected it
+	keptDeliveryLimit = "delivery_limit" // From is the queue whose default limit it exceeded
 )
 
 const (
 	undeliveredPrefix = "undelivered/"
 	keptFromPrefix    = "undelivered-from/"
 
-	// keepingPause is for how many milliseconds nothing is kept after the disk has had no room.
+	// keepingPause is how long, in ms, messages are not kept after a disk-full error.
 	keepingPause = 2000
 )
 
-// keeper is what a view knows about keeping undelivered messages.
+// keeper holds a View's state for the __undelivered queues.
 type keeper struct {
 	Keeping
 	v           *View
 	pausedUntil atomic.Int64 // Unix ms
 	restored    afterRestore
-	// Each of three warnings has its own pause.
-	quietOfName, quietOfBound, quietOfDelayed loglimit.Limiter
+	// Each warning has its own rate limit.
+	nameWarning, sizeWarning, delayedWarning loglimit.Limiter
 }
 
 func readUndelivered(a *arguments, name string, r *rules) {
@@ -71,7 +73,7 @@ type kept struct {
 	namespace string
 	origin    topic.ID // zero if it comes from no topic
 	dropped   bool     // a policy or an argument says that it is not to be kept
-	otherwise fate     // if it cannot be kept
+	otherwise fate     // the fate if it cannot be kept
 }
 
 // keptFrom describes a message of q that has not reached a queue or an exchange.
@@ -109,7 +111,7 @@ func (p *deadLetterWriter) keep(ctx context.Context, k kept, m *message.Publishe
 	return f, err
 }
 
-// keepStored is keep for a record whose place is q itself: q has given it up, or has refused it.
+// keepStored is like keep for a record that q itself has dropped or rejected.
 func (p *deadLetterWriter) keepStored(ctx context.Context, q *Queue, part int, it *item, reason string, otherwise fate) (fate, error) {
 	keep := func(annotations *message.Table) (fate, error) {
 		m, err := p.converter.Again(it.rec, it.ts, message.Origin{Topic: q.t.Name, Partition: int32(part), Annotations: annotations})
@@ -122,10 +124,10 @@ func (p *deadLetterWriter) keepStored(ctx context.Context, q *Queue, part int, i
 	if f, err := keep(annotations); f != fateTooLarge || annotations == nil {
 		return f, err
 	}
-	return keep(nil) // a message without them is better than none
+	return keep(nil) // retry without annotations rather than lose the message
 }
 
-// keepUnrouted is keep for a delayed message that is due without a queue.
+// keepUnrouted is like keep for a delayed message that is unroutable when it is due.
 func (p *deadLetterWriter) keepUnrouted(ctx context.Context, e *publish.Envelope) (fate, error) {
 	namespace, exchange := string(e.Namespace), string(e.Exchange)
 	if exchange == "" || !p.v.keeping.hasVhost(namespace) {
@@ -147,7 +149,7 @@ func (k *keeper) dropsFrom(namespace, exchange string) bool {
 
 func (k *keeper) hasVhost(name string) bool { return k.HasVhost == nil || k.HasVhost(name) }
 
-// mayWarn reports whether a warning is due, and then keeps it quiet for a while.
+// mayWarn reports whether a warning's rate limit allows logging it now.
 func (k *keeper) mayWarn(l *loglimit.Limiter) bool { return l.Due(k.v.now(), millis(deathLogPause)) }
 
 // mayKeep reports whether undelivered messages are kept at present.
@@ -156,12 +158,11 @@ func (k *keeper) mayKeep() bool {
 		k.v.store.AllHaveRevision(revision.Undelivered) && !k.v.store.Room().Alarm
 }
 
-// pause lets messages end without being kept for a while, so that nothing waits for a full
-// disk.
+// pause stops keeping messages for keepingPause, so that a full disk does not block settlements.
 func (k *keeper) pause() { k.pausedUntil.Store(k.v.now().UnixMilli() + keepingPause) }
 
-// undeliveredIn returns the queue of a vhost, or nil if nothing can be kept there now. A writer
-// asks once for each vhost.
+// undeliveredIn returns a vhost's __undelivered queue, or nil if it cannot be used now. The writer
+// caches the result.
 func (p *deadLetterWriter) undeliveredIn(ctx context.Context, namespace string) (t *topic.Topic, err error) {
 	t, known := p.undelivered[namespace]
 	if !known && p.v.keeping.mayKeep() {
@@ -180,7 +181,8 @@ func undeliveredSpec(namespace string) topic.Spec {
 	}
 }
 
-// createQueue finds or creates the queue of a vhost. It returns nil if there can be none.
+// createQueue finds or creates a vhost's __undelivered queue. It returns nil if that is not
+// possible.
 func (k *keeper) createQueue(ctx context.Context, namespace string) (*topic.Topic, error) {
 	t, err := k.v.topics.Find(namespace, topic.UndeliveredName)
 	if isUnknown(err) {
@@ -199,15 +201,14 @@ func (k *keeper) createQueue(ctx context.Context, namespace string) (*topic.Topi
 	case err != nil || t.Undelivered:
 		return t, err
 	}
-	if k.mayWarn(&k.quietOfName) {
+	if k.mayWarn(&k.nameWarning) {
 		k.v.log.Warnf("undelivered messages of vhost '%s' are dropped, because a client's topic has the name '%s'", namespace, t.Name)
 	}
 	return nil, nil
 }
 
-// appendOrigins appends the operations that note which topics have messages in __undelivered. The
-// value differs each time and on each node, so that the removal of a key conflicts with a message
-// that it has not seen.
+// appendOrigins appends the operations that note which topics have messages in __undelivered. Each
+// write has a unique value, so removing a key conflicts with a message that is kept concurrently.
 func (p *deadLetterWriter) appendOrigins(ops []logstore.Op) []logstore.Op {
 	for id, namespace := range p.origins {
 		if id != (topic.ID{}) {
@@ -217,9 +218,9 @@ func (p *deadLetterWriter) appendOrigins(ops []logstore.Op) []logstore.Op {
 	return ops
 }
 
-// keepsAtLimit reports whether the queue keeps a message that exceeds its delivery limit.
-// Disconnects alone can use up the default limit, which nobody has asked for. A share leaves the
-// message in its topic.
+// keepsAtLimit reports whether a message over the delivery limit goes to __undelivered. This
+// applies only to the default limit, which the user did not choose and which disconnects alone can
+// exhaust. It does not apply to a share, whose topic still has the message.
 func (q *Queue) keepsAtLimit() bool {
 	r := q.rules()
 	return r.hasDefaultLimit && r.letters.exchange == nil && !isShare(q.t) && q.v.keeping.Time > 0
@@ -231,7 +232,8 @@ func (a *admission) BeginKeeping(taken int, splits bool) {
 	a.missed.open(a.v).letters.SetAside(taken)
 }
 
-// orSplit is orTooLarge, unless the gathering can be stored in smaller parts.
+// orSplit is like orTooLarge, but returns a *publish.FullError if the caller can retry with fewer
+// messages.
 func (a *admission) orSplit(f fate, err error) (fate, error) {
 	if a.splits && errors.Is(err, errNoRoom) {
 		return 0, &publish.FullError{Bytes: a.missed.writer.letters.Bytes(), Queues: 1}
@@ -275,7 +277,7 @@ func orTooLarge(f fate, err error) (fate, error) {
 	return f, err
 }
 
-// KeptConditions returns the conditions for the operations of AppendKept, which it precedes.
+// KeptConditions returns the conditions for the operations of AppendKept. Call it first.
 func (a *admission) KeptConditions(ctx context.Context) ([]logstore.Condition, error) {
 	return a.missed.conditions(ctx)
 }
@@ -293,8 +295,8 @@ func (a *admission) EndKeeping(outcome error) (again bool) {
 	}
 	a.missed.committed()
 	for f, n := range a.unrouted {
-		if fateOutcomes[f] == topic.Lost && n > 0 && a.v.keeping.mayWarn(&a.v.keeping.quietOfDelayed) {
-			a.v.log.Warnf("%d delayed messages were due without a queue, and could not be kept", n)
+		if fateOutcomes[f] == topic.Lost && n > 0 && a.v.keeping.mayWarn(&a.v.keeping.delayedWarning) {
+			a.v.log.Warnf("%d delayed messages are lost: they were unroutable when due, and could not be kept in __undelivered", n)
 		}
 		a.v.topics.End(topic.EndNoQueue, fateOutcomes[f], n)
 	}

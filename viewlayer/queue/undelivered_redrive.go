@@ -9,9 +9,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// offerAgain adds a message of __undelivered to the writer if its intended place takes it now, and
-// returns the counter of its outcome. All queues of that place get the message, or none does.
-func (r *redrive) offerAgain(ctx context.Context, q *Queue, p *deadLetterWriter, it *item) (*int64, error) {
+// redriveUndelivered redrives a message from __undelivered if its original destination now accepts
+// it, and returns the counter to increment. Either all destination queues get the message, or none
+// does.
+func (r *redrive) redriveUndelivered(ctx context.Context, q *Queue, p *deadLetterWriter, it *item) (*int64, error) {
 	u := message.UndeliveredOf(it.rec)
 	switch {
 	case !(message.DeathSummary{Queue: u.From, Reason: u.Reason}).Matches(r.Origin, r.Reason):
@@ -37,7 +38,7 @@ func (r *redrive) offerAgain(ctx context.Context, q *Queue, p *deadLetterWriter,
 		_, err = q.v.router.RouteDeadLetter(q.t.Namespace, &m, &p.route)
 	} else {
 		var origin topic.ID
-		_, _ = hex.Decode(origin[:], []byte(u.FromID)) // the broker has written it
+		_, _ = hex.Decode(origin[:], []byte(u.FromID)) // written by the broker, so it is valid
 		err = q.v.router.RouteDelayed(q.t.Namespace, u.To, &m, origin, &p.route)
 	}
 	targets := slices.DeleteFunc(p.route.Queues, p.isDeleted)
@@ -47,9 +48,9 @@ func (r *redrive) offerAgain(ctx context.Context, q *Queue, p *deadLetterWriter,
 	return r.addFor(ctx, p, targets, &p.route.Message)
 }
 
-// readdress gives a dead letter the dead-letter exchange and routing key that its queue has now, if
-// it has any, because a wrong name in a policy is mended there. It goes by the queue's name,
-// because a wrong argument is mended by declaring the queue anew.
+// readdress applies the source queue's current dead-letter exchange and routing key, if any,
+// because the operator may have corrected them. It finds the queue by name, because correcting an
+// argument requires recreating the queue.
 func (k *keeper) readdress(letter *message.Published, namespace, queue string) {
 	t, err := k.v.topics.Find(namespace, queue)
 	if err != nil {

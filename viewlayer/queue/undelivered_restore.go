@@ -19,7 +19,7 @@ import (
 const (
 	// unroutableFor is how long a node keeps unroutable messages, from the first one on.
 	unroutableFor = 5 * time.Minute
-	// A node keeps at most one of so many parts of Keeping.Bytes.
+	// A node uses at most 1/unroutableParts of Keeping.Bytes for unroutable messages.
 	unroutableParts = 8
 	// unroutableOverhead is about the size of a kept message's headers and record.
 	unroutableOverhead = 256
@@ -29,7 +29,7 @@ const (
 type afterRestore struct {
 	began     atomic.Int64 // Unix ms
 	bytes     atomic.Int64
-	isEvicted atomic.Bool // all are gone, and no more can come
+	isEvicted atomic.Bool // all were evicted, and the reconnect window has ended
 }
 
 // KeepUnroutable is called for a publish that has no queue and is not returned to its publisher.

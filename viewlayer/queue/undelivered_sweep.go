@@ -12,13 +12,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The bounds of __undelivered are settings of the broker and span all vhosts, so they are no
-// arguments of the queue. A sweep applies them.
+// The limits of __undelivered are broker settings that span all vhosts, not queue arguments. A
+// sweep enforces them.
 
 const undeliveredSweepEvery = time.Second
 
-// SweepUndelivered removes the undelivered messages that are too old or too many, and those of
-// deleted queues. One node of a cluster runs it. It returns when it is due again.
+// SweepUndelivered removes the undelivered messages that exceed the age or size limit, and those of
+// deleted queues. One node of a cluster runs it. It returns the time until the next sweep.
 func (v *View) SweepUndelivered(ctx context.Context) (next time.Duration, err error) {
 	return v.keeping.sweep(ctx)
 }
@@ -32,7 +32,7 @@ func (k *keeper) sweep(ctx context.Context) (next time.Duration, err error) {
 			err = errors.Join(err, failed)
 		}
 	}
-	err = errors.Join(err, k.dropOfDeleted(ctx))
+	err = errors.Join(err, k.dropFromDeleted(ctx))
 	if len(queues) == 0 {
 		return undeliveredSweepEvery, err
 	}
@@ -50,7 +50,7 @@ func (k *keeper) sweep(ctx context.Context) (next time.Duration, err error) {
 			err = errors.Join(err, k.trim(ctx, t, logstore.Retention{Before: before}, topic.EndExpired, topic.Dropped))
 		}
 		if sizes[i] > most && k.Bytes > 0 {
-			if k.mayWarn(&k.quietOfBound) {
+			if k.mayWarn(&k.sizeWarning) {
 				k.v.log.Warnf("queue '%s' in vhost '%s' has more than %d bytes, and loses its oldest messages", t.Name, t.Namespace, most)
 			}
 			err = errors.Join(err, k.trim(ctx, t, logstore.Retention{MaxBytes: max(most, 1)}, topic.EndMaxLength, topic.Lost))
@@ -85,8 +85,8 @@ func (k *keeper) keysByID(prefix string) map[topic.ID][]byte {
 	return values
 }
 
-// fairShare returns the greatest size to which the larger ones must be cut, so that all together
-// are within a total.
+// fairShare returns the largest cap on each size that keeps their sum within total, or never if
+// they already fit.
 func fairShare(sizes []int64, total int64) int64 {
 	for i, size := range slices.Sorted(slices.Values(sizes)) {
 		if share := total / int64(len(sizes)-i); size > share {
@@ -97,7 +97,7 @@ func fairShare(sizes []int64, total int64) int64 {
 	return never
 }
 
-// trim removes the ready messages that a retention would not keep.
+// trim removes the ready messages that exceed the given retention.
 func (k *keeper) trim(ctx context.Context, t *topic.Topic, keep logstore.Retention, why topic.Reason, how topic.EndOutcome) error {
 	first, _, err := k.v.store.Bounds(t.Shards[0])
 	var cut int64
@@ -126,8 +126,8 @@ func (k *keeper) remove(ctx context.Context, t *topic.Topic, r redrive) (done Re
 	return done, err
 }
 
-// dropOfDeleted removes what was kept from the topics that have been deleted since.
-func (k *keeper) dropOfDeleted(ctx context.Context) (err error) {
+// dropFromDeleted removes the undelivered messages whose source topic was deleted.
+func (k *keeper) dropFromDeleted(ctx context.Context) (err error) {
 	byVhost := map[string]map[topic.ID][]byte{}
 	for id, value := range k.keysByID(keptFromPrefix) {
 		if _, unknown := k.v.topics.FindID(id); errors.As(unknown, new(*topic.UnknownIDError)) {
@@ -145,13 +145,14 @@ func (k *keeper) dropOfDeleted(ctx context.Context) (err error) {
 	return err
 }
 
-// spareKept removes a queue's key along with the queue, so that the sweep leaves its kept messages.
+// spareKept returns the operation that removes a queue's keptFromPrefix key, so that its
+// undelivered messages survive its deletion.
 func spareKept(t *topic.Topic) []logstore.Op {
 	return []logstore.Op{logstore.Remove(ofTopic(keptFromPrefix, t.ID))}
 }
 
-// sparing is spareKept for a queue that can go by itself. Nobody has asked to lose its
-// messages.
+// sparing calls spareKept if the queue can be deleted automatically, because no user then asked to
+// discard its undelivered messages.
 func (k *keeper) sparing(t *topic.Topic) []logstore.Op {
 	if r, _ := rulesOf(t, k.v.requeue); !hasRules(t) || t.OutlivesRestart() && !t.AutoDelete && r.expires == 0 {
 		return nil // a queue without rules has had nothing to keep
@@ -169,7 +170,7 @@ func (k *keeper) count(ctx context.Context, t *topic.Topic) (n int64, err error)
 		return 0, err
 	}
 	id := hex.EncodeToString(t.ID[:])
-	// Unlike Peek, a removal that chooses nothing lets consumers take between its steps.
+	// Count with a removal that selects nothing. Unlike Peek, it releases the lock between steps.
 	_, err = k.remove(ctx, kept, redrive{chosen: func(it *item) bool {
 		if message.UndeliveredOf(it.rec).FromID == id {
 			n++
@@ -179,7 +180,7 @@ func (k *keeper) count(ctx context.Context, t *topic.Topic) (n int64, err error)
 	return n, err
 }
 
-// purge removes what was kept from a queue, and returns the number of messages.
+// purge removes the undelivered messages that came from a queue, and returns their number.
 func (k *keeper) purge(ctx context.Context, t *topic.Topic) (int64, error) {
 	value, has := k.v.store.Get(ofTopic(keptFromPrefix, t.ID))
 	if !has {
@@ -204,7 +205,7 @@ func (k *keeper) drop(ctx context.Context, namespace string, origins map[topic.I
 			k.v.log.Warnf("%d messages of '%s' in vhost '%s' are dropped, because their queue was %s", done.Moved, t.Name, namespace, why)
 		}
 		if live, _ := k.v.store.Live(t.Shards[0]); err == nil && why == topic.EndPurged && live > done.OtherOrigin {
-			return done.Moved, nil // a consumer holds some, which a later purge may find ready
+			return done.Moved, nil // some are unacknowledged, so keep the key for a later purge
 		}
 	}
 	if err != nil && !isUnknown(err) {

@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// A poll looks at growing intervals between these two.
+// The interval of poll doubles from pollMin up to pollMax.
 const (
-	pollLeast = time.Millisecond
-	pollMost  = 50 * time.Millisecond
+	pollMin = time.Millisecond
+	pollMax = 50 * time.Millisecond
 )
 
 // poll calls done until it reports true, and returns false if the timeout passes first. The error
 // is that of ctx.
 func (v *View) poll(ctx context.Context, timeout time.Duration, done func() bool) (bool, error) {
 	over := v.after(timeout)
-	for wait := pollLeast; !done(); wait = min(2*wait, pollMost) {
+	for wait := pollMin; !done(); wait = min(2*wait, pollMax) {
 		select {
 		case <-v.after(wait):
 		case <-over:

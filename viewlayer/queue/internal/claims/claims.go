@@ -158,10 +158,10 @@ func ParseDealt(value []byte) (seat uint64, s Span, at int64, err error) {
 		_, rest, _ = bytes.Cut(rest, field)
 		digits := rest[:max(bytes.IndexAny(rest, ",]}"), 0)]
 		if numbers[i], err = strconv.ParseInt(string(digits), 10, 64); err != nil || numbers[i] < 0 {
-			return 0, s, 0, fmt.Errorf("index record: a dealt claim has no number behind %q", field)
+			return 0, s, 0, fmt.Errorf("index record: a dealt claim has no number after %q", field)
 		}
 		if i == 1 && (numbers[i] == 0 || !bytes.HasPrefix(rest[len(digits):], []byte("]]"))) {
-			return 0, s, 0, errors.New("index record: a dealt claim must have one range, which is not empty")
+			return 0, s, 0, errors.New("index record: a dealt claim must have exactly one non-empty range")
 		}
 	}
 	return uint64(numbers[2]), Span{First: numbers[0], End: numbers[0] + numbers[1]}, numbers[3], nil
@@ -255,7 +255,7 @@ func Stamp(node string, epoch uint64) []byte {
 func appendJSON(b []byte, s string) []byte {
 	text, err := json.Marshal(s)
 	if err != nil {
-		panic("a string has no JSON form: " + err.Error())
+		panic("encoding a string as JSON: " + err.Error())
 	}
 	return append(b, text...)
 }

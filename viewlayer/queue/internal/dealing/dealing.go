@@ -26,7 +26,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
-// Node is the seats of one epoch of a node. C is the type of its consumers.
+// Node holds all seats of a node's current epoch. C is the consumer type.
 type Node[C any] struct {
 	mu     sync.Mutex
 	serial uint64
@@ -34,8 +34,9 @@ type Node[C any] struct {
 	read   int64 // index records below this offset were received
 }
 
-// Receive passes a receipt of this node's epoch to its table. It reports false if the seat has
-// left, so that nobody holds the claim. Records come in their order, and may be repeated.
+// Receive passes a claim that the log dispatched to this node to its seat's table. It returns false
+// if the seat was removed, in which case the claim has no holder. Records must arrive in offset
+// order, and duplicates are ignored.
 func (n *Node[C]) Receive(record int64, value []byte) (isExpected bool, err error) {
 	seat, span, at, err := claims.ParseDealt(value)
 	if err != nil {
@@ -56,14 +57,14 @@ func (n *Node[C]) Receive(record int64, value []byte) (isExpected bool, err erro
 	return true, nil
 }
 
-// Table is the seats that a node has at one desk. One goroutine at a time uses it.
+// Table holds a node's seats for one queue. It is not safe for concurrent use.
 type Table[C any] struct {
 	node    *Node[C]
 	store   *logstore.Store
 	shard   logstore.Shard
 	arrived func(record int64)
 	seats   []*Seat[C]
-	inbox   []Receipt[C] // the node's lock guards it
+	inbox   []Receipt[C] // guarded by node.mu
 }
 
 // NewTable returns a table without seats. arrived is called for each receipt before Fetch can
@@ -72,7 +73,7 @@ func (n *Node[C]) NewTable(store *logstore.Store, shard logstore.Shard, arrived 
 	return &Table[C]{node: n, store: store, shard: shard, arrived: arrived}
 }
 
-// Seat is one consumer's.
+// Seat is a consumer's registration for dispatch by the log.
 type Seat[C any] struct {
 	Consumer C
 
@@ -92,7 +93,8 @@ type Receipt[C any] struct {
 	claims.Span
 }
 
-// Add gives a consumer a seat, which the next Ask takes in the log. holder is its claims.Suffix.
+// Add creates a seat for a consumer. The next Ask registers it in the log. holder comes from
+// claims.Suffix.
 func (t *Table[C]) Add(c C, name string, q claims.Subject, holder []byte) *Seat[C] {
 	n := t.node
 	n.mu.Lock()
@@ -117,13 +119,14 @@ func (t *Table[C]) Seats() []*Seat[C] {
 	return slices.Clone(t.seats)
 }
 
-// Expects reports whether a claim may have been made, or may yet be made, that was not fetched.
+// Expects reports whether any seat has requested more messages than it has fetched.
 func (t *Table[C]) Expects() bool {
 	return t != nil && slices.ContainsFunc(t.seats, func(s *Seat[C]) bool { return s.got < s.limit })
 }
 
 // IsOverdue reports whether a claim that existed at the previous call is still not fetched. Another
-// node may have revoked it unread, and it then uses up its seat's credit until Withdrawn.
+// node may have revoked the claim before this node read it. Its credit then stays used up until
+// Withdrawn is called.
 func (t *Table[C]) IsOverdue() (is bool) {
 	for i := 0; t != nil && i < len(t.seats); i++ {
 		s := t.seats[i]
@@ -133,7 +136,7 @@ func (t *Table[C]) IsOverdue() (is bool) {
 	return is
 }
 
-// Fetch returns the receipts that have come, in their order.
+// Fetch returns and clears the received receipts, in offset order.
 func (t *Table[C]) Fetch() []Receipt[C] {
 	if t == nil {
 		return nil
@@ -148,7 +151,7 @@ func (t *Table[C]) Fetch() []Receipt[C] {
 	return rs
 }
 
-// Spare returns how much of a consumer's credit is left by the claims that are on their way.
+// Spare returns a consumer's credit minus the messages that are dispatched but not yet fetched.
 func (s *Seat[C]) Spare(credit int) int64 {
 	count, _, _ := s.table.store.LookAt(s.inLog)
 	return max(s.got+int64(credit)-count, 0)
@@ -160,9 +163,9 @@ func (s *Seat[C]) Stands() bool {
 	return stands
 }
 
-// Ask appends what takes the seat and requests its credit, as far as that is due. A request that
-// stands is raised once a third of it is used up, or if messages wait. The outcome of the previous
-// Ask must be known.
+// Ask appends the operations, if needed, that register the seat and request messages for its
+// credit. An active request is topped up once a third of it is used, or if messages are waiting.
+// The outcome of the previous Ask must be known.
 func (s *Seat[C]) Ask(ops []logstore.Op, credit int, messagesWait bool) []logstore.Op {
 	count, isTaken, stands := s.table.store.LookAt(s.inLog)
 	if !isTaken {

@@ -1,11 +1,13 @@
 package schedule
 
-// State is a node's part in the dealing of a queue. The node derives it from the log at each
-// dispatch, because any node's transaction can close the desk.
+// State says whether a node takes a queue's messages itself or lets the log dispatch (deal) them.
+// The node derives it from the log at each dispatch, because any node can stop the dealing by
+// closing the queue's desk.
 type State uint8
 
 const (
-	// Taking means that the node claims messages in its own transactions, and asks for none.
+	// Taking means that the node claims messages in its own transactions, and requests none from the
+	// log.
 	Taking State = iota
 	// Seating is Taking while the node registers its consumers' seats, so that a desk can open.
 	Seating
@@ -15,8 +17,8 @@ const (
 	Dealing
 )
 
-// AtClosedDesk returns the state at a desk that could be opened. A consumer without a seat would
-// get nothing from an open desk.
+// AtClosedDesk returns the node's state when dealing is allowed but not active. Dealing can only
+// start once all consumers have seats, because a consumer without one would get no messages.
 func AtClosedDesk(othersAreSeated, ownAreSeated bool) State {
 	switch {
 	case othersAreSeated:
@@ -30,26 +32,28 @@ func AtClosedDesk(othersAreSeated, ownAreSeated bool) State {
 // IsServed reports whether the log serves the node's consumers, so that the node must not take.
 func (s State) IsServed() bool { return s == Opening || s == Dealing }
 
-// passedOverMax is how many messages may wait despite standing requests before they are taken. The
-// log serves only about fifty requests in a transaction.
+// passedOverMax is the backlog above which a node takes messages although it has active requests.
+// The log serves only about fifty requests per transaction.
 const passedOverMax = 32
 
-// Dealer is what a node remembers between two dispatches.
+// Dealer holds a node's dealing state for one queue between dispatches.
 type Dealer struct {
 	wasOpen, hadReturned bool
-	hasYielded           bool  // to the turns, since the desk was last open
+	hasYielded           bool  // Yields has returned true since the desk was last open
 	askedAt              int64 // the cursor at the last request for waiting messages, plus one
 }
 
-// Observe notes the desk and the returned messages, and reports whether a cooldown begins.
+// Observe records whether the desk is open and whether requeued messages exist. It reports whether
+// either has just ended, which starts a cooldown.
 func (d *Dealer) Observe(isOpen, hasReturned bool) (coolsDown bool) {
 	coolsDown = d.wasOpen && !isOpen || d.hadReturned && !hasReturned
 	d.wasOpen, d.hadReturned, d.hasYielded = isOpen, hasReturned, d.hasYielded && !isOpen
 	return coolsDown
 }
 
-// Yields reports whether an Opening node cools down once more. The first node to ask would get all
-// of a burst. Turns share a burst out, and a steady flow outlasts the cooldown.
+// Yields reports whether an Opening node should wait for one more cooldown. With dealing, the first
+// node to ask would get a whole burst, whereas taking turns spreads it. Steady traffic outlasts the
+// cooldown, and is then dealt.
 func (d *Dealer) Yields(waiting int64, hasRivals bool) bool {
 	yields := waiting > 0 && hasRivals && !d.hasYielded
 	d.hasYielded = d.hasYielded || yields
@@ -61,7 +65,7 @@ type Backlog struct {
 	Waiting     int64
 	Credit      int64 // of the node's consumers, less the offers in flight
 	Cursor      int64
-	HasRequests bool // some of the node's requests stand
+	HasRequests bool // the node has active requests
 }
 
 // MustTake reports whether the node falls back to Taking, because requests would not clear the

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A worker with a prefetch of 1 waits for a claim after each job. Pace counts that wait against it,
-// so it seldom qualifies as fast. Jobs measures the work alone.
+// A worker with a prefetch of 1 waits for a claim after each job. Pace includes that wait, so the
+// worker seldom qualifies as fast. Jobs measures the work alone.
 //
 // A preclaim that outlasts PreclaimFor returns to the queue, and may then reach another worker
 // after later messages. So messages are preclaimed only while jobs are short and predictable.
@@ -19,15 +19,15 @@ const (
 	// probation is how many short jobs must follow a long one. It makes preclaims rare in queues with
 	// occasional long jobs.
 	probation = 512
-	// steadyBacklog is the backlog for each consumer from which steady workers preclaim. A shorter
-	// one goes to idle workers, and does not interrupt dealing.
+	// steadyBacklog is the minimum backlog per consumer for preclaiming by job length. A shorter one
+	// goes to idle workers, and does not interrupt dealing.
 	steadyBacklog = 2 * SmallTake
-	// SteadyTTL is the least TTL of messages that steady workers preclaim. If their node fails, the
+	// SteadyTTL is the minimum message TTL for preclaiming by job length. If their node fails, the
 	// messages wait for its expiry.
 	SteadyTTL = time.Minute
 )
 
-// Jobs has the lengths of a worker's latest jobs.
+// Jobs records the durations of a worker's most recent jobs.
 type Jobs struct {
 	lengths [TrustedFrom]time.Duration
 	n       int
@@ -39,7 +39,7 @@ func (j *Jobs) Note(length time.Duration) {
 	j.n++
 }
 
-// Reset makes the worker prove its steadiness again.
+// Reset discards the recorded jobs, so that Target returns 0 until there are enough new ones.
 func (j *Jobs) Reset() { j.n = 0 }
 
 // Target returns how many messages the worker's buffer should hold. Its takes stay within
@@ -57,7 +57,7 @@ func (j *Jobs) Target() int {
 	return int(min(longJob/max(longest, 1), SmallTake-1))
 }
 
-// Workload is what the jobs of all of a queue's workers on one node show.
+// Workload tracks whether any of a queue's workers on this node recently ran a long job.
 type Workload struct{ probation int }
 
 // Note records a job.

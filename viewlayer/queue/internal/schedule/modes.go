@@ -7,14 +7,14 @@ type Traits struct {
 	RequeuesAtTail bool
 	Priorities     bool // more than one message priority is in use
 	Partitioned    bool
-	ShortTTL       bool // a refused offer could use up its grace period on the way back
-	Special        bool // a topic that is no queue, a share, a direct topic, or __undelivered
+	ShortTTL       bool // requeuing a refused offer could outlast its arrival grace
+	Special        bool // a plain topic, a share, a direct topic, or __undelivered
 }
 
 // Modes are the mechanisms that a queue may use in addition to plain takes.
 type Modes struct{ Turns, Preclaims, Dealing bool }
 
-// Modes returns what the traits allow. The first row that matches decides.
+// Modes returns the mechanisms that a queue with these traits may use.
 func (t Traits) Modes() Modes {
 	switch {
 	case t.SingleActive:

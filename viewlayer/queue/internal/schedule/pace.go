@@ -11,11 +11,11 @@ const (
 	// PreclaimMax and PreclaimBytes bound the buffered messages of a consumer, and one take.
 	PreclaimMax   = 4 * TakeMax
 	PreclaimBytes = 4 << 20
-	// TrustedFrom is how many messages a consumer must acknowledge while it is fast. Filling a large
-	// prefetch is fast too, and says nothing about the consumer.
+	// TrustedFrom is how many messages a consumer must acknowledge at a high rate before it gets
+	// preclaims. Filling a large prefetch is fast too, and says nothing about the consumer.
 	TrustedFrom = 16
-	// horizon is the time for which a fast consumer's messages are preclaimed. It is longer where
-	// round trips are slow.
+	// horizon is how far ahead messages are preclaimed for a fast consumer. Pace extends it if round
+	// trips are slow.
 	horizon = 50 * time.Millisecond
 	// fastFrom is how many messages a consumer must get within the horizon to count as fast.
 	fastFrom = 2
@@ -23,11 +23,11 @@ const (
 
 // Pace estimates how many messages a consumer uses up within the horizon.
 type Pace struct {
-	recent   float64 // deliveries, each of which counts less as it ages
+	recent   float64 // exponentially decaying count of deliveries
 	recentAt time.Time
 	granted  time.Time     // when the current take was granted
-	trip     time.Duration // of the last take
-	size     int           // of a message of the last take
+	trip     time.Duration // round-trip time of the last take
+	size     int           // mean message size of the last take
 	acked    int64         // messages, since the consumer was last slow
 	cooldown time.Time     // nothing is preclaimed before this time
 }
@@ -51,13 +51,13 @@ func (p *Pace) NoteTake(now time.Time, size int, acks int64) {
 // NoteDelivered records that the consumer has received n messages.
 func (p *Pace) NoteDelivered(now time.Time, n int) { p.recent, p.recentAt = p.at(now)+float64(n), now }
 
-// Distrust makes the consumer prove its speed again.
+// Distrust stops preclaims until the consumer has acknowledged another TrustedFrom messages.
 func (p *Pace) Distrust() { p.acked = 0 }
 
 // CoolDown stops new preclaims until a time.
 func (p *Pace) CoolDown(until time.Time) { p.cooldown = until }
 
-// Limit returns up to how many messages a buffer of this size may be filled.
+// Limit returns the maximum message count for a preclaim buffer that now holds the given bytes.
 func (p *Pace) Limit(now time.Time, bytes int) int {
 	if now.Before(p.cooldown) || bytes >= PreclaimBytes {
 		return 0
@@ -66,7 +66,7 @@ func (p *Pace) Limit(now time.Time, bytes int) int {
 }
 
 // Shortfall returns how many messages to preclaim, given the count and size of the buffered ones.
-// That is none until half of those are delivered, so that claims are few.
+// It returns 0 until the buffer is half empty, to keep the number of claims low.
 func (p *Pace) Shortfall(now time.Time, count, bytes int) int {
 	if p.acked < TrustedFrom {
 		return 0

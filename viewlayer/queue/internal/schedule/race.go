@@ -3,12 +3,14 @@ package schedule
 import "time"
 
 const (
-	// SmallTake is the most messages for each consumer in a take whose cost is its round trip.
+	// SmallTake is the number of messages per consumer up to which a take's cost is mostly its round
+	// trip.
 	SmallTake = 4
-	// A winner pauses for this part of its round trip, and a node that has lost once for a third of
-	// that. Both are still in time for the same round of the replicated log.
+	// The winner pauses for 1/winnersPause of its round trip, and a node that lost once for a third of
+	// that. Both pauses are short enough to make the same round of the replicated log.
 	winnersPause = 8
-	// A timer is late by more than racePauseMin. racePauseMax covers a trip that has met an election.
+	// Pauses below racePauseMin are skipped, because timers are not that precise. racePauseMax caps
+	// the pause after a slow round trip, such as during an election.
 	racePauseMin = 250 * time.Microsecond
 	racePauseMax = 50 * time.Millisecond
 )

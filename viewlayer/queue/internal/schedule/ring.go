@@ -15,14 +15,14 @@ type Member struct {
 	Name      string
 	Key       string // of its first consumer, whose entry stores IsOut
 	Consumers int
-	IsOut     bool // it had no credit at its turn, and now takes whenever it can
+	IsOut     bool // it left the rotation for lack of credit, and takes whenever it can
 }
 
 // Ring has the nodes that take turns. Without turns, the fastest node would take all that its
 // consumers have credit for.
 type Ring struct {
-	Members []Member // those that are not out, ordered by name
-	Self    Member   // this node, out or not
+	Members []Member // the nodes in the rotation, sorted by name
+	Self    Member   // this node, even if it left the rotation
 	All     int64    // the consumers of all nodes
 
 	consumers int64 // of Members
@@ -40,12 +40,12 @@ func (r *Ring) Add(m Member, isSelf bool) {
 	}
 }
 
-// Step is what a node does about the turns when messages are ready.
+// Step is a node's next action in the rotation when messages are ready.
 type Step uint8
 
 const (
 	TakeAlone     Step = iota // no other node has consumers
-	TakeRacing                // there are rivals, but no turns
+	TakeRacing                // other nodes compete, without turns
 	BeginRound                // take, after dividing the backlog among the consumers
 	ContinueRound             // take, with the round's quota
 	AwaitTurn                 // another member takes next
@@ -76,7 +76,7 @@ func (r *Ring) Next(last Turn) (Step, Member) {
 // IsPlenty reports whether a backlog has a full take for every consumer, and so needs no turns.
 func (r *Ring) IsPlenty(waiting int64) bool { return waiting >= TakeMax*r.consumers }
 
-// Begin returns this node's turn for BeginRound.
+// Begin starts a round: it divides the backlog among the consumers, and returns this node's turn.
 func (r *Ring) Begin(waiting int64) Turn {
 	return Turn{r.Self.Name, int(min(max(waiting/r.consumers, 1), TakeMax)), r.Self.Consumers}
 }

@@ -8,11 +8,11 @@ import (
 )
 
 // A consumer gets messages only while all consumers of a higher priority are without credit. A node
-// knows the credit of its own consumers. For the other nodes it marks a consumer as blocked when
-// messages wait and the consumer has no credit, and removes the mark when the consumer has credit
-// and nothing to take. So the mark changes with the load, not with each message.
+// knows the credit of its own consumers. To inform the other nodes, it marks a consumer as blocked
+// when messages wait and the consumer has no credit, and removes the mark when the consumer has
+// credit and nothing to take. So the mark changes with the load, not with each message.
 
-// withConsumer returns a copy of consumers with c behind all those of its priority or a higher one.
+// withConsumer returns a copy of consumers with c inserted after all of equal or higher priority.
 func withConsumer(consumers []*Consumer, c *Consumer) []*Consumer {
 	return slices.Insert(slices.Clip(consumers), countAtLeast(consumers, c.priority), c)
 }
@@ -24,7 +24,7 @@ func countAtLeast(consumers []*Consumer, priority int64) int {
 
 // rivals are the priorities of a queue's consumers on other nodes.
 type rivals struct {
-	ready  int64 // the highest of those that are not blocked
+	ready  int64 // highest priority among the unblocked consumers
 	lowest int64
 }
 
@@ -49,10 +49,10 @@ func (q *Queue) rivals() rivals {
 }
 
 // grantHighest grants the next take to the consumers of the highest priority that has credit. It
-// grants nothing if a consumer on another node comes first. The taking lock is held.
+// grants nothing if a consumer on another node comes first. The caller holds the taking lock.
 func (q *Queue) grantHighest(consumers []*Consumer) error {
 	t, others := &q.taker, q.rivals()
-	t.ends = q.appendEnds(t.ends[:0]) // before the credit is read: a later message may find some
+	t.ends = q.appendEnds(t.ends[:0]) // read before the credit, which may grow before a later message arrives
 	for len(consumers) > 0 {
 		priority := consumers[0].priority
 		if priority < others.ready {
@@ -79,13 +79,14 @@ func (q *Queue) grantHighest(consumers []*Consumer) error {
 	return q.trim(context.Background())
 }
 
-// fewConsumers is how many consumers of one priority every take asks for credit, so that it also
-// finds credit whose Wake is still on its way. Of more, it asks only those that are not spent.
+// fewConsumers is the number of equal-priority consumers up to which a take polls all of them for
+// credit, and so finds credit before their Wake call. With more consumers, it skips those marked
+// spent.
 const fewConsumers = 16
 
 // grantInTurn grants the next take to all the consumers that have credit.
 func (q *Queue) grantInTurn(consumers []*Consumer) {
-	fastRoom, steadyRoom := -1, -1 // until a consumer wants to preclaim
+	fastRoom, steadyRoom := -1, -1 // computed on first use
 	preclaimRoom := func(byJobs bool) int {
 		room := &fastRoom
 		if byJobs {
@@ -126,7 +127,7 @@ func (q *Queue) markBlocked(consumers []*Consumer) error {
 	return nil
 }
 
-// unblock removes the mark of the blocked consumers that have credit again.
+// unblock marks blocked consumers as waiting once they have credit again.
 func (q *Queue) unblock() error {
 	left := false
 	for _, c := range q.localConsumers() {

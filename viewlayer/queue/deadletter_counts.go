@@ -10,7 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// fate is what became of a message that died.
+// fate is the outcome of dead-lettering a message.
 type fate uint8
 
 const (
@@ -35,11 +35,11 @@ var fateTexts = [fates]string{
 	fateUnroutable: "dropped: the dead-letter exchange does not exist or routes them to no queue",
 	fateCycle:      "dropped: they would close a dead-letter cycle without a rejection",
 	fateTooLarge:   "dropped: their dead letters are too large to store",
-	fateTargetFull: "dropped: the queue that they are meant for is full",
+	fateTargetFull: "dropped: their target queue is full",
 	fateRefused:    "refused: the queue is full",
 	fateKept:       "kept in __undelivered",
 	fateNotKept:    "dropped: the queue has no dead-letter exchange, and they cannot be kept",
-	fateDiscarded:  "dropped: they have no place, and the queue has undelivered=drop",
+	fateDiscarded:  "dropped: they cannot be delivered, and the queue has undelivered=drop",
 }
 
 var fateOutcomes = [fates]topic.EndOutcome{
@@ -63,16 +63,16 @@ var deathReasons = [message.Reasons]topic.Reason{
 	message.DeliveryLimit: topic.EndDeliveryLimit,
 }
 
-// localState is what a node keeps about a queue even while the Queue is not in memory. Only a queue
+// localState is per-queue state that a node keeps even after it unloads the Queue. Only a queue
 // that has a length limit, or in which messages have died, has one.
 type localState struct {
 	t     *topic.Topic
 	limit atomic.Pointer[versionedLimit] // see View.limitOf
 	gauge gauge
-	// admitting is held from measuring the queue until the admitted messages are ordered. It is
+	// admitting is held from measuring the queue until the admitted messages are committed. It is
 	// taken before Queue.taking and Holder.acting.
 	admitting commitLock
-	trimsDue  atomic.Int64 // calls of trimSoon that no finished trim has covered
+	trimsDue  atomic.Int64 // pending calls of trimSoon
 
 	endlessReported                   atomic.Bool // see reportEndless
 	groupsReported                    atomic.Bool // see NoteGroup
@@ -93,14 +93,14 @@ type tally struct {
 }
 
 const (
-	// deathLogPause is the least number of milliseconds between two log lines of one tally.
+	// deathLogPause is the minimum time in ms between two log lines of one tally.
 	deathLogPause = 60_000
 	// statesChecked is how many states one sweep checks for a deleted queue.
 	statesChecked = 1024
 )
 
-// localStates holds the localState of each queue that has one. No lock is taken under mu but the
-// catalog's and the store's.
+// localStates holds the localState of each queue that has one. Only the catalog's and the store's
+// locks may be acquired while mu is held.
 type localStates struct {
 	v  *View
 	mu sync.Mutex
@@ -149,7 +149,8 @@ func (v *View) exists(t *topic.Topic) bool {
 	return err == nil && !v.shares.isDeleted(t)
 }
 
-// prune forgets deleted queues. The map's random order gives each state its turn.
+// prune removes the states of deleted queues. It checks a limited number per call, and relies on
+// random map order to reach all of them eventually.
 func (s *localStates) prune() {
 	s.v.counter.Prune(s.v.store)
 	s.mu.Lock()
@@ -168,12 +169,12 @@ func (s *localStates) prune() {
 func (q *Queue) countDeaths(reason message.Reason, f fate, n int64) {
 	v, t, why := q.v, q.Topic(), deathReasons[reason]
 	if why == topic.EndMaxLength && t.Overflow == topic.RejectPublish {
-		why = topic.EndFull // such a queue pushes nothing out, so it never had the message
+		why = topic.EndFull // a reject-publish queue never stored the message
 	}
 	q.end(why, fateOutcomes[f], n)
 	v.counts.died[reason].Add(n)
 	total, due := v.states.of(t).count(reason, f, n, v.now().UnixMilli())
-	// A queue without a dead-letter exchange is meant to drop, but a delivery limit may be a default.
+	// Configured drops are not logged. Drops at the delivery limit are, as it may be a default.
 	if due && (f != fateNoExchange && f != fateDiscarded || reason == message.DeliveryLimit) {
 		logf := v.log.Warnf
 		if f == fateSent {
@@ -204,7 +205,7 @@ type DeathCount struct {
 	Namespace, Queue string
 	Reason           message.Reason
 	DeadLettered     int64 // stored in at least one target, or parked
-	Dropped          int64 // not those that are kept in __undelivered
+	Dropped          int64 // excludes messages kept in __undelivered
 }
 
 // DeathCounts returns the counts of all existing queues in which messages have died.

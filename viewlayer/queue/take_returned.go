@@ -11,18 +11,18 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
-// takeReturned takes from what has come back.
+// takeReturned dispatches requeued messages.
 func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, error) {
 	p, t := &q.parts[part], &q.taker
 	set := p.returned
 	if !q.narrow(&d, part) {
 		return 0, nil
 	}
-	if !q.v.clustered { // in a cluster, a dealt message that was refused is still on its way
+	if !q.v.clustered { // in a cluster, a refused offer keeps its arrival grace
 		d.grace = graceNone
 	}
 	for reach := max(d.want, 1); ; {
-		if err := q.weigh(&d, part, false); err != nil {
+		if err := q.measureForTrim(&d, part, false); err != nil {
 			return 0, err
 		}
 		q.mu.Lock()
@@ -48,12 +48,12 @@ func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, erro
 				return 0, nil
 			}
 		}
-		cut, err := q.readBack(p.shard, spans)
+		cut, err := q.readSpans(p.shard, spans)
 		if err != nil {
 			putBack(from)
 			return 0, q.goneOr(err)
 		}
-		items, live, err := q.sift(ctx, part, t.back.items, d)
+		items, live, err := q.markDead(ctx, part, t.back.items, d)
 		if err != nil {
 			putBack(from)
 			return 0, q.goneOr(err)
@@ -61,7 +61,7 @@ func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, erro
 		if len(items) < len(t.back.items) {
 			cut, t.back.items = t.back.items[len(items)].offset, items
 		}
-		// Records of which nothing could be read at once wait for the next take.
+		// Records that start beyond this read wait for the next take.
 		used := from[:0:0]
 		for _, r := range from {
 			if r.spans[0].First < cut {
@@ -79,7 +79,7 @@ func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, erro
 		if errors.As(err, &conflict) {
 			q.v.counts.conflicts.Add(1)
 			if i := conflict.Condition; i < len(used) {
-				used = without(used, i) // somebody else took this one
+				used = without(used, i) // another node took this record
 			}
 			putBack(used)
 			if q.isRacing(live) {
@@ -93,9 +93,9 @@ func (q *Queue) takeReturned(ctx context.Context, part int, d demand) (int, erro
 		}
 		putBack(rest)
 		if live > 0 {
-			return q.hand(part, items), nil
+			return q.deliverTake(part, items), nil
 		}
-		reach = takeMax // all that was picked had expired or been deleted, and more may follow
+		reach = takeMax // all picked messages were expired or deleted, so pick more
 	}
 }
 
@@ -107,20 +107,20 @@ func leadingRedeliveries(spans []claims.Span) []claims.Span {
 	return spans
 }
 
-// readBack reads the messages of the spans, as far as one piece of the log has them, into
-// taker.back. cut is the offset up to which that is all of them: what is not there has been
-// deleted. It reads nothing behind the spans, and nothing at all if they lie in the last batch.
-func (q *Queue) readBack(sh logstore.Shard, spans []claims.Span) (cut int64, err error) {
+// readSpans reads the spans' messages into taker.back, with at most one read from the log. The
+// result is complete below cut: any message missing there was deleted. It never reads past the
+// spans, and reuses the last batch if that contains them.
+func (q *Queue) readSpans(sh logstore.Shard, spans []claims.Span) (cut int64, err error) {
 	b := &q.taker.back
 	clear(b.items)
 	b.items = b.items[:0]
-	end := int64(0) // not that of the last one, for what another node took meanwhile may overlap
+	end := int64(0) // use the maximum, because stale spans taken by another node may overlap
 	for _, sp := range spans {
 		end = max(end, sp.End)
 	}
 	r := &b.reader
 	if r.Revisit(sh, logstore.Range{From: spans[0].First, To: end}) {
-		q.collectBack(spans, end)
+		q.collectSpans(spans, end)
 		b.items = slices.DeleteFunc(b.items, func(it item) bool {
 			has, err := partition.Has(q.v.store, sh, it.offset)
 			return !has && err == nil // after an error the take's condition decides
@@ -135,7 +135,7 @@ func (q *Queue) readBack(sh logstore.Shard, spans []claims.Span) (cut int64, err
 			return end, nil
 		}
 		for r.Resume() < end && r.NextBatch(len(b.items) == 0) {
-			spans = q.collectBack(spans, end)
+			spans = q.collectSpans(spans, end)
 		}
 	}
 	if err := r.Err(); err != nil {
@@ -144,9 +144,9 @@ func (q *Queue) readBack(sh logstore.Shard, spans []claims.Span) (cut int64, err
 	return min(r.Resume(), end), nil
 }
 
-// collectBack adds the messages of the spans that the current batch has to taker.back, and returns
-// the spans that later batches may have. It leaves the batch at end, where the next take may go on.
-func (q *Queue) collectBack(spans []claims.Span, end int64) []claims.Span {
+// collectSpans appends the current batch's messages within spans to taker.back, and returns the
+// remaining spans. It stops the reader at end, so that the next take can continue there.
+func (q *Queue) collectSpans(spans []claims.Span, end int64) []claims.Span {
 	b := &q.taker.back
 	for r, o := &b.reader, int64(-1); o+1 < end && r.Next(); {
 		o = r.Offset()
@@ -161,8 +161,8 @@ func (q *Queue) collectBack(spans []claims.Span, end int64) []claims.Span {
 	return spans
 }
 
-// commitReturned puts a take of taker.back.items into the order: used are the records that they are
-// of, up to offset cut. It returns what stays of the records.
+// commitReturned commits a take of taker.back.items, which come from the records in used, below the
+// offset cut. It returns new records for the remaining messages.
 func (q *Queue) commitReturned(ctx context.Context, part int, used []*returnedRecord, cut int64) (rest []*returnedRecord, err error) {
 	t := &q.taker
 	txn := logstore.Txn{Wait: logstore.Relaxed}

@@ -10,13 +10,13 @@ import (
 
 const argConsumerPriority = "x-priority"
 
-// terms are what a consumer's arguments say.
+// terms holds a consumer's parsed arguments.
 type terms struct {
 	priority int64
-	timeout  time.Duration // how long the consumer may hold a message; 0: for ever; negative: as the queue says
+	timeout  time.Duration // consumer timeout; 0: none; negative: the queue's
 }
 
-// parseTerms checks the arguments of a subscription and says what they mean.
+// parseTerms validates and parses a consumer's arguments.
 func (q *Queue) parseTerms(args message.Table) (terms, error) {
 	a, t := arguments{queue: q.t.Name, table: args}, terms{timeout: -1}
 	t.priority, _ = a.number(argConsumerPriority, math.MinInt64, math.MaxInt64)
@@ -27,7 +27,7 @@ func (q *Queue) parseTerms(args message.Table) (terms, error) {
 		t.timeout = millis(ms)
 	}
 	if _, ok := args.Get(argStreamOffset); ok {
-		a.refuse(argStreamOffset, "the queue is no stream, and its ack.policy is not retain")
+		a.refuse(argStreamOffset, "it requires a stream, or a queue with ack.policy=retain")
 	}
 	return t, a.err
 }

@@ -25,20 +25,20 @@ type deadLetterWriter struct {
 	fills    map[topic.ID]*fill // of the targets that refuse messages when they are full
 	refusals refusals
 
-	annotations  message.Table  // for each letter
-	requeuedWith *message.Table // the earlier annotations of the message that dies now, or nil
+	annotations  message.Table  // added to every dead letter
+	requeuedWith *message.Table // annotations from earlier requeues of the current message, or nil
 
 	// undelivered.go uses the following fields.
 	converter      message.Converter
 	marker         message.UndeliveredWriter
 	marked         message.Published
-	lastOrigin     topic.ID // and its id as text, which most messages of a writer share
+	lastOrigin     topic.ID // the ID cached in lastOriginText
 	lastOriginText string
 	undelivered    map[string]*topic.Topic // by vhost; see undeliveredIn
-	origins        map[topic.ID]string     // of the messages that are kept, with their vhosts
+	origins        map[topic.ID]string     // the source queues of kept messages, with their vhosts
 }
 
-// deadLetters is a view's part for dead letters.
+// deadLetters holds a View's state for dead-lettering.
 type deadLetters struct {
 	v       *View
 	writers sync.Pool // of *deadLetterWriter
@@ -61,13 +61,12 @@ func (p *deadLetterWriter) close() {
 	clear(p.origins)
 	p.refusals, p.annotations = refusals{}, message.Table{}
 	p.finder.memory, p.finder.patient = nil, false
-	if p.finder.size()+p.letters.Cap() <= 2*copyKept {
+	if p.finder.size()+p.letters.Cap() <= 2*reusedBufferMax {
 		p.v.letters.writers.Put(p)
 	}
 }
 
-// sendDead adds the dead letter of a message, and returns what becomes of the message. parks is as
-// for send.
+// sendDead builds and routes a message's dead letter, and returns its fate. See send for parks.
 func (p *deadLetterWriter) sendDead(ctx context.Context, letters *deadLettering, q *Queue, part int, it *item, reason message.Reason, parks bool) (fate, error) {
 	if !p.write(letters, q, part, it, reason) {
 		return fateTooLarge, nil
@@ -84,12 +83,12 @@ func (p *deadLetterWriter) write(letters *deadLettering, q *Queue, part int, it 
 	if (!p.annotations.IsEmpty() || p.requeuedWith != nil) && p.writer.Write(it.rec, it.ts, &death, &p.letter) == nil {
 		return true
 	}
-	death.Annotations, death.Origin.Annotations = message.Table{}, nil // a letter without them is better than none
+	death.Annotations, death.Origin.Annotations = message.Table{}, nil // retry without annotations rather than lose the letter
 	return p.writer.Write(it.rec, it.ts, &death, &p.letter) == nil
 }
 
-// send routes p.letter and adds it for its targets. parks says that the caller keeps the letter
-// until all targets take it, so that it is added for all or for none.
+// send routes p.letter and adds it for its targets. With parks, the letter is added for all targets
+// or none, and the caller parks it in the second case.
 func (p *deadLetterWriter) send(ctx context.Context, from *Queue, parks bool) (fate, error) {
 	if err := p.catchUp(ctx); err != nil {
 		return 0, err
@@ -102,8 +101,8 @@ func (p *deadLetterWriter) send(ctx context.Context, from *Queue, parks bool) (f
 	return f, err
 }
 
-// catchUp precedes routing, because another node may have just answered that a binding or a queue
-// exists.
+// catchUp must be called before routing, so that this node sees the bindings and queues that other
+// nodes have just confirmed.
 func (p *deadLetterWriter) catchUp(ctx context.Context) (err error) {
 	if !p.caughtUp {
 		err = p.v.router.CatchUp(ctx)
@@ -112,7 +111,7 @@ func (p *deadLetterWriter) catchUp(ctx context.Context) (err error) {
 	return err
 }
 
-// deliver is send for the first letter of a message, and for those that full targets make of it.
+// deliver implements send. passOn calls it again for each full target that forwards the letter.
 func (p *deadLetterWriter) deliver(ctx context.Context, from *Queue, parks bool) (f fate, err error) {
 	cyclic, err := p.v.router.RouteDeadLetter(from.t.Namespace, &p.letter, &p.route)
 	targets := slices.DeleteFunc(p.route.Queues, p.isDeleted)
@@ -134,14 +133,15 @@ func (p *deadLetterWriter) deliver(ctx context.Context, from *Queue, parks bool)
 			return f, err
 		}
 	}
-	return p.missTargets(ctx, from, full, len(open) > 0)
+	return p.handleFullTargets(ctx, from, full, len(open) > 0)
 }
 
 // isDeleted reports whether a target is gone. Its bindings outlive it for a moment.
 func (p *deadLetterWriter) isDeleted(t *topic.Topic) bool { return !t.Internal && !p.v.exists(t) }
 
-// withRoom returns the targets that take p.letter, in the memory of targets, and the others. It
-// takes none of their locks, because queues may dead-letter to each other.
+// withRoom splits targets into the queues that have room for p.letter and the full ones. open
+// reuses the targets slice. It does not lock the queues, because queues that dead-letter to each
+// other would deadlock.
 func (p *deadLetterWriter) withRoom(ctx context.Context, targets []*topic.Topic) (open, full []*topic.Topic, err error) {
 	var replaced []*topic.Topic // a cutover omits their copies, which therefore need no room
 	for _, t := range targets {
