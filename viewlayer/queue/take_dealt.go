@@ -78,8 +78,13 @@ func (q *Queue) wouldOvertake(r dealing.Receipt[*Consumer], returned *returnedRe
 	}
 	// If the requeue follows the claim in the log, this delivery was already in flight.
 	isLaterRequeue := returned.rec > r.Record && returned.spans[0].Acquired > 0
-	return !isLaterRequeue || !q.hasConsumersElsewhere()
+	return !isLaterRequeue || q.dealtClaimsYield()
 }
+
+// dealtClaimsYield reports whether undelivered dealt claims are requeued so that a later requeue
+// goes first. That cannot restore the order if other nodes have consumers, because those may
+// already have later messages.
+func (q *Queue) dealtClaimsYield() bool { return !q.hasConsumersElsewhere() }
 
 func (q *Queue) hasConsumersElsewhere() bool { return len(q.otherConsumingNodes()) > 0 }
 

@@ -296,8 +296,8 @@ func (p *preclaimer) revoke() {
 	}
 }
 
-// yieldToRequeue is revoke after the consumer has requeued a message. As in wouldOvertake, dealt
-// claims stay if other nodes have consumers, because those may already have later messages.
+// yieldToRequeue revokes the buffered messages after the consumer has requeued one, so that they
+// do not overtake it. If all of them were dealt, dealtClaimsYield decides.
 func (p *preclaimer) yieldToRequeue() {
 	if p == nil {
 		return
@@ -309,7 +309,7 @@ func (p *preclaimer) yieldToRequeue() {
 	}
 	isTaken := func(t *preclaimed) bool { return !t.isDealt }
 	hasPreclaims := p.extra > 0 && !p.isExtraDealt || slices.ContainsFunc(p.takes, isTaken)
-	if hasPreclaims || !p.c.q.hasConsumersElsewhere() {
+	if hasPreclaims || p.c.q.dealtClaimsYield() {
 		p.halt()
 	}
 }
