@@ -28,7 +28,6 @@ var featurePages = []string{
 	"mapping",
 	"memory",
 	"monitoring",
-	"moving",
 	"mqtt",
 	"mqtt-access",
 	"operating",
@@ -43,6 +42,7 @@ var featurePages = []string{
 	"tls",
 	"topics",
 	"transactions",
+	"tutorial",
 }
 
 func TestFeaturePagesHaveAnExample(t *testing.T) {

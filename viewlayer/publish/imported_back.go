@@ -15,7 +15,7 @@ import (
 )
 
 // Records written to a topic after its import can be copied back to the source Kafka cluster, to
-// allow a rollback (docs/design/kafka-way-back.md). Each partition's progress is stored next to its
+// allow a rollback (docs/design/kafka-rollback.md). Each partition's progress is stored next to its
 // import key, as the fields of BackPosition encoded as uvarints.
 
 // BackPosition is the progress of copying a partition back to Kafka. All committed records from
