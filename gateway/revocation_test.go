@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"log/slog"
 	"math/big"
 	"os"
 	"slices"
@@ -15,6 +16,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/gateway/internal/certs"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -73,4 +75,36 @@ func TestARevokedClientIsDisconnectedAndRejected(t *testing.T) {
 	seed.Await(t, "the reason in the log", func() bool {
 		return b.logs.FilterMessageSnippet("handshake failed").FilterMessageSnippet("is revoked").Len() > 0
 	})
+}
+
+func TestCertificatesAndRevocationsReloadIndependently(t *testing.T) {
+	t.Parallel()
+	i, next, now := newIssuer(t), newIssuer(t), time.Now()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	file := func(name string) certs.File { return certs.File{Setting: name, Path: i.path(name)} }
+	files := certs.Files{Cert: file("server.pem"), Key: file("server.key"), Authorities: file("ca.pem"), Revocations: file("crl")}
+	must(os.WriteFile(i.path("crl"), i.revoke(now.Add(-time.Hour)), 0o600))
+	s, err := certs.Open(files, slog.New(slog.DiscardHandler), now)
+	must(err)
+	refresh := func() error {
+		s.Refresh(now)
+		s.Refresh(now) // only a lasting failure is reported
+		return s.CheckRevocations(now)
+	}
+
+	trusted, list := next.trusting().RootCAs, next.revoke(inAMonth())
+	must(os.Rename(next.path("ca.pem"), i.path("ca.pem")))
+	if refresh() == nil || !s.Current().Authorities.Equal(trusted) {
+		t.Error("the list of a removed CA must be reported, and must not keep that CA trusted")
+	}
+	must(os.Remove(i.path("server.key")))
+	must(os.WriteFile(i.path("crl"), list, 0o600))
+	if err := refresh(); err != nil {
+		t.Errorf("a missing key blocks a new list: %v", err)
+	}
 }

@@ -1,9 +1,11 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -18,8 +20,10 @@ type Set struct {
 	Authorities *x509.CertPool       // nil without that file
 	Expiries    map[string]time.Time // by the setting that names the file
 
-	revoked *revocations // nil without that file
-	digest  [4][sha256.Size]byte
+	revoked       *revocations // nil without that file
+	authorityText []byte
+	digest        [3][sha256.Size]byte // of the certificate, the key and the authorities
+	revokedDigest [2][sha256.Size]byte // of the lists, and of the authorities that verified them
 }
 
 // Source holds the latest valid content of Files.
@@ -27,7 +31,7 @@ type Source struct {
 	files    Files
 	log      *slog.Logger
 	current  atomic.Pointer[Set]
-	unusable atomic.Pointer[error] // why the files are not in use; nil if they are
+	unusable atomic.Pointer[error] // why the revocation file is not in use; nil if it is
 
 	// These belong to the goroutine that calls Refresh.
 	failure  string    // of the previous Refresh
@@ -44,8 +48,8 @@ const (
 // Open reads the files, and fails if they cannot be used now.
 func Open(files Files, log *slog.Logger, now time.Time) (*Source, error) {
 	s := &Source{files: files, log: log}
-	if _, err := s.load(now); err != nil {
-		return nil, err
+	if _, ofCertificates, ofLists := s.load(now); ofCertificates != nil || ofLists != nil {
+		return nil, errors.Join(ofCertificates, ofLists)
 	}
 	return s, nil
 }
@@ -56,17 +60,21 @@ func (s *Source) Current() *Set { return s.current.Load() }
 // Refresh takes the files' content if it has changed and is valid, and warns of an expiry. One
 // goroutine at a time may call it.
 func (s *Source) Refresh(now time.Time) {
-	changed, err := s.load(now)
-	switch {
+	changed, ofCertificates, ofLists := s.load(now)
+	if ofLists == nil {
+		s.unusable.Store(nil)
+	}
+	switch err := errors.Join(ofCertificates, ofLists); {
 	case err == nil:
 		s.failure = ""
-		s.unusable.Store(nil)
 	case err.Error() != s.failure:
 		// Certificate and key are seldom replaced at the same instant, so a failure must last.
 		s.failure, s.reported = err.Error(), false
 	case !s.reported:
 		s.reported = true
-		s.unusable.Store(&err)
+		if ofLists != nil {
+			s.unusable.Store(&ofLists)
+		}
 		s.log.Error("the TLS files cannot be used, so their previous content stays in use", "error", err)
 	}
 	set := s.Current()
@@ -86,32 +94,54 @@ func (s *Source) Refresh(now time.Time) {
 	}
 }
 
-// load compares content and not modification times, which copies and swapped links may keep.
-func (s *Source) load(now time.Time) (changed bool, err error) {
-	f, set := s.files, &Set{Expiries: map[string]time.Time{}}
-	var texts [4][]byte
-	for i, file := range []File{f.Cert, f.Key, f.Authorities, f.Revocations} {
+// load reads the certificates and the revocation lists independently, so that a bad list cannot
+// keep a removed CA trusted, and a bad key cannot delay a revocation.
+func (s *Source) load(now time.Time) (changed bool, ofCertificates, ofLists error) {
+	old := cmp.Or(s.Current(), &Set{})
+	set, ofCertificates := s.files.loadCertificates(old, now)
+	if set.Certificate != nil && s.files.Revocations.Path != "" {
+		set, ofLists = s.files.loadRevocations(set)
+	}
+	s.current.Store(set)
+	return set != old, ofCertificates, ofLists
+}
+
+// loadCertificates returns old unless the files are changed and valid. It compares content and not
+// modification times, which copies and swapped links may keep.
+func (f Files) loadCertificates(old *Set, now time.Time) (_ *Set, err error) {
+	set := *old
+	var texts [3][]byte
+	for i, file := range []File{f.Cert, f.Key, f.Authorities} {
 		if texts[i], err = file.read(); err != nil {
-			return false, err
+			return old, err
 		}
 		set.digest[i] = sha256.Sum256(texts[i])
 	}
-	if old := s.Current(); old != nil && old.digest == set.digest {
-		return false, nil
+	if set.digest == old.digest {
+		return old, nil
 	}
+	set.Expiries, set.authorityText = map[string]time.Time{}, texts[2]
 	if set.Certificate, set.Expiries[f.Cert.Setting], err = parsePair(f.Cert, f.Key, texts[0], texts[1], now); err != nil {
-		return false, err
+		return old, err
 	}
 	if ca := f.Authorities; ca.Path != "" {
 		if set.Authorities, set.Expiries[ca.Setting], err = parseAuthorities(ca, texts[2], now); err != nil {
-			return false, err
+			return old, err
 		}
 	}
-	if f.Revocations.Path != "" {
-		if set.revoked, err = parseRevocations(f, texts[3], texts[2]); err != nil {
-			return false, err
-		}
+	return &set, nil
+}
+
+// loadRevocations is loadCertificates for the revocation lists.
+func (f Files) loadRevocations(old *Set) (*Set, error) {
+	text, err := f.Revocations.read()
+	set := *old
+	set.revokedDigest = [2][sha256.Size]byte{sha256.Sum256(text), old.digest[2]}
+	if err != nil || set.revokedDigest == old.revokedDigest {
+		return old, err
 	}
-	s.current.Store(set)
-	return true, nil
+	if set.revoked, err = parseRevocations(f, text, old.authorityText); err != nil {
+		return old, err
+	}
+	return &set, nil
 }
