@@ -140,7 +140,7 @@ func readStart(value map[string]any, text string) error {
 func listLinks(fs *flag.FlagSet) apiAction {
 	vhost := fs.String("vhost", "", "list only this `VHOST`")
 	path := func(*apiRequest) string { return strings.TrimSuffix(apiPath("polylog", "links", *vhost), "/") }
-	return listing(fs, path, []any{"VHOST", "LINK", "KIND", "FROM", "TO", "STATE", "BACKLOG", "RATE", "MOVED", "CREATOR", "REASON"}, func(s links.Status) []any {
+	return listing(fs, path, []any{"VHOST", "LINK", "KIND", "FROM", "TO", "STATE", "BACKLOG", "RATE", "MOVED", "REASON", "CREATOR"}, func(s links.Status) []any {
 		var backlog any = "-"
 		if s.Backlog != nil {
 			backlog = *s.Backlog
@@ -149,7 +149,7 @@ func listLinks(fs *flag.FlagSet) apiAction {
 			s.Reason = strings.TrimPrefix(fmt.Sprintf("%s; %d in __undelivered", s.Reason, s.Undelivered), "; ")
 		}
 		line := func(text string) string { return printable.Line(cmp.Or(text, "-")) }
-		return []any{word(s.Vhost), word(s.Name), s.Kind, line(s.From), line(s.To), s.State, backlog, fmt.Sprintf("%.0f/s", s.Rate), s.Moved, line(s.Creator), line(s.Reason)}
+		return []any{word(s.Vhost), word(s.Name), s.Kind, line(s.From), line(s.To), s.State, backlog, fmt.Sprintf("%.0f/s", s.Rate), s.Moved, line(s.Reason), line(s.Creator)}
 	})
 }
 
