@@ -3,14 +3,17 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/eclipse/paho.golang/paho"
+	mqtt "github.com/eclipse/paho.mqtt.golang"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
@@ -121,14 +124,13 @@ func TestTheAuditLogNamesTheAuthorInEveryProtocol(t *testing.T) {
 		`guest kafka topic.configure "t" success`,
 		`guest kafka IncrementalAlterConfigs "t" failure`,
 		`guest kafka DeleteRecords "t" success 1 {"request":{"Topic":"t","Partitions":[{"Partition":0,"Offset":1}]}}`,
-		`guest kafka OffsetCommit "g" success`,
+		`guest kafka OffsetCommit "g" success 1 {"offsets":"t/0=1","partitions":1}`,
 		`guest kafka DeleteGroups "g" success`,
 		`guest kafka topic.delete "t" success`,
-		"guest kafka AlterUserSCRAMCredentials \"bob\" success 1 \n",
 		`guest kafka user.create "bob" success`,
 		`guest http permission.set "ann" success`,
 		`guest http parameter.set "up" success`,
-		`guest http PUT policies/{vhost}/{name} "short" success 1 {"definition":{"max-length":1}`,
+		`guest http policy.set "short" success 1 {"definition":{"max-length":1}`,
 		`guest http GET polylog/topics/{vhost}/{topic}/ready "q" success`,
 		`guest http GET users "" success`,
 		`guest kafka AlterPartitionAssignments "r" failure`,
@@ -163,15 +165,82 @@ func TestRoutineTrafficDoesNotFloodTheAuditLog(t *testing.T) {
 	}
 	must(t, b.Stop())
 	events, logins := auditEvents(t, b), map[string]int{}
+	var subscriptions, subscriptionLines int
 	for line := range strings.Lines(events) {
 		var outcome string
 		var count int
 		if _, err := fmt.Sscanf(line, `guest amqp login "" %s %d`, &outcome, &count); err == nil {
 			logins[outcome] += count
+		} else if _, err := fmt.Sscanf(line, `guest amqp exchange.subscribe "amq.direct" success %d`, &count); err == nil {
+			subscriptions, subscriptionLines = subscriptions+count, subscriptionLines+1
 		}
 	}
 	// Two changes, and two lines for each outcome of a login, in at most two intervals.
-	if logins["success"] != 20 || logins["refused"] != 20 || strings.Count(events, "\n") > 10 {
+	if logins["success"] != 20 || logins["refused"] != 20 || strings.Count(events, "\n")-subscriptionLines > 10 {
 		t.Error(events)
+	}
+	if subscriptions != 20 || subscriptionLines > 4 {
+		t.Errorf("the bindings of exclusive queues must be summarized by their exchange:\n%s", events)
+	}
+}
+
+func TestAChangeHasOneAuditEvent(t *testing.T) {
+	t.Parallel()
+	b, ctx := startAudited(t), t.Context()
+	done := func(_ any, err error) { t.Helper(); must(t, err) }
+	adm := kadm.NewClient(client.Kafka(t, b))
+	done(adm.CreateTopic(ctx, 1, 1, nil, "t"))
+	done(adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: new("9000000")}}, "t"))
+	done(adm.CreatePartitions(ctx, 1, "t"))
+	for offset := range int64(3) {
+		var offsets kadm.Offsets
+		offsets.AddOffset("t", 0, offset, -1)
+		done(adm.CommitOffsets(ctx, "g", offsets))
+	}
+	done(adm.DeleteTopic(ctx, "t"))
+	for _, put := range [][2]string{
+		{"queues/%2F/q", `{"durable": true}`},
+		{"exchanges/%2F/x", `{"type": "direct", "durable": true}`},
+		{"users/ann", `{"password": "hush", "tags": ""}`},
+		{"policies/%2F/p", `{"pattern": "^z", "definition": {"max-length": 1}}`},
+		{"polylog/topics/%2F/r", ""},
+	} {
+		admin.CallAPI(t, b.HTTP, "PUT "+put[0], put[1])
+		admin.CallAPI(t, b.HTTP, "DELETE "+put[0], "")
+	}
+	must(t, b.Stop())
+	events := auditEvents(t, b)
+	for object, want := range map[string]int{"t": 4, "q": 2, "x": 2, "ann": 2, "p": 2, "r": 2} {
+		if got := strings.Count(events, fmt.Sprintf(" %q success", object)); got != want {
+			t.Errorf("%s has %d events, want %d:\n%s", object, got, want, events)
+		}
+	}
+	if !strings.Contains(events, `/0=0"`) || !strings.Contains(events, `/0=2"`) {
+		t.Errorf("the first and the last offset reset must be shown:\n%s", events)
+	}
+}
+
+func TestAPasswordSentAsTheUserNameIsNotLogged(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Alone: true, STOMP: true, Env: []string{"POLYLOG_LOG_LEVEL=debug"}})
+	errs := map[string]error{}
+	_, errs["amqp"] = amqp.Dial("amqp://hush-hush:guest@" + b.AMQP)
+	_, _, errs["amqp10"] = client.DialAMQP10(t, "amqp://hush-hush:guest@"+b.AMQP, nil)
+	_, errs["stomp"] = client.ConnectSTOMP(b.STOMP, "login:hush-hush", "passcode:guest")
+	errs["kafka"] = client.Kafka(t, b, kgo.SASL(scram.Auth{User: "hush-hush", Pass: "guest"}.AsSha256Mechanism())).Ping(t.Context())
+	connected := mqtt.NewClient(mqtt.NewClientOptions().AddBroker("tcp://" + b.MQTT).SetUsername("hush-hush").SetPassword("guest")).Connect()
+	connected.Wait()
+	errs["mqtt"] = connected.Error()
+	res, err := http.Get("http://hush-hush:guest@" + b.HTTP + "/api/whoami")
+	must(t, err)
+	errs["http"] = res.Body.Close()
+	must(t, b.Stop())
+	for protocol, err := range errs {
+		if !strings.Contains(auditEvents(t, b), "(unknown) "+protocol+` login "" refused`) {
+			t.Errorf("%s has no refusal: %v", protocol, err)
+		}
+	}
+	if strings.Contains(b.Log(), "hush-hush") {
+		t.Error(b.Log())
 	}
 }

@@ -9,6 +9,7 @@ package audit
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -41,6 +42,9 @@ const (
 	Each Mode = iota
 	// Folded counts the repeats of an event, but names every actor and object.
 	Folded
+	// FoldedWithLast is Folded, and the summary has the details of the last repeat. The details
+	// stay in memory until then, so they must be small and must not refer to a client's buffer.
+	FoldedWithLast
 	// Bounded is Folded, but leaves names out if there are too many.
 	Bounded
 )
@@ -61,6 +65,17 @@ type Event struct {
 type Trail struct {
 	Log *Log
 	Actor
+	// RecordsRequests is set if the front-end records the failure of an administrative request, and
+	// relies on the views to record its success.
+	RecordsRequests bool
+	// Changed is set when Record records a success. It may be nil.
+	Changed *atomic.Bool
+}
+
+// ForRequests returns the trail with RecordsRequests set.
+func (t Trail) ForRequests() Trail {
+	t.RecordsRequests = true
+	return t
 }
 
 // Add records an event that has its outcome set.
@@ -73,17 +88,27 @@ func (t Trail) Add(e Event) {
 
 // Record records an operation that has returned err. It skips conflicts, which callers retry.
 func (t Trail) Record(e Event, err error) {
-	switch {
-	case t.Log == nil || errors.Is(err, logstore.ErrConflict):
-		return
-	case err == nil:
-		e.Outcome = Success
-	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), errors.As(err, new(*logstore.UnknownOutcomeError)):
-		e.Outcome = Unknown // a client must not hide a change by disconnecting during its commit
-	default:
-		e.Outcome, e.Details = Failure, Details{"reason": err.Error()}
+	e.Outcome = outcomeOf(err)
+	if err == nil && t.Changed != nil {
+		t.Changed.Store(true)
+	}
+	if e.Outcome == Failure {
+		if t.RecordsRequests || errors.Is(err, logstore.ErrConflict) {
+			return
+		}
+		e.Details = Details{"reason": err.Error()}
 	}
 	t.Add(e)
+}
+
+func outcomeOf(err error) Outcome {
+	switch {
+	case err == nil:
+		return Success
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), errors.As(err, new(*logstore.UnknownOutcomeError)):
+		return Unknown // a client must not hide a change by disconnecting during its commit
+	}
+	return Failure
 }
 
 type contextKey struct{}
@@ -104,11 +129,4 @@ func From(ctx context.Context) Trail {
 		return trail()
 	}
 	return Trail{}
-}
-
-// OnError is deferred by an operation whose success is recorded at its commit.
-func OnError(ctx context.Context, action, vhost, object string, err *error) {
-	if *err != nil {
-		From(ctx).Record(Event{Action: action, Vhost: vhost, Object: object, Mode: Bounded}, *err)
-	}
 }

@@ -28,8 +28,14 @@ type Log struct {
 	write func(e Event, count int)
 
 	mu      sync.Mutex
-	repeats map[key]int
+	repeats map[key]summary
 	lines   map[key]int // Bounded events that were written, by the summaries that could cover them
+}
+
+// summary describes the repeats of an event.
+type summary struct {
+	count int
+	last  Details // only for FoldedWithLast
 }
 
 // key is what equal events share.
@@ -45,7 +51,7 @@ func (k key) event(details Details) Event {
 
 // NewLog returns a log that calls write concurrently. write must not keep the event.
 func NewLog(write func(e Event, count int)) *Log {
-	return &Log{write: write, repeats: map[key]int{}, lines: map[key]int{}}
+	return &Log{write: write, repeats: map[key]summary{}, lines: map[key]int{}}
 }
 
 func (l *Log) add(e Event) {
@@ -57,7 +63,7 @@ func (l *Log) add(e Event) {
 	}
 	e.User = shorten(e.User)
 	k := key{e.Actor, shorten(e.Vhost), e.Action, shorten(e.Object), e.Outcome}
-	if e.Mode == Each || l.isFirst(&k, e.Mode) {
+	if e.Mode == Each || l.isFirst(&k, e.Mode, e.Details) {
 		l.write(k.event(e.Details), 1)
 	}
 }
@@ -71,18 +77,22 @@ func shorten(name string) string {
 }
 
 // isFirst counts an event, and reports whether it must be written. It may generalize the key.
-func (l *Log) isFirst(k *key, mode Mode) bool {
+func (l *Log) isFirst(k *key, mode Mode, details Details) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if _, seen := l.repeats[*k]; !seen && mode == Bounded {
 		*k = l.bound(*k)
 	}
-	if _, seen := l.repeats[*k]; seen {
-		l.repeats[*k]++
+	if s, seen := l.repeats[*k]; seen {
+		s.count++
+		if mode == FoldedWithLast {
+			s.last = details
+		}
+		l.repeats[*k] = s
 		return false
 	}
 	if mode == Bounded || len(l.repeats) < foldedMax {
-		l.repeats[*k] = 0
+		l.repeats[*k] = summary{}
 	}
 	return true
 }
@@ -110,11 +120,11 @@ func (l *Log) bound(k key) key {
 func (l *Log) Flush() {
 	l.mu.Lock()
 	repeats := l.repeats
-	l.repeats, l.lines = map[key]int{}, map[key]int{}
+	l.repeats, l.lines = map[key]summary{}, map[key]int{}
 	l.mu.Unlock()
-	for k, count := range repeats {
-		if count > 0 {
-			l.write(k.event(nil), count)
+	for k, s := range repeats {
+		if s.count > 0 {
+			l.write(k.event(s.last), s.count)
 		}
 	}
 }

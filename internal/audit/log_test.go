@@ -55,3 +55,29 @@ func TestAnInterruptedChangeIsNoFailure(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestEachOutcomeOfACommitIsCountedOnce(t *testing.T) {
+	t.Parallel()
+	for _, err := range []error{nil, context.Canceled, errors.New("disk full")} {
+		total := 0
+		l := NewLog(func(_ Event, count int) { total += count })
+		ctx := Trail{Log: l}.Attach(t.Context())
+		Object{Kind: "queue", Name: "q"}.Record(ctx, "delete", nil, err)
+		OnError(ctx, "queue.delete", "", "q", &err)
+		l.Flush()
+		if total != 1 {
+			t.Errorf("%v is counted %d times", err, total)
+		}
+	}
+}
+
+func TestAnAdministrativeRequestIsRecordedForAPrivateObject(t *testing.T) {
+	t.Parallel()
+	var got []string
+	trail, o := Trail{Log: NewLog(func(e Event, _ int) { got = append(got, e.Action) })}, Object{Kind: "queue", IsPrivate: true}
+	o.Record(trail.Attach(t.Context()), "delete", nil, nil)
+	o.Record(trail.ForRequests().Attach(t.Context()), "purge", nil, nil)
+	if !slices.Equal(got, []string{"queue.purge"}) {
+		t.Error(got)
+	}
+}

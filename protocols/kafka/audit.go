@@ -3,8 +3,10 @@ package kafka
 import (
 	"bytes"
 	"cmp"
+	"encoding/base64"
 	"encoding/json"
 	"reflect"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,6 +33,10 @@ func isAudited(req kmsg.Request) bool {
 // audit records an event for each item of the response to an administrative request.
 func (c *call) audit(resp kmsg.Response) {
 	if c.req == nil || !isAudited(c.req) {
+		return
+	}
+	if commit, is := resp.(*kmsg.OffsetCommitResponse); is {
+		c.auditOffsetCommit(c.req.(*kmsg.OffsetCommitRequest), commit)
 		return
 	}
 	trail, request, response := c.conn.principal().Audit(), reflect.ValueOf(c.req).Elem(), reflect.ValueOf(resp).Elem()
@@ -61,27 +67,76 @@ func (c *call) audit(resp kmsg.Response) {
 
 // auditItem records the result of one item. The item is the zero Value if it is only a name.
 func (c *call) auditItem(trail audit.Trail, name string, item reflect.Value, code int16) {
-	key := kmsg.Key(c.api.key)
-	e := audit.Event{Vhost: c.conn.namespace, Action: key.Name(), Object: name, Outcome: audit.Failure}
+	switch {
+	case code == kerr.TopicAlreadyExists.Code: // applications create their topics at each start
+	case code == 0 && isAuditedByView(kmsg.Key(c.api.key), item):
+	case item.IsValid():
+		trail.Add(c.auditEvent(name, code, audit.Details{"request": auditedRequest{item}}))
+	default:
+		trail.Add(c.auditEvent(name, code, nil))
+	}
+}
+
+// isAuditedByView reports whether a view records the success of an item, as for other protocols.
+func isAuditedByView(key kmsg.Key, item reflect.Value) bool {
+	switch key {
+	case kmsg.CreateTopics, kmsg.CreatePartitions, kmsg.DeleteTopics, kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.AlterUserSCRAMCredentials:
+		return true
+	case kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs:
+		return item.IsValid() && item.FieldByName("ResourceType").Int() == int64(resourceTopic)
+	}
+	return false
+}
+
+// auditEvent returns the event for an error code. Only a success shows the details, because a
+// rejected setting may be a password.
+func (c *call) auditEvent(name string, code int16, details audit.Details) audit.Event {
+	e := audit.Event{Vhost: c.conn.namespace, Action: kmsg.NameForKey(c.api.key), Object: name, Outcome: audit.Failure}
 	switch code {
 	case 0:
-		e.Outcome = audit.Success
-	case kerr.TopicAlreadyExists.Code: // applications create their topics at each start
-		return
+		e.Outcome, e.Details = audit.Success, details
+		return e
 	case codeTopicAuthorizationFailed, codeGroupAuthorizationFailed, codeClusterAuthorizationFailed:
 		e.Outcome = audit.Refused
 	case kerr.UnknownServerError.Code, kerr.RequestTimedOut.Code, kerr.KafkaStorageError.Code, kerr.NotCoordinator.Code, kerr.CoordinatorNotAvailable.Code:
 		e.Outcome = audit.Unknown
 	}
-	if code != 0 { // a rejected setting may be a password
-		e.Details = audit.Details{"reason": kerr.TypedErrorForCode(code).Message}
-	} else if item.IsValid() && key != kmsg.AlterUserSCRAMCredentials {
-		e.Details = audit.Details{"request": auditedRequest{item}}
+	e.Details = audit.Details{"reason": kerr.TypedErrorForCode(code).Message}
+	return e
+}
+
+// auditedOffsetsMax bounds the text that the audit log keeps for each group until its summary.
+const auditedOffsetsMax = 1 << 10
+
+// auditOffsetCommit lists the stored offsets as TOPIC/PARTITION=OFFSET. It avoids reflection,
+// because consumers with manual assignment commit from outside their group all the time.
+func (c *call) auditOffsetCommit(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse) {
+	var code int16
+	var details audit.Details
+	stored, text := 0, make([]byte, 0, auditedOffsetsMax)
+	for i, t := range resp.Topics {
+		if t.Topic == "" {
+			t.Topic = base64.RawURLEncoding.EncodeToString(t.TopicID[:])
+		}
+		for j, p := range t.Partitions {
+			if p.ErrorCode != 0 {
+				code = cmp.Or(code, p.ErrorCode)
+				continue
+			}
+			stored++
+			if len(text) < auditedOffsetsMax {
+				text = append(append(text, ' '), t.Topic...)
+				text = strconv.AppendInt(append(text, '/'), int64(p.Partition), 10)
+				text = strconv.AppendInt(append(text, '='), req.Topics[i].Partitions[j].Offset, 10)
+			}
+		}
 	}
-	if key == kmsg.OffsetCommit { // consumers with manual assignment commit this way all the time
-		e.Mode = audit.Folded
+	if stored > 0 {
+		code, details = 0, audit.Details{"offsets": string(text[1:]), "partitions": stored}
 	}
-	trail.Add(e)
+	e := c.auditEvent(req.Group, code, details)
+	e.Mode = audit.FoldedWithLast
+	c.conn.principal().Audit().Add(e)
 }
 
 // auditedRequest is a part of a request, which is encoded only if its event is written.

@@ -81,7 +81,7 @@ type connection struct {
 }
 
 func newConnection(s *Server, nc net.Conn) (c *connection) {
-	ctx, cancel := context.WithCancelCause(audit.AttachFunc(context.Background(), func() audit.Trail { return c.principal().Audit() }))
+	ctx, cancel := context.WithCancelCause(audit.AttachFunc(context.Background(), func() audit.Trail { return c.principal().Audit().ForRequests() }))
 	return &connection{
 		server: s, net: nc, remote: nc.RemoteAddr().String(), serial: rand.Uint64(), opened: s.opts.Now().UnixMilli(),
 		reviews: reviews{changed: make(chan struct{}, 1)},

@@ -71,8 +71,13 @@ func (t *Table) LogRefusedLogin(name, host string, reason error) {
 	t.LogRefusedIdentity(Identity{Name: name, Host: host}, reason)
 }
 
-// LogRefusedIdentity is LogRefusedLogin for the identity that a client has claimed.
+// LogRefusedIdentity is LogRefusedLogin for the identity that a client has claimed. It logs the
+// name only if it is a user's or comes from a verified token, because people and programs put
+// passwords and tokens there by mistake. The reason must not quote an unverified name either.
 func (t *Table) LogRefusedIdentity(id Identity, reason error) {
+	if _, exists := t.User(id.Name); !exists && !id.Anonymous && id.Token == nil {
+		id.Name = "(unknown)"
+	}
 	t.auditLogin(id, "", reason)
 	t.refusals.log(t, "the login of %s from %s is refused: %s", quote(id.Name), quote(id.Host), quote(reason.Error()))
 }

@@ -8,15 +8,8 @@ import (
 
 // audit is topic.Topic.Audit for an exchange.
 func (d *Declaration) audit(ctx context.Context, verb string, details audit.Details, err error) {
-	isTemporary := !d.Durable || d.AutoDelete
-	if isTemporary && (verb == "create" || verb == "bind") {
-		return
-	}
-	e := audit.Event{Vhost: d.Namespace, Action: "exchange." + verb, Object: d.Name, Details: details}
-	if isTemporary {
-		e.Mode = audit.Bounded
-	}
-	audit.From(ctx).Record(e, err)
+	o := audit.Object{Kind: "exchange", Vhost: d.Namespace, Name: d.Name, IsTemporary: !d.Durable || d.AutoDelete}
+	o.Record(ctx, verb, details, err)
 }
 
 // auditBinding records a change of a binding as an event of its destination, and returns err. If

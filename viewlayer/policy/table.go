@@ -158,7 +158,7 @@ func (t *Table) Store(ctx context.Context, p Policy) (created bool, err error) {
 		}
 	}
 	err = t.change(ctx, &p, logstore.Put(key, value))
-	details := audit.Details{"pattern": p.Pattern, "operator": p.Operator}
+	details := audit.Details{"pattern": p.Pattern, "operator": p.Operator, "definition": p.Definition.Describe()}
 	audit.From(ctx).Record(audit.Event{Vhost: p.Vhost, Action: "policy.set", Object: p.Name, Details: details}, err)
 	return !exists, err
 }

@@ -68,7 +68,9 @@ func (c *Catalog) Grow(ctx context.Context, t *Topic, partitions int) error {
 		if err != nil {
 			return err
 		}
-		if _, err = c.store.Commit(ctx, txn); err != nil {
+		_, err = c.store.Commit(ctx, txn)
+		t.Audit(ctx, "grow", map[string]any{"partitions": partitions}, err)
+		if err != nil {
 			return fmt.Errorf("adding partitions to topic '%s': %w", t.Name, err)
 		}
 		c.changed(t)

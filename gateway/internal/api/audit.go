@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -18,13 +19,15 @@ import (
 var (
 	// The views record a declaration if it changes anything, and publishes are not recorded.
 	auditsOnlyErrors = regexp.MustCompile(`^PUT (queues|exchanges)/|^POST bindings/|/publish$`)
+	// If a view has recorded a change for one of these routes, the request's event would repeat it.
+	auditedByViews = regexp.MustCompile(`^(PUT|POST|PATCH|DELETE) (exchanges|bindings|(polylog/)?users|vhosts|(topic-)?permissions)/|` +
+		`^DELETE queues/|^PUT ((operator-)?policies|(global-)?parameters)/|^\w+ polylog/topics/\{vhost}/\{topic}(/bindings|/purge)?$`)
 	// These routes return messages or password hashes, and do not say so in Route.Needs.
 	auditedReads = regexp.MustCompile(`^GET (definitions|users(/[^/]*)?$|polylog/(trace|delayed|retained)/)`)
 )
 
 // auditedFields lists the fields of a body that an event may show, by the path's first part.
 var auditedFields = map[string][]string{
-	"policies": {"pattern", "definition"}, "operator-policies": {"pattern", "definition"},
 	"vhost-limits": {"value"}, "user-limits": {"value"}, "queues": {"ackmode", "count"},
 }
 
@@ -32,6 +35,13 @@ var secretParameter = regexp.MustCompile(`(?i)pass|secret|token|ur[il]`)
 
 // auditedBodyMax is the size of the largest body that is searched for auditedFields.
 const auditedBodyMax = 16 << 10
+
+// beginAudit attributes the request's changes to the trail's actor.
+func (c *Call) beginAudit(trail audit.Trail) {
+	c.trail = trail.ForRequests()
+	c.trail.Changed = new(atomic.Bool)
+	c.Ctx = c.trail.Attach(c.Ctx)
+}
 
 // audit records a request after its handler has returned.
 func (c *Call) audit(rt *Route, err error) {
@@ -41,6 +51,7 @@ func (c *Call) audit(rt *Route, err error) {
 	switch {
 	case isRead && !showsMessages && !auditedReads.MatchString(e.Action),
 		!isRead && c.Parameters != nil && c.Parameters.IsDryRun(),
+		err == nil && c.trail.Changed.Load() && auditedByViews.MatchString(e.Action),
 		err == nil && auditsOnlyErrors.MatchString(e.Action):
 		return
 	case isRead || strings.HasPrefix(rt.Path, "polylog/imports/"): // tails and imports repeat their calls
@@ -59,7 +70,7 @@ func (c *Call) audit(rt *Route, err error) {
 	} else if !isRead { // a search's parameters are parts of messages
 		c.addArguments(rt, e.Details)
 	}
-	audit.From(c.Ctx).Add(e)
+	c.trail.Add(e)
 }
 
 // AuditOutcome returns the outcome of a request that has failed with a status.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/timing"
@@ -112,6 +113,7 @@ type Call struct {
 	IsStale    bool              // the node could not catch up; see StaleHeader
 
 	route *Route
+	trail audit.Trail
 	held  *heldBody // nil unless the request has a body
 }
 
@@ -141,7 +143,7 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 	if err != nil {
 		return err
 	}
-	c.Ctx = c.Caller.Audit().Attach(c.Ctx)
+	c.beginAudit(c.Caller.Audit())
 	record := sync.OnceFunc(func() { c.audit(rt, err) })
 	defer record()
 	if !rt.Local { // a script may have made its last call through another node
@@ -185,6 +187,7 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 // Command runs a route for a caller that has sent the values of its wildcards as parameters.
 func (b *Broker) Command(ctx context.Context, caller httpcall.Caller, rt *Route, path map[string]string, p *httpcall.Parameters) (_ any, err error) {
 	c := &Call{Broker: b, Ctx: ctx, Caller: caller, Parameters: p, Path: path, Vhost: path["vhost"]}
+	c.beginAudit(audit.From(ctx))
 	defer func() { c.audit(rt, err) }()
 	if err := p.Err(); err != nil {
 		return nil, err

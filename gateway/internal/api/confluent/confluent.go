@@ -51,6 +51,7 @@ type call struct {
 	body      []byte
 	principal *access.Principal
 	registry  schema.Vhost
+	isAudited bool // logChange has recorded the request
 }
 
 // ServeHTTP answers a request to schemas.listen, whose user needs no tag.
@@ -120,7 +121,7 @@ func (c *call) serve(w http.ResponseWriter, caller httpcall.Caller, prefix strin
 		}
 	}
 	answer, err = rt.serve(c)
-	if rt.needs == alter {
+	if rt.needs == alter && !c.isAudited {
 		c.audit(rt, err)
 	}
 	return answer, err
@@ -227,6 +228,7 @@ func (c *call) visible(all []schema.Version) []schema.Version {
 }
 
 func (c *call) logChange(what, subject string) {
+	c.isAudited = true
 	c.principal.Audit().Record(audit.Event{Vhost: c.principal.Vhost(), Action: "subject.change", Object: subject, Details: audit.Details{"change": what}}, nil)
 	c.Log.Infof("%q %s %q in vhost %q", c.principal.Name(), what, subject, c.principal.Vhost())
 }
