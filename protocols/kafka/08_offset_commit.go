@@ -36,6 +36,9 @@ func (c *call) offsetCommit() {
 		in, to := &req.Topics[i], &resp.Topics[i]
 		to.Topic, to.TopicID = in.Topic, in.TopicID
 		t, err := c.namedTopic(access.Read, in.Topic, in.TopicID, req.Version >= 10)
+		if err == nil && to.Topic == "" {
+			to.Topic = t.Name // for the audit log; v10 does not send it
+		}
 		to.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(in.Partitions))
 		for j := range in.Partitions {
 			p, answer := &in.Partitions[j], &to.Partitions[j]

@@ -3,7 +3,6 @@ package kafka
 import (
 	"bytes"
 	"cmp"
-	"encoding/base64"
 	"encoding/json"
 	"reflect"
 	"strconv"
@@ -115,9 +114,6 @@ func (c *call) auditOffsetCommit(req *kmsg.OffsetCommitRequest, resp *kmsg.Offse
 	var details audit.Details
 	stored, text := 0, make([]byte, 0, auditedOffsetsMax)
 	for i, t := range resp.Topics {
-		if t.Topic == "" {
-			t.Topic = base64.RawURLEncoding.EncodeToString(t.TopicID[:])
-		}
 		for j, p := range t.Partitions {
 			if p.ErrorCode != 0 {
 				code = cmp.Or(code, p.ErrorCode)
