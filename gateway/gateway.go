@@ -88,6 +88,7 @@ type Gateway struct {
 	httpsLn   net.Listener
 	certs     *certificates
 	tokens    *oauth.Verifier // nil without oauth.issuer
+	signOn    oauth.Endpoints
 	admin     *admin.Server
 	stats     *stats.Stats
 	api       http.Handler
@@ -187,7 +188,7 @@ func (g *Gateway) serveHTTP() {
 			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: withTLS(a, "amqp"), Kafka: withTLS(a, "kafka"), MQTT: withTLS(a, "mqtt"), WebSocket: withTLS(a, "websocket")},
 			Metrics: g.metricsHandler(), Health: g.healthOrDamage, Live: g.health, Ready: g.readyOrStarting, Pprof: g.plan.http.pprof, Logger: partLogger(g.log, "http"), Cluster: g.clusterHandler(),
 			Backup: g.guarded(g.serveBackup), Queue: http.HandlerFunc(g.serveCommand), Topic: http.HandlerFunc(g.serveCommand), API: g.serveAPI,
-			ObjectMetrics: g.serveObjectMetrics, Connections: g.httpConnectionsMax(),
+			ObjectMetrics: g.serveObjectMetrics, Connections: g.httpConnectionsMax(), SingleSignOn: g.singleSignOn,
 		})
 		if g.httpsLn != nil && g.httpLn != nil {
 			g.admin.Serve(g.httpsLn)

@@ -59,6 +59,7 @@ var others = settings{
 	"amqp.listen_tls": ":12", "kafka.listen_tls": ":13", "mqtt.listen_tls": ":14", "websocket.listen_tls": ":15", "http.listen_tls": ":16",
 	"tls.cert": "a", "tls.key": "b", "tls.client_ca": "c", "tls.crl": "p", "tls.require_client_cert": "true", "tls.name_from": "uri", "tls.handshake_timeout": "74s",
 	"oauth.issuer": "g", "oauth.audience": "h", "oauth.jwks_url": "https://i.invalid", "oauth.ca": "j", "oauth.name_claim": "k", "oauth.scope_claim": "l",
+	"oauth.client_id": "ui", "oauth.client_scopes": "openid", "oauth.client_parameters": "a=b",
 	"oauth.audience_claim": "m", "oauth.scope_prefix": "n", "oauth.jwks_token_file": "o", "oauth.local_users": "true",
 	"cluster.tls": "true", "cluster.tls_ca": "d", "cluster.tls_cert": "e", "cluster.tls_key": "f", "kafka.advertise_tls": "there:17",
 	"kafka.anonymous": "none", "kafka.vhosts": "other", "kafka.login_timeout": "75s",
@@ -75,10 +76,11 @@ func TestEveryKeyReachesTheCode(t *testing.T) {
 	planOf := func(overrides ...config.Override) string {
 		// These keys are needed by others.
 		var needed []config.Override
-		for _, key := range []string{"tls.cert", "tls.key", "tls.client_ca", "cluster.tls_ca", "cluster.tls_cert", "cluster.tls_key", "oauth.issuer", "oauth.audience"} {
+		for _, key := range []string{"tls.cert", "tls.key", "tls.client_ca", "cluster.tls_ca", "cluster.tls_cert", "cluster.tls_key", "oauth.audience"} {
 			needed = append(needed, config.Override{Key: key, Value: "file", From: "test"})
 		}
 		needed = append(needed, config.Override{Key: "kafka.listen_tls", Value: ":9093", From: "test"})
+		needed = append(needed, config.Override{Key: "oauth.issuer", Value: "https://issuer.invalid", From: "test"})
 		needed = append(needed, config.Override{Key: "oauth.jwks_url", Value: "https://issuer.invalid", From: "test"})
 		c, err := config.Load("", nil, append(needed, overrides...))
 		if err != nil {

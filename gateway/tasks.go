@@ -80,6 +80,9 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 	if g.tokens != nil {
 		all = append(all, task{"loading the keys for tokens", everyNode, g.refreshSigningKeys})
 	}
+	if g.plan.oauth.ClientID != "" {
+		all = append(all, task{"discovering the URLs for single sign-on", everyNode, g.discoverSingleSignOn})
+	}
 	if g.mqtt != nil {
 		all = append(all, task{"publishing $SYS", everyNode, g.publishSystem})
 	}

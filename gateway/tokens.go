@@ -1,11 +1,13 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/oauth"
+	"github.com/polylog-broker/polylog/gateway/internal/page"
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
 
@@ -20,6 +22,18 @@ func (g *Gateway) openTokens() (err error) {
 
 func (g *Gateway) refreshSigningKeys(ctx context.Context) (time.Duration, error) {
 	return g.tokens.Refresh(ctx), nil
+}
+
+func (g *Gateway) discoverSingleSignOn(ctx context.Context) (time.Duration, error) {
+	return g.signOn.Refresh(ctx, g.plan.oauth, partLogger(g.log, "oauth")), nil
+}
+
+func (g *Gateway) singleSignOn() page.SingleSignOn {
+	o := &g.plan.oauth
+	return page.SingleSignOn{
+		Issuer: o.Issuer, ClientID: o.ClientID, Scope: cmp.Or(o.ClientScopes, "openid profile"), Parameters: o.ClientParameters,
+		Endpoints: g.signOn.Current(),
+	}
 }
 
 func (g *Gateway) findIssuerProblems(l *problemList) {

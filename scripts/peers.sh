@@ -5,7 +5,7 @@
 # starts them. The arguments name some of rabbitmq, kafka, mosquitto, mochi and perftest, which is
 # RabbitMQ's load driver; the default is these. rabbitmq-debian names Debian's RabbitMQ.
 # Only scripts/suites.sh needs flink, jms, joram, springjms, maven and debezium, which comes with
-# Debian's PostgreSQL.
+# Debian's PostgreSQL. Only `go run ./e2e/page -keycloak` needs keycloak.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/install.sh
@@ -55,15 +55,30 @@ debezium() {
 	java_program e2e/suites/debezium/pom.xml bin/peers/debezium
 }
 
+keycloak() {
+	maven
+	install_list peers fill_with_keycloak e2e/page/keycloak/pom.xml bin/peers/keycloak
+}
+
+# The build step takes longer than a start, so it is done once, here.
+fill_with_keycloak() (
+	fill_with_jars "$1" "$2"
+	cd "$2"
+	jar xf ./*.zip
+	rm ./*.zip
+	mv keycloak-* server
+	sh server/bin/kc.sh build --db=dev-file >/dev/null
+)
+
 [ $# -gt 0 ] || set -- rabbitmq kafka mosquitto mochi perftest
 for peer in "$@"; do
 	case $peer in
 	rabbitmq-debian) debian_service rabbitmq-server ;;
 	mosquitto) debian_service mosquitto ;;
 	flink | jms | joram | springjms) suite_jars "$peer" ;;
-	rabbitmq | kafka | mochi | perftest | maven | debezium) "$peer" ;;
+	rabbitmq | kafka | mochi | perftest | maven | debezium | keycloak) "$peer" ;;
 	*)
-		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto, mochi, perftest, flink, jms, joram, springjms, maven and debezium are known\n' "$peer" >&2
+		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto, mochi, perftest, flink, jms, joram, springjms, maven, debezium and keycloak are known\n' "$peer" >&2
 		exit 2
 		;;
 	esac

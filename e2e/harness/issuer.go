@@ -30,13 +30,14 @@ var issuerKey = sync.OnceValue(func() jose.JSONWebKey {
 // with AllScopes to any client id.
 type Issuer struct {
 	*httptest.Server
-	IsDown atomic.Bool // /keys answers with 503
+	Mux    *http.ServeMux // takes further routes
+	IsDown atomic.Bool    // /keys answers with 503
 }
 
 // LaunchIssuer starts an issuer. Close ends it.
 func LaunchIssuer() *Issuer {
 	mux := http.NewServeMux()
-	i := &Issuer{Server: httptest.NewUnstartedServer(mux)}
+	i := &Issuer{Server: httptest.NewUnstartedServer(mux), Mux: mux}
 	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
 		if i.IsDown.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)

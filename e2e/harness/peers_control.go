@@ -26,6 +26,9 @@ func (p *Peer) Kill() error {
 // Pause stops the peer where it is (SIGSTOP).
 func (p *Peer) Pause() error { return p.main.send(syscall.SIGSTOP) }
 
+// Resume continues a paused peer.
+func (p *Peer) Resume() error { return p.main.send(syscall.SIGCONT) }
+
 // AwaitListening waits until the ports of all nodes are open.
 func (c *PeerCluster) AwaitListening() (err error) {
 	for _, p := range c.Nodes {

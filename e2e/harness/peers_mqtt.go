@@ -24,7 +24,7 @@ func LaunchMosquitto(config ...string) (*Peer, error) {
 	}
 	help, _ := exec.Command(binary, "-h").Output() // The help ends with exit status 3.
 	version := regexp.MustCompile(`\d+(\.\d+)+`).Find(help)
-	return launchMQTTPeer("Mosquitto", string(version), func(p *Peer) ([]string, error) {
+	return launchPeer("Mosquitto", string(version), func(p *Peer) ([]string, error) {
 		file := filepath.Join(p.Dir, "mosquitto.conf")
 		// As root, Mosquitto would change its user, and then not die with the harness.
 		text := fmt.Sprintf("user root\nallow_anonymous true\n%s\n%s\n",
@@ -52,19 +52,19 @@ func LaunchMochi(args ...string) (*Peer, error) {
 		return nil, &NotInstalledError{"mochi-mqtt", binary}
 	}
 	version := strings.TrimPrefix(info.Main.Version, "v")
-	return launchMQTTPeer("mochi-mqtt", version, func(p *Peer) ([]string, error) {
+	return launchPeer("mochi-mqtt", version, func(p *Peer) ([]string, error) {
 		const unused = "127.0.0.1:0" // These two listeners cannot be turned off.
 		return append([]string{binary, "-tcp", p.Address, "-ws", unused, "-info", unused}, args...), nil
 	})
 }
 
-// launchMQTTPeer gives a peer an address and a folder, and runs the command that prepare returns.
-func launchMQTTPeer(name, version string, prepare func(*Peer) ([]string, error)) (*Peer, error) {
+// launchPeer gives a peer an address and a folder, and runs the command that prepare returns.
+func launchPeer(name, version string, prepare func(*Peer) ([]string, error)) (*Peer, error) {
 	address, err := FreeAddress()
 	if err != nil {
 		return nil, err
 	}
-	temp, err := os.MkdirTemp("", "polylog-mqtt-peer-")
+	temp, err := os.MkdirTemp("", "polylog-peer-")
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 // Runs the checks of the web page. The first needs an empty broker, and the others use names of their own.
 require('./check-overview')
 require('./check-login')
+require('./check-sso')
 require('./check-topics')
 require('./check-details')
 require('./check-share')

@@ -67,7 +67,9 @@ func (s *stage) routes() http.Handler {
 	mux.HandleFunc("GET /elsewhere", func(w http.ResponseWriter, _ *http.Request) {
 		io.WriteString(w, "<!doctype html><title>Another origin</title>")
 	})
-	mux.Handle("/prefix/", http.StripPrefix("/prefix", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.broker.HTTP})))
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.broker.HTTP})
+	mux.Handle("/prefix/", http.StripPrefix("/prefix", proxy))
+	mux.Handle("/authenticated/", http.StripPrefix("/authenticated", authenticate(s.issuer, proxy)))
 	return mux
 }
 

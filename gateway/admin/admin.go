@@ -47,6 +47,8 @@ type Options struct {
 	API http.HandlerFunc
 	// Backup answers GET /backup, and sets its own deadlines; nil: nothing does.
 	Backup http.HandlerFunc
+	// SingleSignOn returns how the web UI logs in at an identity provider; nil: it does not.
+	SingleSignOn func() page.SingleSignOn
 	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
 	Logger *slog.Logger
 	Logf   func(format string, args ...any)
@@ -73,7 +75,7 @@ const (
 // Start serves on the listener until Close.
 func Start(ln net.Listener, o Options) *Server {
 	mux := http.NewServeMux()
-	page.Handle(mux, bounded(writeTimeout, index(o)))
+	page.Handle(mux, bounded(writeTimeout, index(o)), o.SingleSignOn)
 	mux.Handle("GET /metrics", bounded(writeTimeout, o.Metrics.ServeHTTP))
 	mux.Handle("GET /healthz", bounded(writeTimeout, answerHealth(o)))
 	mux.Handle("GET /readyz", bounded(writeTimeout, answer(o.Ready)))

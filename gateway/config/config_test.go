@@ -295,7 +295,7 @@ func TestEveryKeyCanBeSetEverywhereAndIsPrinted(t *testing.T) {
 			more = []Override{{"node", "n1", "--node"}, {"cluster.secret", "s", "--set"}, {"cluster.seeds", "a:1,b:1", "--set"}}
 		}
 		if strings.HasPrefix(s.key, "oauth.") {
-			more = []Override{{"oauth.issuer", "a", "--set"}, {"oauth.audience", "b", "--set"}, {"oauth.keys", "c", "--set"}}
+			more = []Override{{"oauth.issuer", "https://a.invalid", "--set"}, {"oauth.audience", "b", "--set"}, {"oauth.keys", "c", "--set"}}
 			if s.key == "oauth.jwks_url" {
 				want, more = "https://issuer.invalid", more[:2]
 			}

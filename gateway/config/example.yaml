@@ -479,6 +479,15 @@ oauth:
   local_users: false
   # Further issuers. Each takes the keys above except local_users, and a name_prefix for its users and roles.
   issuers: []
+  # The public client with which the web UI logs in at oauth.issuer.
+  # Allowed: a text, or "": no single sign-on.
+  client_id: ""
+  # The scopes that the web UI requests.
+  # Allowed: scopes separated by spaces, or "": openid profile.
+  client_scopes: ""
+  # Additional parameters of the web UI's authorization request.
+  # Allowed: a query such as audience=polylog, or "".
+  client_parameters: ""
 
 limits:
   # Maximum connections across all protocols. Additional connections are closed.

@@ -18,11 +18,15 @@ type OAuth struct {
 	ScopePrefix           string // empty: Audience and a dot; "none": no prefix
 	JWKSTokenFile         string
 	LocalUsers            bool // only in Config.OAuth
+
+	// The web UI's client at the provider, only in Config.OAuth. An empty ClientID turns it off.
+	ClientID, ClientScopes, ClientParameters string
 }
 
 // checkOAuth refuses a setup under which a token would be checked only in part.
 func (l *loader) checkOAuth() {
 	c, o := l.c, &l.c.OAuth
+	l.checkSingleSignOn()
 	if o.Issuer+o.Audience+o.JWKSURL+o.Keys == "" && len(c.OAuthIssuers) == 0 {
 		if len(c.Roles) > 0 {
 			c.Warnings = append(c.Warnings, "roles has no effect, because oauth.issuer is not set")
@@ -36,6 +40,31 @@ func (l *loader) checkOAuth() {
 	for _, other := range c.OAuthIssuers {
 		if other.Issuer == o.Issuer {
 			l.wrong("%s: oauth.issuers repeats oauth.issuer; list only the other issuers", c.Source("oauth.issuers"))
+		}
+	}
+}
+
+// reservedParameters are set by the web UI, would break its flow, or must not be public.
+var reservedParameters = []string{
+	"client_id", "client_secret", "scope", "state", "redirect_uri", "response_type", "response_mode", "code_challenge", "code_challenge_method",
+}
+
+func (l *loader) checkSingleSignOn() {
+	c, o := l.c, &l.c.OAuth
+	if o.ClientID != "" && !isTrustedURL(o.Issuer) {
+		l.wrong("%s: oauth.client_id needs an oauth.issuer that is an https:// URL, to discover the login page", c.Source("oauth.client_id"))
+	}
+	if o.ClientID == "" && o.ClientScopes+o.ClientParameters != "" {
+		c.Warnings = append(c.Warnings, "oauth.client_scopes and oauth.client_parameters have no effect, because oauth.client_id is not set")
+	}
+	source := c.Source("oauth.client_parameters")
+	parameters, err := url.ParseQuery(o.ClientParameters)
+	if err != nil {
+		l.wrong("%s: oauth.client_parameters must have the form NAME=VALUE&NAME=VALUE: %w", source, err)
+	}
+	for _, name := range reservedParameters {
+		if parameters.Has(name) {
+			l.wrong("%s: oauth.client_parameters cannot set %s; remove it", source, name)
 		}
 	}
 }

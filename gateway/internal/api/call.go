@@ -40,6 +40,10 @@ const Prefix = "/api/"
 // WarningHeader is set in the answer to a call that has an effect beyond what it asked for.
 const WarningHeader = "Polylog-Warning"
 
+// loginHeader lets the web UI find out whether a proxy adds credentials. It replaces the challenge
+// of a response, which would make the browser prompt for a password.
+const loginHeader = "Polylog-Login"
+
 // KafkaClosed warns that kafka.anonymous=auto now demands a login.
 const KafkaClosed = "Kafka clients on other machines must log in, because users or grants were stored; kafka.anonymous=all admits them without"
 
@@ -136,6 +140,10 @@ func (b *Broker) Handler(routes []Route) http.HandlerFunc {
 
 func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 	if c.Caller, err = httpcall.Login(c.Logins, c.Request); err != nil {
+		if errors.Is(err, httpcall.ErrNoLogin) && c.Request.Header.Get(loginHeader) == "optional" {
+			w.Header().Set(loginHeader, "missing")
+			return httpcall.Refuse(http.StatusUnauthorized, "%v", err) // no longer ErrNoLogin
+		}
 		return err
 	}
 	c.noteRelayedLogin()

@@ -16,11 +16,15 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/certs"
+	"github.com/polylog-broker/polylog/gateway/internal/page"
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
 
 // fetchTimeout covers discovery and the key set together.
 const fetchTimeout = 5 * time.Second
+
+// endpointMax is a length of URLs that browsers and proxies accept.
+const endpointMax = 2048
 
 // fetcher gets an issuer's key set. It follows no redirect, which could leave HTTPS.
 type fetcher struct {
@@ -48,9 +52,14 @@ func (f *fetcher) fetch() (_ []jose.JSONWebKey, err error) {
 	defer cancel()
 	address := f.JWKSURL
 	if address == "" {
-		if address, err = f.discover(ctx); err != nil {
+		found, err := f.discover(ctx)
+		if err == nil {
+			err = f.checkEndpoint("jwks_uri", found.Keys)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("discovering oauth.jwks_url: %w", err)
 		}
+		address = found.Keys
 	}
 	text, err := f.get(ctx, address)
 	if err != nil {
@@ -59,30 +68,39 @@ func (f *fetcher) fetch() (_ []jose.JSONWebKey, err error) {
 	return parseKeySet(text)
 }
 
-// discover returns the URL of the key set (OpenID Connect Discovery 1.0, section 4).
-func (f *fetcher) discover(ctx context.Context) (string, error) {
-	text, err := f.get(ctx, strings.TrimSuffix(f.Issuer, "/")+"/.well-known/openid-configuration")
-	var found struct {
-		Issuer string `json:"issuer"`
-		Keys   string `json:"jwks_uri"`
-	}
-	switch {
-	case err != nil:
-		return "", err
-	case json.Unmarshal(text, &found) != nil:
-		return "", fmt.Errorf("the response is not a JSON object of at most %d bytes", keySetMax)
-	case found.Issuer != f.Issuer:
-		return "", fmt.Errorf("the provider's issuer is %.200q, which oauth.issuer must match exactly", found.Issuer)
-	case !strings.HasPrefix(found.Keys, "https://") && !f.isConfigured(found.Keys):
-		return "", fmt.Errorf("the provider's jwks_uri %.200q does not use HTTPS", found.Keys)
-	}
-	return found.Keys, nil
+// metadata is a provider's discovery document (OpenID Connect Discovery 1.0, section 4).
+type metadata struct {
+	Issuer string `json:"issuer"`
+	Keys   string `json:"jwks_uri"`
+	page.Endpoints
 }
 
-// isConfigured reports whether a URL belongs to the server that the settings name.
-func (f *fetcher) isConfigured(address string) bool {
-	own, err := url.Parse(cmp.Or(f.JWKSURL, f.Issuer))
-	other, otherErr := url.Parse(address)
+func (f *fetcher) discover(ctx context.Context) (found metadata, err error) {
+	text, err := f.get(ctx, strings.TrimSuffix(f.Issuer, "/")+"/.well-known/openid-configuration")
+	switch {
+	case err != nil:
+	case json.Unmarshal(text, &found) != nil:
+		err = fmt.Errorf("the response is not a JSON object of at most %d bytes", keySetMax)
+	case found.Issuer != f.Issuer:
+		err = fmt.Errorf("the provider's issuer is %.200q, which oauth.issuer must match exactly", found.Issuer)
+	}
+	return found, err
+}
+
+// checkEndpoint accepts a discovered URL without HTTPS only at the issuer's own, local address.
+func (f *fetcher) checkEndpoint(name, address string) error {
+	switch {
+	case address == "" || len(address) > endpointMax:
+		return fmt.Errorf("the provider's %s is missing, or has more than %d bytes", name, endpointMax)
+	case !strings.HasPrefix(address, "https://") && !isSameServer(f.Issuer, address):
+		return fmt.Errorf("the provider's %s %.200q does not use HTTPS", name, address)
+	}
+	return nil
+}
+
+func isSameServer(a, b string) bool {
+	own, err := url.Parse(a)
+	other, otherErr := url.Parse(b)
 	return err == nil && otherErr == nil && own.Scheme == other.Scheme && own.Host == other.Host
 }
 
@@ -105,7 +123,7 @@ func (f *fetcher) get(ctx context.Context, address string) ([]byte, error) {
 	}
 	if token, err := f.bearerToken(); err != nil {
 		return nil, err
-	} else if token != "" && f.isConfigured(address) {
+	} else if token != "" && isSameServer(cmp.Or(f.JWKSURL, f.Issuer), address) {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	res, err := f.client.Do(req)

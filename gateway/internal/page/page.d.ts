@@ -35,3 +35,33 @@ interface Frame {
   report(error: Error | undefined, staleness?: string): void
   loggedOut(): void
 }
+
+/** The content of page/sso.json. An endpoint is empty if the broker has not discovered it. */
+interface SSOProvider {
+  issuer: string
+  client_id: string
+  scope: string
+  parameters: string
+  authorization_endpoint: string
+  token_endpoint: string
+  revocation_endpoint: string
+  end_session_endpoint: string
+}
+
+/** A token endpoint's response (RFC 6749, section 5.1). */
+interface SSOTokens {
+  access_token: string
+  expires_in?: number | string
+  refresh_token?: string
+  id_token?: string
+}
+
+/** What a tab keeps besides its access token. Times are Unix ms by the browser's clock. */
+interface SSOSession {
+  provider: SSOProvider
+  refreshToken: string
+  /** Only passed back at the logout. The user's identity comes from the broker. */
+  idToken: string
+  refreshAt: number
+  usableUntil: number
+}

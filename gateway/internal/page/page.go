@@ -36,29 +36,33 @@ var contentTypes = map[string]string{
 }
 
 // Handle serves the web UI to browsers at /, and its assets under /page/. Requests for / from other
-// clients go to plain.
-func Handle(mux *http.ServeMux, plain http.Handler) {
+// clients go to plain. sso may be nil.
+func Handle(mux *http.ServeMux, plain http.Handler, sso func() SingleSignOn) {
+	if sso == nil {
+		sso = func() SingleSignOn { return SingleSignOn{} }
+	}
+	mux.HandleFunc("GET "+prefix+"sso.json", func(w http.ResponseWriter, r *http.Request) { sso().serve(w, r) })
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Vary", "Accept")
 		// All browsers accept this type when navigating. text/html would also match some HTTP libraries.
 		if strings.Contains(r.Header.Get("Accept"), "application/xhtml+xml") {
-			serve(w, r, "index.html")
+			serve(w, r, "index.html", sso().policy())
 		} else {
 			plain.ServeHTTP(w, r)
 		}
 	})
 	mux.HandleFunc("GET "+prefix, func(w http.ResponseWriter, r *http.Request) {
-		serve(w, r, strings.TrimPrefix(r.URL.Path, prefix))
+		serve(w, r, strings.TrimPrefix(r.URL.Path, prefix), policy)
 	})
 }
 
-func serve(w http.ResponseWriter, r *http.Request, name string) {
+func serve(w http.ResponseWriter, r *http.Request, name, policy string) {
 	content, err := files.ReadFile("files/" + name)
 	if err != nil {
 		http.NotFound(w, r)
 		return
 	}
-	h, sum := w.Header(), sha256.Sum256(content)
+	h, sum := w.Header(), sha256.Sum256(append(content, policy...)) // a cache keeps the policy too
 	h.Set("Content-Type", contentTypes[path.Ext(name)])
 	h.Set("Content-Security-Policy", policy)
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")

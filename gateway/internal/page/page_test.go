@@ -14,7 +14,7 @@ import (
 
 func get(path string, header ...string) *httptest.ResponseRecorder {
 	mux := http.NewServeMux()
-	Handle(mux, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "plain") }))
+	Handle(mux, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "plain") }), nil)
 	r, w := httptest.NewRequest(http.MethodGet, path, nil), httptest.NewRecorder()
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
@@ -61,7 +61,7 @@ func TestEveryFileHasItsTypeAndThePolicy(t *testing.T) {
 }
 
 func TestNothingElseIsServed(t *testing.T) {
-	for _, path := range []string{prefix, prefix + "views", prefix + "absent.js", prefix + "%2E%2E/page.go"} {
+	for _, path := range []string{prefix, prefix + "views", prefix + "absent.js", prefix + "sso.json", prefix + "%2E%2E/page.go"} {
 		if w := get(path); w.Code != http.StatusNotFound {
 			t.Errorf("%s: %d", path, w.Code)
 		}
@@ -91,5 +91,19 @@ func TestNoModuleImportsItselfThroughOthers(t *testing.T) {
 	visit("files/main.js", nil)
 	if !checked["files/views/topic-head.js"] {
 		t.Errorf("the imports lead only to %v", checked)
+	}
+}
+
+func TestThePolicyAllowsOnlyTheProvidersOrigin(t *testing.T) {
+	for endpoint, want := range map[string]string{
+		"":                                "connect-src 'self' https://issuer.invalid;",
+		"https://tokens.invalid:8443/a;b": "connect-src 'self' https://tokens.invalid:8443;",
+		"https://*/token":                 "connect-src 'self';",
+		"https://a.invalid;sandbox/token": "connect-src 'self';",
+	} {
+		s := SingleSignOn{Issuer: "https://issuer.invalid/realm", ClientID: "ui", Endpoints: Endpoints{Token: endpoint}}
+		if got := s.policy(); !strings.Contains(got, want) {
+			t.Errorf("%q: %s", endpoint, got)
+		}
 	}
 }

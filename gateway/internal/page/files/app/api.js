@@ -20,9 +20,29 @@ export class Refusal extends Error {
   }
 }
 
-/** The broker has not answered. */
+/** Neither the page nor a proxy has sent credentials. */
+export class NoLogin extends Refusal {
+  constructor() {
+    super(401, 'the session has ended')
+  }
+}
+
+/** The broker or the identity provider has not answered. */
 export class Unreachable extends Error {
-  message = 'The broker is unreachable.'
+  constructor(message = 'The broker is unreachable.') {
+    super(message)
+  }
+}
+
+/** The tab's own storage. An empty value stands for none. */
+export const stored = {
+  /** @param {string} name */
+  get: name => withStorage(s => s.getItem(name)) ?? '',
+  /**
+   * @param {string} name
+   * @param {string} value
+   */
+  set: (name, value) => withStorage(s => (value ? s.setItem(name, value) : s.removeItem(name))),
 }
 
 /**
@@ -30,11 +50,14 @@ export class Unreachable extends Error {
  * Where the browser refuses storage, it lasts until the reload.
  */
 export const login = {
-  header: withStorage(s => s.getItem('login')) ?? '',
+  /** Empty if a proxy adds the credentials. */
+  header: stored.get('login'),
+  /** Runs before each call, and may replace the header. */
+  refresh: async () => {},
   /** @param {string} header empty to forget the login */
   keep(header) {
     this.header = header
-    withStorage(s => (header ? s.setItem('login', header) : s.removeItem('login')))
+    stored.set('login', header)
   },
 }
 
@@ -70,13 +93,19 @@ export const stale = { reason: '', at: -Infinity }
  * @param {RequestInit} request
  */
 async function call(url, request) {
+  await login.refresh()
+  const headers = new Headers(request.headers)
+  if (login.header) headers.set('Authorization', login.header)
+  else headers.set('Polylog-Login', 'optional') // or the browser would prompt for a password
   let response, text
   try {
-    response = await fetch(url, { ...request, headers: { Authorization: login.header, ...request.headers } })
+    response = await fetch(url, { ...request, headers, redirect: login.header ? 'follow' : 'manual' })
     text = await response.text()
   } catch {
     throw new Unreachable()
   }
+  // An authenticating proxy redirects to its login page when its session has ended.
+  if (response.type === 'opaqueredirect' || response.headers.get('Polylog-Login') === 'missing') throw new NoLogin()
   if (response.status === 502 || response.status === 504) throw new Unreachable() // says a proxy
   const staleness = response.headers.get('Polylog-Stale')
   if (staleness) Object.assign(stale, { reason: staleness, at: performance.now() })

@@ -1,35 +1,64 @@
 // The login form.
 
+import { button } from '../parts/blocks.js'
 import { input, valuesOf } from '../parts/fields.js'
-import { login, Refusal } from './api.js'
+import { login, NoLogin, Refusal, stored, Unreachable } from './api.js'
 import { h } from './dom.js'
-import { loadUser } from './user.js'
+import { beginSignOn, findProvider, finishSignOn, forgetSession, refreshIfDue, signOut } from './sso.js'
+import { loadUser, user } from './user.js'
+import { Visit } from './visit.js'
+
+/** Returns when the user is logged in. It shows the form unless the tab or a proxy has a login that is accepted. */
+export async function logIn() {
+  login.refresh = refreshIfDue
+  let hasSignedOn
+  try {
+    hasSignedOn = await finishSignOn()
+  } catch (error) {
+    return showForm(describe(error))
+  }
+  const reason = await attempt()
+  if (reason !== undefined) await showForm(reason, { askAgain: hasSignedOn })
+  else if (!login.header && stored.get('logged-out')) await showForm('', { proxyUser: user.name })
+  stored.set('logged-out', '')
+}
 
 /**
- * Returns when the user is logged in. It shows the form unless the tab has a login that is accepted.
+ * @param {string} reason why the last login has failed
+ * @param {{askAgain?: boolean, proxyUser?: string}} options
  * @returns {Promise<void>}
  */
-export async function logIn() {
-  const reason = login.header ? await attempt() : ''
-  if (reason === undefined) return
+async function showForm(reason, { askAgain = false, proxyUser } = {}) {
+  const provider = await findProvider()
   return new Promise(resolve => {
     const problem = h('p.problem', { role: 'alert' }, reason)
-    /** @param {SubmitEvent} event */
-    const onsubmit = async event => {
-      const { name, password } = valuesOf(event)
+    /** @param {string} header */
+    const logInWith = async header => {
       problem.replaceChildren()
-      login.header = authorization(name, password)
+      forgetSession()
+      login.header = header
       const refused = await attempt()
       if (refused === undefined) resolve()
       else problem.replaceChildren(h('span', refused))
     }
+    /** @param {SubmitEvent} event */
+    const onsubmit = event => {
+      const { name, password } = valuesOf(event)
+      return logInWith(authorization(name, password))
+    }
+    const signOn = () => beginSignOn(askAgain).catch(error => problem.replaceChildren(h('span', describe(error))))
     const form = h(
       'form.card',
       { onsubmit },
+      proxyUser && [
+        h('p', 'Your proxy or browser still has a session. Log out there to end it.'),
+        button(`Continue as ${proxyUser}`, () => logInWith('')),
+      ],
+      provider && button('Log in with single sign-on', signOn, 'primary'),
       input('User', 'name', { autocomplete: 'username' }),
       input('Password or token', 'password', { type: 'password', autocomplete: 'current-password', required: true }),
       problem,
-      h('button.primary', 'Log in'),
+      h(provider ? 'button' : 'button.primary', 'Log in'),
     )
     const hint = [
       'A new broker has the user ',
@@ -44,10 +73,10 @@ export async function logIn() {
         h('img', { src: 'page/icon.svg', alt: '' }),
         h('h1', 'Log in to Polylog'),
         form,
-        h('p.muted', hint),
+        !provider && h('p.muted', hint),
       ),
     )
-    form.querySelector('input')?.focus()
+    form.querySelector(provider || proxyUser ? 'button' : 'input')?.focus()
   })
 }
 
@@ -60,9 +89,14 @@ async function attempt() {
   } catch (error) {
     if (!(error instanceof Refusal) || error.status !== 401) return /** @type {Error} */ (error).message
     login.keep('')
-    return `Login failed: ${error.message}.`
+    forgetSession()
+    return error instanceof NoLogin ? '' : describe(error)
   }
 }
+
+/** @param {unknown} error */
+const describe = error =>
+  error instanceof Unreachable ? error.message : `Login failed: ${/** @type {Error} */ (error).message}.`
 
 /**
  * The broker takes a token in the place of a password.
@@ -75,6 +109,11 @@ export function authorization(name, password) {
 
 /** Forgets the login. The reload also drops all that the page has read with it. */
 export function logOut() {
+  if (!login.header) stored.set('logged-out', 'true') // or the proxy would log the user in again
   login.keep('')
-  location.reload()
+  if (!signOut()) return location.reload()
+  // The provider may be slow, and the Back button may restore this page from the browser's cache.
+  Visit.current?.end()
+  document.body.replaceChildren()
+  addEventListener('pageshow', () => location.reload())
 }
