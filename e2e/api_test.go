@@ -90,7 +90,7 @@ func apiChangesTopics(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(200, "POST topics/%2F/a%2Fb/bindings?exchange=amq.direct&key=k")
 	a.says(200, "GET topics/%2F/a%2Fb", `"exchange":"amq.direct","key":"k"`)
 	a.says(200, "DELETE topics/%2F/a%2Fb/bindings?exchange=amq.direct&key=k")
-	a.says(400, "DELETE topics/%2F/a%2Fb?topic=other", "given by the path")
+	a.says(400, "DELETE topics/%2F/a%2Fb?topic=other", "already specified in the path")
 	a.says(400, "DELETE topics/%2F/a%2Fb?dry-run=true", "no dry run")
 	a.says(400, "DELETE topics/%2F/a%2Fb?force=true", "no parameter")
 	a.says(404, "GET topics/absent/a%2Fb", "no vhost")
@@ -401,7 +401,7 @@ func apiFreesTheDisk(t *testing.T, a apiClient, b *harness.Broker) {
 	if answer := a.says(200, "POST topics/%2F/ballast/purge", `"purged":0`); strings.Contains(answer, "warnings") {
 		t.Errorf("a purge that frees the disk answers %s", answer)
 	}
-	a.says(200, "POST topics/%2F/orders/purge", "ack.policy=retain keeps purged messages on the disk")
+	a.says(200, "POST topics/%2F/orders/purge", "ack.policy=retain keeps purged messages on disk")
 	a.says(200, "GET topics/%2F/ballast/history", `"step_ms":5000`)
 }
 

@@ -62,5 +62,5 @@ func TestOperatorSeesAndChangesTheCluster(t *testing.T) {
 	}
 	alone := harness.Start(t, harness.Options{Alone: true})
 	says(1, []string{"not in a cluster"}, "status", "--http", alone.HTTP)
-	says(1, []string{"is it running"}, "status", "--http", "127.0.0.1:1")
+	says(1, []string{"check that it is running"}, "status", "--http", "127.0.0.1:1")
 }

@@ -36,9 +36,9 @@ func TestCommandsSayWhatIsAtStake(t *testing.T) {
 	admin.CommandSays(t, b, "move orders -from-group billing", 0, "warning: the queue's max-length is 2", "the oldest 1 of its 3 messages are dropped")
 
 	admin.LoginSays(t, b, "policy set keep ^orders$ ack-policy=until-read", 0)
-	admin.LoginSays(t, b, "policy set limit ^ord max-length=9 -priority 1", 0, "warning", "ack-policy=until-read of the policy", "keep", "for 1 of its queues")
+	admin.LoginSays(t, b, "policy set limit ^ord max-length=9 -priority 1", 0, "warning", "ack-policy=until-read of the policy", "keep", "no longer applies to 1 queues")
 	admin.LoginSays(t, b, "policy clear limit", 0)
-	admin.LoginSays(t, b, "policy clear keep", 0, "warning", "ack-policy=until-read of the policy", "for 1 of its queues")
+	admin.LoginSays(t, b, "policy clear keep", 0, "warning", "ack-policy=until-read of the policy", "no longer applies to 1 queues")
 
 	admin.CommandSays(t, b, "topic create events route.exchange=shop", 0, `warning: there is no exchange "shop"`)
 	admin.CommandSays(t, b, "topic show events", 0, `warning: there is no exchange "shop"`)

@@ -62,7 +62,7 @@ func TestSTOMPTellsBadInputItsCauseAndHarmsNobodyElse(t *testing.T) {
 	must(t, bystander.Subscribe("0", "/topic/calm"))
 	for _, c := range [][2]string{
 		{"HELLO\nreceipt:r\n\n\x00", "Bad command"},
-		{strings.Repeat("A", 80<<10), "at most 73728 bytes"},
+		{strings.Repeat("A", 80<<10), "must not exceed 73728 bytes"},
 		{"CONNECT\nreceipt:r\n\n\x00", "connected already"},
 		{"SEND\nreceipt:r\n\n\x00", "Missing destination"},
 		{"SEND\nreceipt:r\ndestination:/nowhere/a\n\n\x00", "Unknown destination"},
@@ -77,7 +77,7 @@ func TestSTOMPTellsBadInputItsCauseAndHarmsNobodyElse(t *testing.T) {
 		{"SEND\nreceipt:r\ndestination:q\ntransaction:t\n\n\x00", "Invalid transaction"},
 		{"SEND\nreceipt:r\ndestination:q\ncontent-length:1025\n\n", "larger than"},
 		{"SEND\nreceipt:r\ndestination:q\n\n" + strings.Repeat("a", 1025), "more than 1024 bytes"},
-		{"SEND\na:" + strings.Repeat("a", 80<<10), "at most 73728 bytes"},
+		{"SEND\na:" + strings.Repeat("a", 80<<10), "must not exceed 73728 bytes"},
 		{"SUBSCRIBE\nreceipt:r\nid:1\ndestination:/amq/queue/none\n\n\x00", "no queue 'none'"},
 		{"SUBSCRIBE\nreceipt:r\nid:1\ndestination:q\nack:never\n\n\x00", "client-individual"},
 		{"SUBSCRIBE\nreceipt:r\nid:1\ndestination:q\nx-stream-offset:first\n\n\x00", "is a queue"},
@@ -87,7 +87,7 @@ func TestSTOMPTellsBadInputItsCauseAndHarmsNobodyElse(t *testing.T) {
 		{"SUBSCRIBE\nreceipt:r\nid:1\ndestination:/exchange/none\ndurable:true\n\n\x00", "no exchange 'none'"},
 		{"SUBSCRIBE\nid:1\ndestination:/topic/a\n\n\x00SUBSCRIBE\nreceipt:r\nid:1\ndestination:/topic/b\n\n\x00", "already exists"},
 		{"UNSUBSCRIBE\nreceipt:r\nid:1\ndurable:true\n\n\x00", "No subscription"},
-		{"BEGIN\ntransaction:t\n\n\x00ACK\nreceipt:r\nid:1\ntransaction:t\n\n\x00", "names no message"},
+		{"BEGIN\ntransaction:t\n\n\x00ACK\nreceipt:r\nid:1\ntransaction:t\n\n\x00", "does not match a message"},
 	} {
 		bad := client.DialSTOMP(t, b.STOMP)
 		_, err := io.WriteString(bad.Conn, c[0])
@@ -97,7 +97,7 @@ func TestSTOMPTellsBadInputItsCauseAndHarmsNobodyElse(t *testing.T) {
 		}
 		staysOpen := slices.Contains([]string{
 			"Missing destination", "Unknown destination", "Invalid destination", "has no name", "more than 255 bytes", "from 0 to 255",
-			"Invalid transaction", "client-individual", "'id' is required", "No subscription", "names no message", "Bad command",
+			"Invalid transaction", "client-individual", "'id' is required", "No subscription", "does not match a message", "Bad command",
 		}, c[1])
 		if staysOpen {
 			must(t, bad.Disconnect())
@@ -158,7 +158,7 @@ func TestSTOMPSettlesAsItsModeSays(t *testing.T) {
 	again := client.DialSTOMP(t, b.STOMP)
 	must(t, again.Subscribe("upto", "/amq/queue/upto", "ack:client", "prefetch-count:1"))
 	f := again.Expect(t, "c", "redelivered:true")
-	wantERROR(t, nil, again.Call("ACK", "", got["singlea"]), "names no message") // the same numbers, of another session
+	wantERROR(t, nil, again.Call("ACK", "", got["singlea"]), "does not match a message") // the same numbers, of another session
 	must(t, again.Subscribe("single", "/amq/queue/single"))
 	again.Expect(t, "a", "subscription:single")
 	again.Expect(t, "c", "subscription:single")
@@ -356,7 +356,7 @@ func TestSTOMPOverTLSAndWebSocket(t *testing.T) {
 		page.Close()
 	}
 	must(t, b.Stop())
-	wantERROR(t, nil, skipMessages(sender), "the broker shuts down")
+	wantERROR(t, nil, skipMessages(sender), "the broker is shutting down")
 }
 
 func TestBenchDrivesSTOMP(t *testing.T) {

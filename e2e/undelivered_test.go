@@ -76,7 +76,7 @@ func TestAFullQueueGetsWhatItMissedFromARedrive(t *testing.T) {
 
 	newAPIClient(t, b.All()).says(http.StatusOK, "GET topics/%2F/__undelivered/dead-letters",
 		`"queue":"full","reason":"full","messages":4`, `"queue":"later","reason":"no_queue","messages":1`)
-	queueSays(t, b, "redrive "+undelivered, 1, "moved 0", "4 stay because their queue is full, and 1 because it is gone")
+	queueSays(t, b, "redrive "+undelivered, 1, "moved 0", "4 messages were not moved because their queue is full, and 1 because it is gone")
 	conn = client.DialAMQP(t, b)
 	ch = client.OpenChannel(t, conn)
 	client.ExpectConsumed(t, conn, "full", client.Numbered("filler", 5))

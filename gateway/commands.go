@@ -47,5 +47,5 @@ func (g *Gateway) callerOf(r *http.Request) (c httpcall.Caller, err error) {
 	case secret == "":
 		return c, httpcall.Refuse(http.StatusForbidden, "log in as a user, or set http.secret and restart the broker")
 	}
-	return c, httpcall.Refuse(http.StatusUnauthorized, "a user's login or the broker's http.secret is needed for this, the latter as a bearer token")
+	return c, httpcall.Refuse(http.StatusUnauthorized, "this request requires a user's login, or http.secret as a bearer token")
 }

@@ -39,7 +39,7 @@ func TestNoPasswordIsHashedForAClientThatHasLeft(t *testing.T) {
 		for _, conn := range conns {
 			io.Copy(io.Discard, conn)
 		}
-		if n := b.logs.FilterMessageSnippet("left before its password was checked").Len(); n == 0 {
+		if n := b.logs.FilterMessageSnippet("disconnected before its password was checked").Len(); n == 0 {
 			t.Errorf("%s: no hash was spared: %v", protocol, b.logs.All())
 		}
 	}

@@ -188,7 +188,7 @@ func TestAcceptedProblemIsNeitherShownNorAlerted(t *testing.T) {
 	if !strings.Contains(overview, `add sync to problems.accept.","manual":"docs/concepts.md#what-a-confirm-means"`) {
 		t.Errorf("the other problem lacks its step or its page: %s", overview)
 	}
-	for kind, want := range map[string]string{"damage": "no kind of problem that can be accepted", "mised": `did you mean "missed"?`} {
+	for kind, want := range map[string]string{"damage": "not a kind of problem that can be accepted", "mised": `did you mean "missed"?`} {
 		_, err := config.Load("", nil, []config.Override{{Key: "problems.accept", Value: kind, From: "test"}})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("accepting %s gives %v", kind, err)

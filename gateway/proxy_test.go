@@ -118,7 +118,7 @@ func TestEveryListenerTakesAClientsAddressFromItsProxy(t *testing.T) {
 			}
 		}
 		if admits[local] {
-			b.awaitLogged("does not begin with a header of the PROXY protocol")
+			b.awaitLogged("does not begin with a PROXY protocol header")
 		}
 	}
 }
@@ -145,7 +145,7 @@ func TestASilentProxyHoldsUpNeitherClientsNorTheStop(t *testing.T) {
 func TestAProxyIsAnAddressOrANetwork(t *testing.T) {
 	for _, entry := range []string{"proxy.example.com", "10.0.0.1:80", "10.0.0.0/33", "*"} {
 		_, err := config.Load("", nil, []config.Override{{Key: "proxy.from", Value: entry, From: "test"}})
-		if err == nil || !strings.Contains(err.Error(), "is no IP address or network") {
+		if err == nil || !strings.Contains(err.Error(), "is not an IP address or network") {
 			t.Errorf("%s: %v", entry, err)
 		}
 	}

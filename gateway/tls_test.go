@@ -196,7 +196,7 @@ func TestBadHandshakesAreRefusedWithTheirCause(t *testing.T) {
 		"has expired":                       i.presenting(i.IssueClient("late", time.Now().Add(-time.Hour))),
 		"signed by unknown authority":       i.presenting(other.IssueClient("stranger", inAMonth())),
 		"incompatible key usage":            i.presenting(i.IssueServer(nil, inAMonth())),
-		"trust the broker's certificate":    other.trusting(),
+		"trusts the broker's certificate":   other.trusting(),
 		"offered only unsupported versions": {MinVersion: tls.VersionTLS10, MaxVersion: tls.VersionTLS11},
 	} {
 		if b.openAMQPS(c) == nil {
@@ -228,7 +228,7 @@ func TestSlowHandshakeHoldsUpNobody(t *testing.T) {
 		t.Cleanup(func() { conn.Close() })
 		return b
 	}
-	silent("100ms").awaitLogged("did not complete it within 100ms")
+	silent("100ms").awaitLogged("did not complete the handshake within 100ms")
 	b := silent("10m")
 	if err := b.openAMQPS(i.trusting()); err != nil {
 		t.Error(err)

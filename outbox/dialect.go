@@ -118,8 +118,8 @@ func (d Dialect) check(table string) error {
 		return fmt.Errorf("outbox: unknown dialect %d", d)
 	}
 	if !tableName.MatchString(table) || len(table) > 63 {
-		return fmt.Errorf("outbox: the table name %q is not 1 to 48 of a-z, 0-9 and _, with no digit first, "+
-			"behind an optional schema of the same kind and a dot, and at most 63 in all", table)
+		return fmt.Errorf("outbox: invalid table name %q: use TABLE or SCHEMA.TABLE, at most 63 characters in "+
+			"total; each part must be 1 to 48 of a-z, 0-9 and _, and not start with a digit", table)
 	}
 	return nil
 }

@@ -59,7 +59,7 @@ func NewInbox[Tx any](db *DB[Tx], consumer string, opts InboxOptions) (*Inbox[Tx
 		return nil, fmt.Errorf("outbox: the consumer name %q is not 1 to 255 bytes of UTF-8 without / and #", consumer)
 	}
 	if opts.Keep < 0 || opts.CleanInterval < 0 || opts.CleanBatch < 0 || opts.CleanBatch > batchMax {
-		return nil, errors.New("outbox: no option of an inbox may be negative, and CleanBatch is at most 10,000")
+		return nil, errors.New("outbox: inbox options must not be negative, and CleanBatch must not exceed 10,000")
 	}
 	opts.Keep = cmp.Or(opts.Keep, 30*24*time.Hour)
 	opts.CleanInterval = cmp.Or(opts.CleanInterval, time.Minute)
@@ -93,7 +93,7 @@ func (in *Inbox[Tx]) Once(ctx context.Context, tx Tx, id string, work func() err
 		// The work may have failed because ctx ended, while tx lives on.
 		_, undoing := in.db.exec(context.WithoutCancel(ctx), tx, "ROLLBACK TO "+savepoint)
 		if undoing != nil {
-			err = errors.Join(err, fmt.Errorf("outbox: undoing the work: %w", undoing))
+			err = errors.Join(err, fmt.Errorf("outbox: rolling back to the savepoint: %w", undoing))
 		}
 		return false, err
 	}
@@ -160,7 +160,7 @@ func (in *Inbox[Tx]) Handle(ctx context.Context, id string, work func(Tx) error)
 			return err
 		case ctx.Err() == nil:
 			in.failures.Add(1)
-			in.log.Warn("outbox: handling a message failed and is tried again", "id", id, "error", err)
+			in.log.Warn("outbox: handling a message failed; will retry", "id", id, "error", err)
 			pause.AfterFailures(ctx, failures)
 		}
 	}

@@ -23,7 +23,7 @@ func (r *relay[Tx]) listen(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		r.log.Warn("outbox: no notifications, the relay polls meanwhile", "error", err)
+		r.log.Warn("outbox: database notifications are unavailable; the relay is polling instead", "error", err)
 		pause.For(ctx, 2*time.Second)
 	}
 }

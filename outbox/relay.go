@@ -79,7 +79,7 @@ func (r *relay[Tx]) run(ctx context.Context) {
 			}
 			failures++
 			r.outages.Add(1)
-			r.log.Warn("outbox: the relay is interrupted and tries again", "error", err)
+			r.log.Warn("outbox: the relay was interrupted; will retry", "error", err)
 			r.resign(ctx) // another relay may still reach the broker
 			pause.AfterFailures(ctx, failures)
 			continue

@@ -65,10 +65,10 @@ const batchMax = 10_000
 func (o *RelayOptions[Tx]) fillIn() error {
 	if min(o.MaxAttempts, o.CleanBatch, o.BatchSize) < 0 || min(o.MinBackoff, o.MaxBackoff, o.KeepSent,
 		o.KeepGivenUp, o.CleanInterval, o.PollInterval, o.Lease, o.SendTimeout) < 0 {
-		return errors.New("outbox: of the relay's options only ImmediateRetries may be negative")
+		return errors.New("outbox: relay options other than ImmediateRetries must not be negative")
 	}
 	if max(o.BatchSize, o.CleanBatch) > batchMax {
-		return errors.New("outbox: BatchSize and CleanBatch are at most 10,000")
+		return errors.New("outbox: BatchSize and CleanBatch must not exceed 10,000")
 	}
 	o.MaxAttempts = cmp.Or(o.MaxAttempts, 50)
 	o.ImmediateRetries = max(cmp.Or(o.ImmediateRetries, 3), 0)

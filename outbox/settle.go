@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-var errOperator = errors.New("an operator has asked for it")
+var errOperator = errors.New("given up at an operator's request")
 
 // settle records the broker's answers to a batch, and gives up the messages that have had their
 // last attempt. Rows without an answer stay as they are.
@@ -74,7 +74,7 @@ func (r *relay[Tx]) settle(ctx context.Context, batch []*item) error {
 	for _, it := range toGiveUp {
 		err := r.giveUp(ctx, it)
 		if err != nil && !errors.Is(err, errLeaseLost) {
-			r.log.Error("outbox: giving up failed, the message gets another attempt", "id", it.ID, "error", err)
+			r.log.Error("outbox: cannot give up on a message; it will be retried", "id", it.ID, "error", err)
 			err = r.fenced(ctx, func(tx Tx) error {
 				_, err := r.update(ctx, tx, []int64{it.seq}, "due_ms = "+now, "due_ms = "+dueToGiveUp)
 				return err
@@ -109,7 +109,7 @@ func (r *relay[Tx]) freeKeys(ctx context.Context) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("looking for keys that are held in vain: %w", err)
+		return fmt.Errorf("looking for held keys whose failing message no longer exists: %w", err)
 	}
 	for some := range slices.Chunk(keys, 100) {
 		err := r.fenced(ctx, func(tx Tx) error {
@@ -129,7 +129,7 @@ func (r *relay[Tx]) freeKeys(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("freeing keys: %w", err)
 		}
-		r.log.Warn("outbox: keys go on, because their failing rows are gone", "count", len(some), "first", some[0])
+		r.log.Warn("outbox: released held keys, because their failing messages no longer exist", "count", len(some), "first", some[0])
 	}
 	return nil
 }

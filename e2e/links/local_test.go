@@ -315,7 +315,7 @@ func TestAFederationDeletesNoQueueWithoutTheRight(t *testing.T) {
 	s.api("PUT policies/%2F/p", `{"pattern":"^amq.fanout$","apply-to":"exchanges","definition":{"federation-upstream":"up"}}`)
 	s.awaitLinks("refused")
 	s.api("DELETE policies/%2F/p", ``)
-	s.awaitLog("may have left a queue")
+	s.awaitLog("queue or session at the source may remain")
 	s.as("guest", 200, "GET "+queue, ``)
 }
 

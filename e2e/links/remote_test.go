@@ -318,7 +318,7 @@ func TestAFormerUpstreamsQueueStopsFilling(t *testing.T) {
 	const queue = "federation: amq.fanout -> here"
 	must(t, b.b.Stop())
 	admin.LoginSays(t, here.b, "link delete b", 0)
-	here.awaitLog("tries again")
+	here.awaitLog("retrying the cleanup")
 	must(t, b.b.Start())
 	time.Sleep(time.Minute)
 	awaitWithout(b, "queues?columns=name", "federation: ")
@@ -371,7 +371,7 @@ func aTwinWaits(t *testing.T, there *site) {
 	second.federate(there)
 	second.awaitLinks(`"state":"waiting"`, "cluster_name")
 	admin.LoginSays(t, second.b, "link delete up", 0)
-	second.awaitLog("to another consumer")
+	second.awaitLog("another consumer may be using it")
 	for _, body := range []string{"one", "two"} {
 		there.publish("amq.fanout", "", text(body))
 	}

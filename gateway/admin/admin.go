@@ -127,7 +127,7 @@ func start(ln net.Listener, handler http.Handler, o Options) *Server {
 func (s *Server) Serve(ln net.Listener) {
 	s.serving.Go(func() {
 		if err := s.http.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-			s.log.Errorf("HTTP is not served any more: %v", err)
+			s.log.Errorf("the HTTP server has stopped: %v", err)
 		}
 	})
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // errLeft means that the client disconnected while its login waited.
-var errLeft = errors.New("the client left before its password was checked")
+var errLeft = errors.New("the client disconnected before its password was checked")
 
 type digest = [sha256.Size]byte
 

@@ -52,7 +52,7 @@ func NewPassword(password string) (Password, error) {
 	case password == "":
 		return Password{}, nil
 	case len(password) > PasswordMax:
-		return Password{}, &access.InvalidError{Reason: fmt.Sprintf("a password has at most %d bytes", PasswordMax)}
+		return Password{}, &access.InvalidError{Reason: fmt.Sprintf("a password must have at most %d bytes", PasswordMax)}
 	}
 	return Password{rabbitHash(sha256.New, randomBytes(rabbitSaltBytes), password), RabbitSHA256, deriveVerifiers(password)}, nil
 }
@@ -110,7 +110,7 @@ func readHash(hashed, algorithm string) (secret, error) {
 		return readMosquittoHash(hashed)
 	case Bcrypt:
 		if cost, err := bcrypt.Cost([]byte(hashed)); err != nil || cost > bcryptCostMax {
-			return secret{}, fmt.Errorf("the hash is not one of bcrypt with a cost of at most %d", bcryptCostMax)
+			return secret{}, fmt.Errorf("the hash must be a bcrypt hash with a cost of at most %d", bcryptCostMax)
 		}
 		return secret{slow: true, matches: func(password string) bool {
 			return bcrypt.CompareHashAndPassword([]byte(hashed), []byte(password)) == nil
@@ -123,7 +123,7 @@ func readHash(hashed, algorithm string) (secret, error) {
 	}
 	raw, err := base64.StdEncoding.DecodeString(hashed)
 	if size := rabbitSaltBytes + h().Size(); err != nil || len(raw) != size {
-		return secret{}, fmt.Errorf("a hash of %s is %d bytes in base64", algorithm, size)
+		return secret{}, fmt.Errorf("a %s hash must be %d bytes, encoded in base64", algorithm, size)
 	}
 	salt, sum := raw[:rabbitSaltBytes], raw[rabbitSaltBytes:]
 	return secret{matches: func(password string) bool { return equal(hashOf(h, string(salt), password), sum) }}, nil

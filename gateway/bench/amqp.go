@@ -45,9 +45,9 @@ func (a *AMQP) Check() error {
 	case a.Prefetch < 0 || a.Prefetch > 65535:
 		return fmt.Errorf("the prefetch must be from 0 to 65535, not %d", a.Prefetch)
 	case a.Multiple < 1:
-		return fmt.Errorf("at least 1 message is acknowledged with a frame, not %d", a.Multiple)
+		return fmt.Errorf("the number of messages per acknowledgement must be at least 1, not %d", a.Multiple)
 	case a.Prefetch > 0 && a.Multiple > a.Prefetch:
-		return fmt.Errorf("%d messages cannot be acknowledged at once if only %d are out", a.Multiple, a.Prefetch)
+		return fmt.Errorf("cannot acknowledge %d messages at once with a prefetch of %d", a.Multiple, a.Prefetch)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func (a *AMQP10) Check() error {
 
 func (a *AMQP10) setup(ctx context.Context, r *round) error {
 	if r.load.Exchange != "" || r.load.Feature != "" {
-		return errors.New("exchanges and features are measured through AMQP 0-9-1")
+		return errors.New("exchanges and queue features can be benchmarked only over AMQP 0-9-1")
 	}
 	if err := a.Check(); err != nil {
 		return err

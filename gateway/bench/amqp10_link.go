@@ -174,7 +174,7 @@ func (l *link10) next() (p wire.Performative, payload []byte, err error) {
 	if told != nil {
 		return nil, nil, fmt.Errorf("the broker says %w", told)
 	} else if errors.Is(err, io.EOF) {
-		return nil, nil, fmt.Errorf("the broker ended the connection without a word: %w", err)
+		return nil, nil, fmt.Errorf("the broker closed the connection unexpectedly: %w", err)
 	}
 	return p, payload, err
 }

@@ -185,7 +185,7 @@ func (s *session) await(answer wire.Method) error {
 func (s *session) method() (f wire.Frame, id wire.MethodID, args []byte, err error) {
 	for {
 		if f, err = s.frames.Next(); errors.Is(err, io.EOF) {
-			return f, 0, nil, fmt.Errorf("the broker ended the connection without a word: %w", err)
+			return f, 0, nil, fmt.Errorf("the broker closed the connection unexpectedly: %w", err)
 		} else if err != nil {
 			return f, 0, nil, err
 		}
@@ -194,7 +194,7 @@ func (s *session) method() (f wire.Frame, id wire.MethodID, args []byte, err err
 		}
 	}
 	if f.Type != wire.FrameMethod {
-		return f, 0, nil, fmt.Errorf("the broker sent a frame of type %d where a method must be", f.Type)
+		return f, 0, nil, fmt.Errorf("expected a method frame from the broker, got frame type %d", f.Type)
 	}
 	if id, args, err = wire.SplitMethod(f.Payload); err != nil {
 		return f, 0, nil, err
@@ -256,7 +256,7 @@ func (s *session) body() ([]byte, error) {
 		return nil, err
 	}
 	if f.Type != wire.FrameHeader {
-		return nil, fmt.Errorf("the broker sent a frame of type %d where a content header must be", f.Type)
+		return nil, fmt.Errorf("expected a content header from the broker, got frame type %d", f.Type)
 	}
 	h, err := wire.ParseHeader(f.Payload)
 	if err != nil {
@@ -268,7 +268,7 @@ func (s *session) body() ([]byte, error) {
 			return nil, err
 		}
 		if f.Type != wire.FrameBody || uint64(len(f.Payload)) > left {
-			return nil, fmt.Errorf("the broker sent a frame of type %d and %d bytes where %d bytes of a body are left", f.Type, len(f.Payload), left)
+			return nil, fmt.Errorf("unexpected frame from the broker (type %d, %d bytes): expected the remaining %d bytes of a message body", f.Type, len(f.Payload), left)
 		}
 		left -= uint64(len(f.Payload))
 		have += copy(s.first[have:], f.Payload)

@@ -100,7 +100,7 @@ func speed(l Load) string {
 type UnsoundError struct{ Rounds []string }
 
 func (e *UnsoundError) Error() string {
-	return fmt.Sprintf("in %d rounds the numbers do not add up, the first: %s", len(e.Rounds), e.Rounds[0])
+	return fmt.Sprintf("the message counts do not match in %d rounds; first mismatch: %s", len(e.Rounds), e.Rounds[0])
 }
 
 // inTurn has the two work one after the other, round after round.

@@ -26,10 +26,10 @@ func (l *Load) checkFeature() error {
 	case "":
 	case limitsFeature, deadLetterFeature, priorityFeature:
 		if l.Exchange != "" {
-			return fmt.Errorf("the feature %s goes with the default exchange", l.Feature)
+			return fmt.Errorf("the feature %s requires the default exchange", l.Feature)
 		}
 	default:
-		return fmt.Errorf("the feature is one of limits, dead-letter and priority, not %q", l.Feature)
+		return fmt.Errorf("the feature must be one of limits, dead-letter and priority, not %q", l.Feature)
 	}
 	return nil
 }

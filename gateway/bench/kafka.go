@@ -49,14 +49,14 @@ func (k *Kafka) Check() error {
 		return fmt.Errorf("an idempotent producer needs acks=all, not %s", k.Acks)
 	}
 	if k.BatchBytes < stampBytes {
-		return fmt.Errorf("a batch of %d bytes holds no record", k.BatchBytes)
+		return fmt.Errorf("a batch size of %d bytes is too small for a record", k.BatchBytes)
 	}
 	if k.Replicas != -1 && (k.Replicas < 1 || k.Replicas > math.MaxInt16) {
-		return fmt.Errorf("there are 1 or more copies of a partition, or with -1 as many as the broker likes, not %d", k.Replicas)
+		return fmt.Errorf("the replication factor must be at least 1, or -1 for the broker's default, not %d", k.Replicas)
 	}
 	for _, n := range k.Addresses() {
 		if _, _, err := net.SplitHostPort(n); err != nil {
-			return fmt.Errorf("a broker is given as host:port: %w", err)
+			return fmt.Errorf("a broker address must be host:port: %w", err)
 		}
 	}
 	_, err := k.producerOpts(1)
@@ -127,7 +127,7 @@ func (k *Kafka) producerOpts(window int) ([]kgo.Opt, error) {
 	acks := map[string]kgo.Acks{"all": kgo.AllISRAcks(), "1": kgo.LeaderAck(), "0": kgo.NoAck()}
 	a, known := acks[k.Acks]
 	if !known {
-		return nil, fmt.Errorf("acks is one of all, 1 and 0, not %q", k.Acks)
+		return nil, fmt.Errorf("acks must be one of all, 1 and 0, not %q", k.Acks)
 	}
 	opts = append(opts, kgo.RequiredAcks(a))
 	if !k.Idempotent {
@@ -139,7 +139,7 @@ func (k *Kafka) producerOpts(window int) ([]kgo.Opt, error) {
 			return append(opts, kgo.ProducerBatchCompression(codecs[i])), nil
 		}
 	}
-	return nil, fmt.Errorf("the compression is one of %v, not %q", Compressions, k.Compression)
+	return nil, fmt.Errorf("the compression must be one of %v, not %q", Compressions, k.Compression)
 }
 
 // kafkaProducer is a producer and its client.
@@ -278,7 +278,7 @@ func (c *kafkaConsumer) ready(ctx context.Context) error {
 	case <-c.joined:
 		return nil
 	case <-limit.Done():
-		return fmt.Errorf("the group gave it no partitions: %w", limit.Err())
+		return fmt.Errorf("the consumer was not assigned any partitions: %w", limit.Err())
 	}
 }
 

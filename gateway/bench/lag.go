@@ -47,13 +47,13 @@ type LagResult struct {
 // Check returns what is wrong with what was asked for.
 func (l *Lag) Check() error {
 	if n := len(l.Kafka.Addresses()); n != 1 {
-		return fmt.Errorf("the node that acknowledges is one, not %d", n)
+		return fmt.Errorf("expected one node to produce to, got %d", n)
 	}
 	if strings.Contains(l.Kafka.Broker+strings.Join(l.Readers, ","), kafkaTLS) {
 		return fmt.Errorf("lag is not measured over TLS")
 	}
 	if len(l.Readers) == 0 {
-		return fmt.Errorf("without a node to read from there is nothing to measure")
+		return fmt.Errorf("at least one node to read from is required")
 	}
 	for _, reader := range l.Readers {
 		if err := (&Kafka{Broker: reader, Replicas: -1, Acks: "all", Compression: "none", BatchBytes: stampBytes}).Check(); err != nil {

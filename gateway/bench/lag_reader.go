@@ -65,7 +65,7 @@ func (b *lagging) createLed(ctx context.Context, r *round) error {
 		}
 	}
 	if leader < 0 {
-		return fmt.Errorf("%s names no broker with its own address; give the one that it advertises", b.Broker)
+		return fmt.Errorf("%s is not an advertised broker address; use the address that the broker advertises", b.Broker)
 	}
 	nodes := append([]int32{leader}, others...)
 	if b.Replicas > 0 {
@@ -166,7 +166,7 @@ func (c *lagReader) ready(ctx context.Context) error {
 			}
 		}
 		if tick.Sleep(ctx, lookAgain) != nil {
-			return fmt.Errorf("it does not know the topic %s: %w", c.topic, err)
+			return fmt.Errorf("the node does not know the topic %s: %w", c.topic, err)
 		}
 	}
 }
@@ -233,7 +233,7 @@ func (c *lagReader) take(resp *kmsg.FetchResponse, now time.Duration, latency *H
 		for j := range resp.Topics[i].Partitions {
 			rp := &resp.Topics[i].Partitions[j]
 			if rp.Partition < 0 || int(rp.Partition) >= len(c.offsets) {
-				return fmt.Errorf("it sent partition %d, which was not asked for", rp.Partition)
+				return fmt.Errorf("the node sent partition %d, which was not asked for", rp.Partition)
 			}
 			at := &c.offsets[rp.Partition]
 			got, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: *at, Topic: c.topic, Partition: rp.Partition}, rp, kgo.DefaultDecompressor(), nil)

@@ -178,8 +178,8 @@ func TestLagRefusesWhatItCannotMeasure(t *testing.T) {
 		change func(*Lag)
 		want   string
 	}{
-		{func(l *Lag) { l.Kafka.Broker = "a:1,b:2" }, "is one, not 2"},
-		{func(l *Lag) { l.Readers = nil }, "without a node to read from"},
+		{func(l *Lag) { l.Kafka.Broker = "a:1,b:2" }, "one node to produce to, got 2"},
+		{func(l *Lag) { l.Readers = nil }, "at least one node to read from"},
 		{func(l *Lag) { l.Readers = []string{"b"} }, "host:port"},
 		{func(l *Lag) { l.Share = 0 }, "the share must be above 0"},
 		{func(l *Lag) { l.Load.Size = 8 }, "the size must be from 32"},
@@ -195,7 +195,7 @@ func TestLagRefusesWhatItCannotMeasure(t *testing.T) {
 		}
 	}
 	unknown := aLag(aNodeBehind(t, aKafka(t), 0), "b:2") // the node knows itself by another address
-	if _, err := unknown.Run(t.Context(), quiet); err == nil || !strings.Contains(err.Error(), "the one that it advertises") {
+	if _, err := unknown.Run(t.Context(), quiet); err == nil || !strings.Contains(err.Error(), "the address that the broker advertises") {
 		t.Errorf("%v", err)
 	}
 }

@@ -60,13 +60,13 @@ func (l Load) withDefaults() (Load, error) {
 	}
 	switch {
 	case l.Rate < 0 || math.IsNaN(l.Rate) || math.IsInf(l.Rate, 0):
-		return l, fmt.Errorf("a rate of %v messages a second makes no sense", l.Rate)
+		return l, fmt.Errorf("invalid rate: %v messages per second", l.Rate)
 	case l.Messages < 0 || l.Messages > numbersMax:
 		return l, fmt.Errorf("the number of messages must be from 1 to %d, not %d", int64(numbersMax), l.Messages)
 	case l.Time < 0:
-		return l, fmt.Errorf("sending for %v makes no sense", l.Time)
+		return l, fmt.Errorf("invalid duration: %v", l.Time)
 	case l.Messages == 0 && l.Time == 0:
-		return l, fmt.Errorf("neither the number of messages nor the time is bounded")
+		return l, fmt.Errorf("a message count or a duration is required")
 	}
 	if l.Patience <= 0 {
 		l.Patience = 15 * time.Second

@@ -14,15 +14,15 @@ func TestLoadRefusesWhatMakesNoSense(t *testing.T) {
 		l    Load
 		want string
 	}{
-		{Load{}, "neither the number of messages nor the time is bounded"},
+		{Load{}, "a message count or a duration is required"},
 		{Load{Time: time.Second, Producers: -1}, "producers must be from 1 to"},
 		{Load{Time: time.Second, Consumers: clientsMax + 1}, "consumers must be from 0 to"},
 		{Load{Time: time.Second, Size: stampBytes - 1}, "the size must be from 32 to"},
 		{Load{Time: time.Second, Window: windowMax + 1}, "the window must be from 1 to"},
 		{Load{Time: time.Second, Queues: -2}, "queues or partitions must be from 1 to"},
-		{Load{Time: time.Second, Rate: math.NaN()}, "a rate of NaN"},
+		{Load{Time: time.Second, Rate: math.NaN()}, "invalid rate: NaN"},
 		{Load{Messages: -1}, "the number of messages must be from 1 to"},
-		{Load{Time: -time.Second}, "sending for -1s"},
+		{Load{Time: -time.Second}, "invalid duration: -1s"},
 	} {
 		if err := c.l.Check(); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v: %v, want %q", c.l, err, c.want)

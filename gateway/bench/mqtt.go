@@ -61,9 +61,9 @@ func (m *MQTT) Check() error {
 	}
 	switch m.version = mqttVersions[m.Version]; {
 	case m.version == 0:
-		return fmt.Errorf("the version is one of 3.1, 3.1.1 and 5, not %q", m.Version)
+		return fmt.Errorf("the version must be one of 3.1, 3.1.1 and 5, not %q", m.Version)
 	case m.QoS < 0 || m.QoS > 2:
-		return fmt.Errorf("the QoS is 0, 1 or 2, not %d", m.QoS)
+		return fmt.Errorf("the QoS must be 0, 1 or 2, not %d", m.QoS)
 	case m.Backlog < 1:
 		return fmt.Errorf("the backlog must be at least 1, not %d", m.Backlog)
 	case !wire.ValidTopic(m.topic(0, clientsMax)):

@@ -41,10 +41,10 @@ func (l *Load) routing() (Routing, error) {
 		r.Bindings = cmp.Or(r.Bindings, 100)
 	case "", fanoutExchange:
 		if r.Bindings != 0 {
-			return r, errors.New("a number of bindings goes with a topic or headers exchange")
+			return r, errors.New("a binding count requires a topic or headers exchange")
 		}
 	default:
-		return r, fmt.Errorf("the exchange is one of fanout, topic and headers, not %q", r.Exchange)
+		return r, fmt.Errorf("the exchange must be one of fanout, topic and headers, not %q", r.Exchange)
 	}
 	if sets := l.Producers * l.Consumers; l.Broadcast && sets > fanoutSetsMax {
 		return r, fmt.Errorf("producers times consumers must be at most %d, not %d", fanoutSetsMax, sets)

@@ -144,7 +144,7 @@ func listenerOf(address string) (pid int, err error) {
 			return strconv.Atoi(strings.Split(link, "/")[2])
 		}
 	}
-	return 0, fmt.Errorf("no process that can be seen listens at %s: %w", address, fs.ErrNotExist)
+	return 0, fmt.Errorf("cannot find the process that listens at %s: %w", address, fs.ErrNotExist)
 }
 
 // isOurs reports whether an address is one of this machine's.

@@ -105,7 +105,7 @@ func (env Env) checkBenchLog(fs *flag.FlagSet, c logbench.Config, twoForms bool)
 	case c.Scale.Messages <= 0:
 		return env.Misused("-messages must be more than 0")
 	case twoForms:
-		return env.Misused("-json and -markdown exclude each other")
+		return env.Misused("-json and -markdown are mutually exclusive")
 	}
 	if err := logbench.Check(c.Only); err != nil {
 		return env.Misused("%v", err)

@@ -86,7 +86,7 @@ func runBenchAMQP(ctx context.Context, env Env, args []string) int {
 // routedLoads returns the loads for each exchange type of a comma-separated list.
 func (l *loadFlags) routedLoads(exchanges string, bindings int) (routed []bench.Load, err error) {
 	if strings.Contains(exchanges, ",") && *l.against == "" {
-		return nil, errors.New("a list of -exchange goes with -against")
+		return nil, errors.New("several -exchange values require -against")
 	}
 	if exchanges != "" && !given(l.fs, "queues") {
 		*l.queues = exchangeQueues
@@ -113,7 +113,7 @@ func (l *loadFlags) routedLoads(exchanges string, bindings int) (routed []bench.
 // withFeatures returns the loads for each feature of a comma-separated list.
 func (l *loadFlags) withFeatures(loads []bench.Load, features string) (all []bench.Load, err error) {
 	if strings.Contains(features, ",") && *l.against == "" {
-		return nil, errors.New("a list of -feature goes with -against")
+		return nil, errors.New("several -feature values require -against")
 	}
 	if features != "" && !given(l.fs, "target") {
 		*l.target = featureTarget

@@ -67,13 +67,13 @@ func (f *lagFlags) check() error {
 	case f.fs.NArg() > 0:
 		return fmt.Errorf("takes no arguments, got %q", f.fs.Arg(0))
 	case f.asJSON && f.asMarkdown:
-		return errors.New("-json and -markdown exclude each other")
+		return errors.New("-json and -markdown are mutually exclusive")
 	case l.Rounds < 1 || l.Warmup < 0:
 		return errors.New("-rounds must be 1 or more, -warmup 0 or more")
 	case f.seconds <= 0 || f.seconds > 1e6:
 		return errors.New("-seconds must be more than 0 and not over a million")
 	case l.Load.Producers < 1:
-		return errors.New("without -producers there is nothing to measure")
+		return errors.New("-producers must be at least 1")
 	}
 	if f.readers != "" {
 		l.Readers = strings.Split(f.readers, ",")

@@ -106,15 +106,15 @@ func (l *loadFlags) loads() ([]bench.Load, error) {
 	case l.fs.NArg() > 0:
 		return nil, fmt.Errorf("takes no arguments, got %q", l.fs.Arg(0))
 	case *l.asJSON && *l.asMarkdown:
-		return nil, errors.New("-json and -markdown exclude each other")
+		return nil, errors.New("-json and -markdown are mutually exclusive")
 	case len(l.producers) != len(l.consumers):
-		return nil, fmt.Errorf("-producers has %d numbers and -consumers %d", len(l.producers), len(l.consumers))
+		return nil, fmt.Errorf("-producers has %d values, but -consumers has %d", len(l.producers), len(l.consumers))
 	case *l.against == "" && len(l.producers) > 1:
-		return nil, errors.New("a list of -producers goes with -against")
+		return nil, errors.New("several -producers values require -against")
 	case *l.against == "" && *l.asMarkdown:
-		return nil, errors.New("-markdown goes with -against")
+		return nil, errors.New("-markdown requires -against")
 	case *l.against == "" && *l.strict:
-		return nil, errors.New("-strict goes with -against")
+		return nil, errors.New("-strict requires -against")
 	case *l.rounds < 1 || *l.warmup < 0:
 		return nil, errors.New("-rounds must be 1 or more, -warmup 0 or more")
 	case *l.steady < 0 || *l.steady > 1:
@@ -128,7 +128,7 @@ func (l *loadFlags) loads() ([]bench.Load, error) {
 	var loads []bench.Load
 	for i, producers := range l.producers {
 		if producers == 0 {
-			return nil, errors.New("without -producers there is nothing to measure")
+			return nil, errors.New("-producers must be at least 1")
 		}
 		load := bench.Load{
 			Producers: producers, Consumers: l.consumers[i], Queues: *l.queues, Size: *l.size, Window: *l.window, Rate: *l.rate,

@@ -13,7 +13,7 @@ func TestBenchLogRefusesWhatItDoesNotUnderstand(t *testing.T) {
 		{"now", `takes no arguments, got "now"`},
 		{"-seconds 0", "-seconds must be more than 0"},
 		{"-messages -5", "-messages must be more than 0"},
-		{"-json -markdown", "-json and -markdown exclude each other"},
+		{"-json -markdown", "-json and -markdown are mutually exclusive"},
 		{"-only appendix", `no measurement is named "appendix"; there are append-1,`},
 	} {
 		code, stdout, stderr := output(func(env Env) int {

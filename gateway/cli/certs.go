@@ -61,7 +61,7 @@ func runCerts(_ context.Context, env Env, args []string) int {
 	flags.Func("client", "create a client certificate for `USER`; may be repeated", func(user string) error {
 		t.clients = append(t.clients, user)
 		if !userInFileName.MatchString(user) {
-			return errors.New("not 1 to 64 characters without slashes")
+			return errors.New("must be 1 to 64 characters without slashes")
 		}
 		return nil
 	})
@@ -109,7 +109,7 @@ func (t *trial) make(env Env) error {
 	now := time.Now()
 	if t.lacks("ca") {
 		if !t.lacks("server") {
-			return fmt.Errorf("%s has a server certificate of another CA; name another directory", t.dir)
+			return fmt.Errorf("%s has a server certificate from another CA; name another directory", t.dir)
 		}
 		if err := write("ca", "the CA", func() (certs.Pair, error) { return certs.NewAuthority(now.AddDate(0, 0, authorityDays)) }); err != nil {
 			return err

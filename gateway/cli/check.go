@@ -113,8 +113,8 @@ func (c *logCheck) repair(ctx context.Context) error {
 
 func repairError(err error) error {
 	if vfs.IsNoSpace(err) {
-		return fmt.Errorf("repairing: %w; a repair needs room for a copy of the damaged file, so free some, "+
-			"or repair a copy of the directory on a larger disk", err)
+		return fmt.Errorf("repairing: %w; a repair needs disk space for a copy of the damaged file, so "+
+			"free some, or repair a copy of the directory on a larger disk", err)
 	}
 	return fmt.Errorf("repairing: %w", err)
 }

@@ -80,11 +80,11 @@ func (c *nodeClient) do(req *http.Request) (*http.Response, error) {
 	trace := &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }}
 	res, err := c.client.Do(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
 	if err != nil && sent.Load() && req.Method != http.MethodGet {
-		return nil, fmt.Errorf("the node at %s has not answered, so the request may still take effect: %w; "+
-			"is that its http.listen?", req.URL.Host, err)
+		return nil, fmt.Errorf("the node at %s has not answered, so the request may still take "+
+			"effect: %w; check that this is its http.listen address", req.URL.Host, err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("asking the node at %s: %w; is it running, and is that its http.listen?", req.URL.Host, err)
+		return nil, fmt.Errorf("asking the node at %s: %w; check that it is running, and that this is its http.listen address", req.URL.Host, err)
 	}
 	if res.StatusCode/100 == 2 {
 		return res, nil

@@ -31,7 +31,7 @@ func runHaltRollout(ctx context.Context, env Env, args []string) int {
 		return code
 	}
 	if len(given) != 1 {
-		return env.Misused("name one StatefulSet, got %d", len(given))
+		return env.Misused("expected one StatefulSet, got %d", len(given))
 	}
 	api, err := rollout.FromPod()
 	if err != nil {
@@ -40,8 +40,8 @@ func runHaltRollout(ctx context.Context, env Env, args []string) int {
 	ctx, cancel := context.WithTimeout(ctx, *wait)
 	defer cancel()
 	if err := api.Halt(ctx, given[0], env.Stdout); err != nil {
-		return env.Failed(fmt.Errorf("a change could stop a second pod: %w. Fix that first. "+
-			"To go on nevertheless, give Helm --no-hooks, or set checkPods=false", err))
+		return env.Failed(fmt.Errorf("changing the StatefulSet now could stop a second pod: %w. Fix that first. To "+
+			"continue anyway, pass --no-hooks to Helm, or set checkPods=false", err))
 	}
 	return ExitOK
 }

@@ -112,7 +112,7 @@ func (env Env) readPassword(file, variable, prompt string) (string, error) {
 	case password == "":
 		return "", errNoPassword
 	case strings.ContainsAny(password, "\r\n"):
-		return "", errors.New("a password is one line, and several were given")
+		return "", errors.New("the password must be a single line")
 	}
 	return password, nil
 }

@@ -18,7 +18,7 @@ func keepingOwner(dir string, write func() error) error {
 	}
 	err = write()
 	if failed := giveAway(dir, ownerOf(info)); failed != nil {
-		return errors.Join(err, fmt.Errorf("giving the files in %s to its owner: %w", dir, failed))
+		return errors.Join(err, fmt.Errorf("changing the ownership of the files in %s to the directory's owner: %w", dir, failed))
 	}
 	return err
 }

@@ -91,7 +91,7 @@ func parseDefinition(text string) (any, error) {
 	for pair := range strings.SplitSeq(text, ",") {
 		key, value, found := strings.Cut(pair, "=")
 		if !found {
-			return nil, fmt.Errorf("the definition must be a JSON object or KEY=VALUE, and has %q", pair)
+			return nil, fmt.Errorf("the definition must be a JSON object or KEY=VALUE, not %q", pair)
 		}
 		definition[strings.TrimSpace(key)] = value
 	}

@@ -113,11 +113,12 @@ func printPeeked(w io.Writer, peeked *polylog.Peeked) error {
 func printRedriven(w io.Writer, r *queue.Redriven) error {
 	_, err := fmt.Fprintf(w, "moved %d; passed over %d from other queues and %d without an origin\n", r.Moved, r.OtherOrigin, r.NoOrigin)
 	if r.Invalid > 0 {
-		return fmt.Errorf("%d stay because they do not fit their queue's schema, %d because it is full, and %d because it is gone",
+		return fmt.Errorf("%d messages were not moved because they fail their queue's schema "+
+			"validation, %d because the queue is full, and %d because it is gone",
 			r.Invalid, r.OriginFull, r.OriginGone)
 	}
 	if r.OriginFull+r.OriginGone > 0 {
-		return fmt.Errorf("%d stay because their queue is full, and %d because it is gone", r.OriginFull, r.OriginGone)
+		return fmt.Errorf("%d messages were not moved because their queue is full, and %d because it is gone", r.OriginFull, r.OriginGone)
 	}
 	return err
 }

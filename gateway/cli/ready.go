@@ -64,7 +64,7 @@ func readyAddress(given, file string) (string, error) {
 			return "", err
 		}
 		if listen = c.HTTP.Listen; listen == "" {
-			return "", errors.New("http.listen is off, so the broker cannot be asked")
+			return "", errors.New("http.listen is off, so the broker's readiness cannot be checked")
 		}
 	}
 	host, port, err := net.SplitHostPort(listen)

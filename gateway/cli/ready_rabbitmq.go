@@ -58,13 +58,14 @@ func runRabbitMQCheck(ctx context.Context, env Env, args []string) int {
 	}
 	route, known := rabbitMQChecks[words[0]]
 	if words[0] == "join_cluster" {
-		return env.Misused("this is Polylog, whose nodes form a cluster by POLYLOG_CLUSTER_SEEDS; this node has joined nobody, see docs/containers.md")
+		return env.Misused("this is Polylog, and the node has not joined a cluster: set POLYLOG_CLUSTER_SEEDS to form one (see docs/containers.md)")
 	}
 	if !known {
-		return env.Misused("this is Polylog, which answers only health checks under this name; 'polylog help' lists what replaces %q", words[0])
+		return env.Misused("this is Polylog, which supports only the health checks of "+
+			"RabbitMQ's tools; see 'polylog help' for an alternative to %q", words[0])
 	}
 	if want := strings.Count(route, "/"); len(words)-1 != want {
-		return env.Misused("%s got %d arguments, and takes %d", words[0], len(words)-1, want)
+		return env.Misused("%s got %d arguments, but takes %d", words[0], len(words)-1, want)
 	}
 	address, err := readyAddress("", "")
 	switch {

@@ -147,7 +147,7 @@ func typeOfSchema(file string, text []byte) (schema.Type, error) {
 	case isAvro:
 		return schema.Avro, nil
 	}
-	return "", errors.New("the file does not tell its type; give -type avro, json or protobuf")
+	return "", errors.New("cannot detect the schema type; pass -type avro, json or protobuf")
 }
 
 func addSchema(fs *flag.FlagSet) apiAction {

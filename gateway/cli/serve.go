@@ -73,7 +73,7 @@ func runServe(ctx context.Context, env Env, args []string) int {
 	select {
 	case err = <-end:
 	case <-hurry:
-		err = errors.New("ended at once, as a second signal asked")
+		err = errors.New("shutdown forced by a second signal")
 	}
 	if err != nil {
 		log.Error(err.Error())

@@ -275,7 +275,7 @@ func TestSecondSignalEndsTheBrokerAtOnce(t *testing.T) {
 	if code := p.wait(); code != ExitFailed {
 		t.Errorf("exit status %d, want %d", code, ExitFailed)
 	}
-	if !strings.Contains(p.stderr.String(), "as a second signal asked") {
+	if !strings.Contains(p.stderr.String(), "forced by a second signal") {
 		t.Error("the log does not say why")
 	}
 }

@@ -59,7 +59,7 @@ func tierCalls() []apiCall {
 		{
 			name: "tier cancel", summary: "cancel a running check or snapshot", about: "Cancels the 'tier check' or 'tier snapshot' that is running on the node.",
 			define: withoutFlags(func(r *apiRequest) error {
-				return r.change(http.MethodDelete, tierPath("job"), nil, "the node runs no job any more")
+				return r.change(http.MethodDelete, tierPath("job"), nil, "the job is no longer running on the node")
 			}),
 		},
 		{
@@ -196,7 +196,7 @@ func printTierStatus(w io.Writer, s *tierops.Status) error {
 		return errors.New(printable.Line(s.RequestProblem))
 	}
 	if s.MissingObjects > 0 {
-		return fmt.Errorf("the last sweep has missed %s; 'polylog tier check' names their topics", counted(s.MissingObjects, "object"))
+		return fmt.Errorf("the last sweep found %s missing from the bucket; run 'polylog tier check' to list the affected topics", counted(s.MissingObjects, "object"))
 	}
 	return err
 }
@@ -262,7 +262,7 @@ func (r *apiRequest) runJob(kind, doing string) ([]byte, error) {
 			return nil, err
 		}
 		if id != "" && job.ID != id {
-			return nil, fmt.Errorf("node %s answers with another job; -http must name one node, and not a load balancer", word(job.Node))
+			return nil, fmt.Errorf("node %s reports a different job; -http must name one node, and not a load balancer", word(job.Node))
 		}
 		if job.Done {
 			return answer, nil

@@ -56,7 +56,7 @@ type tracing struct {
 func trace(r *apiRequest) error {
 	most, err := strconv.ParseInt(cmp.Or(r.query.Get("count"), "100"), 10, 64)
 	if err != nil || most < 1 {
-		return errors.New("'count' must be a whole number from 1")
+		return errors.New("'count' must be a positive whole number")
 	}
 	timeout, err := time.ParseDuration(cmp.Or(r.query.Get("timeout"), "1m"))
 	if err != nil || timeout <= 0 {

@@ -138,7 +138,7 @@ func (l *loader) setNode(s setting, n *yaml.Node, file, where string) {
 		*list.list(), err = names(n, file)
 		l.took(s, err, "a list", where)
 	case isNull(n):
-		l.took(s, errors.New("to take the default remove the line"), "without a value", where)
+		l.took(s, errors.New("remove the line to use the default"), "without a value", where)
 	case n.Kind != yaml.ScalarNode:
 		l.took(s, errors.New("it takes a single value"), "a list or several keys", where)
 	default:

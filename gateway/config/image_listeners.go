@@ -34,8 +34,8 @@ func (e imageEnv) readListeners() {
 			continue
 		}
 		if protocolOf(l.name, e.list(protocols)) != "plaintext" {
-			e.c.Warnings = append(e.c.Warnings, fmt.Sprintf("the listener %q of %s was ignored, because it is not PLAINTEXT: "+
-				"kafka.listen_tls encrypts, and kafka.anonymous demands a login", strings.ToUpper(l.name), listen))
+			e.c.Warnings = append(e.c.Warnings, fmt.Sprintf("the listener %q of %s was ignored, because it is not PLAINTEXT: use "+
+				"kafka.listen_tls for TLS, and kafka.anonymous to require a login", strings.ToUpper(l.name), listen))
 			continue
 		}
 		if slices.ContainsFunc(listeners, func(other string) bool { return strings.HasSuffix(other, l.port()) }) {
@@ -51,7 +51,8 @@ func (e imageEnv) readListeners() {
 		}
 	}
 	if listeners == nil {
-		e.ignore("no PLAINTEXT listener for clients is named; kafka.listen stays open without TLS, as kafka.anonymous allows", all...)
+		e.ignore("no PLAINTEXT client listener is defined; kafka.listen stays open "+
+			"without TLS, and kafka.anonymous controls access to it", all...)
 		return
 	}
 	// The port that the image exposes stays open, unless the variables have a use for it.

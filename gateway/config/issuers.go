@@ -27,7 +27,7 @@ func (o *OAuthIssuer) fields() map[string]*string {
 	}
 }
 
-func (v issuers) parse(string) error { panic("issuers are read from YAML") }
+func (v issuers) parse(string) error { panic("issuers must be parsed as YAML") }
 
 func (v issuers) text() string {
 	var entries []string

@@ -81,13 +81,13 @@ func (v endpoints[V]) check() error {
 		case e.address == "":
 			return errors.New("an entry has no address")
 		case e.name == "" && len(all) > 1:
-			return fmt.Errorf("%q is one of several and has no name", e.address)
+			return fmt.Errorf("%q needs a name, because there are several listeners", e.address)
 		case !listenerName.MatchString(e.name):
 			return fmt.Errorf("the name %q is not 1 to 64 letters, digits, - or _", e.name)
 		case e.name == "sasl_ssl" || e.name == "sasl_plaintext":
-			return fmt.Errorf("in Kafka the name %q demands a login, and here kafka.anonymous decides that; choose another", e.name)
+			return fmt.Errorf("the listener name %q implies authentication, which Polylog controls with kafka.anonymous; choose another name", e.name)
 		case slices.ContainsFunc(all[:i], func(other endpoint) bool { return other.name == e.name }):
-			return fmt.Errorf("the name %q is there twice", e.name)
+			return fmt.Errorf("the name %q is listed twice", e.name)
 		}
 		if err := (V{&e.address}).check(); err != nil {
 			return err

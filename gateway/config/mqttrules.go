@@ -16,7 +16,7 @@ type mqttRules struct{ to *[]session.Rule }
 // wholeTopic is the value of a rule's key that stands for the whole MQTT topic.
 const wholeTopic = "topic"
 
-func (v mqttRules) parse(string) error { panic("rules are read from YAML") }
+func (v mqttRules) parse(string) error { panic("rules must be parsed as YAML") }
 
 // text is short, because the nodes of a cluster send it to each other for comparison.
 func (v mqttRules) text() string {
@@ -33,7 +33,7 @@ func (v mqttRules) allowed() string {
 func (v mqttRules) check() error {
 	rules := *v.to
 	if len(rules) > session.RulesMax {
-		return fmt.Errorf("there are %d rules", len(rules))
+		return fmt.Errorf("too many rules (%d)", len(rules))
 	}
 	for i, r := range rules {
 		if err := r.Check(); err != nil {
@@ -82,7 +82,7 @@ func parseRule(n *yaml.Node) (r session.Rule, err error) {
 			r.Topic = value.Value
 		case value.Value != wholeTopic:
 			if r.Key, err = strconv.Atoi(value.Value); err != nil || r.Key < 1 {
-				return r, fmt.Errorf("key is %q, and must be the number of a level, from 1, or %q", value.Value, wholeTopic)
+				return r, fmt.Errorf("key is %q, but must be a topic level number (starting at 1) or %q", value.Value, wholeTopic)
 			}
 		}
 		seen[name] = true

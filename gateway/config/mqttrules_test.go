@@ -43,7 +43,7 @@ func TestBadMQTTRuleIsNamed(t *testing.T) {
 		`[{filter: $share/g/a, topic: b}]`:                       "without $share",
 		`[{filter: a, topic: b/c}]`:                              `topic "b/c" must have`,
 		`[{filter: a, topic: __claims}]`:                         `topic "__claims" must have`,
-		`[{filter: a, topic: mqtt.other}]`:                       "is the broker's own",
+		`[{filter: a, topic: mqtt.other}]`:                       "is internal to the broker",
 		`[{filter: a, topic: b, key: 0}]`:                        `key is "0"`,
 		`[{filter: a, topic: b, key: id}]`:                       `key is "id"`,
 		`[{filter: a/+, topic: b, key: 3}]`:                      "has the levels 1 to 2",

@@ -15,7 +15,7 @@ func (l *loader) checkAcceptedProblems() {
 	kinds := problem.Acceptable()
 	for _, kind := range l.c.Problems.Accept {
 		if !slices.Contains(kinds, kind) {
-			l.wrong("problems.accept (%s): %q is no kind of problem that can be accepted%s; allowed: %s",
+			l.wrong("problems.accept (%s): %q is not a kind of problem that can be accepted%s; allowed: %s",
 				l.c.Source("problems.accept"), kind, hint(kind, kinds), strings.Join(kinds, ", "))
 		}
 	}

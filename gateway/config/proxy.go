@@ -33,7 +33,7 @@ func parseNetwork(s string) (netip.Prefix, bool) {
 func (l *loader) checkProxies() {
 	for _, entry := range l.c.Proxy.From {
 		if _, ok := parseNetwork(entry); !ok {
-			l.wrong("proxy.from (%s): %q is no IP address or network; allowed: 10.0.0.5, 10.0.0.0/24, fd00::/8",
+			l.wrong("proxy.from (%s): %q is not an IP address or network; allowed: 10.0.0.5, 10.0.0.0/24, fd00::/8",
 				l.c.Source("proxy.from"), entry)
 		}
 	}

@@ -20,7 +20,7 @@ type Remote struct {
 // remotes is the list of the addresses that links may dial.
 type remotes struct{ to *[]Remote }
 
-func (v remotes) parse(string) error { panic("remotes are read from YAML") }
+func (v remotes) parse(string) error { panic("remotes must be parsed as YAML") }
 
 // text leaves the files out, because the nodes of a cluster compare it.
 func (v remotes) text() string {

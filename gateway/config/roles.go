@@ -16,7 +16,7 @@ type roles struct{ to *map[string][]string }
 
 var roleScope = regexp.MustCompile(`^(tag:(administrator|monitoring|policymaker|management|impersonator)|(configure|write|read):[^/\s]+(/[^/\s]+){1,2})$`)
 
-func (v roles) parse(string) error { panic("roles are read from YAML") }
+func (v roles) parse(string) error { panic("roles must be parsed as YAML") }
 
 func (v roles) text() string {
 	var entries []string
@@ -38,8 +38,8 @@ func (v roles) check() error {
 	for _, name := range slices.Sorted(maps.Keys(*v.to)) {
 		for _, scope := range (*v.to)[name] {
 			if !roleScope.MatchString(scope) {
-				return fmt.Errorf("%q in the role %q is neither tag:TAG with a known tag, nor like read:VHOST/NAME[/KEY]; "+
-					"leave the prefix out, and write the vhost / as %%2F", scope, name)
+				return fmt.Errorf("invalid scope %q in the role %q: expected tag:TAG with a known tag, or a permission such "+
+					"as read:VHOST/NAME[/KEY]; omit the scope prefix, and write the vhost / as %%2F", scope, name)
 			}
 		}
 	}

@@ -33,7 +33,7 @@ func (l *loader) checkTier() {
 	}
 	l.checkS3()
 	if c := l.c; c.Tier.URL == "" && c.Tier.Default {
-		c.Warnings = append(c.Warnings, "tier.default has no effect, because tier.url names no bucket")
+		c.Warnings = append(c.Warnings, "tier.default has no effect, because tier.url is not set")
 	}
 }
 

@@ -30,7 +30,7 @@ func (l *loader) checkTLS() {
 	needs := func(key string, isSet bool, others ...string) {
 		for _, other := range others {
 			if s, _ := find(l.rows, other); isSet && s.to.text() == "" {
-				l.wrong("%s: %s needs %s; 'polylog certs DIR' makes certificates for a trial", c.Source(key), key, other)
+				l.wrong("%s: %s needs %s; 'polylog certs DIR' generates test certificates", c.Source(key), key, other)
 			}
 		}
 	}

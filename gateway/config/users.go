@@ -14,7 +14,7 @@ import (
 // vhosts is a list of names.
 type vhosts struct{ to *[]string }
 
-func (v vhosts) parse(string) error { panic("vhosts are read from YAML") }
+func (v vhosts) parse(string) error { panic("vhosts must be parsed as YAML") }
 func (v vhosts) text() string       { return flow(*v.to) }
 func (v vhosts) allowed() string    { return "a list of names, at least one" }
 func (v vhosts) check() error {
@@ -50,7 +50,7 @@ func checkNames(list []string) error {
 	for i, name := range list {
 		switch {
 		case name == "" || len(name) > 255: // a short string of AMQP, in which vhosts and users travel
-			return fmt.Errorf("%q has %d bytes, allowed are 1 to 255", name, len(name))
+			return fmt.Errorf("%q has %d bytes; the allowed range is 1 to 255", name, len(name))
 		case slices.Contains(list[:i], name):
 			return fmt.Errorf("%q is there twice", name)
 		}
@@ -64,7 +64,7 @@ const passwordMax = 72
 // users is the list of those who may log in.
 type users struct{ to *[]User }
 
-func (v users) parse(string) error { panic("users are read from YAML") }
+func (v users) parse(string) error { panic("users must be parsed as YAML") }
 func (v users) text() string       { return fmt.Sprintf("%d users", len(*v.to)) }
 func (v users) allowed() string {
 	return "a list of users with name, password or password_hash, vhosts, permissions, tags, loopback_only"

@@ -62,7 +62,7 @@ func Discover() (Bridges, error) {
 
 func (n network) bridges() (found Bridges, err error) {
 	if n.inPod {
-		return nil, errors.New("this is a pod, whose gateway relays clients from anywhere")
+		return nil, errors.New("the broker runs in a Kubernetes pod, where clients from anywhere can arrive through the network gateway")
 	}
 	for _, l := range n.links {
 		// The kernel puts idle tunnel devices into every namespace. A bridge shows the host's own.
@@ -79,7 +79,7 @@ func (n network) bridges() (found Bridges, err error) {
 		}
 	}
 	if len(found) == 0 {
-		return nil, errors.New("no subnet is a default of Docker or Podman")
+		return nil, errors.New("none of the subnets is a default Docker or Podman subnet")
 	}
 	if n.inDockerDesktop() {
 		found = append(found, desktopHost)

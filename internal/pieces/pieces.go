@@ -31,7 +31,7 @@ const (
 )
 
 // ErrCorrupt means that an object does not match its checksum.
-var ErrCorrupt = errors.New("the bucket returns other bytes than were written")
+var ErrCorrupt = errors.New("the data read from the bucket differs from what was written")
 
 // File is a file in a snapshot's list.
 type File struct {

@@ -45,7 +45,7 @@ func Consume[Tx any](ctx context.Context, inbox *outbox.Inbox[Tx], broker Broker
 		return err
 	}
 	if queue == "" || len(queue) > 255 {
-		return errors.New("outboxamqp: the name of a queue has 1 to 255 bytes")
+		return errors.New("outboxamqp: the name of a queue must have 1 to 255 bytes")
 	}
 	var cleaner sync.WaitGroup
 	defer cleaner.Wait()
@@ -78,7 +78,7 @@ func Consume[Tx any](ctx context.Context, inbox *outbox.Inbox[Tx], broker Broker
 			return nil
 		}
 		failures++
-		log.Warn("outbox: the consumer is interrupted and tries again", "error", err)
+		log.Warn("outbox: the consumer was interrupted; will retry", "error", err)
 		pause.AfterFailures(ctx, failures)
 	}
 	return nil

@@ -104,11 +104,11 @@ func show(box Outbox, w http.ResponseWriter, r *http.Request, isOpen bool) {
 	_, v.GivesUp = box.(giver)
 	var err error
 	if v.Limit, err = strconv.Atoi(cmp.Or(query.Get("limit"), "100")); err != nil || v.Limit < 0 || v.Limit > 1000 {
-		http.Error(w, "limit is a number from 0 to 1000", http.StatusBadRequest)
+		http.Error(w, "limit must be a number from 0 to 1000", http.StatusBadRequest)
 		return
 	}
 	if v.State != "" && !slices.Contains(states, v.State) {
-		http.Error(w, "state is waiting, delayed, failing, held, given_up or sent", http.StatusBadRequest)
+		http.Error(w, "state must be waiting, delayed, failing, held, given_up or sent", http.StatusBadRequest)
 		return
 	}
 	if v.Backlog, err = box.Backlog(r.Context()); err != nil {
@@ -162,14 +162,14 @@ func change(box Outbox, w http.ResponseWriter, r *http.Request) {
 	switch {
 	case givesUp && r.PostForm.Has("give_up"):
 		if seq, err = strconv.ParseInt(r.PostForm.Get("give_up"), 10, 64); err != nil {
-			http.Error(w, "the form field give_up is a message's number", http.StatusBadRequest)
+			http.Error(w, "the form field give_up must be a message's number", http.StatusBadRequest)
 			return
 		}
 		err = giving.GiveUp(r.Context(), seq)
 	case which == string(outbox.GivenUp):
 		count, err = box.SendGivenUpAgain(r.Context())
 	case err != nil:
-		http.Error(w, "the form field again is a message's number, or given_up", http.StatusBadRequest)
+		http.Error(w, "the form field again must be a message's number, or given_up", http.StatusBadRequest)
 		return
 	default:
 		err = box.SendAgain(r.Context(), seq)

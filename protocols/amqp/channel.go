@@ -78,7 +78,7 @@ func (ch *channel) take(f wire.Frame) error {
 			return ch.takeClosing(id, args)
 		}
 		if ch.content.state != contentNone {
-			return explainIf(raise(wire.UnexpectedFrame, "%v came where the content of basic.publish should go on", id), id)
+			return explainIf(raise(wire.UnexpectedFrame, "expected the content of basic.publish, got %v", id), id)
 		}
 		if id == wire.BasicPublishID { // the usual one first, and without what explainIf costs
 			if err := ch.publish(args); err != nil {
@@ -98,9 +98,9 @@ func (ch *channel) take(f wire.Frame) error {
 		}
 		return explainIf(ch.contentBody(f.Payload), wire.BasicPublishID)
 	case wire.FrameHeartbeat:
-		return raise(wire.FrameErrorCode, "a heartbeat on channel %d; it belongs on channel 0", f.Channel)
+		return raise(wire.FrameErrorCode, "heartbeat received on channel %d; heartbeats must use channel 0", f.Channel)
 	}
-	return raise(wire.FrameErrorCode, "there is no frame of type %d", f.Type)
+	return raise(wire.FrameErrorCode, "unknown frame type %d", f.Type)
 }
 
 // takeClosing acts on a method that comes after channel.close was sent.
@@ -209,7 +209,7 @@ func (ch *channel) release(why queue.Why) {
 	ch.takeTx()
 	ch.c.countReceived()
 	if err := ch.ledger.Holder.Close(ch.c.Waits, why); err != nil {
-		ch.c.s.o.log.Warnf("connection %s: messages of channel %d go back later: %v", ch.c.Name, ch.id, err)
+		ch.c.s.o.log.Warnf("connection %s: cannot requeue the messages of channel %d yet; will retry: %v", ch.c.Name, ch.id, err)
 	}
 	ch.ledger.Holder = nil
 }

@@ -16,7 +16,7 @@ func (c *connection) general(id wire.MethodID, args []byte) error {
 			return err
 		}
 		if m.ReplyCode != uint16(wire.Success) && m.ReplyCode != 0 {
-			c.s.o.Logf("connection %s: the client closes it: %d %s", c.Name, m.ReplyCode, m.ReplyText)
+			c.s.o.Logf("connection %s: closed by the client: %d %s", c.Name, m.ReplyCode, m.ReplyText)
 		}
 		for _, ch := range c.channels { // close-ok must not hide that an earlier method has failed
 			if err := ch.resume(); err != nil {
@@ -44,9 +44,9 @@ func (c *connection) general(id wire.MethodID, args []byte) error {
 	}
 	switch {
 	case wire.New(id) == nil:
-		return raise(wire.NotImplemented, "there is no %v", id)
+		return raise(wire.NotImplemented, "unknown %v", id)
 	case id.Class() != wire.ClassConnection:
-		return raise(wire.CommandInvalid, "%v on channel 0; it belongs on a channel of its own", id)
+		return raise(wire.CommandInvalid, "%v is not allowed on channel 0", id)
 	}
 	return raise(wire.CommandInvalid, "%v is not expected from a client in an open connection", id)
 }

@@ -44,7 +44,7 @@ func (ch *channel) method(id wire.MethodID, args []byte) error {
 	case wire.ClassAccess:
 		return ch.classAccess(id, args)
 	case wire.ClassConnection:
-		return raise(wire.CommandInvalid, "%v on channel %d; it belongs on channel 0", id, ch.id)
+		return raise(wire.CommandInvalid, "%v received on channel %d; it must use channel 0", id, ch.id)
 	}
 	return ch.unknown(id)
 }
@@ -52,7 +52,7 @@ func (ch *channel) method(id wire.MethodID, args []byte) error {
 // unknown is the answer to a method that is not one, or not one that clients send.
 func (ch *channel) unknown(id wire.MethodID) error {
 	if wire.New(id) == nil {
-		return raise(wire.NotImplemented, "there is no %v", id)
+		return raise(wire.NotImplemented, "unknown %v", id)
 	}
 	return raise(wire.CommandInvalid, "%v is not expected from a client", id)
 }

@@ -148,10 +148,10 @@ func (c *connection) run() {
 		c.s.o.Logf("connection %s: lost: %v", c.Name, writeErr)
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.opened:
 		c.s.counts.heartbeatsMissed.Add(1)
-		c.s.o.Logf("connection %s: closed, nothing came from the client for %v, two heartbeats", c.Name, 2*c.heartbeat)
+		c.s.o.Logf("connection %s: closed after missed heartbeats: nothing received from the client for %v (two intervals)", c.Name, 2*c.heartbeat)
 	case errors.Is(err, io.EOF) && !c.opened: // a port scan, a health check
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		c.s.o.Logf("connection %s: closed, it was not opened within %v", c.Name, c.s.limits.HandshakeTimeout)
+		c.s.o.Logf("connection %s: closed, the handshake did not complete within %v", c.Name, c.s.limits.HandshakeTimeout)
 	case errors.Is(err, amqpconn.ErrEvents): // the broker shuts down, and the client is not in yet
 	case errors.Is(err, errLogged):
 	case errors.Is(err, errRefused):
@@ -272,9 +272,9 @@ func (c *connection) takeGeneral(f wire.Frame) error {
 		return nil
 	case wire.FrameMethod:
 	case wire.FrameHeader, wire.FrameBody:
-		return raise(wire.UnexpectedFrame, "channel 0 carries no content, a frame of type %d came", f.Type)
+		return raise(wire.UnexpectedFrame, "content frame (type %d) is not allowed on channel 0", f.Type)
 	default:
-		return raise(wire.FrameErrorCode, "there is no frame of type %d", f.Type)
+		return raise(wire.FrameErrorCode, "unknown frame type %d", f.Type)
 	}
 	id, args, err := wire.SplitMethod(f.Payload)
 	if err != nil {
@@ -303,9 +303,9 @@ func (c *connection) takeUnopened(f wire.Frame) error {
 	case wire.FrameHeader, wire.FrameBody:
 		return raise(wire.ChannelError, "content on channel %d, which is not open", f.Channel)
 	case wire.FrameHeartbeat:
-		return raise(wire.FrameErrorCode, "a heartbeat on channel %d; it belongs on channel 0", f.Channel)
+		return raise(wire.FrameErrorCode, "heartbeat received on channel %d; heartbeats must use channel 0", f.Channel)
 	default:
-		return raise(wire.FrameErrorCode, "there is no frame of type %d", f.Type)
+		return raise(wire.FrameErrorCode, "unknown frame type %d", f.Type)
 	}
 	id, args, err := wire.SplitMethod(f.Payload)
 	if err != nil {
@@ -317,9 +317,9 @@ func (c *connection) takeUnopened(f wire.Frame) error {
 	case id == wire.ChannelCloseOkID:
 		return nil // to a close of ours that crossed one of the client's
 	case wire.New(id) == nil:
-		return explainIf(raise(wire.NotImplemented, "there is no %v", id), id)
+		return explainIf(raise(wire.NotImplemented, "unknown %v", id), id)
 	case id.Class() == wire.ClassConnection:
-		return explainIf(raise(wire.CommandInvalid, "%v on channel %d; it belongs on channel 0", id, f.Channel), id)
+		return explainIf(raise(wire.CommandInvalid, "%v received on channel %d; it must use channel 0", id, f.Channel), id)
 	}
 	return explainIf(raise(wire.ChannelError, "%v on channel %d, which is not open", id, f.Channel), id)
 }

@@ -108,7 +108,7 @@ func (c *consumer) appendDelivery(b []byte, d *queue.Delivery, tag uint64) []byt
 // convert makes ch.delivered what the client gets of a message. The channel's out is held.
 func (ch *channel) convert(d *queue.Delivery, o message.Origin) {
 	if err := ch.converter.ToAMQP(d.Record, d.Timestamp, d.Origin(o), &ch.delivered); err != nil {
-		panic("amqp: a queue's name is no routing key: " + err.Error()) // names are short strings: they came in as such, or Kafka bounds them
+		panic("amqp: a queue's name is not a valid routing key: " + err.Error()) // names are short strings: they came in as such, or Kafka bounds them
 	}
 }
 

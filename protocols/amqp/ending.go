@@ -82,7 +82,7 @@ func (c *connection) takeDown(why queue.Why) {
 		c.GiveUp()
 	}
 	if err := c.publisher.Finish(); err != nil {
-		c.s.o.log.Warnf("connection %s: messages published at the end, which were not confirmed, are lost: %v", c.Name, err)
+		c.s.o.log.Warnf("connection %s: unconfirmed messages published just before it closed were lost: %v", c.Name, err)
 	}
 	if c.hasOwn {
 		if err := c.s.o.Queues.OwnerGone(c.Waits, c.owner); err != nil {
@@ -91,7 +91,7 @@ func (c *connection) takeDown(why queue.Why) {
 	}
 	if unsynced && why != queue.ConnectionLost {
 		if err := c.MakeDurable(); err != nil {
-			c.s.o.log.Warnf("connection %s: acknowledgements at the end may be lost: %v", c.Name, err)
+			c.s.o.log.Warnf("connection %s: acknowledgements sent just before it closed may be lost: %v", c.Name, err)
 		}
 	}
 	c.s.counts.channels.Add(-int64(len(c.channels)))

@@ -92,7 +92,7 @@ func (l Limits) withDefaults() (Limits, error) {
 			*f.value = f.other
 		}
 		if *f.value < f.least || *f.value > f.most {
-			return l, fmt.Errorf("limit %s is %d; allowed are %d to %d", f.name, *f.value, f.least, f.most)
+			return l, fmt.Errorf("limit %s is %d; the allowed range is %d to %d", f.name, *f.value, f.least, f.most)
 		}
 	}
 	for _, f := range []struct {
@@ -117,7 +117,7 @@ func (l Limits) withDefaults() (Limits, error) {
 	case l.Heartbeat < 0:
 		l.Heartbeat = 0
 	case l.Heartbeat%time.Second != 0 || l.Heartbeat > 65535*time.Second:
-		return l, fmt.Errorf("limit Heartbeat is %v; it is whole seconds, at most 65535, or negative for none", l.Heartbeat)
+		return l, fmt.Errorf("limit Heartbeat is %v; it must be whole seconds, at most 65535, or negative for none", l.Heartbeat)
 	}
 	return l, nil
 }

@@ -88,7 +88,7 @@ func (ch *channel) publish(args []byte) error {
 func (ch *channel) contentHeader(payload []byte) error {
 	t := &ch.content
 	if t.state != contentHeader {
-		return raise(wire.UnexpectedFrame, "a content header came where a %s was due", t.due())
+		return raise(wire.UnexpectedFrame, "expected a %s, got a content header", t.due())
 	}
 	h, err := wire.ParseHeader(payload)
 	switch {
@@ -97,7 +97,7 @@ func (ch *channel) contentHeader(payload []byte) error {
 	case h.Class != wire.ClassBasic:
 		return raise(wire.UnexpectedFrame, "expected a content header for class %d, got one for class %d instead", wire.ClassBasic, h.Class)
 	case h.Weight != 0:
-		return raise(wire.FrameErrorCode, "a content header of weight %d; it is always 0", h.Weight)
+		return raise(wire.FrameErrorCode, "the content header's weight must be 0, not %d", h.Weight)
 	case h.BodySize > uint64(ch.c.s.limits.MessageMax):
 		return raise(wire.PreconditionFailed, "message size %d is larger than configured max size %d", h.BodySize, ch.c.s.limits.MessageMax)
 	}
@@ -125,17 +125,17 @@ func (ch *channel) contentBody(payload []byte) error {
 	t := &ch.content
 	switch {
 	case t.state == contentHeader:
-		return raise(wire.UnexpectedFrame, "a body frame came where a content header was due")
+		return raise(wire.UnexpectedFrame, "expected a content header, got a body frame")
 	case t.state != contentBody:
-		return raise(wire.UnexpectedFrame, "a body frame came where a method was due")
+		return raise(wire.UnexpectedFrame, "expected a method, got a body frame")
 	case uint64(len(payload)) > t.left:
-		return raise(wire.FrameErrorCode, "a body frame has %d bytes where %d of the body were left", len(payload), t.left)
+		return raise(wire.FrameErrorCode, "a body frame has %d bytes, but only %d bytes of the declared body size remain", len(payload), t.left)
 	}
 	t.left -= uint64(len(payload))
 	body := payload
 	if t.left > 0 || len(t.body) > 0 {
 		if l := unfinishedMax * ch.c.s.limits.MessageMax; ch.c.unfinished+len(payload) > l {
-			return raise(wire.ResourceError, "the channels of the connection have more than %d bytes of messages half sent; send fewer large ones at once", l)
+			return raise(wire.ResourceError, "partially sent messages on this connection exceed %d bytes; send fewer large messages at once", l)
 		}
 		if err := ch.growBody(len(payload)); err != nil {
 			return err

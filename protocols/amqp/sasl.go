@@ -25,7 +25,7 @@ func (c *connection) credentials(mechanism string, response []byte) (user, passw
 	case "PLAIN": // RFC 4616: authorization identity, NUL, user, NUL, password
 		parts := bytes.SplitN(response, []byte{0}, 3)
 		if len(parts) != 3 {
-			return "", "", raise(wire.SyntaxErrorCode, "a response to PLAIN is three parts with NUL between, there are %d", len(parts))
+			return "", "", raise(wire.SyntaxErrorCode, "a PLAIN response must have three NUL-separated parts, got %d", len(parts))
 		}
 		return string(parts[1]), string(parts[2]), nil
 	case "AMQPLAIN": // a field table without its length
@@ -38,9 +38,9 @@ func (c *connection) credentials(mechanism string, response []byte) (user, passw
 		u, ok1 := login.Text()
 		p, ok2 := word.Text()
 		if !ok1 || !ok2 {
-			return "", "", raise(wire.SyntaxErrorCode, "a response to AMQPLAIN has the text fields LOGIN and PASSWORD")
+			return "", "", raise(wire.SyntaxErrorCode, "an AMQPLAIN response must have the string fields LOGIN and PASSWORD")
 		}
 		return string(u), string(p), nil
 	}
-	return "", "", raise(wire.CommandInvalid, "unknown authentication mechanism '%s'; there are %s", mechanism, c.mechanisms())
+	return "", "", raise(wire.CommandInvalid, "unknown authentication mechanism '%s'; supported: %s", mechanism, c.mechanisms())
 }

@@ -77,5 +77,5 @@ func (s *Server) serve(sock net.Conn) (read []byte) {
 // connections are refused. It returns when all are gone; the error is the context's, if some had to
 // be cut off.
 func (s *Server) Drain(ctx context.Context) error {
-	return s.roster.Drain(ctx, func(c *connection) { c.Force("the broker shuts down") }, (*connection).Cut)
+	return s.roster.Drain(ctx, func(c *connection) { c.Force("the broker is shutting down") }, (*connection).Cut)
 }

@@ -63,7 +63,7 @@ func parseAddress(text string, isTopic bool) (address, error) {
 			"the address %.*q is not /queues/QUEUE, /exchanges/EXCHANGE, /exchanges/EXCHANGE/KEY or a plain name; the parts are percent-encoded",
 			nameShown, text)
 	case len(a.exchange) > nameMax || len(a.key) > nameMax:
-		return a, raise(wire.InvalidField, "the names and the key in an address have at most %d bytes", nameMax)
+		return a, raise(wire.InvalidField, "the names and the key in an address can have at most %d bytes", nameMax)
 	case a.exchange == access.DefaultExchange:
 		return a, raise(wire.InvalidField, "the default exchange has no address; use /queues/QUEUE")
 	}

@@ -142,7 +142,7 @@ func (c *connection) nextFrame(typ uint8) (f frame, err error) {
 			return f, err
 		}
 		if h.Type != typ {
-			return f, raise(wire.FramingError, "a frame has type %d where type %d is due", h.Type, typ)
+			return f, raise(wire.FramingError, "received frame type %d, expected type %d", h.Type, typ)
 		}
 		if h.BodyAt < h.Size {
 			f.channel, f.body = h.Channel, b[h.BodyAt:]
@@ -157,7 +157,7 @@ func (c *connection) take(f frame) error {
 	switch p := f.performative.(type) {
 	case *wire.Close:
 		if p.Error != nil {
-			c.srv.o.log.Infof("connection %s: the client closes it: %.300q", c.Name, p.Error.Error())
+			c.srv.o.log.Infof("connection %s: closed by the client: %.300q", c.Name, p.Error.Error())
 		}
 		for _, s := range c.sessions {
 			if err := s.resume(); err != nil {

@@ -291,7 +291,7 @@ func (s *session) releaseDeliveries(why queue.Why) {
 	}
 	_ = s.awaitSettled() // closing the holder requeues what could not be settled
 	if err := holder.Close(c.Waits, why); err != nil {
-		c.srv.o.log.Warnf("connection %s: the messages of session %d go back later: %v", c.Name, s.channel, err)
+		c.srv.o.log.Warnf("connection %s: cannot requeue the messages of session %d yet; will retry: %v", c.Name, s.channel, err)
 	}
 }
 

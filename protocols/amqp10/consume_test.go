@@ -350,7 +350,7 @@ func TestFiltersThatAreNotServedAreRefusedByName(t *testing.T) {
 		{"stream", wire.NotImplemented, "no-local", amqp.NewLinkFilter(filterNoLocal, 0, []any{})},
 		{"stream", wire.NotImplemented, "xquery", amqp.NewLinkFilter("xquery", 0, "/a")},
 		{"stream", wire.InvalidField, "invalid selector: at character 4", amqp.NewSelectorFilter("a =")},
-		{"stream", wire.InvalidField, "SQL filter, and that is a string", amqp.NewLinkFilter(filterSQL, 0, 1)},
+		{"stream", wire.InvalidField, "SQL filter, which must be a string", amqp.NewLinkFilter(filterSQL, 0, 1)},
 		{"q", wire.PreconditionFailed, filterOffset, amqp.NewLinkFilter(filterOffset, 0, "first")},
 		{"q", wire.PreconditionFailed, filterProperties, amqp.NewLinkFilter(filterProperties, codePropertiesFilter, map[amqp.Symbol]any{"subject": "a"})},
 		{"stream", wire.InvalidField, "colour", amqp.NewLinkFilter(filterProperties, 0, map[amqp.Symbol]any{"colour": "red"})},

@@ -196,7 +196,7 @@ func (to *consumer) appendDeliveries(b []byte, ds []queue.Delivery) (_ []byte, t
 			continue
 		}
 		if to.sizeMax > 0 && uint64(m.Size()) > to.sizeMax {
-			return b, i, bytes, raise(wire.MessageSizeExceeded, "the next message has %d bytes, and the link takes at most %d", m.Size(), to.sizeMax)
+			return b, i, bytes, raise(wire.MessageSizeExceeded, "the next message has %d bytes, but the link's max-message-size is %d", m.Size(), to.sizeMax)
 		}
 		if o.converter.HasGroup() && d.Lease != (queue.Lease{}) {
 			to.noteGroup()

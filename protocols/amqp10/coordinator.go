@@ -80,7 +80,7 @@ func (k *coordinator) perform(payload []byte) (state wire.State, err error) {
 	case !first.IsNull():
 		return state, errXA
 	case k.open >= transactionsMax:
-		return state, raise(wire.ResourceLimitExceeded, "a coordinator link has at most %d open transactions", transactionsMax)
+		return state, raise(wire.ResourceLimitExceeded, "a coordinator link can have at most %d open transactions", transactionsMax)
 	}
 	return wire.State{Kind: wire.Declared, TxnID: k.l.s.c.transactions.declare(k)}, nil
 }

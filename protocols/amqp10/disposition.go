@@ -38,7 +38,7 @@ func outcomeOf(state *wire.State) outcome {
 func (s *session) disposition(d *wire.Disposition) error {
 	switch {
 	case int32(d.Last-d.First) < 0:
-		return raise(wire.InvalidField, "a disposition ends at delivery %d, before its first, %d", d.Last, d.First)
+		return raise(wire.InvalidField, "invalid disposition: last (%d) is before first (%d)", d.Last, d.First)
 	case d.State.TxnID != nil:
 		return s.settleIn(d)
 	case !d.Settled && (d.State.Kind == wire.NoState || d.State.Kind == wire.Received):
@@ -87,7 +87,7 @@ func annotationsOf(state *wire.State) (message.Table, error) {
 	}
 	annotations, err := message.AnnotationsTable(state.Annotations)
 	if err != nil {
-		return annotations, raise(wire.InvalidField, "the annotations of a modified message are not usable: %v", err)
+		return annotations, raise(wire.InvalidField, "the annotations of a modified message are invalid: %v", err)
 	}
 	return annotations.Clone(), nil
 }
@@ -102,10 +102,11 @@ func (s *session) takeUnsettled(first, last uint32) ([]unsettled, error) {
 	switch {
 	case int64(len(entries)) > int64(last-first):
 	case g.hasReturned(first, last):
-		return entries, raise(wire.PreconditionFailed, "a message that it settles has already gone back to its queue")
+		return entries, raise(wire.PreconditionFailed, "the transaction settles a message that has already been requeued")
 	case g.hasSkipped(first, last):
 		return entries, sessionError{raise(wire.ResourceLimitExceeded,
-			"a transaction cannot settle a message that came while its connection had left %d of streams unsettled", s.c.srv.limits.UnackedMax)}
+			"a transaction cannot settle this message: it was delivered while the "+
+				"connection was at its limit of %d unsettled stream messages", s.c.srv.limits.UnackedMax)}
 	}
 	return entries, nil
 }

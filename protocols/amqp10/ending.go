@@ -54,9 +54,9 @@ func (c *connection) logLoss(err error) {
 		log.Infof("connection %s: lost: %v", c.Name, writeErr)
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.opened:
 		c.srv.counts.heartbeatsMissed.Add(1)
-		log.Infof("connection %s: closed, nothing came from the client for %v, two heartbeats", c.Name, 2*c.srv.limits.Heartbeat)
+		log.Infof("connection %s: closed after missed heartbeats: nothing received from the client for %v (two intervals)", c.Name, 2*c.srv.limits.Heartbeat)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		log.Infof("connection %s: closed, it was not opened within %v", c.Name, c.srv.limits.HandshakeTimeout)
+		log.Infof("connection %s: closed, the handshake did not complete within %v", c.Name, c.srv.limits.HandshakeTimeout)
 	case errors.Is(err, io.EOF) && !c.opened, errors.Is(err, amqpconn.ErrEvents), errors.Is(err, errLogged):
 	case errors.Is(err, errRefused):
 		log.Warnf("connection %s: %v", c.Name, err)
@@ -108,7 +108,7 @@ func (c *connection) takeDown(why queue.Why) {
 		c.GiveUp()
 	}
 	if err := c.publisher.Finish(); err != nil {
-		c.srv.o.log.Warnf("connection %s: messages published at the end, which were not accepted, may be lost: %v", c.Name, err)
+		c.srv.o.log.Warnf("connection %s: unconfirmed messages published just before it closed may be lost: %v", c.Name, err)
 	}
 	if c.hasOwn {
 		if err := c.srv.o.Queues.OwnerGone(c.Waits, c.owner); err != nil {

@@ -37,7 +37,7 @@ type condition struct {
 // add adds the conditions of a filter, and shares its bytes.
 func (e *expression) add(filter amqptype.Value, code uint64) error {
 	if filter.Kind() != amqptype.Map || len(*e)+filter.Len()/2 > conditionsMax {
-		return raise(wire.InvalidField, "%s and %s are maps with at most %d entries together", filterProperties, filterApplicationProperties, conditionsMax)
+		return raise(wire.InvalidField, "%s and %s must be maps with at most %d entries in total", filterProperties, filterApplicationProperties, conditionsMax)
 	}
 	for key, want := range filter.Entries() {
 		name, ok := key.Text()
@@ -47,7 +47,7 @@ func (e *expression) add(filter amqptype.Value, code uint64) error {
 			ok = c.field >= 0
 		}
 		if kind := want.Kind(); !ok || kind == amqptype.List || kind == amqptype.Map || kind == amqptype.Array {
-			return raise(wire.InvalidField, "a filter asks for '%.100s', which is no property, or for a value that is not simple", name)
+			return raise(wire.InvalidField, "invalid filter on '%.100s': the property is unknown, or the value is not of a simple type", name)
 		}
 		*e = append(*e, c)
 	}

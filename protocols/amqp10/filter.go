@@ -84,7 +84,7 @@ func (v *sieve) size() (n int) {
 func (sel *selection) addSelector(filter amqptype.Value, what string, d selector.Dialect, text *string) error {
 	written, ok := filter.Text()
 	if !ok || *text != "" {
-		return raise(wire.InvalidField, "a source has at most one %s, and that is a string", what)
+		return raise(wire.InvalidField, "a source can have only one %s, which must be a string", what)
 	}
 	parsed, err := selector.Parse(string(written), d)
 	if err != nil {
@@ -117,11 +117,11 @@ func (sel *selection) moveToBinding(local message.Sender) (message.Table, error)
 func (sel *selection) checkFor(name string, streams, browses bool) error {
 	switch {
 	case sel.noLocal:
-		return raise(wire.NotImplemented, "the filter no-local needs a subscription to a topic or an exchange, and '%s' is none", name)
+		return raise(wire.NotImplemented, "the filter no-local needs a subscription to a topic or an exchange, but '%s' is neither", name)
 	case streams:
 		return nil
 	case sel.streamOnly != "":
-		return raise(wire.PreconditionFailed, "the filter %s needs a stream, or %s on a topic whose ack.policy is retain, and '%s' is read as a queue",
+		return raise(wire.PreconditionFailed, "the filter %s needs a stream, or %s on a topic whose ack.policy is retain, but '%s' is read as a queue",
 			sel.streamOnly, filterOffset, name)
 	case len(sel.selectors) > 0 && !browses:
 		return raise(wire.NotImplemented, "a selector or SQL filter is not supported for the consumers of a queue; browse '%s', "+
@@ -178,7 +178,7 @@ func selectionOf(a *wire.Attach, start string) (sel selection, err error) {
 		b.Int64("x-priority", n)
 	}
 	if sel.arguments, err = b.Table(); err != nil {
-		return sel, raise(wire.InvalidField, "the filters are not usable: %v", err)
+		return sel, raise(wire.InvalidField, "the filters are invalid: %v", err)
 	}
 	return sel, nil
 }

@@ -190,7 +190,7 @@ func (in *inbound) identify(t *wire.Transfer) error {
 	d.settled = d.settled || t.Settled
 	if t.State.TxnID != nil && d.txn == nil {
 		if len(t.State.TxnID) > txnIDMax {
-			return raise(wire.InvalidField, "a txn-id has at most %d bytes", txnIDMax)
+			return raise(wire.InvalidField, "a txn-id can have at most %d bytes", txnIDMax)
 		}
 		d.txn = bytes.Clone(t.State.TxnID)
 	}
@@ -204,7 +204,7 @@ const txnIDMax = 32
 func (in *inbound) keep(payload []byte) error {
 	c := in.l.s.c
 	if limit := unfinishedMax * c.srv.limits.MessageMax; c.unfinished+len(payload) > limit {
-		return raise(wire.ResourceLimitExceeded, "the links of the connection have more than %d bytes of messages half sent", limit)
+		return raise(wire.ResourceLimitExceeded, "partially sent messages on this connection exceed %d bytes", limit)
 	}
 	c.unfinished += len(payload)
 	if err := c.AwaitMemory(c.received()); err != nil {

@@ -148,7 +148,7 @@ func (s *session) detach(d *wire.Detach) error {
 			if err := l.unsubscribe(); err != nil && isBrokers(explain(err)) {
 				return err
 			} else if err != nil {
-				s.c.srv.o.log.Infof("connection %s: link %.*q is closed, and its subscription stays: %v", s.c.Name, nameShown, l.name, err)
+				s.c.srv.o.log.Infof("connection %s: link %.*q was closed, but its subscription could not be deleted: %v", s.c.Name, nameShown, l.name, err)
 				answer.Error = s.c.fitting(explain(err))
 			}
 		}

@@ -64,7 +64,7 @@ func (l *link) takeRequest(payload []byte) error {
 	case r.bytes > repliesWaitingMax:
 		return raise(wire.ResourceLimitExceeded, "the link for the replies has no credit")
 	case len(payload) > requestMax:
-		return raise(wire.MessageSizeExceeded, "a request has at most %d bytes", requestMax)
+		return raise(wire.MessageSizeExceeded, "a request can have at most %d bytes", requestMax)
 	}
 	if err := request.Parse(payload); err != nil {
 		return raise(wire.DecodeError, "%v", err)

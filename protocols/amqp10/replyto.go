@@ -26,7 +26,7 @@ const replyLinksMax = 256
 func (l *link) declareReplyQueue() (name string, err error) {
 	c := l.s.c
 	if c.replyLinks >= replyLinksMax {
-		return "", raise(wire.ResourceLimitExceeded, "a connection has at most %d links for direct replies", replyLinksMax)
+		return "", raise(wire.ResourceLimitExceeded, "a connection can have at most %d links for direct replies", replyLinksMax)
 	}
 	name, c.hasOwn = drawName(topic.ReplyToName+"."), true
 	_, err = c.srv.o.Queues.Declare(c.Waits, queue.Declaration{Namespace: c.vhost, Name: name, Exclusive: true, ServerNamed: true, Owner: c.owner})

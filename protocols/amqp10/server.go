@@ -66,5 +66,5 @@ func (s *Server) Handle(sock net.Conn, read []byte) {
 // closes with amqp:connection:forced and waits for the answer. When ctx ends, Drain cuts off the
 // remaining connections and returns the context's error.
 func (s *Server) Drain(ctx context.Context) error {
-	return s.roster.Drain(ctx, func(c *connection) { c.Force("the broker shuts down") }, (*connection).Cut)
+	return s.roster.Drain(ctx, func(c *connection) { c.Force("the broker is shutting down") }, (*connection).Cut)
 }

@@ -52,7 +52,7 @@ func (c *connection) begin(channel uint16, b *wire.Begin) error {
 	case c.sessions[channel] != nil:
 		return raise(wire.IllegalState, "channel %d has a session already", channel)
 	case b.RemoteChannel.Set:
-		return raise(wire.IllegalState, "begin answers a session that the broker has not begun")
+		return raise(wire.IllegalState, "begin sets remote-channel, but the broker has not started a session")
 	}
 	if err := c.admitSession(); err != nil {
 		return raise(wire.ResourceLimitExceeded, "%v", err)
@@ -91,7 +91,7 @@ func (s *session) take(f frame) error {
 	return err
 }
 
-var errCrossed = raise(wire.IllegalState, "a part of it was sent on a link or session that the broker had ended")
+var errCrossed = raise(wire.IllegalState, "part of the transaction was sent on a link or session that the broker had already closed")
 
 // transactionOf returns the id of the transaction that a frame belongs to, or nil.
 func transactionOf(f frame) []byte {
@@ -120,7 +120,7 @@ func (s *session) perform(f frame) error {
 	case *wire.Detach:
 		return s.detach(p)
 	}
-	return raise(wire.IllegalState, "a session takes no such frame")
+	return raise(wire.IllegalState, "this frame type is not allowed on a session")
 }
 
 // fail ends the session for an error, which may be nil. It returns an error that ends the

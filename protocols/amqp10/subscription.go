@@ -73,13 +73,13 @@ func (l *link) describeSubscription(a address, src *wire.Source, sel *selection)
 	}
 	switch {
 	case sub.name == "":
-		return raise(wire.InvalidField, "a durable or shared subscription needs a name, which is that of its link")
+		return raise(wire.InvalidField, "a durable or shared subscription needs a link name")
 	case sub.client == "" && !sub.global:
 		return raise(wire.InvalidField, "%v needs a client id, and the connection's container id is empty", sub.subscriptionID)
 	case sub.shared && sub.noLocal:
 		return raise(wire.NotImplemented, "a shared subscription cannot have the filter no-local")
 	case sel.streamOnly != "":
-		return raise(wire.PreconditionFailed, "the filter %s needs a stream, and a subscription is read as a queue", sel.streamOnly)
+		return raise(wire.PreconditionFailed, "the filter %s needs a stream, but a subscription is read as a queue", sel.streamOnly)
 	}
 	l.binding = &exchange.Binding{Namespace: c.vhost, Source: sub.exchange, Destination: sub.queueName(), Key: sub.key}
 	l.binding.Arguments, err = sel.moveToBinding(message.Sender{Client: sub.client})
@@ -109,7 +109,7 @@ func (l *link) openSubscription(a address, src *wire.Source, sel *selection) (st
 	sub.queue = q
 	switch has, ok := definitionOf(q.Topic()); {
 	case !ok:
-		return "", raise(wire.PreconditionFailed, "queue '%s' has the name of %v, and is no subscription", name, sub.subscriptionID)
+		return "", raise(wire.PreconditionFailed, "queue '%s' has the name of %v, but is not a subscription queue", name, sub.subscriptionID)
 	case has == sub.definition:
 		if sub.recovered || slices.ContainsFunc(o.Router.BindingsTo(q.Topic()), l.binding.Equals) {
 			return name, nil
@@ -125,7 +125,7 @@ func (l *link) openSubscription(a address, src *wire.Source, sel *selection) (st
 	if err := cmp.Or(o.Queues.Allow(c.Rights(), access.Create, name), l.allowBinding()); err != nil {
 		return "", err
 	}
-	return "", cmp.Or(l.deleteSubscription("get another topic or filter"), errReplaced)
+	return "", cmp.Or(l.deleteSubscription("change its topic or filter"), errReplaced)
 }
 
 // allowBinding checks that the link's binding can be made.

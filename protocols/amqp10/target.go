@@ -111,7 +111,7 @@ func (p *producer) aimAt(s *message.Sections) error {
 	n, mayDeclare := p.named, true
 	if p.relays {
 		if len(s.To) == 0 {
-			return raise(wire.PreconditionFailed, "a message on a link without an address needs the property to")
+			return raise(wire.PreconditionFailed, "a message on a link without an address needs the 'to' property")
 		}
 		n.kind, mayDeclare = p.kindOfDestination(s)
 		if string(s.To) != n.text {
@@ -145,7 +145,7 @@ func (p *producer) address(s *message.Sections, m *message.Published) error {
 	if p.target.bySubject {
 		m.RoutingKey = s.Subject
 		if len(s.Subject) > nameMax {
-			return raise(wire.InvalidField, "a subject that is the routing key has at most %d bytes", nameMax)
+			return raise(wire.InvalidField, "a subject used as the routing key can have at most %d bytes", nameMax)
 		}
 	}
 	return nil

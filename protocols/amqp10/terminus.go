@@ -102,7 +102,7 @@ func (c *connection) bindFeed(a address) error {
 	}
 	if err := o.Router.AllowBinding(c.Waits, c.Rights(), c.feedOf(a)); errtype.Is[*access.RefusedError](err) && strings.Contains(a.key, "::") {
 		// The name may be that of an ordinary queue, which needs no such right.
-		o.log.Warnf("connection %s: the queue %.*q gets nothing of the topic in its name: %v", c.Name, nameShown, a.key, err)
+		o.log.Warnf("connection %s: cannot bind the queue %.*q to the topic that its name refers to: %v", c.Name, nameShown, a.key, err)
 		return nil
 	} else if err != nil {
 		return err
@@ -156,7 +156,7 @@ func (l *link) subscribe(a address, src *wire.Source, sel *selection) (name stri
 // declareOwnQueue declares the exclusive queue that ends with the link.
 func (l *link) declareOwnQueue(t *wire.Terminus, why queue.Purpose) (name string, err error) {
 	if t.Dynamic && t.Address != "" {
-		return "", raise(wire.InvalidField, "a dynamic terminus has no address")
+		return "", raise(wire.InvalidField, "a dynamic terminus must not have an address")
 	}
 	prefix := drawnPrefix
 	if why == queue.ForSubscription {
@@ -181,6 +181,6 @@ func (l *link) deleteOwnQueue() {
 		c.replyLinks--
 	}
 	if _, err := c.srv.o.Queues.Delete(c.Waits, c.vhost, name, c.owner, false, false); err != nil {
-		c.srv.o.log.Warnf("connection %s: queue '%s' stays until the connection ends: %v", c.Name, name, err)
+		c.srv.o.log.Warnf("connection %s: cannot delete queue '%s' until the connection closes: %v", c.Name, name, err)
 	}
 }

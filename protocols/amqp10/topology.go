@@ -238,7 +238,7 @@ func (c *connection) allowedBinding(ends bindingEnds) (exchange.Binding, error) 
 	}
 	switch {
 	case (ends.queue == "") == (ends.exchange == ""):
-		return b, raise(wire.InvalidField, "a binding leads to either a queue or an exchange")
+		return b, raise(wire.InvalidField, "a binding's destination must be either a queue or an exchange")
 	case b.Source == "":
 		return b, &exchange.ReservedError{}
 	}

@@ -21,7 +21,7 @@ func (to *consumer) watchBinding(exchange string) {
 		case router.IsBound(to.source.Topic()) || !to.isEmptied():
 			to.watchBinding(exchange)
 		default:
-			to.fail(raise(wire.ResourceDeleted, "exchange '%s' was deleted, or the link's binding to it", exchange), queue.BrokerClosed)
+			to.fail(raise(wire.ResourceDeleted, "exchange '%s' or the link's binding to it was deleted", exchange), queue.BrokerClosed)
 		}
 	}
 	router.AfterUnbound(to.source.Topic(), func() { time.AfterFunc(emptiedStep, look) })

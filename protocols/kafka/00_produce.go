@@ -159,7 +159,7 @@ func firstError(resp *kmsg.ProduceResponse) error {
 				if p.ErrorMessage != nil {
 					why = ": " + *p.ErrorMessage
 				}
-				return fmt.Errorf("a produce without acknowledgement to partition %d of topic '%s' failed with error %d%s",
+				return fmt.Errorf("a produce request with acks=0 to partition %d of topic '%s' failed with error %d%s",
 					p.Partition, resp.Topics[i].Topic, p.ErrorCode, why)
 			}
 		}
@@ -179,9 +179,9 @@ func (c *call) checkProduce(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse
 	var refused error
 	switch {
 	case c.version < 3:
-		refused = batchErrorf(codeUnsupportedVersion, "Produce v%d carries record formats before v2; v3 and later are taken", c.version)
+		refused = batchErrorf(codeUnsupportedVersion, "Produce v%d uses an unsupported record format; use Produce v3 or later", c.version)
 	case req.Acks < -1 || req.Acks > 1:
-		refused = batchErrorf(codeInvalidRequiredAcks, "acks %d; -1, 0 and 1 exist", req.Acks)
+		refused = batchErrorf(codeInvalidRequiredAcks, "acks must be -1, 0 or 1, not %d", req.Acks)
 	case req.TransactionID != nil:
 		refused = c.conn.allowTransaction(access.Put, *req.TransactionID)
 	}

@@ -58,7 +58,7 @@ func (c *call) coordinatorOf(nodes *layout, kind int8, key string) kmsg.FindCoor
 		return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1, ErrorCode: code, ErrorMessage: &why}
 	}
 	if kind != coordinatesGroup && kind != coordinatesTxn {
-		return refuse(codeInvalidRequest, "no coordinator is there for keys of type "+strconv.Itoa(int(kind)))
+		return refuse(codeInvalidRequest, "unsupported coordinator key type "+strconv.Itoa(int(kind)))
 	}
 	allow := c.conn.allowGroup
 	if kind == coordinatesTxn {

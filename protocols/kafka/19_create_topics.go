@@ -150,13 +150,13 @@ func (s *Server) wish(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicWish
 // it distinct brokers that exist.
 func assigned(rt *kmsg.CreateTopicsRequestTopic, ids []int32, w *topicWish) error {
 	if rt.NumPartitions != -1 || rt.ReplicationFactor != -1 {
-		return &wishError{codeInvalidRequest, "with an assignment by hand, the number of partitions and the replication factor must be -1"}
+		return &wishError{codeInvalidRequest, "with a manual replica assignment, the number of partitions and the replication factor must be -1"}
 	}
 	w.partitions, w.factor = len(rt.ReplicaAssignment), len(rt.ReplicaAssignment[0].Replicas)
 	seen := make([]bool, w.partitions)
 	for _, a := range rt.ReplicaAssignment {
 		if a.Partition < 0 || int(a.Partition) >= w.partitions || seen[a.Partition] {
-			return &wishError{codeInvalidReplicaAssignment, "partitions must be numbered from 0 on, each once"}
+			return &wishError{codeInvalidReplicaAssignment, "partitions must be numbered consecutively from 0, without duplicates"}
 		}
 		seen[a.Partition] = true
 		if err := checkReplicas(a.Partition, a.Replicas, ids); err != nil {
@@ -174,7 +174,7 @@ func checkReplicas(partition int32, replicas, brokers []int32) error {
 		}
 	}
 	if len(replicas) == 0 {
-		return &wishError{codeInvalidReplicaAssignment, fmt.Sprintf("partition %d is assigned to nobody; the brokers are %v", partition, brokers)}
+		return &wishError{codeInvalidReplicaAssignment, fmt.Sprintf("partition %d has no replicas assigned; the brokers are %v", partition, brokers)}
 	}
 	return nil
 }
@@ -229,7 +229,8 @@ func (c *connection) create(ctx context.Context, w topicWish) (*topic.Topic, err
 	spec.Pairable = true
 	t, err := c.server.opts.Topics.CreateOrAdopt(ctx, spec, c.allowAdoption)
 	if err == nil && t.Adopted && !t.IsMQTT() {
-		c.server.opts.log.Warnf("kafka: CreateTopics has taken topic %q in vhost %q from the devices that created it; %s=true gives it back",
+		c.server.opts.log.Warnf("kafka: CreateTopics adopted topic %q in vhost %q, which MQTT clients had "+
+			"created, so they may lose access; set %s=true to restore it",
 			t.Name, t.Namespace, topic.ConfigMQTT)
 	}
 	return t, err
@@ -241,7 +242,7 @@ func (c *connection) allowAdoption(t *topic.Topic) error {
 	p := c.principal()
 	if err := p.Allow(p.RightsToAdopt(t), access.Topic(t)); err != nil {
 		return &wishError{codeTopicAuthorizationFailed,
-			"an MQTT publish has created the topic, and the user lacks a right to adopt it; the broker's log names the right"}
+			"the topic was created by an MQTT publish, and the user lacks a permission needed to adopt it; see the broker's log"}
 	}
 	return nil
 }
@@ -251,7 +252,7 @@ func (c *connection) allowAdoption(t *topic.Topic) error {
 // DEVIATES: Kafka refuses the name. Queues have such names side by side, so it is allowed here.
 func (c *connection) warnOfCollision(name string) {
 	if other, found := c.server.opts.Topics.FindColliding(c.namespace, name); found {
-		c.server.opts.log.Warnf("kafka: the new topic '%s' and topic '%s' have the same name in metrics, where '.' and '_' are one", name, other)
+		c.server.opts.log.Warnf("kafka: the new topic '%s' and topic '%s' have the same name in metrics, where '.' and '_' are equivalent", name, other)
 	}
 }
 

@@ -97,7 +97,7 @@ func (c *call) toDelete(rt *kmsg.DeleteTopicsRequestTopic, n int) (t *topic.Topi
 	case n > 1:
 		return nil, &wishError{codeInvalidRequest, "the request has the topic more than once"}
 	case rt.Topic != nil && rt.TopicID != [16]byte{}:
-		return nil, &wishError{codeInvalidRequest, "a topic is named by its name or its id, not by both"}
+		return nil, &wishError{codeInvalidRequest, "specify a topic by name or by ID, not both"}
 	case rt.Topic != nil:
 		t, err = c.conn.find(access.Delete, *rt.Topic)
 		if _, illegal := errors.AsType[*topic.NameError](err); illegal {

@@ -17,7 +17,7 @@ func (c *call) saslAuthenticate() {
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 	l := &c.conn.login
 	if l.exchange == nil {
-		resp.ErrorCode, resp.ErrorMessage = codeIllegalSASLState, textOrNull("no SaslHandshake has begun a login")
+		resp.ErrorCode, resp.ErrorMessage = codeIllegalSASLState, textOrNull("SaslAuthenticate requires a preceding SaslHandshake")
 	} else if resp.SASLAuthBytes, l.failure = c.conn.step(req.SASLAuthBytes); errors.Is(l.failure, access.ErrUndecided) {
 		c.conn.fail(l.failure) // clients take every error code as final, but retry after a disconnect
 	} else if l.failure != nil {

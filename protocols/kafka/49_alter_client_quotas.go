@@ -61,7 +61,7 @@ func quotaChanges(entry kmsg.AlterClientQuotasRequestEntry) (e quota.Entity, cha
 	for _, part := range entry.Entity {
 		n := names[part.Type]
 		if n == nil || n.Match != quota.Absent {
-			what := fmt.Sprintf("an entity has a user, a client-id or one of each; %.100q is not allowed there", part.Type)
+			what := fmt.Sprintf("an entity must have a user, a client-id or one of each; %.100q is not allowed", part.Type)
 			return e, nil, &wishError{codeInvalidRequest, what}
 		}
 		*n = quotaName(part.Name)
@@ -69,7 +69,7 @@ func quotaChanges(entry kmsg.AlterClientQuotasRequestEntry) (e quota.Entity, cha
 	for _, op := range entry.Ops {
 		kind := slices.Index(quota.Names[:], op.Key)
 		if kind < 0 {
-			what := fmt.Sprintf("there is no quota %.100q; there are %s", op.Key, strings.Join(quota.Names[:], ", "))
+			what := fmt.Sprintf("unknown quota %.100q; supported: %s", op.Key, strings.Join(quota.Names[:], ", "))
 			return e, nil, &wishError{codeInvalidRequest, what}
 		}
 		changes = append(changes, quota.Change{Kind: quota.Kind(kind), Rate: op.Value, Remove: op.Remove})

@@ -99,7 +99,7 @@ func acknowledgedRanges(batches []ackBatch, mayRenew bool) ([]queue.Acknowledgem
 	for i, b := range batches {
 		types := int64(len(b.AcknowledgeTypes))
 		if b.FirstOffset < 0 || b.LastOffset < b.FirstOffset || i > 0 && b.FirstOffset <= batches[i-1].LastOffset {
-			return nil, &wishError{codeInvalidRequest, "the ranges of acknowledgements must ascend, and must not overlap"}
+			return nil, &wishError{codeInvalidRequest, "acknowledgement ranges must be in ascending order, and must not overlap"}
 		}
 		if types != 1 && types-1 != b.LastOffset-b.FirstOffset {
 			return nil, &wishError{codeInvalidRequest, "a range of acknowledgements must have one type, or one for each offset"}

@@ -61,7 +61,7 @@ func (c *call) alterBroker(broker string, changes []topic.Change, how alteration
 		return s.otherBroker(broker)
 	}
 	if slices.ContainsFunc(changes, func(ch topic.Change) bool { return ch.Name != backoffName }) || s.opts.CleanerBackoff == 0 {
-		return &wishError{codeInvalidRequest, "of a broker's settings only " + backoffName + " can be changed while it runs"}
+		return &wishError{codeInvalidRequest, backoffName + " is the only broker setting that can be changed at runtime"}
 	}
 	op := logstore.Remove(backoffPrefix + broker)
 	if len(changes) > 0 && changes[0].Op != topic.Reset {
@@ -79,5 +79,5 @@ func (c *call) alterBroker(broker string, changes []topic.Change, how alteration
 }
 
 func (s *Server) otherBroker(name string) error {
-	return &wishError{codeInvalidRequest, fmt.Sprintf("this broker is %d, not %.100q; ask that one", s.opts.NodeID, name)}
+	return &wishError{codeInvalidRequest, fmt.Sprintf("this broker is %d, not %.100q; send the request to that broker", s.opts.NodeID, name)}
 }

@@ -36,28 +36,28 @@ func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) e
 		return batchErrorf(codeInvalidRecord, "there is no record batch")
 	}
 	if most := t.MaxMessageBytes(s.opts.Defaults); int64(len(raw)) > most {
-		return batchErrorf(codeMessageTooLarge, "%d bytes of records; topic '%s' takes batches of at most %d (max.message.bytes)", len(raw), t.Name, most)
+		return batchErrorf(codeMessageTooLarge, "the batch has %d bytes, but topic '%s' accepts at most %d (max.message.bytes)", len(raw), t.Name, most)
 	}
 	b, rest, err := record.Parse(raw)
 	switch {
 	case errors.Is(err, record.ErrMagic):
-		return batchErrorf(codeInvalidRecord, "%v; only record batches of format v2 are taken", err)
+		return batchErrorf(codeInvalidRecord, "%v; only record batches of format v2 are supported", err)
 	case err != nil:
 		return err
 	case len(rest) > 0:
-		return batchErrorf(codeInvalidRecord, "%d bytes behind the batch; a partition takes one batch in a request", len(rest))
+		return batchErrorf(codeInvalidRecord, "%d extra bytes follow the batch; a request can have only one batch per partition", len(rest))
 	case b.Codec() == record.Zstd && version < zstdSince:
 		return batchErrorf(codeUnsupportedCompressionType, "zstd needs Produce v%d, this is v%d", zstdSince, version)
 	case b.BaseOffset() != 0:
-		return batchErrorf(codeInvalidRecord, "base offset %d; a producer's batch begins at 0", b.BaseOffset())
+		return batchErrorf(codeInvalidRecord, "the base offset of a produced batch must be 0, not %d", b.BaseOffset())
 	case b.Control():
-		return batchErrorf(codeInvalidRecord, "control batches are the broker's")
+		return batchErrorf(codeInvalidRecord, "clients cannot produce control batches")
 	case b.Transactional() && (p.transactionalID() == nil || b.ProducerID() < 0 || s.opts.Transactions == nil):
 		return batchErrorf(codeInvalidTxnState, "a transactional batch needs a transactional id and its producer id")
 	case b.LogAppendTime():
-		return batchErrorf(codeInvalidTimestamp, "log append time is for the broker to set")
+		return batchErrorf(codeInvalidTimestamp, "producers cannot set the timestamp type LogAppendTime")
 	case b.ProducerID() >= 0 && (b.BaseSequence() < 0 || b.ProducerEpoch() < 0):
-		return batchErrorf(codeInvalidRecord, "producer id %d with epoch %d and sequence %d", b.ProducerID(), b.ProducerEpoch(), b.BaseSequence())
+		return batchErrorf(codeInvalidRecord, "producer id %d has a negative epoch (%d) or sequence (%d)", b.ProducerID(), b.ProducerEpoch(), b.BaseSequence())
 	}
 	var newest int64
 	if err := s.checkRecords(b, record.Limits{Dense: true, Newest: &newest, Each: p.checker(now)}); isDenied(err) {

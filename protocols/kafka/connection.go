@@ -279,7 +279,7 @@ func (c *connection) readFrame() (*frame, error) {
 		most = min(most, loginBytesMax)
 	}
 	if size < wire.HeaderMin || size > most {
-		return nil, requestErrorf("a request with key %d of %d bytes; allowed are %d to %d", key, size, wire.HeaderMin, most)
+		return nil, requestErrorf("invalid request size for API key %d: %d bytes; the allowed range is %d to %d", key, size, wire.HeaderMin, most)
 	}
 	if key == int16(kmsg.Produce) {
 		if err := c.awaitPublishDelay(); err != nil {
@@ -296,7 +296,7 @@ func (c *connection) readFrame() (*frame, error) {
 	case c.isDraining():
 		return nil, errDrain
 	}
-	return nil, fmt.Errorf("in the middle of a request: %w", err)
+	return nil, fmt.Errorf("reading the rest of a request: %w", err)
 }
 
 // readBody reads the bytes of a request that follow its size.

@@ -32,7 +32,7 @@ func (c *connection) decode(req kmsg.Request, body []byte) (held int64, err erro
 
 func decode(req kmsg.Request, body []byte) error {
 	if err := req.ReadFrom(body); err != nil {
-		return requestErrorf("the body of %s v%d: %v", kmsg.NameForKey(req.Key()), req.GetVersion(), err)
+		return requestErrorf("decoding the body of %s v%d: %v", kmsg.NameForKey(req.Key()), req.GetVersion(), err)
 	}
 	return nil
 }

@@ -82,7 +82,7 @@ func (c *connection) requireLogin(key int16) error {
 	case isLoginRequest(key):
 		return nil
 	case c.login.exchange != nil:
-		return requestErrorf("a request with key %d in the middle of the SASL exchange", key)
+		return requestErrorf("unexpected request (API key %d) during SASL authentication", key)
 	case c.principal() != nil:
 		return nil
 	}

@@ -68,7 +68,7 @@ func (r *replication) majority() int { return r.copies/2 + 1 }
 // warnOfFactor logs a requested factor that suggests more durability than the cluster has.
 func (s *Server) warnOfFactor(r *replication, name string, factor int) {
 	if factor > r.copies {
-		s.complain("kafka: topic %q has replication factor %d, but a write waits for only %d of %d copies; cluster.replicas sets the copies",
+		s.complain("kafka: topic %q has replication factor %d, but a write waits for only %d of %d replicas; see cluster.replicas",
 			name, factor, r.majority(), r.copies)
 	}
 }
@@ -76,7 +76,7 @@ func (s *Server) warnOfFactor(r *replication, name string, factor int) {
 // warnOfMinimum is warnOfFactor for a value of min.insync.replicas, which may be empty.
 func (s *Server) warnOfMinimum(r *replication, name, value string) {
 	if n, err := strconv.Atoi(value); err == nil && n > r.majority() {
-		s.complain("kafka: topic %q has %s=%d, which is not enforced: a write waits for %d of %d copies; cluster.replicas sets the copies",
+		s.complain("kafka: topic %q has %s=%d, which is not enforced: a write waits for %d of %d replicas; see cluster.replicas",
 			name, minInSyncName, n, r.majority(), r.copies)
 	}
 }

@@ -29,7 +29,7 @@ const (
 	memberIDMax      = 256
 )
 
-var errManyShareParts = &wishError{codeInvalidRequest, fmt.Sprintf("a share session may have %d partitions", sharePartsMax)}
+var errManyShareParts = &wishError{codeInvalidRequest, fmt.Sprintf("a share session can have at most %d partitions", sharePartsMax)}
 
 // onShareGroup needs a right on the group that the request names in its field GroupID.
 func onShareGroup(right access.Right) need {
@@ -109,7 +109,7 @@ func (c *call) shareSession(group, member string, epoch int32) (*shareSession, e
 func (all *shareSessions) open(c *connection, key shareKey) (*shareSession, error) {
 	s := all.byKey[key]
 	if all.counts[c] >= shareSessionsMax && (s == nil || s.conn != c) {
-		return nil, &wishError{codeShareSessionLimitReached, fmt.Sprintf("a connection may have %d share sessions", shareSessionsMax)}
+		return nil, &wishError{codeShareSessionLimitReached, fmt.Sprintf("a connection can have at most %d share sessions", shareSessionsMax)}
 	}
 	if s != nil {
 		all.forget(s)

@@ -75,7 +75,7 @@ func (e *privateError) Error() string {
 type readOnlyError struct{ name string }
 
 func (e *readOnlyError) Error() string {
-	return "topic '" + e.name + "' is the broker's own; clients can read it and not change it"
+	return "topic '" + e.name + "' is internal, and read-only for clients"
 }
 
 // partitionError means that a topic has no such partition.

@@ -14,7 +14,7 @@ import (
 
 // errLateEnd closes the connection, because a producer that does still use it then retries on a
 // new one. After an error code it would retry on the same connection for ever.
-var errLateEnd = errors.New("the producer may have moved to a newer connection")
+var errLateEnd = errors.New("rejected EndTxn on an old connection: the producer may have moved to a newer one")
 
 // txnSessionsKept is how many producers are remembered at least, and half as many as at most.
 const txnSessionsKept = 1 << 15

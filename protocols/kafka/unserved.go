@@ -19,11 +19,11 @@ const unservedBytesMax = 64 << 10
 func unservedAPI(key, version int16, size int) (*api, error) {
 	switch req := kmsg.RequestForKey(key); {
 	case req == nil:
-		return nil, requestErrorf("key %d is no known request", key)
+		return nil, requestErrorf("unknown API key %d", key)
 	case version < 0 || version > req.MaxVersion():
 		return nil, requestErrorf("version %d of %s is not known", version, kmsg.NameForKey(key))
 	case size > unservedBytesMax:
-		return nil, requestErrorf("%s v%d is not supported, and %d bytes are too many to refuse item by item", kmsg.NameForKey(key), version, size)
+		return nil, requestErrorf("%s v%d is not supported, and the request (%d bytes) is too large for an error response", kmsg.NameForKey(key), version, size)
 	}
 	return &api{key, version, version, (*call).refuse, anyLogin}, nil
 }

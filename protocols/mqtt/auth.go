@@ -61,7 +61,7 @@ func (c *connection) decodeAuth(f wire.Frame, want wire.Code) (wire.Properties, 
 		return nil, err
 	}
 	if method, _ := p.Properties.Bytes(wire.AuthenticationMethod); c.method == "" || string(method) != c.method || p.Code != want {
-		return nil, wire.Errorf(wire.ProtocolError, "AUTH does not continue the method that CONNECT named")
+		return nil, wire.Errorf(wire.ProtocolError, "AUTH must use the same authentication method as CONNECT")
 	}
 	return p.Properties, nil
 }
@@ -69,7 +69,7 @@ func (c *connection) decodeAuth(f wire.Frame, want wire.Code) (wire.Properties, 
 func (c *connection) sendChallenge(first wire.Properties) (*challenge, error) {
 	mechanism, ch := access.Mechanism(c.method), new(challenge)
 	if mechanism.Hash() == nil {
-		return nil, wire.Errorf(wire.BadAuthenticationMethod, "the methods are SCRAM-SHA-256 and SCRAM-SHA-512")
+		return nil, wire.Errorf(wire.BadAuthenticationMethod, "unsupported authentication method; use SCRAM-SHA-256 or SCRAM-SHA-512")
 	}
 	ch.conversation = c.server.logins.scram(mechanism, c.asClient(), func(sent string) string {
 		ch.account = c.parseAccount(sent)

@@ -62,7 +62,7 @@ func (c *connection) publish(f wire.Frame) error {
 		return err
 	}
 	if len(p.Properties) > propertiesMax {
-		return wire.Errorf(wire.PacketTooLarge, "the properties of a message have at most %d bytes", propertiesMax)
+		return wire.Errorf(wire.PacketTooLarge, "the properties of a message can have at most %d bytes", propertiesMax)
 	}
 	if err := c.resolveAlias(&p); err != nil {
 		return err
@@ -85,7 +85,7 @@ func (c *connection) resolveAlias(p *wire.Publish) error {
 	switch alias, found := p.Properties.Int(wire.TopicAlias); {
 	case !found:
 	case alias == 0 || alias > aliasesMax:
-		return wire.Errorf(wire.TopicAliasInvalid, "a topic alias is 1 to %d, not %d", aliasesMax, alias)
+		return wire.Errorf(wire.TopicAliasInvalid, "a topic alias must be 1 to %d, not %d", aliasesMax, alias)
 	case len(p.Topic) == 0:
 		if p.Topic = c.aliases[alias]; p.Topic == nil {
 			return wire.Errorf(wire.ProtocolError, "topic alias %d is not defined", alias)

@@ -46,7 +46,7 @@ func declarationOf(f *wire.Frame, to destination) (d queue.Declaration, err erro
 		case isNumber:
 			n, err := strconv.ParseInt(string(bytes.TrimSpace(h.Value)), 10, 64)
 			if err != nil {
-				return d, refuse(invalidHeader, "'%s' is %.40q, and must be a whole number", h.Name, h.Value)
+				return d, refuse(invalidHeader, "'%s' is %.40q, but must be a whole number", h.Name, h.Value)
 			}
 			b.Int64(string(h.Name), n)
 		case known:

@@ -200,7 +200,7 @@ func (sub *subscription) Deliver(ds []queue.Delivery) int {
 func (sub *subscription) appendMessage(b []byte, r *renderer, d *queue.Delivery, tag uint64) []byte {
 	c, v, m, start := sub.c, sub.c.encoder.Version, &r.delivered, len(b)
 	if err := r.converter.ToAMQP(d.Record, d.Timestamp, d.Origin(sub.origin), m); err != nil {
-		panic("stomp: a queue's name is no routing key: " + err.Error()) // names came in as such, or Kafka bounds them
+		panic("stomp: a queue's name is not a valid routing key: " + err.Error()) // names came in as such, or Kafka bounds them
 	}
 	b = c.encoder.Begin(b, wire.Message)
 	if sub.key.kind != byDestination {

@@ -123,7 +123,7 @@ func (c *connection) logLoss(cause error, held bool) {
 	case errors.Is(cause, io.EOF) && !held: // a port scan, or a browser whose page was closed
 	case writeErr == nil && errors.Is(cause, os.ErrDeadlineExceeded) && c.holder != nil:
 		c.s.counts.heartbeatsMissed.Add(1)
-		c.s.log.Infof("connection %s: closed, nothing came from the client for %v, three heartbeats", c.Name, c.silence)
+		c.s.log.Infof("connection %s: closed after missed heartbeats: nothing received from the client for %v (three intervals)", c.Name, c.silence)
 	case writeErr == nil && errors.Is(cause, os.ErrDeadlineExceeded):
 		c.s.log.Infof("connection %s: closed, no CONNECT came within %v", c.Name, c.s.o.Limits.HandshakeTimeout)
 	default:
@@ -145,12 +145,12 @@ func (c *connection) takeDown(why queue.Why) {
 	}
 	c.cancelAll()
 	c.settler.Finish()
-	warn(c.holder.Close(c.Waits, why), "its messages go back later")
+	warn(c.holder.Close(c.Waits, why), "cannot requeue its messages yet; will retry")
 	// On a full disk the rest takes long, and what has gone back can make room.
 	if why == queue.ConnectionLost {
 		c.GiveUp()
 	}
-	warn(c.publisher.Finish(), "messages sent at the end, which had no receipt, are lost")
+	warn(c.publisher.Finish(), "messages sent without a receipt just before it closed were lost")
 	if c.hasOwn {
 		warn(c.s.o.Queues.OwnerGone(c.Waits, c.owner()), "its exclusive queues could not be deleted")
 	}

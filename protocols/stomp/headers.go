@@ -82,7 +82,7 @@ func flagOf(f *wire.Frame, name string, otherwise bool) bool {
 func numberOf(h wire.Header, bits int) (uint64, error) {
 	n, err := strconv.ParseUint(string(bytes.TrimSpace(h.Value)), 10, bits)
 	if err != nil {
-		return 0, refuse(invalidHeader, "'%s' is %.40q, and must be a whole number from 0 to %d", h.Name, h.Value, uint64(1)<<bits-1)
+		return 0, refuse(invalidHeader, "'%s' is %.40q, but must be a whole number from 0 to %d", h.Name, h.Value, uint64(1)<<bits-1)
 	}
 	return n, nil
 }
@@ -99,7 +99,7 @@ func setText(h wire.Header, p *message.Properties, headers *message.TableBuilder
 		}
 	}
 	if len(h.Name) > message.FieldNameMax {
-		return refuse(invalidHeader, "the name of a header has at most %d bytes", message.FieldNameMax)
+		return refuse(invalidHeader, "the name of a header can have at most %d bytes", message.FieldNameMax)
 	}
 	p.Flags |= message.FlagHeaders
 	headers.Text(string(h.Name), string(h.Value))

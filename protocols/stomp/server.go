@@ -74,7 +74,7 @@ func (s *Server) Handle(sock net.Conn) {
 // Drain ends all connections with an ERROR, after the receipts that are due, and refuses new ones.
 // When ctx ends, it cuts off those that are left, and returns the context's error.
 func (s *Server) Drain(ctx context.Context) error {
-	return s.roster.Drain(ctx, func(c *connection) { c.Force("the broker shuts down") }, (*connection).Cut)
+	return s.roster.Drain(ctx, func(c *connection) { c.Force("the broker is shutting down") }, (*connection).Cut)
 }
 
 // Figures are what the front-end has now, and what it has done since it was made.

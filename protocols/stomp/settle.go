@@ -52,7 +52,7 @@ func (c *connection) settle(f *wire.Frame, r receipt) error {
 	}
 	sub := c.settling[serial]
 	if !ok || sub != nil && !sub.ledger.HasIssued(tag) {
-		return refuse(invalidHeader, "%s must include a valid '%s' header; %.100q names no message of this connection", f.Command, header, id)
+		return refuse(invalidHeader, "%s must include a valid '%s' header; %.100q does not match a message delivered on this connection", f.Command, header, id)
 	}
 	if sub != nil {
 		how := amqpconn.Acknowledged

@@ -116,7 +116,7 @@ func requestOf(f *wire.Frame) (_ *request, err error) {
 	mode, known := ackModes[f.Text("ack")]
 	req.mode = mode
 	if !known {
-		return nil, refuse(invalidHeader, "'ack' is %.40q, and must be auto, client or client-individual", f.Text("ack"))
+		return nil, refuse(invalidHeader, "'ack' is %.40q, but must be auto, client or client-individual", f.Text("ack"))
 	}
 	if req.selector != "" && req.from.exchange == "" {
 		return nil, refuseAs(notImplemented, "a selector needs a subscription to a /topic or an /exchange")
@@ -132,7 +132,7 @@ func requestOf(f *wire.Frame) (_ *request, err error) {
 			if priority, wrong := strconv.ParseInt(string(h.Value), 10, 32); wrong == nil {
 				b.Int32(name, int32(priority))
 			} else {
-				err = refuse(invalidHeader, "'%s' is %.40q, and must be a whole number from %d to %d", name, h.Value, math.MinInt32, math.MaxInt32)
+				err = refuse(invalidHeader, "'%s' is %.40q, but must be a whole number from %d to %d", name, h.Value, math.MinInt32, math.MaxInt32)
 			}
 		case argOffset:
 			req.hasOffset, err = true, addOffset(&b, string(h.Value))
@@ -161,7 +161,7 @@ func addOffset(b *message.TableBuilder, text string) (err error) {
 	number := func(digits string) int64 {
 		n, wrong := strconv.ParseUint(digits, 10, 63)
 		if wrong != nil {
-			err = refuse(invalidHeader, "'%s' is %.80q, and must be first, last, next, offset=N, offset=0:N,1:N or timestamp=SECONDS", argOffset, text)
+			err = refuse(invalidHeader, "'%s' is %.80q, but must be first, last, next, offset=N, offset=0:N,1:N or timestamp=SECONDS", argOffset, text)
 		}
 		return int64(n)
 	}
@@ -233,7 +233,7 @@ func (c *connection) declareAndConsume(req *request, d queue.Declaration) (*subs
 func (req *request) checkFor(name string, streams bool) error {
 	switch {
 	case req.hasOffset && !streams: // ignoring it would take away the messages that the client wants to read
-		return refuseAs(preconditionFailed, fmt.Sprintf("%s needs a stream or a topic that keeps its messages, and '%s' is a queue", argOffset, name))
+		return refuseAs(preconditionFailed, fmt.Sprintf("%s needs a stream or a topic that keeps its messages, but '%s' is a queue", argOffset, name))
 	case streams && req.mode != ackAuto && req.prefetch == 0:
 		return refuseAs(preconditionFailed, fmt.Sprintf("prefetch-count is not set for stream queue '%s'", name))
 	}

@@ -52,7 +52,7 @@ func (c *connection) begin(f *wire.Frame) error {
 	case c.transactions[name] != nil:
 		return refuse(badTransaction, "the transaction %.100q is open already", name)
 	case len(c.transactions) >= transactionsMax:
-		return refuse(badTransaction, "a connection has at most %d open transactions", transactionsMax)
+		return refuse(badTransaction, "a connection can have at most %d open transactions", transactionsMax)
 	case c.transactions == nil:
 		c.transactions = map[string]*transaction{}
 	}

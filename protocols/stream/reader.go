@@ -15,7 +15,7 @@ const (
 type TooLongError struct{ Bytes, Max int }
 
 func (e *TooLongError) Error() string {
-	return fmt.Sprintf("%d bytes in one piece; at most %d are taken", e.Bytes, e.Max)
+	return fmt.Sprintf("cannot read %d bytes at once; the limit is %d", e.Bytes, e.Max)
 }
 
 // Reader reads from a connection. The bytes that it returns lie in its buffer. A Reader belongs to
@@ -71,7 +71,7 @@ func (r *Reader) Take(n int) ([]byte, error) {
 // Discard takes n bytes that were peeked at.
 func (r *Reader) Discard(n int) {
 	if n > r.to-r.from {
-		panic(fmt.Sprintf("stream: %d bytes are discarded and %d were read", n, r.to-r.from))
+		panic(fmt.Sprintf("stream: cannot discard %d bytes, only %d are buffered", n, r.to-r.from))
 	}
 	r.from += n
 }

@@ -28,7 +28,7 @@ func (r *Registry) contest(id soleID) (isKept bool) {
 		return true
 	}
 	delete(r.byID, id)
-	holder.Close("it was silent, and a new connection has its client id")
+	holder.Close("the connection was unresponsive, and a new connection has taken over its client id")
 	return false
 }
 

@@ -80,7 +80,7 @@ func (a ACL) Check() error {
 	case !slices.Contains([]Kind{KindTopic, KindGroup, KindTransactionalID, KindCluster}, a.Kind):
 		return invalid("no ACL can be set on a resource of the kind %s", quote(string(a.Kind)))
 	case a.Kind == KindCluster && (a.Name != ClusterName || a.Prefixed):
-		return invalid("the only name of the cluster resource is %s", ClusterName)
+		return invalid("the cluster resource must be named %s", ClusterName)
 	}
 	return cmp.Or(checkName("vhost", a.Vhost), checkName("principal", a.Principal),
 		checkName("host", a.Host), checkName("resource", a.Name))

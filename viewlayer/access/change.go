@@ -112,7 +112,7 @@ func encode(row any) []byte {
 func checkName(what, name string) error {
 	switch {
 	case name == "" || len(name) > nameMax:
-		return invalid("the name of a %s has %d bytes, allowed are 1 to %d", what, len(name), nameMax)
+		return invalid("the name of a %s has %d bytes; the allowed range is 1 to %d", what, len(name), nameMax)
 	case !utf8.ValidString(name):
 		return invalid("the name of the %s %s is not UTF-8", what, quote(name))
 	}

@@ -36,14 +36,14 @@ func (t *Table) AddRevocation(ctx context.Context, by string, x Revocation) erro
 		case x == Revocation{Principal: AnonymousName}:
 			if !e.rows.anonymousReplaced {
 				e.put(anonymousKey, true)
-				e.say("permission.delete", h.vhost, h.principal, "took the default rights of anonymous clients away")
+				e.say("permission.delete", h.vhost, h.principal, "revoked the default permissions of anonymous clients")
 			}
 		case !e.rows.of(h.principal, h.vhost).exempt:
 			if err := e.checkHolder(h); err != nil {
 				return err
 			}
 			e.put(rowKey(exemptionPrefix, h.principal, h.vhost), exemption(x))
-			e.say("mqtt-rules.set", h.vhost, h.principal, "kept the MQTT patterns of vhost %s from %s", quote(h.vhost), quote(h.principal))
+			e.say("mqtt-rules.set", h.vhost, h.principal, "the MQTT patterns of vhost %s no longer apply to %s", quote(h.vhost), quote(h.principal))
 		}
 		return nil
 	})

@@ -54,7 +54,7 @@ func (r MQTTRule) Check() error {
 	case len(r.Filter) > mqttFilterMax:
 		return invalid("the topic has %d bytes, at most %d are allowed", len(r.Filter), mqttFilterMax)
 	case !utf8.ValidString(r.Filter) || !mqttfilter.IsValid(r.Filter):
-		return invalid("%s is no topic filter: a wildcard must be a whole level, and # must be the last level", quote(r.Filter))
+		return invalid("%s is not a valid topic filter: a wildcard must be a whole level, and # must be the last level", quote(r.Filter))
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func (t *Table) SetMQTTACL(ctx context.Context, by, vhost string, acl MQTTACL) e
 		for principal := range stale {
 			e.remove(rowKey(mqttPrefix, principal, vhost))
 		}
-		e.say("mqtt-rules.set", vhost, "", "replaced the MQTT rules of vhost %s: those of %d principals are new or changed, those of %d are removed",
+		e.say("mqtt-rules.set", vhost, "", "replaced the MQTT rules of vhost %s: added or changed for %d principals, removed for %d",
 			quote(vhost), len(e.values)-len(stale), len(stale))
 		return nil
 	})

@@ -37,7 +37,7 @@ func (t *Table) Version() (version uint64) {
 func (t *Table) awaitOtherNodes(ctx context.Context, version uint64) {
 	if others := t.others.Load(); others != nil {
 		others.Await(ctx, version, t.opts.AfterFunc, func(node string, err error) {
-			t.log.Warnf("node %s has not confirmed a change of users or rights, and follows it late: %v", quote(node), err)
+			t.log.Warnf("node %s has not confirmed a change of users or permissions, and will apply it late: %v", quote(node), err)
 		})
 	}
 }

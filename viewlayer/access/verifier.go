@@ -63,9 +63,9 @@ func (v Verifier) check(m Mechanism) error {
 	case m.Hash() == nil:
 		return invalid("the mechanism %s is unknown", quote(string(m)))
 	case v.Rounds < RoundsMin || v.Rounds > RoundsMax:
-		return invalid("a verifier has %d rounds, allowed are %d to %d", v.Rounds, RoundsMin, RoundsMax)
+		return invalid("a verifier has %d rounds; the allowed range is %d to %d", v.Rounds, RoundsMin, RoundsMax)
 	case len(v.Salt) == 0 || len(v.Salt) > nameMax:
-		return invalid("a salt has %d bytes, allowed are 1 to %d", len(v.Salt), nameMax)
+		return invalid("a salt has %d bytes; the allowed range is 1 to %d", len(v.Salt), nameMax)
 	}
 	return nil
 }

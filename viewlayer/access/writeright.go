@@ -80,7 +80,7 @@ func (t *Table) DeleteWriteRight(ctx context.Context, by string, w WriteRight) e
 			return &NotFoundError{"write right on", w.Queue}
 		}
 		e.remove(a.key())
-		e.say("permission.delete", w.Vhost, w.User, "took the right of %s to write to %s in vhost %s away", quote(w.User), quote(w.Queue), quote(w.Vhost))
+		e.say("permission.delete", w.Vhost, w.User, "revoked the permission of %s to write to %s in vhost %s", quote(w.User), quote(w.Queue), quote(w.Vhost))
 		return nil
 	})
 }

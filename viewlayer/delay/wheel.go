@@ -58,7 +58,7 @@ func nextBucket(s *logstore.Store, from tick) (bucket, error) {
 	}
 	shard, err := logstore.ParseShardValue(value)
 	if err != nil || len(start) != 8 {
-		return bucket{}, fmt.Errorf("the key %q does not name a bucket of delayed messages", key)
+		return bucket{}, fmt.Errorf("the key %q is not a valid key for delayed messages", key)
 	}
 	return bucket{tick(binary.BigEndian.Uint64([]byte(start))), shard}, nil
 }

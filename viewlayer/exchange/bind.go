@@ -47,7 +47,8 @@ func (r *Router) Bind(ctx context.Context, b Binding) (err error) {
 		}
 		if raw, exists := r.store.Get(key); exists {
 			if c, _ := source.matches.condition(&b); c != nil && !isConditional(raw) {
-				r.log.Warnf("the binding from %q to %q in vhost %q is older than selectors, and ignores its own; remove it and bind again",
+				r.log.Warnf("the binding from %q to %q in vhost %q ignores its selector, because it was "+
+					"created before selectors were supported; remove it and bind again",
 					b.Source, b.Destination, b.Namespace)
 			}
 			_, err := source.matches.paths(&b)

@@ -165,6 +165,6 @@ func (r *Router) Deleting(t *topic.Topic) []logstore.Op {
 // Deleted implements topic.Dependent: it removes the bindings to the queue.
 func (r *Router) Deleted(t *topic.Topic) {
 	if err := r.removeBindings(context.Background(), r.bindingsOf(idText(t.ID))); err != nil {
-		r.log.Warnf("the bindings of deleted queue '%s' in vhost '%s' are removed later: %v", t.Name, t.Namespace, err)
+		r.log.Warnf("cannot remove the bindings of deleted queue '%s' in vhost '%s'; will retry: %v", t.Name, t.Namespace, err)
 	}
 }

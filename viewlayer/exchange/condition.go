@@ -51,7 +51,7 @@ func (t Type) condition(b *Binding) (_ *condition, err error) {
 	}
 	for _, name := range conditionArguments {
 		if v, has := b.Arguments.Get(name); has && v.Type() != message.TypeText {
-			return nil, &ArgumentError{"arg '" + name + "'", fmt.Sprintf("its type is '%c', expected a text", v.Type())}
+			return nil, &ArgumentError{"arg '" + name + "'", fmt.Sprintf("its type is '%c', expected a string", v.Type())}
 		}
 	}
 	text := func(name string) string { return string(textOf(b.Arguments, name)) }

@@ -128,7 +128,7 @@ func TestUnusableSelectorsAreRefusedWithTheCause(t *testing.T) {
 	}{
 		{Topic, fields(ArgSelector, "n >"), "invalid arg 'x-selector': at character 4"},
 		{Topic, fields(ArgSQLFilter, "p.n = 1"), "invalid arg 'x-sql-filter': at character 1"},
-		{Topic, fields(ArgSelector, 1), "expected a text"},
+		{Topic, fields(ArgSelector, 1), "expected a string"},
 		{Random, fields(ArgSelector, "n = 1"), "needs an exchange of the type"},
 	} {
 		s.declare(string(c.kind), c.kind)

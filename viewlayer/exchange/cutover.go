@@ -86,7 +86,8 @@ func (r *Router) CompareBindingsOfAll(queues, topics []*topic.Topic) (warnings [
 	}
 	for _, b := range ofQueues {
 		if x, err := r.find(b.Namespace, b.Source); err == nil && (x.matches == Random || x.matches == ConsistentHash) {
-			warnings = append(warnings, fmt.Sprintf("exchange %q chooses among its queues, so the group and a rollback can get the other queues' messages too", b.Source))
+			warnings = append(warnings, fmt.Sprintf("exchange %q routes each message to only one of its queues, so the "+
+				"group and a rollback can get the other queues' messages too", b.Source))
 			break
 		}
 	}

@@ -23,7 +23,7 @@ import (
 
 const argDelayedType = "x-delayed-type"
 
-var errNoInbox = errors.New("there is no inbox for delayed messages")
+var errNoInbox = errors.New("the internal topic for delayed messages does not exist")
 
 // matching returns the type by which the exchange chooses among its bindings.
 func (d *Declaration) matching() Type {
@@ -43,7 +43,7 @@ func (d *Declaration) namedType() Type {
 
 func (d *Declaration) checkDelayedType() error {
 	if t := d.matching(); t == Delayed || !slices.Contains(types, t) {
-		reason := fmt.Sprintf("it must name another exchange type, such as 'direct', and is '%s'", t)
+		reason := fmt.Sprintf("it must name another exchange type, such as 'direct', not '%s'", t)
 		return &ArgumentError{"arg '" + argDelayedType + "'", reason}
 	}
 	return nil

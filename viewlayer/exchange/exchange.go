@@ -96,7 +96,7 @@ func newExchange(d Declaration) (*exchange, error) {
 	}
 	for _, name := range d.effective() {
 		if v, ok := d.Arguments.Get(name); ok && v.Type() != message.TypeText {
-			return nil, &ArgumentError{"arg '" + name + "'", fmt.Sprintf("its type is '%c', expected a text", v.Type())}
+			return nil, &ArgumentError{"arg '" + name + "'", fmt.Sprintf("its type is '%c', expected a string", v.Type())}
 		}
 	}
 	if err := d.checkDelayedType(); err != nil {

@@ -22,7 +22,7 @@ func headerPaths(arguments message.Table) ([]path, error) {
 	}
 	mode, withX := strings.CutSuffix(mode, "-with-x")
 	if mode != "all" && mode != "any" {
-		return nil, &ArgumentError{"arg '" + argMatch + "'", "expected the text all, any, all-with-x or any-with-x"}
+		return nil, &ArgumentError{"arg '" + argMatch + "'", "expected the string all, any, all-with-x or any-with-x"}
 	}
 	var terms path
 	for it := arguments.Fields(); it.Next(); {

@@ -111,7 +111,7 @@ func (p *pairPlan) checkOptions() (err error) {
 	case p.TopicPer != perKey && p.TopicPer != perExchange:
 		return &ArgumentError{"topic-per", "it must be key or exchange"}
 	case p.TopicPer == perExchange && p.Match != "":
-		return &ArgumentError{"match", "it needs one topic per key"}
+		return &ArgumentError{"match", "it requires -topic-per key"}
 	case setsRoute:
 		return &ArgumentError{"setting " + topic.ConfigRouteExchange, "the pairing sets it"}
 	case p.Partitions < 0 || p.Partitions > topic.PartitionsMax:
@@ -143,7 +143,7 @@ func (p *pairPlan) checkExchange() error {
 	case p.TopicPer == perKey && !p.x.usesKeys():
 		return p.refuse("a %s exchange ignores routing keys; use -topic-per exchange", p.Type)
 	case p.TopicPer == perExchange && p.Type == Direct:
-		return p.refuse("no binding gets all messages of a direct exchange; use -topic-per key")
+		return p.refuse("no single binding can match all messages of a direct exchange; use -topic-per key")
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (p *pairPlan) findNames() ([]string, error) {
 	names, others := p.r.boundKeys(p.pairing)
 	for _, key := range others {
 		if keyPattern(key).isLiteral() {
-			p.warn("the binding key %q gets no topic, because it is no valid name or only temporary queues use it", key)
+			p.warn("the binding key %q gets no topic, because it is not a valid topic name or only temporary queues use it", key)
 		} else if p.Match == "" {
 			p.warn("the wildcard %q may match routing keys that have no topic; add -match to pair such topics when they are created", key)
 		}
@@ -231,7 +231,7 @@ func (r *Router) destinationOf(b *Binding) *topic.Topic {
 
 func (p *pairPlan) planTopic(wanted topic.Spec) error {
 	if p.TopicPer == perExchange && wanted.Name != p.Exchange {
-		return p.refuse("its topic must have its name, and not %q", wanted.Name)
+		return p.refuse("its topic must have the exchange's name, not %q", wanted.Name)
 	}
 	switch t, err := p.r.topics.Find(p.namespace, wanted.Name); {
 	case err == nil:

@@ -35,7 +35,7 @@ func (x *exchange) impose(applied string) {
 func (r *Router) CheckPolicy(definition message.Table) error {
 	v, has := definition.Get(policy.AlternateExchange)
 	if name, isText := v.Text(); has && (!isText || len(name) > nameMax) {
-		return fmt.Errorf("'%s' must be a text of at most %d bytes", policy.AlternateExchange, nameMax)
+		return fmt.Errorf("'%s' must be a string of at most %d bytes", policy.AlternateExchange, nameMax)
 	}
 	return nil
 }

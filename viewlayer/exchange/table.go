@@ -95,7 +95,7 @@ func (r *Router) inspect(f func(*mirror)) {
 		}
 		if err := m.apply(e, r.topics); err != nil {
 			m.incomplete = true
-			r.log.Warnf("routing ignores the key %q: %v", e.Key, err)
+			r.log.Warnf("ignoring the unreadable exchange or binding at key %q: %v", e.Key, err)
 		}
 	}
 	r.table.Store(new(m.next))

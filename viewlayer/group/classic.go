@@ -258,7 +258,7 @@ func (g *classic) removeAndRebalance(now time.Time, m *member, why string) {
 	case Stable, CompletingRebalance:
 		g.rebalance(now, "member "+m.id+" "+why)
 	case PreparingRebalance:
-		g.note("group '%s' goes on without member %s, which %s", g.name, m.id, why)
+		g.note("group '%s' removed member %s, which %s", g.name, m.id, why)
 		g.completeIfAllJoined(now)
 	}
 }
@@ -349,7 +349,7 @@ func (g *classic) tick(now time.Time) {
 		}
 		if at, ok := m.expires(); ok && !now.Before(at) {
 			g.count.membersLost.Add(1)
-			g.removeAndRebalance(now, m, fmt.Sprintf("was not heard of for %v", m.session))
+			g.removeAndRebalance(now, m, fmt.Sprintf("sent no heartbeat for %v", m.session))
 		}
 	}
 	if !g.deadline.IsZero() && !now.Before(g.deadline) {

@@ -180,7 +180,7 @@ func Open(opts Options) (*Coordinator, error) {
 	c.drawOwner()
 	if err := c.readAll(); err != nil {
 		c.cancel()
-		return nil, fmt.Errorf("the groups' stored state: %w", err)
+		return nil, fmt.Errorf("loading the groups' stored state: %w", err)
 	}
 	return c, nil
 }
@@ -291,7 +291,7 @@ func (c *Coordinator) unload(g *group) {
 func (g *group) lose() error {
 	err := &NotCoordinatorError{g.name.group}
 	g.reload(err)
-	g.c.opts.Logf("group '%s' in '%s' was changed by another coordinator; its members are told to look for it", g.name.group, g.name.namespace)
+	g.c.opts.Logf("group '%s' in '%s' was changed by another coordinator; its members are told to find the new coordinator", g.name.group, g.name.namespace)
 	return err
 }
 
@@ -323,7 +323,7 @@ func (g *group) load(now time.Time) error {
 		key := g.name.memberKey(i)
 		v, ok := g.c.opts.Store.Get(key)
 		if !ok {
-			return &CorruptValueError{Key: key, What: "it is missing, though the group's head counts it"}
+			return &CorruptValueError{Key: key, What: "the member is missing, although the group's stored member count includes it"}
 		}
 		m, err := decodeMember(key, v)
 		if err != nil {

@@ -24,7 +24,7 @@ func (e *InvalidGroupError) Error() string {
 type InvalidSessionTimeoutError struct{ Got, Min, Max time.Duration }
 
 func (e *InvalidSessionTimeoutError) Error() string {
-	return fmt.Sprintf("the session timeout is %v, and must be from %v to %v", e.Got, e.Min, e.Max)
+	return fmt.Sprintf("the session timeout is %v, but must be from %v to %v", e.Got, e.Min, e.Max)
 }
 
 // InconsistentProtocolError means that a member does not speak what the group has agreed on: its

@@ -62,11 +62,11 @@ func (r *HeartbeatRequest) check() error {
 	case !joins && r.MemberID == "":
 		return &HeartbeatError{"it has no member id"}
 	case joins && r.Type == Consumer && r.Rebalance < 0:
-		return &HeartbeatError{"a member that joins must name its rebalance timeout"}
+		return &HeartbeatError{"a joining member must specify its rebalance timeout"}
 	case joins && len(r.Owned) > 0:
-		return &HeartbeatError{"a member that joins owns no partitions"}
+		return &HeartbeatError{"a joining member must not own partitions"}
 	case joins && r.Topics == nil && r.Pattern == nil:
-		return &HeartbeatError{"a member that joins must name topics or a pattern"}
+		return &HeartbeatError{"a joining member must subscribe to topics or a pattern"}
 	case r.Assignor != nil && *r.Assignor != uniformAssignor && *r.Assignor != rangeAssignor:
 		return &AssignorError{*r.Assignor}
 	}

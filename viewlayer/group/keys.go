@@ -55,7 +55,7 @@ func parseName(prefix, key string) (n groupName, rest string, err error) {
 			}
 		}
 	}
-	return groupName{}, "", &CorruptValueError{Key: key, What: "the key names no group"}
+	return groupName{}, "", &CorruptValueError{Key: key, What: "the key does not contain a group name"}
 }
 
 func (n groupName) headKey() string { return n.key(headPrefix) }

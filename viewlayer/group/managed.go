@@ -153,7 +153,7 @@ func (g *group) enter(id, instance string) *member {
 // expel removes a member and frees its partitions. The last member takes its place in the list, so
 // that no other key changes.
 func (g *group) expel(now time.Time, m *member, why string) {
-	g.note("group '%s' goes on without member %.200q, which %s", g.name.group, m.id, why)
+	g.note("group '%s' removed member %.200q, which %s", g.name.group, m.id, why)
 	maps.Copy(m.revoking, m.assigned)
 	g.free(m)
 	last := g.members[len(g.members)-1]
@@ -288,7 +288,7 @@ func (g *group) expire(now time.Time) {
 	for _, m := range slices.Clone(g.members) {
 		switch {
 		case !now.Before(m.deadline):
-			g.expel(now, m, "was not heard of for "+m.session.String())
+			g.expel(now, m, "sent no heartbeat for "+m.session.String())
 		case !m.revokeBy.IsZero() && !now.Before(m.revokeBy):
 			g.expel(now, m, "did not give up its partitions within "+m.rebalance.String())
 		default:

@@ -57,7 +57,7 @@ func (g *group) classicHoldings() (map[*member]*holding, error) {
 	for _, m := range g.members {
 		var a kmsg.ConsumerMemberAssignment
 		if len(m.assignment) > 0 && (a.ReadFrom(m.assignment) != nil || len(a.UserData) > 0) {
-			return nil, &InconsistentProtocolError{g.name.group, "its members use an assignor with data of its own; stop them before the group changes its protocol"}
+			return nil, &InconsistentProtocolError{g.name.group, "its members use an assignor with custom user data; stop them before the group changes its protocol"}
 		}
 		holdings[m] = &holding{epoch: g.generation, assigned: partitions{}, revoking: partitions{}}
 		for _, t := range a.Topics {

@@ -15,7 +15,7 @@ func TestTheLogNamesAMemberThatFallsSilentDuringARebalance(t *testing.T) {
 	} {
 		s.play(command)
 	}
-	if want := "group 'g' goes on without member A-1, which was not heard of for 10s"; !slices.Contains(lines, want) {
+	if want := "group 'g' removed member A-1, which sent no heartbeat for 10s"; !slices.Contains(lines, want) {
 		t.Errorf("the log is %q, and lacks %q", lines, want)
 	}
 }

@@ -105,7 +105,7 @@ func (g *classic) agrees(r *JoinRequest) error {
 		return &InconsistentProtocolError{g.name, "its protocol type is '" + g.protocolType + "', not '" + r.ProtocolType + "'"}
 	}
 	if !slices.ContainsFunc(r.Protocols, func(p Protocol) bool { return g.allHave(p.Name) }) {
-		return &InconsistentProtocolError{g.name, "none of the protocols is one that all members have; set the same assignment strategies on all of them"}
+		return &InconsistentProtocolError{g.name, "the members have no protocol in common; set the same assignment strategies on all of them"}
 	}
 	return nil
 }
@@ -294,7 +294,7 @@ func (g *classic) joinDeadline(now time.Time) {
 func (g *classic) begin(now time.Time) {
 	for _, m := range slices.Clone(g.members) {
 		if m.join == nil && m.instance == "" {
-			g.note("group '%s' goes on without member %s, which did not rejoin in time", g.name, m.id)
+			g.note("group '%s' removed member %s, which did not rejoin in time", g.name, m.id)
 			g.count.membersLost.Add(1)
 			g.remove(m)
 		}

@@ -165,7 +165,7 @@ func (c *Coordinator) CheckSettings(changes []topic.Change) error {
 				return err
 			}
 		case change.Op != topic.Reset:
-			return &SettingError{change.Name, "it is no list"}
+			return &SettingError{change.Name, "it is not a list"}
 		}
 	}
 	return nil

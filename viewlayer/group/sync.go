@@ -37,7 +37,7 @@ func (g *classic) checkSync(r *SyncRequest) (*member, error) {
 	}
 	if r.ProtocolType != "" && r.ProtocolType != g.protocolType || r.Protocol != "" && r.Protocol != g.protocol {
 		return nil, &InconsistentProtocolError{g.name,
-			"it follows '" + g.protocol + "' of '" + g.protocolType + "', not '" + r.Protocol + "' of '" + r.ProtocolType + "'"}
+			"it uses protocol '" + g.protocol + "' of type '" + g.protocolType + "', not '" + r.Protocol + "' of type '" + r.ProtocolType + "'"}
 	}
 	if g.state == PreparingRebalance {
 		return nil, &RebalanceInProgressError{g.name}
@@ -94,7 +94,7 @@ func (g *classic) syncDeadline(now time.Time) {
 	gone := false
 	for _, m := range slices.Clone(g.members) {
 		if !m.synced {
-			g.note("group '%s' goes on without member %s, which did not ask for its assignment in time", g.name, m.id)
+			g.note("group '%s' removed member %s, which did not ask for its assignment in time", g.name, m.id)
 			g.count.membersLost.Add(1)
 			g.remove(m)
 			gone = true

@@ -101,7 +101,7 @@ func (c *Coordinator) takeOver() bool {
 		return true
 	}
 	if err := c.catchUp(); err != nil {
-		c.opts.Logf("groups are not taken over yet: %v", err)
+		c.opts.Logf("cannot take over group coordination yet: %v", err)
 		return false
 	}
 	if err := c.readAll(); err != nil {

@@ -47,7 +47,7 @@ func (c *AMQP10) ToPublished(s *Sections, p *Published) (err error) {
 	size := s.MessageAnnotations.Size() + s.properties.Size() + s.ApplicationProperties.Size() + s.footer.Size()
 	layout, body, form, usual := s.unframe(append(c.layout[:0], sectionsVersion, 0, 0, 0, 0))
 	if c.layout = layout; size+len(layout) > sectionsMax {
-		return &PropertiesError{At: -1, Reason: fmt.Sprintf("the sections around the body have more than %d bytes", sectionsMax)}
+		return &PropertiesError{At: -1, Reason: fmt.Sprintf("the message's sections other than the body exceed %d bytes", sectionsMax)}
 	}
 	if len(s.UserID) > shortStringMax {
 		return &PropertiesError{At: -1, Reason: fmt.Sprintf("the user-id has more than %d bytes", shortStringMax)}

@@ -18,7 +18,7 @@ func TableOf(entries amqptype.Value) (Table, error) {
 		return Table{}, nil
 	}
 	if entries.Kind() != amqptype.Map || !hasFieldNames(entries) {
-		return Table{}, fmt.Errorf("expected a map whose keys are texts of at most %d bytes", FieldNameMax)
+		return Table{}, fmt.Errorf("expected a map whose keys are strings of at most %d bytes", FieldNameMax)
 	}
 	t, _, err := ParseTable(appendFieldValue(nil, entries, 0)[1:])
 	return t, err

@@ -44,7 +44,7 @@ func (b *TableBuilder) Table() (Table, error) {
 		b.fail("%d tables or arrays are still open", len(b.open)-1)
 	}
 	if b.err == nil && len(b.buf) > TableBytesMax {
-		b.fail("a table of %d bytes, at most %d are allowed", len(b.buf), TableBytesMax)
+		b.fail("a table has %d bytes, but at most %d are allowed", len(b.buf), TableBytesMax)
 	}
 	if b.err != nil {
 		return Table{}, b.err
@@ -72,7 +72,7 @@ func (b *TableBuilder) begin(name string, letter FieldType) bool {
 	b.start()
 	if b.open[len(b.open)-1].named {
 		if len(name) > FieldNameMax {
-			b.fail("a name of %d bytes, at most %d are allowed", len(name), FieldNameMax)
+			b.fail("a name has %d bytes, but at most %d are allowed", len(name), FieldNameMax)
 		} else {
 			b.buf = append(append(b.buf, byte(len(name))), name...)
 		}
@@ -142,7 +142,7 @@ func (b *TableBuilder) Void(name string) { b.begin(name, TypeVoid) }
 func (b *TableBuilder) Value(name string, v Value) {
 	b.start()
 	if v.IsZero() {
-		b.fail("the zero Value is no value; Void adds a null")
+		b.fail("cannot add the zero Value; use Void for a null")
 		return
 	}
 	if _, err := checkValue(v.raw, 0, len(b.open)); err != nil {
@@ -174,7 +174,7 @@ func (b *TableBuilder) Close() {
 	b.start()
 	last := len(b.open) - 1
 	if last == 0 {
-		b.fail("nothing is open that Close could end")
+		b.fail("Close was called without an open table or array")
 		return
 	}
 	at := b.open[last].at

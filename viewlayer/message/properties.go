@@ -109,11 +109,11 @@ func (p *Properties) Parse(b []byte) error {
 		return nil
 	}
 	if len(b) < 2 {
-		return &PropertiesError{At: 0, Reason: "1 byte, the flags need 2"}
+		return &PropertiesError{At: 0, Reason: "the property flags need 2 bytes, but only 1 is left"}
 	}
 	p.Flags = binary.BigEndian.Uint16(b)
 	if p.Has(flagContinued) {
-		return &PropertiesError{At: 0, Reason: fmt.Sprintf("the flags %#04x announce a second word of flags, class basic has only one", p.Flags)}
+		return &PropertiesError{At: 0, Reason: fmt.Sprintf("the flags %#04x have the continuation bit set, which class basic does not allow", p.Flags)}
 	}
 	pos := 2
 	for flag := nextFlag(p.Flags, 0); flag != 0; flag = nextFlag(p.Flags, flag) {
@@ -150,7 +150,7 @@ func (p *Properties) Parse(b []byte) error {
 		pos += size
 	}
 	if pos != len(b) {
-		return &PropertiesError{At: pos, Reason: fmt.Sprintf("%d bytes follow the last property that the flags %#04x announce", len(b)-pos, p.Flags)}
+		return &PropertiesError{At: pos, Reason: fmt.Sprintf("%d extra bytes follow the last property (flags %#04x)", len(b)-pos, p.Flags)}
 	}
 	return nil
 }
@@ -159,7 +159,7 @@ func (p *Properties) Parse(b []byte) error {
 // and bit 0 of Flags are a *PropertiesError; dst is returned as it was then.
 func (p *Properties) AppendTo(dst []byte) ([]byte, error) {
 	if p.Has(flagContinued) {
-		return dst, &PropertiesError{At: -1, Reason: fmt.Sprintf("the flags %#04x announce a second word of flags, class basic has only one", p.Flags)}
+		return dst, &PropertiesError{At: -1, Reason: fmt.Sprintf("the flags %#04x have the continuation bit set, which class basic does not allow", p.Flags)}
 	}
 	out := binary.BigEndian.AppendUint16(dst, p.Flags)
 	for flag := nextFlag(p.Flags, 0); flag != 0; flag = nextFlag(p.Flags, flag) {

@@ -112,11 +112,11 @@ func checkSized(b []byte, pos int, named bool, depth int) (int, error) {
 		return 0, &TableError{pos, fmt.Sprintf("tables and arrays are nested more than %d deep", TableDepthMax)}
 	}
 	if len(b)-pos < 4 {
-		return 0, &TableError{pos, fmt.Sprintf("%d bytes are left, a length needs 4", len(b)-pos)}
+		return 0, &TableError{pos, fmt.Sprintf("a length needs 4 bytes, but only %d are left", len(b)-pos)}
 	}
 	size := binary.BigEndian.Uint32(b[pos:])
 	if size > TableBytesMax-4 || int(size) > len(b)-pos-4 {
-		return 0, &TableError{pos, fmt.Sprintf("a length of %d bytes, %d are left and %d allowed", size, len(b)-pos-4, TableBytesMax-4)}
+		return 0, &TableError{pos, fmt.Sprintf("invalid length %d: %d bytes are left, and the limit is %d", size, len(b)-pos-4, TableBytesMax-4)}
 	}
 	pos += 4
 	end := pos + int(size)
@@ -125,7 +125,7 @@ func checkSized(b []byte, pos int, named bool, depth int) (int, error) {
 		start := pos
 		if named {
 			if pos += 1 + int(b[pos]); pos > end {
-				return 0, &TableError{start, fmt.Sprintf("a name of %d bytes, %d are left", b[start], end-start-1)}
+				return 0, &TableError{start, fmt.Sprintf("a name needs %d bytes, but only %d are left", b[start], end-start-1)}
 			}
 		}
 		var err error
@@ -163,7 +163,7 @@ func checkValue(b []byte, pos, depth int) (int, error) {
 		}
 		size := binary.BigEndian.Uint32(b[pos+1:])
 		if uint64(size) > uint64(len(b)-pos-5) {
-			return 0, &TableError{pos, fmt.Sprintf("a value of type %q of %d bytes, %d are left", letter, size, len(b)-pos-5)}
+			return 0, &TableError{pos, fmt.Sprintf("a value of type %q needs %d bytes, %d are left", letter, size, len(b)-pos-5)}
 		}
 		return pos + 5 + int(size), nil
 	case TypeArray:
@@ -171,7 +171,7 @@ func checkValue(b []byte, pos, depth int) (int, error) {
 	case TypeTable:
 		return checkSized(b, pos+1, true, depth+1)
 	}
-	return 0, &TableError{pos, fmt.Sprintf("unknown type %q, known are t b B s U u I i l L f d D T S x A F V", letter)}
+	return 0, &TableError{pos, fmt.Sprintf("unknown type %q; expected one of t b B s U u I i l L f d D T S x A F V", letter)}
 }
 
 // noFields is the wire form of the empty table.

@@ -76,7 +76,7 @@ func (p *Policy) check() error {
 	}
 	switch size := len(p.Definition.Bytes()); {
 	case scopes[p.ApplyTo] == 0:
-		return invalid("'apply-to' must be all, queues, classic_queues, quorum_queues, streams or exchanges, and is %.100q", p.ApplyTo)
+		return invalid("'apply-to' must be all, queues, classic_queues, quorum_queues, streams or exchanges, not %.100q", p.ApplyTo)
 	case p.Definition.IsEmpty():
 		return invalid("the definition is empty")
 	case size > definitionMax:

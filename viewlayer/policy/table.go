@@ -210,7 +210,7 @@ func (t *Table) Apply(ctx context.Context, vhost string) error {
 			return err
 		}
 		if !errors.Is(err, logstore.ErrConflict) {
-			return fmt.Errorf("the policies of vhost %q are stored, and are applied later: %w", vhost, err)
+			return fmt.Errorf("the policies of vhost %q were stored, but will be applied later: %w", vhost, err)
 		}
 	}
 }

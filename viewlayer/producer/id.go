@@ -108,7 +108,7 @@ func (p *Producers) Sweep() (next time.Duration, err error) {
 	flush := func() {
 		if len(txn.Do) > 0 && err == nil {
 			if _, e := p.opts.Store.Commit(ctx, txn); e != nil && !errors.Is(e, logstore.ErrConflict) { // a conflict: one appended just now; the next sweep sees the others
-				err = fmt.Errorf("forget idle producers: %w", e)
+				err = fmt.Errorf("expire idle producers: %w", e)
 			}
 		}
 		txn = logstore.Txn{Wait: logstore.Relaxed}

@@ -49,7 +49,7 @@ func decodeProducer(key string, v []byte) (producerState, error) {
 	s := producerState{epoch: int16(r.Uvarint()), at: r.Varint(), batches: make([]batchRange, 0, batchesKept+1)}
 	n := r.Uvarint()
 	if n < 1 || n > batchesKept {
-		r.Fail("it has no batches, or too many")
+		r.Fail("the producer's state has an invalid number of batches")
 	}
 	for ; n > 0 && r.OK(); n-- {
 		s.batches = append(s.batches, batchRange{int32(r.Uvarint()), int32(r.Uvarint()), int64(r.Uvarint())})

@@ -73,7 +73,7 @@ func (e Entity) check() error {
 	case e == Entity{}:
 		return invalidf("a quota needs a user or a client id")
 	case len(e.User.Text) > nameMax || len(e.Client.Text) > nameMax:
-		return invalidf("the user and the client id of a quota have at most %d bytes", nameMax)
+		return invalidf("the user and the client id of a quota can have at most %d bytes", nameMax)
 	}
 	return nil
 }

@@ -144,7 +144,7 @@ func (t *Table) alteration(e Entity, changes []Change) (txn logstore.Txn, err er
 	if q.Rates == (Rates{}) {
 		op = logstore.Remove(key)
 	} else if !exists && store.Count(entityPrefix) >= entitiesMax {
-		err = cmp.Or(err, invalidf("at most %d users and client ids have quotas; a default covers any number", entitiesMax))
+		err = cmp.Or(err, invalidf("at most %d users and client ids can have quotas; use a default quota to cover more", entitiesMax))
 	}
 	count, _ := binary.Uvarint(version)
 	return logstore.Txn{

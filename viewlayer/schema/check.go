@@ -299,7 +299,7 @@ func (c *checker) try(payload, header []byte, stamps bool) (stamp, unknown []byt
 	switch t := c.lookUp(nil); {
 	case t == nil && c.bare != Latest:
 		if marker == nil {
-			err = &topic.MisfitError{Reason: fmt.Sprintf("the subject %s has no version %d, which %s names", c.subject, c.bare, topic.ConfigSchemaVersion)}
+			err = &topic.MisfitError{Reason: fmt.Sprintf("the subject %s has no version %d, which %s requires", c.subject, c.bare, topic.ConfigSchemaVersion)}
 		}
 		return nil, unknown, err
 	case t == nil:
@@ -307,7 +307,7 @@ func (c *checker) try(payload, header []byte, stamps bool) (stamp, unknown []byt
 	case marker != nil && (t.kind != Avro || !c.payloads && !stamps):
 		return nil, unknown, err
 	case !c.payloads && !stamps:
-		return nil, nil, &topic.MisfitError{Reason: "it names no version of " + c.subject + ", by a prefix or by a header"}
+		return nil, nil, &topic.MisfitError{Reason: "it has no schema ID of the subject " + c.subject + " in a prefix or a header"}
 	default:
 		if bare := c.fit(t, payload, nil); bare != nil && marker != nil {
 			return nil, unknown, c.blame(marker, err, bare)
@@ -323,7 +323,7 @@ func (c *checker) blame(marker []byte, named, bare error) error {
 	if c.isKnown(marker) {
 		return named
 	}
-	return &topic.MisfitError{Reason: fmt.Sprintf("%v; if it begins with a prefix, %v", bare, named)}
+	return &topic.MisfitError{Reason: fmt.Sprintf("%v; if its first bytes are a schema ID prefix: %v", bare, named)}
 }
 
 // tryNamed checks a record with a marker. The payload follows the marker unless that is in a
@@ -331,7 +331,7 @@ func (c *checker) blame(marker []byte, named, bare error) error {
 func (c *checker) tryNamed(marker, rest, payload []byte, inHeader bool) (unknown []byte, err error) {
 	t := c.lookUp(marker)
 	if t == nil {
-		return slices.Clone(marker), &topic.MisfitError{Reason: describeMarker(marker) + " is no version of " + c.subject}
+		return slices.Clone(marker), &topic.MisfitError{Reason: describeMarker(marker) + " is not a version of " + c.subject}
 	}
 	if !c.payloads {
 		return nil, nil

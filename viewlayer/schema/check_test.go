@@ -42,8 +42,8 @@ func TestRecordsNameTheirVersion(t *testing.T) {
 	}{
 		{id, topic.Contents{}, ""},
 		{id, topic.Contents{Value: prefixed(old.ID, "anything")}, ""},
-		{id, topic.Contents{Value: prefixed(other.ID, "\x02")}, "the schema id 2 is no version of s"},
-		{id, topic.Contents{Value: []byte("abcdef")}, "names no version"},
+		{id, topic.Contents{Value: prefixed(other.ID, "\x02")}, "the schema id 2 is not a version of s"},
+		{id, topic.Contents{Value: []byte("abcdef")}, "has no schema ID"},
 		{id, topic.Contents{Value: []byte("abcdef"), ValueID: prefixed(newest.ID, "")}, ""},
 		{topic.SchemaRule{Subject: "s", Stamps: true}, topic.Contents{Value: []byte("abcdef")}, ""},
 		{payload, topic.Contents{Value: prefixed(old.ID, "\x01")}, ""},
@@ -59,7 +59,7 @@ func TestRecordsNameTheirVersion(t *testing.T) {
 	}
 	_, err := f.DeleteVersion(t.Context(), "s", old.Number, false)
 	f.must(err)
-	f.wantVerdict(id, topic.Contents{Value: prefixed(old.ID, "\x01")}, "is no version of s")
+	f.wantVerdict(id, topic.Contents{Value: prefixed(old.ID, "\x01")}, "is not a version of s")
 }
 
 func TestBareBodiesKeepTheirPinnedVersion(t *testing.T) {

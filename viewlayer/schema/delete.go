@@ -18,11 +18,11 @@ func (v Vhost) DeleteSubject(ctx context.Context, subject string, permanently bo
 		}
 		switch deleted = c.All(subject+"\x00", false); {
 		case permanently && len(deleted) > 0:
-			return Refuse(SubjectNotDeleted, "the subject '%s' must be deleted before it is deleted permanently", subject)
+			return Refuse(SubjectNotDeleted, "the subject '%s' must be soft-deleted before it is deleted permanently", subject)
 		case permanently:
 			deleted = all
 		case len(deleted) == 0:
-			return Refuse(SubjectDeleted, "the subject '%s' is deleted already; only a permanent deletion is left", subject)
+			return Refuse(SubjectDeleted, "the subject '%s' is already soft-deleted; use permanent=true to delete it permanently", subject)
 		}
 		if err := c.delete(deleted, permanently); err != nil {
 			return err
@@ -43,9 +43,9 @@ func (v Vhost) DeleteVersion(ctx context.Context, subject string, number int, pe
 		case err != nil:
 			return err
 		case permanently && !x.Deleted:
-			return Refuse(VersionNotDeleted, "version %d of '%s' must be deleted before it is deleted permanently", x.Number, subject)
+			return Refuse(VersionNotDeleted, "version %d of '%s' must be soft-deleted before it is deleted permanently", x.Number, subject)
 		case !permanently && x.Deleted:
-			return Refuse(VersionDeleted, "version %d of '%s' is deleted already; only a permanent deletion is left", x.Number, subject)
+			return Refuse(VersionDeleted, "version %d of '%s' is already soft-deleted; use permanent=true to delete it permanently", x.Number, subject)
 		}
 		return c.delete([]Version{x}, permanently)
 	})

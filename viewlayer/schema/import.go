@@ -78,7 +78,7 @@ func (c *change) copyVersion(ctx context.Context, x Version, s Schema) (isNew bo
 // import can still bring the schemas of these ids.
 func (v Vhost) ReserveIDs(ctx context.Context, upTo int) error {
 	if upTo < 0 || upTo > numberMax {
-		return Refuse(NotPermitted, "ids end at %d", numberMax)
+		return Refuse(NotPermitted, "schema IDs must not exceed %d", numberMax)
 	}
 	return v.change(ctx, func(c *change) error {
 		c.lastID = max(c.lastID, upTo)
@@ -100,7 +100,7 @@ func (c *change) importVersion(subject string, s *Schema, parsed format.Schema, 
 		return Version{}, err
 	}
 	if s.GUID = strings.ToLower(s.GUID); s.ID <= 0 || s.ID > numberMax || !guidForm.MatchString(s.GUID) {
-		return Version{}, Refuse(NotPermitted, "'%s' has the mode IMPORT, in which a schema needs its id, and may have a GUID", subject)
+		return Version{}, Refuse(NotPermitted, "'%s' is in IMPORT mode, so a schema needs a valid id; its GUID, if given, must also be valid", subject)
 	}
 	if stored, err := c.Schema(s.ID); err == nil && !slices.Equal(stored.digest, s.digest) {
 		return Version{}, Refuse(NotPermitted, "the id %d belongs to another schema here", s.ID)

@@ -101,8 +101,8 @@ func TestAnImportKeepsASchemaThatCannotBeParsed(t *testing.T) {
 		}
 		record := topic.Contents{Value: prefixed(imported.ID, "\x00")}
 		f.wantVerdict(topic.SchemaRule{Subject: subject}, record, "")
-		f.wantVerdict(topic.SchemaRule{Subject: subject, Payloads: true}, record, "no payload fits")
-		f.wantVerdict(topic.SchemaRule{Subject: subject, Payloads: true}, topic.Contents{Value: []byte("{}")}, "no payload fits")
+		f.wantVerdict(topic.SchemaRule{Subject: subject, Payloads: true}, record, "all payloads fail validation")
+		f.wantVerdict(topic.SchemaRule{Subject: subject, Payloads: true}, topic.Contents{Value: []byte("{}")}, "all payloads fail validation")
 		if d := f.Decode(t.Context(), record.Value, nil, subject, func(string) bool { return true }); d != nil {
 			t.Errorf("%s: a record is decoded as %s", subject, d.JSON)
 		}

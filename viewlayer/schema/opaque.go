@@ -36,7 +36,7 @@ func (o *opaque) Meaning() format.Meaning {
 }
 
 func (o *opaque) Check([]byte, []int) error {
-	return fmt.Errorf("no payload fits, because the imported schema cannot be parsed: %w", o.reason)
+	return fmt.Errorf("all payloads fail validation, because the imported schema cannot be parsed: %w", o.reason)
 }
 
 func (o *opaque) JSON([]byte, []int) ([]byte, error) { return nil, o.reason }

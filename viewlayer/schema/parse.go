@@ -41,7 +41,7 @@ func (v Vhost) prepare(ctx context.Context, s *Schema) (parsed format.Schema, er
 	for i, r := range s.References[:min(len(s.References), sourcesMax+1)] {
 		number, _, err := v.referenced(r)
 		if err != nil || r.Name == "" || len(r.Name) > 1024 {
-			return nil, Refuse(InvalidSchema, "the reference %q needs a name, and version %d of the subject %q",
+			return nil, Refuse(InvalidSchema, "invalid reference %q: it must have a name, and version %d of the subject %q must exist",
 				format.Shorten(r.Name), r.Version, format.Shorten(r.Subject))
 		}
 		s.References[i].Version = number
@@ -71,7 +71,7 @@ func (v Vhost) checkFlaw(s *Schema, parsed format.Schema, isImport bool) error {
 	case flaw.IsGrave && !isImport:
 		return Refuse(InvalidSchema, "invalid %s schema: %v", s.Type, flaw.Reason)
 	case !v.r.Store.AllHaveRevision(revision.FlawedSchemas):
-		return Refuse(InvalidSchema, "this %s schema is taken once %s: %v", s.Type, upgrade.Obstacle(v.r.Store, revision.FlawedSchemas), flaw.Reason)
+		return Refuse(InvalidSchema, "this %s schema can be registered once %s: %v", s.Type, upgrade.Obstacle(v.r.Store, revision.FlawedSchemas), flaw.Reason)
 	}
 	return nil
 }
@@ -132,7 +132,7 @@ func (c *sources) add(s *Schema) error {
 	return nil
 }
 
-var errSources = Refuse(InvalidSchema, "a schema refers to at most %d others, of %d KiB together", sourcesMax, sourceBytesMax>>10)
+var errSources = Refuse(InvalidSchema, "a schema can refer to at most %d others, with a total size of at most %d KiB", sourcesMax, sourceBytesMax>>10)
 
 // parse returns a schema's parsed form, from the cache if it is there. The form may be an *opaque.
 func (v Vhost) parse(ctx context.Context, s *Schema) (format.Schema, error) {
@@ -170,7 +170,7 @@ func (v Vhost) parseFor(ctx context.Context, s *Schema, ignoresFormats bool) (fo
 		case Protobuf:
 			parsed, err = protobuf.Parse(s.Text, c.list)
 		default:
-			return nil, Refuse(InvalidSchema, "the type is %q, and must be AVRO, JSON or PROTOBUF", format.Shorten(string(s.Type)))
+			return nil, Refuse(InvalidSchema, "the type is %q, but must be AVRO, JSON or PROTOBUF", format.Shorten(string(s.Type)))
 		}
 		if err != nil {
 			return newOpaque(s, err), nil

@@ -92,9 +92,9 @@ func (v Vhost) try(ctx context.Context, plan func(*change) error) (seq uint64, e
 func CheckSubject(subject string) error {
 	switch {
 	case subject == "" || len(subject) > subjectMax || !utf8.ValidString(subject) || strings.ContainsFunc(subject, unicode.IsControl):
-		return Refuse(InvalidSubject, "a subject has 1 to %d bytes of UTF-8, and no control characters", subjectMax)
+		return Refuse(InvalidSubject, "a subject must have 1 to %d bytes of UTF-8, and no control characters", subjectMax)
 	case strings.HasPrefix(subject, ":."):
-		return Refuse(InvalidSubject, "the subject %q names a context; use a vhost in its place", subject)
+		return Refuse(InvalidSubject, "the subject %q uses a schema context, which is not supported; use a vhost instead", subject)
 	}
 	return nil
 }
@@ -137,7 +137,7 @@ func (c *change) register(ctx context.Context, subject string, s Schema, wanted 
 	case mode != ReadWrite:
 		return Version{}, readOnly(subject)
 	case s.ID > 0:
-		return Version{}, Refuse(NotPermitted, "a chosen id needs the mode IMPORT, which '%s' does not have", subject)
+		return Version{}, Refuse(NotPermitted, "cannot register a schema with an explicit id: '%s' is not in IMPORT mode", subject)
 	case wanted > 0 && wanted != next:
 		return Version{}, Refuse(InvalidSchema, "the next version of the subject is %d, and not %d", next, wanted)
 	}
@@ -182,7 +182,7 @@ func (c *change) add(subject string, s *Schema, n int) (Version, error) {
 		s.ID = max(c.lastID, c.r.floor()) + 1
 	}
 	if s.ID > numberMax || n > numberMax || c.r.Store.Count(c.subjectPrefix(subject)) >= versionsMax {
-		return Version{}, Refuse(NotPermitted, "a subject has at most %d versions, and ids and versions end at %d", versionsMax, numberMax)
+		return Version{}, Refuse(NotPermitted, "a subject can have at most %d versions, and ids and version numbers must not exceed %d", versionsMax, numberMax)
 	}
 	if _, exists := c.r.Store.Get(c.schemaKey(s.ID)); !exists {
 		if err := c.addSchema(s); err != nil {
@@ -264,7 +264,7 @@ func (v Vhost) compare(ctx context.Context, subject string, s *Schema, parsed fo
 		if err != nil {
 			return nil, err
 		} else if o, is := old.(*opaque); is {
-			return []string{fmt.Sprintf("version %d was imported and cannot be parsed, so only the level NONE lets another follow it: %v", x.Number, o.reason)}, nil
+			return []string{fmt.Sprintf("version %d was imported and cannot be parsed, so a new version requires the compatibility level NONE: %v", x.Number, o.reason)}, nil
 		}
 		note := func(what string, found []string) {
 			for _, problem := range found {

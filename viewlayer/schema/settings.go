@@ -130,7 +130,7 @@ func (v Vhost) SetMode(ctx context.Context, subject string, mode Mode, force boo
 		case mode == "":
 			c.remove(c.modeKey(subject))
 		case mode == Import && !force && c.Mode(subject) != Import && len(c.All(prefix, false)) > 0:
-			return Refuse(NotPermitted, "where there are versions, the mode IMPORT needs force=true")
+			return Refuse(NotPermitted, "switching to IMPORT mode requires force=true when schemas already exist")
 		default:
 			c.put(c.modeKey(subject), []byte(mode))
 		}

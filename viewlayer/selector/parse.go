@@ -227,7 +227,7 @@ func (p *parser) comparison(op operation, left, right *node) *node {
 	p.pair(left, right)
 	// This also keeps BETWEEN, which evaluates its left side twice, out of another one's left side.
 	if op != opEqual && op != opUnequal && (left.yields() == kindBool || right.yields() == kindBool) {
-		p.fail(left.at, "conditions have no order")
+		p.fail(left.at, "boolean values can be compared only with = and <>")
 	}
 	n := p.node(op, left.at, left, right)
 	n.isDirect, n.name, n.value = left.op == opProperty && right.op == opLiteral, left.name, right.value
@@ -237,7 +237,7 @@ func (p *parser) comparison(op operation, left, right *node) *node {
 // pair prepares two nodes for being compared.
 func (p *parser) pair(left, right *node) {
 	if left.op == opSubtract && right.yields() == kindText {
-		p.fail(left.at, "a difference is compared with a text; a name with a hyphen must be quoted")
+		p.fail(left.at, "a subtraction is compared with a string; a name with a hyphen must be quoted")
 	}
 	p.require(right, left.yields())
 	if left.yields() == kindUnknown && right.yields() == kindUnknown {
@@ -290,14 +290,15 @@ func (p *parser) like(left *node) *node {
 // spend counts passes over a text of the message.
 func (p *parser) spend(passes, at int) {
 	if p.passes += passes; p.passes > passesMax {
-		p.fail(at, "it has more than %d parts between two %% and comparisons of two names; a part with _ counts once for each character", passesMax)
+		p.fail(at, "it is too complex: at most %d LIKE substrings (between two %%) and comparisons of "+
+			"two fields are allowed; a substring with _ counts once per character", passesMax)
 	}
 }
 
 func (p *parser) textLiteral() string {
 	v := p.token.value
 	if v.kind != kindText {
-		p.unexpected("a text in quotes")
+		p.unexpected("a quoted string")
 	}
 	p.advance()
 	return v.text
@@ -366,7 +367,7 @@ func (p *parser) name(t token) *node {
 	case p.dialect == JMS:
 		n.field, isField = jmsFields[t.text]
 		if p.take(".") {
-			p.fail(t.at, "a name with a dot must stand in double quotes")
+			p.fail(t.at, "a name with a dot must be in double quotes")
 		}
 	case t.kind == tokenName && p.take("."):
 		n.name = p.token.text
@@ -377,7 +378,7 @@ func (p *parser) name(t token) *node {
 		fields, isSection := sqlSections[t.text]
 		n.field, isField = fields[strings.ReplaceAll(n.name, "-", "_")]
 		if !isSection {
-			p.fail(t.at, "%.40q is not header, properties or application_properties; a name with a dot must stand in brackets", t.text)
+			p.fail(t.at, "%.40q is not header, properties or application_properties; a name with a dot must be in brackets", t.text)
 		} else if fields != nil && !isField {
 			p.fail(t.at, "the field %.40q of %s is not supported", n.name, t.text)
 		}

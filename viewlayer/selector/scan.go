@@ -74,7 +74,7 @@ func (p *parser) scan(rest string) (size int) {
 			t.kind, t.text = tokenSymbol, symbols[i]
 			return len(t.text)
 		}
-		p.fail(t.at, "the character %q has no meaning", first)
+		p.fail(t.at, "unexpected character %q", first)
 		return 0
 	}
 }
@@ -122,7 +122,7 @@ func (p *parser) scanNumber(rest string) (size int) {
 	v, ok := read(strings.ToLower(rest[:size]))
 	p.token.kind, p.token.value = tokenLiteral, v
 	if !ok {
-		p.fail(p.token.at, "%.40q is no number, or is too large", rest[:size])
+		p.fail(p.token.at, "%.40q is not a number, or is too large", rest[:size])
 	}
 	return size
 }

@@ -51,7 +51,7 @@ func (f *feed) run() (more bool) {
 	if partition.IsCold(err) {
 		f.rest(func() { v.awaitCold(err, nil) })
 	} else if err != nil && !errtype.Is[*logstore.UnknownShardError](err) && v.ctx.Err() == nil {
-		v.opts.log.Warnf("reading topic '%s' for subscribers failed and is tried again: %v", f.topic, err)
+		v.opts.log.Warnf("reading topic '%s' for subscribers failed; will retry: %v", f.topic, err)
 		f.rest(func() { v.pause(retryPause) })
 	}
 	return more

@@ -217,7 +217,7 @@ func (g *group) run(ctx context.Context) {
 			g.reportDamage(err) // the store has logged it
 			g.v.pause(retryPause)
 		case err != nil && ctx.Err() == nil:
-			g.v.opts.log.Warnf("serving a shared subscription failed and is tried again: %v", err)
+			g.v.opts.log.Warnf("serving a shared subscription failed; will retry: %v", err)
 			g.v.pause(retryPause)
 		case !more:
 			var poll <-chan time.Time

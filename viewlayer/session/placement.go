@@ -119,7 +119,7 @@ func (v *View) adviseRules(namespace string) {
 	a.wait[namespace] = manyTopics - implicit
 	if implicit >= manyTopics {
 		a.wait[namespace] = -1
-		v.opts.log.Warnf("vhost %q has %d implicit topics, since each first level of an MQTT topic is a topic of the log; "+
-			"mqtt.rules can store the messages of many devices in one topic", namespace, implicit)
+		v.opts.log.Warnf("vhost %q has %d implicit topics, because each distinct first level of an MQTT topic "+
+			"creates one; use mqtt.rules to store the messages of many devices in one topic", namespace, implicit)
 	}
 }

@@ -34,7 +34,7 @@ func (r Rule) Check() error {
 	case !message.IsMQTTTopic(name) || string(message.HomeOf(name)) != r.Topic:
 		return fmt.Errorf("topic %q must have 1 to 255 bytes, no /, + or #, and not begin with $, __ or amq", r.Topic)
 	case r.Topic == message.BridgeTopic || r.Topic == message.OtherTopic:
-		return fmt.Errorf("topic %q is the broker's own", r.Topic)
+		return fmt.Errorf("topic %q is internal to the broker", r.Topic)
 	case r.Key < 0 || r.Key > LevelsMax || r.Key > levels && !strings.HasSuffix(r.Filter, "#"):
 		return fmt.Errorf("key is level %d, but filter %q has the levels 1 to %d", r.Key, r.Filter, levels)
 	}

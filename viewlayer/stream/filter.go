@@ -37,7 +37,7 @@ func ParseFilter(v message.Value, matchUnfiltered bool) (Filter, error) {
 func (f Filter) add(v message.Value) error {
 	text, ok := v.Text()
 	if !ok {
-		return errors.New("it must be a text or an array of texts")
+		return errors.New("it must be a string or an array of strings")
 	}
 	f.values[string(text)] = true
 	return nil

@@ -72,7 +72,7 @@ func appendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-var errShort = errors.New("the topic's value ends early")
+var errShort = errors.New("the topic's value is truncated")
 
 // decode reads what encode wrote into t, and returns the number of partitions.
 func (t *Topic) decode(b []byte) (partitions int, err error) {
@@ -80,7 +80,7 @@ func (t *Topic) decode(b []byte) (partitions int, err error) {
 		return 0, errShort
 	}
 	if b[0] != valueVersion {
-		return 0, fmt.Errorf("the topic's value has version %d; this program reads version %d", b[0], valueVersion)
+		return 0, fmt.Errorf("the topic's value has version %d, but this release reads version %d", b[0], valueVersion)
 	}
 	copy(t.ID[:], b[1:17])
 	flags := b[17]

@@ -30,7 +30,7 @@ func (e *ExistsError) Error() string {
 type PartitionsError struct{ Got int }
 
 func (e *PartitionsError) Error() string {
-	return fmt.Sprintf("a topic has 1 to %d partitions, not %d", PartitionsMax, e.Got)
+	return fmt.Sprintf("a topic must have 1 to %d partitions, not %d", PartitionsMax, e.Got)
 }
 
 // ConfigError means that a topic's configuration has a key that does not exist, or a value that the

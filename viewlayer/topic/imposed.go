@@ -111,7 +111,7 @@ func (t *Topic) checkOverridden(c Change) error {
 		return nil
 	}
 	if value, set := t.imposed.Overrides[c.Name]; set && value != c.Value {
-		return &ConfigError{c.Name, c.Value, "the queue's policy makes it " + value}
+		return &ConfigError{c.Name, c.Value, "the queue's policy sets it to " + value}
 	}
 	return nil
 }

@@ -69,7 +69,7 @@ func (c *Catalog) MakeLasting(ctx context.Context, t *Topic) (*Topic, error) {
 		}
 		_, err = c.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{t.putLasting()}, MakesRoom: true})
 		if err != nil && !errors.Is(err, logstore.ErrConflict) {
-			return nil, fmt.Errorf("making queue '%s' outlive a restart: %w", t.Name, err)
+			return nil, fmt.Errorf("making queue '%s' survive a restart: %w", t.Name, err)
 		}
 		c.changed(t)
 	}

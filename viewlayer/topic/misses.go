@@ -66,8 +66,8 @@ func (c *Catalog) NoteMiss(t *Topic, kind string, records int64, reader func() s
 	if t.AckPolicy == Retain && !t.MayHaveHoles() {
 		cause = "retention.ms, retention.bytes or a client's deletion removed them"
 	} else if t.AckPolicy != Delete {
-		cause = "they were removed before it was a reader under ack.policy=" + t.AckPolicy.String() +
-			", or by retention.ms or retention.bytes"
+		cause = "they were removed before it became a reader under ack.policy=" + t.AckPolicy.String() + ", " +
+			"or by retention.ms or retention.bytes"
 	}
 	c.log.Warnf("%s has missed %d messages of '%s' in vhost '%s': %s. Further misses are only counted",
 		reader(), records, t.Name, t.Namespace, cause)

@@ -65,7 +65,7 @@ func illegal(name string) string {
 	case name == "":
 		return "is empty"
 	case name == "." || name == "..":
-		return "is neither allowed as a name of a directory nor of a topic"
+		return "is not allowed as a topic name"
 	case len(name) > KafkaNameMax:
 		return fmt.Sprintf("has %d bytes, at most %d are allowed", len(name), KafkaNameMax)
 	}
@@ -133,7 +133,7 @@ func FromKafkaName(kafka string) (name string, err error) {
 		return kafka, nil
 	}
 	if IsDigest(kafka) {
-		return "", &NameError{kafka, "stands for a name that is too long for Kafka, and no topic here has it"}
+		return "", &NameError{kafka, "is a shortened Kafka name that matches no existing topic"}
 	}
 	var b strings.Builder
 	for i := 0; i < len(escaped); i++ {
@@ -153,7 +153,7 @@ func FromKafkaName(kafka string) (name string, err error) {
 		i += 2
 	}
 	if name = b.String(); name == "" || KafkaName(name) != kafka {
-		return "", &NameError{kafka, fmt.Sprintf("escapes a name that needs no escape or another one; names that begin with %q are reserved for escaped ones", EscapePrefix)}
+		return "", &NameError{kafka, fmt.Sprintf("is not in canonical escaped form; names that begin with %q are reserved for escaped ones", EscapePrefix)}
 	}
 	return name, nil
 }

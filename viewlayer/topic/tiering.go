@@ -23,13 +23,13 @@ const writeDirect = "direct"
 // checkTiering refuses the settings that Kafka refuses beside remote.storage.enable.
 func (t *Topic) checkTiering() error {
 	if t.Config[ConfigRemoteWrite] == writeDirect && t.Compacts() {
-		return &ConfigError{ConfigRemoteWrite, writeDirect, "the records of a compacted topic stay local"}
+		return &ConfigError{ConfigRemoteWrite, writeDirect, "a compacted topic cannot offload records to the bucket"}
 	}
 	if t.Config[ConfigRemoteStorage] != "true" {
 		return nil
 	}
 	if t.Compacts() {
-		return &ConfigError{ConfigRemoteStorage, "true", "the records of a compacted topic stay local"}
+		return &ConfigError{ConfigRemoteStorage, "true", "a compacted topic cannot offload records to the bucket"}
 	}
 	for _, names := range [][2]string{{ConfigLocalMillis, ConfigRetentionMillis}, {ConfigLocalBytes, ConfigRetentionBytes}} {
 		local, all := t.number(names[0], localDefault), t.number(names[1], -1)
@@ -107,7 +107,7 @@ func (c *Catalog) checkRouting(t *Topic, config map[string]string) error {
 // topic that is written all the time fails unwrittenAttempts times, and the change is refused.
 const unwrittenAttempts = 3
 
-const stubsUnderWay = "records may be on their way to the bucket; set remote.write=local first"
+const stubsUnderWay = "records may still be uploading to the bucket; set remote.write=local first"
 
 // forbidsStubs returns the setting by which a direct topic would begin to compact or route, or "".
 func (t *Topic) forbidsStubs(config map[string]string) string {

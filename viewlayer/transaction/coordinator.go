@@ -85,7 +85,7 @@ func (c *Coordinator) checkMine(p Producer) error {
 }
 
 // errAgain asks retry for another attempt, after one that has made progress.
-var errAgain = errors.New("the next step is due")
+var errAgain = errors.New("the transaction needs another step; retry")
 
 // retry repeats an attempt after conflicts. In a cluster it catches up before it believes a
 // refusal.

@@ -165,7 +165,7 @@ func TestTheLogAndTheMetricsTellWhoHoldsUpAQueue(t *testing.T) {
 		f.sweep()
 		f.pass(reportAfter)
 	}
-	const line = `transaction \"slow\" in vhost '/' has been open for 10s and is aborted after 1m0s; it holds up the consumers of: \"jobs\"`
+	const line = `transaction \"slow\" in vhost '/' has been open for 10s and will be aborted after 1m0s; it holds up the consumers of: \"jobs\"`
 	if log, m := f.logged.String(), f.Metrics(); strings.Count(log, "\n") != 1 || !strings.Contains(log, line) || m != (Metrics{IDs: 2, Open: 2, OldestMillis: 30_000}) {
 		t.Errorf("%+v, and the log has %s", m, log)
 	}

@@ -82,7 +82,7 @@ func (e *entry) checkEnd(r EndRequest, wanted outcome) (repeated bool, err error
 		case e.outcome == wanted || e.outcome == timedOut && !r.Commit:
 			return true, nil
 		case e.outcome == committed || e.outcome == aborted:
-			return false, fmt.Errorf("%w: it has ended the other way", ErrState)
+			return false, fmt.Errorf("%w: it has already ended with the opposite outcome (commit or abort)", ErrState)
 		}
 	}
 	switch err := e.check(r.Session); {
@@ -93,7 +93,7 @@ func (e *entry) checkEnd(r EndRequest, wanted outcome) (repeated bool, err error
 	case !r.Bump && e.outcome == wanted:
 		return true, nil
 	}
-	return false, fmt.Errorf("%w: none is open", ErrState)
+	return false, fmt.Errorf("%w: no transaction is open", ErrState)
 }
 
 // commit commits the open transaction in one transaction of the log.

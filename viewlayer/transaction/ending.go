@@ -157,7 +157,7 @@ func (n *ending) deleteBatches(ctx context.Context, w written) error {
 		return flush()
 	})
 	if errors.As(err, new(*logstore.CorruptError)) { // readers skip the rest by its aborted range
-		n.log.Warnf("aborted records of topic '%s' are not deleted, and count as messages: %v", w.Topic.Name, err)
+		n.log.Warnf("cannot delete the aborted records of topic '%s', so message counts still include them: %v", w.Topic.Name, err)
 	} else if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ func (c *Coordinator) DeleteNamespace(ctx context.Context, namespace string, onl
 		name := key[len(writePrefix):]
 		err = c.abortIf(ctx, name, only)
 		if errors.As(err, new(*stored.CorruptValueError)) {
-			c.log.Warnf("transaction %.128q is left behind in the deleted vhost '%s': %v", name[len(names):], namespace, err)
+			c.log.Warnf("cannot clean up transaction %.128q of the deleted vhost '%s': %v", name[len(names):], namespace, err)
 			err = nil
 		}
 		return err == nil

@@ -87,7 +87,7 @@ func (c *Coordinator) reportHolder(e *entry, age time.Duration) {
 	if held := c.heldTopics(e, func(t *topic.Topic) bool { return !keepsMarkers(t) }); held != "" {
 		c.reported.Store(open, nil)
 		namespace, id := splitName(e.name)
-		c.log.Warnf("transaction %.128q in vhost '%s' has been open for %v and is aborted after %v; it holds up the consumers of: %s",
+		c.log.Warnf("transaction %.128q in vhost '%s' has been open for %v and will be aborted after %v; it holds up the consumers of: %s",
 			id, namespace, age.Round(time.Second), time.Duration(e.timeout)*time.Millisecond, held)
 	}
 }

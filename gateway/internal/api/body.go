@@ -111,7 +111,7 @@ func (f *Fields) Text(name string) string {
 		return string(v)
 	case nil:
 	default:
-		f.Refuse(name, "must be a text")
+		f.Refuse(name, "must be a string")
 	}
 	return ""
 }
@@ -162,7 +162,7 @@ func (f *Fields) Words(name string) (words []string) {
 		word, ok := v.(string)
 		word = strings.TrimSpace(word)
 		if !ok {
-			f.Refuse(name, "must be a list of texts")
+			f.Refuse(name, "must be a list of strings")
 		} else if word != "" {
 			words = append(words, word)
 		}
@@ -185,7 +185,7 @@ func (f *Fields) Table(name string) message.Table {
 	addFields(&b, f.Object(name))
 	t, err := b.Table()
 	if err != nil {
-		f.Refuse(name, "is no field table: "+err.Error())
+		f.Refuse(name, "is not a valid field table: "+err.Error())
 	}
 	return t
 }
@@ -244,6 +244,6 @@ func DescribeTable(t message.Table) object {
 func (f *Fields) Decode(name string, into any) {
 	text, err := json.Marshal(f.Values[name])
 	if !f.Has(name) || err != nil || json.Unmarshal(text, into) != nil {
-		f.Refuse(name, "is missing, or is not as an export writes it")
+		f.Refuse(name, "is missing, or is not in the export format")
 	}
 }

@@ -96,7 +96,7 @@ func (c *Call) HoldMore(n int) error {
 	}
 	if b.decoded += n; b.decoded > most {
 		return httpcall.Refuse(http.StatusRequestEntityTooLarge,
-			"the body has so many parts that they would take %d MiB of memory, and %d MiB are allowed; send them in several requests",
+			"parsing the request body would take %d MiB of memory, but the limit is %d MiB; split it into several requests",
 			b.decoded>>20, most>>20)
 	}
 	if b.isBulky { // other holders of memory may wait for this request, so it must not wait for them

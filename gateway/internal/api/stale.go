@@ -30,7 +30,7 @@ func (b *Broker) CatchUp(w http.ResponseWriter, r *http.Request) (isStale bool, 
 	}
 	reason := b.Store.Available()
 	if reason == nil {
-		reason = errors.New("the cluster does not answer this node in time")
+		reason = errors.New("timed out waiting for the cluster")
 	}
 	w.Header().Set(StaleHeader, printable.Line(reason.Error()))
 	return true, r.Context().Err()

@@ -28,7 +28,7 @@ func refuseSyntax(text []byte, at int) error {
 	cause := ""
 	switch {
 	case bytes.HasSuffix(text[:at], []byte(`\`)):
-		cause = `: a backslash in a text must be written twice`
+		cause = ": a backslash in a string must be written twice"
 	case begins("//", "/*", "#"):
 		cause = ": JSON allows no comments; remove this one"
 	case begins("}", "]") && ends(","):
@@ -38,7 +38,7 @@ func refuseSyntax(text []byte, at int) error {
 	case begins("'", "“", "”", "„", "‘"):
 		cause = `: JSON needs straight double quotes`
 	case bytes.IndexFunc(rest, unicode.IsLetter) == 0 && ends("{", "[", ",", ":"):
-		cause = ": names and texts need double quotes, and true, false and null are in lower case"
+		cause = ": names and strings need double quotes, and true, false and null are in lower case"
 	case begins(`"`, "{", "[") && len(before) < at && !ends("{", "[", ",", ":") && !json.Valid(before):
 		cause = ": a comma or a colon is missing before this place"
 	}

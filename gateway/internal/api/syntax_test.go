@@ -8,7 +8,7 @@ import (
 func TestWrongJSONIsRefusedWithItsCauseAndPlace(t *testing.T) {
 	t.Parallel()
 	const comment, comma = ": JSON allows no comments; remove this one", ": JSON allows no trailing comma; remove it"
-	const bare = ": names and texts need double quotes, and true, false and null are in lower case"
+	const bare = ": names and strings need double quotes, and true, false and null are in lower case"
 	const missing = ": a comma or a colon is missing before this place"
 	for text, want := range map[string]string{
 		"// ours\n{}":                        "line 1, column 1" + comment,
@@ -20,7 +20,7 @@ func TestWrongJSONIsRefusedWithItsCauseAndPlace(t *testing.T) {
 		"{},\n":                              "line 1, column 3" + comma,
 		"{'a': 1}":                           "line 1, column 2: JSON needs straight double quotes",
 		"{“a”: 1}":                           "line 1, column 2: JSON needs straight double quotes",
-		`{"pattern": "^a\.b"}`:               "line 1, column 17: a backslash in a text must be written twice",
+		`{"pattern": "^a\.b"}`:               "line 1, column 17: a backslash in a string must be written twice",
 		`{"a": "// b,]" "c"}`:                "line 1, column 16" + missing,
 		"{\"a\": [{}\n {}]}":                 "line 2, column 2" + missing,
 		`{"a" "b"}`:                          "line 1, column 6" + missing,

@@ -41,7 +41,7 @@ func parseRevocations(files Files, text, authorityText []byte) (*revocations, er
 			return ca.CheckSignature(list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) != nil
 		})
 		if len(signers) == 0 {
-			return nil, f.errorf("holds a list of %q, which no CA in %s has signed; add that CA", list.Issuer, files.Authorities.Setting)
+			return nil, f.errorf("holds a CRL from %q that is not signed by any CA in %s; add that CA", list.Issuer, files.Authorities.Setting)
 		}
 		for _, ca := range signers {
 			issuer := string(ca.RawSubject)
@@ -104,7 +104,7 @@ func (s *Server) CloseRevoked() {
 	for key := range s.watched.Range {
 		c := key.(*Conn)
 		if err := set.revoked.check(c.chains); err != nil {
-			s.Source.log.Warn("a client is disconnected: "+err.Error(), "from", c.RemoteAddr().String())
+			s.Source.log.Warn("a client was disconnected: "+err.Error(), "from", c.RemoteAddr().String())
 			go c.Close() // it may wait for a client that does not read
 		}
 	}

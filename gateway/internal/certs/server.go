@@ -103,9 +103,9 @@ func (s *Server) explain(err error) error {
 	case isUnverified && len(unverified.UnverifiedCertificates) > 0:
 		return fmt.Errorf("the client's certificate %.200q is refused: %w", unverified.UnverifiedCertificates[0].Subject, unverified.Err)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("the client did not complete it within %v", s.Timeout)
+		return fmt.Errorf("the client did not complete the handshake within %v", s.Timeout)
 	case isOp && op.Op == "remote error":
-		return fmt.Errorf("the client ended it (%w); does it trust the broker's certificate for this host name?", op.Err)
+		return fmt.Errorf("the client aborted the handshake (%w); check that it trusts the broker's certificate for this host name", op.Err)
 	case errors.Is(err, io.EOF), errors.Is(err, context.Canceled), isOp && (op.Op == "read" || op.Op == "write"):
 		return ErrLeft
 	}

@@ -75,7 +75,7 @@ func (s *Source) Refresh(now time.Time) {
 		if ofLists != nil {
 			s.unusable.Store(&ofLists)
 		}
-		s.log.Error("the TLS files cannot be used, so their previous content stays in use", "error", err)
+		s.log.Error("cannot reload the TLS files; still using the previous ones", "error", err)
 	}
 	set := s.Current()
 	if changed {

@@ -42,7 +42,7 @@ func Login(logins access.Logins, r *http.Request) (c Caller, err error) {
 // name, because a page can point its own name to this machine, and guest's password is known.
 func Identify(logins access.Logins, r *http.Request) (c Caller, err error) {
 	if new(http.CrossOriginProtection).Check(r) != nil {
-		return c, Refuse(http.StatusForbidden, "a page of another origin may not change anything")
+		return c, Refuse(http.StatusForbidden, "cross-origin requests cannot make changes")
 	}
 	remote, _ := netip.ParseAddrPort(r.RemoteAddr) // the zero address is not the loopback
 	client := access.Client{Protocol: audit.HTTP, Remote: net.TCPAddrFromAddrPort(remote), Present: func() bool { return r.Context().Err() == nil }}
@@ -61,7 +61,7 @@ func Identify(logins access.Logins, r *http.Request) (c Caller, err error) {
 	}
 	c.Table = logins.Table()
 	if c.Identity.LoopbackOnly && !isLocalName(r.Host) {
-		c.Table.LogRefusedIdentity(c.Identity, errors.New("a loopback-only user came under the host name "+r.Host))
+		c.Table.LogRefusedIdentity(c.Identity, errors.New("loopback-only user rejected: non-local Host header "+r.Host))
 		return c, errLogin
 	}
 	c.Audit().Record(audit.Event{Action: "login", Mode: audit.Bounded}, nil)

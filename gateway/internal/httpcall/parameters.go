@@ -39,7 +39,7 @@ func ParametersOf(r *http.Request, body []byte, isData bool) *Parameters {
 // Add adds a parameter that the request's path has given.
 func (p *Parameters) Add(name, value string) {
 	if p.unread.Has(name) {
-		p.Refuse(name, "is given by the path")
+		p.Refuse(name, "is already specified in the path")
 	}
 	p.unread.Set(name, value)
 }

@@ -51,7 +51,7 @@ func (r *run) cleanUp(ctx context.Context, isEdit bool) {
 	if err == nil || errors.As(err, new(unlistedError)) {
 		return
 	}
-	r.b.Log.Warnf("%s is gone, and may have left a queue or session at its source that goes on collecting messages; this node tries again for a day: %q", r.link, err)
+	r.b.Log.Warnf("%s was deleted, but its queue or session at the source may remain and keep collecting messages; retrying the cleanup for a day: %q", r.link, err)
 	r.runner.running.Go(func() {
 		for began, wait := time.Now(), defaultDelay; err != nil && time.Since(began) < cleanUpTime; wait = min(2*wait, cleanUpPause) {
 			tick.Sleep(ctx, wait)
@@ -66,7 +66,7 @@ func (r *run) cleanUp(ctx context.Context, isEdit bool) {
 func (r *run) tryCleanUp(ctx context.Context, isEdit bool) error {
 	owners, leads := r.runner.ownersOf(r.owns())
 	if !leads {
-		return errors.New("this node does not lead")
+		return errors.New("this node is not the leader")
 	}
 	if slices.ContainsFunc(owners, func(l *link) bool { return l.sourceAddress() == r.sourceAddress() }) {
 		return nil
@@ -93,7 +93,7 @@ func (r *run) tryCleanUp(ctx context.Context, isEdit bool) error {
 		}
 		switch {
 		case a.kind == FederatedExchange && awaitNoConsumer(ctx, from, name) != nil:
-			a.b.Log.Warnf("%s leaves its queue %q in %s to another consumer", a.link, name, placeOf(from))
+			a.b.Log.Warnf("%s leaves its queue %q in %s, because another consumer may be using it", a.link, name, placeOf(from))
 		case isEdit:
 			a.retire(ctx, from, name)
 		default:
@@ -119,7 +119,7 @@ func (a *attempt) isSourceOf(ctx context.Context, s side, queue string, links []
 	for _, l := range links {
 		other, err := a.reach(ctx, l.from.uris)
 		if err != nil { // it is not wrapped, because an unlisted address here is a reason to warn
-			return false, fmt.Errorf("the source of %s may be the same broker: %s", l, err.Error())
+			return false, fmt.Errorf("cannot check whether %s uses the same source broker: %s", l, err.Error())
 		}
 		if has, err := other.hasExchange(ctx, d.Name); has || err != nil {
 			return has, err
@@ -148,6 +148,7 @@ func (a *attempt) retire(ctx context.Context, from side, name string) {
 		unbound = errors.Join(from.deleteExchange(ctx, name+" A"), from.deleteExchange(ctx, name+" B"))
 	}
 	if err := from.deleteQueue(ctx, name, true); err != nil {
-		a.b.Log.Warnf("%s has another source now, and leaves its queue %q in %s; move its messages, and delete it: %q", a.link, name, placeOf(from), errors.Join(err, unbound))
+		a.b.Log.Warnf("%s has a new source, and leaves its queue %q in %s because it could not "+
+			"be deleted; move the queue's messages, and delete it: %q", a.link, name, placeOf(from), errors.Join(err, unbound))
 	}
 }

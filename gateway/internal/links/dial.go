@@ -21,13 +21,13 @@ import (
 const dialTimeout = 15 * time.Second
 
 // errUnadopted keeps a rehearsal from taking the primary's messages, or sending them again.
-var errUnadopted = errors.New("the broker was started from a standby, and dials no remote until you run 'polylog tier adopt'")
+var errUnadopted = errors.New("the broker was started from a standby, and does not connect to remote brokers until you run 'polylog tier adopt'")
 
 // unlistedError is the address of a remote that the broker may not dial.
 type unlistedError string
 
 func (e unlistedError) Error() string {
-	return fmt.Sprintf("the broker does not dial %s, because the setting remotes does not list it", string(e))
+	return fmt.Sprintf("cannot connect to %s, because the setting remotes does not list it", string(e))
 }
 
 func unlisted(u uri) unlistedError {
@@ -58,7 +58,7 @@ func (r *Runner) WarnOfRemotes(p policy.Parameter) string {
 		if _, isListed := r.remoteAt(u.address); !isListed && !r.isLocal(u) {
 			return unlisted(u).Error()
 		} else if !isListed && u.address != "" && u.address != "localhost:5672" && u.address != "127.0.0.1:5672" && r.b.Store.IsFollowing() {
-			return fmt.Sprintf("%s is local only while this node leads; leave the host out, as in amqp:///VHOST", u.address)
+			return fmt.Sprintf("%s is local only while this node is the leader; leave the host out, as in amqp:///VHOST", u.address)
 		}
 	}
 	return ""

@@ -95,7 +95,7 @@ func awaitNoConsumer(ctx context.Context, from side, queue string) error {
 }
 
 func (s *remoteVhost) sharedError(queue string) error {
-	return s.explain(fmt.Errorf("the queue '%s' has another consumer, so each would get half of the messages; give each broker a cluster_name of its own", queue))
+	return s.explain(fmt.Errorf("the queue '%s' has another consumer, so each would get half of the messages; give each broker a unique cluster_name", queue))
 }
 
 // funnel is the internal exchange at the upstream.

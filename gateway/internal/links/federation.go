@@ -55,7 +55,7 @@ func parseSet(value json.RawMessage) (members []member, err error) {
 	}
 	for _, m := range members {
 		if m["uri"] != nil || m["trust-user-id"] != nil { // a link has the rights of the upstream's creator
-			return nil, api.BadRequest("'uri' and 'trust-user-id' belong to the upstream, and a set cannot replace them")
+			return nil, api.BadRequest("an upstream set cannot override the upstream's 'uri' or 'trust-user-id'")
 		}
 	}
 	return members, nil

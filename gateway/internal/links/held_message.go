@@ -37,7 +37,7 @@ const (
 	keptRefused    = "link_refused"
 )
 
-var errUnroutable = errors.New("the target's exchange routes it to no queue")
+var errUnroutable = errors.New("the target exchange does not route the message to any queue")
 
 // refusal says that the target takes no message now. The attempt can go on.
 type refusal struct{ error }

@@ -252,7 +252,8 @@ func parse(p policy.Parameter) (planned plan, warnings []string, err error) {
 		warnings = append(warnings, fmt.Sprintf("the keys %.200q have no effect", planned.unknown))
 	}
 	if slices.ContainsFunc(slices.Concat(planned.from.uris, planned.to.uris), func(u uri) bool { return u.namesFiles }) {
-		warnings = append(warnings, "the files and 'verify' of a URI have no effect: the setting remotes names the files, and certificates are always verified")
+		warnings = append(warnings, "the TLS file and 'verify' parameters of a URI have no effect: configure the "+
+			"files in the remotes setting; certificates are always verified")
 	}
 	return planned, warnings, d.Err
 }

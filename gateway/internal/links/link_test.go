@@ -25,7 +25,7 @@ var definitions = []struct{ component, value, want string }{
 	{Shovel, `{"source":"amqp:/u:hush@h","src-queue":"a","dest-url":"u:hush"}`, "is missing"},
 	{Shovel, `[]`, "must be an object"},
 	{Upstream, `{"uri":"amqp://u:hush@h","max-hops":2}`, "one hop"},
-	{UpstreamSet, `[{"upstream":"a","trust-user-id":true}]`, "belong to the upstream"},
+	{UpstreamSet, `[{"upstream":"a","trust-user-id":true}]`, "cannot override the upstream's 'uri'"},
 	{Bridge, `{"uri":"mqtt://u:hush@h","topics":[{"filter":"#","direction":"both","remote-prefix":"a/"}]}`, ""},
 	{Bridge, `{"uri":"mqtt://h","failover":"random","topics":[{"filter":"a/#"}]}`, "round-robin"},
 	{Bridge, `{"uri":"mqtt://h","topics":[{"filter":"a/#/b"}]}`, "must form a valid MQTT topic filter"},

@@ -57,7 +57,7 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 	arguments, isStream := a.from.consumerArguments, readsAsStream(q, a.from.consumerArguments)
 	needs := q.RightsToConsume(arguments)
 	if isStream && a.kind != Shovel {
-		return fmt.Errorf("'%s' is a stream or a topic, and only a shovel can keep a place in one", name)
+		return fmt.Errorf("'%s' is a stream or a topic, which only a shovel can read from", name)
 	}
 	if isStream {
 		at := a.at
@@ -194,7 +194,7 @@ func (s *local) beginning(t *topic.Topic, consumerArguments message.Table) []int
 func (s *local) warnIfOvertaken(a *attempt, t *topic.Topic, offsets []int64) {
 	for i, sh := range t.Shards[:min(len(offsets), len(t.Shards))] {
 		if first, _, _ := s.Store.Bounds(sh); offsets[i] > 0 && offsets[i]+epoch.Skipped(s.Store, sh, offsets[i], first) < first {
-			s.Log.Warnf("%s goes on at offset %d of partition %d: retention has removed those from %d on before it read them", a.link, first, i, offsets[i])
+			s.Log.Warnf("%s skips to offset %d of partition %d: retention deleted the unread records from offset %d", a.link, first, i, offsets[i])
 		}
 	}
 }

@@ -79,7 +79,7 @@ func (s *remoteVhost) carry(ctx context.Context, a *attempt, name string) error 
 	err := p.Run(pumping, a.grace)
 	a.isBlocked = p.IsBlocked
 	if o.places.rewind(&a.at) {
-		a.b.Log.Warnf("%s does not find its last message in the stream, which may have been declared again, and goes on at the first one", a.link)
+		a.b.Log.Warnf("%s cannot find its last forwarded message in the stream, which may have been recreated; restarting from the first message", a.link)
 		return cmp.Or(a.save(a.grace), errAgain)
 	}
 	if lost, is := errors.AsType[lostTarget](context.Cause(pumping)); is && err == nil && a.target == first {
@@ -143,7 +143,7 @@ func (o *pumped) watch(ctx context.Context, queue string, stop func()) error {
 		if consumers > 0 || messages == 0 || isBusy {
 			unread = 0
 		} else if unread > 2 {
-			return errors.New("the source queue has lost the link's consumer")
+			return errors.New("the link's consumer is no longer registered on the source queue")
 		}
 	}
 	return nil

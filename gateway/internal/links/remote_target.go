@@ -17,7 +17,7 @@ import (
 // smallBytes is a size of message that every broker takes.
 const smallBytes = 128 << 10
 
-var errNacked = errors.New("it refuses messages, as at a length limit")
+var errNacked = errors.New("the target refuses messages, possibly because of a queue length limit")
 
 const (
 	// aloneAfterNack is how many messages go alone after a refusal, so that none overtakes
@@ -122,7 +122,7 @@ func (t *remoteTarget) publish(held []*heldMessage) error {
 		}
 		properties, isOthers := t.propertiesOf(p)
 		if len(properties) > t.out.PropertiesMax() {
-			p.flaw = &flaw{keptTooLarge, fmt.Errorf("its headers have %d bytes, which is more than a frame of %s", len(properties), t.at.shown)}
+			p.flaw = &flaw{keptTooLarge, fmt.Errorf("the message's headers (%d bytes) exceed the maximum frame size of %s", len(properties), t.at.shown)}
 			continue
 		}
 		goesAlone := t.a.pace.alone > 0 || p == t.suspect || len(p.out.Body) > t.largest || !t.exchanges[string(p.out.Exchange)] || isOthers && !t.takesUsers

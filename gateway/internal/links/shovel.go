@@ -191,7 +191,7 @@ func (a *attempt) bindOwn(ctx context.Context, from side) (isDraining bool, err 
 		if err := from.unbind(ctx, b); ctx.Err() != nil {
 			return false, ctx.Err()
 		} else if err != nil {
-			a.b.Log.Warnf("%s keeps its former binding to %q with the key %q: %q", a.link, b.Source, b.Key, err)
+			a.b.Log.Warnf("%s cannot remove its old binding to %q with the key %q: %q", a.link, b.Source, b.Key, err)
 		}
 	}
 	a.unwanted = nil

@@ -41,7 +41,7 @@ func TestWrongLineIsNamedAndNoSecretIsQuoted(t *testing.T) {
 		}
 	}
 	for line, want := range map[string]string{
-		"ann:sesame": "begins with", "topic": "missing", "topic raed a": "none of", "topic read a/#/b": "no topic filter",
+		"ann:sesame": "begins with", "topic": "missing", "topic raed a": "none of", "topic read a/#/b": "not a valid topic filter",
 		"topic read a # why": "comment", "user anonymous": "reserved", "user": "0 bytes", "topic deny a\u200b": "U+200B",
 	} {
 		_, _, err := ParseACL([]byte("topic a\n" + line))

@@ -27,9 +27,9 @@ func (v *Verifier) readClaims(s *issuer, payload []byte) (string, *access.Token,
 	var err error
 	switch audiences := texts(lookUp(claims, cmp.Or(s.AudienceClaim, "aud"))); {
 	case issuer != s.Issuer:
-		err = fmt.Errorf("the token's issuer is %.200q, and oauth.issuer is %q", issuer, s.Issuer)
+		err = fmt.Errorf("the token's issuer is %.200q, but oauth.issuer is %q", issuer, s.Issuer)
 	case !slices.Contains(audiences, s.Audience):
-		err = fmt.Errorf("the token's audience is %.200q, and oauth.audience is %q", strings.Join(audiences, ", "), s.Audience)
+		err = fmt.Errorf("the token's audience is %.200q, but oauth.audience is %q", strings.Join(audiences, ", "), s.Audience)
 	case !hasExpiry:
 		err = errors.New("the token has no expiry (exp)")
 	case !now.Before(expires):

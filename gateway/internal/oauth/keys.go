@@ -116,7 +116,7 @@ func (k *keyring) reload() {
 	k.mu.Unlock()
 	keys, err := k.load()
 	if err != nil {
-		k.log.Warn("the issuer's keys could not be loaded; those that are known stay in use", "error", err)
+		k.log.Warn("the issuer's keys could not be loaded; the cached keys stay in use", "error", err)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -141,5 +141,5 @@ func verifyWith(keys []jose.JSONWebKey, signed *jose.JSONWebSignature) ([]byte, 
 			return payload, nil
 		}
 	}
-	return nil, errors.New("the token's signature is not the issuer's")
+	return nil, errors.New("the token's signature does not match the issuer's key")
 }

@@ -117,20 +117,20 @@ func TestBadTokensAreRefusedWithTheirCause(t *testing.T) {
 	one, forged := keyOf("one"), keyOf("two")
 	forged.KeyID = "one"
 	for cause, token := range map[string]string{
-		`algorithm is "none"`:  encode([]byte(`{"alg":"none"}`)) + "." + encode(payload(nil)) + ".",
-		`algorithm is "HS256"`: sign(t, jose.HS256, []byte(one.Public().Key.(ed25519.PublicKey)), payload(nil)),
-		"not a signed JWT":     "ey.a.b",
-		"more than":            strings.Repeat("e", tokenMax+1),
-		`no key "two"`:         tokenOf(t, "two", nil),
-		"not the issuer's":     sign(t, jose.EdDSA, forged, payload(nil)),
-		"not a JSON object":    sign(t, jose.EdDSA, one, []byte("[]")),
-		`issuer is "them"`:     tokenOf(t, "one", claims{"iss": "them"}),
-		`audience is "shop"`:   tokenOf(t, "one", claims{"aud": "shop"}),
-		`audience is ""`:       tokenOf(t, "one", claims{"aud": nil, "AUD": "broker"}),
-		"no expiry":            tokenOf(t, "one", claims{"exp": "never"}),
-		"expired at":           tokenOf(t, "one", claims{"exp": noon.Unix()}),
-		"not valid yet":        tokenOf(t, "one", claims{"nbf": 1e300}),
-		"is not a name":        tokenOf(t, "one", claims{"sub": "a\nb"}),
+		`algorithm is "none"`:             encode([]byte(`{"alg":"none"}`)) + "." + encode(payload(nil)) + ".",
+		`algorithm is "HS256"`:            sign(t, jose.HS256, []byte(one.Public().Key.(ed25519.PublicKey)), payload(nil)),
+		"not a signed JWT":                "ey.a.b",
+		"more than":                       strings.Repeat("e", tokenMax+1),
+		`no key "two"`:                    tokenOf(t, "two", nil),
+		"does not match the issuer's key": sign(t, jose.EdDSA, forged, payload(nil)),
+		"not a JSON object":               sign(t, jose.EdDSA, one, []byte("[]")),
+		`issuer is "them"`:                tokenOf(t, "one", claims{"iss": "them"}),
+		`audience is "shop"`:              tokenOf(t, "one", claims{"aud": "shop"}),
+		`audience is ""`:                  tokenOf(t, "one", claims{"aud": nil, "AUD": "broker"}),
+		"no expiry":                       tokenOf(t, "one", claims{"exp": "never"}),
+		"expired at":                      tokenOf(t, "one", claims{"exp": noon.Unix()}),
+		"not valid yet":                   tokenOf(t, "one", claims{"nbf": 1e300}),
+		"is not a name":                   tokenOf(t, "one", claims{"sub": "a\nb"}),
 	} {
 		if _, _, err := verifyAtOnce(v, token); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("got %v, want %s", err, cause)

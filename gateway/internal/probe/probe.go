@@ -71,7 +71,7 @@ func (b *Broker) Run(ctx context.Context, out io.Writer) (err error) {
 	for _, name := range names {
 		if name == "STOMP" {
 			if err := clients["AMQP"].(*amqpClient).leave(); err != nil {
-				return fmt.Errorf("giving the messages back by AMQP: %w", err)
+				return fmt.Errorf("requeueing the messages by AMQP: %w", err)
 			}
 		}
 		if err := receiveAll(ctx, clients[name], names); err != nil {
@@ -90,7 +90,7 @@ func receiveAll(ctx context.Context, c client, senders []string) error {
 	for len(missing) > 0 {
 		bodies, err := c.receive(ctx)
 		if err != nil {
-			return fmt.Errorf("nothing came from %s: %w", strings.Join(slices.Sorted(maps.Keys(missing)), ", "), err)
+			return fmt.Errorf("no message arrived from %s: %w", strings.Join(slices.Sorted(maps.Keys(missing)), ", "), err)
 		}
 		for _, body := range bodies {
 			delete(missing, body)

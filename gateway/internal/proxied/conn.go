@@ -78,7 +78,7 @@ func (c *Conn) readClient() error {
 	}
 	client, err := readHeader(c.TCPConn)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return fmt.Errorf("it has sent no header of the PROXY protocol within %v", headerTimeout)
+		return fmt.Errorf("no PROXY protocol header received within %v", headerTimeout)
 	} else if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ const (
 	tcpOverIPv4, tcpOverIPv6   = 0x11, 0x21
 )
 
-var errNoHeader = errors.New("it does not begin with a header of the PROXY protocol")
+var errNoHeader = errors.New("the connection does not begin with a PROXY protocol header")
 
 // readHeader reads a header of version 1 or 2, and no byte behind it. It returns the client's
 // address, or the zero value if the header names no TCP client, as in a proxy's health check.
@@ -74,7 +74,7 @@ func parseV1Address(family, host, port string) (netip.AddrPort, error) {
 	case family == "TCP6" && !strings.Contains(host, "%"):
 		return netip.ParseAddrPort("[" + host + "]:" + port)
 	}
-	return netip.AddrPort{}, errors.New("the address is not of the family")
+	return netip.AddrPort{}, errors.New("the address does not match the header's address family")
 }
 
 func readV2(r io.Reader) (source netip.AddrPort, err error) {

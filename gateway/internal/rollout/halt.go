@@ -113,7 +113,7 @@ func (a *API) step(ctx context.Context, name string) error {
 			if err := a.call(ctx, http.MethodDelete, "pods", p.name, fmt.Sprintf(`{"preconditions": {"uid": %q}}`, p.Metadata.UID), nil); err != nil {
 				return err
 			}
-			return fmt.Errorf("the pod %s returns to its former revision", p.name)
+			return fmt.Errorf("reverting the pod %s to its previous revision", p.name)
 		}
 	}
 	return fmt.Errorf("the pod %s is not ready", down[0].name)

@@ -99,7 +99,7 @@ func parse(line string) (commands []command, _ error) {
 			if len(c.words) > 0 {
 				commands, c = append(commands, c), command{after: op}
 			} else if op != "\n" {
-				return nil, fmt.Errorf("no command stands before %q", op)
+				return nil, fmt.Errorf("missing command before %q", op)
 			}
 			rest = rest[len(op):]
 			continue

@@ -94,7 +94,7 @@ func encode(s *api.Selection) {
 			s.Rows[i].JSON, err = json.Marshal(v)
 		}
 		if size += len(s.Rows[i].JSON) + len(s.Rows[i].Name); size > partMax {
-			err = fmt.Errorf("its part of the list has more than %d MiB; ask for an earlier page, a name or fewer columns", partMax>>20)
+			err = fmt.Errorf("the node's response exceeds %d MiB; ask for an earlier page, filter by name, or select fewer columns", partMax>>20)
 		}
 		if err != nil {
 			*s = api.Selection{Refusal: err.Error()}

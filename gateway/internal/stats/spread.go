@@ -14,7 +14,7 @@ import (
 // followedQuestion asks for Catalog.Followed.
 type followedQuestion struct{ Topics []topic.ID }
 
-var errNotTold = errors.New("the node's release does not tell which transactions it has")
+var errNotTold = errors.New("the node's release is too old to report which transactions it has applied")
 
 // Spread is the topic.Spread of a cluster's node. A node that it leaves behind becomes a problem,
 // except one of an older release, which is a problem already.

@@ -22,7 +22,7 @@ type Header struct {
 // looked at.
 func ParseHeader(payload []byte) (Header, error) {
 	if len(payload) < contentHeader+2 {
-		return Header{}, &SyntaxError{"a content header", fmt.Sprintf("it has %d bytes and needs %d", len(payload), contentHeader+2)}
+		return Header{}, &SyntaxError{"a content header", fmt.Sprintf("it has %d bytes, but needs %d", len(payload), contentHeader+2)}
 	}
 	return Header{
 		Class:      binary.BigEndian.Uint16(payload),

@@ -62,7 +62,7 @@ func (e *FrameError) Error() string {
 func frameLength(h []byte, max int) (int, error) {
 	n := binary.BigEndian.Uint32(h[3:])
 	if int64(n)+FrameOverhead > int64(max) {
-		return 0, &FrameError{h[0], binary.BigEndian.Uint16(h[1:]), fmt.Sprintf("its payload has %d bytes, agreed are at most %d", n, max-FrameOverhead)}
+		return 0, &FrameError{h[0], binary.BigEndian.Uint16(h[1:]), fmt.Sprintf("its payload has %d bytes, but the negotiated maximum is %d", n, max-FrameOverhead)}
 	}
 	return int(n) + FrameOverhead, nil
 }

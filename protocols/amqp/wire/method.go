@@ -34,12 +34,12 @@ type SyntaxError struct {
 	What string
 }
 
-func (e *SyntaxError) Error() string { return e.In + " does not decode: " + e.What }
+func (e *SyntaxError) Error() string { return "cannot decode " + e.In + ": " + e.What }
 
 // SplitMethod splits the payload of a method frame into the method's number and its arguments.
 func SplitMethod(payload []byte) (MethodID, []byte, error) {
 	if len(payload) < 4 {
-		return 0, nil, &SyntaxError{"a method frame", fmt.Sprintf("it has %d bytes and needs 4 for the method's number", len(payload))}
+		return 0, nil, &SyntaxError{"a method frame", fmt.Sprintf("got %d bytes, but the method ID needs 4", len(payload))}
 	}
 	return MethodID(binary.BigEndian.Uint32(payload)), payload[4:], nil
 }

@@ -19,7 +19,7 @@ type arguments struct {
 func (a *arguments) take(n uint64) []byte {
 	if uint64(len(a.rest)) < n {
 		if a.failed == "" {
-			a.failed = fmt.Sprintf("a field of %d bytes begins where %d are left", n, len(a.rest))
+			a.failed = fmt.Sprintf("a field needs %d bytes, but only %d are left", n, len(a.rest))
 		}
 		a.rest = nil
 		return nil

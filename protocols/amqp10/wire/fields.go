@@ -40,7 +40,7 @@ func fieldsOf(v amqptype.Value, code uint64) fields {
 // expect fails unless the field that was read last is null or what the caller wants.
 func (f *fields) expect(v amqptype.Value, ok bool, want string) {
 	if !ok && !v.IsNull() && f.err == nil {
-		f.err = Errorf(DecodeError, "field %d of %s is a %v that is no valid %s", f.read, typeName(f.code), v.Kind(), want)
+		f.err = Errorf(DecodeError, "field %d of %s is a %v that is not a valid %s", f.read, typeName(f.code), v.Kind(), want)
 	}
 }
 

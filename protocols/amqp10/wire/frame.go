@@ -39,7 +39,7 @@ func ParseFrameHeader(b []byte, maxSize uint32) (FrameHeader, error) {
 	case h.Size > maxSize:
 		return h, Errorf(FramingError, "a frame has %d bytes, but at most %d are allowed", h.Size, maxSize)
 	case h.BodyAt < FrameHeaderSize || h.BodyAt > h.Size:
-		return h, Errorf(FramingError, "the body of a frame of %d bytes begins at byte %d", h.Size, h.BodyAt)
+		return h, Errorf(FramingError, "invalid data offset in a frame of %d bytes: the body would begin at byte %d", h.Size, h.BodyAt)
 	case h.Type > FrameSASL:
 		return h, Errorf(FramingError, "the frame type %d is unknown", h.Type)
 	}
@@ -127,7 +127,7 @@ func (d *Decoder) decodeAny(body []byte) (p Performative, payload []byte, err er
 		p = decodeSASL(&f)
 	}
 	if p == nil {
-		return nil, nil, Errorf(DecodeError, "a frame begins with no known performative")
+		return nil, nil, Errorf(DecodeError, "a frame begins with an unknown performative")
 	}
 	if f.err != nil {
 		return nil, nil, f.err

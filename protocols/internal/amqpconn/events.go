@@ -7,7 +7,7 @@ import (
 )
 
 // ErrEvents means that another goroutine has left work for the reader.
-var ErrEvents = errors.New("there is something else to do")
+var ErrEvents = errors.New("the read was interrupted by pending events")
 
 // Post leaves work for the reader, and wakes it. It does not block. The work's error ends the
 // connection.

@@ -29,7 +29,7 @@ func (c *Conn) CloseWriter() bool {
 	err := c.out.Close()
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		c.o.Counters.SlowClients.Add(1)
-		c.o.Log.Warnf("connection %s: closed, the client took nothing for %v", c.Name, c.o.WriteTimeout)
+		c.o.Log.Warnf("connection %s: closed, the client read nothing for %v", c.Name, c.o.WriteTimeout)
 	}
 	return err == nil
 }

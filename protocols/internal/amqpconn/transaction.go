@@ -54,9 +54,9 @@ func (tx *Transaction) Publish(m *message.Published, mandatory bool, uncommitted
 	size := len(m.Exchange) + len(m.RoutingKey) + len(m.Properties) + len(m.Body) + txMessageOverhead
 	switch {
 	case tx.Bytes+size > publish.GatheringMax:
-		return &TxLimitError{"a transaction publishes at most %d bytes", publish.GatheringMax}
+		return &TxLimitError{"a transaction can publish at most %d bytes", publish.GatheringMax}
 	case *uncommitted+size > UncommittedMax:
-		return &TxLimitError{"the open transactions of a connection hold at most %d bytes", UncommittedMax}
+		return &TxLimitError{"the open transactions of a connection can hold at most %d bytes", UncommittedMax}
 	}
 	tx.Bytes += size
 	*uncommitted += size
@@ -67,7 +67,7 @@ func (tx *Transaction) Publish(m *message.Published, mandatory bool, uncommitted
 // Settle adds entries that were taken from a ledger, and copies them. The error is a *TxLimitError.
 func (tx *Transaction) Settle(l *Ledger, how Settlement, es []Entry) error {
 	if tx.Deliveries += len(es); tx.Deliveries > TxDeliveriesMax {
-		return &TxLimitError{"a transaction settles at most %d deliveries", TxDeliveriesMax}
+		return &TxLimitError{"a transaction can settle at most %d deliveries", TxDeliveriesMax}
 	}
 	place := tx.places[l]
 	switch {
@@ -152,7 +152,7 @@ func (s *Settler) Commit(h *queue.Holder, tx *Transaction, r *Routed) error {
 	commit := func() error { return h.Commit(c.Waits, acks, rejects, &r.messages) }
 	err := c.AwaitBucket(commit)
 	if errtype.Is[*logstore.DiskFullError](err) {
-		c.o.Log.Warnf("connection %s: a transaction waits: %v", c.Name, err)
+		c.o.Log.Warnf("connection %s: a transaction is blocked: %v", c.Name, err)
 		c.Block(reasonToWait(err, logstore.Durable))
 		defer c.Unblock()
 		for errtype.Is[*logstore.DiskFullError](err) && !c.holdsUpOthers(err, tx.Bytes) && c.Pause(RetryEvery) {

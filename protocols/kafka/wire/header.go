@@ -28,7 +28,7 @@ type Header struct {
 // see ParseHeaderRest.
 func ParseHeaderStart(b []byte) (Header, error) {
 	if len(b) < HeaderMin {
-		return Header{}, errorf("%d bytes, a request has at least %d", len(b), HeaderMin)
+		return Header{}, errorf("got %d bytes, but a request needs at least %d", len(b), HeaderMin)
 	}
 	return Header{
 		Key:         int16(binary.BigEndian.Uint16(b)),
@@ -43,7 +43,7 @@ func ParseHeaderStart(b []byte) (Header, error) {
 func (h *Header) ParseHeaderRest(b []byte, flexible bool, lastClientID string) (body []byte, err error) {
 	b = b[HeaderMin:]
 	if len(b) < 2 {
-		return nil, errorf("it ends before the client id")
+		return nil, errorf("truncated before the client id")
 	}
 	n := int(int16(binary.BigEndian.Uint16(b)))
 	b = b[2:]

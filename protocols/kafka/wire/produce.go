@@ -5,7 +5,7 @@ package wire
 // once decoded.
 const MaxProduceParts = 1 << 16
 
-var errParts = errorf("a produce request for more than %d topics and partitions", MaxProduceParts)
+var errParts = errorf("a produce request has more than %d topics and partitions", MaxProduceParts)
 
 // producePartBytes is what a topic or partition takes once decoded, for accounting.
 const producePartBytes = 80
@@ -59,7 +59,7 @@ func (r *Reader) arrayLen(flexible bool, what string) int {
 		n = int(r.Int32("the count of " + what))
 	}
 	if n < -1 || n > len(r.b) {
-		r.fail("%d %s in %d bytes", n, what, len(r.b))
+		r.fail("invalid count of %d %s with %d bytes left", n, what, len(r.b))
 	}
 	return max(n, 0)
 }

@@ -28,7 +28,7 @@ func (r *Reader) Skip(n int, what string) {
 // Int16 reads an INT16.
 func (r *Reader) Int16(what string) int16 {
 	if len(r.b) < 2 {
-		r.fail("it ends before %s", what)
+		r.fail("truncated before %s", what)
 		return 0
 	}
 	v := int16(binary.BigEndian.Uint16(r.b))
@@ -39,7 +39,7 @@ func (r *Reader) Int16(what string) int16 {
 // Int32 reads an INT32.
 func (r *Reader) Int32(what string) int32 {
 	if len(r.b) < 4 {
-		r.fail("it ends before %s", what)
+		r.fail("truncated before %s", what)
 		return 0
 	}
 	v := int32(binary.BigEndian.Uint32(r.b))
@@ -51,7 +51,7 @@ func (r *Reader) Int32(what string) int32 {
 func (r *Reader) Uvarint(what string) uint32 {
 	v, n := binary.Uvarint(r.b)
 	if n <= 0 || n > 5 || v > 1<<32-1 {
-		r.fail("%s is no varint of 32 bits", what)
+		r.fail("%s is not a valid 32-bit varint", what)
 		return 0
 	}
 	r.b = r.b[n:]

@@ -12,7 +12,7 @@ func ParsePlain(message []byte) (user, password string, err error) {
 	fields := strings.SplitN(string(message), "\x00", 4)
 	switch {
 	case len(fields) != 3:
-		return "", "", errors.New("a PLAIN message has three fields, separated by NUL")
+		return "", "", errors.New("a PLAIN message must have three fields, separated by NUL")
 	case fields[0] != "" && fields[0] != fields[1]:
 		return "", "", errors.New("the authorization id must be empty or the user's name")
 	}

@@ -106,7 +106,7 @@ func (r *parser) connectFlags() byte {
 	case flags&connectReserved != 0:
 		r.fail(MalformedPacket, "the reserved flag is set")
 	case flags&connectWillQoS == connectWillQoS:
-		r.fail(MalformedPacket, "the will QoS is 3")
+		r.fail(MalformedPacket, "the will QoS must be 0, 1 or 2, not 3")
 	case flags&connectWill == 0 && flags&(connectWillQoS|connectWillRetain) != 0:
 		r.fail(MalformedPacket, "will QoS or will retain is set without a will")
 	case r.version != V5 && flags&connectPassword != 0 && flags&connectUserName == 0:
@@ -194,7 +194,7 @@ func (p *Connack) Decode(f Frame) error {
 	case flags > 1:
 		r.fail(MalformedPacket, "a reserved flag is set")
 	case p.SessionPresent && p.Code.Failed():
-		r.fail(ProtocolError, "a refusal cannot have a session present")
+		r.fail(ProtocolError, "a CONNACK that refuses the connection must not set the session present flag")
 	}
 	return r.finish()
 }
@@ -250,7 +250,7 @@ func (p *Auth) Decode(f Frame) error {
 	_, hasMethod := p.Properties.find(AuthenticationMethod)
 	switch {
 	case p.Code == Success && !f.fromServer, p.Code == Reauthenticate && f.fromServer:
-		r.fail(ProtocolError, "only the other side may send the reason %q", p.Code)
+		r.fail(ProtocolError, "the reason code %q is not allowed in this direction", p.Code)
 	case !hasMethod && len(f.body) > 0:
 		r.fail(ProtocolError, "the authentication method is missing")
 	}

@@ -23,7 +23,7 @@ func (p *Publish) Decode(f Frame) error {
 	p.QoS, p.Dup, p.Retain = f.flags>>1&3, f.flags&flagDup != 0, f.flags&flagRetain != 0
 	switch {
 	case p.QoS == 3:
-		r.fail(MalformedPacket, "the QoS is 3")
+		r.fail(MalformedPacket, "the QoS must be 0, 1 or 2, not 3")
 	case p.QoS == 0 && p.Dup:
 		r.fail(MalformedPacket, "DUP is set at QoS 0")
 	}

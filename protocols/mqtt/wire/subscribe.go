@@ -72,9 +72,9 @@ func (r *parser) subscription() Subscription {
 	case options>>6 != 0, r.version != V5 && options > 2:
 		r.fail(MalformedPacket, "the subscription options %08b are reserved", options)
 	case s.QoS == 3:
-		r.fail(ProtocolError, "the QoS is 3")
+		r.fail(ProtocolError, "the QoS must be 0, 1 or 2, not 3")
 	case s.RetainHandling > SendNoRetained:
-		r.fail(ProtocolError, "the retain handling is 3")
+		r.fail(ProtocolError, "the retain handling must be 0, 1 or 2, not 3")
 	case s.NoLocal && bytes.HasPrefix(filter, []byte(sharePrefix)):
 		r.fail(ProtocolError, "a shared subscription cannot have the option no local")
 	}

@@ -170,7 +170,7 @@ func (t *translation) refer(text, name string) error {
 		number = slices.Index(t.captures, name) + 1
 	}
 	if number == 0 {
-		return fmt.Errorf("%.40q names no group before it", text)
+		return fmt.Errorf("%.40q does not refer to an earlier group", text)
 	}
 	t.isRewritten = true
 	t.addAtom(fmt.Sprintf(`\k<%d>`, number))

@@ -49,7 +49,7 @@ func TestBrokenDescriptorIsRefusedInPlainWords(t *testing.T) {
 		MessageType: []*descriptorpb.DescriptorProto{{Name: new("M"), Field: []*descriptorpb.FieldDescriptorProto{field}}},
 	})
 	_, err := protobuf.Parse(base64.StdEncoding.EncodeToString(raw), nil)
-	wantError(t, "a missing oneof", err, "not that of a .proto file")
+	wantError(t, "a missing oneof", err, "does not describe a valid .proto file")
 }
 
 func TestFlawedAvroIsTakenAsConfluentTakesIt(t *testing.T) {

@@ -35,7 +35,7 @@ func Read(key string, value []byte, newest byte) *Reader {
 	case len(value) == 0:
 		r.Fail("it is empty")
 	case value[0] < 1 || value[0] > newest:
-		r.Fail(fmt.Sprintf("it has version %d, this program reads versions up to %d; it was written by a newer program", value[0], newest))
+		r.Fail(fmt.Sprintf("it has version %d, but this release reads versions up to %d; it was written by a newer release", value[0], newest))
 	default:
 		r.Version, r.rest = value[0], value[1:]
 	}
@@ -62,7 +62,7 @@ func (r *Reader) Varint() int64 { return number(r, binary.Varint) }
 func number[T int64 | uint64](r *Reader, decode func([]byte) (T, int)) T {
 	v, n := decode(r.rest)
 	if n <= 0 {
-		r.Fail("it ends early")
+		r.Fail("it is truncated")
 		return 0
 	}
 	r.rest = r.rest[n:]
@@ -73,7 +73,7 @@ func number[T int64 | uint64](r *Reader, decode func([]byte) (T, int)) T {
 func (r *Reader) Text() string {
 	n := r.Uvarint()
 	if n > uint64(len(r.rest)) {
-		r.Fail("it ends early")
+		r.Fail("it is truncated")
 		return ""
 	}
 	s := string(r.rest[:n])

@@ -209,7 +209,7 @@ func countElements(dst []byte, mark int) (all, set, setEnd int) {
 		var v Value
 		var err error
 		if rest, err = v.take(rest); err != nil {
-			panic("an element was not appended whole: " + err.Error())
+			panic("an incomplete element was appended: " + err.Error())
 		}
 		set, setEnd = all, len(dst)-len(rest)
 	}

@@ -19,7 +19,7 @@ const (
 var (
 	errCutOff     = errors.New("a value is cut off")
 	errDepth      = fmt.Errorf("lists, maps and arrays are nested more than %d deep", DepthMax)
-	errWeightless = fmt.Errorf("arrays have more than %d elements without bytes", WeightlessMax)
+	errWeightless = fmt.Errorf("arrays have more than %d zero-width elements", WeightlessMax)
 )
 
 // Parse takes the value at the start of b, checks it, and returns what follows it.
@@ -68,7 +68,7 @@ func (v *Value) takeConstructor(b []byte) (rest []byte, err error) {
 		}
 		descriptor := Value{code: rest[1]}
 		if kind := kinds[descriptor.code]; kind == 0 || kind >= List {
-			return nil, fmt.Errorf("a descriptor has the format code %#02x", descriptor.code)
+			return nil, fmt.Errorf("a descriptor has the invalid format code %#02x", descriptor.code)
 		}
 		if rest, err = descriptor.takeBody(rest[2:]); err != nil {
 			return nil, err
@@ -104,7 +104,7 @@ func (v *Value) checkSimple() error {
 	case (kind == String || kind == Symbol) && !utf8.Valid(v.body[width(v.code):]):
 		return fmt.Errorf("a %v is not UTF-8", kind)
 	case v.code == codeBool && v.body[0] > 1:
-		return fmt.Errorf("a boolean has the value %d", v.body[0])
+		return fmt.Errorf("a boolean has the invalid value %d", v.body[0])
 	}
 	return nil
 }

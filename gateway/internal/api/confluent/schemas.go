@@ -78,7 +78,7 @@ func (c *call) findSchema() (s *schema.Schema, err error) {
 	if text, ok := c.path["id"]; ok {
 		id, err := strconv.Atoi(text)
 		if err != nil {
-			return nil, httpcall.Refuse(http.StatusNotFound, "an id is a number")
+			return nil, httpcall.Refuse(http.StatusNotFound, "the schema ID must be a number")
 		}
 		find = func() (*schema.Schema, error) { return c.registry.Schema(id) }
 	}
@@ -94,7 +94,7 @@ func (c *call) findSchema() (s *schema.Schema, err error) {
 	if len(uses) == 0 || slices.ContainsFunc(uses, func(x schema.Version) bool { return Sees(c.principal, x.Subject) }) {
 		return s, nil
 	}
-	return nil, httpcall.Refuse(http.StatusForbidden, "user %q may describe no subject of the schema %d", c.principal.Name(), s.ID)
+	return nil, httpcall.Refuse(http.StatusForbidden, "user %q has no permission to describe any subject of schema %d", c.principal.Name(), s.ID)
 }
 
 func showSchema(c *call) (any, error) {

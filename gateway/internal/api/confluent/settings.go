@@ -14,7 +14,7 @@ func showSettings(c *call) (any, error) {
 	subject := c.path["subject"]
 	s, exists := c.registry.Settings(subject)
 	if !exists && subject != "" && !c.flag("defaultToGlobal") {
-		return nil, schema.Refuse(schema.NoSettings, "'%s' has no level of its own", subject)
+		return nil, schema.Refuse(schema.NoSettings, "'%s' has no subject-level compatibility setting", subject)
 	}
 	return struct {
 		Level     schema.Level `json:"compatibilityLevel"`
@@ -50,7 +50,7 @@ func configure(c *call) (any, error) {
 func unconfigure(c *call) (any, error) {
 	subject := c.path["subject"]
 	if _, exists := c.registry.Settings(subject); !exists && subject != "" {
-		return nil, schema.Refuse(schema.NoSubject, "'%s' has no level of its own", subject)
+		return nil, schema.Refuse(schema.NoSubject, "'%s' has no subject-level compatibility setting", subject)
 	}
 	before, err := showSettings(c)
 	if err != nil {
@@ -69,7 +69,7 @@ type mode struct {
 func showMode(c *call) (any, error) {
 	subject := c.path["subject"]
 	if subject != "" && c.registry.OwnMode(subject) == "" && !c.flag("defaultToGlobal") {
-		return nil, schema.Refuse(schema.NoMode, "'%s' has no mode of its own", subject)
+		return nil, schema.Refuse(schema.NoMode, "'%s' has no subject-level mode", subject)
 	}
 	return mode{c.registry.Mode(subject)}, nil
 }
@@ -80,7 +80,7 @@ func setMode(c *call) (any, error) {
 		return nil, err
 	}
 	if wanted.Mode = schema.Mode(strings.ToUpper(string(wanted.Mode))); wanted.Mode == "" {
-		return nil, schema.Refuse(schema.InvalidMode, "the body names no mode")
+		return nil, schema.Refuse(schema.InvalidMode, "the request body must specify a mode")
 	}
 	err := c.registry.SetMode(c.ctx, c.path["subject"], wanted.Mode, c.flag("force"))
 	if err == nil {
@@ -93,7 +93,7 @@ func deleteMode(c *call) (any, error) {
 	subject := c.path["subject"]
 	before := c.registry.OwnMode(subject)
 	if before == "" && subject != "" {
-		return nil, schema.Refuse(schema.NoSubject, "'%s' has no mode of its own", subject)
+		return nil, schema.Refuse(schema.NoSubject, "'%s' has no subject-level mode", subject)
 	}
 	err := c.registry.SetMode(c.ctx, subject, "", false)
 	if err == nil {

@@ -60,7 +60,7 @@ func (c *call) number() (int, error) {
 	case strings.EqualFold(text, "latest") || n == schema.Latest:
 		return schema.Latest, nil
 	case err != nil || n < 1 || n > math.MaxInt32:
-		return 0, schema.Refuse(schema.InvalidVersion, "a version is 'latest' or a number from 1, and not '%s'", text)
+		return 0, schema.Refuse(schema.InvalidVersion, "the version must be 'latest' or a positive number, not '%s'", text)
 	}
 	return n, nil
 }

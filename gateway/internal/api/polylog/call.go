@@ -98,14 +98,14 @@ func (c *call) checkReadable(t *topic.Topic) error {
 		return httpcall.Refuse(http.StatusForbidden, "'%s' is an exclusive queue", t.Name)
 	}
 	if t.Internal && slices.ContainsFunc(c.Table.Vhosts(), func(v access.Vhost) bool { return !c.Principal.MayEnter(v.Name) }) {
-		return httpcall.Refuse(http.StatusForbidden, "'%s' has records of vhosts that the user may not enter", t.Name)
+		return httpcall.Refuse(http.StatusForbidden, "'%s' has records of vhosts that the user cannot access", t.Name)
 	}
 	return nil
 }
 
 func checkPartition(t *topic.Topic, partition int) error {
 	if partition >= len(t.Shards) {
-		return api.BadRequest("'%s' has the partitions 0 to %d", t.Name, len(t.Shards)-1)
+		return api.BadRequest("'%s' has only the partitions 0 to %d", t.Name, len(t.Shards)-1)
 	}
 	return nil
 }

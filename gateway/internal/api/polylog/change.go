@@ -21,7 +21,7 @@ func pairs(p *httpcall.Parameters, parameter string) (all []pair) {
 	for _, text := range p.List(parameter) {
 		name, value, ok := strings.Cut(text, "=")
 		if !ok || name == "" {
-			p.Refuse(parameter, "must be NAME=VALUE, and is '"+text+"'")
+			p.Refuse(parameter, "must be NAME=VALUE, not '"+text+"'")
 		}
 		if slices.ContainsFunc(all, func(earlier pair) bool { return earlier.name == name }) {
 			p.Refuse(parameter, "names '"+name+"' twice")
@@ -68,7 +68,7 @@ func set(p *httpcall.Parameters) topicAction {
 	}
 	partitions := int(p.Number("partitions", 1, math.MaxInt32, 0))
 	if len(changes) == 0 && partitions == 0 {
-		p.Refuse("setting", "is missing, and so are 'reset' and 'partitions'")
+		p.Refuse("setting", "is required unless 'reset' or 'partitions' is given")
 	}
 	return func(c *call, t *topic.Topic) (any, error) {
 		if len(changes) > 0 {
@@ -113,7 +113,7 @@ func set(p *httpcall.Parameters) topicAction {
 			s.Warnings = append(s.Warnings, c.captureWarnings(t)...)
 		}
 		if losesPriorities {
-			s.Warnings = append(s.Warnings, "the queue ignores message priorities from now on, because keys choose its partitions")
+			s.Warnings = append(s.Warnings, "the queue ignores message priorities from now on, because it is partitioned by key")
 		}
 		return s, nil
 	}

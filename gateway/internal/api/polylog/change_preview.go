@@ -31,7 +31,7 @@ func (c *call) previewChange(t *topic.Topic, changes []topic.Change, partitions 
 		p.Warnings = append(p.Warnings, "the count excludes compaction, which keeps only the latest record of each key")
 	}
 	if p.Partitions > len(t.Shards) && t.Priorities != nil {
-		p.Warnings = append(p.Warnings, "the queue would ignore message priorities, because keys would choose its partitions")
+		p.Warnings = append(p.Warnings, "the queue would ignore message priorities, because it would be partitioned by key")
 	}
 	p.WouldDelete, p.WouldDeleteUnread, err = c.Queues.CountDeletable(c.Ctx, altered, c.Defaults)
 	return p, err

@@ -83,7 +83,7 @@ func move(p *httpcall.Parameters) queueAction {
 			answer.Moved, err = q.MoveToGroup(c.Ctx, m)
 		}
 		if errors.As(err, new(*logstore.UnknownOutcomeError)) {
-			err = fmt.Errorf("%w; the queue is on one of the two sides, and the move can be repeated", err)
+			err = fmt.Errorf("%w; the move either completed or had no effect, and can be repeated", err)
 		}
 		answer.Warnings = append(answer.Warnings, c.routeWarnings(queues, cut.Topics, isBack)...)
 		return answer, err

@@ -76,8 +76,8 @@ func (c *call) purge(q *queue.Queue, dryRun bool) (any, error) {
 	}
 	p := Purged{Purged: n.Waiting, Parked: n.Parked, Undelivered: n.Kept, DryRun: dryRun}
 	if kept := c.records(t); kept > 0 && t.AckPolicy != topic.Delete {
-		p.Warnings = []string{fmt.Sprintf("ack.policy=%s keeps purged messages on the disk, which has %d of this topic; "+
-			"to free it, lower retention.ms or set ack.policy=delete", t.AckPolicy, kept)}
+		p.Warnings = []string{fmt.Sprintf("ack.policy=%s keeps purged messages on disk (%d in this topic); to "+
+			"free the space, lower retention.ms or set ack.policy=delete", t.AckPolicy, kept)}
 	}
 	return p, err
 }

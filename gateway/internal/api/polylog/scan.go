@@ -103,7 +103,7 @@ func (s *scan) run(b *browser, read func(left []logstore.Range) error) (done Sca
 		return done, err
 	}
 	if end-first > scanPartitionsMax {
-		return done, api.BadRequest("'partition' is missing: '%s' has more than %d", b.topic.Name, scanPartitionsMax)
+		return done, api.BadRequest("'partition' is missing: '%s' has more than %d partitions", b.topic.Name, scanPartitionsMax)
 	}
 	left := make([]logstore.Range, len(b.topic.Shards))
 	if err = s.setRanges(b, left[first:end], first); err == nil {

@@ -65,7 +65,7 @@ func readStart(p *httpcall.Parameters, backward bool) target {
 	}
 	switch {
 	case offsetText != "" && timeText != "":
-		p.Refuse("offset", "and 'time' exclude each other")
+		p.Refuse("offset", "and 'time' are mutually exclusive")
 	case offsetText != "":
 		offset, ok := parseOffset(offsetText)
 		if !ok {

@@ -61,7 +61,7 @@ func Perform(ctx context.Context, s *stats.Stats, caller httpcall.Caller, comman
 	routePath, isQueue := "polylog/"+strings.Replace(pattern, "{queue}", "{topic}", 1), strings.HasPrefix(command, "/queue/")
 	i := slices.IndexFunc(commandRoutes, func(rt api.Route) bool { return rt.Method == method && rt.Path == routePath })
 	if i < 0 && isQueue {
-		return nil, httpcall.Refuse(http.StatusNotFound, "the calls are peek, redrive, replay, drop, drop-letters, purge, pause, resume and move")
+		return nil, httpcall.Refuse(http.StatusNotFound, "unknown operation; expected one of peek, redrive, replay, drop, drop-letters, purge, pause, resume and move")
 	} else if i < 0 {
 		return nil, httpcall.Refuse(http.StatusNotFound, "there is no such call")
 	}

@@ -70,7 +70,7 @@ func (c *call) parseOffsets(shards []logstore.Shard, parameter, from string) ([]
 			offsets[i] = first
 		default:
 			if offsets[i], err = strconv.ParseInt(given[i], 10, 64); err != nil || offsets[i] < 0 {
-				return nil, api.BadRequest("'%s' must be earliest, latest, or an offset for each partition with commas between", parameter)
+				return nil, api.BadRequest("'%s' must be earliest, latest, or comma-separated offsets, one for each partition", parameter)
 			}
 			offsets[i] = min(offsets[i], next)
 		}

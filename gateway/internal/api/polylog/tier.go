@@ -37,7 +37,7 @@ func onTier(read func(*httpcall.Parameters) action) action {
 		act := read(p)
 		return func(c *call) (any, error) {
 			if c.Stats.Tier == nil {
-				return nil, httpcall.Refuse(http.StatusConflict, "tiered storage is off, because this node's tier.url names no bucket")
+				return nil, httpcall.Refuse(http.StatusConflict, "tiered storage is off, because this node's tier.url is not set")
 			}
 			return act(c)
 		}
@@ -73,7 +73,7 @@ func adopt(p *httpcall.Parameters) action {
 	return func(c *call) (any, error) {
 		err := c.Stats.Tier.Owner.Adopt(c.Ctx, force)
 		if errors.As(err, new(*tier.IncompleteError)) {
-			return nil, httpcall.Refuse(http.StatusConflict, "%v; check tier.url, or adopt it all the same with -force", err)
+			return nil, httpcall.Refuse(http.StatusConflict, "%v; check tier.url, or adopt it anyway with -force", err)
 		}
 		if errors.Is(err, tier.ErrNotUpgraded) {
 			return nil, httpcall.Refuse(http.StatusConflict, "%v", err)
@@ -129,9 +129,9 @@ func giveUp(p *httpcall.Parameters) action {
 		answer, err := c.Stats.Tier.GiveUp(c.Ctx, object, dryRun)
 		switch {
 		case errors.Is(err, tier.ErrUnknownObject):
-			return nil, httpcall.Refuse(http.StatusNotFound, "%v; 'polylog tier check' names the lost ones", err)
+			return nil, httpcall.Refuse(http.StatusNotFound, "%v; 'polylog tier check' lists the lost objects", err)
 		case errors.Is(err, tier.ErrSoundObject):
-			return nil, httpcall.Refuse(http.StatusConflict, "%v, so its records stay", err)
+			return nil, httpcall.Refuse(http.StatusConflict, "%v, so its records were not deleted", err)
 		case errors.Is(err, tier.ErrUnjudged):
 			return nil, httpcall.Refuse(http.StatusServiceUnavailable, "%v", err)
 		}

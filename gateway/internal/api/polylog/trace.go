@@ -119,7 +119,7 @@ func trace(p *httpcall.Parameters) action {
 	}
 	next := p.Text("next")
 	if t.at, ok = parseTracePlace(next); !ok && next != "" {
-		p.Refuse("next", "must be that of an earlier answer")
+		p.Refuse("next", "must be a value from an earlier response")
 	}
 	return func(c *call) (any, error) {
 		t.call, t.readers.call = c, c

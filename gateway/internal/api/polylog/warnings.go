@@ -39,7 +39,7 @@ func (c *call) unreadWarnings(t *topic.Topic) []string {
 	}
 	switch n, err := c.Queues.Unread(t); {
 	case err != nil:
-		return []string{fmt.Sprintf("what Kafka groups or MQTT sessions had yet to read could not be counted: %v", err)}
+		return []string{fmt.Sprintf("cannot count the records that Kafka groups or MQTT sessions have not read yet: %v", err)}
 	case n > 0:
 		return []string{fmt.Sprintf("ack.policy=delete removes %d not yet read by Kafka groups or MQTT sessions", n)}
 	}
@@ -61,12 +61,13 @@ func temporaryWarning(t *topic.Topic, with string) string {
 func schemaWarnings(registry schema.Vhost, rule *topic.SchemaRule) (all []string) {
 	x, err := registry.Version(rule.Subject, cmp.Or(rule.Version, schema.Latest), false)
 	if schema.Is(err, schema.NoVersion) {
-		return []string{fmt.Sprintf("the subject %q has no version %d, so no bare body fits", rule.Subject, rule.Version)}
+		return []string{fmt.Sprintf("the subject %q has no version %d, so messages without a schema ID fail validation", rule.Subject, rule.Version)}
 	} else if err != nil {
-		return []string{fmt.Sprintf("the subject %q has no schema, so no message fits until one is added", rule.Subject)}
+		return []string{fmt.Sprintf("the subject %q has no schema, so all messages fail validation until one is added", rule.Subject)}
 	}
 	if s, err := registry.Schema(x.ID); err == nil && s.Type == schema.Avro && rule.Stamps && rule.Version == 0 {
-		all = append(all, fmt.Sprintf("bare Avro is stamped with the newest version, whichever its publisher has used; pin it with %s=%d",
+		all = append(all, fmt.Sprintf("Avro messages without a schema ID are stamped with the newest version, "+
+			"even if the publisher used another; pin the version with %s=%d",
 			topic.ConfigSchemaVersion, x.Number))
 	}
 	if name, exists := registry.UnappliedRule(rule); exists {

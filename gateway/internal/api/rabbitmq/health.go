@@ -87,7 +87,7 @@ func (c *call) checkQuorum() (any, error) {
 		return verdict("", object{"reason": "single node cluster"})
 	}
 	if t := c.Stats.Cluster.Tolerates(c.Ctx); t.Failures < 1 {
-		return verdict("the cluster cannot do without a further node: "+strings.Join(t.Reasons, "; "), object{})
+		return verdict("the cluster cannot tolerate losing another node: "+strings.Join(t.Reasons, "; "), object{})
 	}
 	return verdict("", object{})
 }

@@ -76,7 +76,7 @@ func (c *call) putParameter() (any, error) {
 		return nil, err
 	}
 	if c.Path["name"] != definitions.LimitsName {
-		return nil, api.BadRequest("the parameter of %s is called %s", definitions.ComponentLimits, definitions.LimitsName)
+		return nil, api.BadRequest("the parameter of %s must be named %s", definitions.ComponentLimits, definitions.LimitsName)
 	}
 	had := c.Policies().Limits(h)
 	for name := range had {

@@ -22,7 +22,7 @@ func TestPoliciesAreCheckedAndShown(t *testing.T) {
 		`{"pattern":"a","definition":{"max-age":"1 week"}}`:                              "'max-age'",
 		`{"pattern":"a","definition":{"ack-policy":"keep"}}`:                             "'ack-policy'",
 		`{"pattern":"a","definition":{"partitions":0}}`:                                  "'partitions'",
-		`{"pattern":"a","definition":{"alternate-exchange":1}}`:                          "must be a text",
+		`{"pattern":"a","definition":{"alternate-exchange":1}}`:                          "must be a string",
 		`{"pattern":"a","definition":{"delayed-retry-type":"all"}}`:                      "'delayed-retry-min'",
 		`{"pattern":"a","definition":{"expires":1},"apply-to":"streamz"}`:                "'apply-to'",
 		`{"pattern":"a","definition":{"ha-params":"` + strings.Repeat("n", 5000) + `"}}`: "at most 4096",

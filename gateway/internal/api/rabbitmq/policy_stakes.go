@@ -32,8 +32,8 @@ func (c *call) endedKeeping(before []*topic.Topic) (warnings []string) {
 		}
 	}
 	for _, what := range slices.Sorted(maps.Keys(ended)) {
-		warnings = append(warnings, fmt.Sprintf("%s has ended for %d of its queues, so Kafka groups and MQTT sessions miss what is acknowledged there; "+
-			"only one policy applies to a queue, and it must have the key itself", what, ended[what]))
+		warnings = append(warnings, fmt.Sprintf("%s no longer applies to %d queues, so Kafka groups and MQTT sessions will miss their "+
+			"acknowledged messages; only one policy applies to a queue, so add the key to that policy", what, ended[what]))
 	}
 	return warnings
 }

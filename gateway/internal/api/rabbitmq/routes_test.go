@@ -84,7 +84,7 @@ func TestUsersAndPermissions(t *testing.T) {
 	f.as("app").want(200, "GET whoami", ``, `["monitoring"]`)
 	f.want(400, "PUT users/app", `{"password":"x"}`, "'tags' is missing")
 	f.want(400, "PUT users/app", `{"tags":"","password":hunter2}`,
-		`"not valid JSON at line 1, column 23: names and texts need double quotes, and true, false and null are in lower case"`)
+		`"not valid JSON at line 1, column 23: names and strings need double quotes, and true, false and null are in lower case"`)
 	f.want(413, "PUT users/app", strings.Repeat(" ", api.BodyMax+1))
 	f.want(400, "PUT permissions/v/app", `{"configure":"(","write":"","read":""}`)
 	f.want(400, "PUT permissions/absent/app", `{"configure":"","write":"","read":""}`)

@@ -75,7 +75,7 @@ func protectVhost(protected bool) func(*call) (any, error) {
 func (c *call) deleteVhost() (any, error) {
 	err := definitions.DeleteVhost(c.Call, c.Vhost)
 	if errors.Is(err, access.ErrProtected) {
-		return nil, httpcall.Refuse(http.StatusPreconditionFailed, "%v; `polylog vhost unprotect` ends that", err)
+		return nil, httpcall.Refuse(http.StatusPreconditionFailed, "%v; run `polylog vhost unprotect` first", err)
 	}
 	return api.NoContent, err
 }

@@ -95,9 +95,9 @@ func (p *Parser) addToHead(part []byte) error {
 	case p.lines == 0 && !p.AllowsUnknown && len(p.head)+len(part) > commandMax:
 		return unknownCommand(append(p.head, part[:min(len(part), 2*commandMax)]...))
 	case len(p.head)+len(part) > HeadMax:
-		return tooLarge("the headers of a frame have at most %d bytes", HeadMax)
+		return tooLarge("the headers of a frame must not exceed %d bytes", HeadMax)
 	case bytes.IndexByte(part, 0) >= 0:
-		return malformed("a NUL stands before the empty line that ends the headers")
+		return malformed("unexpected NUL before the end of the headers")
 	}
 	p.head = append(p.head, part...)
 	if part[len(part)-1] != '\n' {
@@ -111,7 +111,7 @@ func (p *Parser) addToHead(part []byte) error {
 	case len(line) == 0:
 		return p.endHead()
 	case p.lines > HeadersMax+1:
-		return tooLarge("a frame has at most %d headers", HeadersMax)
+		return tooLarge("a frame can have at most %d headers", HeadersMax)
 	}
 	return nil
 }
@@ -143,7 +143,7 @@ func (p *Parser) setCommand(line []byte) error {
 }
 
 func unknownCommand(start []byte) error {
-	return malformed("%q is no command of STOMP", bytes.TrimRight(start, "\r\n"))
+	return malformed("%q is not a STOMP command", bytes.TrimRight(start, "\r\n"))
 }
 
 // endHead parses the headers, and finds the body's length. It goes on after a wrong header, so that
@@ -173,7 +173,7 @@ func (p *Parser) endHead() (err error) {
 	}
 	length, err := strconv.ParseUint(string(bytes.TrimSpace(text)), 10, 63)
 	if err != nil {
-		return malformed("content-length is %.40q, which is no number of bytes", text)
+		return malformed("content-length is %.40q, which is not a valid number of bytes", text)
 	}
 	if length > uint64(p.BodyMax) {
 		return tooLarge("message size %d is larger than configured max size %d", length, p.BodyMax)
@@ -204,7 +204,7 @@ func (p *Parser) addHeader(line []byte) error {
 		var nameOK, valueOK bool
 		name, nameOK = unescape(name)
 		if value, valueOK = unescape(value); !nameOK || !valueOK {
-			return malformed(`the header %.80q has a backslash that begins none of \\, \c, \n and \r`, name)
+			return malformed("the header %.80q has an invalid escape; the valid ones are \\\\, \\c, \\n and \\r", name)
 		}
 	}
 	for i := range f.Headers {
@@ -274,7 +274,7 @@ func (p *Parser) addToBody(b []byte) (n int, complete bool, err error) {
 	complete, end = end < len(b), min(end, len(b))
 	switch {
 	case complete && b[end] != 0:
-		return 0, false, malformed("no NUL follows the %d bytes that content-length announces", p.length)
+		return 0, false, malformed("missing NUL after the body (content-length is %d)", p.length)
 	case complete && len(p.body) == 0:
 		p.frame.Body = b[:end]
 		return end + 1, true, nil

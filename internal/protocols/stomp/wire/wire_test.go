@@ -41,13 +41,13 @@ var examples = []struct {
 	{V12, "CONNECT\npasscode:a\\c\n\n\x00", `CONNECT [{"passcode" "a\\c"}] ""`},
 	{V10, "STOMP\npasscode:a\\c\\t\n\n\x00", `STOMP [{"passcode" "a:\\t"}] ""`},
 	{V12, "ACK\ncontent-length:5\n\n\x00", `ACK [{"content-length" "5"}] ""`},
-	{V12, "SEND\na:\\t\n\n\x00", "has a backslash"},
+	{V12, "SEND\na:\\t\n\n\x00", "has an invalid escape"},
 	{V12, "SEND\na\n\n\x00", "name:value"},
-	{V12, "SEND\na:b\n\x00", "a NUL stands"},
-	{V12, "GET / HTTP/1.1\r\n", "is no command"},
-	{V12, "MESSAGE\n", "is no command"},
-	{V12, "SEND\ncontent-length:-1\n\n\x00", "no number"},
-	{V12, "SEND\ncontent-length:1\n\nab\x00", "no NUL follows"},
+	{V12, "SEND\na:b\n\x00", "unexpected NUL"},
+	{V12, "GET / HTTP/1.1\r\n", "is not a STOMP command"},
+	{V12, "MESSAGE\n", "is not a STOMP command"},
+	{V12, "SEND\ncontent-length:-1\n\n\x00", "not a valid number"},
+	{V12, "SEND\ncontent-length:1\n\nab\x00", "missing NUL"},
 }
 
 func TestFramesAreTheSameInAnyPieces(t *testing.T) {

@@ -47,7 +47,7 @@ func (s *schema) Reads(writer format.Schema) []string {
 	c := comparison{meter: meter{limit: stepsMax, now: s.now}, answers: map[question][]string{}}
 	problems := c.reads(s.root, writer.(*schema).root)
 	if c.err != nil {
-		return []string{"the schemas are too intricate to compare; the compatibility level NONE skips the comparison"}
+		return []string{"the schemas are too complex to compare; the compatibility level NONE skips the comparison"}
 	}
 	return problems
 }

@@ -45,7 +45,7 @@ func (m *meter) visit(applied, value any, depth, hops int) {
 	}
 	switch {
 	case hops > hopsMax:
-		m.err = format.Mismatch("cannot be checked: the schema refers to itself without end")
+		m.err = format.Mismatch("cannot be checked: the schema refers to itself infinitely")
 	case s.DynamicRef != nil || s.RecursiveRef != nil:
 		m.err = format.Mismatch("cannot be checked: the schema uses $dynamicRef or $recursiveRef")
 	case s.Enum != nil:

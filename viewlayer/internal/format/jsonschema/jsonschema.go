@@ -256,7 +256,7 @@ func (s *schema) validate(payload []byte) error {
 	}
 	if m.steps > detailedSteps {
 		if s.negated.Validate(value) == nil {
-			return format.Mismatch("does not fit the schema, and is too large for naming the field")
+			return format.Mismatch("does not fit the schema, and is too large to identify the invalid field")
 		}
 		return nil
 	}

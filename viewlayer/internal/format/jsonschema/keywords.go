@@ -132,7 +132,7 @@ func (p *pair) arrays() {
 		switch problems := p.reads(item(r, i), item(w, i)); {
 		case problems == nil || p.readsOne(item(r, i), p.leftOver(arrays, part)):
 		case item(r, i) == nothing:
-			p.report("the reader allows %d items, and the writer more", i)
+			p.report("the reader allows at most %d items, but the writer allows more", i)
 		default:
 			p.add(problems)
 		}
@@ -140,7 +140,7 @@ func (p *pair) arrays() {
 	if r.Contains != nil {
 		p.counts("Contains", r.MinContains, w.MinContains, r.MaxContains, w.MaxContains)
 		if w.Contains == nil || p.reads(r.Contains, w.Contains) != nil {
-			p.report("the writer's arrays need not have what the reader's keyword contains asks for")
+			p.report("the writer allows arrays that do not satisfy the reader's 'contains' keyword")
 		}
 	}
 	p.unevaluated("unevaluatedItems", arrays)
@@ -211,7 +211,7 @@ func (p *pair) objects() {
 		needed, given := requiredWith(r, name), requiredWith(w, name)
 		isLacking := func(other string) bool { return !slices.Contains(given, other) && !slices.Contains(w.Required, other) }
 		if p.spend(len(needed)*(len(given)+len(w.Required))/64) && slices.ContainsFunc(needed, isLacking) || p.reads(schemaWith(r, name), schemaWith(w, name)) != nil {
-			p.report("the reader asks for more than the writer if the property %q is present", name)
+			p.report("the reader has stricter requirements than the writer if the property %q is present", name)
 		}
 	}
 }
@@ -269,7 +269,7 @@ func (p *pair) patterns() {
 func (p *pair) conditions() {
 	r, w := p.r, p.w
 	if r.Not != nil && p.reads(excluded(w), r.Not) != nil {
-		p.report("the reader's keyword not excludes values that the writer allows")
+		p.report("the reader's 'not' keyword excludes values that the writer allows")
 	}
 	if r.If == nil {
 		return

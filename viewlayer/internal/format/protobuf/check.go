@@ -131,7 +131,7 @@ func (m *message) check(b []byte, group protowire.Number, depth int) (rest []byt
 func (f *field) check(b []byte, number protowire.Number, wire protowire.Type, depth int) (rest []byte, err *format.MismatchError) {
 	switch {
 	case wire != f.wire && (wire != protowire.BytesType || !f.packable):
-		return nil, format.Mismatch("has the wire type %d, which is not that of %s", wire, f.kind)
+		return nil, format.Mismatch("has the wire type %d, which does not match %s", wire, f.kind)
 	case wire == protowire.StartGroupType:
 		return f.message.check(b, number, depth+1)
 	case wire != protowire.BytesType:

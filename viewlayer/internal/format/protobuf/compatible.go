@@ -91,7 +91,7 @@ func (c *comparison) oneof(r protoreflect.OneofDescriptor, w protoreflect.Messag
 		case first == nil:
 			first = wf
 		case oneofOf(wf) == nil || oneofOf(wf) != oneofOf(first):
-			c.report(r, "the writer can set both %s and %s, and the reader keeps one", first.Name(), wf.Name())
+			c.report(r, "the writer can set both %s and %s, but the reader's oneof keeps only one", first.Name(), wf.Name())
 			return
 		}
 	}
@@ -105,7 +105,7 @@ func (c *comparison) field(r, w protoreflect.FieldDescriptor) {
 	case r.Message() != nil:
 		c.message(r.Message(), w.Message())
 	case r.IsList() != w.IsList() && wireType(r.Kind()) != wireType(protoreflect.BytesKind):
-		c.report(r, "the number is repeated in only one of the schemas")
+		c.report(r, "the numeric field is 'repeated' in only one of the schemas")
 	}
 }
 

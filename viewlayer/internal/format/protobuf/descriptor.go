@@ -113,7 +113,7 @@ var dottedExtension = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|\[\.[\w.]+`)
 func printFile(file protoreflect.FileDescriptor, hasFullNames bool) (text string, err error) {
 	defer func() {
 		if failure := recover(); failure != nil {
-			err = fmt.Errorf("the descriptor is not that of a .proto file: %v", failure)
+			err = fmt.Errorf("the descriptor does not describe a valid .proto file: %v", failure)
 		}
 	}()
 	if text, err = (&protoprint.Printer{Compact: true, ForceFullyQualifiedNames: hasFullNames}).PrintProtoToString(file); err != nil {
@@ -219,7 +219,7 @@ func checkIndexes(sent []*descriptorpb.DescriptorProto, printed protoreflect.Mes
 			continue
 		}
 		if i >= printed.Len() || string(printed.Get(i).Name()) != m.GetName() {
-			return fmt.Errorf("no .proto file gives the message %s the index that it has in the descriptor", m.GetName())
+			return fmt.Errorf("cannot convert the descriptor to a .proto file without changing the index of the message %s", m.GetName())
 		}
 		if err := checkIndexes(m.NestedType, printed.Get(i).Messages()); err != nil {
 			return err

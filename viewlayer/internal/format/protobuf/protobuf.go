@@ -116,7 +116,7 @@ func compile(own *descriptorpb.FileDescriptorProto, sources []format.Source, isL
 	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(protocompile.ResolverFunc(find)), MaxParallelism: 1}
 	linked, err := compiler.Compile(context.Background(), ownName)
 	if errors.As(err, new(protocompile.PanicError)) {
-		return nil, 0, errors.New("the descriptor is not that of a .proto file")
+		return nil, 0, errors.New("the descriptor does not describe a valid .proto file")
 	} else if err != nil {
 		return nil, nodes, readable(err)
 	}
