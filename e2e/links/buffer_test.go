@@ -36,5 +36,5 @@ func TestAStoppedLinkWithABufferDoesNotDisturbItsSource(t *testing.T) {
 
 	admin.LoginSays(t, here.b, "link delete trial", 0)
 	awaitWithout(there, "queues?columns=name", "shovel.")
-	admin.LoginSays(t, here.b, line+" -from exchange:amq.direct", 0, "grows without limit", "the exchange is direct")
+	admin.LoginSays(t, here.b, line+" -from exchange:amq.direct", 0, "grows without limit", "is a direct exchange")
 }

@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/bindingkey"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
 
 // A link from an exchange binds its own queue at the source, which can affect the publishers there.
@@ -58,40 +59,24 @@ func (r *apiRequest) warnOfSourceExchange(value map[string]any) {
 		return
 	}
 	warn := func(text string) { fmt.Fprintln(r.Stderr, "warning:", printable.Line(text)) }
-	// AMQP does not reveal the type of a remote exchange.
-	exchange := struct{ Type string }{builtInExchangeTypes[name]}
-	if u, err := url.Parse(fmt.Sprint(value["src-uri"])); err != nil || u.Host != "" {
+	u, err := url.Parse(fmt.Sprint(value["src-uri"]))
+	isRemote := err != nil || u.Host != ""
+	if isRemote {
 		if value["src-queue-args"] == nil {
 			warn("the link's queue at the source grows without limit while the link is stopped, and a length policy can then " +
 				"make the source nack its publishers; to drop the oldest messages instead, recreate the link with -buffer SIZE")
 		}
 		warn("messages that match the link's binding count as routed, so the source no longer returns them or sends them to an alternate exchange")
-	} else if answer, err := r.send(http.MethodGet, apiPath("exchanges", cmp.Or(strings.TrimPrefix(u.Path, "/"), "/"), name), nil); err == nil {
-		_ = decode(answer, &exchange) // the type then stays unknown
+		// AMQP does not reveal a remote exchange's type, but the target has the same predeclared ones.
+		u, err = url.Parse(fmt.Sprint(value["dest-uri"]))
 	}
-	if text := bindingKeyWarning(exchange.Type, fmt.Sprint(value["src-exchange-key"])); text != "" {
+	var source struct{ Type exchange.Type }
+	if err == nil && (!isRemote || exchange.IsPredeclared(name)) {
+		if answer, err := r.send(http.MethodGet, apiPath("exchanges", cmp.Or(strings.TrimPrefix(u.Path, "/"), "/"), name), nil); err == nil {
+			_ = decode(answer, &source) // the type then stays unknown
+		}
+	}
+	if text := bindingkey.Warning(name, source.Type, fmt.Sprint(value["src-exchange-key"]), "name a routing key with -from exchange:NAME/KEY"); text != "" {
 		warn(text)
 	}
-}
-
-var builtInExchangeTypes = map[string]string{
-	"amq.direct": "direct", "amq.topic": "topic", "amq.fanout": "fanout", "amq.headers": "headers", "amq.match": "headers",
-}
-
-// bindingKeyWarning returns "" unless the key's wildcards may have no effect. exchangeType is empty
-// if it is unknown.
-func bindingKeyWarning(exchangeType, key string) string {
-	const remedy = "name a routing key with -from exchange:NAME/KEY"
-	isPartial := func(part string) bool { return len(part) > 1 && strings.ContainsAny(part, "*#") }
-	switch {
-	case !strings.ContainsAny(key, "*#"):
-	case exchangeType == "direct":
-		return fmt.Sprintf("the key '%s' matches only itself, because the exchange is direct; %s", key, remedy)
-	case exchangeType != "" && exchangeType != "topic":
-	case slices.ContainsFunc(strings.Split(key, "."), isPartial):
-		return fmt.Sprintf("in the key '%s', * and # are wildcards only as whole words between dots", key)
-	case exchangeType == "":
-		return fmt.Sprintf("if the exchange is direct, the key '%s' matches only itself; in that case, %s", key, remedy)
-	}
-	return ""
 }

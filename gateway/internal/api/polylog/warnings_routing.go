@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/bindingkey"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -29,17 +30,12 @@ func (c *call) keyWarnings(t *topic.Topic, b exchange.Binding) []string {
 	if err != nil || x.Type != exchange.Direct && x.Type != exchange.Topic {
 		return nil
 	}
-	hasWildcard := strings.ContainsAny(b.Key, "#*")
-	isPartial := func(word string) bool { return len(word) > 1 && strings.ContainsAny(word, "#*") }
-	switch {
-	case x.Type == exchange.Direct && hasWildcard:
-		return []string{fmt.Sprintf("%q is a direct exchange, so %q matches only that exact routing key; bind each key, or create a topic with %s",
-			b.Source, b.Key, topic.ConfigCaptureExchanges)}
-	case slices.ContainsFunc(strings.Split(b.Key, "."), isPartial):
-		return []string{fmt.Sprintf("%q has # or * inside a word, where it is not a wildcard; separate it with dots, as in order.#", b.Key)}
+	switch text := bindingkey.Warning(b.Source, x.Type, b.Key, "bind each key, or create a topic with "+topic.ConfigCaptureExchanges); {
+	case text != "":
+		return []string{text}
 	case x.Type == exchange.Topic && b.Key == "":
 		return []string{"an empty binding key matches only an empty routing key; use # to match all messages"}
-	case !hasWildcard && b.Key != "" && partitionsByRoutingKey(t):
+	case !strings.ContainsAny(b.Key, "#*") && b.Key != "" && partitionsByRoutingKey(t):
 		return []string{fmt.Sprintf("this binding's messages have one routing key, so they fill 1 of %d partitions; %s", len(t.Shards), spreadAdvice)}
 	}
 	return nil
