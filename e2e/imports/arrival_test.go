@@ -107,4 +107,5 @@ func TestTheGateWaitsUntilKafkaClientsCanReachTheVhost(t *testing.T) {
 	here.put("permissions/shop/app", allPermissions)
 	m.gate("-topic orders -wait 1m", 0)
 	m.run("-vhost shop -dry-run").ends(t, 0, "the source admits anonymous clients")
+	m.run("-vhost shop").ends(t, 0, "the source admits anonymous clients")
 }

@@ -77,6 +77,61 @@ func TestPolylogsLinksCannotLoopAMigrationsMessages(t *testing.T) {
 	}
 }
 
+// newLinkedSides lets Polylog dial the source, whose MQTT listener also has another name.
+func newLinkedSides(t *testing.T) (j joinedSides, alias string) {
+	t.Parallel()
+	sim.Only(t, 1)
+	source := harness.Start(t, harness.Options{Alone: true})
+	alias = strings.Replace(source.MQTT, "127.0.0.1", "localhost", 1)
+	b := harness.Start(t, harness.Options{Env: []string{"POLYLOG_REMOTES=[" + source.AMQP + "," + source.MQTT + "," + alias + "]"}})
+	j = joinedSides{t, source, b, rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}}
+	j.there.furnish(map[string]amqp.Table{"billing": nil, "mail": nil})
+	j.here.furnish(nil)
+	return j, alias
+}
+
+func TestAnMQTTBridgeCannotDuplicateAMigrationsMessages(t *testing.T) {
+	j, alias := newLinkedSides(t)
+	add := func(name, vhost, address string) {
+		j.inShop("link add "+name+" -from mqtt://"+vhost+"guest:guest@"+address+"/s/# -to mqtt:s/#", 0)
+	}
+	add("early", "shop%3A", alias)
+	j.awaitLink("early", "running")
+	j.importSays("-both -dry-run", 0)
+	ch := j.there.channel()
+	must(t, ch.QueueBind("billing", "s.#", "amq.topic", false, nil))
+	for _, mode := range []string{"", "-both"} {
+		j.importSays(mode+" -dry-run", 1, "link 'early' in vhost 'shop' connects it with the source")
+	}
+	j.inShop("link delete early", 0)
+
+	j.join("")()
+	add("direct", "shop%3A", j.source.MQTT)
+	j.awaitLink("direct", "is being migrated")
+	add("elsewhere", "", j.source.MQTT)
+	add("aliased", "shop%3A", alias)
+	j.awaitLink("aliased", "running")
+	defer j.join("")()
+	j.mayMove("-queue billing -wait 1m", 0)
+	must(t, ch.Publish("amq.topic", "s.1", false, false, amqp.Publishing{}))
+	j.awaitLink("aliased", "is being migrated")
+	j.awaitLink("elsewhere", "running")
+	client.ExpectEmpty(t, j.here.channel(), "billing")
+}
+
+func TestAOneWayImportStopsForALinkThatReturnsItsMessages(t *testing.T) {
+	j, _ := newLinkedSides(t)
+	const refusal = "link 'back' in vhost 'shop' connects it with the source"
+	run := j.there.follow(j.b, "")
+	run.soonSays(t, "definitions imported")
+	j.inShop("link add back -from queue:billing -to queue:billing -to-uri amqp://guest:guest@"+j.source.AMQP+"/shop", 0)
+	run.ends(t, 1, refusal)
+	for _, mode := range []string{"-dry-run", "-follow", "-finish"} {
+		j.importSays(mode, 1, refusal)
+	}
+	j.importSays("-queues mail", 0)
+}
+
 func TestACutoverToTopicsWaitsForTheEndOfAMigration(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
@@ -87,7 +142,10 @@ func TestACutoverToTopicsWaitsForTheEndOfAMigration(t *testing.T) {
 	j.inShop("topic bind paid events billing.#", 0)
 	const cutOver = "move billing -to-group billing -topics paid"
 	j.inShop(cutOver, 0)
-	j.join("")()
+	j.importSays("-both -dry-run", 0, "gets the source's messages twice")
+	stop := j.join("")
+	j.statusShows("queue billing must wait: a queue that is cut over")
+	stop()
 	j.inShop(cutOver, 0)
 	j.inShop("topic create sent", 0)
 	j.inShop(cutOver+",sent", 1, "during the migration")

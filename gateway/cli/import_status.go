@@ -111,7 +111,15 @@ and running imports are not affected. If the source broker is intact, use -finis
 	define: func(fs *flag.FlagSet) apiAction {
 		vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
 		return func(r *apiRequest) error {
-			return r.change(http.MethodDelete, apiPath("polylog", "moves", *vhost), nil, "the stopped imports of vhost "+word(*vhost)+" are forgotten")
+			reports, _ := new(migrationGate).readReports(r) // they serve only the warning
+			err := r.change(http.MethodDelete, apiPath("polylog", "moves", *vhost), nil, "the stopped imports of vhost "+word(*vhost)+" are forgotten")
+			for _, m := range reports {
+				hasRelays := m.Kind == importapi.KindRabbitMQ && slices.ContainsFunc(m.Rows, func(row importapi.Row) bool { return row.Kind == "topic" })
+				if err == nil && m.Vhost == *vhost && hasRelays {
+					fmt.Fprintf(r.Stderr, "warning: the queues %s* at %s keep growing; delete them, or start the importer again\n", importapi.RelayPrefix, word(m.Source))
+				}
+			}
+			return err
 		}
 	},
 }

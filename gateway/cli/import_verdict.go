@@ -53,8 +53,14 @@ func (g *migrationGate) namedExchanges(m importapi.Report) []importapi.Row {
 func (g *migrationGate) concerns(m importapi.Report) bool {
 	return g.only != nil || len(g.names) == 0 ||
 		slices.ContainsFunc(g.names, func(n gateName) bool {
-			return (n.kind == "queue" || n.kind == "exchange") == (m.Kind == importapi.KindRabbitMQ)
+			return (n.kind == "queue" || n.kind == "exchange") == (m.Kind == importapi.KindRabbitMQ) || n.kind == "topic" && hasBoundTopic(m, n.name)
 		})
+}
+
+// hasBoundTopic reports whether an import from RabbitMQ feeds or excludes a topic.
+func hasBoundTopic(m importapi.Report, name string) bool {
+	return slices.ContainsFunc(m.Rows, func(r importapi.Row) bool { return r.Kind == "topic" && r.Name == name }) ||
+		slices.ContainsFunc(m.Omitted, func(o importapi.Omission) bool { return o.Kind == "topic" && o.Name == name })
 }
 
 func readingAge(m importapi.Report) time.Duration {
@@ -129,8 +135,13 @@ func (g *migrationGate) checkRows(m importapi.Report, found map[gateName]bool) (
 		if g.isRollback {
 			r = r.ForRollback()
 		}
+		// AMQP clients see a bound topic as a stream, so -queue selects it too.
+		isAsQueue := m.Kind == importapi.KindRabbitMQ && r.Kind == "topic" && g.selects("queue", r.Name)
+		if isAsQueue {
+			found[gateName{"queue", r.Name}] = true
+		}
 		switch {
-		case !g.selects(r.Kind, r.Name), r.Kind == "temporary":
+		case !g.selects(r.Kind, r.Name) && !isAsQueue, r.Kind == "temporary":
 		case r.Verdict == "", g.isRollback && !m.HasInventory:
 			return false, fmt.Errorf("%s %s has no verdict; upgrade the import and the nodes", word(r.Kind), word(r.Name))
 		case r.Kind == "conflict":

@@ -44,16 +44,23 @@ func (im *Import) StoreAMQP(ctx context.Context, messages []message.Published, o
 // length. It does not wait for the disk. A repeated call with the same token stores nothing and
 // returns the same number.
 //
+// The target may also be a topic, which treats the messages as described at Gathering.Holds.
+//
 // The queue's import key holds the last call's token, and that number as a uvarint.
 func ImportToQueue(ctx context.Context, s *logstore.Store, gate Gate, queue *topic.Topic, token [16]byte, messages []message.Published, nowMillis int64) (int, error) {
-	key := queue.ImportKey(0)
+	key, g, to := queue.ImportKey(0), Gathering{Log: s, Gate: gate}, []*topic.Topic{queue}
+	if queue.IsQueue() {
+		g.schemas.skips = true // the source has accepted the messages
+	} else {
+		// An import from Kafka stores a topic's end offset under the plain key.
+		key, g.Holds = key+"t", true
+		g.turn = binary.BigEndian.Uint32(token[:]) // so that small calls do not all fill one partition
+	}
 	last, _ := s.Get(key)
 	if rest, repeated := bytes.CutPrefix(last, token[:]); repeated {
 		n, _ := binary.Uvarint(rest)
 		return int(n), nil
 	}
-	g, to := Gathering{Log: s, Gate: gate}, []*topic.Topic{queue}
-	g.schemas.skips = true // the source has accepted the messages
 	for n := len(messages); n > 0; n /= 2 {
 		g.Reset()
 		for i := 0; i < n; i++ {

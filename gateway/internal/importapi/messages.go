@@ -25,6 +25,8 @@ type Messages struct {
 	Taken bool `json:"taken,omitempty"`
 	// ForClient says that the queue may be a client's exclusive one.
 	ForClient bool `json:"for_client,omitempty"`
+	// ForTopic says that Queue may name a topic, whose bindings the messages matched at the source.
+	ForTopic bool `json:"for_topic,omitempty"`
 	// HasSections says that the properties were converted from AMQP 1.0, and keep its sections.
 	HasSections bool      `json:"has_sections,omitempty"`
 	From        int64     `json:"from,omitempty"` // where a stream ends

@@ -5,11 +5,16 @@ import "encoding/json"
 // LockQueue is an exclusive queue on each side, which belongs to the copy of -both that works.
 const LockQueue = "polylog.lock"
 
+// RelayPrefix precedes a bound topic's name in the name of its queue at the source.
+const RelayPrefix = "polylog.to.topic."
+
 // Topology is the answer of the route topology. Its lists have the fields of RabbitMQ's.
 type Topology struct {
 	Queues    []Queue    `json:"queues"`
 	Exchanges []Exchange `json:"exchanges"`
 	Bindings  []Binding  `json:"bindings"` // without those of the default exchange
+	// BoundTopics is nil if the node is too old for Messages.ForTopic.
+	BoundTopics []BoundTopic `json:"bound_topics,omitzero"`
 	// PolicyExpires says that a policy of the vhost lets queues expire.
 	PolicyExpires bool `json:"policy_expires,omitempty"`
 	// HasTables says that the node tells the Table of a binding, which version 0.6.0 does not.
@@ -17,6 +22,13 @@ type Topology struct {
 	// Stamp changes with the bindings. Only a request with bindings_since gets it, and nothing else
 	// but the bindings, unless it has named this stamp.
 	Stamp string `json:"stamp,omitempty"`
+}
+
+// BoundTopic is a topic with bindings that was declared neither as a queue nor as a stream.
+type BoundTopic struct {
+	Name string `json:"name"`
+	// IsImporting means that an unfinished import has closed the topic to publishers.
+	IsImporting bool `json:"importing,omitempty"`
 }
 
 // Queue is a queue. A topic that no queue can adopt has the type stream.
@@ -45,6 +57,8 @@ type Queue struct {
 	Captures bool `json:"captures,omitempty"`
 	// Retains says that it is a queue whose ack policy keeps acknowledged records.
 	Retains bool `json:"retains,omitempty"`
+	// IsCutOver says that a Kafka group reads topics instead of this queue.
+	IsCutOver bool `json:"cut_over,omitempty"`
 }
 
 // Exchange is an exchange.

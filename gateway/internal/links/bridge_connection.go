@@ -210,6 +210,7 @@ func (s *bridged) connect(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	a.notePeer(a.bridgePeer(c.at))
 	if err := s.goOnline(c); err != nil {
 		c.socket.Close()
 		a.fail(err) // the session is unusable
@@ -316,6 +317,9 @@ func (s *bridged) send(ctx, reading context.Context, c *connection, confirmed <-
 		}
 		if ctx.Err() != nil {
 			room, stopped = 0, nil
+		}
+		if err := s.a.checkBridgeLoop(c.at); err != nil {
+			return err
 		}
 		if some := s.next(room); len(some) > 0 {
 			if err := s.publish(c, some); err != nil {

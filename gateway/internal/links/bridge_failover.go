@@ -50,6 +50,9 @@ func (s *bridged) awaitPrimary(ctx, present context.Context) *connection {
 
 func (s *bridged) dial(ctx context.Context, index int) (*connection, error) {
 	a, b := s.a, s.a.bridge
+	if err := a.checkBridgeLoop(a.to.uris[index]); err != nil {
+		return nil, err
+	}
 	p := wire.Connect{Bridge: b.triesPrivate && b.version == wire.V311, CleanStart: !a.keepsRemoteSession()}
 	if b.notifications == notifyBoth {
 		p.HasWill, p.Will = true, wire.Will{Topic: b.stateTopic(a.remoteClientID()), Payload: []byte(stateDown), QoS: 1, Retain: b.retains}

@@ -47,6 +47,9 @@ func (s *bridged) read(ctx context.Context, c *connection, confirmed chan struct
 				f, missing, err = c.buffered()
 			}
 		}
+		if err := s.a.checkBridgeLoop(c.at); err != nil {
+			return err
+		}
 		if err := s.store(ctx, packets); err != nil {
 			return err
 		}

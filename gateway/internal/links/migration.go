@@ -4,10 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/moves"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // During a side-by-side migration, the importer forwards messages between a vhost and its source.
@@ -26,6 +29,8 @@ func (a *attempt) reachEnd(ctx context.Context, e, opposite *end) (side, error) 
 	}
 	if a.to.queue != a.from.queue {
 		peer.Queue = a.to.queue
+	} else {
+		peer.SameQueue = a.to.queue
 	}
 	a.notePeer(peer)
 	isBound := func(queue string) bool {
@@ -45,6 +50,26 @@ func (a *attempt) reachEnd(ctx context.Context, e, opposite *end) (side, error) 
 		return fmt.Errorf("vhost '%s' is being migrated from %s, so the link could duplicate or loop the messages that the importer forwards; "+
 			"delete the link, or make both its ends local", peer.Vhost, placeOf(s))
 	})
+}
+
+// bridgePeer describes the remote of a bridge. A user name of the form VHOST:USER selects a vhost.
+func (a *attempt) bridgePeer(u uri) *importapi.LinkPeer {
+	vhost := topic.DefaultNamespace
+	if i := strings.LastIndexByte(u.user, ':'); i >= 0 {
+		vhost = u.user[:i]
+	}
+	return &importapi.LinkPeer{Cluster: importapi.MQTTEndpoint(u.address, vhost), Vhost: a.Vhost, ClientID: a.remoteClientID()}
+}
+
+// checkBridgeLoop fails if a bridge leads to the source of a migration, and both brokers would
+// route its messages to the same queues.
+func (a *attempt) checkBridgeLoop(u uri) error {
+	if !moves.IsJoined(a.b.Store, a.Vhost) || !moves.IsJoinedWith(a.b.Store, a.Vhost, a.bridgePeer(u).Cluster) ||
+		!a.b.Router.HasTopicBindings(a.Vhost, new(exchange.Route)) {
+		return nil
+	}
+	return fmt.Errorf("vhost '%s' is being migrated from the remote, so the queues that are bound to amq.topic would get "+
+		"the bridge's messages twice; delete the bridge", a.Vhost)
 }
 
 func (m *meter) notePeer(p *importapi.LinkPeer) {

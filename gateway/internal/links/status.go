@@ -63,7 +63,7 @@ type Status struct {
 	Undelivered int64   `json:"undelivered"`
 	Rate        float64 `json:"rate"`
 
-	// Peer is set once the link has connected a vhost with its namesake at another broker.
+	// Peer is set once the link has connected, if the remote vhost may have the local one's name.
 	Peer *importapi.LinkPeer `json:"peer,omitempty"`
 
 	Source Place `json:"-"`

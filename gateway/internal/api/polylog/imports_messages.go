@@ -75,6 +75,7 @@ func (c *call) importMessages() (any, error) {
 	case t.Owner != "" && !in.ForClient:
 		return nil, api.BadRequest("'%s' is an exclusive queue of a client here", t.Name)
 	case in.ForClient && feed.IsName(t.Name): // it stands for its subscribers' private queues
+	case in.ForTopic:
 	case !t.IsQueue() && !isAdoptable:
 		return nil, api.BadRequest("'%s' is a queue at the source, but a stream or topic here, which keeps what is acknowledged; "+
 			"delete it here if the queue is to take its name", t.Name)
@@ -92,11 +93,12 @@ func (c *call) importMessages() (any, error) {
 	}
 	answer := importapi.Stored{Abilities: importAbilities, Expires: expires.Milliseconds()}
 	var places []int
-	if in.ForClient {
+	selects := in.ForClient || in.ForTopic
+	if selects {
 		messages, places = c.selectFor(t, messages)
 	}
 	answer.Messages, err = publish.ImportToQueue(c.Ctx, c.Store, gate, t, [16]byte(in.Token), messages, now)
-	if in.ForClient {
+	if selects {
 		answer.Messages = places[min(answer.Messages, len(messages))]
 	}
 	if err == nil && in.Taken {
@@ -106,7 +108,7 @@ func (c *call) importMessages() (any, error) {
 	return answer, err
 }
 
-// selectFor returns the messages that a client's queue takes by the selectors of its bindings,
+// selectFor returns the messages that a queue or topic takes by the selectors of its bindings,
 // which the source ignores. places has the index of each among all, and then the number of all.
 func (c *call) selectFor(t *topic.Topic, all []message.Published) (selected []message.Published, places []int) {
 	selects := c.Router.Selecting(t)

@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/moves"
+	"github.com/polylog-broker/polylog/internal/feed"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -64,8 +65,8 @@ func (c *call) checkNotMigrating(first *queue.Queue, cut queue.Cutover) error {
 		_, topics := c.Queues.CutoverOf(t)
 		isNew := func(name string) bool { return !slices.Contains(topics, name) }
 		if moves.IsJoined(c.Store, t.Namespace) && slices.ContainsFunc(cut.Topics, isNew) {
-			return api.BadRequest("cannot cut queue '%s' over to topics during the migration of vhost '%s': the topics would miss the messages "+
-				"that are published at RabbitMQ; run `polylog import rabbitmq -finish` first", t.Name, t.Namespace)
+			return api.BadRequest("cannot cut queue '%s' over to topics during the migration of vhost '%s': a message that is published at RabbitMQ "+
+				"would reach both the queue and the topics; run `polylog import rabbitmq -finish` first", t.Name, t.Namespace)
 		}
 	}
 	return nil
@@ -134,10 +135,27 @@ func (c *call) showTopology() (any, error) {
 			all.PolicyExpires = true
 		}
 	}
-	all.HasTables = true
+	all.HasTables, all.BoundTopics = true, c.boundTopics(all.Bindings)
 	var err error
 	all.Queues, err = c.queuesForImport()
 	return all, err
+}
+
+// boundTopics leaves out declared streams, because a client may yet declare one at the source, and
+// only an empty stream can import it.
+func (c *call) boundTopics(bindings []importapi.Binding) []importapi.BoundTopic {
+	all, seen := []importapi.BoundTopic{}, map[string]bool{}
+	for _, b := range bindings {
+		if b.DestinationType != "queue" || seen[b.Destination] || feed.IsName(b.Destination) {
+			continue
+		}
+		seen[b.Destination] = true
+		t, err := c.Topics.Find(c.Vhost, b.Destination)
+		if err == nil && !t.IsDeclared() && !t.IsReadOnly() && !t.Undelivered { // it may just have been deleted
+			all = append(all, importapi.BoundTopic{Name: t.Name, IsImporting: t.Importing})
+		}
+	}
+	return all
 }
 
 func argumentsAsJSON(t message.Table) json.RawMessage {
@@ -183,13 +201,14 @@ func (c *call) queuesForImport() ([]importapi.Queue, error) {
 		ttl, _ := d.Arguments.Get("x-message-ttl")
 		letters, _ := d.Arguments.Get("x-dead-letter-exchange")
 		expires, stamp := c.Queues.UseStamp(t)
+		_, eventTopics := c.Queues.CutoverOf(t)
 		all = append(all, importapi.Queue{
 			Name: t.Name, Type: d.Type, Durable: t.Durable, AutoDelete: t.AutoDelete, Exclusive: t.Owner != "",
 			Arguments: argumentsAsJSON(d.Arguments), Consumers: d.Consumers + members[t.ID], Ready: d.Ready,
 			HasTTL: len(queue.AppliedTo(t).Rank("message-ttl", policy.Classic, ttl)) > 0, DropsReturned: d.DeliveryLimit == 0,
 			DeadLetters:   len(queue.AppliedTo(t).Rank("dead-letter-exchange", policy.Classic, letters)) > 0,
 			ExpiresMillis: expires.Milliseconds(), UseStamp: stamp, SpillsRefused: d.Type == "classic" && spillsRefused(t, d.Arguments),
-			Captures: t.Captures(), Retains: t.IsQueue() && t.AckPolicy != topic.Delete,
+			Captures: t.Captures(), Retains: t.IsQueue() && t.AckPolicy != topic.Delete, IsCutOver: len(eventTopics) > 0,
 		})
 	}
 	return all, nil

@@ -1042,6 +1042,8 @@ components:
             cluster: {type: string}
             vhost: {type: string}
             queue: {type: string, description: The target queue if it differs from the source queue.}
+            same_queue: {type: string, description: The name that both queues have.}
+            client_id: {type: string, description: Set for an MQTT bridge. Its cluster is an address.}
         backlog: {type: integer, format: int64, description: Absent if it is not known.}
         moved: {type: integer, format: int64, description: Since this leader runs it.}
         undelivered: {type: integer, format: int64}

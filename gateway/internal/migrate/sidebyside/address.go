@@ -153,6 +153,16 @@ func withoutTwin(m importapi.Message, q *queue) importapi.Message {
 	return m
 }
 
+// withoutCounters removes the headers that a quorum queue adds to its deliveries.
+func withoutCounters(m importapi.Message) importapi.Message {
+	const delivered, acquired = "x-delivery-count", "x-acquired-count"
+	var p message.Properties
+	if p.Parse(m.Properties) == nil && (hasHeader(&p, delivered) || hasHeader(&p, acquired)) {
+		m.Properties = withHeaders(&p, m.Properties, func(*message.TableBuilder) {}, delivered, acquired)
+	}
+	return m
+}
+
 func hasHeader(p *message.Properties, name string) bool {
 	_, has := p.Headers.Get(name)
 	return has && p.Has(message.FlagHeaders)

@@ -26,6 +26,10 @@ func resetError(vhost string) error {
 		"to start afresh and delete nothing, run `polylog import forget -vhost %s`", vhost)
 }
 
+func newAgreed(node side, source string) *agreed {
+	return &agreed{node: node, source: source, items: map[item]bool{}, changes: map[item]bool{}}
+}
+
 func loadAgreed(ctx context.Context, node side, source string) (*agreed, error) {
 	var stored importapi.Agreed
 	switch err := node.get(ctx, node.importPath("agreed"), &stored); {
@@ -38,7 +42,8 @@ func loadAgreed(ctx context.Context, node side, source string) (*agreed, error) 
 	case stored.Source != "" && stored.Source != source:
 		return nil, resetError(node.vhost)
 	}
-	a := &agreed{node: node, source: source, items: map[item]bool{}, changes: map[item]bool{}, isNew: stored.Source == ""}
+	a := newAgreed(node, source)
+	a.isNew = stored.Source == ""
 	for _, i := range stored.Items {
 		a.items[item(i)] = true
 	}

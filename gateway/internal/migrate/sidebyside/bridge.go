@@ -35,6 +35,8 @@ type Options struct {
 	Here, There Broker
 	// Source is the source broker's address without credentials, and Cluster is its name.
 	Source, Cluster string
+	// MQTT lists the known addresses of the source's MQTT listeners, as HOST:PORT.
+	MQTT []string
 	// Identify returns an ID that changes when the source broker is replaced or reset.
 	Identify func(context.Context) (string, error)
 	// HidesVoids means that the source's API shows null binding arguments as "undefined".
@@ -155,6 +157,7 @@ type vhost struct {
 	reported  time.Time         // when the node last accepted a report
 	heard     time.Time         // when the node last reported its queue usage
 	queues    map[string]*queue // the queues that both brokers share
+	relays    map[string]*queue // by their names at the source; see relays.go
 	temporary tally             // totals for all twins; see twins.go
 	conflicts map[string]string // by object, the conflicts found in the last poll
 	hindered  map[string]string // by queue, a conflict that affects routing to it
@@ -165,7 +168,7 @@ type vhost struct {
 	omitted   []importapi.Omission // the source's queues that are not joined
 	departed  map[string]time.Time // see noteDeparture
 	users     map[string]time.Time // when each last had a client at the source
-	onlyHere  []string             // the streams and bound topics that the source lacks
+	onlyHere  []string             // the streams and topics that miss the source's messages
 	deserted  time.Time            // time of the last check for clients on the source, if it found none
 	mine      *view                // the node's state at the last complete poll
 	listedAt  time.Time            // when the last complete poll began
@@ -176,6 +179,7 @@ func (b *Bridge) vhost(name string) *vhost {
 	defer b.mu.Unlock()
 	if b.vhosts[name] == nil {
 		v := &vhost{Bridge: b, name: name, queues: map[string]*queue{}, departed: map[string]time.Time{}, users: map[string]time.Time{}}
+		v.relays = map[string]*queue{}
 		for _, w := range bothSides {
 			v.sides[w] = side{b.broker(w), w, name}
 			if newHolder := b.broker(w).NewHolder; newHolder != nil {

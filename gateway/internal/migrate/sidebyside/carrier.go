@@ -144,7 +144,7 @@ func (s *session) noteTrouble(q *queue, err error) {
 // Prepare gives each request the reply-to that leads back from the other side, and lets the
 // bindings cross that its answer may need.
 func (c *carrier) Prepare(batch []*pump.Delivery) error {
-	if batch[len(batch)-1].IsPrepared {
+	if batch[len(batch)-1].IsPrepared || c.q.isRelay() { // a topic records messages unchanged
 		return nil
 	}
 	mayLook := true

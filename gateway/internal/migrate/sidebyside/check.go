@@ -22,6 +22,10 @@ type Findings struct {
 	Conflicts map[string]string
 	// These name the objects whose messages do not cross as the others do.
 	Sessions, Unchosen, Hashing, AutoDelete, Expiring []string
+	// Topics are the bound topics that get relays, and Relays the names of those queues.
+	Topics, Relays []string
+	// ExcludedTopics get no relays. CutOver lists the queues that have the CutoverProblem.
+	ExcludedTopics, CutOver []string
 	// Users may not publish to the exchanges that their messages will show at the source.
 	Users  []string
 	Queues int // that both sides will have
@@ -57,13 +61,19 @@ func (b *Bridge) Check(ctx context.Context, name string, isNew bool) (f Findings
 		}
 	}
 	f.Conflicts = conflictsOf(views, name)
-	f.note(views, name)
+	f.note(views, v)
 	f.Users, err = v.shortOfRights(ctx, views[there])
 	return f, err
 }
 
-func (f *Findings) note(views [2]*view, vhost string) {
-	named := func(name string) string { return fmt.Sprintf("'%s' in vhost '%s'", name, vhost) }
+func (f *Findings) note(views [2]*view, v *vhost) {
+	named := func(name string) string { return fmt.Sprintf("'%s' in vhost '%s'", name, v.name) }
+	for relay, t := range v.wantedRelays(views) {
+		f.Topics, f.Relays = append(f.Topics, named(t.Name)), append(f.Relays, relay)
+	}
+	for _, o := range v.excludedTopics(views) {
+		f.ExcludedTopics = append(f.ExcludedTopics, named(o.Name))
+	}
 	for name, q := range views[there].queues {
 		switch c := views[there].classes[name]; {
 		case c == shared:
@@ -83,6 +93,9 @@ func (f *Findings) note(views [2]*view, vhost string) {
 		}
 	}
 	for name, c := range views[here].classes {
+		if c == shared && views[here].queues[name].IsCutOver {
+			f.CutOver = append(f.CutOver, named(name))
+		}
 		if c == shared && views[there].classes[name] == absent {
 			f.Queues++
 		}

@@ -153,7 +153,7 @@ func (s *session) noteConflicts(views [2]*view) {
 	}
 	conflicts, hindered := reasonsOf(all, s.name), hinderedBy(all, views, s.name)
 	onlyHere, misbound := s.streamsOnlyHere(views), inexactTwins(views)
-	omitted := s.omittedIn(views[there])
+	omitted := append(s.omittedIn(views[there]), s.excludedTopics(views)...)
 	s.mu.Lock()
 	known := s.conflicts
 	s.conflicts, s.hindered, s.onlyHere, s.misbound = conflicts, hindered, onlyHere, misbound

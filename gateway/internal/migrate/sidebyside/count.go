@@ -26,12 +26,13 @@ type tally struct {
 	refusals, dropped atomic.Int64
 }
 
-// queue is a shared queue or a twin. vhost.mu guards its fields.
+// queue is a shared queue, a twin or a relay. vhost.mu guards its fields.
 type queue struct {
 	name string
 	*tally
 	traits
 	lease
+	relayState
 	demand  demand
 	traffic traffic
 	counts  [2]count // without the command's own consumers
@@ -68,6 +69,7 @@ type traits struct {
 	hasTTL, dropsReturned, spillsRefused   bool
 	isDelay                                bool // it has a TTL and a dead-letter exchange, as a retry queue does
 	retains                                bool // acknowledged records stay for Kafka consumers
+	isCutOver                              bool // a Kafka group reads topics instead of the queue
 	// isUnread says that the node has yet to tell expires, hasTTL, dropsReturned and spillsRefused.
 	isUnread bool
 }
@@ -184,6 +186,16 @@ func (s *session) chooseCounts(views [2]*view) (known, asked []*queue) {
 			idle = append(idle, q)
 		}
 	}
+	for name, q := range s.relays {
+		switch {
+		case views[there].classes[name] != relay:
+			known = append(known, q)
+		case q.isRetired, !q.counts[there].exists, q.counted.Before(s.began):
+			asked = append(asked, q)
+		case q.pump == nil, time.Since(q.counted) > retryPause: // a running pump needs no count
+			idle = append(idle, q)
+		}
+	}
 	slices.SortFunc(idle, func(a, b *queue) int { return a.counted.Compare(b.counted) })
 	n := min(len(idle), idleCounts)
 	for n < min(len(idle), importapi.RowsMax) && time.Since(idle[n].counted) > overdueTime {
@@ -212,7 +224,7 @@ func traitsOf(q *importapi.Queue) traits {
 	return traits{
 		isQuorum: q.Type == "quorum", isAutoDelete: q.AutoDelete, isSingleActive: hasSingleActiveConsumer(q),
 		expires: time.Duration(q.ExpiresMillis) * time.Millisecond, hasTTL: q.HasTTL, dropsReturned: q.DropsReturned,
-		spillsRefused: q.SpillsRefused, isDelay: q.HasTTL && q.DeadLetters, retains: q.Retains,
+		spillsRefused: q.SpillsRefused, isDelay: q.HasTTL && q.DeadLetters, retains: q.Retains, isCutOver: q.IsCutOver,
 	}
 }
 

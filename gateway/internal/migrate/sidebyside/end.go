@@ -23,7 +23,7 @@ func (b *Bridge) WasJoined(ctx context.Context, name string) (bool, error) {
 	return false, nil // the node is older, or lacks the vhost
 }
 
-// Dismantle deletes the twins and inlets of a vhost. It fails while a copy of the command works.
+// Dismantle deletes a vhost's twins and inlets, and drains its relays. No importer may be running.
 // A queue that stays at the source keeps its inlets, because its messages name them for retries.
 func (b *Bridge) Dismantle(ctx context.Context, name string) error {
 	v := b.vhost(name)
@@ -53,7 +53,8 @@ func (b *Bridge) Dismantle(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	return nil
+	_, err := v.drainRelays(ctx)
+	return err
 }
 
 // awaitUnlocked allows for a broker that is still deleting the lock of a copy that has just ended.
@@ -77,9 +78,12 @@ func (b *Bridge) Clients(ctx context.Context, name string) ([]importapi.Client, 
 	return b.vhost(name).clients(ctx)
 }
 
-// Forget removes the report and the agreed state of a vhost from the node, and then the mark from
-// the source. The node keeps the source's past if the move is finished, and not given up.
+// Forget removes a vhost's relays, then its report and agreed state from the node, and then the
+// source's mark. The node keeps the source's past if the move is finished, and not given up.
 func (b *Bridge) Forget(ctx context.Context, name string, isFinished bool) error {
+	if err := b.vhost(name).removeRelays(ctx); err != nil {
+		return err
+	}
 	node, source := b.vhost(name).sides[here], b.vhost(name).sides[there]
 	if err := node.ask(ctx, http.MethodPost, node.importPath("report"), importapi.Report{Kind: importapi.KindRabbitMQ, Ended: true, Finished: isFinished}, nil); err != nil {
 		return err

@@ -78,10 +78,10 @@ func (v *vhost) publishObstacles(rows []importapi.Row) (forward, backward map[En
 		direction[End{"queue", name}] = fmt.Sprintf("it routes to %s '%s': %s", kind, name, reason)
 	}
 	for _, r := range rows {
-		if r.Kind != "queue" && r.Kind != "stream" {
+		if r.Kind != "queue" && r.Kind != "stream" && r.Kind != "topic" {
 			continue
 		}
-		if r.Kind == "stream" && r.Flow != "" {
+		if q := v.relays[relayPrefix+r.Name]; r.Kind == "stream" && r.Flow != "" || q != nil && q.isImporting {
 			block(forward, r.Kind, r.Name, "Polylog refuses its messages until -finish; migrate this publisher after that")
 			continue
 		}
@@ -94,7 +94,11 @@ func (v *vhost) publishObstacles(rows []importapi.Row) (forward, backward map[En
 		}
 	}
 	for _, o := range v.omitted {
-		block(forward, o.Kind, o.Name, o.Reason)
+		if o.Kind == "topic" { // only Polylog has it
+			block(backward, o.Kind, o.Name, o.Reason)
+		} else {
+			block(forward, o.Kind, o.Name, o.Reason)
+		}
 	}
 	for _, name := range v.misbound {
 		forward[End{"exchange", name}], backward[End{"exchange", name}] = twinReason, twinReason

@@ -140,6 +140,11 @@ func (v *vhost) dueRenewals(w where) (due []*queue) {
 			due = append(due, q)
 		}
 	}
+	for _, q := range v.relays { // a policy could let them expire while Polylog is down
+		if w == there && isUnheard && time.Since(q.renewed[there]) > retryPause && v.limitOn(q) != "" {
+			due = append(due, q)
+		}
+	}
 	return due
 }
 

@@ -16,6 +16,8 @@ const (
 	publisherTime = 25 * time.Hour
 )
 
+const excludedReason = "-queues or -except-queues excludes it; restart the importer with it included"
+
 // omittedIn lists the source's queues that are not joined. The caller of the bridge judges streams.
 func (v *vhost) omittedIn(source *view) (all []importapi.Omission) {
 	for name, c := range source.classes {
@@ -28,7 +30,7 @@ func (v *vhost) omittedIn(source *view) (all []importapi.Omission) {
 		}
 		switch {
 		case !v.IsChosen(name):
-			o.IsExcluded, o.Reason = true, "-queues or -except-queues excludes it; restart the importer with it included"
+			o.IsExcluded, o.Reason = true, excludedReason
 		case o.Kind == "stream":
 			continue
 		case isOfMQTT(name):
@@ -37,6 +39,16 @@ func (v *vhost) omittedIn(source *view) (all []importapi.Omission) {
 			o.Reason = "the importer does not support its queue type; drain and delete it, or name it in -except-queues"
 		}
 		all = append(all, o)
+	}
+	return all
+}
+
+// excludedTopics lists the bound topics for which the operator wants no relay.
+func (v *vhost) excludedTopics(views [2]*view) (all []importapi.Omission) {
+	for _, t := range views[here].boundTopics {
+		if !v.IsChosen(t.Name) && views[there].classes[t.Name] == absent {
+			all = append(all, importapi.Omission{Kind: "topic", Vhost: v.name, Name: t.Name, IsExcluded: true, Reason: excludedReason})
+		}
 	}
 	return all
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -28,31 +29,118 @@ func (b *Bridge) recordClusterName() {
 	}
 }
 
-// checkLinks must follow a connection to the source.
+// Link is a shovel, federation link or MQTT bridge that Polylog runs.
+type Link struct {
+	Vhost, Name string
+	Peer        *importapi.LinkPeer
+}
+
+// LoopError means that an import must not run next to a link.
+type LoopError struct{ Link }
+
+func (e LoopError) Error() string {
+	return fmt.Sprintf("Polylog's link '%.255s' in vhost '%.255s' connects it with the source, and could duplicate or loop messages; "+
+		"run `polylog link delete`, and purge any copies that the link has left in queues", e.Name, e.Vhost)
+}
+
+// LinksToSource returns the links that connect a chosen vhost with the same vhost at the source.
+func (b *Bridge) LinksToSource(ctx context.Context, isChosen func(vhost string) bool) (found []Link, err error) {
+	var links []Link
+	if err := (side{&b.Here, here, ""}).get(ctx, "/api/polylog/links", &links); err != nil && statusOf(err) != http.StatusNotFound {
+		return nil, fmt.Errorf("listing Polylog's links: %w", err)
+	}
+	connections := map[string][]connection{}
+	for _, l := range links {
+		if l.Peer == nil || !isChosen(l.Peer.Vhost) {
+			continue
+		}
+		is, err := b.isSource(ctx, l.Peer, connections)
+		if err != nil {
+			return nil, fmt.Errorf("checking whether the link '%.255s' leads to the source: %w", l.Name, err)
+		}
+		if is {
+			found = append(found, l)
+		}
+	}
+	return found, nil
+}
+
+// isSource caches the source's connections by vhost. MQTT does not tell a broker's name, so it
+// recognizes a bridge by its address, or else by its client ID.
+func (b *Bridge) isSource(ctx context.Context, p *importapi.LinkPeer, connections map[string][]connection) (bool, error) {
+	if b.handshakeName.Load() == nil {
+		ch, err := b.There.Dialer.Open(ctx, p.Vhost)
+		if err != nil {
+			return false, err
+		}
+		_ = ch.Close() // only the handshake was needed
+		ch.Drop()
+	}
+	if is := slices.Contains(b.sourceNames(p.Vhost), p.Cluster); is || !p.IsBridge() {
+		return is, nil
+	}
+	listed, isListed := connections[p.Vhost]
+	if source := (side{&b.There, there, p.Vhost}); !isListed {
+		if err := source.get(ctx, source.path("vhosts", "connections"), &listed); err != nil && !isRefusal(err) {
+			return false, err
+		}
+		connections[p.Vhost] = listed
+	}
+	return slices.ContainsFunc(listed, func(c connection) bool {
+		properties, _ := c.Properties.(map[string]any)
+		return properties["client_id"] == p.ClientID
+	}), nil
+}
+
+// sourceNames returns the known values of LinkPeer.Cluster that mean the source.
+func (b *Bridge) sourceNames(vhost string) (names []string) {
+	if name := b.handshakeName.Load(); name != nil {
+		names = append(names, *name)
+	}
+	for _, address := range b.MQTT {
+		names = append(names, importapi.MQTTEndpoint(address, vhost))
+	}
+	return names
+}
+
+func (v *vhost) linksToSource(ctx context.Context) ([]Link, error) {
+	return v.LinksToSource(ctx, func(vhost string) bool { return vhost == v.name })
+}
+
 func (v *vhost) checkLinks(ctx context.Context, views [2]*view) error {
-	var links []struct {
-		Vhost, Name string
-		Peer        *importapi.LinkPeer
-	}
-	if err := v.sides[here].get(ctx, "/api/polylog/links", &links); err != nil && statusOf(err) != http.StatusNotFound {
-		return fmt.Errorf("listing Polylog's links: %w", err)
-	}
+	links, err := v.linksToSource(ctx)
 	isBound := func(queue string) bool {
 		q := views[here].queues[queue]
 		return q != nil && q.Captures || views[here].feedersOf(queue) != "" || v.IsChosen(queue) && views[there].feedersOf(queue) != ""
 	}
+	// The importer forwards nothing for MQTT sessions, so a bridge that serves only those is harmless.
+	takesMQTT := func(b importapi.Binding) bool { return b.Source == message.TopicExchange && !isOfMQTT(b.Destination) }
+	hasMQTTQueues := slices.ContainsFunc(views[here].bindings, takesMQTT) || slices.ContainsFunc(views[there].bindings, takesMQTT)
 	for _, l := range links {
-		if p := l.Peer; p != nil && p.Vhost == v.name && p.Cluster == *v.handshakeName.Load() && p.MayDuplicate(isBound) {
-			return fatalf("Polylog's link '%.255s' in vhost '%.255s' connects it with the source, and could duplicate or loop messages; "+
-				"run `polylog link delete`, and purge any copies that the link has left in queues", l.Name, l.Vhost)
+		if l.Peer.MayDuplicate(isBound) && (hasMQTTQueues || !l.Peer.IsBridge()) {
+			return fatal{Err: LoopError{l}}
 		}
 	}
-	return nil
+	return err
 }
 
 // stopLinks tells the node's links which broker is the source. It must precede all forwarding.
 func (s *session) stopLinks(ctx context.Context) error {
-	s.planner.sourceItem = item(importapi.SourceItem(*s.handshakeName.Load()))
-	s.planner.agreed.add(s.planner.sourceItem, true)
+	for _, name := range s.sourceNames(s.name) {
+		s.planner.agreed.add(item(importapi.SourceItem(name)), true)
+	}
 	return s.planner.agreed.save(ctx)
+}
+
+// stopBridges tells the node of further addresses by which its bridges reach the source. told
+// belongs to the caller's goroutine.
+func (s *session) stopBridges(told *agreed) error {
+	links, err := s.linksToSource(s.ctx)
+	if err != nil {
+		return err
+	}
+	for _, l := range links {
+		told.add(item(importapi.SourceItem(l.Peer.Cluster)), true)
+	}
+	return told.save(s.ctx)
 }

@@ -33,7 +33,7 @@ func (b *Bridge) fillMetrics(p *importmetrics.Page) {
 		crossed   = p.Define("crossed_total", "counter", "Messages that have crossed. The empty queue stands for all temporary ones.")
 		refusals  = p.Define("refusals_total", "counter", "Tries to store messages that the other side has refused or not answered.")
 		stranded  = p.Define("stranded_messages", "gauge", "Messages that no consumer takes and that do not cross. Only a queue with some has it.")
-		verdicts  = p.Define("verdicts", "gauge", "Queues and streams that may move, have moved or must wait.")
+		verdicts  = p.Define("verdicts", "gauge", "Queues, streams and bound topics that may move, have moved or must wait.")
 		losses    = p.Define("losses", "gauge", "Queues and streams of which a side has removed something before it crossed.")
 	)
 	for _, v := range b.allVhosts() {
@@ -53,7 +53,7 @@ func (b *Bridge) fillMetrics(p *importmetrics.Page) {
 		v.mu.Lock()
 		if v.state != inReserve {
 			losses.Add(vhost, lost)
-			for _, kind := range []string{"queue", "stream"} {
+			for _, kind := range []string{"queue", "stream", "topic"} {
 				for _, verdict := range []string{importapi.MayMove, importapi.HasMoved, importapi.MustWait} {
 					verdicts.Add(vhost+","+importmetrics.Label("kind", kind)+","+importmetrics.Label("verdict", verdict), judged[[2]string{kind, verdict}])
 				}
@@ -66,8 +66,10 @@ func (b *Bridge) fillMetrics(p *importmetrics.Page) {
 		}
 		dropped.Add(vhost, v.temporary.dropped.Load())
 		addTally(vhost+`,queue=""`, &v.temporary)
-		for _, name := range slices.Sorted(maps.Keys(v.queues)) {
-			q, labels := v.queues[name], vhost+","+importmetrics.Label("queue", name)
+		queues := maps.Clone(v.queues)
+		maps.Copy(queues, v.relays)
+		for _, name := range slices.Sorted(maps.Keys(queues)) {
+			q, labels := queues[name], vhost+","+importmetrics.Label("queue", name)
 			addTally(labels, q.tally)
 			for w, side := range [...]string{here: "here", there: "there"} {
 				if n := q.stranded(where(w)); n > 0 && v.state == joined {

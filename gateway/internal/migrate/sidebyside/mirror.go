@@ -100,6 +100,13 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	}
 	step(p.twinBindings, s.bindTwin, func(change) {})
 	step(p.twinUnbinds, s.delete, func(change) {})
+	relays := s.planRelays(views, p.exchanges)
+	s.noteMissingBindings(relays)
+	var declared []string
+	step(relays.queues, s.createForRelay, func(c change) { declared = append(declared, c.queue.Name) })
+	step(relays.bindings, s.createForRelay, func(change) {})
+	step(relays.unbinds, s.delete, func(change) {})
+	s.noteDeclaredRelays(declared)
 	deletions, err := s.withoutDownQueues(s.withoutHeldQueues(ctx, p.deletions))
 	if err == nil && slices.ContainsFunc(deletions, func(c change) bool { return c.on == here && c.isDurable }) {
 		err = s.checkAdmitted(ctx)

@@ -19,6 +19,9 @@ const (
 	// inletPrefix begins the name of an exchange at the source that leads to one queue. The exchange
 	// that it stands for follows inletSeparator.
 	inletPrefix, inletSeparator = "polylog.to.", "~"
+	// relayPrefix begins the name of a queue at the source that collects a topic's messages. Older
+	// importers ignore such a queue, because it has inletPrefix.
+	relayPrefix = importapi.RelayPrefix
 	// inletKey leads through an inlet, as BCC. It has many words, because dead letters keep it, and it
 	// must match no binding of their exchange.
 	inletKey = "polylog.to.the.queue.of.this.inlet.and.no.other"
@@ -46,6 +49,11 @@ func twinName(original string) string { return twinPrefix + escapeSlash.Replace(
 func originalOf(name string) (original string, isTwin bool) {
 	escaped, isTwin := strings.CutPrefix(name, twinPrefix)
 	return unescapeSlash.Replace(escaped), isTwin
+}
+
+func topicOfRelay(name string) (topic string, isRelay bool) {
+	topic, isRelay = strings.CutPrefix(name, relayPrefix)
+	return topic, isRelay && topic != ""
 }
 
 // inletName names the inlet that stands for an exchange, or for "" the fanout behind all inlets of

@@ -37,8 +37,6 @@ type usage struct {
 
 // planner compares the sides with what they have agreed on. It does no I/O.
 type planner struct {
-	sourceItem item // stays in the agreed state; see stopLinks
-
 	agreed *agreed
 	missed map[item]time.Time // since when one side has lacked an agreed object
 	lastOn map[item]where     // the side that has had such an object at the last look
@@ -174,7 +172,7 @@ func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past ma
 	}
 	p.missed, p.lastOn, p.madeOn = missed, lastOn, map[item]where{}
 	for i := range p.agreed.items {
-		if !stays[i] && !isOfDefinitions(i) && i != p.sourceItem {
+		if !stays[i] && !isOfDefinitions(i) && !importapi.IsSourceItem(string(i)) {
 			p.agreed.remove(i)
 		}
 	}

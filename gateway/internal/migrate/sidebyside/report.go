@@ -35,6 +35,7 @@ func (s *session) report(sourceID string) {
 	var clients []importapi.Client
 	var sent, listed, warned time.Time
 	visited := time.Now() // when the source may last have had a client
+	addresses := newAgreed(s.sides[here], sourceID)
 	post := func(ctx context.Context, r importapi.Report, read time.Time) error {
 		r.ReadMillis = time.Since(read).Milliseconds() + 1
 		return s.sides[here].ask(ctx, http.MethodPost, s.sides[here].importPath("report"), r, nil)
@@ -55,6 +56,7 @@ func (s *session) report(sourceID string) {
 			}
 			s.mu.Unlock()
 			s.listConsumers()
+			_ = s.stopBridges(addresses) // the scans report a broker that is down
 			listed = time.Now().Add(max(clientsEvery, 10*time.Since(began)))
 		}
 		s.mu.Lock()
@@ -110,13 +112,16 @@ func (s *session) listConsumers() {
 	s.consumed = consumed
 }
 
+// connection is an entry in the source's list of connections.
+type connection struct {
+	User, Name, Vhost, Protocol string
+	Host                        any `json:"peer_host"` // a direct connection has none
+	Properties                  any `json:"client_properties"`
+}
+
 // clients returns the source's connections, without those of the command.
 func (v *vhost) clients(ctx context.Context) ([]importapi.Client, error) {
-	var connections []struct {
-		User, Name, Vhost, Protocol string
-		Host                        any `json:"peer_host"` // a direct connection has none
-		Properties                  any `json:"client_properties"`
-	}
+	var connections []connection
 	source := v.sides[there]
 	path := source.path("vhosts", "connections")
 	if v.lacksStatistics() { // then the list of a vhost is always empty
@@ -184,7 +189,7 @@ func (v *vhost) rows() (rows []importapi.Row) {
 		rows = append(rows, row)
 		delete(conflicts, object)
 	}
-	rows = slices.Concat(rows, v.streamRows(), v.departedRows(), v.shovelRows())
+	rows = slices.Concat(rows, v.streamRows(), v.relayRows(), v.departedRows(), v.shovelRows())
 	v.blockMigrations(rows)
 	for _, d := range v.compared.Differences {
 		if d.Reason != "" {

@@ -286,6 +286,7 @@ func (s *session) look(ctx context.Context, isUrgent bool) (isWhole bool, err er
 	if err := s.checkFederation(views[here]); err != nil {
 		return false, err
 	}
+	s.trackRelays(views)
 	counted, err := s.count(views)
 	if err != nil {
 		return false, err
@@ -295,7 +296,7 @@ func (s *session) look(ctx context.Context, isUrgent bool) (isWhole bool, err er
 		return false, nil
 	}
 	s.adoptTwins(views)
-	err = cmp.Or(s.mirror(ctx, views), s.endTwins(ctx, views))
+	err = cmp.Or(s.mirror(ctx, views), s.endTwins(ctx, views), s.endRelays(ctx, views[there]))
 	s.noteConflicts(views)
 	s.steer(counted)
 	s.mu.Lock()

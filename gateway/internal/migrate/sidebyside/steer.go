@@ -42,6 +42,8 @@ func (f flow) to() string {
 func (b *Bridge) chooseFlow(q *queue) flow {
 	hasHere, hasThere := q.counts[here].consumers > 0, q.counts[there].consumers > 0
 	switch {
+	case q.isRelay():
+		return q.relayFlow()
 	case !q.counts[here].exists || !q.counts[there].exists:
 		return flow{}
 	case b.IsHere(q.name) && q.isAbandoned(): // a pump would keep the source's copy for ever
@@ -84,7 +86,7 @@ func (s *session) steer(counted []*queue) {
 			q.demand = demand{}
 		}
 		was := q.flow
-		if q.flow = s.chooseFlow(q); q.flow != was && s.views[here] != nil && !q.isAutoDelete && q.expires == 0 {
+		if q.flow = s.chooseFlow(q); q.flow != was && s.views[here] != nil && !q.isAutoDelete && q.expires == 0 && !q.isRelay() {
 			lines = append(lines, s.describeFlow(q))
 		}
 		if q.flow != was {
@@ -148,7 +150,7 @@ func (s *session) steerPump(q *queue) bool {
 // makeRoom stops the pumps that have been without a message for longest.
 func (s *session) makeRoom(pumps int) {
 	var old []*carrier
-	for _, queues := range []map[string]*queue{s.queues, s.twins[here], s.twins[there]} {
+	for _, queues := range []map[string]*queue{s.queues, s.relays, s.twins[here], s.twins[there]} {
 		for _, q := range queues {
 			if p := q.pump; p != nil && !p.keepsConsumer() && time.Since(p.began) > turnTime {
 				old = append(old, p)

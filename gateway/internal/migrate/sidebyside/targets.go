@@ -35,10 +35,15 @@ type nodeQueue struct {
 }
 
 func (t *nodeQueue) request(messages []*pump.Delivery) []byte {
-	in := importapi.Messages{Queue: cmp.Or(t.q.original, t.q.name), Token: make([]byte, 16), Taken: true, ForClient: t.q.original != ""}
+	in := importapi.Messages{Queue: cmp.Or(t.q.original, t.q.topic, t.q.name), Token: make([]byte, 16), Taken: true, ForClient: t.q.original != ""}
+	in.ForTopic = t.q.isRelay()
 	rand.Read(in.Token)
 	for _, m := range messages {
-		in.Messages = append(in.Messages, withoutTwin(withoutInlet(m.Message), t.q))
+		restored := withoutTwin(withoutInlet(m.Message), t.q)
+		if in.ForTopic {
+			restored = withoutCounters(restored)
+		}
+		in.Messages = append(in.Messages, restored)
 	}
 	return in.Encode()
 }

@@ -34,6 +34,8 @@ type Comparison struct {
 	Lockouts    []Lockout
 	// Upstream lists the exchanges that pass messages to each exchange, also because of a policy.
 	Upstream map[string][]string
+	// LimitOn names a policy of the source that limits a queue, or returns "". It may be nil.
+	LimitOn func(queue string) string
 }
 
 // Lockout is a user of the source's vhost whom Polylog would refuse.
@@ -93,12 +95,15 @@ func (v *vhost) oldestReading() time.Time {
 	for _, q := range v.queues {
 		older(q.read)
 	}
+	for _, q := range v.relays {
+		older(q.read)
+	}
 	return oldest
 }
 
 // obstacle returns why a queue must wait, or "".
 func (v *vhost) obstacle(q *queue) string {
-	from, policy := q.flow.from, v.policyObstacle(q.name)
+	policy := v.policyObstacle(q.name)
 	switch conflict := v.conflicts[v.queueObject(q.name)]; {
 	case conflict != "":
 		return conflict
@@ -106,15 +111,25 @@ func (v *vhost) obstacle(q *queue) string {
 		return misrouted + v.hindered[q.name]
 	case policy != "":
 		return policy
-	case q.trouble != "":
-		return "its messages do not cross: " + q.trouble
-	case time.Since(q.read) > importapi.VerdictLife:
-		return "it has not been counted of late"
+	case q.isCutOver:
+		return CutoverProblem
+	case q.forwardingObstacle() != "":
+		return q.forwardingObstacle()
 	case q.lingers() && !q.hasConsumers(): // it is about to go, and a client may declare it on either side
 	case !q.counts[here].exists:
 		return "it does not exist here"
 	case !q.counts[there].exists && !q.mayHaveExpired(there): // the next use here declares an expired copy again
 		return "the source lacks it, or cannot reach its node"
+	}
+	return ""
+}
+
+func (q *queue) forwardingObstacle() string {
+	switch from := q.flow.from; {
+	case q.trouble != "":
+		return "its messages do not cross: " + q.trouble
+	case time.Since(q.read) > importapi.VerdictLife:
+		return "it has not been counted of late"
 	case q.isStalled():
 		return fmt.Sprintf("%s stranded %v, and none crosses", messagesAre(q.counts[from].ready), from)
 	}
@@ -281,6 +296,9 @@ func (v *vhost) streamsOnlyHere(views [2]*view) (names []string) {
 			isBound[b.Destination] = true
 		}
 	}
+	for _, t := range v.wantedRelays(views) {
+		delete(isBound, t.Name)
+	}
 	for name, q := range views[here].queues {
 		if q.Type == "stream" && views[there].classes[name] == absent && v.IsChosen(name) &&
 			(isBound[name] || q.Captures || bytes.Contains(q.Arguments, []byte(`"x-queue-type"`))) {
@@ -326,7 +344,7 @@ func (v *vhost) streamRows() (rows []importapi.Row) {
 			row.Withhold("only this side has it, so it gets NOTHING that is published at the source; move all clients here")
 		}
 		row.BlockRollback("only Polylog has it, so its clients cannot roll back")
-		if !has[name] {
+		if q := v.relays[relayPrefix+name]; !has[name] && (q == nil || q.isRetired) {
 			rows = append(rows, row)
 		}
 	}
@@ -351,7 +369,14 @@ func (s *session) recallLosses(ctx context.Context) error {
 	defer s.mu.Unlock()
 	for _, r := range reports {
 		for _, row := range r.Rows {
-			if q := s.queues[row.Name]; q != nil && r.Vhost == s.name && r.Kind == importapi.KindRabbitMQ && len(row.Lost) > len(q.lost) {
+			q := s.queues[row.Name]
+			if row.Kind == "topic" {
+				q = s.relays[relayPrefix+row.Name]
+				if q != nil && row.Flow != "" && q.declared.After(s.began) { // it vanished between sessions
+					row.Lost = relayLoss
+				}
+			}
+			if q != nil && r.Vhost == s.name && r.Kind == importapi.KindRabbitMQ && len(row.Lost) > len(q.lost) {
 				q.lost = row.Lost
 			}
 		}

@@ -22,6 +22,7 @@ const (
 	shared         // both sides have it under its name
 	private        // it belongs to one client, and gets a twin on the other side
 	twin           // it stands for a private queue of the other side
+	relay          // it collects the messages for a bound topic; see relays.go
 	unjoined       // a stream, an MQTT session, the lock, or a queue that was not chosen
 )
 
@@ -92,10 +93,12 @@ type view struct {
 	// forTwins are the bindings of the private queues, as their twins should have them. ofTwins are
 	// the bindings that the twins on this side have.
 	forTwins, ofTwins map[item]*importapi.Binding
-	sources           map[string]bool     // the exchanges that have bindings
-	bindings          []importapi.Binding // as they were listed, or made in this look
-	policyExpires     bool                // only the node tells
-	hasTables         bool                // see importapi.Topology
+	ofRelays          map[item]*importapi.Binding // the bindings that the relays have
+	boundTopics       []importapi.BoundTopic      // nil for the source, and for an older node
+	sources           map[string]bool             // the exchanges that have bindings
+	bindings          []importapi.Binding         // as they were listed, or made in this look
+	policyExpires     bool                        // only the node tells
+	hasTables         bool                        // see importapi.Topology
 }
 
 func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) *view {
@@ -103,7 +106,7 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 		began: began, queues: make(map[string]*importapi.Queue, len(t.Queues)), classes: make(map[string]class, len(t.Queues)),
 		objects: make(map[item]object, len(t.Queues)+len(t.Bindings)), sources: map[string]bool{}, bindings: t.Bindings,
 		forTwins: map[item]*importapi.Binding{}, ofTwins: map[item]*importapi.Binding{}, policyExpires: t.PolicyExpires,
-		hasTables: t.HasTables,
+		hasTables: t.HasTables, ofRelays: map[item]*importapi.Binding{}, boundTopics: t.BoundTopics,
 	}
 	isTransient := map[string]bool{}
 	for i := range t.Exchanges {
@@ -123,8 +126,7 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 	for i := range t.Bindings {
 		b := &t.Bindings[i]
 		v.sources[b.Source] = true
-		// Each broker writes its own events to the exchanges amq.rabbitmq.*.
-		if b.Source == "" || IsOwn(b.Source) || strings.HasPrefix(b.Source, "amq.rabbitmq.") {
+		if !isMirrored(b.Source) {
 			continue
 		}
 		switch class := v.classes[b.Destination]; {
@@ -138,6 +140,8 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 			}
 		case class == twin:
 			v.ofTwins[bindingItem(b)] = b
+		case class == relay:
+			v.ofRelays[bindingItem(b)] = b
 		}
 	}
 	return v
@@ -169,10 +173,18 @@ func (v *view) has(i item) bool {
 
 func (v *view) hasExchange(name string) bool { return isBuiltIn(name) || v.has(exchangeItem(name)) }
 
+// isMirrored reports whether an exchange's bindings are copied. Each broker writes its own events
+// to the exchanges amq.rabbitmq.*.
+func isMirrored(exchange string) bool {
+	return exchange != "" && !IsOwn(exchange) && !strings.HasPrefix(exchange, "amq.rabbitmq.")
+}
+
 func isBuiltIn(exchange string) bool { return exchange == "" || strings.HasPrefix(exchange, "amq.") }
 
 func classify(q *importapi.Queue, isChosen func(string) bool) class {
-	switch {
+	switch _, isRelay := topicOfRelay(q.Name); {
+	case isRelay:
+		return relay
 	case strings.HasPrefix(q.Name, twinPrefix):
 		return twin
 	case IsOwn(q.Name), isOfMQTT(q.Name), q.Type != "classic" && q.Type != "quorum":

@@ -12,7 +12,7 @@ func (k *Kafka) checkLogins(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if a.NeedsLogin && k.SASL == nil && k.TLS == nil && (k.DryRun || k.Back) {
+	if a.NeedsLogin && k.SASL == nil && k.TLS == nil {
 		k.WarnOnce("the source admits anonymous clients, but Polylog refuses those on other machines; give them logins, or set kafka.anonymous=all")
 	}
 	k.vhostObstacle = ""

@@ -174,6 +174,7 @@ func (a *accessFollower) follow(ctx context.Context, file definitions, began tim
 	for _, vhost := range a.joins.names {
 		c := sidebyside.Comparison{Began: began, Differences: differences[vhost], Lockouts: lockouts[vhost], Upstream: upstream[vhost]}
 		c.Shovels, c.Omitted = a.inventory.shovels[vhost], omissionsFor(omitted, vhost, carrier)
+		c.LimitOn = limitsIn(rules, vhost)
 		a.judgeStreams(&c, rules, vhost)
 		a.bridge.NoteComparison(vhost, c)
 	}

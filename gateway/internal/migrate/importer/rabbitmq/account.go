@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/sidebyside"
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
@@ -34,6 +35,7 @@ func (r *RabbitMQ) leaveUnread(ctx context.Context) error {
 		q := &rabbitQueue{vhost: f.Vhost, name: f.Name, isStream: f.Type == "stream", withheld: errUndefined}
 		switch {
 		case r.defined[key], !r.Vhosts.Matches(f.Vhost), !r.Queues.Matches(f.Name):
+		case r.wasJoined && sidebyside.IsOwn(f.Name): // the last step drains the relays
 		case q.isStream && r.source.Product == polylog: // checkForPolylog names the topics
 		case q.isStream, r.Finish && !f.Exclusive && r.checkAllReady(f) != nil:
 			r.leaveQueue(q, errUndefined)

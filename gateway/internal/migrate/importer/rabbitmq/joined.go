@@ -74,7 +74,8 @@ func (r *RabbitMQ) runBoth(ctx context.Context) (importer.Summary, error) {
 	if len(file.entries("vhosts")) == 0 {
 		return nil, errors.New("the source has no vhost that matches")
 	}
-	if err := cmp.Or(r.findNodeListener(ctx), r.newBridge(ctx, r.channelsAllowed(file))); err != nil {
+	r.newBridge(r.channelsAllowed(file))
+	if err := cmp.Or(r.findNodeListener(ctx), r.readTags(ctx)); err != nil {
 		return nil, err
 	}
 	r.warnOfImpersonator()
@@ -179,6 +180,9 @@ func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (importer.
 			r.WarnOnce("a message that crosses to the source shows the exchange polylog.to.QUEUE~EXCHANGE; if a worker publishes to the exchange "+
 				"of its delivery, as retries do, add that to the write permission of the user %s", user)
 		}
+		r.warnOfRelayLimits(file, v.Name, f.Relays)
+		all.Topics, all.ExcludedTopics = append(all.Topics, f.Topics...), append(all.ExcludedTopics, f.ExcludedTopics...)
+		all.CutOver = append(all.CutOver, f.CutOver...)
 		all.Sessions = append(all.Sessions, f.Sessions...)
 		all.Unchosen, all.Hashing = append(all.Unchosen, f.Unchosen...), append(all.Hashing, f.Hashing...)
 		all.AutoDelete, all.Expiring = append(all.AutoDelete, f.AutoDelete...), append(all.Expiring, f.Expiring...)
@@ -189,6 +193,9 @@ func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (importer.
 		}
 	}
 	warn(all.Sessions, "MQTT sessions at the source get NOTHING that is published here")
+	warn(all.Topics, sidebyside.RelayWarning)
+	warn(all.ExcludedTopics, "these bound topics get NOTHING that is published at the source, because -queues or -except-queues excludes them")
+	warn(all.CutOver, sidebyside.CutoverProblem)
 	warn(all.Unchosen, unchosenWarning)
 	warn(all.Hashing, "consistent hashing sends a key to another queue on each side, so move the publishers of these exchanges together")
 	warn(all.Expiring, "if no copy of this command runs for a queue's x-expires, the side on which no client uses that queue LOSES its messages")
@@ -225,7 +232,7 @@ func (r *RabbitMQ) readTags(ctx context.Context) error {
 	return nil
 }
 
-func (r *RabbitMQ) newBridge(ctx context.Context, channels int) error {
+func (r *RabbitMQ) newBridge(channels int) {
 	matcher := func(re *regexp.Regexp) func(string) bool {
 		return func(name string) bool { return re != nil && re.MatchString(name) }
 	}
@@ -233,7 +240,7 @@ func (r *RabbitMQ) newBridge(ctx context.Context, channels int) error {
 	o := sidebyside.Options{
 		Here:   sidebyside.Broker{Call: r.Call, Dialer: node, NewHolder: holders(node)},
 		There:  sidebyside.Broker{Call: r.sourceCaller(), Dialer: r.dialer()},
-		Source: r.Management.Host, Cluster: r.source.Cluster,
+		Source: r.Management.Host, Cluster: r.source.Cluster, MQTT: r.mqttAddresses(),
 		Channels: max(channels, 1), IsChosen: r.Queues.Matches, IsHere: matcher(r.Here), IsThere: matcher(r.There),
 		HidesVoids: r.source.Product != polylog, Say: r.Say, Warn: r.Warn, Crossed: &r.Done,
 	}
@@ -245,7 +252,6 @@ func (r *RabbitMQ) newBridge(ctx context.Context, channels int) error {
 	}
 	o.Identify = func(ctx context.Context) (string, error) { return identify(ctx, o.There) }
 	r.bridge = sidebyside.New(o)
-	return r.readTags(ctx)
 }
 
 func (r *RabbitMQ) nodeDialer() remote.Dialer {

@@ -49,7 +49,7 @@ func (n *newcomers) run(ctx context.Context, start func([]*rabbitQueue), onDefin
 		began := time.Now()
 		file, err := n.fetchDefinitions(ctx)
 		wait = min(max(importer.RoundTime, 10*time.Since(began)), time.Minute) // a large source is asked less often
-		if err == nil && onDefinitions != nil {
+		if err == nil {
 			err = onDefinitions(ctx, file, began)
 		}
 		if err == nil {

@@ -43,7 +43,8 @@ func (r *RabbitMQ) runFinish(ctx context.Context, began time.Time) (importer.Sum
 // dismantle removes the command's own objects from the vhosts that were joined, and returns those.
 func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 	var vhosts []struct{ Name string }
-	if err := cmp.Or(r.ask(ctx, "vhosts", &vhosts), r.newBridge(ctx, channelsMax)); err != nil {
+	r.newBridge(channelsMax)
+	if err := cmp.Or(r.ask(ctx, "vhosts", &vhosts), r.readTags(ctx)); err != nil {
 		return nil, err
 	}
 	for _, v := range vhosts {

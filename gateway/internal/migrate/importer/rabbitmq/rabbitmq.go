@@ -134,6 +134,7 @@ func (r *RabbitMQ) Run(ctx context.Context) (importer.Summary, error) {
 	case r.Both:
 		return r.runBoth(ctx)
 	case !r.Finish:
+		r.newBridge(0) // for checkLinks
 		return r.runOneWay(ctx, began)
 	case r.There != nil:
 		return r.giveUp(ctx)
@@ -152,6 +153,11 @@ func (r *RabbitMQ) runOneWay(ctx context.Context, began time.Time) (importer.Sum
 	// The lengths are read first, so that a wrong AMQP address changes nothing.
 	if err := r.readLengths(ctx, r.queues, r.leaveQueue); err != nil {
 		return nil, err
+	}
+	if !r.wasJoined { // otherwise the node keeps such links waiting
+		if err := r.checkLinks(ctx, file); err != nil {
+			return nil, err
+		}
 	}
 	if r.DryRun {
 		r.foreseeUnreadable(file)
@@ -180,7 +186,7 @@ func (r *RabbitMQ) runOneWay(ctx context.Context, began time.Time) (importer.Sum
 	if err := r.checkSeams(ctx); err != nil {
 		return nil, err
 	}
-	err = r.transferAll(ctx, file, k, nil)
+	err = r.transferUntilLoop(ctx, file, k)
 	transferred := time.Now()
 	if err == nil && !r.Follow {
 		err = cmp.Or(r.leaveShortQueues(ctx), r.leaveShortStreams(ctx, began), r.leaveUnread(ctx))
@@ -207,7 +213,7 @@ func (r *RabbitMQ) checkNode(a importapi.Abilities) error {
 	return importer.Lastingf("the node of -http is too old to import by AMQP 1.0; upgrade it, or use -read-by %s", ReadBy091)
 }
 
-// transferAll calls onDefinitions, unless that is nil, whenever Follow has read them anew.
+// transferAll calls onDefinitions whenever Follow has read them anew.
 func (r *RabbitMQ) transferAll(ctx context.Context, file definitions, k *keeper, onDefinitions definitionsFunc) error {
 	r.ownTurns, r.lender = newTurns(turnsMax), &lender{turns: newTurns(lenderMax), dial: r.dial10}
 	defer r.lender.close()
