@@ -9,12 +9,13 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// rescanShare is the share of the live sealed offsets that scattered deletions must free before all
-// are recounted. So a deletion costs at most ten index entries, unless the disk is nearly full.
+// rescanShare controls when scattered deletions trigger a full recount: once they have freed
+// 1/rescanShare of the live sealed offsets. A deletion therefore costs at most ten index entry
+// reads, unless the disk is nearly full.
 const rescanShare = 10
 
-// account brings the books up to date: how many offsets of each sealed segment are live. It returns
-// the entry up to which deletions are in them. Only the cleaning goroutine changes the books.
+// account updates the number of live offsets in each sealed segment. It returns the last entry
+// whose deletions the counts include. Only the cleaner goroutine changes the counts.
 func (c *cleaner) account() (seq uint64, err error) {
 	s := c.s
 	released := s.checkpoints.released.Load()
@@ -34,7 +35,7 @@ func (c *cleaner) account() (seq uint64, err error) {
 	if freed.overflow {
 		c.scattered += freed.offsets
 	}
-	// A few offsets may have most of the bytes.
+	// When disk space is low, recount after any deletion: a few records may hold most of the bytes.
 	rescan := c.scattered > 0 && (s.isShortOfRoom() || uint64(c.scattered) >= total/rescanShare)
 	rescan = rescan || c.isRescanDue()
 	var st *state
@@ -60,7 +61,7 @@ func (c *cleaner) account() (seq uint64, err error) {
 			continue
 		}
 		n, err := countLive(s.files, g, st, c.floors())
-		if err != nil { // it stays uncounted or counted too high, and the others must not wait for it
+		if err != nil { // keep this segment's stale count, and continue with the others
 			s.noteDamage(err)
 			c.rescanErr = err
 			continue
@@ -90,7 +91,7 @@ func (c *cleaner) rescanAfter(pause time.Duration) {
 
 func (c *cleaner) isRescanDue() bool { return !c.rescanAt.IsZero() && !time.Now().Before(c.rescanAt) }
 
-// subtract takes freed ranges off the counted segments: live gets the new counts.
+// subtract deducts the freed ranges from the counted segments, and stores the new counts in live.
 func (c *cleaner) subtract(sealed []*sealedSegment, freed map[Shard][]Range, live map[*sealedSegment]uint64) error {
 	for sh, ranges := range freed {
 		slices.SortFunc(ranges, func(a, b Range) int { return int(min(max(a.From-b.From, -1), 1)) })
@@ -122,8 +123,8 @@ func (c *cleaner) subtract(sealed []*sealedSegment, freed map[Shard][]Range, liv
 	return nil
 }
 
-// overlap counts the offsets of the ranges, which ascend, that the segment's batches cover. beyond:
-// the segment goes on behind the last range.
+// overlap counts the offsets in the sorted ranges that the segment's batches cover. beyond reports
+// whether the segment reaches the end of the last range.
 func (c *cleaner) overlap(g *sealedSegment, sh Shard, ranges []Range) (n int64, beyond bool, err error) {
 	if err := g.index.Seek(&c.buf.cursor, cachedReader{c.s.files, g.name}, uint64(sh), ranges[0].From); err != nil {
 		return 0, false, g.corrupt(err)
@@ -155,8 +156,8 @@ func countLive(files *fileCache, g *sealedSegment, st *state, floors floors) (ui
 	return n, err
 }
 
-// walkLive calls f for each batch of the segment in the order of its index, with the number of its
-// offsets that are live in the state and their runs. Offsets below the floors count as deleted.
+// walkLive calls f for each batch in the segment, in index order, with the count and ranges of the
+// batch's live offsets. Offloaded offsets (those below the floors) count as deleted.
 func walkLive(files *fileCache, g *sealedSegment, st *state, floors floors, f func(l segment.Loc, live int64, runs []Range)) error {
 	var cur segment.Cursor
 	if err := g.index.Seek(&cur, cachedReader{files, g.name}, 0, 0); err != nil {

@@ -14,7 +14,7 @@ import (
 const archiveBuffer = 512 << 10
 
 // WriteArchive writes the snapshot as a tar archive. The checkpoint comes last, so an archive that
-// was cut off between two files cannot be taken for a whole one.
+// was truncated between two files cannot be mistaken for a complete one.
 func (n *Snapshot) WriteArchive(w io.Writer) error {
 	archive, buf := tar.NewWriter(w), make([]byte, archiveBuffer)
 	for i, f := range slices.Backward(n.Files) {
@@ -34,8 +34,8 @@ func (n *Snapshot) WriteArchive(w io.Writer) error {
 	return archive.Close()
 }
 
-// RestoreArchive makes a directory the store that WriteArchive wrote. It treats the directory as
-// Restore does; after an error the directory cannot be opened.
+// RestoreArchive restores a store into dir from an archive written by WriteArchive. It prepares dir
+// as Restore does. After an error, dir cannot be opened.
 func RestoreArchive(fsys vfs.FS, dir string, from io.Reader) error {
 	r, err := Restore(fsys, dir)
 	if err != nil {

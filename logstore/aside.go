@@ -10,12 +10,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// movingSuffix ends the name of an empty file that exists while the log is being moved. The rest
-// of the name is that of the folder to which it goes.
+// movingSuffix is the suffix of a marker file that exists while the log is being moved. The rest of
+// the marker's name is the destination folder.
 const movingSuffix = ".moving"
 
-// SetAside does what Abandon does, but keeps the log: its files move to a new folder of that name
-// in dir, where Open can open them. After a crash the next Abandon or Restore finishes the move.
+// SetAside is like Abandon, but moves the log's files to dir/folder, where Open can still open
+// them. After a crash, the next Abandon or Restore finishes the move.
 func SetAside(fsys vfs.FS, dir, folder string) error {
 	r, err := lockRestore(fsys, dir)
 	if err != nil {
@@ -27,7 +27,7 @@ func SetAside(fsys vfs.FS, dir, folder string) error {
 	return errors.Join(err, r.lock.Close())
 }
 
-// mark makes an empty file durably.
+// mark durably creates an empty marker file.
 func (r *Restoring) mark(name string) error {
 	f, err := r.fs.Create(filepath.Join(r.dir, name))
 	if err == nil {
@@ -39,7 +39,7 @@ func (r *Restoring) mark(name string) error {
 	return r.fs.SyncDir(r.dir)
 }
 
-// finishMoves carries out the moves that SetAside has announced.
+// finishMoves completes each move for which SetAside has left a marker file.
 func (r *Restoring) finishMoves() error {
 	names, err := r.fs.List(r.dir)
 	if err != nil {
@@ -55,7 +55,7 @@ func (r *Restoring) finishMoves() error {
 	return nil
 }
 
-// moveLog moves the log's files to a folder, and then removes the announcement.
+// moveLog moves the log's files to a folder, and then removes the marker file.
 func (r *Restoring) moveLog(to string) error {
 	names, err := r.fs.List(r.dir)
 	if err = errors.Join(err, r.fs.MkdirAll(to)); err != nil {

@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// A Buffer that borrows takes its memory in blocks from pools that all readers share. The blocks
-// have four sizes for each power of two. So a read allocates nothing, whatever size the read before
-// it had, and a small read never holds the memory of a large one.
+// A Buffer with Borrow set takes memory blocks from pools that all readers share. There are four
+// size classes per power of two. Reads therefore do not allocate even if their sizes vary, and a
+// small read never retains a large block.
 
 const (
 	blockMinBits = 12 // 4 KiB
@@ -16,8 +16,8 @@ const (
 
 var blockPools [4*(blockMaxBits-blockMinBits) + 1]sync.Pool
 
-// blockClass returns the least size of a block that has n bytes, and the pool of such blocks. The
-// pool is nil if they are too large to keep.
+// blockClass returns the smallest size class that holds n bytes, and its pool. The pool is nil for
+// blocks that are too large to keep.
 func blockClass(n int) (size int, pool *sync.Pool) {
 	switch {
 	case n <= 1<<blockMinBits:
@@ -44,7 +44,7 @@ func (b *Buffer) newBlock(n int) []byte {
 	return *block
 }
 
-// Release gives up the memory of what Read returned last, which must not be used any more.
+// Release frees the memory of the last Read result, which must not be used afterwards.
 func (b *Buffer) Release() {
 	for _, block := range b.borrowed {
 		_, pool := blockClass(cap(*block))

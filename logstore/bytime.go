@@ -19,7 +19,7 @@ func (s *Store) OffsetByTime(ctx context.Context, sh Shard, ts int64) (offset, t
 	for from := first; ; {
 		var b *located
 		err = s.walkShard(ctx, sh, from, func(l *located) bool {
-			if l.MaxTime >= ts || l.MaxTime < 0 { // a header without a time says nothing of the records
+			if l.MaxTime >= ts || l.MaxTime < 0 { // without a batch timestamp, any record may match
 				b = l
 				return false
 			}
@@ -37,16 +37,16 @@ func (s *Store) OffsetByTime(ctx context.Context, sh Shard, ts int64) (offset, t
 		if err != nil || found {
 			return offset, timestamp, found, err
 		}
-		from = end // the records that made the batch's time are deleted
+		from = end // the matching records in this batch were deleted
 	}
 }
 
-// searchesAtOnce is how many shards of one search wait for the bucket at a time.
+// searchesAtOnce limits how many shards SearchEach searches in the bucket concurrently.
 const searchesAtOnce = 16
 
-// SearchEach calls search with the index of each shard, and returns an error of those calls. The
-// calls for shards with remote records run side by side, because each waits for several requests.
-// None begins after an error.
+// SearchEach calls search with the index of each shard. Shards with remote records are searched
+// concurrently, because each needs several bucket requests. After an error it starts no more calls,
+// and returns one of the errors.
 func (s *Store) SearchEach(shards []Shard, search func(i int) error) error {
 	var remote []int
 	for i, sh := range shards {
@@ -67,13 +67,12 @@ func (s *Store) SearchEach(shards []Shard, search func(i int) error) error {
 	})
 }
 
-// findTime looks for a record with the timestamp, or a later one, in the batches between the
-// offsets.
+// findTime finds the first record with a timestamp of at least ts in the batches in [from, end).
 func (s *Store) findTime(sh Shard, from, end, ts int64, buf *Buffer) (offset, timestamp int64, found bool, err error) {
 	c, err := s.Read(sh, from, 1, buf)
 	var out *OffsetRangeError
 	if errors.As(err, &out) {
-		return 0, 0, false, nil // it was trimmed meanwhile
+		return 0, 0, false, nil // the batch was trimmed concurrently
 	}
 	if err != nil {
 		return 0, 0, false, err

@@ -12,25 +12,24 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Check verifies the log in dir, which no store may have open, and changes nothing there but the
-// lock file. fsys is vfs.OS if it is nil. progress, which may be nil, is told now and then how many
-// bytes of how many are done.
+// Check verifies the log in dir, which must not be open. It modifies only the lock file. A nil fsys
+// means vfs.OS. If progress is not nil, it is called periodically with the bytes checked so far and
+// the total.
 //
-// It reads every byte that means something and holds it to all that is known of it: checksums, the
-// records inside the batches, the order of entries and files, the indexes to the entries, the
-// newest checkpoint to what the one before it and the log lead to, and the state to the files: each
-// live offset must be in exactly one batch. The end of a log that a crash cut off is judged as Open
-// judges it, and is no damage.
+// Check verifies checksums, the records inside batches, and the order of entries and files. It
+// compares each index with its entries, and the newest checkpoint with a replay from the previous
+// one. Each live offset must be in exactly one batch. As in Open, a torn write at the end of the
+// log does not count as damage.
 //
-// Damage is in the report and no error; Check goes on behind it. The error says why the check could
-// not be made: the directory is missing, has no log or is in use, was written by a newer version,
-// or ctx has ended. The memory needed is that of an open store, and the index of one segment, or of
-// each damaged one.
+// Damage is listed in the report, and does not stop the check. An error means that the check could
+// not run: the directory is missing, has no log, is in use or was written by a newer version, or
+// ctx ended. Check needs as much memory as an open store, plus the index of one segment or of every
+// damaged segment.
 func Check(ctx context.Context, fsys vfs.FS, dir string, progress func(done, total int64)) (*Report, error) {
 	if fsys == nil {
 		fsys = vfs.OS
 	}
-	// Before the lock, which would make a file.
+	// Check this first, because locking creates a file.
 	if err := holdsLog(fsys, dir); err != nil {
 		return nil, err
 	}
@@ -60,7 +59,7 @@ func Check(ctx context.Context, fsys vfs.FS, dir string, progress func(done, tot
 // checkOpenFiles is how many segment files stay open while their indexes are walked.
 const checkOpenFiles = 64
 
-// holdsLog returns an error that says what is wrong with the directory when there is no log in it.
+// holdsLog returns a descriptive error if the directory contains no log.
 func holdsLog(fsys vfs.FS, dir string) error {
 	names, err := fsys.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -77,8 +76,8 @@ func holdsLog(fsys vfs.FS, dir string) error {
 	return fmt.Errorf("%s holds no log: it has neither segment files nor checkpoints", dir)
 }
 
-// checker is one run of Check. It is a recovery that finds and judges and changes nothing: of its
-// methods only those that read are called.
+// checker holds the state of one call to Check. It embeds recovery, but calls only its read-only
+// methods.
 type checker struct {
 	recovery
 	ctx    context.Context
@@ -87,13 +86,13 @@ type checker struct {
 
 	progress    func(done, total int64)
 	done, total int64
-	told        int64 // done, when progress was last called
+	told        int64 // value of done at the last progress call
 
 	line         checkedLine
-	damagedFiles map[string]bool // live records that are found nowhere may have been in these files
+	damagedFiles map[string]bool // files that may have held the missing live records
 	rebuilt      int64           // bytes of the indexes that were rebuilt in memory
-	uncovered    bool            // there were too many of them
-	missed       bool            // a file was reported as missing, with the live records in it
+	uncovered    bool            // rebuilt exceeded maxRebuilt, so skip checkCoverage
+	missed       bool            // a file with live records was reported missing
 }
 
 func (c *checker) run() error {
@@ -130,7 +129,7 @@ func (c *checker) run() error {
 	return nil
 }
 
-// sortNames notes the files that are no part of the log.
+// sortNames reports the files that are not part of the log.
 func (c *checker) sortNames(names []string) {
 	for _, name := range names {
 		switch {
@@ -147,7 +146,7 @@ func (c *checker) sortNames(names []string) {
 	}
 }
 
-// findAll reads the headers and indexes of the segment files, and adds up what there is to do.
+// findAll reads the headers and indexes of the segment files, and totals the bytes to check.
 func (c *checker) findAll(names []string) error {
 	for i, name := range names {
 		if _, is := parseCheckpointName(name); is {
@@ -183,16 +182,16 @@ func (c *checker) findAll(names []string) error {
 	return nil
 }
 
-// unreadable reports what the disk does not give back.
+// unreadable reports a read error as a problem, and marks the file as damaged.
 func (c *checker) unreadable(name string, pos int64, err error) {
 	c.damagedFiles[name] = true
 	c.report.problem(name, pos, "it cannot be read: %v", err)
 }
 
-// tellBytes is how much is done between two calls of progress.
+// tellBytes is the number of bytes checked between progress calls.
 const tellBytes = 1 << 20
 
-// tell counts bytes as done.
+// tell adds bytes to the checked total, and calls progress when due.
 func (c *checker) tell(bytes int64) {
 	c.done += bytes
 	if c.progress != nil && (c.done-c.told >= tellBytes || c.done == c.total) {

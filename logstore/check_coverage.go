@@ -8,11 +8,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// maxPlaces bounds the ranges for which a check finds out in which file they should be: each takes
-// a few reads.
+// maxPlaces limits how many bad ranges a check traces to a file. Each takes a few reads.
 const maxPlaces = 10000
 
-// misplaced are live offsets that are in no batch, or in more than one, of a file.
+// misplaced summarizes one file's live offsets that are missing or stored more than once.
 type misplaced struct {
 	file          string
 	ranges, count int64
@@ -29,7 +28,7 @@ func (m *misplaced) String() string {
 	return fmt.Sprintf("%d live records (in %d places, the first: %v)", m.count, m.ranges, m.first)
 }
 
-// placesOf gathers such ranges by their files.
+// placesOf groups missing or duplicated offset ranges by file.
 type placesOf []*misplaced
 
 func (p *placesOf) add(file string, l LostRange) {
@@ -86,8 +85,8 @@ func (c *checker) checkCoverage() error {
 	return nil
 }
 
-// indexUnreadable reports an error of walking the indexes, if there is one. They were all read
-// before, so it is the disk's.
+// indexUnreadable reports an error from walking the indexes, if err is not nil. Every index was
+// already read once, so the disk must be the cause.
 func (c *checker) indexUnreadable(err error) {
 	if corrupt, is := errors.AsType[*CorruptError](err); is {
 		c.report.problem(corrupt.File, corrupt.Pos, "%s", corrupt.What)
@@ -96,15 +95,15 @@ func (c *checker) indexUnreadable(err error) {
 	}
 }
 
-// placeOf names the file in which a range of offsets that no batch has should be, somewhere between
-// the segments with the shard's offsets before and behind it: a damaged file, or else one that is
-// missing (there is false then).
+// placeOf returns the file that should hold a missing offset range. It searches between the
+// segments that hold the shard's neighbouring offsets, and prefers a damaged file to a missing one.
+// The second result reports whether the file exists.
 func (c *checker) placeOf(l LostRange) (file string, there bool) {
 	before, err := c.s.findSealed(c.sealed, l.Shard, l.From, &Buffer{})
 	if err != nil {
 		return c.dir, true
 	}
-	end := uint64(0) // the last id that the segments up to here cover
+	end := uint64(0) // the highest segment id covered so far
 	if before >= 0 {
 		g := c.sealed[before]
 		if c.damagedFiles[g.name] || c.goesOn(g, l) {
@@ -129,12 +128,12 @@ func (c *checker) placeOf(l LostRange) (file string, there bool) {
 		end = g.header.CoversTo
 	}
 	if len(behind) > 0 && behind[len(behind)-1].index.Has(uint64(l.Shard)) {
-		return behind[len(behind)-1].name, true // no file is missing; the batch is
+		return behind[len(behind)-1].name, true // the file exists, but lacks the batch
 	}
 	return c.fileOf(end+1, end+2)
 }
 
-// goesOn reports whether the segment has batches of the shard behind the range.
+// goesOn reports whether the segment has batches of the shard after the range.
 func (c *checker) goesOn(g *sealedSegment, l LostRange) bool {
 	var cur segment.Cursor
 	if g.index.Seek(&cur, cachedReader{c.files, g.name}, uint64(l.Shard), l.From) != nil {
@@ -144,8 +143,8 @@ func (c *checker) goesOn(g *sealedSegment, l LostRange) bool {
 	return err == nil && at.Shard == uint64(l.Shard)
 }
 
-// fileOf names the file of the segments from and up to (not including) to, which are not in the
-// log, and reports whether it is there all the same.
+// fileOf returns a file name for the segment ids in [from, to), which are absent from the log, and
+// reports whether such a file exists on disk.
 func (c *checker) fileOf(from, to uint64) (name string, there bool) {
 	for _, g := range c.found {
 		if from <= g.header.ID && g.header.ID < to {

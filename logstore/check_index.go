@@ -11,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// sortLocs puts the batches into the order of the index, and leaves out those that overlap others:
-// no index can hold both.
+// sortLocs sorts the batches in index order. It reports and drops overlapping batches, which an
+// index cannot represent.
 func (s *segmentScan) sortLocs() {
 	slices.SortFunc(s.locs, func(a, b segment.Loc) int {
 		return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.Base, b.Base), cmp.Compare(a.Pos, b.Pos))
@@ -29,7 +29,7 @@ func (s *segmentScan) sortLocs() {
 	s.locs = kept
 }
 
-// checkIndex holds the index of the file to its entries.
+// checkIndex verifies the file's index against its entries.
 func (s *segmentScan) checkIndex() {
 	g := s.g
 	switch {
@@ -64,7 +64,7 @@ func (s *segmentScan) checkSeqs() {
 	}
 }
 
-// badIndex reports a damaged index, unless it is one that a crash has cut off.
+// badIndex reports a damaged index, unless a crash interrupted writing it.
 func (s *segmentScan) badIndex(err error) {
 	g := s.g
 	pos, what := int64(s.sc.Pos()), err.Error()
@@ -82,11 +82,11 @@ func (s *segmentScan) badIndex(err error) {
 	s.reindex = true
 }
 
-// sectorSize is what a disk writes whole or not at all.
+// sectorSize is the unit that a disk writes atomically.
 const sectorSize = 512
 
-// cutOff reports whether the index differs from what it should be only in sectors that are still as
-// they were reserved: a power loss came while it was written.
+// cutOff reports whether a power loss interrupted writing the index. In that case, every sector is
+// either correct or still zero from preallocation.
 func (s *segmentScan) cutOff() bool {
 	pos := s.sc.Pos()
 	if s.damaged || s.g.header.Generation > 0 || !s.c.mayBeUnsynced(s.i) {
@@ -115,8 +115,8 @@ func (s *segmentScan) cutOff() bool {
 // that a crash leaves unsealed, and for fifty million batches in damaged files.
 const maxRebuilt = 512 << 20
 
-// indexInMemory puts the segment into the log with an index made from its entries. The file's own
-// is missing or damaged, or speaks of entries that are gone.
+// indexInMemory adds the segment to the log with an index rebuilt from its entries. It is used when
+// the stored index is missing, is damaged or refers to lost entries.
 func (s *segmentScan) indexInMemory() {
 	c, g := s.c, s.g
 	pos := s.sc.Pos()
@@ -132,14 +132,13 @@ func (s *segmentScan) indexInMemory() {
 	c.sealed = append(c.sealed, &sealedSegment{header: g.header, name: g.name, size: g.size, index: sealed})
 }
 
-// indexFile stands for a segment file of which only the index is read.
+// indexFile serves a rebuilt index from memory, as if it were part of the segment file.
 type indexFile struct {
-	vfs.File // none
+	vfs.File // always nil
 	at       int64
 	idx      []byte
 }
 
-// ReadAt reads the index.
 func (f indexFile) ReadAt(p []byte, pos int64) (int, error) {
 	if pos < f.at || pos > f.at+int64(len(f.idx)) {
 		return 0, fmt.Errorf("position %d is not in the index", pos)
@@ -151,5 +150,4 @@ func (f indexFile) ReadAt(p []byte, pos int64) (int, error) {
 	return n, nil
 }
 
-// Close does nothing.
 func (f indexFile) Close() error { return nil }

@@ -11,7 +11,7 @@ import (
 // largestListed is how many of the largest shards a report lists.
 const largestListed = 10
 
-// measure fills in the figures of the report that come of the state and the indexes.
+// measure fills in the report's statistics from the state and the indexes.
 func (c *checker) measure() error {
 	r := c.report
 	r.Shards, r.Keys, r.KeyBytes = c.st.Shards.Count, c.st.KV.Map.Len(), c.st.KV.Bytes
@@ -56,7 +56,7 @@ func (c *checker) measure() error {
 // addLargest puts a shard into the list if it is one of the largest so far.
 func (r *Report) addLargest(s ShardReport) {
 	i, _ := slices.BinarySearchFunc(r.Largest, s, func(a, b ShardReport) int {
-		return cmp.Or(cmp.Compare(b.Live, a.Live), -1) // behind its equals
+		return cmp.Or(cmp.Compare(b.Live, a.Live), -1) // insert after shards of equal size
 	})
 	if i < largestListed {
 		r.Largest = slices.Insert(r.Largest, i, s)

@@ -8,23 +8,24 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// checkedLine is how far the state of a check has come. It begins with the older of the two
-// checkpoints that a store keeps; when it reaches the newer one both must be the same state. What
-// follows is replayed as Open does it.
+// checkedLine tracks a check's replay of the log. Replay starts from the older of the two retained
+// checkpoints, and must reproduce the state of the newer one. Later entries are replayed as in
+// Open.
 type checkedLine struct {
-	from   uint64          // the older checkpoint
-	ahead  *goodCheckpoint // the newer one; nil once it is reached
-	broken string          // why the log up to there cannot be replayed; empty: it can
+	from   uint64          // sequence number of the older checkpoint
+	ahead  *goodCheckpoint // the newer checkpoint; nil once replay reaches it
+	broken string          // why replay cannot reach the newer checkpoint, or ""
 	gap    bool            // entries may be missing before the next one
 }
 
-// goodCheckpoint is a checkpoint file that was read and found whole.
+// goodCheckpoint is a checkpoint file that passed verification.
 type goodCheckpoint struct {
 	id   checkpointID
 	hash uint64
 }
 
-// checkCheckpoints reads all checkpoint files, and takes up the state of the last but one.
+// checkCheckpoints verifies all checkpoint files, and loads the second newest as the starting
+// state.
 func (c *checker) checkCheckpoints(names []string) error {
 	var good []goodCheckpoint
 	for _, id := range checkpointIDs(names) {
@@ -69,9 +70,9 @@ func (c *checker) checkCheckpoints(names []string) error {
 	return c.takeUp(older)
 }
 
-// takeUp makes a checkpoint the state.
+// takeUp replaces the current state with the checkpoint's.
 func (c *checker) takeUp(g goodCheckpoint) error {
-	c.st = nil // one state at a time is enough
+	c.st = nil // avoid holding two states in memory
 	st, _, err := openCheckpoint(c.fs, c.dir, g.id)
 	if err != nil {
 		return fmt.Errorf("reading %s a second time: %w", checkpointName(g.id), err)
@@ -118,8 +119,8 @@ func (c *checker) interrupt(why string) {
 	}
 }
 
-// meet compares the state with the newer checkpoint, at which it has arrived, and goes on from
-// there.
+// meet compares the replayed state with the newer checkpoint. If they differ, replay continues from
+// the checkpoint's state.
 func (c *checker) meet() error {
 	l, newest := &c.line, *c.line.ahead
 	l.ahead = nil

@@ -11,21 +11,21 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// segmentScan is what a check has seen of one segment file.
+// segmentScan holds the state of checking one segment file.
 type segmentScan struct {
 	c                 *checker
-	i                 int // in the log
+	i                 int // index in checker.found
 	g                 *foundSegment
 	f                 io.ReaderAt
 	sc                *segment.Scanner
 	locs              []segment.Loc
-	firstSeq, lastSeq uint64 // 0: no entry yet; lastSeq begins with the entry before
-	damaged           bool   // some entries are
+	firstSeq, lastSeq uint64 // firstSeq starts at 0, lastSeq at the preceding entry
+	damaged           bool   // the header or an entry is corrupt
 	reindex           bool   // the index is missing, or cannot be relied upon
-	told              int64  // bytes of it counted as done
+	told              int64  // bytes already reported as progress
 }
 
-// checkSegment verifies one segment file and replays what the state does not have yet.
+// checkSegment verifies one segment file and replays the entries that are not applied yet.
 func (c *checker) checkSegment(i int, g *foundSegment) error {
 	if err := c.ctx.Err(); err != nil {
 		return err
@@ -82,7 +82,7 @@ func (c *checker) checkSegment(i int, g *foundSegment) error {
 	return nil
 }
 
-// checkBadHeader judges a file without a good header. If it was ever used, that is damage.
+// checkBadHeader classifies a file without a valid header as either unused or damaged.
 func (c *checker) checkBadHeader(i int, g *foundSegment) (unused bool, err error) {
 	unused, err = c.neverUsed(i, g)
 	if err != nil {
@@ -90,7 +90,7 @@ func (c *checker) checkBadHeader(i int, g *foundSegment) (unused bool, err error
 		return true, nil
 	}
 	if unused && g.cutShort {
-		return true, nil // the report has that as a problem
+		return true, nil // already reported as a problem
 	}
 	if unused {
 		c.report.Unused++
@@ -134,22 +134,22 @@ func (c *checker) checkChain(i int, g *foundSegment) {
 func (c *checker) checkEnd() {
 	n := len(c.found)
 	if !c.endsEarly() || c.missed || n > 0 && c.damagedFiles[c.found[n-1].name] {
-		return // it does, or the reason was told
+		return // the log is complete, or the cause was already reported
 	}
 	c.report.problem(c.dir, 0, "%s", c.endMissing())
 }
 
-// missingBefore names the file that may have been between the segment and the one before, or
-// nothing.
+// missingBefore names the files that are missing just before segment i, or returns "".
 func (c *checker) missingBefore(i int) string {
 	from := uint64(1)
 	if i > 0 {
 		from = c.found[i-1].header.CoversTo + 1
 	}
-	return missingName(from, c.found[i].header.ID, "0") // cleaning has not been there yet
+	return missingName(from, c.found[i].header.ID, "0") // too recent to have been rewritten
 }
 
-// missingName names the files of the segments from and up to (not including) to, if there are any.
+// missingName describes the file names of the segment ids in [from, to), or returns "" for an empty
+// range.
 func missingName(from, to uint64, generation string) string {
 	if from >= to {
 		return ""
@@ -161,7 +161,7 @@ func missingName(from, to uint64, generation string) string {
 	return first + " to " + last
 }
 
-// scan reads all entries. It judges bytes that are not a valid entry as recovery does.
+// scan reads all entries. It classifies invalid data by the same rules as recovery.
 func (s *segmentScan) scan(end int64) error {
 	for {
 		bad, err := s.entries()
@@ -198,7 +198,7 @@ func (s *segmentScan) scan(end int64) error {
 	}
 }
 
-// errUnreadable stands for an error of the disk, which was reported.
+// errUnreadable replaces a read error that is already in the report.
 var errUnreadable = errors.New("the disk cannot read it")
 
 // noteGap remembers that entries are lost. Entries that the state already has do not matter to the
@@ -215,7 +215,7 @@ func (s *segmentScan) unreadable(err error) {
 	s.c.unreadable(s.g.name, int64(s.sc.Pos()), err)
 }
 
-// entries verifies entries until the end (nil) or the first bad one.
+// entries verifies entries up to the first invalid one. bad is nil if it reaches the end.
 func (s *segmentScan) entries() (bad error, err error) {
 	c, g := s.c, s.g
 	for {
@@ -323,7 +323,7 @@ func (s *segmentScan) noteTail(bad error, end int64) {
 	r, pos := s.c.report, int64(s.sc.Pos())
 	switch {
 	case errors.Is(s.g.indexErr, segment.ErrBadIndex) || s.g.cutShort:
-		// The report has that as a problem.
+		// Already reported as a problem.
 	case bad == nil || pos >= end:
 		r.note("%s is not sealed: the process that wrote it did not shut down cleanly; the next start seals it", s.g.name)
 	default:

@@ -10,11 +10,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// keptCheckpoints is how many good checkpoints are kept: should the newest turn out damaged, the
-// one before still leads there.
+// keptCheckpoints is how many valid checkpoints are retained. If the newest is corrupt, recovery
+// replays from the previous one.
 const keptCheckpoints = 2
 
-// checkpointID names a checkpoint: the last transaction in it, and which of several copies it is.
+// checkpointID identifies a checkpoint by its last transaction. The copy number distinguishes
+// checkpoints of the same state.
 type checkpointID struct {
 	seq  uint64
 	copy uint32
@@ -27,24 +28,24 @@ func (a checkpointID) compare(b checkpointID) int {
 	return cmp.Compare(a.copy, b.copy)
 }
 
-// checkpoints knows the checkpoint files, and when the next is due.
+// checkpoints tracks the checkpoint files, and when the next checkpoint is due.
 type checkpoints struct {
 	kick chan struct{}
 
-	mu     sync.Mutex     // held while one is taken
+	mu     sync.Mutex     // held while writing a checkpoint
 	kept   []checkpointID // ascending
-	size   int64          // of the newest, bytes
-	logged int64          // counters.logBytes when it was taken
+	size   int64          // bytes in the newest checkpoint
+	logged int64          // counters.logBytes at the newest checkpoint
 	// newestFloors is nil until this process has written a checkpoint with a manifest.
 	newestFloors *keptFloors
 	// ofSnapshot is the checkpoint of the last snapshot, or nil.
 	ofSnapshot *checkpointID
 
-	// released are the floors of the oldest, below which cleaning may take local records away.
+	// released holds the oldest checkpoint's floors. The cleaner may drop local records below them.
 	released atomic.Pointer[keptFloors]
 
 	newest atomic.Uint64
-	oldest atomic.Uint64 // cleaning may take away what lies at or before; 0 while there are fewer than keptCheckpoints
+	oldest atomic.Uint64 // entries up to here may be cleaned; 0 until keptCheckpoints exist
 }
 
 func (c *checkpoints) wake() {
@@ -54,8 +55,8 @@ func (c *checkpoints) wake() {
 	}
 }
 
-// checkpointDue reports whether enough was logged since the last checkpoint: so much that recovery
-// stays short, and so that a large state is not written over and over.
+// checkpointDue reports whether enough was logged since the last checkpoint. The threshold keeps
+// recovery short, and grows with the state so that a large state is not rewritten too often.
 func (s *Store) checkpointDue() bool {
 	c := &s.checkpoints
 	c.mu.Lock()
@@ -86,7 +87,7 @@ func (s *Store) checkpointLoop() {
 		if err == nil {
 			continue
 		}
-		pause := failurePause // The cleaner asks again at once, so a failure would keep both busy.
+		pause := failurePause // avoid a busy loop: the cleaner asks again at once
 		if vfs.IsNoSpace(err) {
 			pause = cleanInterval
 		}
@@ -97,14 +98,13 @@ func (s *Store) checkpointLoop() {
 	}
 }
 
-// Checkpoint writes a checkpoint now: a start after this one replays only what was ordered since.
+// Checkpoint writes a checkpoint now, so that the next startup replays only later entries.
 func (s *Store) Checkpoint() error { return s.takeCheckpoint() }
 
-// takeCheckpoint writes the state as it is now.
 func (s *Store) takeCheckpoint() error { return s.writeCheckpointNow(false) }
 
-// writeCheckpointNow is takeCheckpoint. With always it writes a file even if the kept ones have
-// this state.
+// writeCheckpointNow checkpoints the current state. If always is set, it writes a file even if the
+// retained checkpoints already hold that state.
 func (s *Store) writeCheckpointNow(always bool) error {
 	c := &s.checkpoints
 	c.mu.Lock()
@@ -117,29 +117,29 @@ func (s *Store) writeCheckpointNow(always bool) error {
 	return err
 }
 
-// keepCheckpoint writes the state, which was taken when logged bytes had been written, unless there
-// are enough checkpoints of it. The log up to there is forced to the disk first, so that a
-// checkpoint is never ahead of the log. The lock of the checkpoints is held.
+// keepCheckpoint writes a checkpoint of st, unless enough exist already. logged is the value of
+// counters.logBytes when st was captured. The log is synced first, so that a checkpoint is never
+// ahead of it. The caller must hold checkpoints.mu.
 func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpointID, err error) {
 	c := &s.checkpoints
 	id.seq = st.Seq
 	if err := s.leftovers.clear(checkpointFile); err != nil {
 		return id, err
 	}
-	c.publish() // a failed removal has held that back
+	c.publish() // an earlier call skipped this if its removal failed
 	if n := len(c.kept); n > 0 && c.kept[n-1].seq == st.Seq {
 		if n >= keptCheckpoints && c.kept[0].seq == st.Seq && !always && !s.floorsWait(st) {
 			return c.kept[n-1], nil
 		}
-		id.copy = c.kept[n-1].copy + 1 // nothing was ordered since; the older one still is not needed any more when there is a second of these
+		id.copy = c.kept[n-1].copy + 1 // a second copy lets the older checkpoint be removed
 	}
 	if err := s.durable(st.Seq); err != nil {
 		return id, err
 	}
 	size, err := s.storeCheckpoint(id, st)
 	if vfs.IsNoSpace(err) && len(c.kept) == keptCheckpoints {
-		// The older of the two gives its place: without a checkpoint nothing can be cleaned, and the disk
-		// would stay full.
+		// Remove the older checkpoint to free space. Without a new checkpoint nothing can be
+		// cleaned, and the disk would stay full.
 		if err := s.removeIfThere(checkpointName(c.kept[0])); err != nil {
 			return id, err
 		}
@@ -162,11 +162,11 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 	s.keepFloors(st)
 	s.stats.checkpoints.Add(1)
 	s.stats.checkpointBytes.Store(size)
-	s.cleaner.wake() // it may have left segments that only the removed checkpoint needed
+	s.cleaner.wake() // the removed checkpoint may have blocked cleaning
 	return id, nil
 }
 
-// publish tells what the kept checkpoints cover.
+// publish updates newest and oldest, which other goroutines read without the lock.
 func (c *checkpoints) publish() {
 	if n := len(c.kept); n > 0 {
 		c.newest.Store(c.kept[n-1].seq)
@@ -176,9 +176,9 @@ func (c *checkpoints) publish() {
 	}
 }
 
-// durable returns when the log is on the disk up to seq, which is ordered. It does not rely on the
-// answer to its sync, because that may queue behind an entry that waits for the caller to make
-// room.
+// durable waits until the log is synced up to seq, which must already be ordered. It also polls
+// durableSeq, because its sync request may be queued behind an entry that is waiting for the caller
+// to free disk space.
 func (s *Store) durable(seq uint64) error {
 	if s.durableSeq.Load() >= seq {
 		return nil
@@ -197,7 +197,7 @@ func (s *Store) durable(seq uint64) error {
 	return nil
 }
 
-// storeCheckpoint writes a checkpoint file, which under its own name is always whole.
+// storeCheckpoint atomically writes a checkpoint file.
 func (s *Store) storeCheckpoint(id checkpointID, st *state) (size int64, err error) {
 	err = s.replaceFile(checkpointName(id), func(f vfs.File) (err error) {
 		size, err = writeCheckpoint(f, st)

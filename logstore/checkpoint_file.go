@@ -12,7 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// A checkpoint file is a header and blocks of items. docs/design/log-format.md draws its bytes.
+// A checkpoint file is a header and blocks of items. docs/design/log-format.md describes the
+// layout.
 //
 //	header, 64 bytes: [8] "PLOGCKP1", u32 version, u32 zero, u64 seq, u64 next shard, u64 shards, u64 keys,
 //	                  u64 hash of the state, u32 zero, u32 CRC-32C of the 60 bytes before
@@ -22,12 +23,12 @@ import (
 const (
 	checkpointMagic      = "PLOGCKP1"
 	checkpointHeaderSize = 64
-	checkpointBlock      = 256 << 10 // items are gathered up to this size
+	checkpointBlock      = 256 << 10 // target size of a block
 	maxCheckpointBlock   = 1 << 30
 
-	// The versions have the same layout. The second is that of a state with a manifest: a program that
-	// knows only the first would take remote records for lost. The third is that of a state with the
-	// marks of packs, which an older program would never merge or delete.
+	// All versions share one layout, and exist to make older releases reject the file. Version 2
+	// has a manifest, whose remote records older releases would treat as lost. Version 3 has pack
+	// marks, whose packs older releases would never merge or delete.
 	checkpointVersion       = 1
 	checkpointVersionRemote = 2
 	checkpointVersionPacks  = 3
@@ -58,8 +59,7 @@ func checkpointHeader(st *state) []byte {
 	return h
 }
 
-// writeCheckpoint writes the state, which nobody changes meanwhile, and returns the file's size in
-// bytes.
+// writeCheckpoint writes st to f and returns the file's size. st must not change during the call.
 func writeCheckpoint(f vfs.File, st *state) (int64, error) {
 	w := &blockWriter{f: f, buf: make([]byte, 8, 4<<10)}
 	h := checkpointHeader(st)
@@ -217,7 +217,7 @@ func (st *state) readItems(items []byte) error {
 			case d.bad:
 			case id == 0 || id >= st.NextShard || st.Shards.Get(id) != nil:
 				return fmt.Errorf("shard %d appears twice, or was never created", id)
-			case sh.Next < sh.First: // beyond the largest offset
+			case sh.Next < sh.First: // overflow
 				return fmt.Errorf("shard %d has the bounds %d to %d", id, sh.First, sh.Next)
 			default:
 				var err error
@@ -247,7 +247,7 @@ func readOffsetSet(b []byte, first, next int64) (*machine.OffsetSet, error) {
 		return nil, nil
 	}
 	set, isEmpty, isOutside := machine.NewOffsetSet(), true, false
-	runs := make([]Range, 0, 256) // adding many at once saves most descents of the set's tree
+	runs := make([]Range, 0, 256) // bulk inserts save most tree traversals
 	err := bitmap.Decode(b, func(low, high uint64) {
 		isEmpty = false
 		switch n := len(runs); {

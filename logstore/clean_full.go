@@ -5,21 +5,23 @@ import (
 	"time"
 )
 
-// While the disk keeps messages out, the cleaner also copies segments that it would otherwise leave
-// (docs/design/cleaning.md#a-full-disk).
+// While low disk space blocks publishers, the cleaner also rewrites segments that it would normally
+// skip (docs/design/cleaning.md#a-full-disk).
 
 const (
-	// leastDeadShare: a segment is copied if one of so many bytes is dead.
+	// A segment is rewritten if more than 1/leastDeadShare of its bytes are dead.
 	leastDeadShare = 8
-	// settleTime is how long a mostly live segment must have had no deletion before it is copied.
-	// Consumers that are working through it free it without any copy.
+	// settleTime is how long a mostly live segment must go without deletions before it is
+	// rewritten. Active consumers may empty it, which would make the rewrite unnecessary.
 	settleTime = 2 * time.Second
-	// lastResortPause lets the store notice the room that a copy has made, before the next one. No
-	// deletion is needed for that one, because segments settle and other programs give room back.
+	// lastResortPause is the pause between rewrites, in which the store can notice the freed space.
+	// Attempts repeat even without new deletions, because segments become idle and other programs
+	// free space.
 	lastResortPause = 250 * time.Millisecond
-	// noRoomPause is the pause after a copy that has found no room, and will probably find none again.
+	// noRoomPause is the pause after a rewrite ran out of disk space. An immediate retry would
+	// probably fail too.
 	noRoomPause = 5 * time.Second
-	// noFitWarnEvery is how often the log repeats that no copy fits.
+	// noFitWarnEvery is the interval between warnings that the disk is too full for any rewrite.
 	noFitWarnEvery = time.Minute
 )
 
@@ -27,7 +29,7 @@ func (c *cleaner) isLastResortDue() bool {
 	return c.s.isShortOfRoom() && !time.Now().Before(c.nextResort)
 }
 
-// lastResort copies one segment, when choose has found nothing to do.
+// lastResort rewrites one segment if disk space is low and choose found nothing to clean.
 func (c *cleaner) lastResort() error {
 	if !c.isLastResortDue() {
 		return nil
@@ -55,11 +57,12 @@ func (c *cleaner) roomWithReserve() int64 {
 	return held + max(disk.freeForCopy(), min(c.reserve.needed(0)-held, disk.free-c.s.reserveBytes()))
 }
 
-// measuredLive returns at most how many bytes a rewrite keeps. An estimate may be too low.
+// measuredLive returns an upper bound on the bytes that a rewrite keeps, whereas liveBytes may
+// underestimate.
 func (g *sealedSegment) measuredLive() int64 { return g.size - g.measured.deadBytes }
 
-// cheapest returns the segment with the smallest copy among those that are worth one, if the disk
-// and the reserve have room for it.
+// cheapest returns the segment that is worth rewriting and needs the least space. It returns nil if
+// none fits in the free space plus the reserve.
 func (c *cleaner) cheapest() (best *sealedSegment) {
 	s, least := c.s, c.roomWithReserve()
 	s.mu.RLock()
@@ -78,7 +81,8 @@ func (c *cleaner) cheapest() (best *sealedSegment) {
 	return best
 }
 
-// isWorthACopy judges a segment on a full disk. The store's lock is held.
+// isWorthACopy reports whether a segment is worth rewriting on a full disk. The caller must hold
+// the store's lock.
 func (c *cleaner) isWorthACopy(g *sealedSegment) bool {
 	return g.live > 0 && !c.leavesOut(g) && (g.isMostlyDead(g.measuredLive()) || g.hasSettledWithDeadBytes())
 }
@@ -106,7 +110,7 @@ func (c *cleaner) warnIfNoCopyFits() {
 		"room on the disk", slices.Min(sizes)>>10, room>>10)
 }
 
-// hasSettledWithDeadBytes reports whether a mostly live segment is worth a copy on a full disk.
+// hasSettledWithDeadBytes reports whether a mostly live segment is worth rewriting on a full disk.
 func (g *sealedSegment) hasSettledWithDeadBytes() bool {
 	m := &g.measured
 	return m.deadBytes > max(g.size/leastDeadShare, leastGain) && m.live == g.live && time.Since(m.at) >= settleTime

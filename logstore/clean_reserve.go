@@ -11,25 +11,25 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// cleaningReserveName is a file of zeros that nobody reads, like the reserve for deletions.
+// cleaningReserveName is the placeholder file that reserves disk space for cleaning.
 const cleaningReserveName = datadir.CleaningReserve
 
-// cleaningReserve is disk space that a store puts aside as its log grows. The cleaner needs room
-// for a copy before it can give any back, so a few live records in each segment would otherwise
-// keep the disk full for ever (docs/design/cleaning.md#a-full-disk).
+// cleaningReserve is disk space that the store reserves as its log grows. The cleaner must copy a
+// segment's live records before it can free the segment. Without a reserve, a few live records per
+// segment could keep the disk full forever (docs/design/cleaning.md#a-full-disk).
 type cleaningReserve struct {
 	s *Store
 	// mu is held while the cleaner uses the space and while a segment file is made, so that no new
 	// segment takes the space.
 	mu     sync.Mutex
-	isLent atomic.Bool // the space does not end a disk alarm then
+	isLent atomic.Bool // a rewrite is using the space, which must not clear a disk alarm
 
 	reviewedAt time.Time
 }
 
 func (r *cleaningReserve) path() string { return filepath.Join(r.s.dir, cleaningReserveName) }
 
-// held returns how many bytes are put aside.
+// held returns how many bytes are reserved.
 func (r *cleaningReserve) held() int64 { return r.s.allocated(cleaningReserveName) }
 
 // adjust gives the reserve the size that the log needs. It does not wait for the disk to fill,
@@ -37,7 +37,7 @@ func (r *cleaningReserve) held() int64 { return r.s.allocated(cleaningReserveNam
 func (r *cleaningReserve) adjust() {
 	s := r.s
 	disk := s.space()
-	if !disk.isKnown || s.opts.Offline { // such a program knows neither the margin nor the segments' size
+	if !disk.isKnown || s.opts.Offline { // offline tools do not know the configured limits
 		return
 	}
 	held, margin := r.held(), s.Room().Min
@@ -48,12 +48,13 @@ func (r *cleaningReserve) adjust() {
 		held = 0
 	}
 	if s.allocated(reserveName) < s.reserveBytes() {
-		room -= 2 * s.reserveBytes() // deletions have had their reserve, and need what is free
+		room -= 2 * s.reserveBytes() // deletions used up their reserve, and need this space
 	}
 	r.grow(held, min(want, room))
 }
 
-// review adjusts the reserve between new segments. None may come after a log has shrunk.
+// review adjusts the reserve periodically. Creating a segment also adjusts it, but a log that has
+// shrunk may never create another.
 func (r *cleaningReserve) review() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -61,8 +62,9 @@ func (r *cleaningReserve) review() {
 	r.reviewedAt = time.Now()
 }
 
-// yield gives up room for a small segment if a start finds none, because without deletions there
-// would be nothing to clean. A running store does not, since replicated appends would take it all.
+// yield shrinks the reserve at startup if the disk cannot fit a small segment. Deletions need that
+// segment, and without them there is nothing to clean. A running store never does this, because
+// replicated appends would consume the whole reserve.
 func (r *cleaningReserve) yield() {
 	s, need := r.s, 2*r.s.smallestSegment()
 	if disk := s.space(); disk.isBelow(need) && !s.opts.Offline {
@@ -70,7 +72,7 @@ func (r *cleaningReserve) yield() {
 	}
 }
 
-// needed returns the size of the reserve if the log has so many bytes to grow into.
+// needed returns the required size of the reserve, given that the log can grow by room bytes.
 func (r *cleaningReserve) needed(room int64) int64 {
 	s := r.s
 	var size int64
@@ -90,7 +92,7 @@ func (r *cleaningReserve) needed(room int64) int64 {
 	return min(s.opts.SegmentBytes-s.opts.SegmentBytes/leastDeadShare, size/8)
 }
 
-// lend runs a rewrite with the space, and then puts it aside again.
+// lend releases the reserved space, calls rewrite, and reserves the space again.
 func (r *cleaningReserve) lend(rewrite func() error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -103,7 +105,8 @@ func (r *cleaningReserve) lend(rewrite func() error) error {
 	return rewrite()
 }
 
-// grow enlarges the file as far as it can, because a file system may grant less than it calls free.
+// grow enlarges the reserve file. It retries with smaller sizes, because a file system may allocate
+// less than it reports as free.
 func (r *cleaningReserve) grow(from, to int64) {
 	for step := r.s.smallestSegment(); to > from; to, step = to-step, 2*step {
 		err := r.s.reserve(cleaningReserveName, to)

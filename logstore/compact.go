@@ -8,26 +8,26 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// Compaction says how CompactKeys works.
+// Compaction holds the options of CompactKeys.
 type Compaction struct {
 	// From is the End of an earlier compaction: no two records below it have the same key.
 	From int64
-	// End is the first offset that is left alone: records from there on are not deleted and replace
-	// no older ones. 0 stands for the end of the shard.
+	// End is the first offset excluded from compaction. Excluded records are not deleted and do not
+	// supersede older ones. 0 means the end of the shard.
 	End int64
 	// TombstonesBefore is the offset below which records with a key and a null value are deleted too.
 	TombstonesBefore int64
-	// MaxKeys bounds the keys remembered at a time, 40 bytes of memory or so each; more keys cost more
-	// passes over the shard. Default 1 million.
+	// MaxKeys limits the keys held in memory, at about 40 bytes each. A shard with more keys takes
+	// several passes. The default is 1 million.
 	MaxKeys int
 }
 
 const (
 	compactRead   = 1 << 20
-	compactRanges = 4096 // of one deletion
+	compactRanges = 4096 // maximum ranges per Delete
 )
 
-// keyHash stands for a key: 128 bits of its SHA-256, so that two keys are never taken for one.
+// keyHash is the first 128 bits of a key's SHA-256, which is enough to rule out collisions.
 type keyHash [16]byte
 
 func hashKey(key []byte) (h keyHash) {
@@ -42,8 +42,8 @@ func (s *Store) CompactKeys(ctx context.Context, sh Shard, how Compaction) (dele
 	return s.CompactKeysWithout(ctx, sh, how, func(record.Batch) bool { return false })
 }
 
-// CompactKeysWithout is CompactKeys for a shard with void batches. Those are deleted whole, and
-// replace no older records.
+// CompactKeysWithout is like CompactKeys, but also deletes each batch for which isVoid returns
+// true. Records in those batches do not supersede older ones.
 func (s *Store) CompactKeysWithout(ctx context.Context, sh Shard, how Compaction, isVoid func(record.Batch) bool) (deleted int64, err error) {
 	if how.MaxKeys <= 0 {
 		how.MaxKeys = 1 << 20
@@ -94,8 +94,8 @@ type compactor struct {
 	buf     Buffer
 }
 
-// each calls f for the live records between the offsets that have a key or are void, until it
-// returns false.
+// each calls f for each live record in [from, end) that has a key or is in a void batch. It stops
+// when f returns false.
 func (c *compactor) each(ctx context.Context, from, end int64, f func(it *record.Iter, void bool) bool) error {
 	for from < end {
 		if err := ctx.Err(); err != nil {
@@ -141,7 +141,7 @@ func (c *compactor) each(ctx context.Context, from, end int64, f func(it *record
 	return nil
 }
 
-// deleteOlder deletes what the remembered keys make obsolete before end.
+// deleteOlder deletes the superseded records, void batches and expired tombstones before end.
 func (c *compactor) deleteOlder(ctx context.Context, end int64) error {
 	first, _, err := c.s.Bounds(c.sh)
 	if err != nil {
@@ -150,7 +150,8 @@ func (c *compactor) deleteOlder(ctx context.Context, end int64) error {
 	var failed error
 	err = c.each(ctx, first, end, func(it *record.Iter, void bool) bool {
 		rec := it.Record()
-		// Deletions ascend, so a tombstone never goes before the values that it deletes.
+		// Delete in offset order, so that a tombstone is never removed before its key's older
+		// values.
 		if void || it.Offset() < c.newest[hashKey(rec.Key)] || rec.Value == nil && it.Offset() < c.how.TombstonesBefore {
 			failed = c.delete(ctx, it.Offset())
 		}

@@ -8,11 +8,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// indexWalk is a place in the index of one sealed segment.
+// indexWalk is a cursor in the index of one sealed segment.
 type indexWalk struct {
 	segment.Cursor
 	at  segment.Loc
-	pos int // of the segment in the log
+	pos int // the segment's position in the log
 }
 
 func (w *indexWalk) advance() (bool, error) {
@@ -24,8 +24,8 @@ func (w *indexWalk) advance() (bool, error) {
 	return err == nil, err
 }
 
-// walks orders places by shard, then as the log does: so all batches of a shard come in the order
-// of their offsets.
+// walks is a heap of index cursors, ordered by shard and then by segment. It yields each shard's
+// batches in offset order.
 type walks []*indexWalk
 
 func (h walks) Len() int      { return len(h) }
@@ -44,7 +44,7 @@ func (h *walks) Pop() any {
 	return x
 }
 
-// cachedReader reads a file through the cache, so that many can be walked with few open.
+// cachedReader reads through the file cache, so that walking many files needs few descriptors.
 type cachedReader struct {
 	files *fileCache
 	name  string
@@ -59,9 +59,9 @@ func (c cachedReader) ReadAt(p []byte, pos int64) (int, error) {
 	return f.ReadAt(p, pos)
 }
 
-// walkCoverage compares the state with what the segments hold: lost is called for each run of live
-// offsets that no segment holds, twice for each that more than one batch holds. Both may be nil.
-// Offsets that are in an object are left out. Its memory grows with the number of segments only.
+// walkCoverage compares the state with the segments' indexes. It calls lost for each range of live
+// offsets that no batch holds, and twice for each range that several batches hold. Either may be
+// nil. Offloaded offsets are skipped. Memory use depends only on the number of segments.
 func walkCoverage(files *fileCache, sealed []*sealedSegment, st *state, lost, twice func(LostRange)) error {
 	var h walks
 	for i, g := range sealed {

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// healWait is how long a read waits for the healing of the file in which it has met damage.
+// healWait is how long a read waits for a damaged file to be repaired.
 const healWait = 10 * time.Second
 
 // damagedFiles are the files in which a read, the scrub or the cleaner has found damage that is not
@@ -26,24 +26,24 @@ type damagedFiles struct {
 
 type damagedFile struct {
 	cause *CorruptError
-	tried chan struct{} // is closed after the first attempt to heal the file
-	// failed is set if that attempt has failed. damagedFiles.mu guards it.
+	tried chan struct{} // closed after the first repair attempt
+	// failed is set if the last repair attempt failed. damagedFiles.mu guards it.
 	failed bool
 
-	// The cleaning goroutine owns the rest.
-	pause time.Duration // between the last attempt and the next
+	// The cleaner goroutine owns the remaining fields.
+	pause time.Duration // backoff before the next attempt
 	next  time.Time
-	live  uint64 // offsets of the segment at the last attempt
+	live  uint64 // the segment's live offsets at the last attempt
 }
 
-// undecodableError is the *CorruptError of a batch that has the right checksum and whose records
-// cannot be decoded. It was stored like that, so no copy is better.
+// undecodableError wraps the *CorruptError for a batch with a valid checksum but undecodable
+// records. The batch was stored that way, so no other node has a better copy.
 type undecodableError struct{ error }
 
 func (e undecodableError) Unwrap() error { return e.error }
 
-// unreadable adds a *CorruptError to the error of a read if it means that the disk has lost the
-// bytes. It returns other errors as they are.
+// unreadable wraps a read error in a *CorruptError if it indicates data loss on disk. Other errors
+// are returned unchanged.
 func unreadable(file string, pos int64, err error) error {
 	if errors.Is(err, syscall.EIO) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: %w", &CorruptError{File: file, Pos: pos, What: "it cannot be read"}, err)
@@ -51,7 +51,8 @@ func unreadable(file string, pos int64, err error) error {
 	return err
 }
 
-// noteDamage has the file healed that an error calls corrupt. It returns nil for other errors.
+// noteDamage schedules a repair of the file named by a *CorruptError. It returns nil for other
+// errors.
 func (s *Store) noteDamage(err error) *damagedFile {
 	cause, is := errors.AsType[*CorruptError](err)
 	if !is || errors.As(err, new(undecodableError)) {
@@ -74,7 +75,8 @@ func (s *Store) noteDamage(err error) *damagedFile {
 	return f
 }
 
-// awaitHealing notes the damage that an error reports, and reports whether it was healed in time.
+// awaitHealing schedules a repair if err is a *CorruptError, and reports whether the repair
+// succeeded within healWait.
 func (s *Store) awaitHealing(err error) bool {
 	f := s.noteDamage(err)
 	if f == nil {

@@ -21,25 +21,26 @@ import (
 // RabbitMQ quorum queue: it names the cursor to advance and the shard that records the assignments.
 type Desk = machine.Desk
 
-// These bytes of a request's template are replaced by decimal numbers in its receipts.
+// These placeholder bytes in a request's template are replaced by decimal numbers in each receipt.
 const (
 	ReceiptFirst = machine.FieldFirst // the first offset
 	ReceiptCount = machine.FieldCount // the number of offsets, which are all live
 	ReceiptTime  = machine.FieldTime  // Unix ms, on the node that proposed the transaction
 )
 
-// OpenDesk gives a shard a desk, or replaces it.
+// OpenDesk enables dispatch by the log for a shard, replacing any existing Desk.
 func OpenDesk(sh Shard, d Desk) Op { return Put(deskKey(sh), machine.DeskValue(&d)) }
 
-// CloseDesk ends the dealing until the next OpenDesk. Seats and requests stay.
+// CloseDesk stops dispatch for a shard until the next OpenDesk. Consumers (seats) and their credit
+// are kept.
 func CloseDesk(sh Shard) Op { return Remove(deskKey(sh)) }
 
-// MarkDesk puts a mark in the place of a shard's desk, which closes it. CloseDesk removes the mark,
-// so an opening that depends on a unique mark fails if the desk has been closed since.
+// MarkDesk stops dispatch by replacing the shard's Desk with a marker. CloseDesk removes the
+// marker, so a later OpenDesk can detect an intervening CloseDesk by requiring a unique marker.
 func MarkDesk(sh Shard, mark string) Op { return Put(deskKey(sh), []byte(machine.MarkVersion+mark)) }
 
-// DeskMark returns the mark in the place of a shard's desk, or "". The condition holds while that
-// place stays as it is.
+// DeskMark returns the marker set by MarkDesk, or "". The returned condition holds until the
+// shard's Desk or marker changes.
 func (s *Store) DeskMark(sh Shard) (mark string, unchanged Condition) {
 	key := deskKey(sh)
 	v, has := s.Get(key)
@@ -52,7 +53,7 @@ func (s *Store) DeskMark(sh Shard) (mark string, unchanged Condition) {
 	return mark, KeyIs(key, v)
 }
 
-// DropDesk is CloseDesk for good: it also forgets whose turn it is.
+// DropDesk is like CloseDesk, but also deletes the round-robin position.
 func DropDesk(sh Shard) []Op { return []Op{CloseDesk(sh), Remove(turnKey(sh))} }
 
 // HasHadDesk reports whether DropDesk would remove anything.
@@ -97,13 +98,14 @@ func (t Seat) Request(limit int64, template []byte) Op {
 	return Put(t.key(machine.RequestPrefix), machine.RequestValue(limit, template))
 }
 
-// Withdraw removes the seat's request.
+// Withdraw revokes the consumer's credit.
 func (t Seat) Withdraw() Op { return Remove(t.key(machine.RequestPrefix)) }
 
-// Leave removes the seat and its request.
+// Leave unregisters the consumer and revokes its credit.
 func (t Seat) Leave() []Op { return []Op{t.Withdraw(), Remove(t.key(machine.SeatPrefix))} }
 
-// LookAt returns a seat's count, whether the seat exists, and whether its request stands.
+// LookAt returns how many offsets were assigned to a seat, whether the seat exists, and whether it
+// has a pending request.
 func (s *Store) LookAt(t Seat) (count int64, isTaken, asks bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -124,11 +126,11 @@ func (s *Store) Seats() (all []Seat) {
 	return all
 }
 
-// AttendedSequencer is a Sequencer whose followers stop and return.
+// AttendedSequencer is a Sequencer that tracks which followers are online.
 type AttendedSequencer interface {
 	Sequencer
-	// AllAttend reports whether every follower runs, has not begun to stop, and reads proposals that
-	// deal, as far as s knows.
+	// AllAttend reports whether, as far as s knows, every follower is running, is not shutting
+	// down, and supports dispatch by the log.
 	AllAttend(s *Store) bool
 }
 
@@ -144,14 +146,16 @@ func (s *Store) CanDeal() bool {
 }
 
 const (
-	// A proposal that deals has at most so many bytes and operations. With what dealing adds, its
-	// entry is then far from every limit. These are parts of the format.
+	// These are the size and operation limits for a proposal that dispatches. They leave ample room
+	// in the entry for the operations that dispatch adds, and are part of the format.
 	dealingProposalMax, dealingOpsMax = 8 << 20, MaxOps / 2
-	// dealingMax is the proposer's limit, which leaves room for the errors of its estimate.
+	// dealingMax is the limit that the proposer applies. It is lower because the proposer only
+	// estimates the size.
 	dealingMax = dealingProposalMax / 2
 )
 
-// mayDeal reports whether a transaction, whose entry has this size, leaves room for dealing.
+// mayDeal reports whether an entry of the given size has room for the operations that dispatch
+// adds.
 func (t *Txn) mayDeal(size int) bool {
 	for i := range t.If {
 		c := machine.ClauseOf(&t.If[i])
@@ -160,8 +164,8 @@ func (t *Txn) mayDeal(size int) bool {
 	return size <= dealingMax && len(t.Do) <= dealingOpsMax
 }
 
-// noteDesks completes Txn.Deal with the shards that the transaction appends to and that have a
-// desk, or empties it if the transaction cannot deal.
+// noteDesks adds to Txn.Deal each shard that the transaction appends to and that has a Desk. It
+// clears Txn.Deal if the transaction cannot dispatch.
 func (s *Store) noteDesks(t *Txn, size int) {
 	if s.follower == nil || len(t.Deal) == 0 && !s.HasDesks() || !t.mayDeal(size) {
 		t.Deal = nil
@@ -182,7 +186,7 @@ func (s *Store) noteDesks(t *Txn, size int) {
 	}
 }
 
-// validateDeal refuses a transaction whose entry might exceed a limit after dealing.
+// validateDeal refuses a transaction whose entry might exceed a limit after dispatch.
 func (t *Txn) validateDeal() error {
 	switch {
 	case len(t.Deal) > machine.DesksMax:
@@ -193,7 +197,8 @@ func (t *Txn) validateDeal() error {
 	return nil
 }
 
-// mostBytes returns an upper bound for the request's entry, with what dealing adds.
+// mostBytes returns an upper bound on the size of the request's entry, including dispatch
+// operations.
 func (r *request) mostBytes() int {
 	if len(r.txn.Deal) > 0 {
 		return r.size + machine.DealBytes
@@ -201,5 +206,5 @@ func (r *request) mostBytes() int {
 	return r.size
 }
 
-// mostBatches is mostBytes for the entry's batches.
+// mostBatches returns an upper bound on the entry's batch count, including dispatch receipts.
 func (r *request) mostBatches() int { return r.txn.batches() + len(r.txn.Deal) }

@@ -18,7 +18,7 @@ func CheckUnlocked(dir string) error {
 	return r.lock.Close()
 }
 
-// CheckHoldsLog returns why a directory is not that of a log. It creates nothing.
+// CheckHoldsLog returns an error if dir contains no log. It creates no files.
 func CheckHoldsLog(dir string) error { return holdsLog(vfs.OS, dir) }
 
 // removeIfThere removes a file of the store's directory. A missing file is not an error.
@@ -37,7 +37,7 @@ func (s *Store) removeDurably(name string) error {
 	return s.fs.SyncDir(s.dir)
 }
 
-// allocated returns how much of the disk a file of the store's directory takes, or 0.
+// allocated returns the disk space allocated to a file in the store's directory, or 0 on error.
 func (s *Store) allocated(name string) int64 {
 	info, err := s.fs.Stat(filepath.Join(s.dir, name))
 	if err != nil {

@@ -2,19 +2,21 @@ package logstore
 
 import "time"
 
-// steadyRounds is in how many of the cleaner's rounds a segment must have lost records before it
-// counts as draining. One large deletion says nothing about the next.
+// steadyRounds is how many cleaning rounds must see deletions in a segment before it counts as
+// draining. A single large deletion does not predict more.
 const steadyRounds = 3
 
-// drain is the latest run of deletions in a segment, with no pause of settleTime. Consumers that
-// work through a backlog empty one segment after another, and a copy of its rest would be wasted.
+// drain tracks a segment's current series of deletions, which ends after a pause of settleTime.
+// Consumers with a backlog empty segments in order, so rewriting a draining segment would be wasted
+// work.
 type drain struct {
 	began, last time.Time
-	from        uint64 // live offsets when it began
+	from        uint64 // live offsets at the start of the series
 	rounds      int
 }
 
-// note counts a round in which a segment with so many live offsets has lost some.
+// note records a cleaning round that saw deletions. live is the offset count before those
+// deletions.
 func (d *drain) note(live uint64, now time.Time) {
 	if now.Sub(d.last) >= settleTime {
 		*d = drain{began: now, from: live}
@@ -23,8 +25,8 @@ func (d *drain) note(live uint64, now time.Time) {
 	d.rounds++
 }
 
-// endsWithin reports whether the deletions go on, at a rate that takes the live offsets in that
-// time.
+// endsWithin reports whether deletions are still arriving fast enough to empty the segment within
+// patience.
 func (d *drain) endsWithin(patience time.Duration, live uint64, now time.Time) bool {
 	return d.rounds >= steadyRounds && now.Sub(d.last) < settleTime &&
 		float64(live)*now.Sub(d.began).Seconds() < float64(d.from-live)*patience.Seconds()

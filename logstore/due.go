@@ -2,9 +2,9 @@ package logstore
 
 import "context"
 
-// DueBytes returns the bytes of the shard's local batches that end at or before an offset, or 0 if
-// they are fewer than least. For very many batches it is an estimate from the oldest ones. It
-// reads indexes only. Errors are those of Read.
+// DueBytes returns the size of the shard's local batches up to the offset before, or 0 if that size
+// is below least. With very many batches, it extrapolates from the oldest. It reads only indexes.
+// Errors are those of Read.
 func (s *Store) DueBytes(ctx context.Context, sh Shard, before, least int64) (int64, error) {
 	floor := s.Floor(sh)
 	if before <= floor {

@@ -9,16 +9,16 @@ import (
 	"sync"
 )
 
-// No later file vouches for the newest segment, so its loss would look like the end of the log. An
-// end mark does: an empty file whose name says that a segment file exists and how large it is. The
-// mark is made after the file is durable, and is removed durably before the file may go.
+// An end mark is an empty file whose name records a segment's id and size. It lets recovery detect
+// the loss of the newest segment, which would otherwise look like the end of the log. The mark is
+// created once the segment file is durable, and is durably removed before that file is.
 //
-// The name ends in tmpSuffix, so a program that knows no marks removes them when it starts.
+// The name ends in tmpSuffix, so older releases remove end marks at startup.
 const endMarkSuffix = ".open" + tmpSuffix
 
 type endMark struct {
 	id   uint64
-	size int64 // of the file until it is sealed
+	size int64 // file size before sealing
 }
 
 func (m endMark) name() string { return fmt.Sprintf("%016x-%d%s", m.id, m.size, endMarkSuffix) }
@@ -34,14 +34,14 @@ func isEndMark(name string) bool {
 	return is
 }
 
-// endMarks are the marks of a running store.
+// endMarks tracks the end mark files that the store has created.
 type endMarks struct {
 	mu   sync.Mutex
 	list []endMark
 }
 
-// markEnd makes the mark of a new segment file. The log works without it, so a failure is only
-// logged.
+// markEnd creates the end mark for a new segment file. The log works without it, so a failure is
+// only logged.
 func (s *Store) markEnd(seg *openSegment) {
 	m := endMark{seg.id, seg.capacity}
 	f, err := s.fs.Create(filepath.Join(s.dir, m.name()))
@@ -78,8 +78,9 @@ func (s *Store) unmark(from, to uint64) error {
 	return nil
 }
 
-// lostEnds compares the marks among the names with the segment files that were found. A mark does
-// not count if a used segment follows, because that segment's header is the better witness.
+// lostEnds returns the segment files that are missing or truncated according to the end marks in
+// names. It ignores a mark if a later segment is in use, because that segment's header is better
+// evidence.
 func (r *recovery) lostEnds(names []string) (lost []Damage) {
 	for _, name := range names {
 		m, is := parseEndMark(name)
@@ -100,7 +101,8 @@ func (r *recovery) lostEnds(names []string) (lost []Damage) {
 	return lost
 }
 
-// judgeEnd reports what the marks miss, and removes them before recovery shortens any file.
+// judgeEnd reports missing or truncated final segments. It then removes the end marks, before
+// recovery truncates any file.
 func (r *recovery) judgeEnd(names []string) error {
 	for _, d := range r.lostEnds(names) {
 		if err := r.drop(d); err != nil {

@@ -11,9 +11,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// A transaction in the log: the entry's metadata is the list of operations, the batches of its
-// appends follow in the same order. Conditions are not kept: an entry is in the log because they
-// held. Integers are uvarints unless said otherwise.
+// Each transaction is stored as one entry. The metadata lists the operations, and the appended
+// batches follow in the same order. Conditions are not stored, because only successful transactions
+// are logged. Integers are uvarints unless noted.
 //
 //	metadata:   operations, one after another until the end
 //	operation:  u8 kind, then
@@ -28,10 +28,11 @@ import (
 //	  point        as append, then the position in the file of the batch, which was staged
 const (
 	entryOverhead = segment.EntryHeaderSize
-	opOverhead    = 1 + 10 + 10 + 5 + 4 // the most that the fixed fields of an operation take
+	opOverhead    = 1 + 10 + 10 + 5 + 4 // maximum size of an operation's fixed fields
 )
 
-// encodeMeta appends the metadata of a transaction with the results that apply gave.
+// encodeMeta appends a transaction's metadata to dst, including the offsets and shard numbers
+// assigned in out.
 func encodeMeta(dst []byte, t *Txn, out *machine.Outcome) []byte {
 	appends, creates := 0, 0
 	for i := range t.Do {
@@ -71,12 +72,12 @@ func encodeMeta(dst []byte, t *Txn, out *machine.Outcome) []byte {
 	return dst
 }
 
-// encodeAppended appends an append with its outcome: all that the metadata says of a batch.
+// encodeAppended encodes an append operation with its assigned base offset.
 func encodeAppended(dst []byte, sh Shard, base int64, size int, crc uint32) []byte {
 	return encodeBatchFields(append(dst, byte(machine.OpAppend)), sh, base, size, crc)
 }
 
-// encodePoint appends an append whose batch was staged at pos in the file.
+// encodePoint encodes an append operation whose batch was staged at pos in the file.
 func encodePoint(dst []byte, sh Shard, base int64, b record.Batch, pos uint32) []byte {
 	dst = encodeBatchFields(append(dst, byte(machine.OpPoint)), sh, base, b.Len(), b.CRC())
 	return binary.AppendUvarint(dst, uint64(pos))
@@ -89,14 +90,14 @@ func encodeBatchFields(dst []byte, sh Shard, base int64, size int, crc uint32) [
 	return binary.LittleEndian.AppendUint32(dst, crc)
 }
 
-// encodeShared appends an append that shares the batch of the operation before it.
+// encodeShared encodes an append operation that shares the batch of the operation before it.
 func encodeShared(dst []byte, sh Shard, base int64) []byte {
 	dst = append(dst, byte(machine.OpShare))
 	dst = binary.AppendUvarint(dst, uint64(sh))
 	return binary.AppendUvarint(dst, uint64(base))
 }
 
-// locOf says where a batch lies: at pos in the file, its records from offset base on.
+// locOf returns the index entry for a batch stored at file position pos with the given base offset.
 func locOf(sh Shard, base int64, b record.Batch, pos uint32) segment.Loc {
 	l := segment.Loc{
 		Shard: uint64(sh), Base: base, MaxTime: b.MaxTimestamp(), Pos: pos, Size: uint32(b.Len()), Span: uint32(b.LastOffsetDelta()) + 1,
@@ -122,11 +123,12 @@ func appendRanges(dst []byte, ranges []Range) []byte {
 	return dst
 }
 
-// appliedOp is an operation read back from the log, with what apply had decided.
+// appliedOp is an operation read back from the log, with the offset or shard number that it was
+// assigned.
 type appliedOp struct {
 	machine.Change
-	base int64  // append
-	pos  uint32 // append: of the batch in the file
+	base int64  // base offset of an appended batch
+	pos  uint32 // file position of an appended batch
 }
 
 // decodeEntry reads a transaction back from the log. The operations point into the entry. Batches
@@ -214,7 +216,8 @@ func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
 	return ops, nil
 }
 
-// stagedReadError is the disk's error for a staged batch. It does not make the entry a bad one.
+// stagedReadError is an I/O error from reading a staged batch. It does not mean that the entry is
+// corrupt.
 type stagedReadError struct{ error }
 
 func (e stagedReadError) Unwrap() error { return e.error }
@@ -224,7 +227,8 @@ func isStagedReadError(err error) bool {
 	return is
 }
 
-// readStaged decodes a point, and reads and verifies its batch, which may have up to limit bytes.
+// readStaged decodes an OpPoint operation, and reads and verifies its batch, which may have up to
+// limit bytes.
 func (o *appliedOp) readStaged(d *decoder, e *segment.Entry, limit int) error {
 	o.Kind, o.Shard, o.base = machine.OpAppend, d.shard(), d.offset()
 	size, crc, pos := d.uvarint(), d.uint32(), d.uvarint()
@@ -316,8 +320,8 @@ func (d *decoder) offset() int64 {
 	return int64(v)
 }
 
-// maxShard bounds the shard numbers that are read back. They are given out one after another, so no
-// log lives to see this one, and the table of shards reaches as far as the highest number.
+// maxShard is the highest shard number that the decoder accepts. A limit is needed because the
+// shard table grows to the highest number. Numbers are sequential, so no real log reaches it.
 const maxShard = 1 << 40
 
 func (d *decoder) shard() Shard {
@@ -329,7 +333,8 @@ func (d *decoder) shard() Shard {
 	return Shard(v)
 }
 
-// bytes reads a length and that many bytes, which stay in the input. More than limit is bad.
+// bytes reads a length-prefixed byte string without copying it. It fails if the length exceeds
+// limit.
 func (d *decoder) bytes(limit uint64) []byte {
 	n := d.uvarint()
 	if n > limit || n > uint64(len(d.b)) {

@@ -26,23 +26,23 @@ type eraser struct {
 	c       *cleaner
 	pass    *erasePass // nil between passes
 	nextAt  time.Time
-	doneSeq uint64 // the last complete pass has covered the deletions up to this entry
+	doneSeq uint64 // deletions up to this entry have been erased
 	status  atomic.Pointer[eraseStatus]
 
-	outcomes retryLog // of the rewrites
+	outcomes retryLog // logs failed rewrites
 }
 
 type erasePass struct {
 	began   time.Time
-	seq     uint64 // the last entry at that time
-	st      *state // taken once that entry's segment is sealed
+	seq     uint64 // the last entry when the pass began
+	st      *state // captured once the segment holding seq is sealed
 	next    uint64 // the lowest segment id that is not visited yet
 	failed  error  // the first failure among the visited segments
 	retryAt time.Time
 }
 
 type eraseStatus struct {
-	until    time.Time // when the last complete pass began, or else when the store was opened
+	until    time.Time // start of the last complete pass, or the time of Open
 	obstacle error
 }
 
@@ -71,7 +71,8 @@ func (e *eraser) step(now time.Time) {
 	if s.opts.EraseAfter <= 0 {
 		return
 	}
-	// A pass that only retries gives way, so that one bad file does not hold up later deletions.
+	// Replace a pass that is only retrying failures, so that one bad file does not delay erasing
+	// later deletions.
 	if !now.Before(e.nextAt) && (e.pass == nil || !e.pass.retryAt.IsZero()) {
 		e.pass, e.nextAt = &erasePass{began: now, seq: s.LastSeq()}, now.Add(s.opts.EraseAfter/erasePasses)
 	}
@@ -89,7 +90,7 @@ func (e *eraser) step(now time.Time) {
 	e.status.Store(&eraseStatus{until: p.began})
 }
 
-// advance returns why the pass is not complete yet, or nil.
+// advance continues the pass. It returns nil if the pass is complete, and otherwise the reason.
 func (e *eraser) advance(p *erasePass) error {
 	s := e.c.s
 	if p.st == nil {
@@ -188,7 +189,7 @@ func (e *eraser) erase(g *sealedSegment, st *state) (isRewritten bool, err error
 	return err == nil, err
 }
 
-// checkRemoved returns an error while files that have left the log are still on the disk.
+// checkRemoved returns an error while obsolete log files are still on the disk.
 func (e *eraser) checkRemoved() error {
 	s := e.c.s
 	if left := s.leftovers.find(func(*leftover) bool { return true }); len(left) > 0 {

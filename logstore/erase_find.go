@@ -12,7 +12,7 @@ import (
 // file, because an earlier process may have rewritten it without erasing.
 func (e *eraser) holdsDeleted(g *sealedSegment, st *state) (bool, error) {
 	if g.header.Generation == 0 {
-		return true, nil // transactions have the old values of keys, such as retained messages
+		return true, nil // transaction entries hold old values, such as retained messages
 	}
 	files := e.c.s.files
 	u, live, err := liveUses(files, g, st, e.c.floors())
@@ -40,7 +40,7 @@ func (e *eraser) holdsDeleted(g *sealedSegment, st *state) (bool, error) {
 }
 
 // holdsDeletedRecords reports whether a partly live batch has records that a rewrite would drop. It
-// fails if the only such records cannot be dropped.
+// returns an error if deleted records exist, but no rewrite can drop any of them.
 func holdsDeletedRecords(f cachedReader, u *batchUses) (holds bool, stuck error) {
 	var t thinner
 	for uses := range byBatch(u.list) {

@@ -11,7 +11,7 @@ var ErrClosed = errors.New("the store is closed")
 // ErrReadOnly means that the store was opened for reading only.
 var ErrReadOnly = errors.New("the store is open for reading only")
 
-// LimitError means that something is larger than the store takes.
+// LimitError means that a size or count exceeds one of the store's limits.
 type LimitError struct {
 	What     string
 	Got, Max int
@@ -21,7 +21,7 @@ func (e *LimitError) Error() string {
 	return fmt.Sprintf("%s: %d, allowed at most %d", e.What, e.Got, e.Max)
 }
 
-// InvalidError means that a call makes no sense in any state.
+// InvalidError means that a call is invalid regardless of the store's state.
 type InvalidError struct{ What string }
 
 func (e *InvalidError) Error() string { return "invalid: " + e.What }
@@ -40,8 +40,8 @@ func (e *DiskFullError) Error() string {
 func (e *DiskFullError) Unwrap() error { return e.Err }
 
 // FailedError means that a write or sync of the log failed. The transactions of that write may or
-// may not survive. A second sync would prove nothing, so the store refuses writes until it is
-// opened again.
+// may not survive. Retrying a failed sync is unsafe, so the store refuses writes until it is opened
+// again.
 type FailedError struct {
 	Op  string
 	Err error
@@ -70,14 +70,14 @@ type UnknownOutcomeError struct{ Err error }
 func (e *UnknownOutcomeError) Error() string {
 	why := e.Err
 	if unavailable, is := errors.AsType[*UnavailableError](why); is {
-		why = unavailable.Err // its own words would say that nothing was changed
+		why = unavailable.Err // UnavailableError's text would claim that nothing was changed
 	}
 	return "stopped waiting, the transaction may still take effect: " + why.Error()
 }
 func (e *UnknownOutcomeError) Unwrap() error { return e.Err }
 
-// UnavailableError means that this node cannot write to its cluster, most often for want of a
-// majority. The transaction has no effect, and may be committed again later or on another node.
+// UnavailableError means that this node cannot write to its cluster, usually because quorum is
+// lost. The transaction has no effect, and may be committed again later or on another node.
 type UnavailableError struct{ Err error }
 
 func (e *UnavailableError) Error() string {

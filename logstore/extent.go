@@ -3,8 +3,9 @@ package logstore
 import "github.com/polylog-broker/polylog/logstore/record"
 
 const (
-	// extentMin is the least size of an extent, and extentBatchMin the least average size of its
-	// batches. Below them, the open file and the list of batches cost about as much as the records.
+	// extentMin is the minimum size of an extent, and extentBatchMin the minimum average size of
+	// its batches. For smaller reads, the open file and batch list cost about as much as loading
+	// the records.
 	extentMin      = 64 << 10
 	extentBatchMin = 512
 	// extentPiece is how much of an extent is read at a time.
@@ -14,7 +15,7 @@ const (
 // Extent is consecutive batches of a shard that are located and not read yet. It keeps their file
 // open, so they stay readable until Close even if they are deleted. It belongs to one goroutine.
 type Extent struct {
-	Bytes int   // of all batches
+	Bytes int   // total size of the batches
 	Piece int   // the most bytes that one Read returns
 	Next  int64 // the offset after the last batch
 
@@ -24,10 +25,10 @@ type Extent struct {
 	items []located // not read yet
 }
 
-// Locate returns at most limit bytes of the batches from an offset on, as far as they lie in one
-// file. It returns nil where the caller must use Store.Read instead: if the batches are few, small,
-// partly deleted or in packs, on any error, and while the log has damage. Read reports damage
-// before the caller has promised the bytes to anybody.
+// Locate returns an Extent of at most limit bytes from a single file, starting at offset from. It
+// returns nil if the batches are few, small, partly deleted or in packs, or on any error. The
+// caller must then use Store.Read. It also returns nil while the log is damaged, so that Read can
+// report the damage before the caller commits to sending the bytes.
 func (s *Store) Locate(sh Shard, from int64, limit int, buf *Buffer) *Extent {
 	if limit < extentMin || s.damaged.count.Load() > 0 {
 		return nil

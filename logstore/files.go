@@ -54,8 +54,8 @@ func parseNumberedName(name, suffix string) (number uint64, second uint32, ok bo
 	return number, uint32(n), err == nil && err2 == nil
 }
 
-// fileCache holds segment files open for reading: those in use, and of the others the most recently
-// used, up to a limit.
+// fileCache keeps segment files open for reading. Idle files beyond the limit are closed in LRU
+// order.
 type fileCache struct {
 	fs    vfs.FS
 	dir   string
@@ -67,17 +67,17 @@ type fileCache struct {
 	closed bool
 }
 
-// cachedFile is an open file with its users counted.
+// cachedFile is a reference-counted open file.
 type cachedFile struct {
 	vfs.File
 	name    string
 	users   int
 	idle    *list.Element
-	dropped bool // close with the last user
+	dropped bool // close on the last release
 }
 
-// prefetch has a part of the file fetched into memory, if the file system can, and does not wait
-// for it.
+// prefetch asks the OS to load part of the file in the background, if the file system supports
+// that.
 func (f *cachedFile) prefetch(pos, size int64) {
 	if p, can := f.File.(vfs.Prefetcher); can {
 		p.Prefetch(pos, size)
@@ -88,7 +88,7 @@ func newFileCache(fs vfs.FS, dir string, limit int) *fileCache {
 	return &fileCache{fs: fs, dir: dir, limit: limit, open: map[string]*cachedFile{}, idle: list.New()}
 }
 
-// adopt puts a file that is open already into the cache, with one user.
+// adopt adds an already open file to the cache, with a reference count of one.
 func (c *fileCache) adopt(name string, f vfs.File) *cachedFile {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,7 +97,7 @@ func (c *fileCache) adopt(name string, f vfs.File) *cachedFile {
 	return cf
 }
 
-// acquire opens the file, or finds it open, and counts one more user.
+// acquire returns a reference to the file, opening it if necessary.
 func (c *fileCache) acquire(name string) (*cachedFile, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,15 +121,15 @@ func (c *fileCache) acquire(name string) (*cachedFile, error) {
 	return cf, nil
 }
 
-// release counts one user less. Closing a removed file frees its blocks, which can take long, so
-// that is done without the lock.
+// release drops a reference. Closing a removed file frees its blocks, which can take long, so that
+// is done without the lock.
 func (c *fileCache) release(cf *cachedFile) {
 	if c.leave(cf) {
 		cf.Close()
 	}
 }
 
-// leave counts one user less, and reports whether the caller must close the file.
+// leave drops a reference, and reports whether the caller must close the file.
 func (c *fileCache) leave(cf *cachedFile) (mustClose bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -153,8 +153,8 @@ func (c *fileCache) evict(e *list.Element) {
 	cf.Close()
 }
 
-// drop forgets a file that was removed; its last user closes it. It reports whether there is no
-// user left.
+// drop evicts a removed file, and reports whether it was unused. A file in use is closed on its
+// last release.
 func (c *fileCache) drop(name string) (unused bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -171,7 +171,7 @@ func (c *fileCache) drop(name string) (unused bool) {
 	return false
 }
 
-// close closes all files, and opens no more.
+// close closes all files. Later calls to acquire fail.
 func (c *fileCache) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,15 +2,16 @@ package logstore
 
 import "time"
 
-// The cleaner drops the local copy of a remote record only when the oldest kept checkpoint has its
-// object in the manifest. So the entry survives every crash and every repair of the log's tail, and
-// both checkpoints have the version that older programs refuse.
+// The cleaner drops a remote record's local copy only once the oldest retained checkpoint lists its
+// object. The manifest entry then survives any crash or repair of the log's tail, and both
+// checkpoints have a version that older releases reject.
 
-// floors says for each shard below which offset every live record is in an object.
+// floors maps each shard to its floor: the offset below which all live records are in bucket
+// objects.
 type floors map[Shard]int64
 
-// floors derives the floors from the objects themselves. If a repair has lost an entry, the floor
-// stays below the records of that entry.
+// floors computes each shard's floor from the manifest entries. If a repair lost an entry, the
+// floor stops before that entry's records.
 func (st *state) floors() floors {
 	all := floors{}
 	st.allObjects(func(o RemoteObject) {
@@ -27,8 +28,8 @@ type keptFloors struct {
 	uploads uint64 // state.Uploads
 }
 
-// keepFloors notes that the state has become the newest kept checkpoint, and releases the floors of
-// the one before. A store without a bucket releases nothing. The lock of the checkpoints is held.
+// keepFloors records the floors of st, the newest checkpoint, and lets the cleaner use those of the
+// previous checkpoint. It does nothing without a bucket. The caller must hold checkpoints.mu.
 func (s *Store) keepFloors(st *state) {
 	c := &s.checkpoints
 	if s.opts.Bucket == nil || st.Uploads == 0 {
@@ -40,7 +41,8 @@ func (s *Store) keepFloors(st *state) {
 	c.newestFloors = &keptFloors{st.floors(), st.Uploads}
 }
 
-// floorsWait reports whether the state has objects whose local records a checkpoint must release.
+// floorsWait reports whether another checkpoint is needed before the local copies of offloaded
+// records can be dropped.
 func (s *Store) floorsWait(st *state) bool {
 	if s.opts.Bucket == nil || st.Uploads == 0 {
 		return false
@@ -49,10 +51,12 @@ func (s *Store) floorsWait(st *state) bool {
 	return released == nil || released.uploads != st.Uploads
 }
 
-// floorCheckpointRate bounds the bytes a second of the checkpoints that are taken for floors alone.
+// floorCheckpointRate limits, in bytes per second, the checkpoints written only so that local
+// copies of offloaded records can be dropped.
 const floorCheckpointRate = 4 << 20
 
-// askForFloors has a checkpoint taken if floors wait for one.
+// askForFloors requests a checkpoint if one is needed to drop the local copies of offloaded
+// records.
 func (c *cleaner) askForFloors(now time.Time) {
 	s := c.s
 	if s.opts.Bucket == nil || now.Before(c.nextFloorCheckpoint) {
@@ -72,7 +76,7 @@ func (c *cleaner) askForFloors(now time.Time) {
 	s.checkpoints.wake()
 }
 
-// floors returns the floors that are in the books.
+// floors returns the floors that the live counts already reflect.
 func (c *cleaner) floors() floors {
 	if c.booked == nil {
 		return nil
@@ -80,8 +84,8 @@ func (c *cleaner) floors() floors {
 	return c.booked.floors
 }
 
-// dropBooked takes the offsets below the booked floors out of the freed ones. They are off the
-// books already, and taking them off twice would make a segment with live records count as dead.
+// dropBooked removes from freed the offloaded offsets that the live counts already exclude.
+// Subtracting them twice could make a segment with live records look empty.
 func (c *cleaner) dropBooked(freed *freedLog) {
 	if c.booked == nil {
 		return
@@ -100,8 +104,8 @@ func (c *cleaner) dropBooked(freed *freedLog) {
 	}
 }
 
-// book enters newly released floors, and adds the live offsets that they pass to the freed ones. st
-// is the state at which those were taken.
+// book advances the cleaner to newly released floors, and adds the live offsets between the old and
+// new floors to freed. st must have been captured at the same time as freed.
 func (c *cleaner) book(released *keptFloors, st *state, freed *freedLog) {
 	for id, floor := range released.floors {
 		sh := st.Shards.Get(id)

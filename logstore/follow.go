@@ -11,22 +11,23 @@ import (
 )
 
 const (
-	// followAhead bounds the proposals, and followBytes their bytes, that were delivered and are not
-	// applied yet.
+	// followAhead and followBytes limit the number and total size of delivered proposals that are
+	// waiting to be applied.
 	followAhead = 4096
 	followBytes = 32 << 20
-	// largeProposal is the size above which proposals take turns, and their buffers are not kept.
+	// largeProposal is the size above which proposals are sent one at a time, and their buffers are
+	// not pooled.
 	largeProposal = 1 << 20
 	// followRetry is how long to wait before following again after the sequencer has failed.
 	followRetry = 100 * time.Millisecond
 )
 
-// follower applies an order that is made outside. A proposal travels with its conditions, and they
-// are judged where it arrives: on every store, with the same outcome.
+// follower applies transactions in the order chosen by a Sequencer. Each proposal includes its
+// conditions, which every store evaluates with the same result.
 type follower struct {
 	s      *Store
 	seq    Sequencer
-	stager StagingSequencer // seq, if it is one
+	stager StagingSequencer // nil unless seq supports staging
 	writer uint64
 	cancel context.CancelFunc
 	ctx    context.Context
@@ -34,7 +35,7 @@ type follower struct {
 	large  chan struct{} // holds a token while a large proposal is being sent
 
 	mu        sync.Mutex
-	room      sync.Cond // of ahead and bytes
+	room      sync.Cond // signalled when ahead and bytes decrease
 	ahead     int
 	bytes     int
 	number    uint64
@@ -77,7 +78,7 @@ func (f *follower) run() {
 	}
 }
 
-// stop ends the following.
+// stop stops the follower and waits for its goroutine to exit.
 func (f *follower) stop() {
 	f.cancel()
 	f.mu.Lock()
@@ -87,8 +88,7 @@ func (f *follower) stop() {
 	<-f.done
 }
 
-// abandon tells those who wait for their proposals to come back that they will not hear of them
-// here.
+// abandon fails all commits that are still waiting for their proposals to be delivered.
 func (f *follower) abandon() {
 	err := f.s.Failure()
 	if err == nil {
@@ -103,9 +103,9 @@ func (f *follower) abandon() {
 	}
 }
 
-// propose sends a transaction into the order and waits until it comes back and is applied here.
-// Before it waits through an outage it calls leaveWide, so that other wide transactions are refused
-// instead of waiting behind this one.
+// propose sends a transaction to the sequencer and waits until it is applied locally. Before
+// waiting out an outage it calls leaveWide, so that other wide transactions (see wide.go) fail
+// instead of queuing behind this one.
 func (f *follower) propose(ctx context.Context, r *request, leaveWide func()) (Result, error) {
 	if r.txn.OnOutage != nil {
 		r.outage = make(chan error, 1)
@@ -155,8 +155,8 @@ func (r *request) awaitApplied(ctx context.Context, leaveWide func()) (cause err
 	}
 }
 
-// send encodes a proposal and hands it to the sequencer. Large ones take turns, because each would
-// otherwise hold a copy of its messages while it waits for a busy sequencer.
+// send encodes a proposal and hands it to the sequencer. Large proposals are sent one at a time,
+// because each would otherwise hold a copy of its messages while it waits for a busy sequencer.
 func (f *follower) send(ctx context.Context, id ProposalID, r *request) error {
 	if r.size > largeProposal {
 		select {
@@ -178,7 +178,8 @@ func (f *follower) send(ctx context.Context, id ProposalID, r *request) error {
 
 var proposalBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// interrupt ends the waiting for proposals whose outcome need not be known, or for all.
+// interrupt fails pending commits with an *UnknownOutcomeError. Unless all is set, Patient commits
+// keep waiting, and commits with OnOutage are only notified.
 func (f *follower) interrupt(err error, all bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -195,7 +196,7 @@ func (f *follower) interrupt(err error, all bool) {
 	}
 }
 
-// forget takes a proposal off the list and reports whether it was there: it has not come back yet.
+// forget stops tracking a proposal, and reports whether it was still awaiting delivery.
 func (f *follower) forget(number uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -204,7 +205,7 @@ func (f *follower) forget(number uint64) bool {
 	return was
 }
 
-// deliver hands the next proposal of the order to the ordering goroutine.
+// deliver passes the next proposal from the sequencer to the ordering goroutine.
 func (f *follower) deliver(seq uint64, p []byte) error {
 	if seq <= f.delivered {
 		return fmt.Errorf("the replicated log delivered %d after %d", seq, f.delivered)
@@ -222,7 +223,7 @@ func (f *follower) deliver(seq uint64, p []byte) error {
 	}
 	switch {
 	case errors.As(err, &limit) || errors.As(err, &invalid) || errors.Is(err, errBadProposal):
-		// Every node refuses it for the same reason.
+		// Skipping the proposal is safe, because every node rejects it for the same reason.
 		f.s.opts.log.Warnf("proposal %d has no effect: %v", seq, err)
 		f.mu.Lock()
 		f.delivered = seq

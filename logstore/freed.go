@@ -2,18 +2,17 @@ package logstore
 
 import "github.com/polylog-broker/polylog/logstore/internal/machine"
 
-// freedLimit bounds the ranges that are remembered between two rounds of the accountant. Each range
-// costs an index lookup, so beyond the limit an occasional full recount is cheaper.
+// freedLimit bounds the ranges that are remembered between cleaning rounds. Each range costs an
+// index lookup, so beyond the limit an occasional full recount is cheaper.
 const freedLimit = 1 << 13
 
-// freedLog collects the offsets that deletions have freed, until the accountant takes them off its
-// books. Neighbouring ranges grow together: a queue that is consumed in order leaves one range. The
-// store's lock guards it.
+// freedLog collects deleted offsets until the cleaner subtracts them from the live counts. Adjacent
+// ranges are merged, so a queue consumed in order needs only one. The store's lock guards it.
 type freedLog struct {
 	ranges   map[Shard][]Range
 	n        int
-	overflow bool  // some were not remembered
-	offsets  int64 // freed in all
+	overflow bool  // ranges is incomplete
+	offsets  int64 // total offsets freed
 }
 
 func (l *freedLog) add(out *machine.Outcome) {

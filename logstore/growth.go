@@ -5,10 +5,10 @@ import (
 	"sync/atomic"
 )
 
-// growth tells those who wait that a shard has records they have not seen. One may wait for many
-// shards with one channel.
+// growth notifies waiting readers when a shard has new records. A reader can use one channel for
+// many shards.
 type growth struct {
-	waiting atomic.Int64 // a group with no one waiting costs one load
+	waiting atomic.Int64 // number of waiters; lets writes skip the lock if 0
 	mu      sync.Mutex
 	shards  map[Shard][]*growthWait
 }
@@ -18,9 +18,9 @@ type growthWait struct {
 	ready chan<- struct{}
 }
 
-// NotifyGrowth sends to ready, without waiting, each time the shard has new readable records (and
-// may do so when it has not), until cancel is called. Give ready room for one value, ask Bounds
-// after registering, and nothing is missed.
+// NotifyGrowth does a non-blocking send on ready whenever the shard has new readable records, until
+// cancel is called. Spurious notifications are possible. To miss no records, give ready a buffer of
+// one and call Bounds after registering.
 func (s *Store) NotifyGrowth(sh Shard, ready chan<- struct{}) (cancel func()) {
 	g, w := &s.growth, &growthWait{sh, ready}
 	g.mu.Lock()

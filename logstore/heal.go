@@ -12,9 +12,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// The cleaning goroutine heals damaged files while the store serves. It rebuilds an index from the
-// entries and a checkpoint from the state. It rewrites a segment with its live batches only, and
-// takes those that are damaged from another store of the same order.
+// The cleaner goroutine heals (repairs) damaged files while the store is online. It rebuilds an
+// index from the entries, and a checkpoint from the state. It rewrites a segment with only its live
+// batches, and fetches damaged batches from another node.
 
 const (
 	// The pause between two attempts to heal a file doubles from healPauseMin to healPauseMax.
@@ -24,7 +24,7 @@ const (
 	fetchLimit = 30 * time.Second
 )
 
-// HealingSequencer is a Sequencer that reaches the other stores of its order.
+// HealingSequencer is a Sequencer that can fetch batches from other nodes.
 type HealingSequencer interface {
 	Sequencer
 	// FetchBatch returns the result of StoredBatch on another store.
@@ -34,9 +34,9 @@ type HealingSequencer interface {
 // errNotSealedYet means that healing waits for a segment to be sealed.
 var errNotSealedYet = errors.New("the segment is not sealed yet")
 
-// StoredBatch returns the verified batch with this base offset as it lies in the log, or nil if the
-// shard has no live record in it, or has it in an object. The batch lacks only records that were
-// deleted up to entry seq. StoredBatch fails if the store has not applied entry since yet.
+// StoredBatch returns the verified, stored bytes of the batch with this base offset. It returns nil
+// if the batch is fully deleted or offloaded. Any records missing from the batch were deleted at or
+// before entry seq. It fails if the last applied entry is below since.
 func (s *Store) StoredBatch(sh Shard, base int64, since uint64) (batch []byte, seq uint64, err error) {
 	if at, _ := s.Following(); at < since {
 		return nil, 0, fmt.Errorf("entry %d is not applied yet", since)
@@ -61,7 +61,7 @@ func (s *Store) StoredBatch(sh Shard, base int64, since uint64) (batch []byte, s
 	return batch, seq, nil
 }
 
-// readBatch reads one batch into raw, which has its size, and verifies it.
+// readBatch reads one batch into raw, which must be l.Size bytes long, and verifies it.
 func (s *Store) readBatch(from cachedReader, l *segment.Loc, raw []byte) (record.Batch, error) {
 	if err := segment.ReadFull(from, raw, int64(l.Pos)); err != nil {
 		return record.Batch{}, unreadable(from.name, int64(l.Pos), err)
@@ -73,7 +73,7 @@ func (s *Store) readBatch(from cachedReader, l *segment.Loc, raw []byte) (record
 	return b, nil
 }
 
-// healAll makes the attempts that are due.
+// healAll tries to repair each damaged file whose backoff has expired.
 func (c *cleaner) healAll(now time.Time) {
 	s := c.s
 	if s.damaged.count.Load() == 0 {
@@ -101,7 +101,8 @@ func (c *cleaner) healAll(now time.Time) {
 	}
 }
 
-// heal returns nil if the file is sound again, or no part of the log any more.
+// heal tries to repair a file. It returns nil if the file is now intact or no longer part of the
+// log.
 func (c *cleaner) heal(f *damagedFile) error {
 	s, name := c.s, f.cause.File
 	if name == s.dir {
@@ -166,8 +167,8 @@ func (c *cleaner) healSegment(g *sealedSegment) error {
 	return c.rewrite(st, []*sealedSegment{g}, true)
 }
 
-// rebuildIndex writes a segment's index again, from its entries. The bytes are those that were
-// written before, so a crash leaves the file no worse than it is.
+// rebuildIndex regenerates a segment's index from its entries and writes it in place. The bytes
+// equal the original index, so a crash cannot cause further damage.
 func (s *Store) rebuildIndex(g *sealedSegment) error {
 	var locs []segment.Loc
 	end := g.index.DataEnd
@@ -204,8 +205,8 @@ func (s *Store) replaceCheckpoint(id checkpointID) error {
 	return s.verifyCheckpoint(id)
 }
 
-// soundBatch returns the batch of these uses from the segment, or from another store if it is
-// damaged. kept is false if its records are deleted there.
+// soundBatch reads a batch from the segment, or fetches it from another node if the local copy is
+// damaged. kept is false if that node has deleted all the batch's records.
 func (k *keeper) soundBatch(g *sealedSegment, uses []batchUse) (_ record.Batch, kept bool, err error) {
 	s := k.c.s
 	batch, damage := s.readBatch(cachedReader{s.files, g.name}, &uses[0].Loc, make([]byte, uses[0].Size))
@@ -237,7 +238,7 @@ func (k *keeper) soundBatch(g *sealedSegment, uses []batchUse) (_ record.Batch, 
 	return batch, false, nil
 }
 
-// awaitDurable returns when an entry that the order has is applied and on the disk.
+// awaitDurable waits until entry seq of the replicated log is applied and synced locally.
 func (s *Store) awaitDurable(ctx context.Context, seq uint64) error {
 	for at, _ := s.Following(); at < seq; at, _ = s.Following() {
 		select {

@@ -8,10 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
 )
 
-// Hold says that a writer's records in a shard, from an offset on, are not to be read yet. The
-// store only keeps holds, in memory, and readers ask for them. A hold serves a writer whose keys
-// release records: the change of a key is visible before it is durable, and the hold covers that
-// time.
+// Hold tells readers not to read a writer's records in a shard yet, starting at offset From. Holds
+// are advisory and kept only in memory. They are for writers that make records visible by changing
+// a key: the hold hides the records until that change is durable.
 type Hold struct {
 	Shard  Shard
 	Writer int64
@@ -19,12 +18,12 @@ type Hold struct {
 }
 
 type holds struct {
-	count   atomic.Int64 // without holds, a question costs one load
+	count   atomic.Int64 // lets Holds skip the lock if 0
 	mu      sync.RWMutex
 	byShard map[Shard][]Hold // the slices are never changed in place
 }
 
-// Hold keeps the holds until release is called, which also wakes the readers of their shards.
+// Hold registers the holds until release is called, which also wakes the readers of their shards.
 func (s *Store) Hold(all []Hold) (release func()) {
 	h := &s.holds
 	h.mu.Lock()

@@ -8,35 +8,36 @@ import (
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
 )
 
-// request is one Commit on its way. It is pooled: after the answer the committer owns it again.
+// request is a Commit in progress. Requests are pooled, and ownership returns to the committer with
+// the result.
 type request struct {
-	pool *sync.Pool // the intake's, which free gives the request back to
-	txn  Txn        // a copy, so that the committer's stays on its stack
+	pool *sync.Pool // the pool that free returns the request to
+	txn  Txn        // a copy, so that the caller's Txn does not escape to the heap
 	size int        // upper bound of the entry's bytes
-	// seq is the number that an outside order gave; 0: the store's own log is the order.
+	// seq is the sequence number assigned by the Sequencer, or 0 without one.
 	seq uint64
-	// forward is the committer of a transaction that came back from an outside order; nil: it is
-	// another node's.
+	// forward is the local request that is waiting for this delivered proposal. It is nil for
+	// another node's proposal.
 	forward   *request
-	delivered func()   // tells the follower that there is room for one more; nil: the request is from this store
-	forceSync bool     // answer when everything before is on the disk
-	staging   *staging // not nil: the request is a call of Stage
+	delivered func()   // frees a follower slot; nil unless delivered by the Sequencer
+	forceSync bool     // complete only after all earlier entries are synced
+	staging   *staging // set only by Stage
 	// outage tells a committer with Txn.OnOutage that quorum is lost. It is nil for other requests.
 	outage chan error
 
 	res    Result
 	err    error
-	answer chan struct{} // holds one token
-	taken  atomic.Uint32 // who has the request: requestWaiting, requestTaken, requestWithdrawn
+	answer chan struct{} // signals completion; buffered
+	taken  atomic.Uint32 // requestWaiting, requestTaken or requestWithdrawn
 }
 
 const (
-	requestWaiting   = iota // in the intake
-	requestTaken            // by the sequencing goroutine: it will have an outcome
-	requestWithdrawn        // by the committer, whose context ended first
+	requestWaiting   = iota // queued in the intake
+	requestTaken            // claimed by the ordering goroutine, which will complete it
+	requestWithdrawn        // cancelled, because the committer's context ended first
 )
 
-// request returns a request for a transaction.
+// request takes a request from the pool and initializes it for t.
 func (in *intake) request(t Txn) *request {
 	r := in.pool.Get().(*request)
 	r.txn, r.size, r.seq = t, 0, 0
@@ -46,13 +47,14 @@ func (in *intake) request(t Txn) *request {
 	return r
 }
 
-// free gives an answered request back. A request whose committer left early is never given back.
+// free returns a completed request to the pool. Requests whose committer stopped waiting are never
+// reused.
 func (r *request) free() {
 	r.txn, r.forward, r.delivered, r.staging = Txn{}, nil, nil, nil
 	r.pool.Put(r)
 }
 
-// finish hands the outcome to who waits for it.
+// finish passes the result to the waiting committer, if any.
 func (r *request) finish() {
 	if r.delivered == nil {
 		r.answer <- struct{}{}
@@ -76,8 +78,8 @@ func (r *request) fail(err error) {
 	r.finish()
 }
 
-// isFreeing reports whether the transaction adds no records, or few that lead to deletions: on a
-// full disk such transactions are still taken, for they are what makes room.
+// isFreeing reports whether the transaction adds no records or shards, or is a small MakesRoom
+// write. Such transactions are accepted on a full disk, because they lead to freed space.
 func (r *request) isFreeing() bool {
 	if r.txn.MakesRoom && r.size <= makesRoomMax {
 		return true
@@ -90,13 +92,13 @@ func (r *request) isFreeing() bool {
 	return true
 }
 
-// intake is where committers leave their requests for the sequencing goroutine. The lock is held
-// for a few instructions only.
+// intake is the queue of requests from committers to the ordering goroutine. Its lock is held only
+// briefly.
 type intake struct {
 	mu      sync.Mutex
 	waiting []*request
-	closed  error         // what a request that comes too late is told
-	kick    chan struct{} // holds one token: there is something to look at
+	closed  error         // returned by put after close
+	kick    chan struct{} // wakes the ordering goroutine; buffered
 	// pool holds requests that are not in use. Each store has a pool of its own, because a test may
 	// open a store in a bubble of testing/synctest, and the channels of a bubble must not be used
 	// outside.
@@ -109,7 +111,7 @@ func newIntake() *intake {
 	return in
 }
 
-// put leaves a request, or returns why none are taken.
+// put enqueues a request. It fails if the intake is closed.
 func (in *intake) put(r *request) error {
 	in.mu.Lock()
 	if in.closed != nil {
@@ -133,7 +135,7 @@ func (in *intake) wake() {
 	}
 }
 
-// take returns all waiting requests and leaves spare, an empty slice, for the next.
+// take dequeues all waiting requests. The empty slice spare becomes the new queue.
 func (in *intake) take(spare []*request) []*request {
 	in.mu.Lock()
 	rs := in.waiting
@@ -152,15 +154,15 @@ func (in *intake) close(err error) {
 	in.wake()
 }
 
-// isOver reports whether the intake is closed and empty: nothing will come any more.
+// isOver reports whether the intake is closed and empty.
 func (in *intake) isOver() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.closed != nil && len(in.waiting) == 0
 }
 
-// await waits for the request's outcome and gives the request back. settled returns when the
-// sequencing goroutine has done with the bytes of every request that it had taken.
+// await waits for the request's result and frees the request. On cancellation it calls settled,
+// which must block until the ordering goroutine has stopped using the caller's memory.
 func (r *request) await(ctx context.Context, settled func()) (Result, error) {
 	done := ctx.Done()
 	if done == nil {
@@ -170,11 +172,11 @@ func (r *request) await(ctx context.Context, settled func()) (Result, error) {
 		case <-r.answer:
 		case <-done:
 			if r.taken.CompareAndSwap(requestWaiting, requestWithdrawn) {
-				return Result{}, ctx.Err() // nothing happened, and nothing will
+				return Result{}, ctx.Err() // the transaction will never be applied
 			}
 			settled()
 			select {
-			case <-r.answer: // it was answered at the same moment
+			case <-r.answer: // completed concurrently with the cancellation
 			default:
 				return Result{}, &UnknownOutcomeError{ctx.Err()}
 			}

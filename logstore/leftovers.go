@@ -9,21 +9,21 @@ import (
 )
 
 // A file that could not be removed is a leftover. The cleaner tries again until it is gone. Some
-// leftovers keep new files of their kind from being made.
+// leftovers block the creation of new files of the same kind.
 
-// fileKind says what must wait for a leftover.
+// fileKind determines which new files a leftover blocks.
 type fileKind int
 
 const (
 	// harmless files only take space.
 	harmless fileKind = iota
-	// A segment's copy and a checkpoint wait for the one before, or attempts would fill the disk.
+	// These kinds block the next rewrite or checkpoint, so that retries cannot fill the disk.
 	unfinishedCopy
 	checkpointFile
-	// orphanCopy is a complete copy that is not in the log. If a later copy overlapped it, a start
-	// could take the later one for replaced.
+	// orphanCopy is a complete rewritten segment that was never added to the log. Recovery could
+	// mistake it for the replacement of a later, overlapping rewrite.
 	orphanCopy
-	// unusedSegment has no header. A start accepts that only after the last used segment.
+	// unusedSegment has no header. Recovery accepts such a file only after the last used segment.
 	unusedSegment
 )
 
@@ -35,23 +35,23 @@ type leftover struct {
 
 // leftovers are the files that the store has yet to remove. The zero value has none.
 type leftovers struct {
-	// removing is held while leftovers are removed, so none is removed after its name is used again.
+	// removing serializes removals, so that a retry cannot delete a new file that reuses the name.
 	removing sync.Mutex
 	retryAt  time.Time
 
 	mu    sync.Mutex
 	files []*leftover
-	// generation is above that of every segment file whose removal has failed. A start takes such
-	// a file for replaced only if the copy that covers its id has a higher generation.
+	// generation exceeds the generation of every segment file that could not be removed. Recovery
+	// discards such a file only if its replacement has a higher generation.
 	generation uint32
 }
 
-// removeFile removes a file of the store's directory, now or later.
+// removeFile removes a file of the store's directory. The cleaner retries if that fails.
 func (s *Store) removeFile(name string, kind fileKind) error {
 	return s.leftovers.remove(name, kind, func() error { return s.removeIfThere(name) })
 }
 
-// remove calls a function that removes a file, and remembers it if it fails.
+// remove calls the given removal function, and schedules a retry if it fails.
 func (l *leftovers) remove(name string, kind fileKind, remove func() error) error {
 	err := remove()
 	if err != nil {
@@ -66,10 +66,10 @@ func (l *leftovers) add(name string, kind fileKind, remove func() error) {
 	l.files = append(l.files, &leftover{name, kind, remove})
 }
 
-// clear must succeed before another file of the kind is made.
+// clear removes all leftovers of one kind. It must succeed before another such file is created.
 func (l *leftovers) clear(kind fileKind) error {
 	if !l.has(kind) {
-		return nil // without waiting for the removal of others
+		return nil // do not wait for removals of other kinds
 	}
 	_, err := l.removeAll(kind.matches)
 	return err
@@ -79,14 +79,14 @@ func (k fileKind) matches(f *leftover) bool { return f.kind == k }
 
 func (l *leftovers) has(kind fileKind) bool { return len(l.find(kind.matches)) > 0 }
 
-// retry tries all leftovers if that is due, and returns the names of those that are gone now. Only
-// the cleaner calls it.
+// retry tries to remove all leftovers, at most once per failurePause, and returns the removed
+// names. Only the cleaner calls it.
 func (l *leftovers) retry(now time.Time) []string {
 	if now.Before(l.retryAt) {
 		return nil
 	}
 	l.retryAt = now.Add(failurePause)
-	gone, _ := l.removeAll(func(*leftover) bool { return true }) // each first failure was reported
+	gone, _ := l.removeAll(func(*leftover) bool { return true }) // failures were already reported
 	return gone
 }
 
@@ -112,7 +112,7 @@ func (l *leftovers) removeAll(match func(*leftover) bool) (gone []string, failed
 	return gone, failed
 }
 
-// noteGeneration is told of a segment file that has left the log and may stay on the disk.
+// noteGeneration records the generation of an obsolete segment file that may still be on disk.
 func (l *leftovers) noteGeneration(generation uint32) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

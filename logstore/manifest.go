@@ -13,17 +13,18 @@ import (
 
 const floorPrefix = ManifestPrefix + "f/"
 
-// RemoteObject is an entry of the manifest: an object of the bucket, with offsets of one shard.
-// Store.EachPacked describes a batch of a pack in the same way.
+// RemoteObject is a manifest entry. It describes a bucket object that holds an offset range of one
+// shard. Store.EachPacked describes a batch of a pack in the same way.
 type RemoteObject struct {
 	Shard Shard
 	Range
 	Name    string
-	Size    int64 // of the object
-	Bytes   int64 // of its batches
-	Records int64 // in its batches
+	Size    int64 // object size in bytes
+	Bytes   int64 // total size of the batches
+	Records int64 // number of records
 	MaxTime int64 // the newest timestamp, in Unix milliseconds
-	// Dead says that all its records are deleted, or that the shard is dropped. That is final.
+	// Dead means that all the object's records are deleted or its shard was dropped. A dead object
+	// never becomes live again.
 	Dead bool
 
 	info   object.Info
@@ -44,7 +45,8 @@ func objectKey(sh Shard, end int64) string {
 	return machine.ObjectPrefix + machine.BigEndian(uint64(sh)) + machine.BigEndian(uint64(end))
 }
 
-// entry returns the operations that enter the object and raise the floor to its end.
+// entry returns the operations that add the object to the manifest and raise the shard's floor to
+// the object's end.
 func (o *RemoteObject) entry() []Op {
 	return []Op{
 		Touch(o.Shard), // fails if the shard is dropped
@@ -53,8 +55,8 @@ func (o *RemoteObject) entry() []Op {
 	}
 }
 
-// parseObject reads an entry of the manifest. Any other key or value names no object, and so
-// releases no local record.
+// parseObject decodes a manifest entry. ok is false for any other key or a malformed value, so
+// those never cause local records to be dropped.
 func parseObject(key string, value []byte) (o RemoteObject, ok bool) {
 	if !strings.HasPrefix(key, machine.ObjectPrefix) {
 		return o, false
@@ -74,7 +76,7 @@ func parseFloor(value []byte) int64 {
 	return int64(binary.BigEndian.Uint64(value))
 }
 
-// objectsFrom calls f for the shard's objects that end behind the offset, until f returns false.
+// objectsFrom calls f for the shard's objects that end after the offset, until f returns false.
 func (st *state) objectsFrom(sh Shard, offset int64, f func(RemoteObject) bool) {
 	if st.Uploads == 0 {
 		return
@@ -110,15 +112,15 @@ func (st *state) allObjects(f func(RemoteObject)) {
 	})
 }
 
-// hasEmptiedManifest reports whether the manifest had objects or marks since the store was opened,
-// and has none of that kind now.
+// hasEmptiedManifest reports whether the manifest's last object, or its last pack mark, was removed
+// since the store was opened.
 func (s *Store) hasEmptiedManifest() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.st.Uploads > 0 && !s.st.HasKeys(machine.ObjectPrefix) || s.st.Marked && !s.st.HasKeys(machine.PackMarkPrefix)
 }
 
-// remoteRecords counts the live offsets that are in objects, or among stubs.
+// remoteRecords counts the live offsets covered by bucket objects or pack marks.
 func (st *state) remoteRecords() (n int64) {
 	st.allObjects(func(o RemoteObject) { n += st.LiveIn(o.Shard, o.Range) })
 	for _, m := range st.packMarks(machine.PackMarkPrefix) {
@@ -127,7 +129,7 @@ func (st *state) remoteRecords() (n int64) {
 	return n
 }
 
-// outsideObjects calls f for the parts of a range that no object has.
+// outsideObjects calls f for the parts of a range that are not in any bucket object.
 func (st *state) outsideObjects(sh Shard, r Range, f func(Range)) {
 	st.objectsFrom(sh, r.From, func(o RemoteObject) bool {
 		if end := min(o.From, r.To); r.From < end {
@@ -166,7 +168,7 @@ func (st *state) floor(sh Shard) int64 {
 // objectsAtOnce is how many entries are read under the lock. A shard may have a million.
 const objectsAtOnce = 256
 
-// eachObject calls f, with the store's lock held, for the objects that have offsets of a range.
+// eachObject calls f, with the store's lock held, for the objects that overlap r.
 func (s *Store) eachObject(sh Shard, r Range, f func(RemoteObject)) {
 	for n := objectsAtOnce; n == objectsAtOnce; {
 		n = 0
@@ -183,7 +185,7 @@ func (s *Store) eachObject(sh Shard, r Range, f func(RemoteObject)) {
 	}
 }
 
-// AllObjects returns the whole manifest as it is at one moment, by shard and offset. An entry
+// AllObjects returns a consistent snapshot of the manifest, sorted by shard and offset. An entry
 // outlasts its records and its shard, until ForgetObjects removes it.
 func (s *Store) AllObjects() (objects []RemoteObject) {
 	st := s.Moment().st
@@ -194,9 +196,9 @@ func (s *Store) AllObjects() (objects []RemoteObject) {
 	return objects
 }
 
-// RemoteValueBytes returns the bytes of the values of the live records that a range has in the
-// bucket. An object counts in proportion to those records, and a compressed batch with its stored
-// size. It reads keys only.
+// RemoteValueBytes estimates the total value size of the live, offloaded records in r. Each object
+// is prorated by record count, and compressed batches count at their stored size. It reads only the
+// manifest.
 func (s *Store) RemoteValueBytes(sh Shard, r Range) (bytes int64) {
 	s.eachObject(sh, r, func(o RemoteObject) {
 		live := s.st.LiveIn(sh, Range{From: max(o.From, r.From), To: min(o.To, r.To)})
@@ -213,9 +215,9 @@ func (st *state) liveBytesOf(o *RemoteObject) int64 {
 	return max(1, o.Bytes*min(live, o.Records)/max(o.Records, 1))
 }
 
-// ForgetObjects removes dead objects from the manifest, in one transaction with the conditions and
-// operations of another. A floor goes with the last object of its shard. The error is an
-// *InvalidError if an object has a live record, or else that of Commit.
+// ForgetObjects removes dead objects from the manifest, atomically with the transaction passed in.
+// Removing a shard's last object also removes its floor. The error is an *InvalidError if an object
+// has a live record, or else that of Commit.
 func (s *Store) ForgetObjects(ctx context.Context, objects []RemoteObject, with Txn) error {
 	st := s.Moment().st
 	t := Txn{Wait: with.Wait, MakesRoom: true}
@@ -253,7 +255,7 @@ func (s *Store) ForgetObjects(ctx context.Context, objects []RemoteObject, with 
 	return err
 }
 
-// hasLocal reports whether any shard has a live record that is in no object.
+// hasLocal reports whether any shard has a live record that has not been offloaded.
 func (st *state) hasLocal() bool {
 	some := false
 	st.Shards.All(func(id Shard, sh *machine.ShardState) bool {

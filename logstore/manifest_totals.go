@@ -9,8 +9,8 @@ import (
 // ObjectTotals are sums over entries of the manifest.
 type ObjectTotals struct {
 	Live, Dead int
-	Size       int64 // of the live objects
-	LiveBytes  int64 // of their live records; a partly deleted object counts in proportion
+	Size       int64 // total size of the live objects
+	LiveBytes  int64 // size of the live records, prorated for partly deleted objects
 }
 
 // CountObjects adds up the shard's entries of the manifest.
@@ -18,8 +18,8 @@ func (s *Store) CountObjects(sh Shard) ObjectTotals {
 	return s.countObjects(machine.ObjectPrefix + machine.BigEndian(uint64(sh)))
 }
 
-// CountAllObjects adds up the whole manifest. Commits go on meanwhile, so the sums need not be
-// those of one moment.
+// CountAllObjects adds up the whole manifest. It does not block commits, so the totals are not a
+// consistent snapshot.
 func (s *Store) CountAllObjects() ObjectTotals { return s.countObjects(machine.ObjectPrefix) }
 
 func (s *Store) countObjects(prefix string) (t ObjectTotals) {
@@ -31,7 +31,8 @@ func (s *Store) countObjects(prefix string) (t ObjectTotals) {
 	return t
 }
 
-// countSomeObjects adds up to objectsAtOnce entries to t, and returns the key of the next, or "".
+// countSomeObjects adds at most objectsAtOnce manifest entries to t. It returns the key to resume
+// from, or "".
 func (st *state) countSomeObjects(t *ObjectTotals, prefix, from string) (next string) {
 	n := 0
 	st.KV.Map.Ascend(from, func(key string, value []byte) bool {

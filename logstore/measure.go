@@ -7,45 +7,46 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// The share of a segment's offsets that are live says little about its bytes if batches are shared,
-// if the records differ much in size, or if it has mostly keys. So the cleaner measures the bytes
-// (docs/design/cleaning.md#measuring-dead-bytes).
+// A segment's fraction of live offsets is a poor estimate of its live bytes if batches are shared,
+// record sizes vary widely, or the segment holds mostly key updates. So the cleaner measures the
+// bytes (docs/design/cleaning.md#measuring-dead-bytes).
 
 const (
-	// useBytes is roughly what a shard's use of a batch takes in the metadata and in the index.
+	// useBytes is the approximate metadata and index overhead for each shard that references a
+	// batch.
 	useBytes = 16
 
-	surveyStep    = 10 * time.Millisecond // after which a survey begins no further segment
-	surveyRest    = 30                    // times as long as its last step took
+	surveyStep    = 10 * time.Millisecond // time budget for one survey step
+	surveyRest    = 30                    // pause after a step, as a multiple of its duration
 	surveyRestMax = 20 * time.Second
-	measureRetry  = 5 * time.Second // after a segment could not be read
+	measureRetry  = 5 * time.Second // delay after a read error
 )
 
 // measurement is what the cleaner found when it last measured a segment.
 type measurement struct {
-	live      uint64 // offsets at that time; 0: it was never measured
-	deadBytes int64  // that rewriting the segment would give back
+	live      uint64 // live offsets when measured; 0 if never measured
+	deadBytes int64  // bytes that a rewrite would reclaim
 	at        time.Time
-	err       error // of the last attempt
+	err       error // error from the last attempt
 	retryAt   time.Time
 }
 
 // survey is the state of the pass that measures all segments that have changed.
 type survey struct {
-	next      uint64 // the id of the segment with which it goes on
+	next      uint64 // id of the segment to resume from
 	restUntil time.Time
-	isPending bool // a segment waits for it
+	isPending bool // a segment still needs measuring
 }
 
-// hasChanged reports whether measuring the segment can tell something new. A rewritten file must
-// have lost a record since, so that no measurement can have it rewritten again and again.
+// hasChanged reports whether the segment's measurement is out of date. A rewritten file qualifies
+// only after a further deletion, which prevents an endless cycle of rewrites.
 func (g *sealedSegment) hasChanged() bool {
 	return g.live > 0 && g.live != g.measured.live && (g.header.Generation == 0 || g.live < g.offsets())
 }
 
-// needsMeasuringNow reports whether a rewrite of a segment with shared batches has probably become
-// worth it. One with staged bytes needs no deletion for that, because most of them may be unused.
-// After a measurement, a quarter of the offsets that it saw must go before the next.
+// needsMeasuringNow reports whether a segment with shared batches is probably worth rewriting by
+// now. A segment with staged bytes qualifies without deletions, because most of those bytes may be
+// unused. It is measured again only after a quarter of its live offsets are deleted.
 func (g *sealedSegment) needsMeasuringNow() bool {
 	return g.header.Shares && g.live > 0 && (g.live*2 <= g.offsets() || g.header.Staged) &&
 		(g.measured.live == 0 || g.live*4 <= g.measured.live*3)
@@ -64,7 +65,7 @@ func (c *cleaner) measure() (more bool) {
 		}
 		c.measureSegment(g)
 		if time.Since(began) >= surveyStep {
-			c.survey.isPending = true // in case the round fails before it comes back
+			c.survey.isPending = true // resume later even if this round fails
 			return true
 		}
 	}
@@ -84,12 +85,13 @@ func (c *cleaner) measureFailure() error {
 	return nil
 }
 
-// maySurvey reports whether the survey has rested, or the disk leaves no time for that.
+// maySurvey reports whether the pause between survey steps is over. Low disk space skips the pause.
 func (c *cleaner) maySurvey() bool {
 	return c.s.isShortOfRoom() || !time.Now().Before(c.survey.restUntil)
 }
 
-// stepSurvey takes the segments in turns, so that a few busy ones cannot keep the others waiting.
+// stepSurvey measures changed segments in round-robin order, so that busy segments cannot starve
+// the others.
 func (c *cleaner) stepSurvey(sealed []*sealedSegment) {
 	v, began, mayBegin := &c.survey, time.Now(), c.maySurvey()
 	v.isPending = false
@@ -110,8 +112,8 @@ func (c *cleaner) stepSurvey(sealed []*sealedSegment) {
 	}
 }
 
-// measureSegment finds out how many bytes a rewrite would give back. A failure stays with the
-// segment until the next attempt, and does not keep the others from being cleaned.
+// measureSegment computes how many bytes a rewrite would reclaim. An error is stored in the segment
+// until the next attempt, and does not block cleaning other segments.
 func (c *cleaner) measureSegment(g *sealedSegment) {
 	kept, err := c.keptBytes(g)
 	c.s.noteDamage(err)
@@ -133,7 +135,7 @@ func (c *cleaner) keptBytes(g *sealedSegment) (int64, error) {
 	s.mu.Unlock()
 	var (
 		kept   int64
-		unsure batchUses // only the batches that may be shared or partly dead take memory
+		unsure batchUses // to save memory, only batches that may be shared or partly dead
 	)
 	err := walkLive(s.files, g, st, c.floors(), func(l segment.Loc, live int64, runs []Range) {
 		switch {

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// sortByHeader orders segment files as their headers say, whatever their names, and sets apart the
-// misnamed ones of which there is another: copies that somebody made.
+// sortByHeader sorts segment files by the id in their headers, ignoring their names. Misnamed
+// duplicates, such as manual copies, are returned separately.
 func sortByHeader(found []*foundSegment) (sorted, copies []*foundSegment) {
 	for _, g := range found {
 		if g.misnamed && slices.ContainsFunc(found, g.isRepeatedBy) {
@@ -20,7 +20,7 @@ func sortByHeader(found []*foundSegment) (sorted, copies []*foundSegment) {
 	return sorted, copies
 }
 
-// isRepeatedBy reports whether o is the better of two files of one segment.
+// isRepeatedBy reports whether o holds the same segment as g and should be preferred.
 func (g *foundSegment) isRepeatedBy(o *foundSegment) bool {
 	switch {
 	case o == g || o.header.ID != g.header.ID || o.headErr != nil && !o.misnamed:
@@ -33,8 +33,8 @@ func (g *foundSegment) isRepeatedBy(o *foundSegment) bool {
 	return o.name < g.name
 }
 
-// placeMisnamed repairs the order of files that bear the names of others; rewriteGood gives them
-// their own.
+// placeMisnamed sorts misnamed segment files into place and removes duplicates. rewriteGood later
+// corrects their names.
 func (r *recovery) placeMisnamed() error {
 	var copies []*foundSegment
 	r.found, copies = sortByHeader(r.found)
@@ -47,8 +47,8 @@ func (r *recovery) placeMisnamed() error {
 	return nil
 }
 
-// guessHeader fills in what a damaged header would say, when lastSeq is the last entry before the
-// segment.
+// guessHeader reconstructs the sequence numbers of a damaged header. lastSeq is the last entry
+// before the segment.
 func (g *foundSegment) guessHeader(lastSeq uint64) {
 	if g.misnamed {
 		return

@@ -14,9 +14,8 @@ import (
 // ErrCleaned means that a deleted record cannot be read, because cleaning has freed its space.
 var ErrCleaned = errors.New("the deleted record is no longer on the disk")
 
-// Moment is the store as it was at one point of the order. It serves a caller that needs several
-// keys and shards to agree while transactions go on. A Moment keeps no file from being cleaned, so
-// it is meant to be used at once. It belongs to one goroutine.
+// Moment is a consistent, point-in-time view of the store's keys and shards. It does not prevent
+// files from being cleaned, so use it promptly. It is not safe for concurrent use.
 type Moment struct {
 	s        *Store
 	st       *state
@@ -25,25 +24,25 @@ type Moment struct {
 	scratch  record.Scratch
 }
 
-// Moment returns the store as it is now, with the transactions that are not durable yet.
+// Moment returns a view of the current state, including transactions that are not durable yet.
 func (s *Store) Moment() *Moment {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return &Moment{s: s, st: s.st.snapshot()}
 }
 
-// Get is Store.Get at the moment.
+// Get is like Store.Get, but reads the captured state.
 func (m *Moment) Get(key string) ([]byte, bool) { return m.st.KV.Get(key) }
 
-// Scan is Store.Scan at the moment.
+// Scan is like Store.Scan, but reads the captured state.
 func (m *Moment) Scan(prefix string, f func(key string, value []byte) bool) { m.st.KV.Scan(prefix, f) }
 
 // momentReadBytes is how much Each reads at a time.
 const momentReadBytes = 256 << 10
 
-// Each calls f for every record that was live in the shard at the moment, until f returns an error.
-// The shard's batches must have a record at each offset. The error is ErrCleaned if a record is
-// gone from the disk by now; the caller then starts again with a new Moment.
+// Each calls f for every record that was live in the shard when m was captured, until f returns an
+// error. The shard's batches must have a record at each offset. The error is ErrCleaned if a record
+// is gone from the disk by now; the caller then starts again with a new Moment.
 func (m *Moment) Each(ctx context.Context, sh Shard, f func(record.Record) error) error {
 	return m.EachAt(ctx, sh, func(_ int64, rec record.Record) error { return f(rec) })
 }
@@ -94,14 +93,14 @@ func (m *Moment) EachIn(ctx context.Context, sh Shard, within Range, f func(offs
 	return nil
 }
 
-// ReadWithDeleted is Read for a reader that also wants the records which were deleted a short time
-// ago. The error is ErrCleaned if the record at from is gone from the disk. Later records that are
-// gone are left out.
+// ReadWithDeleted is like Read, but also returns deleted records that are still on disk. The error
+// is ErrCleaned if the record at from is gone from the disk. Later records that are gone are left
+// out.
 func (s *Store) ReadWithDeleted(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
 	return s.readPast(&machine.ShardState{}, sh, from, max, buf)
 }
 
-// readPast is Read with the deletions of an earlier state of the shard.
+// readPast is like Read, but applies only the deletions in an earlier state of the shard.
 func (s *Store) readPast(then *machine.ShardState, sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
 	buf.past = then
 	defer func() { buf.past = nil }()
@@ -118,7 +117,8 @@ func (b *Buffer) view(p *machine.ShardState) *machine.ShardState {
 	return &seen
 }
 
-// cleanedOr returns ErrCleaned if a read of the past has failed at a deleted offset, and else err.
+// cleanedOr returns ErrCleaned if a historical read failed at a deleted offset. Otherwise it
+// returns err.
 func (s *Store) cleanedOr(err error, sh Shard, offset int64, buf *Buffer) error {
 	if buf.past != nil {
 		if live, _ := s.LiveBetween(sh, offset, offset+1); live == 0 {
@@ -128,8 +128,8 @@ func (s *Store) cleanedOr(err error, sh Shard, offset int64, buf *Buffer) error 
 	return err
 }
 
-// cleanedIfLost returns ErrCleaned if a read of the past finds the pack of a deleted batch gone or
-// damaged, and else err.
+// cleanedIfLost returns ErrCleaned if a historical read failed because a deleted batch's pack is
+// missing or damaged. Otherwise it returns err.
 func (s *Store) cleanedIfLost(err error, stub *located, buf *Buffer) error {
 	if buf.past != nil && (errors.Is(err, bucket.ErrNotFound) || errors.Is(err, object.ErrDamaged)) {
 		if live, _ := s.LiveBetween(Shard(stub.Shard), stub.Base, stub.End()); live == 0 {

@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// transferStall is how long the upload of an object, or reading it back, may move nothing. A
-	// directory shows no progress while it syncs an object.
+	// transferStall is how long an object's upload or verification may make no progress. It is
+	// generous because a directory bucket reports no progress while it syncs.
 	transferStall = 5 * time.Minute
 	// offloadRead is how much of a shard is read at a time.
 	offloadRead = 1 << 20
-	// offloadShare is the part of the memory budget for the objects that are being uploaded.
+	// Uploads in progress may use 1/offloadShare of the memory budget.
 	offloadShare = 16
 	// verifyBytes is the memory that object.Verify needs at most for ordinary blocks.
 	verifyBytes = 8 << 20
@@ -31,23 +31,24 @@ const (
 
 // Offload says which records Store.Offload moves to the bucket.
 type Offload struct {
-	Prefix   string // of the object's name
+	Prefix   string // object name prefix
 	Before   int64  // only batches that end at or before this offset move
-	MinBytes int64  // fewer stay local; default 4 MiB
-	MaxBytes int64  // of the object; default and at most 64 MiB
-	// If must hold when the object enters the manifest.
+	MinBytes int64  // minimum size to offload; default 4 MiB
+	MaxBytes int64  // object size limit; default and maximum 64 MiB
+	// If lists conditions that must hold when the object is added to the manifest.
 	If []Condition
 }
 
 // Bucket returns Options.Bucket.
 func (s *Store) Bucket() bucket.Bucket { return s.opts.Bucket }
 
-// requests returns the bucket for the store's own requests, which it repeats.
+// requests returns the bucket, wrapped to retry failed requests.
 func (s *Store) requests() bucket.Bucket { return bucketretry.New(s.opts.Bucket, time.After) }
 
-// Offload makes one object of the shard's oldest local records, uploads it and reads it back. Then
-// one transaction enters it in the manifest and raises the floor. ok is false if too little is due.
-// Calls that overlap take consecutive records, and a call fails if the one before it has failed.
+// Offload uploads the shard's oldest local records as one object, and reads it back to verify it.
+// One transaction then adds the object to the manifest and raises the floor. ok is false if too
+// little data is eligible. Concurrent calls take consecutive ranges, and each fails if its
+// predecessor fails.
 //
 // The error is a *BucketError, a *ConflictError if a condition has failed or the floor has moved,
 // an *InvalidError if the log cannot have remote records yet, or one of Read or Commit. An object
@@ -88,7 +89,7 @@ func (s *Store) Offload(ctx context.Context, sh Shard, how Offload) (_ RemoteObj
 	return o, true, nil
 }
 
-// OffloadBytes returns how large the objects may be together that are uploaded at the same time.
+// OffloadBytes returns the limit on the total size of concurrent uploads.
 func (s *Store) OffloadBytes() int64 {
 	if s.opts.Memory == nil {
 		return math.MaxInt64
@@ -96,7 +97,8 @@ func (s *Store) OffloadBytes() int64 {
 	return s.opts.Memory.Figures().Limit / offloadShare
 }
 
-// dueRange finds the offsets of the next object, from the indexes. bytes is 0 if too little is due.
+// dueRange finds the offsets of the next object, from the indexes. bytes is 0 if too little data is
+// eligible.
 func (s *Store) dueRange(ctx context.Context, sh Shard, floor int64, how Offload) (due Range, bytes int64, err error) {
 	least := cmp.Or(how.MinBytes, object.MinSize)
 	most := min(cmp.Or(how.MaxBytes, object.MaxSize), object.MaxSize, max(s.OffloadBytes(), least))
@@ -123,7 +125,7 @@ func (s *Store) dueRange(ctx context.Context, sh Shard, floor int64, how Offload
 // nil if all are deleted.
 func (s *Store) buildObject(ctx context.Context, sh Shard, r Range, bytes int64) (data []byte, o RemoteObject, err error) {
 	w := object.NewWriter(uint64(sh), r.From, make([]byte, 0, bytes+budget.Small))
-	buf := Buffer{Before: r.To} // a stub behind the range could cost a request
+	buf := Buffer{Before: r.To} // reading a stub past the range could cost a request
 	var batches, values int64
 	for from := r.From; from < r.To; {
 		if err := ctx.Err(); err != nil {

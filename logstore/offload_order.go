@@ -7,19 +7,19 @@ import (
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
 )
 
-// offloads lets several calls of Offload work on one shard. Each takes the records behind those of
-// the call before it, and enters its object after that one's.
+// offloads coordinates concurrent Offload calls for a shard. Each call takes the records after the
+// previous call's range, and commits after that call.
 type offloads struct {
 	mu   sync.Mutex // is held while a call chooses its records
 	last map[Shard]*offloading
 }
 
-// offloading is an object on its way to the bucket.
+// offloading is an upload in progress.
 type offloading struct {
 	Range
 	bytes int64
-	floor []byte          // the value that the floor's key must have when the object is entered
-	after <-chan struct{} // is closed when the call before has ended; nil if there is none
+	floor []byte          // expected value of the floor key at commit
+	after <-chan struct{} // closed when the previous call ends; nil if there is none
 	ended chan struct{}
 }
 
@@ -44,7 +44,7 @@ func (s *Store) beginOffload(ctx context.Context, sh Shard, how Offload) (_ *off
 	return o, nil
 }
 
-// awaitTurn returns when the call before has entered its object, or has failed.
+// awaitTurn waits until the previous Offload call has committed or failed.
 func (o *offloading) awaitTurn(ctx context.Context) error {
 	if o.after != nil {
 		select {

@@ -11,11 +11,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Open opens the store in opts.Dir, which it makes if it is not there, and recovers what an earlier
-// process left: it reads the newest good checkpoint and replays the entries behind it. A group that
-// was cut off in the middle of being written was never confirmed, and is dropped. Damage to
-// anything older is a *CorruptError, unless opts.Repair is set. Store.Recovery says what was found.
-// A directory that another store holds is vfs.ErrLocked.
+// Open opens or creates the store in opts.Dir. It loads the newest valid checkpoint and replays the
+// later entries. A torn write at the end of the log was never confirmed, and is dropped. Any other
+// damage returns a *CorruptError, unless opts.Repair is set. Store.Recovery reports the findings.
+// Open returns vfs.ErrLocked if another store has the directory open.
 func Open(opts Options) (*Store, error) {
 	opts, err := opts.withDefaults()
 	if err != nil {
@@ -51,7 +50,7 @@ func Open(opts Options) (*Store, error) {
 	return s, nil
 }
 
-// start recovers and sets the goroutines going.
+// start runs recovery and starts the background goroutines.
 func (s *Store) start() error {
 	r := &recovery{s: s, fs: s.fs, dir: s.dir, repair: s.opts.Repair}
 	if err := r.run(); err != nil {
@@ -69,7 +68,7 @@ func (s *Store) start() error {
 	s.checkpoints.kept, s.checkpoints.size = r.checkpoints, r.checkpointSize
 	s.checkpoints.logged = -r.Recovery.ReplayedBytes
 	s.checkpoints.publish()
-	if s.leftovers.has(checkpointFile) { // a later start may need the entries behind that checkpoint
+	if s.leftovers.has(checkpointFile) { // a later recovery may replay from the leftover checkpoint
 		s.checkpoints.oldest.Store(0)
 	}
 
@@ -83,7 +82,7 @@ func (s *Store) start() error {
 	order := &orderer{s: s}
 	switch err := s.holdReserve(); {
 	case vfs.IsNoSpace(err):
-		order.noRoom(err) // it returns what it notes
+		order.noRoom(err) // the returned error is also stored in order.full
 		order.beginEmergency()
 		s.cleaner.reserve.yield()
 	case err != nil:
@@ -104,7 +103,7 @@ func (s *Store) start() error {
 			return errors.Join(err, s.Close()) // Close ends the goroutines
 		}
 	}
-	s.cleaner.reserve.review() // before a copy or a segment takes what a crash has left of it
+	s.cleaner.reserve.review() // refill after a crash, before new files take the space
 	s.tasks.Add(1)
 	go s.cleaner.run()
 	if s.opts.FreeMin > 0 {
@@ -122,7 +121,7 @@ func (s *Store) start() error {
 	s.checkpoints.wake()
 	if s.follower != nil {
 		if err := s.opts.Sequencer.Attach(s); err != nil {
-			close(s.follower.done) // it never began
+			close(s.follower.done) // the follower never started
 			return errors.Join(fmt.Errorf("following the replicated log: %w", err), s.Close())
 		}
 		s.follower.start()
@@ -130,7 +129,8 @@ func (s *Store) start() error {
 	return nil
 }
 
-// sealRepair makes a repair final: the checkpoints from before it would lead back to the damage.
+// sealRepair makes a repair permanent by replacing the old checkpoints, which still refer to the
+// dropped data.
 func (s *Store) sealRepair() error {
 	c := &s.checkpoints
 	c.mu.Lock()

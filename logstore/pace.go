@@ -2,23 +2,22 @@ package logstore
 
 import "time"
 
-// A sync and the hand-overs around it cost far more processor time than a message. At a moderate
-// rate on a fast disk, nearly every message would get a sync of its own. So a log that syncs very
-// often tries to sync once in paceInterval, and keeps to that while its rate holds. Clients that
-// wait for their confirms lower the rate, which ends the pacing
-// (docs/design/log.md#paced-syncs).
+// A sync and its goroutine handoffs cost far more CPU than a message. At moderate rates on a fast
+// disk, nearly every message would get its own sync. A log that syncs very often therefore limits
+// itself to one sync per paceInterval, as long as throughput holds. If clients wait for confirms,
+// throughput drops and pacing stops (docs/design/log.md#paced-syncs).
 
 const (
 	paceInterval = time.Millisecond
 	// paceRecords is the size of a group that is worth a sync without waiting for more.
 	paceRecords = 32
-	// paceSample is the number of unpaced groups from which the rate is taken.
+	// paceSample is the number of unpaced groups over which throughput is measured.
 	paceSample = 32
-	// paceGroups is the number of paced groups after which the rate is taken again.
+	// paceGroups is the number of paced groups after which throughput is measured again.
 	paceGroups = 512
-	// paceKeeps is the part of the rate that must remain.
+	// paceKeeps is the fraction of unpaced throughput that pacing must sustain.
 	paceKeeps = 0.9
-	// After pacing has lowered the rate, the next try comes later each time, within these bounds.
+	// These bound the exponential backoff after pacing has reduced throughput.
 	paceRestMin, paceRestMax = 16 * time.Millisecond, 4 * time.Second
 )
 
@@ -26,23 +25,23 @@ const (
 type pacer struct {
 	last    time.Time // when the last group was handed to the writer
 	since   time.Time // when the present sample or pacing began
-	groups  int       // since then
-	records int       // in those groups
-	shared  bool      // one of them had several records
+	groups  int       // groups in the current period
+	records int       // records in the current period
+	shared  bool      // a group in this period had several records
 
-	expected float64 // records that paceInterval must bring; 0: groups do not wait
-	missing  float64 // records by which the paced groups have fallen short of that
+	expected float64 // records required per paceInterval; 0 if not pacing
+	missing  float64 // cumulative shortfall against expected
 
 	rest      time.Duration
 	restUntil time.Time
 }
 
-// holds reports whether a group with so many records may have to wait.
+// holds reports whether a group with this many records may have to wait.
 func (p *pacer) holds(records int) bool {
 	return p.expected > 0 && records < paceRecords
 }
 
-// due returns when a group that the pacer holds is handed over.
+// due returns when a delayed group must be submitted.
 func (p *pacer) due() time.Time { return p.last.Add(paceInterval) }
 
 // note updates the pacer's measurements with a group that is handed over for a sync.
@@ -59,8 +58,8 @@ func (p *pacer) note(now time.Time, records int) {
 	}
 }
 
-// sampled begins pacing if that would at least halve the syncs. A lone publisher that waits for
-// each confirm has at most one record in a group.
+// sampled begins pacing if that would at least halve the syncs. It never paces a single publisher
+// that waits for each confirm, whose groups have at most one record.
 func (p *pacer) sampled() {
 	intervals := float64(p.last.Sub(p.since)) / float64(paceInterval)
 	often := intervals > 0 && intervals <= paceSample/2
@@ -73,13 +72,13 @@ func (p *pacer) sampled() {
 	p.restart(0)
 }
 
-// judge ends the pacing if the rate has fallen, or has to be taken again.
+// judge stops pacing if throughput has dropped or is due to be measured again.
 func (p *pacer) judge(took time.Duration, records int) {
 	intervals := float64(took) / float64(paceInterval)
-	// Records come at random times, so a surplus counts against a later lack, within a bound.
+	// Records arrive at random times, so a bounded surplus may offset a later shortfall.
 	p.missing = max(p.missing+p.expected*intervals-float64(records), -8*p.expected)
 	switch {
-	case took > 8*paceInterval: // the clients or the disk have paused, which is not the pacer's doing
+	case took > 8*paceInterval: // the clients or the disk stalled; pacing is not the cause
 		p.restart(0)
 	case p.missing > 4*p.expected:
 		p.rest = min(max(2*p.rest, paceRestMin), paceRestMax)

@@ -14,22 +14,22 @@ import (
 	"github.com/polylog-broker/polylog/logstore/timing"
 )
 
-// A direct write uploads large batches in a pack, and commits a stub for each. The order then
-// carries a small part of the bytes (docs/design/direct.md). This file has the writer's side,
+// A direct write uploads large batches in a pack, and commits a stub for each. Only the small stubs
+// then pass through the log (docs/design/direct.md). This file has the writer's side,
 // pack_upload.go makes the packs, and stub.go reads through the stubs.
 
-// Packing lets a store write packs.
+// Packing configures direct writes to the bucket.
 type Packing struct {
-	// MinBytes is the size of a write that is uploaded whatever else the node gets, unless that
-	// slows its producer.
+	// MinBytes is the size from which a write is uploaded regardless of the node's other traffic,
+	// unless uploading slows its producer.
 	MinBytes int
 	// Linger is how long a pack gathers batches. It is 25 ms if it is 0.
 	Linger time.Duration
 	// Obstacle, if set, returns why no pack may be written now. It must not wait. Unlike after a
 	// failed upload, packs resume as soon as it returns nil.
 	Obstacle func() error
-	// Permit is called before each upload. It returns the beginning of the pack's name, and a
-	// condition for the pack's stubs. The condition must fail before the pack's folder is deleted.
+	// Permit is called before each upload. It returns the pack's name prefix, and a condition for
+	// the pack's stubs. The condition must fail before the pack's folder is deleted.
 	Permit func(context.Context) (prefix string, valid Condition, err error)
 }
 
@@ -37,14 +37,15 @@ func (p *Packing) limits() direct.Limits {
 	return direct.Limits{Large: p.MinBytes, Linger: cmp.Or(p.Linger, packLinger)}
 }
 
-// StartPacking makes Pack upload from now on. The store must have a bucket.
+// StartPacking enables uploads in Pack. The store must have a bucket.
 func (s *Store) StartPacking(p Packing) { s.packer.packing.Store(&p) }
 
 // Packed has the stubs for batches that are in the bucket. See Txn.Packed.
 type Packed struct {
 	stubs map[batchID]record.Batch
 	valid []Condition
-	// logged is the size of a write that has no stubs. Commit then only notes how long it takes.
+	// logged is the size of a write that was not uploaded. For such a write, Commit only records
+	// the latency.
 	logged int
 }
 
@@ -53,7 +54,7 @@ func (p *Packed) Has(b record.Batch) bool {
 	return p != nil && !b.IsZero() && !p.stubs[idOf(b)].IsZero()
 }
 
-// batchID tells a batch from all others, and from later contents of the same memory.
+// batchID identifies a batch by address. The size and CRC guard against reuse of the memory.
 type batchID struct {
 	first *byte
 	size  int
@@ -62,7 +63,7 @@ type batchID struct {
 
 func idOf(b record.Batch) batchID { return batchID{&b.Bytes()[0], b.Len(), b.CRC()} }
 
-// MayPack reports whether a write of so many bytes may be uploaded at present.
+// MayPack reports whether a write of this size may be uploaded at present.
 func (s *Store) MayPack(bytes int) bool { return s.packer.mayUpload(bytes) }
 
 // Pack is PackFrom for a write without a producer.
@@ -71,9 +72,10 @@ func (s *Store) Pack(ctx context.Context, appends []Op, while ...Condition) *Pac
 	return packed
 }
 
-// PackFrom uploads the batches of a producer's write that are worth a stub, and waits for that. If
-// they go another way, it returns no stubs and the reason. The caller commits its batches with the
-// result in either case. They become stubs only if the conditions hold at the commit.
+// PackFrom uploads the batches of a write that are large enough, and waits for the upload. If it
+// does not upload them, it returns no stubs and the reason. Either way, the caller passes the
+// result to Commit as Txn.Packed. Stubs replace the batches only if the conditions hold at commit
+// time.
 func (s *Store) PackFrom(ctx context.Context, from *direct.Producer, appends []Op, while ...Condition) (*Packed, direct.Way) {
 	var worthy []Op
 	var bytes, messages int
@@ -149,17 +151,18 @@ func (t *Txn) hasStubs() bool {
 	return false
 }
 
-// PackStats are the figures of a node's direct writes.
+// PackStats are the statistics of a node's direct writes.
 type PackStats struct {
-	Packs, Bytes int64 // that were uploaded
+	Packs, Bytes int64 // totals uploaded
 	// FallbackBytes were meant for a pack, and have gone through the log.
 	FallbackBytes int64
 	// Failure says why writes go through the log at present, or is nil.
 	Failure error
-	// UploadTimes counts all uploads, and UploadTime is how long the last sound ones took.
+	// UploadTimes is the latency histogram of all uploads. UploadTime is the latency of recent
+	// successful ones.
 	UploadTimes timing.Counts
 	UploadTime  time.Duration
 }
 
-// PackStats returns the figures of this node's direct writes.
+// PackStats returns the statistics of this node's direct writes.
 func (s *Store) PackStats() PackStats { return s.packer.stats() }

@@ -17,35 +17,36 @@ import (
 const (
 	// loadsAtOnce is how many requests load packs at a time. Most packs are small.
 	loadsAtOnce = 16
-	// loadGap is the most that a request reads in vain between two blocks, to save another request.
+	// loadGap is the largest gap between two blocks that is downloaded to save a second request.
 	loadGap = 256 << 10
-	// loadBlocks bounds the blocks of one shard. Small ones take more memory than their bytes.
+	// loadBlocks limits the blocks loaded per shard, because small blocks have a high memory
+	// overhead.
 	loadBlocks = 16 << 10
 )
 
 // PackLoad asks for the oldest batches that a shard has in packs.
 type PackLoad struct {
 	Shard Shard
-	Bytes int64 // the batch that reaches this size is the last
+	Bytes int64 // stop after the batch that reaches this total
 	// Before is the offset at which the batches end. LoadPacks lowers it if it leaves some out.
 	Before int64
 }
 
 // span is the part of a pack that one request reads.
 type span struct {
-	blocks   []record.Ref // by position
+	blocks   []record.Ref // sorted by position
 	from, to uint32
 }
 
-// LoadPacks makes one request for each pack with batches that the loads ask for, and keeps them for
-// reads until release is called. If the node has all of them in memory, or no memory for them, it
-// does nothing and returns nil. It stops at the first error, which a read will meet again. Only one
-// goroutine may use LoadPacks.
+// LoadPacks prefetches the requested batches with one request per pack, and keeps them in memory
+// until release is called. It returns nil if they are all cached already, or if memory is short. It
+// stops silently at the first error, which a later read will report. It is not safe for concurrent
+// use.
 func (s *Store) LoadPacks(ctx context.Context, loads []PackLoad) (release func()) {
 	loaded, missing, bytes := map[pieceID]*piece{}, map[pieceID]record.Ref{}, 0
 	for i := range loads {
 		for id, ref := range s.blocksOf(ctx, &loads[i]) {
-			// The load keeps a block that is at hand, because new packs may displace it.
+			// Hold a reference to a cached block, because new packs may evict it.
 			if block, _, err := s.packBlock(ref, cachedOnly); err == nil {
 				loaded[id], bytes = block, bytes+int(ref.BlockSize)
 			} else {
@@ -82,7 +83,7 @@ func (s *Store) LoadPacks(ctx context.Context, loads []PackLoad) (release func()
 // blocksOf returns the blocks that a load needs.
 func (s *Store) blocksOf(ctx context.Context, l *PackLoad) map[pieceID]record.Ref {
 	blocks, bytes := map[pieceID]record.Ref{}, int64(0)
-	_ = s.EachPacked(ctx, l.Shard, func(b RemoteObject) bool { // the merge meets an error again
+	_ = s.EachPacked(ctx, l.Shard, func(b RemoteObject) bool { // the merge will report errors
 		id := pieceID{b.Name, int(b.ref.BlockPos)}
 		_, isKnown := blocks[id]
 		if b.To > l.Before || !isKnown && (bytes >= l.Bytes || len(blocks) == loadBlocks) {
@@ -97,7 +98,8 @@ func (s *Store) blocksOf(ctx context.Context, l *PackLoad) map[pieceID]record.Re
 	return blocks
 }
 
-// spansOf joins the blocks of each pack. The gaps take at most a quarter of the blocks' bytes.
+// spansOf coalesces nearby blocks of each pack into ranged reads. The gaps add at most 25% to the
+// bytes read.
 func spansOf(blocks []record.Ref) (spans []span) {
 	slices.SortFunc(blocks, func(a, b record.Ref) int {
 		return cmp.Or(cmp.Compare(a.Pack, b.Pack), cmp.Compare(a.BlockPos, b.BlockPos))

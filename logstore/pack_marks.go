@@ -10,8 +10,8 @@ import (
 // PackMark says that a shard has stubs for the packs of one folder.
 type PackMark struct {
 	Shard  Shard
-	Folder string // the packs' names up to their last slash, with it
-	Range         // from the first of those stubs to the end of the last
+	Folder string // pack name prefix, including the last slash
+	Range         // from the first stub to the end of the last
 	// Dead says that all records of the range are deleted or in objects.
 	Dead bool
 }
@@ -20,7 +20,7 @@ func (m *PackMark) key() string { return machine.MarkKey(m.Shard, m.Folder) }
 
 func (m *PackMark) value() []byte { return machine.MarkValue(m.Range) }
 
-// packMarks returns the marks whose keys begin with the prefix, without Dead.
+// packMarks returns the marks whose keys begin with the prefix. It does not set Dead.
 func (st *state) packMarks(prefix string) (marks []PackMark) {
 	st.KV.Scan(prefix, func(key string, value []byte) bool {
 		if rest := key[len(machine.PackMarkPrefix):]; len(rest) >= 8 && len(value) == 16 {
@@ -32,15 +32,15 @@ func (st *state) packMarks(prefix string) (marks []PackMark) {
 	return marks
 }
 
-// unmergedIn counts the live offsets of a mark that no object has. It does not trust the floor's
-// key, because a repair may have lost an object below it.
+// unmergedIn counts the live offsets in a mark's range that are not merged into an object yet. It
+// ignores the stored floor, because a repair may have lost an object below it.
 func (st *state) unmergedIn(m PackMark) (n int64) {
 	st.outsideObjects(m.Shard, m.Range, func(r Range) { n += st.LiveIn(m.Shard, r) })
 	return n
 }
 
-// PackMarks returns all marks as they are at one moment, by shard. A mark outlasts its records and
-// its shard, until ForgetPackMarks removes it.
+// PackMarks returns a consistent snapshot of all marks, sorted by shard. A mark outlasts its
+// records and its shard, until ForgetPackMarks removes it.
 func (s *Store) PackMarks() []PackMark {
 	s.mu.RLock()
 	has := s.st.HasKeys(machine.PackMarkPrefix)
@@ -56,8 +56,8 @@ func (s *Store) PackMarks() []PackMark {
 	return marks
 }
 
-// ForgetPackMarks removes those of the marks that no live record needs. The errors are those of
-// Commit, with a *ConflictError if a mark has got another stub.
+// ForgetPackMarks removes the given marks that no live record needs. The errors are those of
+// Commit, with a *ConflictError if a stub was added to a mark concurrently.
 func (s *Store) ForgetPackMarks(ctx context.Context, marks []PackMark) error {
 	st, t := s.Moment().st, Txn{MakesRoom: true}
 	for _, m := range marks {
@@ -73,8 +73,8 @@ func (s *Store) ForgetPackMarks(ctx context.Context, marks []PackMark) error {
 // Floor it counts packs, so some records below it may be local too.
 func (s *Store) LocalFrom(sh Shard) int64 { return s.markedRange(sh).To }
 
-// markedRange returns the offsets above the floor among which the shard has stubs. Without any, the
-// range begins and ends at the floor.
+// markedRange returns the offset range above the floor that contains the shard's stubs. If there
+// are none, it returns an empty range at the floor.
 func (s *Store) markedRange(sh Shard) Range {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

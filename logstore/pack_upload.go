@@ -23,23 +23,24 @@ import (
 )
 
 const (
-	// A pack gathers the batches of all writers for Packing.Linger, which is packLinger by default,
-	// or until it has packBytes. Each request costs money, and takes longer than that default.
+	// A pack collects batches from all writers until it reaches packBytes or Packing.Linger
+	// (default packLinger) expires. Waiting is worthwhile, because each request costs money and
+	// takes longer than packLinger.
 	packLinger = 25 * time.Millisecond
 	packBytes  = 8 << 20
-	// Confirms wait for an upload, so it fails when it moves nothing for packStall, or takes
-	// packLimit. Kafka's clients give a request 30 s.
+	// Confirms wait for the upload, so it times out after packStall without progress, or packLimit
+	// in total. Kafka clients time out after 30 s.
 	packStall = 5 * time.Second
 	packLimit = 20 * time.Second
-	// A stalled or failed upload concerns only its own writers if another has succeeded within
-	// packWorking. A busy link starves single connections, and writing through the log would make it
-	// busier.
+	// A failed upload does not suspend direct writes if another upload succeeded within
+	// packWorking. A saturated network starves individual connections, and falling back to the log
+	// would add more traffic.
 	packWorking = packStall / 2
-	// packPause lies between a failure and the next upload.
+	// packPause is the delay between a failure and the next upload.
 	packPause = 5 * time.Second
-	// A small upload succeeds even if the bandwidth is too low for the traffic, and the writers would
-	// stall again. So a probe is padded to the bytes of probeSeconds, up to a full pack, and must take
-	// less than direct.SlowAnswer.
+	// A small upload succeeds even if the bandwidth is too low for the traffic, and the writers
+	// would stall again. So a probe is padded to probeSeconds of traffic, up to a full pack, and
+	// must take less than direct.SlowAnswer.
 	probeSeconds = 2
 	// packFailureShown is how long a failure is reported if no write tries the bucket again.
 	packFailureShown = time.Minute
@@ -52,16 +53,16 @@ type packer struct {
 	packing       atomic.Pointer[Packing]
 	fallbackBytes atomic.Int64
 	uploadTimes   timing.Histogram
-	quickest      atomic.Int64 // nanoseconds of the quickest commit in the replicated log; 0 before the first
+	quickest      atomic.Int64 // lowest replicated commit latency in ns, or 0
 
 	mu        sync.Mutex
 	node      direct.Node
-	open      *pack // takes batches; nil if there is none
+	open      *pack // the pack accepting batches, or nil
 	failure   error
 	failedAt  time.Time
 	storedAt  time.Time
 	probing   bool
-	refusedAt time.Time // when a write last met an obstacle
+	refusedAt time.Time // when Packing.Obstacle last blocked a write
 	packs     int64
 	bytes     int64
 }
@@ -72,14 +73,14 @@ type pack struct {
 	batches []*packedBatch
 	size    int
 	memory  *budget.Account
-	isProbe bool // it only finds out whether the bucket works again, and gets no stubs
-	padding int  // bytes of a probe
+	isProbe bool // only tests whether the bucket has recovered; yields no stubs
+	padding int  // filler bytes added to a probe
 	full    chan struct{}
 	done    chan struct{}
 
 	valid Condition
 	err   error
-	// The upload has taken so long, and has waited so long for the answer to its last byte.
+	// took is the upload's duration, and answer is the time from its last byte to the response.
 	took, answer time.Duration
 }
 
@@ -106,7 +107,7 @@ func (k *packer) choose(from *direct.Producer, bytes, messages int) direct.Way {
 	hasFailed := k.failure != nil
 	k.mu.Unlock()
 	if way == direct.Throttling && (hasFailed || k.obstacle() != nil) {
-		return direct.Uploaded // no writer waits now, so any write may try the bucket
+		return direct.Uploaded // writers do not block now, so any write may probe the bucket
 	}
 	return way
 }
@@ -117,7 +118,8 @@ func (k *packer) noteCommit(bytes int, took time.Duration) {
 	k.node.NoteCommit(time.Now(), k.packing.Load().limits(), bytes, took, time.Duration(k.quickest.Load()))
 }
 
-// noteAnyCommit follows each commit in the replicated log. It may lose a race with a similar time.
+// noteAnyCommit tracks the lowest commit latency of the replicated log. Concurrent updates can
+// race, which is harmless because their values are similar.
 func (k *packer) noteAnyCommit(took time.Duration) {
 	if least := k.quickest.Load(); least == 0 || int64(took) < least {
 		k.quickest.Store(max(int64(took), 1))
@@ -139,7 +141,7 @@ func (k *packer) store(ctx context.Context, from *direct.Producer, appends []Op)
 	copies := make([]*packedBatch, len(appends))
 	for i := range appends {
 		o := machine.ChangeOf(&appends[i])
-		b, _, _ := record.ParseTrusted(bytes.Clone(o.Batch.Bytes())) // it was a batch before
+		b, _, _ := record.ParseTrusted(bytes.Clone(o.Batch.Bytes())) // already validated
 		copies[i] = &packedBatch{shard: o.Shard, batch: b}
 	}
 	p := k.add(copies, asProbe)
@@ -196,7 +198,7 @@ func (k *packer) add(batches []*packedBatch, asProbe bool) *pack {
 	for _, b := range batches {
 		p.batches, p.size = append(p.batches, b), p.size+b.batch.Len()
 	}
-	if asProbe { // the rate has this write too, which alone is no traffic
+	if asProbe { // exclude this write from the rate; one write is not sustained traffic
 		p.padding = max(min(probeSeconds*(k.node.Rate()-p.size), packBytes)-p.size, 0)
 	}
 	p.memory.Set(2*p.size + p.padding) // the copies, and the body of the request
@@ -208,7 +210,8 @@ func (k *packer) add(batches []*packedBatch, asProbe bool) *pack {
 	return p
 }
 
-// await reports whether the pack is stored. A writer keeps half of its time for the commit.
+// await waits for the upload and reports whether it succeeded. It leaves half of the context's
+// remaining time for the commit.
 func (k *packer) await(ctx context.Context, from *direct.Producer, p *pack) bool {
 	var late, impatient <-chan time.Time
 	if deadline, has := ctx.Deadline(); has {
@@ -251,7 +254,7 @@ func (k *packer) run(ctx context.Context, p *pack) {
 
 func (k *packer) upload(ctx context.Context, p *pack) (err error) {
 	limit := packLimit
-	if p.padding > 0 { // it has failed by then, and leaves the bandwidth to merges and readers
+	if p.padding > 0 { // a slower probe fails anyway, so save the bandwidth
 		limit = packStall
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)

@@ -7,34 +7,33 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// pinHandles is how many segment files stay open for snapshots, however many there are of either: a
-// copy goes through the files one after another.
+// pinHandles limits the idle file handles kept for all snapshots together. A few suffice, because a
+// snapshot's files are copied sequentially.
 const pinHandles = 8
 
-// pins are the segment files that open snapshots need. Nothing that they need is changed: of an
-// open segment they have the entries up to a position, behind which all is written; a sealed one
-// never changes. A file that cleaning takes out of the log meanwhile gets the name of a spare one,
-// under which no start will take it for a part of the log, but is not written again, and goes with
-// the last snapshot that needs it.
+// pins tracks the segment files that open snapshots need. The pinned bytes never change, because
+// open segments are append-only and sealed ones are immutable. If the cleaner retires a pinned
+// file, the file is renamed like a spare so that recovery ignores it. It is never reused, and is
+// removed when its last snapshot closes.
 //
-// So what is deleted during a copy takes disk space until its end. When the disk is nearly full the
-// space is worth more than the copy.
+// Deleted data therefore occupies disk space until the snapshot closes. If the disk is nearly full,
+// the files are removed anyway and the snapshot fails.
 type pins struct {
 	s     *Store
 	cache *fileCache
 
-	mu     sync.Mutex         // taken before the store's
+	mu     sync.Mutex         // acquired before Store.mu
 	files  map[string]*pinned // by the name that the file had when it was pinned
 	closed bool
 }
 
-// pinned is a file with the snapshots that need it counted.
+// pinned is a segment file, reference-counted by snapshots.
 type pinned struct {
 	users   int
-	name    string // that it has now
+	name    string // current file name
 	size    int64
-	retired bool // out of the log
-	lost    bool // and removed
+	retired bool // no longer part of the log
+	lost    bool // removed from disk
 }
 
 func (p *pins) init(s *Store) {
@@ -42,7 +41,7 @@ func (p *pins) init(s *Store) {
 	p.cache = newFileCache(s.fs, s.dir, pinHandles)
 }
 
-// hold counts one more user of each file. The lock is held.
+// hold adds a reference to each file. The lock is held.
 func (p *pins) hold(files []SnapshotFile) {
 	for _, f := range files {
 		if p.files[f.Name] == nil {
@@ -52,7 +51,7 @@ func (p *pins) hold(files []SnapshotFile) {
 	}
 }
 
-// release counts one user less of each file, and removes those that nobody needs any more.
+// release drops a reference to each file, and removes retired files that are no longer referenced.
 func (p *pins) release(files []SnapshotFile) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -69,7 +68,7 @@ func (p *pins) release(files []SnapshotFile) {
 	}
 }
 
-// remove removes a file that is out of the log. The lock is held.
+// remove deletes the file if it is retired. The lock is held.
 func (p *pins) remove(h *pinned) {
 	if !h.retired || h.lost {
 		return
@@ -81,8 +80,8 @@ func (p *pins) remove(h *pinned) {
 	}
 }
 
-// retire takes a segment's file out of the log if a snapshot needs it, and else reports that none
-// does.
+// retire reports whether a snapshot has pinned the segment's file. If so, it renames the file so
+// that it is no longer part of the log.
 func (p *pins) retire(g *sealedSegment) (held bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -100,8 +99,8 @@ func (p *pins) retire(g *sealedSegment) (held bool, err error) {
 	return true, nil
 }
 
-// relieve gives back the space of files that are out of the log while the disk is nearly full.
-// Snapshots that still need one cannot be read to their end.
+// relieve removes retired, pinned files if the disk is nearly full. Snapshots that still need them
+// will fail.
 func (p *pins) relieve() {
 	if _, bytes := p.held(); bytes == 0 || !p.s.space().isNearlyFull() {
 		return
@@ -113,7 +112,7 @@ func (p *pins) relieve() {
 	}
 }
 
-// held returns how many files there are that only snapshots need, and their bytes.
+// held returns the number and total size of the files kept only for snapshots.
 func (p *pins) held() (files int, bytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -126,7 +125,7 @@ func (p *pins) held() (files int, bytes int64) {
 	return files, bytes
 }
 
-// acquire opens a pinned file. While the lock is held it keeps its name.
+// acquire opens a pinned file. It holds the lock so that the file cannot be renamed concurrently.
 func (p *pins) acquire(name string) (*cachedFile, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -152,8 +151,7 @@ func (p *pins) close() {
 	p.cache.close()
 }
 
-// openCheckpoint opens the file of a checkpoint, whose bytes stay there for the handle when the
-// file is removed.
+// openCheckpoint opens a checkpoint file. The handle stays readable even if the file is removed.
 func (s *Store) openCheckpoint(id checkpointID) (vfs.File, int64, error) {
 	f, err := s.fs.Open(filepath.Join(s.dir, checkpointName(id)))
 	if err != nil {

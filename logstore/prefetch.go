@@ -7,23 +7,23 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Reads tell the system what they will need next, and the system fetches it into its page cache
-// meanwhile. So reading ahead takes no goroutine and none of the store's memory.
+// Read-ahead uses hints that make the OS load data into its page cache. It needs no goroutines and
+// none of the store's memory.
 
-// readAhead sees when a file is read from front to back in large pieces, and has the next piece
-// fetched while the last one is looked at: the system's own read-ahead is shorter than a piece.
+// readAhead detects large sequential reads of a file and prefetches the next range. The OS's own
+// read-ahead window is smaller than such a read.
 type readAhead struct {
 	file *cachedFile
-	end  int64 // of the last piece
-	// announced is the offset up to which the current Read has announced its batches.
+	end  int64 // end position of the previous read
+	// announced is the offset up to which the current Read has prefetched its batches.
 	announced int64
 }
 
-// largePiece is from what size on a piece is worth a hint.
+// largePiece is the minimum read size that triggers prefetching.
 const largePiece = 128 << 10
 
-// indexAhead is how much of a segment's index is fetched ahead by one who reads on in it: eight
-// blocks, for some thousands of batches.
+// indexAhead is how much of a segment's index is prefetched for a sequential reader. Eight blocks
+// cover a few thousand batches.
 const indexAhead = 32 << 10
 
 func (r *readAhead) read(f *cachedFile, pos, size int64) {
@@ -35,18 +35,19 @@ func (r *readAhead) read(f *cachedFile, pos, size int64) {
 }
 
 const (
-	// A read call has waited for the disk if it took diskWait longer than a copy of its bytes, which
-	// takes less than copyTime each. The page cache answers in a microsecond or two.
+	// A read counts as a page cache miss if it takes longer than diskWait plus copyTime per byte. A
+	// cache hit takes a microsecond or two.
 	diskWait = 30 * time.Microsecond
 	copyTime = time.Nanosecond
 
-	// aheadBatches and aheadSegments bound what is announced at a time. A small batch takes a page or
-	// two of the cache.
+	// aheadBatches and aheadSegments bound what is prefetched at a time. A small batch takes a page
+	// or two of the cache.
 	aheadBatches  = 4096
 	aheadSegments = 32
 )
 
-// readTimed is ReadAt, and also reports whether the call has waited for a disk that takes hints.
+// readTimed calls ReadAt and reports whether it missed the page cache. waited is always false if
+// the file does not support prefetching.
 func (f *cachedFile) readTimed(p []byte, pos int64) (n int, waited bool, err error) {
 	if _, can := f.File.(vfs.Prefetcher); !can {
 		n, err = f.ReadAt(p, pos)
@@ -57,9 +58,9 @@ func (f *cachedFile) readTimed(p []byte, pos int64) (n int, waited bool, err err
 	return n, time.Since(began) > diskWait+time.Duration(len(p))*copyTime, err
 }
 
-// announce has the disk fetch, all at once, the batches that a read will load from an offset on. A
-// quiet shard's batches lie scattered among those of others, and the read would otherwise wait for
-// each in turn. announce ignores errors, because the read meets them again.
+// announce prefetches all the batches that a read will load, starting at offset from. A low-traffic
+// shard's batches are scattered, so the read would otherwise wait for the disk once per batch.
+// Errors are ignored, because the read will report them.
 func (s *Store) announce(sh Shard, from int64, bytes int, buf *Buffer) {
 	if from < buf.ahead.announced {
 		return
@@ -83,7 +84,7 @@ func (s *Store) announce(sh Shard, from int64, bytes int, buf *Buffer) {
 	buf.ahead.announced = from
 }
 
-// announceBatches gives one hint for each read call that the batches of a file will take.
+// announceBatches issues one prefetch hint for each read call needed to load items.
 func (s *Store) announceBatches(name string, items []located) {
 	f, err := s.files.acquire(name)
 	if err != nil {
@@ -98,7 +99,7 @@ func (s *Store) announceBatches(name string, items []located) {
 	}
 }
 
-// announceIndexes has the index blocks fetched that find a shard in the segments after one.
+// announceIndexes prefetches the shard's index blocks in the segments that follow the given id.
 func (s *Store) announceIndexes(sh Shard, after uint64) {
 	s.mu.RLock()
 	sealed := s.segs.sealed

@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// The first byte of an encoded proposal is the lowest version that can express it. An unknown one
-// is refused, so that a node never half-understands another.
+// The first byte of an encoded proposal is the lowest version that can express it. Nodes reject
+// unknown versions, so that they never misinterpret a proposal.
 const (
 	plainProposal   = 1
 	sharingProposal = 2
@@ -36,7 +36,8 @@ var errBadProposal = errors.New("bad proposal")
 //	u8 version, u64 writer, u64 number, conditions (count, each: u8 kind, key, value, shard, offset),
 //	operations (count, each: u8 kind, shard, offset, key, value, ranges, batch)
 //
-// with the absent fields of a kind left out. Version 4 adds the desks (count, shards) and a time.
+// Fields that a kind does not use are omitted. Version 4 adds Txn.Deal (count, shards) and a
+// timestamp.
 func encodeProposal(dst []byte, id ProposalID, t *Txn) []byte {
 	version := byte(plainProposal)
 	switch {
@@ -109,20 +110,20 @@ func encodeProposal(dst []byte, id ProposalID, t *Txn) []byte {
 	return dst
 }
 
-// decodeStaged reads a proposal. The transaction points into b.
-// at is where the proposal is staged, if it is.
+// decodeStaged decodes a proposal. The transaction aliases b. at is the proposal's staged location,
+// or zero.
 func decodeStaged(b []byte, at Place) (id ProposalID, t Txn, err error) {
 	d := decoder{b: b}
 	t.staged = at.Segment
 	version := d.byte()
 	switch version {
 	case plainProposal, sharingProposal, stubProposal, dealingProposal:
-	case 0: // no version, or no byte at all: no node will ever read it
+	case 0: // empty or unversioned, so invalid in every release
 		return id, t, &InvalidError{"the proposal is empty or has no version"}
 	default:
 		return id, t, fmt.Errorf("proposal has version %d, this program knows %d; update this node", version, ProposalVersion)
 	}
-	parse := record.Parse // an older node refuses a stub in these versions, so every node must
+	parse := record.Parse // reject stubs in old versions, exactly as older nodes do
 	if version >= stubProposal {
 		parse = record.ParseLogged
 	}

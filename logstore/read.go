@@ -14,41 +14,43 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// Chunk is a piece of a shard, in the order of offsets.
+// Chunk is the result of a Read: batches of one shard, in offset order.
 type Chunk struct {
 	// Batches hold the live records. The first may begin before the offset that was asked for.
 	Batches []record.Batch
-	// Next is the offset to go on from. It may be beyond the last batch, when what follows is deleted.
+	// Next is the offset to resume from. It may skip deleted records after the last batch.
 	Next int64
 	// Deleted has the deleted offsets within Batches, in ascending order; see Buffer.KeepDeleted.
 	Deleted []Range
 }
 
-// Buffer is memory that Read uses again from call to call. The zero value is ready. It belongs to
-// one goroutine, and what Read returned is valid until it is passed to Read again.
+// Buffer holds Read's options and reusable memory. The zero value is ready. It belongs to one
+// goroutine, and what Read returned is valid until it is passed to Read again.
 type Buffer struct {
-	// Memory, if set, must admit what Read loads. Read returns budget.ErrShort if it admits nothing.
+	// Memory,, if set, limits the memory that Read uses. Read returns budget.ErrShort if no batch
+	// fits.
 	Memory *budget.Reservation
-	// Unsynced lets Read return the records of Lazy transactions, which a power loss may take back.
+	// Unsynced lets Read return the records of Lazy transactions, which a power loss may undo.
 	Unsynced bool
-	// NoWait makes Read return a *NotYetError where it would wait for the bucket.
+	// NoWait makes Read return a *NotYetError instead of waiting for the bucket.
 	NoWait bool
-	// NoDownload makes Read return a *BucketError where it would start a download.
+	// NoDownload makes Read return a *BucketError instead of starting a download.
 	NoDownload bool
 	// Borrow makes Read take memory from shared pools, until the next Read or Release.
 	Borrow bool
-	// KeepDeleted makes Read return a batch that has lost records as it is stored. That saves a copy
-	// and a compression. The caller must skip the offsets in Chunk.Deleted.
+	// KeepDeleted makes Read return partly deleted batches unfiltered. That saves a copy and a
+	// compression. The caller must skip the offsets in Chunk.Deleted.
 	KeepDeleted bool
 	// Before, if above 0, makes Read leave out the batches that begin at this offset or later.
 	Before int64
-	// HeadersOnly says that the caller needs no records, so that Read makes no request for the
-	// offsets from Store.Floor on. A batch may then lack its records, and count deleted ones.
+	// HeadersOnly means that the caller needs only batch headers. Read then makes no bucket
+	// requests for offsets at or above Store.Floor. A returned batch may have no records, and its
+	// count may include deleted ones.
 	HeadersOnly bool
 
-	stubsOnly  bool // Read leaves out all other batches
-	skipsRuns  bool // locate finds the batches with live records, but not which records those are
-	stubsAhead int  // the depth of the read-ahead that the last read has earned, or 0
+	stubsOnly  bool // Read returns only stubs
+	skipsRuns  bool // locate does not compute each batch's live ranges
+	stubsAhead int  // stub read-ahead depth after the last read, or 0
 
 	bytes   []byte
 	batches []record.Batch
@@ -59,28 +61,28 @@ type Buffer struct {
 	scratch record.Scratch
 	hint    uint64 // id of the segment that the last step was in
 	ahead   readAhead
-	past    *machine.ShardState // if set, the read goes by its deletions; see moment.go
-	held    int                 // bytes that what Read returned last keeps from being freed
+	past    *machine.ShardState // earlier state for historical reads; see moment.go
+	held    int                 // bytes retained by the last Read result
 
 	borrowed []*[]byte // see blocks.go
 }
 
-// Size returns how many bytes of memory the buffer and what Read last returned hold, spare room
-// included.
+// Size returns the memory held by the buffer and the last Read result, including unused capacity.
 func (b *Buffer) Size() int { return b.held + b.scratch.Size() }
 
-// keptBytes is how much memory a Buffer keeps whatever is asked for: a batch of published messages
-// is often larger than what a reader asks for at a time.
+// keptBytes is how much memory a Buffer may retain even for small reads. A single batch is often
+// larger than the requested size.
 const keptBytes = 4 << 20
 
-// gapBytes is how much of other shards' data is read along to save a read call. Reading that many
-// bytes costs about as much as a call.
+// gapBytes is the largest gap between batches that is read through to save a system call. Reading
+// that many bytes costs about as much as a call.
 const gapBytes = 8 << 10
 
-// gapsMax bounds the gaps of one read call together.
+// gapsMax limits the total gap bytes in one read call.
 const gapsMax = 256 << 10
 
-// sparseRuns has memory for runs that are mostly gaps. A reader keeps only its own batches of them.
+// sparseRuns pools temporary buffers for reads that are mostly gaps. The reader copies its own
+// batches out.
 var sparseRuns = sync.Pool{New: func() any { return new([2 * gapsMax]byte) }}
 
 // reset prepares the buffer for a read of about max bytes.
@@ -92,7 +94,7 @@ func (b *Buffer) reset(max int) {
 	b.bytes, b.batches, b.deleted = b.bytes[:0], b.batches[:0], b.deleted[:0]
 	b.ahead.announced, b.stubsAhead = 0, 0
 	if cap(b.bytes) > 4*max && cap(b.bytes) > keptBytes {
-		b.bytes = nil // one large batch does not make every reader keep its size
+		b.bytes = nil // do not retain a buffer that one large batch inflated
 	}
 	b.held = cap(b.bytes)
 	b.scratch.Memory = b.Memory
@@ -110,15 +112,14 @@ func (b *Buffer) take(n int) []byte {
 	return b.bytes[at : at+n : at+n]
 }
 
-// Read returns live records of the shard from offset from on: whole batches until they have max
-// bytes, but at least one if there is one. A batch that holds deleted records is returned without
-// them, under its own base offset. buf may be nil.
+// Read returns the shard's live records, starting at offset from. It returns whole batches up to
+// max bytes, but at least one if any exists. Deleted records are filtered out of a batch without
+// changing its base offset. buf may be nil.
 //
-// The error is *UnknownShardError, *OffsetRangeError when from lies outside the shard's Bounds, or
-// *CorruptError. A read that meets damage returns what lies before it. If nothing does, the read
-// waits some seconds for the store to heal the file, and fails only if the store cannot. In the
-// same way a read returns what lies before records that must be downloaded, or waits some seconds
-// for them. Its error is a *BucketError if they do not come.
+// Read returns *UnknownShardError for a missing shard, and *OffsetRangeError if from is outside its
+// Bounds. It stops early at damaged data, or at records that must be downloaded. If it has nothing
+// to return yet, it waits a few seconds for the repair or download, and then fails with
+// *CorruptError or *BucketError.
 func (s *Store) Read(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
 	if buf == nil {
 		buf = &Buffer{}
@@ -156,10 +157,10 @@ func (s *Store) readSteps(sh Shard, from int64, max int, buf *Buffer) (Chunk, er
 			err = s.load(&st, buf, &got, max)
 		}
 		if errors.Is(err, fs.ErrNotExist) && files != s.filesVersion() {
-			continue // by cleaning, between finding it and opening it
+			continue // the cleaner removed the file before it could be opened
 		}
 		if errors.Is(err, budget.ErrShort) {
-			// The batches of a step that was cut short lie beyond c.Next.
+			// Discard the incomplete step's batches, because c.Next does not cover them.
 			buf.batches = buf.batches[:loaded]
 			if loaded == 0 {
 				return Chunk{Next: c.Next}, err
@@ -172,7 +173,7 @@ func (s *Store) readSteps(sh Shard, from int64, max int, buf *Buffer) (Chunk, er
 			}
 			if len(buf.batches) > 0 {
 				s.noteDamage(err)
-				break // what was read is good; the next call meets the error
+				break // return the valid batches; the next call reports the error
 			}
 			return Chunk{Next: c.Next}, err
 		}
@@ -194,7 +195,7 @@ func (s *Store) readSteps(sh Shard, from int64, max int, buf *Buffer) (Chunk, er
 	return c, nil
 }
 
-// filesVersion changes when cleaning takes a file away.
+// filesVersion changes when the cleaner removes a segment.
 func (s *Store) filesVersion() uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -226,7 +227,7 @@ func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 	defer s.files.release(f)
 	before := len(buf.batches)
 	err = s.loadFrom(f, st, buf.items, buf, got, max)
-	if err != nil && size > 0 { // a fetch may meet a cold stub in each of a thousand partitions
+	if err != nil && size > 0 { // release the budget: a fetch may hit uncached stubs in a thousand partitions
 		buf.Memory.Return(locatedBytes(buf.items[len(buf.batches)-before:]))
 	}
 	return err
@@ -253,8 +254,8 @@ func (s *Store) loadFrom(f *cachedFile, st *step, items []located, buf *Buffer, 
 	return nil
 }
 
-// nextRun returns how many of the first batches one call reads, and their size. A read that has got
-// bytes already must stay within max.
+// nextRun returns the count and size of the leading batches that one read call can load. got is the
+// size already read. Only the first batch of a Read may exceed max.
 func nextRun(items []located, got, max int) (n, size int) {
 	for gaps := int64(0); n < len(items); n++ {
 		it := &items[n]
@@ -274,8 +275,8 @@ func nextRun(items []located, got, max int) (n, size int) {
 }
 
 // loadRun reads neighbouring batches with one call, and reports whether that call has waited for
-// the disk. Behind the end of a file that still grows there is nothing to fetch ahead but
-// space that was put aside.
+// the disk. It prefetches only in sealed files, because an open segment ends in empty, preallocated
+// space.
 func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, buf *Buffer) (waited bool, err error) {
 	name, size := f.name, 0
 	for i := range items {
@@ -347,7 +348,7 @@ func (b *Buffer) addLive(batch record.Batch, it *located) (err error) {
 		}
 		b.held += batch.Len()
 		if batch.Count() == 0 {
-			return nil // the live offsets were those of records that are not there, as in a batch from a compacted topic
+			return nil // the live offsets have no records, as in a compacted batch
 		}
 	}
 	b.batches = append(b.batches, batch)
@@ -371,8 +372,8 @@ func (b *Buffer) noteDeleted(it *located) {
 // excludes reports whether Before leaves out a batch that begins at an offset.
 func (b *Buffer) excludes(base int64) bool { return b.Before > 0 && base >= b.Before }
 
-// parseStored checks a batch that was read from the log against its index entry. A shared batch
-// gets the base offset of the entry's shard, in raw.
+// parseStored checks a batch that was read from the log against its index entry. For a shared
+// batch, it overwrites the base offset in raw with that of the index entry.
 func parseStored(raw []byte, l *segment.Loc) (record.Batch, error) {
 	b, rest, err := record.ParseLogged(raw)
 	if err != nil {

@@ -47,7 +47,7 @@ type recovery struct {
 	found        []*foundSegment
 	sealed       []*sealedSegment
 	nextID       uint64
-	lastSeq      uint64 // of the segments read so far
+	lastSeq      uint64 // last entry in the segments read so far
 	ops          []appliedOp
 }
 

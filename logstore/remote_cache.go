@@ -13,54 +13,56 @@ import (
 )
 
 const (
-	// cacheShare is the part of the memory budget that the cache may take. It leaves half of the
-	// memory for read-ahead to the queues.
+	// The cache may use 1/cacheShare of the memory budget. That leaves half of the read-ahead
+	// memory for queues.
 	cacheShare = 8
-	// keepFailure is how long readers get the error of a download before another one starts.
+	// keepFailure is how long a download error is cached before the download is retried.
 	keepFailure = 500 * time.Millisecond
-	// keepWanted is how long a piece is reserved for the reader that has asked for it.
+	// keepWanted is how long a cached block is reserved for the reader that requested it.
 	keepWanted = 5 * time.Second
-	// keepIdle is how long a piece stays that nobody reads.
+	// keepIdle is how long an unused block or index stays cached.
 	keepIdle = time.Minute
-	// batchOverhead is the memory of a parsed batch beside its bytes.
+	// batchOverhead is the memory overhead of a parsed batch.
 	batchOverhead = 24
-	// pieceOverhead is the memory of a piece beside its batches. A block of a pack may be smaller.
+	// pieceOverhead is the memory overhead of a cache entry. It can exceed the size of a small pack
+	// block.
 	pieceOverhead = 512
 )
 
-// demanded is the depth of a download for which a reader waits. Read-ahead has a greater one.
+// demanded is the read-ahead depth of a download that a reader is waiting for. Prefetches have a
+// positive depth.
 const demanded = 0
 
-// cachedOnly is the depth of a read that starts no download.
+// cachedOnly is a special read-ahead depth that forbids starting a download.
 const cachedOnly = -1
 
-// RemoteStats are the figures of the reads from the bucket.
+// RemoteStats holds statistics about reads from the bucket.
 type RemoteStats struct {
-	Downloads       int64 // of blocks and indexes
+	Downloads       int64 // blocks and indexes downloaded
 	DownloadedBytes int64
-	Failures        int64 // downloads that were given up
+	Failures        int64 // failed downloads
 	CacheBytes      int64
 }
 
-// RemoteStats returns the figures of the reads from the bucket.
 func (s *Store) RemoteStats() RemoteStats {
 	s.remote.mu.Lock()
 	defer s.remote.mu.Unlock()
 	return s.remote.stats
 }
 
-// pieceID names a block of an object, or with -1 its index. A block of a pack has its position.
+// pieceID is a cache key. block is a block number in an object, -1 for the object's index, or a
+// byte position in a pack.
 type pieceID struct {
 	object string
 	block  int
 }
 
-// piece is a block or an index that is in the cache or on its way there.
+// piece is a cache entry: a block or index that is downloaded or being downloaded.
 type piece struct {
 	id    pieceID
 	depth int
 	ready chan struct{} // is closed when the download has ended
-	// urgent says that a reader has asked for the piece while it was on its way.
+	// urgent means that a reader is waiting for the download.
 	urgent atomic.Bool
 
 	// The download sets these, and they never change afterwards.
@@ -78,8 +80,8 @@ type piece struct {
 	spent  bool // a reader has reached its end
 }
 
-// isLeft reports whether the readers of a block have stopped in it, as one does that looks at the
-// head of a queue.
+// isLeft reports whether readers abandoned the block partway, for example after peeking at the head
+// of a queue.
 func (p *piece) isLeft(now time.Time) bool {
 	return p.begun && !p.wanted && now.Sub(p.used) > keepWanted
 }
@@ -87,7 +89,8 @@ func (p *piece) isLeft(now time.Time) bool {
 // isFree reports whether the piece is downloaded, and reserved for no reader.
 func (p *piece) isFree() bool { return p.done && !p.wanted && p.err == nil }
 
-// remoteCache downloads and keeps the pieces of objects. None of its methods waits for the bucket.
+// remoteCache downloads and caches the blocks and indexes of bucket objects. None of its methods
+// waits for the bucket.
 type remoteCache struct {
 	s        *Store
 	capacity int64
@@ -98,17 +101,17 @@ type remoteCache struct {
 
 	mu      sync.Mutex
 	pieces  map[pieceID]*piece
-	unspent map[*piece]struct{} // the blocks that makeRoom must count; most are spent
+	unspent map[*piece]struct{} // the few blocks not yet read to the end; see makeRoom
 	written writtenBlocks
-	loaded  map[pieceID]*piece // by LoadPacks, which counts their memory
+	loaded  map[pieceID]*piece // blocks held and accounted for by LoadPacks
 	order   list.List          // the least recently used first
 	memory  *budget.Account
 	room    chan struct{} // is closed when there may be room again; nil if nobody waits
-	failing bool          // the last download was given up
+	failing bool          // the last download failed
 	stats   RemoteStats
 }
 
-// start does nothing in a store without a bucket.
+// start initializes the cache and starts its goroutine, if the store has a bucket.
 func (c *remoteCache) start(s *Store) {
 	if c.s = s; s.opts.Bucket == nil {
 		return
@@ -220,7 +223,7 @@ func (c *remoteCache) get(id pieceID, size int64, depth int, fetch func(context.
 		return nil, &BucketError{id.object, errNotCached}
 	}
 	if p == nil {
-		// An index always gets in, because the blocks that fill the cache are of no use without it.
+		// Always admit an index, because the cached blocks cannot be used without it.
 		if !c.makeRoom(size, depth, now) && id.block >= 0 {
 			if c.room == nil {
 				c.room = make(chan struct{})
@@ -266,8 +269,9 @@ func (c *remoteCache) noteRead(p *piece, finished bool) (first bool) {
 	return first
 }
 
-// makeRoom evicts for a new piece, and reports whether it may come in. Read-ahead displaces only
-// blocks that are spent or left, and leaves half of the cache to the readers that wait.
+// makeRoom evicts entries to free size bytes, and reports whether the new entry may be added.
+// Read-ahead evicts only fully read or abandoned blocks, and leaves half of the cache for waiting
+// readers.
 func (c *remoteCache) makeRoom(size int64, depth int, now time.Time) bool {
 	if depth != demanded && (c.unread(now)+size > (c.capacity-c.written.bytes)/2 || c.s.opts.Memory.IsTight(budget.ReadAhead)) {
 		return false
@@ -285,7 +289,7 @@ func (c *remoteCache) makeRoom(size int64, depth int, now time.Time) bool {
 	if c.stats.CacheBytes <= goal {
 		return true
 	}
-	// One block at a time gets in whatever its size.
+	// Admit an oversized block if the cache holds no other block.
 	for _, p := range c.pieces {
 		if p.id.block >= 0 && p.size > 0 {
 			return false
@@ -304,7 +308,8 @@ func (c *remoteCache) unread(now time.Time) (bytes int64) {
 	return bytes
 }
 
-// evict removes the least recently used pieces that may go, until the cache has at most goal bytes.
+// evict removes entries for which may returns true, in LRU order, until the cache holds at most
+// goal bytes.
 func (c *remoteCache) evict(goal int64, may func(*piece) bool) {
 	for e := c.order.Front(); e != nil && c.stats.CacheBytes > goal; {
 		p := e.Value.(*piece)
@@ -363,8 +368,8 @@ func (c *remoteCache) download(p *piece, size int64, fetch func(context.Context,
 	c.failing = true
 }
 
-// orSlowBucket returns errSlowBucket for the error of a request whose context has ended. A reader
-// must not take that error for the end of its own context.
+// orSlowBucket replaces err with errSlowBucket if the request's context has ended. A reader could
+// otherwise mistake the error for its own cancellation.
 func orSlowBucket(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return errSlowBucket

@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// keepWritten is how long a node keeps the blocks of its own packs if it needs no room.
+// keepWritten is the longest time that a node caches the blocks of packs that it uploaded.
 const keepWritten = 5 * time.Minute
 
-// writtenBlocks are the newest blocks of this node's packs, so that current consumers and merges
-// download nothing. Reading does not change the order in which they leave, because the merge comes
-// after the consumers. remoteCache.mu guards them.
+// writtenBlocks caches the newest blocks that this node uploaded, so that caught-up consumers and
+// merges need no downloads. Eviction is FIFO regardless of reads, because the merge reads a block
+// after the consumers do. remoteCache.mu guards it.
 type writtenBlocks struct {
 	byID  map[pieceID]*piece
 	queue []*piece // the oldest first
@@ -37,7 +37,7 @@ func (c *remoteCache) keepWritten(blocks []*piece) {
 	c.evict(c.capacity, (*piece).isFree)
 }
 
-// dropWritten removes the oldest block while it is due. The lock is held.
+// dropWritten evicts blocks, oldest first, until isDue returns false. The lock is held.
 func (c *remoteCache) dropWritten(isDue func(*piece) bool) {
 	for w := &c.written; len(w.queue) > 0 && isDue(w.queue[0]); w.queue = w.queue[1:] {
 		p := w.queue[0]
@@ -47,7 +47,7 @@ func (c *remoteCache) dropWritten(isDue func(*piece) bool) {
 	}
 }
 
-// writtenBlock returns a block of one of this node's packs, or a loaded one, or nil.
+// writtenBlock returns a block that this node uploaded or that LoadPacks holds, or nil.
 func (c *remoteCache) writtenBlock(id pieceID) *piece {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -21,8 +21,7 @@ func (d Damage) String() string {
 	return fmt.Sprintf("%s, bytes %d to %d: %s", d.File, d.From, d.To, d.What)
 }
 
-// LostRange are offsets of a shard that were live and whose records are gone. After the repair they
-// count as deleted.
+// LostRange is a range of live offsets whose records were lost. A repair marks them as deleted.
 type LostRange struct {
 	Shard Shard
 	Range
@@ -35,8 +34,8 @@ func (l LostRange) String() string {
 	return fmt.Sprintf("shard %d, offsets %d to %d", l.Shard, l.From, l.To-1)
 }
 
-// resync moves the scanner to the next good entry behind damage, if there is one. In a file that
-// cleaning wrote, numbers do not ascend.
+// resync advances the scanner to the next valid entry after damage, if any. It ignores sequence
+// numbers in rewritten files, where they do not increase.
 func (g *foundSegment) resync(sc *segment.Scanner, lastSeq uint64) (bool, error) {
 	if g.header.Generation > 0 {
 		lastSeq = 0
@@ -44,8 +43,7 @@ func (g *foundSegment) resync(sc *segment.Scanner, lastSeq uint64) (bool, error)
 	return sc.Resync(lastSeq, isWhole)
 }
 
-// skip passes over damage: it notes what is dropped, and reports whether there are good entries
-// behind it.
+// skip records a damaged region as dropped, and reports whether valid entries follow it.
 func (r *recovery) skip(sc *segment.Scanner, g *foundSegment, c *collected, end int64, verdict *CorruptError) (bool, error) {
 	from := sc.Pos()
 	c.dropped = true
@@ -64,8 +62,8 @@ func (r *recovery) skip(sc *segment.Scanner, g *foundSegment, c *collected, end 
 	return found, nil
 }
 
-// prepareRepair makes the state one that the operations apply to, when entries before them were
-// dropped.
+// prepareRepair creates shards and advances offsets so that ops can be applied even though earlier
+// entries were dropped.
 func (st *state) prepareRepair(ops []appliedOp) {
 	reach := func(id Shard, next int64) {
 		if st.Shards.Get(id) == nil {
@@ -73,10 +71,10 @@ func (st *state) prepareRepair(ops []appliedOp) {
 			st.NextShard = max(st.NextShard, id+1)
 		}
 		if sh := st.Shards.Own(id); sh.Next < next {
-			sh.Next = next // what is missing in between is dropped by dropUncovered
+			sh.Next = next // dropUncovered deletes the skipped offsets
 		}
 	}
-	// Of several appends to a shard, and of several new shards, the first says where they begin.
+	// Only the first append to each shard, and the first new shard, determine the starting numbers.
 	appended, created := map[Shard]bool{}, false
 	for i := range ops {
 		switch o := &ops[i]; o.Kind {
@@ -93,7 +91,7 @@ func (st *state) prepareRepair(ops []appliedOp) {
 			reach(o.Shard, o.Offset)
 		case machine.OpPut:
 			if entered, is := parseObject(o.Key, o.Value); is {
-				reach(entered.Shard, entered.To) // a new record must not get an offset that an object has
+				reach(entered.Shard, entered.To) // never reuse an offloaded offset
 			}
 		case machine.OpDropShard:
 			reach(o.Shard, 0)
@@ -109,12 +107,12 @@ func (st *state) prepareRepair(ops []appliedOp) {
 // rewriteGood replaces a damaged segment by one that holds its good entries only.
 func (r *recovery) rewriteGood(g *foundSegment, f io.ReaderAt, c *collected) error {
 	h := g.header
-	for taken := true; taken; { // by g, or by what somebody named so
+	for taken := true; taken; { // find a generation whose file name is unused
 		h.Generation++
 		name := segmentName(h.ID, h.Generation)
 		taken = slices.ContainsFunc(r.found, func(o *foundSegment) bool { return o.name == name })
 	}
-	h.Shares, h.Staged = c.shares || c.staged, c.staged // the old header may be the damage
+	h.Shares, h.Staged = c.shares || c.staged, c.staged // the old header may be corrupt
 	h.Stubs = slices.ContainsFunc(c.locs, isStub)
 	h.LastSeq = max(h.LastSeq, c.lastSeq)
 	name := segmentName(h.ID, h.Generation)
@@ -128,7 +126,7 @@ func (r *recovery) rewriteGood(g *foundSegment, f io.ReaderAt, c *collected) err
 				continue
 			}
 			dropped := Range{From: pos, To: from}
-			if c.staged { // entries point to positions, perhaps within what is dropped, so nothing may move
+			if c.staged { // keep positions: entries may point to staged data, even in the dropped region
 				from = pos
 			}
 			for at := from; at < to; {
@@ -172,8 +170,8 @@ func (r *recovery) rewriteGood(g *foundSegment, f io.ReaderAt, c *collected) err
 	return nil
 }
 
-// coverAsStaged makes a piece of a file into staged bytes, which mean nothing. The piece is empty,
-// or held at least one entry.
+// coverAsStaged overwrites entry headers so that a file region reads as staged bytes, which replay
+// ignores. The region must be empty or have held at least one entry.
 func coverAsStaged(w vfs.File, piece Range, h segment.Header) error {
 	for at := piece.From; at < piece.To; {
 		size := piece.To - at
@@ -190,10 +188,11 @@ func coverAsStaged(w vfs.File, piece Range, h segment.Header) error {
 	return nil
 }
 
-// movedBit marks a location that has its new position already; no segment file reaches 2 GiB.
+// movedBit marks a position that was already shifted. The bit is free because segment files are
+// smaller than 2 GiB.
 const movedBit = 1 << 31
 
-// moveLocs shifts the positions of the batches that lay in a piece of the file.
+// moveLocs shifts the positions of the batches in one region of the file.
 func moveLocs(locs []segment.Loc, piece Range, by int64) {
 	for i := range locs {
 		if p := int64(locs[i].Pos); p&movedBit == 0 && p >= piece.From && p < piece.To {
@@ -202,8 +201,7 @@ func moveLocs(locs []segment.Loc, piece Range, by int64) {
 	}
 }
 
-// dropUncovered makes state and segments agree: offsets that are live and that no segment holds are
-// deleted, and reported as lost.
+// dropUncovered deletes the live offsets that no segment holds, and reports them as lost.
 func (r *recovery) dropUncovered() error {
 	err := walkCoverage(r.s.files, r.sealed, r.st, func(l LostRange) { r.Lost = append(r.Lost, l) }, nil)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// replaceFile writes a file under a temporary name, forces it to the disk and gives it its name,
-// durably. Only one goroutine at a time may write files with the same extension.
+// replaceFile writes a file under a temporary name, syncs it, and durably renames it. Only one
+// goroutine at a time may write files with the same extension.
 func (s *Store) replaceFile(name string, write func(f vfs.File) error) error {
 	temporary := name + tmpSuffix
 	if err := s.leftovers.clear(kindOfTemporary(temporary)); err != nil {
@@ -38,7 +38,7 @@ func kindOfTemporary(name string) fileKind {
 	return harmless
 }
 
-// writeFile creates a file, has it written, and forces it to the disk.
+// writeFile creates a file, fills it by calling write, and syncs it.
 func (s *Store) writeFile(path string, write func(f vfs.File) error) error {
 	f, err := s.fs.Create(path)
 	if err != nil {

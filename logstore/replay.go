@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// replay applies an entry that was read back, with the code that applied it first, and checks that
-// the outcome is the same.
+// replay applies a logged entry to the state machine, and checks that it yields the same offsets
+// and shard numbers as it did originally.
 func (r *recovery) replay(g *foundSegment, e *segment.Entry) error {
 	st := r.st
 	ops := make([]Op, len(r.ops))
@@ -18,7 +18,8 @@ func (r *recovery) replay(g *foundSegment, e *segment.Entry) error {
 	if r.repair {
 		st.prepareRepair(r.ops)
 	}
-	// A shard's creation was judged by its key when it was ordered; here the number must be right.
+	// Conditions were checked when the entry was ordered, so check only its operations. New shard
+	// numbers are verified below.
 	if err := st.Check(nil, ops); err != nil && !r.repair {
 		return &CorruptError{File: g.name, Pos: int64(e.Pos), What: fmt.Sprintf("entry %d cannot be applied: %v", e.Seq, err)}
 	}

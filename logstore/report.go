@@ -21,16 +21,16 @@ type Report struct {
 
 	Checkpoints []CheckpointReport `json:"checkpoints"` // ascending
 
-	// The state that the log leads to.
+	// The state after replaying the log.
 	LastSeq  uint64 `json:"last_seq"`
 	Hash     uint64 `json:"hash,string"` // as Store.Hash gives it
 	Shards   int    `json:"shards"`
 	Keys     int    `json:"keys"`
 	KeyBytes int64  `json:"key_bytes"` // keys and values
 
-	// LiveRecords are the offsets that are not deleted, DeadRecords those that are and still take room
-	// in a file. The bytes are those of the batches; of a batch that is partly dead, in proportion.
-	// Batches and records count for each shard that shares them, bytes once.
+	// LiveRecords counts undeleted offsets, and DeadRecords counts deleted ones that still occupy
+	// disk space. The byte totals prorate partly deleted batches. A shared batch counts once per
+	// shard in the batch and record totals, but only once in the byte totals.
 	LiveRecords int64         `json:"live_records"`
 	DeadRecords int64         `json:"dead_records"`
 	LiveBytes   int64         `json:"live_bytes"`
@@ -39,12 +39,12 @@ type Report struct {
 
 	// Notes are findings that may be of interest, and are not damage.
 	Notes []string `json:"notes"`
-	// Problems are the damage, of which the first maxProblems are listed and ProblemCount are counted.
+	// Problems lists the first maxProblems instances of damage. ProblemCount is the total.
 	Problems     []Problem `json:"problems"`
 	ProblemCount int       `json:"problem_count"`
 }
 
-// maxProblems bounds what a report lists. More would not be read.
+// maxProblems limits the problems and notes in a report to a readable number.
 const maxProblems = 1000
 
 // newReport returns an empty report; its lists are empty in JSON too, and not null.
@@ -55,10 +55,10 @@ func newReport() *Report {
 // OK reports whether the log is undamaged.
 func (r *Report) OK() bool { return r.ProblemCount == 0 }
 
-// Problem is a place where the log is not what it should be.
+// Problem describes damage at one location in the log.
 type Problem struct {
 	File string `json:"file"`
-	Pos  int64  `json:"pos"` // in the file; 0 also when it is the file as a whole
+	Pos  int64  `json:"pos"` // file position; 0 if the whole file is affected
 	What string `json:"what"`
 }
 
@@ -72,7 +72,7 @@ func (p Problem) String() string {
 // CheckpointReport is one checkpoint file.
 type CheckpointReport struct {
 	Name  string `json:"name"`
-	Seq   uint64 `json:"seq"` // of the last transaction in it
+	Seq   uint64 `json:"seq"` // last transaction included
 	Bytes int64  `json:"bytes"`
 	Good  bool   `json:"good"`
 }
@@ -80,7 +80,7 @@ type CheckpointReport struct {
 // ShardReport is one of the largest shards.
 type ShardReport struct {
 	Shard Shard  `json:"shard"`
-	Key   string `json:"key"` // that names it; empty if there is none
+	Key   string `json:"key"` // the key that refers to the shard, if any
 	First int64  `json:"first"`
 	Next  int64  `json:"next"`
 	Live  int64  `json:"live"`

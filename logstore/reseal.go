@@ -10,9 +10,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// settleIndex reports whether the segment has an index that may be relied upon. Of a segment whose
-// index the process before this one may have been writing when it ended, not every sector need be
-// on the disk, although the trailer is: its blocks are read, and forced to the disk.
+// settleIndex reports whether the segment's index can be trusted. If the previous process may have
+// crashed while writing it, the trailer can be on disk without the other sectors. Such an index is
+// verified and synced first.
 func (r *recovery) settleIndex(i int, g *foundSegment) (sound bool, err error) {
 	if g.index == nil || g.headErr != nil {
 		return false, nil
@@ -36,9 +36,9 @@ func (r *recovery) settleIndex(i int, g *foundSegment) (sound bool, err error) {
 	return true, nil
 }
 
-// mayBeUnsynced reports whether the segment's index may have been on its way to the disk when the
-// process ended. Segments are sealed one after another, each while the next is written: so at most
-// one that was used follows.
+// mayBeUnsynced reports whether the segment's index may have been unsynced when the process exited.
+// Each segment is sealed while the next is written, so this applies only to the last two used
+// segments.
 func (r *recovery) mayBeUnsynced(i int) bool {
 	used := 0
 	for _, g := range r.found[i+1:] {
@@ -87,9 +87,9 @@ func (r *recovery) sealFound(g *foundSegment, f io.ReaderAt, sc *segment.Scanner
 	return nil
 }
 
-// writeIndex seals a file whose entries end at pos. Cut off at any point, it leaves a file that is
-// sealed or is not: no stale bytes can be taken for entries, and what the trailer vouches for is on
-// the disk before it.
+// writeIndex seals a file whose entries end at pos, and is safe against a crash at any point. It
+// truncates first, so that stale bytes cannot be mistaken for entries, and syncs the index before
+// writing the trailer.
 func writeIndex(w vfs.File, idx []byte, pos uint32) error {
 	if err := w.Truncate(int64(pos)); err != nil {
 		return err

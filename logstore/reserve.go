@@ -10,18 +10,18 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// reserveName is a file of zeros that nobody reads. It sets space aside for a full disk, because
-// deletions and checkpoints need a little space before they can free any.
+// reserveName is a placeholder file that reserves space for a full disk, because deletions and
+// checkpoints need a little space before they can free any.
 const reserveName = datadir.Reserve
 
-// reserveBytes is room for three of the smallest segments: one is filled with deletions while those
-// before it wait for the checkpoints that let them go.
+// reserveBytes returns the size of three minimum segments. One receives deletions, while the
+// previous two wait for the checkpoints that allow their removal.
 func (s *Store) reserveBytes() int64 { return 3 * s.smallestSegment() }
 
-// smallestSegment is the least that a segment file is made with on a nearly full disk.
+// smallestSegment returns the minimum size of a new segment file on a nearly full disk.
 func (s *Store) smallestSegment() int64 { return max(minSegmentBytes, s.opts.SegmentBytes/128) }
 
-// holdReserve puts the space aside, unless it is already.
+// holdReserve allocates the reserve file, if it is not allocated already.
 func (s *Store) holdReserve() error { return s.reserve(reserveName, s.reserveBytes()) }
 
 // holdRest reserves what it can when a store closes on a full disk. Another program could otherwise
@@ -49,11 +49,11 @@ func (s *Store) reserve(name string, bytes int64) error {
 	return err
 }
 
-// beginEmergency gives the reserve to the transactions that make room. From here on no others are
-// taken.
+// beginEmergency releases the reserve. Until endEmergency succeeds, only transactions that free
+// space are accepted.
 func (o *orderer) beginEmergency() {
 	o.emergency, o.retry = true, time.Time{}
-	if o.asked { // a failure from before the release must not refuse a deletion
+	if o.asked { // discard a disk-full result from before the release, which would fail a deletion
 		p := <-o.s.prepared
 		o.next, o.asked = p.seg, false
 		if p.err != nil && !vfs.IsNoSpace(p.err) {
@@ -65,8 +65,8 @@ func (o *orderer) beginEmergency() {
 	}
 }
 
-// endEmergency puts the reserve aside again if there is room for it, and else returns that the disk
-// is full.
+// endEmergency tries to allocate the reserve again. It returns a *DiskFullError if there is not
+// enough space.
 func (o *orderer) endEmergency() error {
 	if time.Now().Before(o.retryReserve) {
 		return o.full
@@ -86,27 +86,27 @@ func (o *orderer) endEmergency() error {
 	return o.s.Failure()
 }
 
-// lookForRoom ends the state of a full disk if clearly more is free than at its beginning. Giving
-// up the reserve frees some bytes too, and those must stay with the transactions that make room.
+// lookForRoom clears the disk-full state once clearly more space is free than when the disk filled.
+// The threshold excludes the released reserve, which is only for transactions that free space.
 func (o *orderer) lookForRoom() {
 	s := o.s
 	if s.space().free < o.freeWhenFull+2*s.reserveBytes() || s.failure.Load() != nil {
 		return
 	}
 	if o.emergency {
-		_ = o.endEmergency() // the disk stays full then
+		_ = o.endEmergency() // on failure, the disk still counts as full
 	} else if _, err := o.nextSegment(); err == nil {
 		o.roomAgain()
 	}
 }
 
-// roomAgain forgets that the disk was full.
+// roomAgain clears the disk-full state, unless the reserve is still in use.
 func (o *orderer) roomAgain() {
 	if o.full == nil || o.emergency {
 		return
 	}
 	o.full = nil
 	o.s.diskFull.Store(false)
-	o.s.cleaner.wake() // it may have left segments whose copy did not fit
+	o.s.cleaner.wake() // retry rewrites that did not fit
 	o.s.opts.Logf("there is room on the disk again")
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// restoringName is a file that is in a directory while it is being made a copy of another store. It
-// goes last, so whatever happens before, no start takes a part of the copy for the whole.
+// restoringName is the marker file of a restore in progress. It is removed last, so that Open never
+// mistakes a partial copy for a complete one.
 const restoringName = datadir.Restoring
 
 const (
@@ -23,9 +23,9 @@ const (
 	maxRestoredFile    = 1 << 40
 )
 
-// Restoring makes an empty directory a copy of a store, from the files of one of its snapshots:
-// Create each, write all bytes of each in any order, Finish. Its methods may be called from several
-// goroutines. It holds the directory's lock until Finish succeeds or Abort.
+// Restoring fills an empty directory with the files of a snapshot. Call Create for each file, write
+// its bytes in any order, and then call Finish. Its methods may be called from several goroutines.
+// It holds the directory's lock until Finish succeeds or Abort.
 //
 // Finish verifies only the checkpoint and the headers, so that Open works. Verify reads every byte.
 type Restoring struct {
@@ -45,8 +45,8 @@ type restored struct {
 	size int64
 
 	mu   sync.Mutex
-	f    vfs.File // nil: whole, on the disk, and closed
-	have []Range  // that were written; they ascend and do not touch
+	f    vfs.File // nil once the file is complete, synced and closed
+	have []Range  // byte ranges written, sorted and merged
 }
 
 // Restore begins to fill a directory, which is made if it is not there. It removes the remains of
@@ -69,8 +69,8 @@ func Restore(fsys vfs.FS, dir string) (*Restoring, error) {
 	return r, nil
 }
 
-// Abandon gives up the log in a directory for good, because a copy of another store is to take its
-// place: from then on Open fails with an *UnfinishedRestoreError until a restore was finished.
+// Abandon permanently deletes the log in dir, so that a copy of another store can replace it. Open
+// then fails with an *UnfinishedRestoreError until a restore finishes.
 func Abandon(fsys vfs.FS, dir string) error {
 	r, err := lockRestore(fsys, dir)
 	if err != nil {
@@ -109,7 +109,7 @@ func lockRestore(fsys vfs.FS, dir string) (*Restoring, error) {
 	return &Restoring{fs: fsys, dir: dir, lock: lock}, nil
 }
 
-// begin marks the directory, and only when that is sure to last removes what is in it.
+// begin durably marks the directory as being restored, and then removes the old log.
 func (r *Restoring) begin() error {
 	if err := r.mark(restoringName); err != nil {
 		return fmt.Errorf("marking %s for the restore: %w", r.dir, err)
@@ -146,7 +146,7 @@ func isLogFile(name string) bool {
 }
 
 // Create makes a file of the snapshot, with disk space for its size, and returns its index for
-// WriteAt. The name comes from another node: any but that of a segment or checkpoint is refused.
+// WriteAt. The name comes from another node, so only segment and checkpoint names are accepted.
 func (r *Restoring) Create(name string, size int64) (file int, err error) {
 	_, isCheckpoint := parseCheckpointName(name)
 	switch {
@@ -202,7 +202,7 @@ func (r *Restoring) WriteAt(file int, p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-// addRange puts a range into a set whose ranges ascend and do not touch.
+// addRange inserts a range into a sorted set, merging ranges that overlap or are adjacent.
 func addRange(set []Range, add Range) []Range {
 	from := slices.IndexFunc(set, func(r Range) bool { return r.To >= add.From })
 	if from < 0 {
@@ -217,8 +217,8 @@ func addRange(set []Range, add Range) []Range {
 
 func (w *restored) isWhole() bool { return len(w.have) == 1 && w.have[0] == Range{From: 0, To: w.size} }
 
-// settle forces a whole file to the disk. A sync that failed proves nothing when it is tried again,
-// so the file must then be received again.
+// settle syncs and closes a complete file. Retrying a failed sync is unsafe, so the file must then
+// be received again.
 func (w *restored) settle() error {
 	err := w.f.Sync()
 	if err != nil {
@@ -244,7 +244,7 @@ func (r *Restoring) Finish() error {
 	err := r.fs.SyncDir(r.dir)
 	if err == nil {
 		if err = r.fs.Remove(filepath.Join(r.dir, restoringName)); errors.Is(err, fs.ErrNotExist) {
-			err = nil // an earlier Finish came as far as here
+			err = nil // an earlier Finish already removed the marker
 		}
 	}
 	if err == nil {
@@ -293,7 +293,7 @@ func (r *Restoring) verify() (st *state, found []*foundSegment, err error) {
 		if g.headErr != nil {
 			return nil, nil, &CorruptError{File: g.name, What: g.headErr.Error()}
 		}
-		// The last two may have been open.
+		// The last two segments may have been unsealed when the snapshot was taken.
 		if g.indexErr != nil && (g.header.Generation > 0 || i < len(found)-2) {
 			return nil, nil, &CorruptError{File: g.name, Pos: g.entriesEnd(), What: g.indexErr.Error()}
 		}
@@ -301,7 +301,7 @@ func (r *Restoring) verify() (st *state, found []*foundSegment, err error) {
 	return st, found, nil
 }
 
-// Abort gives up what was received. The directory waits for another restore.
+// Abort deletes the received files. The directory cannot be opened until another restore finishes.
 func (r *Restoring) Abort() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -318,5 +318,5 @@ func (r *Restoring) Abort() error {
 		}
 		w.mu.Unlock()
 	}
-	return errors.Join(append(errs, r.begin(), r.lock.Close())...) // the mark too: a Finish that failed may have removed it
+	return errors.Join(append(errs, r.begin(), r.lock.Close())...) // begin also recreates the marker, which a failed Finish may have removed
 }

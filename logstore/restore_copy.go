@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// RestoreCopy treats a directory as Restore does, and lets fill copy the files of a closed log into
-// it. fill must sync what it writes. The directory cannot be opened until fill has succeeded.
+// RestoreCopy prepares a directory as Restore does, and lets fill copy the files of a closed log
+// into it. fill must sync what it writes. The directory cannot be opened until fill has succeeded.
 func RestoreCopy(dir string, fill func() error) (err error) {
 	r, err := Restore(nil, dir)
 	if err != nil {
@@ -26,7 +26,7 @@ func RestoreCopy(dir string, fill func() error) (err error) {
 }
 
 // HoldsNoData reports whether a file of a log's directory is only a lock or reserved space, which a
-// copy of the log does without.
+// copy of the log does not need.
 func HoldsNoData(name string) bool {
 	return name == lockName || name == reserveName || name == cleaningReserveName || filepath.Ext(name) == spareSuffix
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// Verify reads all that was received, before Finish. It returns a *CorruptError if a file does not
-// match its checksums or a live record is in no file: the store that was copied is damaged then.
+// Verify reads all received data, and must be called before Finish. It returns a *CorruptError for
+// a checksum mismatch or a missing live record, which means that the source store is damaged.
 func (r *Restoring) Verify(ctx context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -5,18 +5,17 @@ import (
 	"math"
 )
 
-// Retention says what Retain takes away from the beginning of a shard.
+// Retention selects the batches that Retain trims from the start of a shard.
 type Retention struct {
-	Before   int64 // batches whose records are all older than this, in Unix milliseconds; 0: none for their age
-	Below    int64 // offsets below this one, whatever their timestamps; batches without a timestamp age only so
-	MaxBytes int64 // the oldest batches until at most this many bytes are left; 0: none for their size
+	Before   int64 // trim batches entirely older than this Unix ms time; 0 disables
+	Below    int64 // trim below this offset; the only way to expire batches without timestamps
+	MaxBytes int64 // trim the oldest batches down to this size; 0 disables
 	End      int64 // batches from this offset on do not count towards MaxBytes; 0: all count
-	Local    bool  // the records below the floor are left out, as if they were trimmed
+	Local    bool  // ignore offloaded records, as if they were trimmed
 }
 
-// Retain trims the shard as the retention says, and returns its lowest live offset after that. It
-// takes whole batches from the beginning only, and sees what is readable. Errors are those of Read
-// and Commit.
+// Retain applies the retention limits to the shard, and returns its new first live offset. It trims
+// only whole, readable batches from the start. Errors are those of Read and Commit.
 func (s *Store) Retain(ctx context.Context, sh Shard, keep Retention) (first int64, err error) {
 	cut, err := s.FirstKept(ctx, sh, keep)
 	if err != nil {
@@ -33,7 +32,7 @@ func (s *Store) Retain(ctx context.Context, sh Shard, keep Retention) (first int
 }
 
 // FirstKept returns the offset before which Retain would trim the shard. It reads indexes and keys
-// only, and takes objects whole. Errors are those of Read.
+// only, and never splits a bucket object. Errors are those of Read.
 func (s *Store) FirstKept(ctx context.Context, sh Shard, keep Retention) (int64, error) {
 	first, next, err := s.Bounds(sh)
 	if err != nil {
@@ -67,7 +66,7 @@ func (s *Store) FirstKept(ctx context.Context, sh Shard, keep Retention) (int64,
 		if err == nil && total > keep.MaxBytes {
 			err = s.walkShard(ctx, sh, cut, func(b *located) bool {
 				if b.remote && total-b.bytes() < keep.MaxBytes {
-					return false // an object is so large that far less than the limit could be left
+					return false // trimming a large object could leave far less than MaxBytes
 				}
 				cut = b.End()
 				total -= b.bytes()
@@ -103,7 +102,7 @@ func (s *Store) LastPiece(ctx context.Context, sh Shard, r Range, size int64) (s
 // walkShard calls f for each readable batch of the shard that has live records, from offset from
 // on, until f returns false. It reads indexes only. An object counts as one batch.
 func (s *Store) walkShard(ctx context.Context, sh Shard, from int64, f func(b *located) bool) error {
-	buf := Buffer{skipsRuns: true} // one step could list millions, with the store's lock held
+	buf := Buffer{skipsRuns: true} // a step could list millions of ranges under the lock
 	for {
 		if err := ctx.Err(); err != nil {
 			return err

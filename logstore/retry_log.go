@@ -8,10 +8,10 @@ type retryLog struct {
 	s         *Store
 	task      string
 	meanwhile string // what the failure means to an operator
-	cause     string // of the last attempt; "" if it succeeded
+	cause     string // root cause of the last failure; "" after a success
 }
 
-// note takes the outcome of one attempt.
+// note logs the result of an attempt if it differs from the previous one.
 func (l *retryLog) note(err error) {
 	cause := rootCause(err)
 	if cause == l.cause || l.s.Failure() != nil || errors.Is(err, ErrClosed) {

@@ -13,14 +13,14 @@ const (
 // UpgradingSequencer is a Sequencer whose followers may run older programs.
 type UpgradingSequencer interface {
 	Sequencer
-	// AllUpgraded reports whether every store that follows the order has at least Revision.
+	// AllUpgraded reports whether every follower has at least Revision.
 	AllUpgraded() bool
 }
 
 // RevisionSequencer is a Sequencer that knows the revisions of its followers.
 type RevisionSequencer interface {
 	Sequencer
-	// LowestRevision returns the lowest revision among the stores that follow the order.
+	// LowestRevision returns the lowest revision among the followers.
 	LowestRevision() int
 }
 

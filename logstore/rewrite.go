@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	keptEntryBytes = 256 << 10 // batches are gathered into entries of this size
-	copyBytes      = 1 << 20   // and written in pieces of this
+	keptEntryBytes = 256 << 10 // target size of a rewritten entry
+	copyBytes      = 1 << 20   // size of a rewrite's reads and writes
 )
 
 // durableState returns the current state, once a crash can no longer undo its deletions.
@@ -24,9 +24,9 @@ func (s *Store) durableState() (*state, error) {
 	return st, s.durable(st.Seq)
 }
 
-// rewrite copies the batches of neighbouring segments that are live in a durable state into one
-// file, which takes their place. When it is healing, it takes damaged batches from another store
-// and ignores Options.CleanRate.
+// rewrite replaces adjacent segments with one file that holds their live batches. st must be
+// durable. If healing is set, it fetches damaged batches from another node and ignores
+// Options.CleanRate.
 func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 	if err := c.s.leftovers.clear(orphanCopy); err != nil {
 		return err
@@ -62,8 +62,8 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 		return err
 	})
 	if err != nil {
-		if isComplete { // it may have got its name before it failed
-			_ = s.leftovers.remove(name, orphanCopy, func() error { return s.removeDurably(name) }) // the next round tells
+		if isComplete { // the rename may have succeeded before the error
+			_ = s.leftovers.remove(name, orphanCopy, func() error { return s.removeDurably(name) }) // the next round reports any failure
 		}
 		return err
 	}
@@ -90,17 +90,17 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 	return cmp.Or(failed, s.retire(old))
 }
 
-// keeper writes the batches that are kept into a new segment file.
+// keeper writes live batches into a new segment file.
 type keeper struct {
 	c       *cleaner
 	f       vfs.File
-	seq     uint64 // that the entries carry: the last one of the segments they come from
-	salt    uint32 // of their CRCs
-	pos     int64  // in the file of buf[0]
+	seq     uint64 // sequence number for all entries: the source segments' last
+	salt    uint32 // salt for the entries' CRCs
+	pos     int64  // file position of buf[0]
 	buf     []byte // whole entries, not yet written
-	meta    []byte // of the entry being gathered
+	meta    []byte // metadata of the current entry
 	body    []byte
-	pending []segment.Loc // of its batches; Pos is the place in body
+	pending []segment.Loc // batches of the current entry; Pos is relative to body
 	locs    []segment.Loc
 	index   *segment.Sealed
 	copied  int64
@@ -157,8 +157,8 @@ func (k *keeper) copyLive(g *sealedSegment, st *state) error {
 	return nil
 }
 
-// neighbours returns how many uses at the front of the list one read serves, and the positions
-// between which it reads. The uses of one batch stay together.
+// neighbours returns how many leading items of list one read call can load, and the byte range to
+// read. References to the same batch are never split.
 func neighbours(list []batchUse) (n int, start, end uint32) {
 	start, end = list[0].Pos, list[0].Pos+list[0].Size
 	for n = 1; n < len(list); n++ {
@@ -174,7 +174,7 @@ func neighbours(list []batchUse) (n int, start, end uint32) {
 	return n, start, end
 }
 
-// add puts a batch into the entry that is being gathered, once for all its uses.
+// add appends a batch to the current entry, storing it once for all shards that reference it.
 func (k *keeper) add(batch record.Batch, uses []batchUse) error {
 	if len(k.pending)+len(uses) > MaxOps {
 		if err := k.endEntry(); err != nil {
@@ -196,7 +196,7 @@ func (k *keeper) add(batch record.Batch, uses []batchUse) error {
 	return nil
 }
 
-// endEntry frames the gathered batches, and writes when there is enough.
+// endEntry finishes the current entry, and flushes the buffer once it reaches copyBytes.
 func (k *keeper) endEntry() error {
 	if len(k.pending) == 0 {
 		return nil
@@ -218,7 +218,7 @@ func (k *keeper) endEntry() error {
 	return nil
 }
 
-// write puts the buffer into the file, at the rate that cleaning may have.
+// write flushes the buffer to the file, throttled to Options.CleanRate.
 func (k *keeper) write() error {
 	if _, err := k.f.WriteAt(k.buf, k.pos); err != nil {
 		return err
@@ -227,7 +227,7 @@ func (k *keeper) write() error {
 	k.copied += int64(len(k.buf))
 	k.buf = k.buf[:0]
 	rate := k.c.s.opts.CleanRate
-	if rate < 0 || k.healing || k.c.reserve.isLent.Load() { // new segments wait for the reserve
+	if rate < 0 || k.healing || k.c.reserve.isLent.Load() { // using the reserve blocks new segments, so do not throttle
 		return nil
 	}
 	due := time.Duration(float64(k.copied) / float64(rate) * float64(time.Second))
@@ -241,7 +241,7 @@ func (k *keeper) write() error {
 	return nil
 }
 
-// end writes what is left, and the index.
+// end writes the remaining batches and the index.
 func (k *keeper) end(firstSeq uint64) error {
 	if err := k.endEntry(); err != nil {
 		return err

@@ -10,20 +10,20 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// preparation is a new segment file with its disk space reserved, or why there is none.
+// preparation is the result of creating and preallocating a segment file.
 type preparation struct {
 	seg *openSegment
 	err error
 }
 
-// ask has the next segment file prepared beside the ordering.
+// ask starts preparing the next segment file in the background.
 func (o *orderer) ask() {
 	o.asked = true
 	o.s.prepare <- struct{}{}
 }
 
-// nextSegment returns the prepared segment. While the disk is full it does not wait, but asks again
-// now and then.
+// nextSegment returns the prepared segment. While the disk is full it does not wait, but retries
+// periodically.
 func (o *orderer) nextSegment() (*openSegment, error) {
 	if o.next != nil {
 		return o.next, nil
@@ -60,7 +60,7 @@ func (o *orderer) nextSegment() (*openSegment, error) {
 func (o *orderer) noRoom(err error) error {
 	if o.full == nil {
 		o.s.opts.log.Errorf("the disk is full (%v): messages are refused until there is room", err)
-		o.freeWhenFull = min(o.s.space().free, o.s.opts.SegmentBytes) // room may have been made since
+		o.freeWhenFull = min(o.s.space().free, o.s.opts.SegmentBytes) // capped, because space may have been freed since the error
 	}
 	o.full, o.retry = &DiskFullError{Dir: o.s.dir, Err: err}, time.Now().Add(fullRetry)
 	o.s.diskFull.Store(true)
@@ -119,9 +119,9 @@ func (o *orderer) rollFor(r *request) {
 	o.pending = o.pending[1:]
 }
 
-// refuseUnwritten refuses a request for which there is no segment. On a full disk a condition that
-// fails comes first, so that creating what exists already has its usual answer. Every start does
-// that.
+// refuseUnwritten rejects a request because no segment is available. On a full disk, a failed
+// condition takes precedence over err. Creating something that already exists, as every startup
+// does, then still returns a conflict.
 func (o *orderer) refuseUnwritten(r *request, err error) {
 	o.s.mu.Lock()
 	defer o.s.mu.Unlock()
@@ -144,7 +144,7 @@ func (o *orderer) roll(r *request) error {
 		return o.endEmergency()
 	}
 	need := segment.HeaderSize + int64(r.mostBytes()) + indexReserve + int64(r.mostBatches())*indexReservePerBatch
-	need += need/16 + 64 // the part that is kept for transactions that make room
+	need += need/16 + 64 // the segment's reserve for transactions that free space
 	if a := s.segs.active; a != nil && a.firstSeq == 0 {
 		return o.enlarge(a, need)
 	}
@@ -170,14 +170,14 @@ func (o *orderer) roll(r *request) error {
 	return nil
 }
 
-// complete hands the active segment over to be sealed and makes next (nil: none) active. It waits
-// while the segment before is being sealed, so that never more than two indexes are in memory.
+// complete submits the active segment for sealing, and activates next, which may be nil. It first
+// waits for the previous seal, so that at most two indexes are in memory.
 func (o *orderer) complete(next *openSegment) {
 	s := o.s
 	<-s.sealFree
 	if s.failure.Load() != nil {
 		s.sealFree <- struct{}{}
-		return // what could not be sealed stays readable from memory
+		return // unsealed segments stay readable through their in-memory indexes
 	}
 	s.mu.Lock()
 	o.g.seg, o.g.last = s.segs.active, true
@@ -203,7 +203,7 @@ func (o *orderer) enlarge(seg *openSegment, need int64) error {
 	return o.s.Failure()
 }
 
-// endSegment completes the active segment, and removes the files that were prepared for nothing.
+// endSegment submits the active segment for sealing, and removes unused preallocated files.
 func (o *orderer) endSegment() {
 	s := o.s
 	if o.asked {
@@ -263,7 +263,8 @@ func (s *Store) prepareLoop(nextID uint64) {
 	for range s.prepare {
 		seg, err := attempt()
 		if vfs.IsNoSpace(err) {
-			// A copy may have had the last room for a moment, also what was released for deletions.
+			// A rewrite may be temporarily using the last free space, including the reserve for
+			// deletions. Wait for it and retry.
 			s.cleaner.isAwaited.Store(true)
 			s.cleaner.copying.Lock()
 			s.cleaner.isAwaited.Store(false)
@@ -274,8 +275,8 @@ func (s *Store) prepareLoop(nextID uint64) {
 	}
 }
 
-// newSegment makes a segment file of a spare one, or creates it and reserves its disk space: as
-// much as configured, or on a nearly full disk what there is, down to a small part of it.
+// newSegment recycles a spare file, or creates and preallocates a new one. On a nearly full disk,
+// the file may be as small as smallestSegment.
 func (s *Store) newSegment(id uint64) (*openSegment, error) {
 	s.cleaner.reserve.mu.Lock()
 	defer s.cleaner.reserve.mu.Unlock()
@@ -294,7 +295,7 @@ func (s *Store) newSegment(id uint64) (*openSegment, error) {
 			seg.capacity /= 2
 		}
 		if err == nil {
-			err = f.Sync() // the end mark vouches for the size
+			err = f.Sync() // the size must be durable before the end mark records it
 		}
 	}
 	if err == nil {
@@ -322,8 +323,8 @@ func (s *Store) sealLoop() {
 	}
 }
 
-// sealSegment writes the index behind the entries, gives back the disk space that is left, and lets
-// go of the index in memory. All entries are on the disk when it begins.
+// sealSegment writes the index after the entries, truncates the unused space, and frees the
+// in-memory index. All entries must already be synced.
 func (s *Store) sealSegment(seg *openSegment) error {
 	locs := make([]segment.Loc, 0, seg.index.Len())
 	seg.index.All(func(l *segment.Loc) { locs = append(locs, *l) })
@@ -361,8 +362,8 @@ func (s *Store) sealSegment(seg *openSegment) error {
 	return nil
 }
 
-// whileFull repeats a write that finds no room until there is, the store closes, or it fails
-// otherwise. Meanwhile new messages are refused.
+// whileFull retries write for as long as the disk is full, or until the store closes. New messages
+// are rejected in the meantime.
 func (s *Store) whileFull(write func() error) error {
 	err := write()
 	if !vfs.IsNoSpace(err) {

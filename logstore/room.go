@@ -11,15 +11,16 @@ import (
 )
 
 // The disk alarm refuses new messages while less than Options.FreeMin bytes are free. That margin
-// is for what makes room (acknowledgements, checkpoints, cleaning) and for others on the same disk.
+// is for writes that free space (acknowledgements, checkpoints, cleaning), and for other programs
+// on the same disk.
 
 // roomInterval is how often the free space is measured.
 const roomInterval = 50 * time.Millisecond
 
-// alarmSlack: the alarm ends when the free space is above its limit by one of so many parts.
+// The alarm clears once free space exceeds its limit by 1/alarmSlack.
 const alarmSlack = 16
 
-// Room is the state of a disk.
+// Room describes a disk's free space and alarm state.
 type Room struct {
 	Free int64 `json:"free_bytes"`
 	// Min is Options.FreeMin plus the size of a checkpoint, or 0 if there is no disk alarm.
@@ -38,8 +39,8 @@ func (r Room) Refusal(where string, moves bool) error {
 		vfs.ErrNoSpace, r.Free>>20, r.Min>>20)}
 }
 
-// RoomSequencer is a Sequencer that knows the disks of all its followers. It decides in the place
-// of the store's own disk alarm.
+// RoomSequencer is a Sequencer that tracks the free disk space of all followers. Its decisions
+// replace the store's own disk alarm.
 type RoomSequencer interface {
 	Sequencer
 	// Admit returns nil when a proposal that adds records may be sent. It may wait. moves is as in
@@ -49,7 +50,7 @@ type RoomSequencer interface {
 	DiskAlarm() bool
 }
 
-// roomWatch holds the last measurement.
+// roomWatch holds the latest free space measurement, and pending requests to reclaim space.
 type roomWatch struct {
 	last atomic.Pointer[Room] // nil without Options.FreeMin
 	// sealWanted asks the ordering goroutine to end the active segment.
@@ -72,10 +73,10 @@ func (s *Store) alarmed() bool {
 	return r != nil && r.Alarm
 }
 
-// isShortOfRoom reports whether the store's own disk keeps new messages out.
+// isShortOfRoom reports whether low space on the local disk blocks new messages.
 func (s *Store) isShortOfRoom() bool { return s.alarmed() || s.diskFull.Load() }
 
-// refusesMessages reports whether any disk keeps new messages out.
+// refusesMessages reports whether low disk space on any node blocks new messages.
 func (s *Store) refusesMessages() bool {
 	if seq, is := s.opts.Sequencer.(RoomSequencer); is && seq.DiskAlarm() {
 		return true
@@ -111,7 +112,8 @@ func (s *Store) watchRoom() {
 	}
 }
 
-// measureRoom sets or clears the alarm. A disk that does not tell its free space never has one.
+// measureRoom sets or clears the alarm. It does nothing if the file system does not report free
+// space.
 func (s *Store) measureRoom() {
 	wasLent := s.cleaner.reserve.isLent.Load()
 	disk := s.space()
@@ -120,7 +122,7 @@ func (s *Store) measureRoom() {
 	}
 	free := disk.free
 	if last := s.room.last.Load(); last != nil && (wasLent || s.cleaner.reserve.isLent.Load()) {
-		free = min(free, last.Free) // publishers must not take the room of the copy
+		free = min(free, last.Free) // do not count space lent to a rewrite as free
 	}
 	was := s.alarmed()
 	r := Room{Free: free, Min: s.opts.FreeMin + s.stats.checkpointBytes.Load()}
@@ -135,12 +137,12 @@ func (s *Store) measureRoom() {
 		s.cleaner.wake()
 	case was && !r.Alarm:
 		s.opts.Logf("the disk alarm is over: %d MiB are free in %s", r.Free>>20, s.dir)
-		s.cleaner.wake() // it may have left segments whose copy did not fit
+		s.cleaner.wake() // retry rewrites that did not fit
 	}
 }
 
-// Reclaim has the space of deleted records given back during the next seconds, although the disk
-// is not short of room. That makes a Snapshot smaller.
+// Reclaim makes the cleaner work for the next few seconds as if disk space were low. That makes a
+// later Snapshot smaller.
 func (s *Store) Reclaim() {
 	s.room.reclaimUntil.Store(time.Now().Unix() + 10)
 	s.mu.RLock()
@@ -152,7 +154,7 @@ func (s *Store) Reclaim() {
 	s.cleaner.wake()
 }
 
-// sealActive has the active segment sealed soon.
+// sealActive asks the ordering goroutine to seal the active segment, without waiting.
 func (s *Store) sealActive() {
 	s.room.sealWanted.Store(true)
 	s.intake.wake()

@@ -1,7 +1,7 @@
 package logstore
 
-// shortScan is up to how many entries Scan copies instead of taking a snapshot. After a snapshot
-// every write copies its path through the tree.
+// shortScan is the most entries that Scan copies instead of taking a snapshot. A snapshot slows
+// later writes, because the tree is copy-on-write.
 const shortScan = 16
 
 // Scan calls f for each key that begins with prefix, in the order of the keys, until f returns

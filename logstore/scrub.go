@@ -12,8 +12,8 @@ import (
 // scrubPause is the time before each pass of the scrub.
 const scrubPause = 10 * time.Second
 
-// scrubLoop verifies the whole log again and again, so that damage is healed before a client meets
-// it, and before the other copies are damaged too.
+// scrubLoop verifies the whole log continuously, so that damage is healed before a client
+// encounters it, and before the other copies are damaged too.
 func (s *Store) scrubLoop() {
 	defer s.tasks.Done()
 	for s.pause(cmp.Or(s.opts.scrubPause, scrubPause)) && s.Failure() == nil {
@@ -33,8 +33,8 @@ func (s *Store) pause(d time.Duration) bool {
 	}
 }
 
-// scrub makes one pass. It begins at a random segment, because a process may live shorter than a
-// pass takes.
+// scrub makes one pass. It begins at a random segment, because the process may restart before a
+// pass completes.
 func (s *Store) scrub() {
 	s.mu.RLock()
 	sealed, active := s.segs.sealed, s.segs.active
@@ -54,7 +54,7 @@ func (s *Store) scrub() {
 	s.checkpoints.mu.Unlock()
 	for _, id := range kept {
 		s.noteDamage(s.verifyCheckpoint(id))
-		if !s.pace(size) { // afterwards, because no checkpoint is written while one is verified
+		if !s.pace(size) { // throttle afterwards, because verifying blocks new checkpoints
 			return
 		}
 	}
@@ -62,7 +62,8 @@ func (s *Store) scrub() {
 	s.stats.scrubPasses.Add(1)
 }
 
-// pace waits for as long as reading these bytes may take. It reports false if the store closes.
+// pace sleeps long enough to keep reads within Options.ScrubRate. It returns false if the store
+// closes.
 func (s *Store) pace(bytes int64) bool {
 	return s.pause(time.Duration(float64(bytes) / float64(s.opts.ScrubRate) * float64(time.Second)))
 }

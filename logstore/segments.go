@@ -7,7 +7,7 @@ import (
 )
 
 // position is a place in the log: the segment's id in the upper 32 bits, the position in its file
-// in the lower. Positions compare as the log is written.
+// in the lower. Later writes have higher positions.
 type position uint64
 
 func at(seg uint64, pos uint32) position { return position(seg<<32 | uint64(pos)) }
@@ -15,28 +15,28 @@ func at(seg uint64, pos uint32) position { return position(seg<<32 | uint64(pos)
 func (p position) segment() uint64 { return uint64(p) >> 32 }
 func (p position) offset() uint32  { return uint32(p) }
 
-// openSegment is a segment whose index is in memory: the one being written, or the one before it
-// while that is sealed. The sequencing goroutine owns pos and what follows it; index is guarded by
-// the store's lock.
+// openSegment is a segment whose index is in memory: the active segment, or the previous one while
+// it is being sealed. The ordering goroutine owns pos and the fields after it. The store's lock
+// guards index.
 type openSegment struct {
 	id       uint64
 	name     string
 	file     *cachedFile
 	capacity int64 // bytes of the file reserved on disk
-	// initialised is how far the file was ever written, be it with zeros: writing there changes
-	// nothing that the file system must note. The writing goroutine owns it.
+	// initialised is how much of the file has ever been written, even with zeros. Overwriting that
+	// part needs no file system metadata update. The writer goroutine owns this field.
 	initialised int64
 
-	salt     uint32 // of the entries' CRCs
+	salt     uint32 // salt for the entries' CRCs
 	shares   bool   // see segment.Header; decided with the first entry
 	staged   bool   // see segment.Header; decided with the first entry
 	stubs    bool   // see segment.Header; decided with the first entry
 	pos      uint32 // where the next entry goes
-	prevSeq  uint64 // the last one ordered before the segment's first entry
+	prevSeq  uint64 // the last entry before this segment
 	firstSeq uint64 // 0: no entry yet
 	lastSeq  uint64
 	index    segment.MemIndex
-	// stagingOver says that Stage has been refused for want of room in this segment.
+	// stagingOver is set once a call to Stage has not fit in this segment.
 	stagingOver bool
 }
 
@@ -44,8 +44,8 @@ func (g *openSegment) header() segment.Header {
 	return segment.Header{ID: g.id, CoversTo: g.id, PrevSeq: g.prevSeq, Salt: g.salt, Shares: g.shares, Staged: g.staged, Stubs: g.stubs}
 }
 
-// indexReserve is the room kept for the index when the segment is sealed, for each batch and in
-// all: an index entry takes 9 bytes as a rule, 51 at worst; a shard's first one about 10 more.
+// These constants reserve space for the index, per batch and per segment. An index entry typically
+// takes 9 bytes, and at most 51. A shard's first entry takes about 10 more.
 const (
 	indexReservePerBatch = 24
 	indexReserve         = 1 << 10
@@ -56,17 +56,17 @@ func (g *openSegment) room(batches int) int64 {
 	return g.capacity - int64(g.pos) - indexReserve - int64(g.index.Len()+batches)*indexReservePerBatch
 }
 
-// sealedSegment is a segment file that is complete. All but the accounting is immutable; cleaning
-// replaces the whole.
+// sealedSegment is a complete segment file. It is immutable except for its live counts. A rewrite
+// creates a new sealedSegment.
 type sealedSegment struct {
 	header segment.Header
 	name   string
 	size   int64
 	index  *segment.Sealed
 
-	// How much of it is live. Written by the accountant under the store's lock.
+	// The cleaner updates these live counts under the store's lock.
 	counted  bool
-	live     uint64      // offsets
+	live     uint64      // number of live offsets
 	measured measurement // zero unless the segment was measured
 	drain    drain
 	// erasedLive is how many offsets were live when the eraser last found no deleted data, or 0.
@@ -81,9 +81,9 @@ func (g *sealedSegment) offsets() uint64 {
 	return g.index.Offsets
 }
 
-// liveBytes estimates the bytes of live batches by the last measurement, or by the fraction of
-// offsets that are live if that is less. The fraction does not count for shared batches, which stay
-// while one shard needs them.
+// liveBytes estimates the segment's live bytes from the last measurement or the fraction of live
+// offsets, whichever is lower. With shared batches it uses only the measurement, because such a
+// batch stays while any shard needs it.
 func (g *sealedSegment) liveBytes() int64 {
 	all := g.offsets()
 	switch {
@@ -95,14 +95,14 @@ func (g *sealedSegment) liveBytes() int64 {
 	return min(g.measuredLive(), int64(float64(g.size)*float64(g.live)/float64(all)))
 }
 
-// segments are the files of the log. The store's lock guards the fields; the slice itself is never
-// changed, only replaced, so that a reader may go on with the one it saw.
+// segments are the files of the log. The store's lock guards the fields. The sealed slice is
+// copy-on-write, so readers can keep using it after unlocking.
 type segments struct {
-	sealed  []*sealedSegment // by id
-	sealing *openSegment     // complete, its index still in memory only; nil: none
+	sealed  []*sealedSegment // sorted by id
+	sealing *openSegment     // full, but its index is not written yet; may be nil
 	active  *openSegment     // being written; nil before the first entry
-	// replaced counts the times that cleaning took files away, so that a reader who misses one knows
-	// whether to look again.
+	// replaced is incremented whenever the cleaner removes segments. A reader that finds a file
+	// missing uses it to decide whether to retry.
 	replaced uint64
 }
 
@@ -119,12 +119,12 @@ func (s *segments) memory(id uint32) *openSegment {
 	return nil
 }
 
-// addSealed puts a segment behind all others.
+// addSealed appends g without modifying the slice that readers may hold.
 func (s *segments) addSealed(g *sealedSegment) {
 	s.sealed = append(slices.Clip(s.sealed), g)
 }
 
-// replace puts new (nil: nothing) in the place of the old ones, which are neighbours.
+// replace substitutes new for a run of adjacent segments. If new is nil, it only removes them.
 func (s *segments) replace(old []*sealedSegment, new *sealedSegment) {
 	i := slices.Index(s.sealed, old[0])
 	list := make([]*sealedSegment, 0, len(s.sealed))

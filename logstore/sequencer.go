@@ -2,42 +2,41 @@ package logstore
 
 import "context"
 
-// Sequencer makes the one order outside the store: every store that follows it applies the same
-// proposals, in the same order, with the same outcome. Without one (the default) the store's own
-// log is the order.
+// Sequencer orders transactions for several stores, typically through a replicated log. Every store
+// that follows it applies the same proposals in the same order, with the same result. Without a
+// Sequencer, a store orders its own transactions.
 type Sequencer interface {
-	// Propose hands a proposal over to be put into the order, and returns before it is there. After
-	// nil Follow will deliver it to every store, this one included, once. But if this store's
-	// membership in the order ends first, the proposal is never delivered and the store must be
-	// closed. After an error it will not be delivered; it is an *UnavailableError when trying again
-	// may help. The proposal is not kept.
+	// Propose submits a proposal without waiting for it to be ordered, and does not retain the
+	// slice. On success, Follow delivers the proposal once to every store, including this one. If
+	// this store's membership ends first, the proposal is dropped and the store must be closed.
+	// After an error, the proposal is never delivered. An *UnavailableError means that a retry may
+	// succeed.
 	Propose(ctx context.Context, proposal []byte) error
-	// Follow calls deliver for every proposal whose sequence number is above after, in strictly
-	// ascending order of the numbers, which may have gaps. It returns when ctx ends, when deliver
-	// fails, or with an error of its own; the store then follows anew from where it is. deliver keeps
-	// the proposal, which is not changed any more.
+	// Follow calls deliver for each proposal with a sequence number greater than after. The numbers
+	// strictly increase, but may have gaps. Follow returns when ctx ends or an error occurs,
+	// including in deliver. The store then calls it again from its current position. deliver
+	// retains the proposal, which must not be modified afterwards.
 	Follow(ctx context.Context, after uint64, deliver func(seq uint64, proposal []byte) error) error
-	// Attach is called once, with the store that is about to follow: it has recovered and applied what
-	// Follow's first after says.
+	// Attach is called once, after the store has recovered and before the first call to Follow.
+	// That call resumes from the store's last applied entry.
 	Attach(s *Store) error
-	// Available returns nil, or why proposals are refused at the moment: an *UnavailableError.
+	// Available returns an *UnavailableError if proposals are currently rejected, and otherwise
+	// nil.
 	Available() error
 }
 
-// ProposalID names a proposal, so that the store that made it knows it again when the order
-// delivers it.
+// ProposalID lets a store recognize its own proposals when they are delivered.
 type ProposalID struct {
 	Writer uint64 // drawn at random when a store is opened
 	Number uint64 // counts that store's proposals
 }
 
-// EncodeProposal encodes a transaction that the sequencer itself puts into the order, as what it
-// delivers to every store. Nobody waits for it.
+// EncodeProposal encodes a transaction that the sequencer itself generates and delivers to every
+// store. No committer waits for its result.
 func EncodeProposal(t *Txn) []byte { return encodeProposal(nil, ProposalID{}, t) }
 
-// Available returns nil when transactions are taken, or an *UnavailableError: the order is made by
-// several stores, and this one is not in touch with a majority of them. Without a Sequencer it is
-// always nil.
+// Available returns an *UnavailableError if this node cannot reach a quorum. Without a Sequencer it
+// always returns nil.
 func (s *Store) Available() error {
 	if s.follower == nil {
 		return nil
@@ -46,7 +45,7 @@ func (s *Store) Available() error {
 }
 
 // Following returns the number of the last transaction that took effect, and how many proposals
-// were delivered by the order and are not applied yet.
+// were delivered by the Sequencer but are not applied yet.
 func (s *Store) Following() (applied uint64, pending int) {
 	if f := s.follower; f != nil {
 		f.mu.Lock()
@@ -58,7 +57,7 @@ func (s *Store) Following() (applied uint64, pending int) {
 	return s.st.Seq, pending
 }
 
-// WaitsForRoom reports whether a full disk holds up proposals that the order has delivered.
+// WaitsForRoom reports whether a full disk is preventing delivered proposals from being applied.
 func (s *Store) WaitsForRoom() bool {
 	_, pending := s.Following()
 	return s.stuck.Load() != nil || pending > 0 && s.diskFull.Load()
@@ -71,16 +70,16 @@ func (s *Store) CatchUp(ctx context.Context) error {
 	if s.follower == nil {
 		return nil
 	}
-	// A transaction with a condition goes through the order, and, being durable, it is answered when
-	// what came before it can be read.
+	// The condition forces a round trip through the replicated log. The commit is durable, so it
+	// returns only once all earlier entries are readable.
 	_, err := s.Commit(ctx, Txn{If: []Condition{KeyAbsent(nobodysKey)}})
 	return err
 }
 
-// nobodysKey has no value, ever.
+// nobodysKey is a key that is never set.
 const nobodysKey = "-"
 
-// IsFollowing reports whether the order is made outside, by several stores.
+// IsFollowing reports whether the store has a Sequencer.
 func (s *Store) IsFollowing() bool { return s.follower != nil }
 
 // Interrupt fails the transactions in flight with an *UnknownOutcomeError that wraps err, except
@@ -91,9 +90,9 @@ func (s *Store) Interrupt(err error) {
 	}
 }
 
-// GiveUp ends the waiting for all transactions, those too that are Patient, because of err: the
-// store will follow no more, and is to be closed. A Sequencer's owner calls it when this store's
-// part in the order is over.
+// GiveUp fails all transactions in flight, including Patient ones, with an *UnknownOutcomeError
+// that wraps err. A Sequencer's owner calls it when this store's membership has ended. The store
+// must then be closed.
 func (s *Store) GiveUp(err error) {
 	if s.follower != nil {
 		s.follower.interrupt(err, true)

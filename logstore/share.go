@@ -19,11 +19,11 @@ func ShareBatch(sh Shard, b record.Batch) Op {
 // Sequencer a store proposes no shared batches.
 type SharingSequencer interface {
 	Sequencer
-	// CanShare reports whether every store that follows the order reads format version 2.
+	// CanShare reports whether every follower reads format version 2.
 	CanShare() bool
 }
 
-// CanShare reports whether ShareBatch saves the copies at the moment.
+// CanShare reports whether ShareBatch currently shares batches instead of copying them.
 func (s *Store) CanShare() bool {
 	if s.follower == nil {
 		return true
@@ -51,8 +51,8 @@ func (t *Txn) shares() bool {
 	return false
 }
 
-// sharedEpoch, as the leader epoch of a stored batch, marks the batch as shared: its base offset is
-// that of the first shard only. Neither field is covered by the batch's CRC.
+// sharedEpoch, is stored in a batch's leader epoch field to mark it as shared. The stored base
+// offset is then valid only for the first shard. The batch's CRC covers neither field.
 const sharedEpoch = 1
 
 // storedEpoch returns the leader epoch that a batch has in a segment file.
@@ -63,7 +63,7 @@ func storedEpoch(shared bool) int32 {
 	return 0
 }
 
-// appendStored appends a batch to dst as it lies in a segment file.
+// appendStored appends a batch to dst in its on-disk form.
 func appendStored(dst []byte, b record.Batch, base int64, shared bool) []byte {
 	at := len(dst)
 	dst = append(dst, b.Bytes()...)
@@ -71,8 +71,8 @@ func appendStored(dst []byte, b record.Batch, base int64, shared bool) []byte {
 	return dst
 }
 
-// isSharedAt reports whether b is a shared batch that fits the index entry. The base offset cannot
-// confirm that, as it does for other batches, so span and timestamp are compared.
+// isSharedAt reports whether b is a shared batch that matches the index entry. It compares span and
+// timestamp, because the base offset differs between shards.
 func isSharedAt(b record.Batch, l *segment.Loc) bool {
 	return b.LeaderEpoch() == sharedEpoch && uint32(b.LastOffsetDelta())+1 == l.Span && b.MaxTimestamp() == l.MaxTime
 }

@@ -6,14 +6,14 @@ import (
 )
 
 const (
-	// shrinkBytes is how much disk space is given back at a time. A file system that tells the disk of
-	// freed blocks holds up every sync meanwhile: for a whole segment, up to hundreds of milliseconds.
+	// shrinkBytes is how much disk space is freed at a time. A file system that discards (TRIMs)
+	// freed blocks stalls all syncs meanwhile, for up to hundreds of milliseconds per segment.
 	shrinkBytes = 2 << 20
-	// shrinkQuick is the time of a step after which the syncs need no turn of their own.
+	// A truncation faster than shrinkQuick barely delays syncs, so no pause follows it.
 	shrinkQuick = 200 * time.Microsecond
 )
 
-// removeSpare removes a file that has the name of a spare one, durably, and that nobody reads.
+// removeSpare removes a spare file. The file must have no readers, and its rename must be durable.
 func (s *Store) removeSpare(f spare) error {
 	path := filepath.Join(s.dir, f.name)
 	if f.size > s.opts.shrinkBytes && !s.hasOtherName(f.name) && !s.space().isNearlyFull() {
@@ -22,7 +22,7 @@ func (s *Store) removeSpare(f spare) error {
 	return s.removeFile(f.name, harmless)
 }
 
-// shrink cuts a file down in steps. While the log is being written, each step is followed by a
+// shrink truncates a file in steps. While the log is being written, each step is followed by a
 // pause of the same length. After an error the removal frees the rest, or reports the cause.
 func (s *Store) shrink(path string, size int64) {
 	f, err := s.fs.OpenWrite(path)
@@ -33,7 +33,7 @@ func (s *Store) shrink(path string, size int64) {
 	logged := s.stats.logBytes.Load()
 	for size -= s.opts.shrinkBytes; size > 0; size -= s.opts.shrinkBytes {
 		began := time.Now()
-		if s.damaged.count.Load() > 0 || f.Truncate(size) != nil { // readers wait for the cleaner to heal
+		if s.damaged.count.Load() > 0 || f.Truncate(size) != nil { // stop if readers are waiting for a repair
 			return
 		}
 		pause := time.Since(began)

@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// sizeSample is how many batches Size looks at, so that its cost does not follow the backlog.
+// sizeSample is how many batches Size looks at, so that its cost does not grow with the backlog.
 const sizeSample = 4096
 
 // Size returns the bytes of the shard's batches that have live records. For a shard with very many
@@ -44,9 +44,8 @@ func (s *Store) sizeAboveFloor(ctx context.Context, sh Shard, sizeOf func(*locat
 }
 
 // Measure returns about how many bytes Read would return from an offset to the end of the shard, or
-// to buf.Before. It reads indexes only, so a batch that has lost records counts as it is stored.
-// all is false if there are more than limit bytes, and wherever only Read can tell: in the bucket,
-// and after an error.
+// to buf.Before. It reads indexes only, so partly deleted batches count in full. all is false if
+// the count is incomplete: it exceeded limit, reached offloaded records, or hit an error.
 func (s *Store) Measure(sh Shard, from int64, limit int, buf *Buffer) (bytes int, all bool) {
 	for bytes <= limit {
 		st, err := s.locateAgain(sh, from, limit-bytes, false, buf)

@@ -8,10 +8,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// LocalSpan returns the bytes on the disk of the batches that have live records and begin in a
-// range. It stops after most batches, and end is where the next call continues. With prorates, a
-// partly deleted batch counts by its share of live records, which costs a read of its header.
-// Otherwise only indexes are read. Errors are those of Read.
+// LocalSpan returns the on-disk size of the live batches that begin in r. The parameter most limits
+// the number of batches, and end is the offset to resume from. If prorates is set, a partly deleted
+// batch counts by its fraction of live records, which requires reading its header. Otherwise only
+// indexes are read. Errors are those of Read.
 func (s *Store) LocalSpan(ctx context.Context, sh Shard, r Range, most int, prorates bool) (bytes, end int64, batches int, err error) {
 	var buf Buffer
 	for from := max(r.From, s.Floor(sh)); from < r.To && ctx.Err() == nil; {
@@ -38,8 +38,8 @@ func (s *Store) LocalSpan(ctx context.Context, sh Shard, r Range, most int, pror
 	return bytes, r.To, batches, ctx.Err()
 }
 
-// liveShare returns the bytes that the live runs of a batch would have if its records were of equal
-// size. Only the header tells how many records the cleaner has left. An unreadable batch counts
+// liveShare estimates a batch's live bytes, assuming records of equal size. It reads the record
+// count from the header, because the cleaner may have dropped records. An unreadable batch counts
 // whole, because readers and the scrub report damage.
 func (s *Store) liveShare(file string, l *segment.Loc, runs []Range) int64 {
 	var raw [record.HeaderSize]byte

@@ -13,32 +13,31 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Snapshot is the store as it was after one transaction: a checkpoint and the segment files that
-// belong to it, which stay readable and unchanged until Close while the store goes on. Restore
-// makes a store of a copy of them. Its methods may be called from several goroutines.
+// Snapshot is a point-in-time image of the store: a checkpoint and its segment files. The files
+// stay readable and unchanged until Close, without blocking the store. Restore creates a new store
+// from a copy of them. A Snapshot is safe for concurrent use.
 //
-// However many snapshots there are, few files are held open. Disk space of what the store would
-// have removed meanwhile is not given back before Close, unless the disk is nearly full: then it
-// is, and ReadAt fails with a *SnapshotLostError.
+// All snapshots share a few file handles. Their files are not reclaimed before Close, unless the
+// disk is nearly full. In that case ReadAt fails with a *SnapshotLostError.
 type Snapshot struct {
-	Seq   uint64         // of the last transaction in it
+	Seq   uint64         // last transaction included
 	Files []SnapshotFile // the checkpoint, then the segments
 
 	s          *Store
 	checkpoint vfs.File
-	mu         sync.RWMutex // held for writing to close
+	mu         sync.RWMutex // Close takes the write lock
 	closed     bool
 }
 
-// SnapshotFile is a file of a snapshot. Of a segment that was being written it has the entries up
-// to the snapshot's transaction.
+// SnapshotFile is a file of a snapshot. For an unsealed segment, Size covers the entries up to
+// Snapshot.Seq.
 type SnapshotFile struct {
 	Name string
 	Size int64
 }
 
-// Snapshot takes a checkpoint and keeps what belongs to it for a copy. All that was ordered before
-// is in it.
+// Snapshot writes a checkpoint and pins the segment files for copying. The snapshot includes every
+// transaction ordered before the call.
 func (s *Store) Snapshot(ctx context.Context) (*Snapshot, error) { return s.takeSnapshot(ctx, false) }
 
 // IncrementalSnapshot is Snapshot, but reuses the previous snapshot's checkpoint while that is the
@@ -93,7 +92,7 @@ func (s *Store) takeSnapshot(ctx context.Context, isIncremental bool) (_ *Snapsh
 	return snap, nil
 }
 
-// files lists the files with the entries up to now. The store's lock is held.
+// files lists the non-empty segment files and their current sizes. The store's lock is held.
 func (s *segments) files() []SnapshotFile {
 	list := make([]SnapshotFile, 0, len(s.sealed)+2)
 	for _, g := range s.sealed {
@@ -147,7 +146,7 @@ func (n *Snapshot) read(file int, p []byte, off int64) error {
 	return nil
 }
 
-// Close lets the store go on with the files as it likes.
+// Close unpins the snapshot's files, so that the store can reclaim them.
 func (n *Snapshot) Close() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -2,9 +2,9 @@ package logstore
 
 import "math"
 
-// The store reads its free disk space here, and these are the limits by which it judges that. The
-// alarm is in room.go, and the reserves have rules of their own (reserve.go, clean_reserve.go).
-// M is Options.FreeMin, S the size of a segment, and C that of a checkpoint.
+// This file measures free disk space and defines the thresholds below. The alarm is in room.go, and
+// the reserves have rules of their own (reserve.go, clean_reserve.go). M is Options.FreeMin, S the
+// size of a segment, and C that of a checkpoint.
 //
 //	free bytes         what happens
 //	M + 2S             below it the disk is nearly full: no spares are kept
@@ -16,7 +16,7 @@ import "math"
 //	M/2                an ordinary copy of a segment leaves that much
 //	0                  the disk is full: deletions and copies use their reserves
 
-// space is one reading of the disk.
+// space is one measurement of free disk space.
 type space struct {
 	free    int64 // 0 if it is not known
 	isKnown bool
@@ -33,7 +33,7 @@ func (s *Store) space() space {
 	}
 }
 
-// isBelow reports whether fewer bytes are known to be free.
+// isBelow reports whether the free space is known and is less than bytes.
 func (p space) isBelow(bytes int64) bool { return p.isKnown && p.free < bytes }
 
 // isNearlyFull reports whether the disk has no room for two more segments.
@@ -57,5 +57,5 @@ func (p space) segmentCapacity(least int64) int64 {
 // copyRoom returns how many bytes a rewritten segment may have. It leaves half of the margin.
 func (p space) copyRoom() int64 { return p.above(p.margin / 2) }
 
-// freeForCopy returns how many bytes a copy has on a full disk, without the reserve.
+// freeForCopy returns how many bytes a rewrite may use on a full disk, without the reserve.
 func (p space) freeForCopy() int64 { return max(0, min(p.free, p.copyRoom())) }

@@ -14,31 +14,30 @@ import (
 )
 
 const (
-	// maxSpares bounds the files kept: a second or two of the fastest writing.
+	// maxSpares limits the spare files to a second or two of writes at peak throughput.
 	maxSpares = 16
 	// erasedBytes at the beginning and the end of a spare file are overwritten, so that neither a
 	// header nor an index is found in it.
 	erasedBytes = 4 << 10
 )
 
-// spares are files of segments that were cleaned away, kept to be the next segments. Writing over
-// blocks that a file has already spares the file system from noting each block as written, which is
-// more than half of a small sync, and from giving back and finding space, which holds up every sync
-// for tens of milliseconds. What such a file still contains means nothing: its entries have another
-// salt, and are older than every checkpoint.
+// spares holds the files of cleaned segments for reuse. Overwriting existing blocks avoids file
+// system metadata updates, which account for more than half of a small sync. It also avoids freeing
+// and allocating space, which stalls all syncs for tens of milliseconds. A spare's stale entries
+// are harmless: they have a different salt and predate every checkpoint.
 //
-// They take disk space that is not in use, so there are never more than the log needed in the last
-// minute, nor any when none was used in that time, or while the disk is nearly full.
+// Spares occupy disk space, so they are limited to the log's peak size in the last minute. They are
+// removed after a minute without use, or when the disk is nearly full.
 type spares struct {
 	s *Store
 
 	mu     sync.Mutex
 	files  []spare
-	usedAt time.Time // when a file came or went last
-	most   int64     // live bytes of sealed segments: the most in the last minute or so
+	usedAt time.Time // when a file was last added or taken
+	most   int64     // peak live bytes of sealed segments in about the last minute
 	mostAt time.Time
 	closed bool
-	// nextMade: the file after the active segment's exists or is being made.
+	// nextMade: means that the next segment's file exists or is being created.
 	nextMade bool
 }
 
@@ -65,7 +64,8 @@ func (p *spares) limit() int {
 	return n
 }
 
-// wants reports whether a file of that size is worth keeping when others are being kept already.
+// wants reports whether a file of this size should become a spare. others is the number of files
+// that the caller is already about to add.
 func (p *spares) wants(size int64, others int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -73,14 +73,14 @@ func (p *spares) wants(size int64, others int) bool {
 	return size <= full && size >= full/2 && len(p.files)+others < p.limit() && !p.s.space().isNearlyFull()
 }
 
-// add takes a file that has its new name, durably, and that nobody reads any more.
+// add adds a file to the pool. The file must have no readers, and its rename must be durable.
 func (p *spares) add(f spare) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.files, p.usedAt = append(p.files, f), time.Now()
 }
 
-// take gives a file away.
+// take removes a file from the pool for use as the next segment.
 func (p *spares) take() (spare, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,14 +94,14 @@ func (p *spares) take() (spare, bool) {
 	return f, true
 }
 
-// nextUsed notes that the file made last is the active segment's now.
+// nextUsed records that the prepared segment file was activated or discarded.
 func (p *spares) nextUsed() {
 	p.mu.Lock()
 	p.nextMade = false
 	p.mu.Unlock()
 }
 
-// note sees how much of the log is live.
+// note updates the recent peak of the log's live bytes.
 func (p *spares) note(now time.Time) {
 	var live int64
 	p.s.mu.RLock()
@@ -154,8 +154,8 @@ func (p *spares) count() (files int, bytes int64) {
 	return len(p.files), bytes
 }
 
-// reuse returns a file under the segment's name that was made of a spare one, and how far it was
-// written; nil: there is none to be had.
+// reuse recycles a spare file under the given segment name, and returns it with its previous size.
+// It returns nil if no spare is usable.
 func (s *Store) reuse(name string) (f vfs.File, written int64) {
 	old, has := s.spares.take()
 	if !has {
@@ -171,16 +171,15 @@ func (s *Store) reuse(name string) (f vfs.File, written int64) {
 		return f, old.size
 	}
 	s.opts.log.Warnf("using %s again: %v; making a new file instead", old.name, err)
-	// The caller makes a file under the segment's name, so that one must not be removed later.
+	// Do not schedule a retry for removing name, because the caller is about to create that file.
 	if err := errors.Join(s.removeFile(old.name, harmless), s.removeIfThere(name)); err != nil {
 		s.opts.log.Warnf("removing the spare segment file %s: %v", old.name, err)
 	}
 	return nil, 0
 }
 
-// renew makes a spare file one that could have been made just now, under the segment's name, and
-// opens it. The rename comes last: whatever happens before, the next start finds a spare file and
-// removes it.
+// renew clears a spare file's header and trailer, renames it to name, and opens it. The rename
+// comes last, so an earlier crash leaves only a spare file, which recovery removes.
 func (s *Store) renew(old spare, name string) (vfs.File, error) {
 	path := filepath.Join(s.dir, old.name)
 	f, err := s.fs.OpenWrite(path)
@@ -210,8 +209,8 @@ func (s *Store) renew(old spare, name string) (vfs.File, error) {
 	return s.fs.OpenWrite(filepath.Join(s.dir, name))
 }
 
-// retire takes away the files of segments that have left the log. Some become spares, those of
-// snapshots wait for their end, and the others are removed.
+// retire disposes of segment files that are no longer part of the log. Some become spares, pinned
+// files stay until their snapshots close, and the rest are removed.
 func (s *Store) retire(gone []*sealedSegment) (failed error) {
 	defer func() {
 		for i := 0; failed != nil && i < len(gone); i++ {
@@ -233,7 +232,7 @@ func (s *Store) retire(gone []*sealedSegment) (failed error) {
 		if err := s.fs.Rename(filepath.Join(s.dir, g.name), filepath.Join(s.dir, name)); err != nil {
 			return err
 		}
-		// Under its new name nobody can open it, but one who did before may still read.
+		// The rename prevents new readers, but existing readers may still have the file open.
 		switch unused := s.files.drop(g.name); {
 		case wanted && unused:
 			kept = append(kept, spare{name, g.size})
@@ -257,7 +256,7 @@ func (s *Store) retire(gone []*sealedSegment) (failed error) {
 		return err
 	}
 	for _, f := range kept {
-		s.spares.add(f) // not before: after a crash the old name would have what is written into it
+		s.spares.add(f) // only after SyncDir, or a crash could leave new data under the old name
 	}
 	for _, f := range surplus {
 		failed = errors.Join(failed, s.removeSpare(f))
@@ -265,8 +264,8 @@ func (s *Store) retire(gone []*sealedSegment) (failed error) {
 	return failed
 }
 
-// release ends the marks of a segment that has left the log. If a snapshot holds its file, that
-// removes it in the end.
+// release removes a retired segment's end marks, and reports whether a snapshot has pinned its
+// file. A pinned file is removed when its last snapshot closes.
 func (s *Store) release(g *sealedSegment) (held bool, err error) {
 	if err := s.unmark(g.header.ID, g.header.CoversTo); err != nil {
 		return false, err
@@ -274,7 +273,7 @@ func (s *Store) release(g *sealedSegment) (held bool, err error) {
 	return s.pins.retire(g)
 }
 
-// removeRetired repeats a retire that has failed. The file becomes no spare.
+// removeRetired retries a failed retire, without keeping the file as a spare.
 func (s *Store) removeRetired(g *sealedSegment) error {
 	if held, err := s.release(g); err != nil || held {
 		return err

@@ -10,11 +10,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// A Sequencer may have to store a proposal before the proposal has its place in the order. It can
-// stage the bytes in the active segment. If the proposal is delivered while that segment is still
-// active, its entry points to the batches in those bytes, and they are not written a second time.
+// A Sequencer may have to store a proposal before it is ordered. It can stage the bytes in the
+// active segment. If the proposal is delivered while that segment is still active, its entry points
+// to the batches in those bytes, and they are not written a second time.
 
-// StageAlign divides the position of all staged bytes, so that their owner can find them in a file.
+// StageAlign is the alignment of staged data in a file, which lets its owner find the data by
+// scanning.
 const StageAlign = 4 << 10
 
 // Place is a position in a segment file of one open Store. The zero value names no place.
@@ -26,7 +27,7 @@ type Place struct {
 // StagingSequencer is a Sequencer that may deliver proposals from staged bytes.
 type StagingSequencer interface {
 	Sequencer
-	// Staged returns where the first byte of the proposal lies that is being delivered, if it was
+	// Staged returns the location of the proposal being delivered, or the zero Place if it was not
 	// staged. The store calls it inside deliver.
 	Staged() Place
 }
@@ -35,8 +36,8 @@ type StagingSequencer interface {
 var ErrNotStaged = errors.New("the active segment takes no staged bytes")
 
 // Stage writes the pieces, one after another, into the active segment, and returns where they
-// begin. They mean nothing to the log, and are neither synced nor verified. The caller syncs and
-// reads them through LinkSegment. After the first call, new segments have format version 3.
+// begin. The log does not interpret, sync or verify them. The caller syncs and reads them through
+// LinkSegment. After the first call, new segments have format version 3.
 func (s *Store) Stage(pieces ...[]byte) (Place, error) {
 	if _, links := s.fs.(vfs.Linker); !links || s.follower == nil || s.opts.Downgradable {
 		return Place{}, ErrNotStaged
@@ -54,8 +55,8 @@ func (s *Store) Stage(pieces ...[]byte) (Place, error) {
 	return st.at, nil
 }
 
-// LinkSegment gives the file of a segment with staged bytes a second name, on the same file system.
-// The bytes stay there for as long as that name exists, whatever becomes of the log.
+// LinkSegment creates a hard link to a segment file, on the same file system. The staged bytes stay
+// intact while the link exists, even if the log drops the segment.
 func (s *Store) LinkSegment(segment uint64, name string) error {
 	fsys, links := s.fs.(vfs.Linker)
 	if !links {
@@ -64,7 +65,7 @@ func (s *Store) LinkSegment(segment uint64, name string) error {
 	return fsys.Link(filepath.Join(s.dir, segmentName(segment, 0)), name)
 }
 
-// hasOtherName reports whether a file of the log may be in use under another name.
+// hasOtherName reports whether a log file may have another hard link.
 func (s *Store) hasOtherName(name string) bool {
 	fsys, links := s.fs.(vfs.Linker)
 	if !links {
@@ -74,7 +75,7 @@ func (s *Store) hasOtherName(name string) bool {
 	return n > 1 || err != nil && !errors.Is(err, errors.ErrUnsupported)
 }
 
-// staging is a call of Stage.
+// staging holds the arguments and result of a call to Stage.
 type staging struct {
 	pieces [][]byte
 	at     Place
@@ -93,7 +94,9 @@ func (o *orderer) stage(r *request) stop {
 		o.refuse(r, ErrNotStaged)
 		return stopNot
 	}
-	// The transactions need room too. After one refusal, a smaller request would come too late for it.
+	// Leave room for the transactions that will point to the staged data. After one rejection,
+	// reject smaller requests too, because their transactions would arrive after the segment is
+	// full.
 	if seg.stagingOver = seg.stagingOver || seg.room(0)-seg.capacity/32-seg.capacity/64 < int64(size); seg.stagingOver {
 		o.refuse(r, ErrNotStaged)
 		return stopNot
@@ -136,9 +139,9 @@ func (t *Txn) pointTo(seg *openSegment) (saved int) {
 // pointerBytes is the most that the position of a staged batch takes in the metadata.
 const pointerBytes = 5
 
-// pointsAt reports whether operation i appends a staged batch. The batch cannot be given its base
-// offset in the file, so its proposer must have marked it as shared, which tells readers to set
-// that.
+// pointsAt reports whether operation i appends a staged batch. A staged batch is written before its
+// base offset is known. The proposer must therefore have marked it as shared, which makes readers
+// take the offset from the index.
 func (t *Txn) pointsAt(i int) bool {
 	o := t.change(i)
 	return t.points && o.Kind == machine.OpAppend && !t.sharesAt(i) && o.Batch.LeaderEpoch() == sharedEpoch

@@ -25,54 +25,53 @@ func (c *counters) ordered(batches, size int) {
 func (c *counters) wrote()  { c.writes.Add(1) }
 func (c *counters) synced() { c.syncs.Add(1) }
 
-// Stats is what a store did since it was opened, and what it holds.
+// Stats holds a store's current sizes, and its counters since Open.
 type Stats struct {
 	Entries  int64 // transactions that took effect
-	Batches  int64 // appended
-	LogBytes int64 // entries written, bytes
+	Batches  int64 // batches appended
+	LogBytes int64 // bytes of entries written
 	Writes   int64 // write calls: one for each group
 	Syncs    int64 // fdatasync calls
 
 	Shards, Keys int
-	KeyBytes     int64 // keys and values, bytes
+	KeyBytes     int64 // total size of keys and values
 
-	Segments     int    // files
-	SegmentBytes int64  // of disk
-	CopyBytes    int64  // of a Snapshot, about
+	Segments     int    // segment files
+	SegmentBytes int64  // disk space of the segment files
+	CopyBytes    int64  // approximate size of a Snapshot
 	LiveOffsets  uint64 // in sealed segments
 	LiveBytes    int64  // in sealed segments, estimated
 	Uncounted    int    // sealed segments whose live offsets are not counted yet
 	IndexBytes   uint64 // memory that indexes take
 
 	Checkpoints     int64
-	CheckpointBytes int64 // of the last one
+	CheckpointBytes int64 // size of the latest checkpoint
 	CheckpointSeq   uint64
 	Seq             uint64
 	DurableSeq      uint64
 
 	SpareSegments int   // files of cleaned segments, kept to be written again
-	SpareBytes    int64 // of disk
+	SpareBytes    int64 // disk space of the spare files
 
-	HeldSegments int   // files that are out of the log and that open snapshots need
-	HeldBytes    int64 // of disk
+	HeldSegments int   // retired files kept for open snapshots
+	HeldBytes    int64 // disk space of the held files
 
-	RemovedSegments   int64 // taken out of the log whole, because nothing in them was live
-	ReusedSegments    int64 // made of a spare file
-	RewrittenSegments int64 // copied without what was dead
-	CopiedBytes       int64 // by cleaning
-	ReclaimedBytes    int64 // of disk, by cleaning
+	RemovedSegments   int64 // removed because they had no live records
+	ReusedSegments    int64 // recycled from a spare file
+	RewrittenSegments int64 // rewritten without their deleted records
+	CopiedBytes       int64 // bytes copied by the cleaner
+	ReclaimedBytes    int64 // disk space freed by the cleaner
 	CleaningRounds    int64 // times that the cleaner looked for something to do
 	Rescans           int64 // times that live offsets were counted from scratch
 	CorruptReads      int64
-	DiskFull          bool // new messages are refused for want of room, on this disk or another node's
+	DiskFull          bool // low disk space on any node blocks new messages
 	Room              Room
 
-	DamagedFiles int64 // with damage that is not healed yet
+	DamagedFiles int64 // files awaiting repair
 	HealedFiles  int64
-	ScrubPasses  int64 // completed
+	ScrubPasses  int64 // completed scrub passes
 }
 
-// Stats returns the store's figures.
 func (s *Store) Stats() Stats {
 	c := &s.stats
 	st := Stats{

@@ -8,17 +8,18 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// batchUse is one shard's use of a stored batch. A shared batch has several, at the same position.
+// batchUse is one shard's reference to a stored batch. A shared batch has several, at the same
+// position.
 type batchUse struct {
 	segment.Loc
-	from, to int // of the live records in batchUses.runs
+	from, to int // the live ranges are batchUses.runs[from:to]
 }
 
-// batchUses is the index of a sealed segment in the order of the file.
+// batchUses is the index of a sealed segment sorted by file position.
 type batchUses struct {
 	list  []batchUse
-	runs  []Range // counted from the base offset, so that those of different shards compare
-	union []Range // the memory of liveIn
+	runs  []Range // relative to the base offset, so comparable across shards
+	union []Range // scratch space for liveIn
 }
 
 // add notes an index entry and its live offsets.
@@ -40,7 +41,8 @@ func (u *batchUses) sort() {
 	})
 }
 
-// liveUses returns the uses in a segment that have live offsets, and the number of those offsets.
+// liveUses returns a segment's batch references that have live offsets, and the number of those
+// offsets.
 func liveUses(files *fileCache, g *sealedSegment, st *state, floors floors) (u *batchUses, offsets uint64, err error) {
 	u = &batchUses{}
 	err = walkLive(files, g, st, floors, func(l segment.Loc, live int64, runs []Range) {
@@ -53,7 +55,7 @@ func liveUses(files *fileCache, g *sealedSegment, st *state, floors floors) (u *
 	return u, offsets, err
 }
 
-// byBatch yields the uses of one stored batch after another.
+// byBatch groups the sorted references by stored batch, and yields each group.
 func byBatch(sorted []batchUse) iter.Seq[[]batchUse] {
 	return func(yield func([]batchUse) bool) {
 		for from, to := 0, 0; from < len(sorted); from = to {
@@ -67,8 +69,8 @@ func byBatch(sorted []batchUse) iter.Seq[[]batchUse] {
 	}
 }
 
-// liveIn returns the records of a batch that are live in any of its uses, and their number. The
-// runs ascend, count from the base offset, and are valid until the next call.
+// liveIn returns the ranges and count of a batch's records that are live in any shard. The ranges
+// are sorted, relative to the base offset, and valid until the next call.
 func (u *batchUses) liveIn(uses []batchUse) (runs []Range, n int64) {
 	u.union = u.union[:0]
 	for _, use := range uses {

@@ -10,15 +10,16 @@ import (
 )
 
 const (
-	// Read-ahead over stubs doubles with each round that the reader has used, within these bounds.
+	// Stub read-ahead doubles each time the reader consumes the prefetched data, up to these
+	// limits.
 	stubsAhead      = 2 * maxDownloads
 	stubsAheadBytes = 8 * object.BlockSize
 	stubsAheadDepth = 6
-	// stubsReadBytes is how many bytes of original batches one read of their stubs covers.
+	// stubsReadBytes is the read size for listing stubs, measured in bytes of the original batches.
 	stubsReadBytes = 4 << 20
 )
 
-// resolve returns the batch for which a stub stands, in the buffer's memory. It does not wait: its
+// resolve returns the batch that a stub refers to, in the buffer's memory. It does not wait: its
 // errors are those of remoteCache.get.
 func (s *Store) resolve(stub record.Batch, buf *Buffer) (record.Batch, error) {
 	ref, depth := stub.Ref(), demanded
@@ -40,14 +41,14 @@ func (s *Store) resolve(stub record.Batch, buf *Buffer) (record.Batch, error) {
 		return stub, &BucketError{ref.Pack, err}
 	}
 	raw := buf.take(original.Len())
-	copy(raw, original.Bytes()) // the caller may change what it gets
+	copy(raw, original.Bytes()) // the caller may modify the result
 	record.SetBase(raw, stub.BaseOffset(), 0)
 	b, _, err := record.ParseTrusted(raw)
 	return b, err
 }
 
-// packBlock returns a block from this node's own packs or from LoadPacks, or else as
-// remoteCache.get does.
+// packBlock returns a block from this node's own packs or from LoadPacks. Otherwise it calls
+// remoteCache.get.
 func (s *Store) packBlock(ref record.Ref, depth int) (block *piece, isOwn bool, err error) {
 	id := pieceID{ref.Pack, int(ref.BlockPos)}
 	if block = s.remote.writtenBlock(id); block != nil {
@@ -60,7 +61,7 @@ func (s *Store) packBlock(ref record.Ref, depth int) (block *piece, isOwn bool, 
 	return block, false, err
 }
 
-// downloadBlock returns the verified batches of the block that has the referenced one.
+// downloadBlock downloads and verifies the block that contains the referenced batch.
 func (s *Store) downloadBlock(ctx context.Context, ref record.Ref) ([]record.Batch, error) {
 	raw := make([]byte, ref.BlockSize)
 	if n, err := s.requests().Get(ctx, ref.Pack, int64(ref.BlockPos), raw); err != nil {
@@ -92,8 +93,8 @@ func originalIn(block []record.Batch, ref record.Ref) (record.Batch, error) {
 	return record.Batch{}, fmt.Errorf("%w: the block at position %d has other batches than were written", object.ErrDamaged, ref.BlockPos)
 }
 
-// readStubsAhead starts the downloads for a reader that goes on at an offset, and takes so many
-// bytes at a time. It ignores errors, because the reader meets them again.
+// readStubsAhead prefetches pack blocks starting at offset from. bytes is the reader's read size.
+// Errors are ignored, because the reader's next read will report them.
 func (s *Store) readStubsAhead(sh Shard, from int64, bytes, depth int) {
 	buf := Buffer{HeadersOnly: true, stubsOnly: true, Before: s.LocalFrom(sh)}
 	chunk, _ := s.read(sh, from, min(min(bytes, stubsAheadBytes)<<depth, stubsAheadBytes), &buf)
@@ -106,8 +107,8 @@ func (s *Store) readStubsAhead(sh Shard, from int64, bytes, depth int) {
 }
 
 // EachPacked calls f for the shard's batches that have live records and are in packs, in the order
-// of their offsets, until f returns false. Name is that of the pack, and Size is the least that
-// the pack must have. EachPacked makes no request. Its errors are those of Read.
+// of their offsets, until f returns false. Name is that of the pack, and Size is a lower bound on
+// the pack's size. EachPacked makes no request. Its errors are those of Read.
 func (s *Store) EachPacked(ctx context.Context, sh Shard, f func(RemoteObject) bool) error {
 	r := s.markedRange(sh)
 	buf := Buffer{HeadersOnly: true, stubsOnly: true, Before: r.To}
@@ -131,8 +132,8 @@ func (s *Store) EachPacked(ctx context.Context, sh Shard, f func(RemoteObject) b
 	return ctx.Err()
 }
 
-// ValueBytes returns the bytes of the values of a batch that Read has returned, also with
-// Buffer.HeadersOnly. A compressed batch counts with its stored size.
+// ValueBytes returns the total value size of a batch from Read, even with Buffer.HeadersOnly. A
+// compressed batch counts at its stored size.
 func ValueBytes(b record.Batch) int64 {
 	if b.IsStub() {
 		return int64(b.Ref().Values)

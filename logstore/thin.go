@@ -16,8 +16,9 @@ type thinner struct {
 	erases  bool // thin drops dead records however small the gain
 }
 
-// thin returns what a rewrite keeps of a batch of which live offsets are live. The runs are those
-// offsets, counted from the base offset. The result is valid until the next call.
+// thin removes a batch's deleted records if that is worthwhile. runs holds the live ranges,
+// relative to the base offset, and live is their total length. The result is valid until the next
+// call.
 func (t *thinner) thin(batch record.Batch, runs []Range, live int64) (record.Batch, error) {
 	span := int64(batch.LastOffsetDelta()) + 1
 	if live == span || batch.IsStub() {
@@ -25,7 +26,7 @@ func (t *thinner) thin(batch record.Batch, runs []Range, live int64) (record.Bat
 	}
 	out, kept, err := t.filter(batch, runs)
 	switch {
-	case errors.Is(err, record.ErrTooLarge): // the live records fit only in the producer's compression
+	case errors.Is(err, record.ErrTooLarge): // too large once recompressed
 		return batch, nil
 	case err != nil || kept == int(batch.Count()):
 		return out, err
@@ -40,7 +41,7 @@ func (t *thinner) thin(batch record.Batch, runs []Range, live int64) (record.Bat
 	return out, nil
 }
 
-// filter is record.Batch.Filter for the offsets of the runs, which count from the base offset.
+// filter keeps only the records in runs, which are relative to the base offset.
 func (t *thinner) filter(batch record.Batch, runs []Range) (out record.Batch, kept int, err error) {
 	base := batch.BaseOffset()
 	return batch.Filter(func(o int64) bool {

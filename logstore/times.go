@@ -13,7 +13,7 @@ type Times struct {
 	// Syncing counts only the syncs of large groups. Small groups keep the disk syncing at any load,
 	// because more transactions then share each sync. See docs/design/gateway.md#busy-time.
 	Syncing time.Duration
-	Syncs   timing.Counts // of all groups
+	Syncs   timing.Counts // sync latencies of all groups
 }
 
 // times are the running totals behind Times.

@@ -9,7 +9,7 @@ import (
 )
 
 // The functions of this file compare a segment file with its checksums, in constant memory. They
-// return a *CorruptError for damage. Check does more, and needs the log for itself.
+// return a *CorruptError for damage. Check is more thorough, but needs exclusive access to the log.
 
 // verifySealed verifies a sealed segment of size bytes.
 func verifySealed(r io.ReaderAt, name string, size int64) error {
@@ -25,8 +25,8 @@ func verifySealed(r io.ReaderAt, name string, size int64) error {
 	return verifyEntries(r, name, int64(index.DataEnd), nil)
 }
 
-// verifyEntries verifies a segment's header, and its entries up to a position at which one ends.
-// It gives the operations of each entry to visit, which may be nil.
+// verifyEntries verifies a segment's header, and its entries up to end, which must be an entry
+// boundary. It gives the operations of each entry to visit, which may be nil.
 func verifyEntries(r io.ReaderAt, name string, end int64, visit func([]appliedOp)) error {
 	head := make([]byte, segment.HeaderSize)
 	if err := segment.ReadFull(r, head, 0); err != nil {

@@ -16,7 +16,7 @@ type Event struct {
 	Key     string
 	Value   []byte // must not be changed; nil when removed
 	Removed bool
-	Seq     uint64 // of the transaction; 0: the key was there when the watch began
+	Seq     uint64 // the transaction; 0 for a key that existed when the watch began
 }
 
 // Watcher sees the changes of all keys with a prefix, in the order in which they took effect. It is
@@ -32,8 +32,8 @@ type Watcher struct {
 	err    error
 }
 
-// Watch first yields the keys that have the prefix now, in their order, then every change of one,
-// with nothing missed in between.
+// Watch returns a Watcher that yields the existing keys with the prefix in sorted order, and then
+// every later change, with no gap in between.
 func (s *Store) Watch(prefix string) *Watcher {
 	w := &Watcher{s: s, prefix: prefix, ready: make(chan struct{}, 1)}
 	s.mu.Lock()
@@ -86,7 +86,6 @@ func (w *Watcher) Poll() (e Event, ok bool, err error) {
 	return e, true, nil
 }
 
-// Stop ends the watch.
 func (w *Watcher) Stop() {
 	w.s.mu.Lock()
 	defer w.s.mu.Unlock()
@@ -135,7 +134,7 @@ func (s *Store) dropWatcher(w *Watcher) {
 	}
 }
 
-// tell shows a transaction to the watchers. The store's lock is held.
+// tell sends a transaction's key changes to the watchers. The store's lock is held.
 func (s *Store) tell(seq uint64, t *Txn, out *machine.Outcome) {
 	if len(s.watchers) == 0 {
 		return
@@ -146,7 +145,7 @@ func (s *Store) tell(seq uint64, t *Txn, out *machine.Outcome) {
 		e := Event{Key: o.Key, Seq: seq}
 		switch o.Kind {
 		case machine.OpPut:
-			// The map's copy, unless a later operation of the transaction has replaced it already.
+			// Copy the value, because the committer may reuse its memory.
 			e.Value = append([]byte{}, o.Value...)
 		case machine.OpRemove:
 			e.Removed = true

@@ -2,24 +2,24 @@ package logstore
 
 import "context"
 
-// A message for a thousand queues is a thousand appends, and takes the ordering goroutine as long
-// as a thousand small transactions. Once it is in the order, nothing can overtake it. So wide
-// transactions wait for each other before they are ordered, and all others pass them there.
+// A wide transaction has many appends, such as a message routed to a thousand queues. It takes as
+// long to apply as a thousand small transactions, and cannot be overtaken once ordered. Wide
+// transactions therefore queue on a semaphore before ordering, which all others bypass.
 
 const (
 	// wideAppends is the number of appends from which a transaction is wide.
 	wideAppends = 64
-	// wideWindow bounds the appends of the wide transactions that are on their way. Applying so
-	// many takes about 10 ms, which is enough to keep the log busy during a sync or a round trip.
+	// wideWindow bounds the appends of the wide transactions in flight. Applying this many takes
+	// about 10 ms, which is enough to keep the log busy during a sync or a round trip.
 	wideWindow = 16 << 10
 )
 
-// enterWide waits until a transaction may go on, in the order of arrival. It returns the weight
-// that the caller releases in Store.wide after the outcome, which is 0 unless the transaction is
-// wide. A transaction that is wider than the window goes alone.
+// enterWide admits wide transactions in FIFO order. The caller must release the returned weight
+// from Store.wide after the commit. The weight is 0 for other transactions. A transaction that
+// exceeds the window runs alone.
 func (s *Store) enterWide(ctx context.Context, t *Txn) (weight int64, err error) {
-	// Consumers must not wait behind a flood. A patient transaction would keep its weight through an
-	// outage, and the others would wait for it instead of being refused.
+	// MakesRoom is exempt so that consumers do not queue behind publishers. Patient is exempt
+	// because it would hold the semaphore during an outage, making others block instead of fail.
 	if len(t.Do) < wideAppends || t.MakesRoom || t.Patient {
 		return 0, nil
 	}

@@ -2,11 +2,11 @@ package logstore
 
 import "github.com/polylog-broker/polylog/logstore/vfs"
 
-// A sync of tens of megabytes holds up every other sync on that disk, and so every confirm. A file
-// that is synced only at its end therefore starts its way to the disk in pieces, as it is written
+// A sync of tens of megabytes holds up every other sync on that disk, and so every confirm. Files
+// that are synced only once complete therefore start writeback incrementally
 // (docs/design/cleaning.md#sparing-the-logs-syncs).
 
-// writebackBytes is the size of those pieces, and a power of two.
+// writebackBytes is how much data is written back at a time. It must be a power of two.
 const writebackBytes = 1 << 20
 
 // writebackStarter is a file that can send written bytes to the disk without waiting for it. That
@@ -18,7 +18,7 @@ type writebackStarter interface {
 // writebackFile is a file that is written from front to back, and synced at the end.
 type writebackFile struct{ vfs.File }
 
-// WriteAt also sends the pieces to the disk that the write has completed.
+// WriteAt writes p, and starts writeback for each chunk that the write completes.
 func (f writebackFile) WriteAt(p []byte, off int64) (int, error) {
 	n, err := f.File.WriteAt(p, off)
 	from, to := off&^(writebackBytes-1), (off+int64(n))&^(writebackBytes-1)

@@ -10,18 +10,19 @@ import (
 	"syscall"
 )
 
-// callsMax bounds the calls of a Dir that are in the file system. Each holds a thread for as long
-// as a mount hangs.
+// callsMax limits a Dir's concurrent file system calls. If the mount hangs, each call blocks a
+// thread.
 const callsMax = 64
 
-// call is a request that its caller can leave, because nothing interrupts a system call on a hung
+// call is a request that its caller can abandon, because nothing interrupts a system call on a hung
 // mount.
 type call struct {
 	ctx context.Context
-	mu  sync.Mutex // is held while the request uses what belongs to the caller
+	mu  sync.Mutex // held while using the caller's buffer or callback
 }
 
-// withCaller runs use unless the caller may have left. The caller cannot leave meanwhile.
+// withCaller runs use, which may access the caller's memory, unless the context has ended. The
+// caller cannot return while use runs.
 func (c *call) withCaller(use func()) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -29,7 +30,7 @@ func (c *call) withCaller(use func()) error {
 		return err
 	}
 	use()
-	Moved(c.ctx) // each use is for a piece of an object, or an entry of a list
+	Moved(c.ctx) // each use transfers a chunk or a list entry
 	return nil
 }
 
@@ -55,11 +56,11 @@ func (d *Dir) detach(ctx context.Context, op, name string, do func(*call) error)
 		}
 		return &Error{op, name, notLocal(err)}
 	case <-ctx.Done():
-		return &Error{op, name, d.late(c.withCaller(func() {}))} // this waits for a use that has begun
+		return &Error{op, name, d.late(c.withCaller(func() {}))} // wait for any access to the caller's memory
 	}
 }
 
-// late names the directory if a request has reached its deadline.
+// late adds the directory's name to a deadline error.
 func (d *Dir) late(ended error) error {
 	if errors.Is(ended, context.DeadlineExceeded) {
 		return fmt.Errorf("the directory %s has not answered in time: %w", d.root, ended)
@@ -67,7 +68,8 @@ func (d *Dir) late(ended error) error {
 	return ended
 }
 
-// notLocal keeps only the text of an error of the file system.
+// notLocal converts a file system error so that it cannot be mistaken for a local disk failure.
+// Only the original's text is kept.
 func notLocal(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrPermission):

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// markName is the file that tells a bucket from the empty directory that an unmounted one leaves.
+	// markName is the marker file that distinguishes a bucket from an empty mount point.
 	markName = ".polylog-bucket"
 	markText = "This directory holds records of Polylog. Keep this file.\n"
 	// pieceSize is how much is copied at a time between the caller's memory and a file.
@@ -23,11 +23,11 @@ const (
 	listStep = 512
 )
 
-// Dir is a bucket in a directory, usually a mounted one. Each object is a file. A Put that is under
-// way or that a crash has interrupted shows in lists, as the object's name with a suffix.
+// Dir is a bucket in a directory, usually a mounted one. Each object is a file. A pending or
+// interrupted Put appears in listings as the object's name plus a suffix.
 type Dir struct {
 	root  string
-	calls chan struct{} // has an element for each call that is in the file system
+	calls chan struct{} // semaphore for file system calls
 }
 
 // NewDir returns the bucket in the directory. It fails with ErrNoBucket until someone has called
@@ -74,8 +74,8 @@ func (d *Dir) Put(ctx context.Context, name string, data []byte) error {
 	})
 }
 
-// makeFolder makes a folder below the root durable, and never the root itself. It also syncs for a
-// folder that exists, since whoever made it may not have got that far.
+// makeFolder durably creates a folder below the root, but never the root itself. It syncs even if
+// the folder exists, because its creator may not have synced it yet.
 func (d *Dir) makeFolder(name string) error {
 	if name == "." {
 		return nil
@@ -97,7 +97,7 @@ func syncFolder(name string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// write gives the file its name only when all of it is durable.
+// write writes and syncs a temporary file, and then renames it.
 func (d *Dir) write(c *call, name string, data []byte) error {
 	partial := d.file(name) + ".partial-" + rand.Text()
 	f, err := os.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
@@ -112,7 +112,7 @@ func (d *Dir) write(c *call, name string, data []byte) error {
 		err = os.Rename(partial, d.file(name))
 	}
 	if err != nil {
-		_ = os.Remove(partial) // what stays shows in lists
+		_ = os.Remove(partial) // a leftover file still appears in listings
 		return err
 	}
 	return syncFolder(filepath.Dir(partial))
@@ -190,7 +190,7 @@ func (d *Dir) List(ctx context.Context, prefix string, each func(Entry) error) e
 		if err != nil {
 			return err
 		}
-		return d.marked() // a list is short if the directory was unmounted meanwhile
+		return d.marked() // a concurrent unmount would truncate the listing
 	})
 	if refused != nil {
 		return refused

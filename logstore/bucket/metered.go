@@ -6,17 +6,16 @@ import (
 	"sync/atomic"
 )
 
-// Stats counts what a node has asked of its bucket.
+// Stats counts a node's bucket requests.
 type Stats struct {
 	Requests int64
-	// Failures leaves out requests that their caller gave up before their deadline, and the answer
-	// that there is no such object.
+	// Failures excludes cancelled requests and ErrNotFound, but includes timeouts.
 	Failures        int64
 	UploadedBytes   int64
 	DownloadedBytes int64
 }
 
-// Metered is a bucket that counts the requests to another.
+// Metered wraps a Bucket and counts its requests.
 type Metered struct {
 	to                                       Bucket
 	requests, failures, uploaded, downloaded atomic.Int64
@@ -38,7 +37,7 @@ func (m *Metered) count(err error) error {
 	return err
 }
 
-// Init passes the function Init on.
+// Init initializes the wrapped bucket.
 func (m *Metered) Init(ctx context.Context) error { return m.count(Init(ctx, m.to)) }
 
 // Put implements Bucket.
@@ -67,8 +66,8 @@ func (m *Metered) Delete(ctx context.Context, name string) error {
 	return m.count(m.to.Delete(ctx, name))
 }
 
-// DeleteBatch passes the function DeleteBatch on. It does not count a bucket's refusal of all such
-// requests, which is no failure.
+// DeleteBatch forwards to the wrapped bucket. errors.ErrUnsupported counts as neither a request nor
+// a failure.
 func (m *Metered) DeleteBatch(ctx context.Context, names []string) error {
 	err := DeleteBatch(ctx, m.to, names)
 	if errors.Is(err, errors.ErrUnsupported) {

@@ -9,8 +9,8 @@ import (
 
 var errStalled = errors.New("the transfer has stalled")
 
-// Transfer is the context of requests that may take any time while their bytes move. A deadline
-// would end every attempt on a slow network, and each new attempt would begin with the first byte.
+// Transfer is a context that times out only when its requests stop making progress. With a fixed
+// deadline, a large transfer on a slow network would restart forever.
 type Transfer struct {
 	context.Context
 	cancel context.CancelCauseFunc
@@ -25,7 +25,7 @@ type Transfer struct {
 type transferKey struct{}
 
 // UntilStalled returns a context that ends, with context.DeadlineExceeded, once its requests have
-// moved nothing for the limit. The caller must call End.
+// made no progress for the given duration. The caller must call End.
 func UntilStalled(ctx context.Context, limit time.Duration) *Transfer {
 	t := &Transfer{limit: limit, last: time.Now()}
 	t.Context, t.cancel = context.WithCancelCause(ctx)
@@ -70,8 +70,8 @@ func (t *Transfer) Value(key any) any {
 	return t.Context.Value(key)
 }
 
-// Times returns how long bytes have moved, without the wait for the first of them, and how long
-// none have moved since.
+// Times returns the time between the first and the latest progress, and the time since the latest
+// progress.
 func (t *Transfer) Times() (moving, silent time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

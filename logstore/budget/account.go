@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// Account is the memory of one kind that one owner holds. The owner calls its methods one at a
-// time, except for BeginIO and EndIO, and sets it to 0 in the end.
+// Account tracks one owner's memory of one Kind. Only BeginIO and EndIO may be called concurrently
+// with other methods. The owner must call Set(0) when done.
 type Account struct {
 	budget *Budget
 	evict  func()
 	kind   Kind
 
 	inIO  atomic.Bool
-	moved atomic.Int64 // bytes, since Sweep last saw progress
+	moved atomic.Int64 // bytes transferred since Sweep last saw progress
 
 	// These change under Budget.mu.
 	held    int // a multiple of Small
@@ -41,14 +41,15 @@ func counted(bytes int) int {
 
 func (a *Account) size() int { return a.held + a.pinned }
 
-// Set records that the owner holds so many bytes, whether or not there is room.
+// Set records the owner's current usage, even if that exceeds the budget.
 func (a *Account) Set(bytes int) {
 	if a != nil && counted(bytes) != a.held {
 		a.change(counted(bytes), true)
 	}
 }
 
-// TrySet is Set, but reports false and changes nothing if the account would grow without room.
+// TrySet is like Set, but returns false and changes nothing if the budget has no room for an
+// increase.
 func (a *Account) TrySet(bytes int) bool {
 	return a == nil || counted(bytes) == a.held || a.change(counted(bytes), false)
 }
@@ -57,7 +58,7 @@ func (a *Account) change(bytes int, force bool) bool {
 	b := a.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	// Nobody waits while there is room, so this overtakes no waiter.
+	// Waiters exist only while there is no room, so this cannot jump the queue.
 	if !force && bytes > a.held && !b.hasRoom(a.kind) && b.overdraft.account != a {
 		return false
 	}
@@ -66,8 +67,8 @@ func (a *Account) change(bytes int, force bool) bool {
 	return true
 }
 
-// Await is Set, but waits for its turn if there is no room. It reports false and changes nothing
-// if done is closed first.
+// Await is like Set, but waits for its turn if there is no room. It reports false and changes
+// nothing if done is closed first.
 func (a *Account) Await(bytes int, done <-chan struct{}) bool {
 	if a.TrySet(bytes) {
 		return true

@@ -8,18 +8,18 @@ import (
 // ErrEvicted is the reason for closing the connection of an evicted account.
 var ErrEvicted = errors.New("the client held memory that others wait for, for longer than limits.stall_timeout; see limits.memory")
 
-// progressBytes is how much a client must move within the timeout so that it is not stalled.
+// progressBytes is how much a client must transfer per timeout to avoid counting as stalled.
 const progressBytes = 1 << 20
 
-// BeginIO says that the owner waits for its client until EndIO. Only such time counts as a stall,
-// so no client is evicted because the disk is slow or because it waits for memory.
+// BeginIO marks the start of a wait for the client, which lasts until EndIO. Only such time counts
+// as a stall, so no client is evicted because the disk is slow or because it waits for memory.
 func (a *Account) BeginIO() {
 	if a != nil {
 		a.inIO.Store(true)
 	}
 }
 
-// EndIO says how many bytes the client has sent or taken since BeginIO.
+// EndIO ends the wait, and records the bytes transferred since BeginIO.
 func (a *Account) EndIO(bytes int) {
 	if a != nil {
 		a.moved.Add(int64(bytes))
@@ -27,9 +27,9 @@ func (a *Account) EndIO(bytes int) {
 	}
 }
 
-// Sweep evicts accounts that have stalled, or overdrawn, for the timeout, if a request for their
-// kind of memory has waited for half of it. The budget's owner calls Sweep several times within
-// the timeout, with the time that has passed since the last call.
+// Sweep evicts accounts that have been stalled or overdrawn for timeout, but only if a request for
+// the same Kind has waited for timeout/2. Call it several times per timeout. passed is the time
+// since the last call.
 func (b *Budget) Sweep(passed, timeout time.Duration) {
 	for _, evict := range b.victims(passed, timeout) {
 		evict()
@@ -60,8 +60,8 @@ func (b *Budget) victims(passed, timeout time.Duration) (evict []func()) {
 	return evict
 }
 
-// age returns for how long an account has stalled or overdrawn, or 0 if its client is not waited
-// for.
+// age updates and returns how long an account has been stalled or overdrawn. It returns 0 unless
+// the owner is waiting for its client.
 func (b *Budget) age(a *Account, passed time.Duration) time.Duration {
 	if a.moved.Load() >= progressBytes {
 		a.moved.Store(0)

@@ -9,17 +9,18 @@ import (
 // ErrShort means that a Reservation could not grow.
 var ErrShort = errors.New("there is no room in the memory budget")
 
-// Reservation is memory for work that learns its size on the way, such as reading the log. The work
-// never waits while it holds memory or locks: it fails with ErrShort, and is repeated after Await.
-// A Reservation belongs to one goroutine at a time.
+// Reservation is memory for work whose size is not known in advance, such as reading the log. The
+// work never waits while it holds memory or locks: it fails with ErrShort, and is repeated after
+// Await. A Reservation belongs to one goroutine at a time.
 type Reservation struct {
 	account Account
-	copies  int // that the work makes of each admitted byte
+	copies  int // copies that the work makes of each byte
 	used    int
-	wanted  int // what used would have been after the last refusal
+	wanted  int // total size of the last rejected request
 }
 
-// Reservation returns an empty reservation for work that holds so many copies of what it reads.
+// Reservation returns an empty reservation for work that holds the given number of copies of what
+// it reads.
 func (b *Budget) Reservation(k Kind, copies int) *Reservation {
 	if b == nil {
 		return nil
@@ -27,7 +28,7 @@ func (b *Budget) Reservation(k Kind, copies int) *Reservation {
 	return &Reservation{account: Account{budget: b, kind: k}, copies: copies}
 }
 
-// Admit adds so many bytes to the reservation, or returns ErrShort.
+// Admit grows the reservation to cover bytes, or returns ErrShort.
 func (r *Reservation) Admit(bytes int) error {
 	if r == nil {
 		return nil
@@ -48,8 +49,8 @@ func (r *Reservation) Return(bytes int) {
 	}
 }
 
-// Restart makes all admitted bytes available again, and returns how many of the usual number of
-// bytes the work should read next.
+// Restart makes all admitted bytes available again, and returns the size for the next read, which
+// is at most usual.
 func (r *Reservation) Restart(usual int) int {
 	if r == nil {
 		return usual
@@ -66,8 +67,8 @@ func (r *Reservation) Release() {
 	}
 }
 
-// Await follows ErrShort. It releases the reservation, and waits until it holds enough for the work
-// to get past the point of the refusal.
+// Await is called after ErrShort. It releases the reservation, and waits until it can reserve the
+// total that was rejected.
 func (r *Reservation) Await(ctx context.Context) error {
 	r.Release()
 	if !r.account.Await(r.wanted, ctx.Done()) {
@@ -79,7 +80,7 @@ func (r *Reservation) Await(ctx context.Context) error {
 var reservations = sync.Pool{New: func() any { return new(Reservation) }}
 
 // Run calls work with a reservation, and again after each ErrShort once there is room. The
-// reservation is pooled: work must not leave it in a buffer that others will read with.
+// reservation is pooled: work must not retain it, for example in a reused Buffer.
 func (b *Budget) Run(ctx context.Context, k Kind, copies int, work func(*Reservation) error) error {
 	if b == nil {
 		return work(nil)

@@ -2,24 +2,26 @@ package budget
 
 import "errors"
 
-// ErrFull refuses a request that would add to the state while that is at its limit.
+// ErrFull means that long-lived objects, such as queues and subscriptions, have reached their
+// memory limit.
 var ErrFull = errors.New("the broker has no memory for more queues, topics, bindings, subscriptions or groups; " +
 	"remove some, or raise limits.memory")
 
-// state is the memory that no account holds: queues, subscriptions, connections and all else that
-// lasts. It is measured instead of counted, so nothing is forgotten and nothing has to be released.
+// state is the long-lived memory outside the accounts, such as queues, subscriptions and
+// connections. It is measured from the heap, so no allocation is missed and callers need not
+// release anything.
 type state struct {
-	limit    int64    // 0: it has never been measured
-	measured int64    // at the last garbage collection
-	admitted [2]int64 // since then: before the last call of Measure, and after it
-	peak     [2]int64 // of the accounts: between the last two calls of Measure, and since
+	limit    int64    // 0 until the first call to Measure
+	measured int64    // size at the last garbage collection
+	admitted [2]int64 // unmeasured bytes admitted before and after the last Measure
+	peak     [2]int64 // peak account usage in the previous and current Measure intervals
 	refusals int64
 }
 
 func (s *state) size() int64 { return s.measured + s.admitted[0] + s.admitted[1] }
 
-// AdmitState returns ErrFull unless the state may grow by about so many bytes. The estimate counts
-// until the next garbage collection has measured what was really added.
+// AdmitState returns ErrFull if adding about this many bytes of long-lived memory would exceed the
+// limit. The estimate counts until the next garbage collection has measured what was really added.
 func (b *Budget) AdmitState(bytes int) error {
 	if b == nil {
 		return nil
@@ -38,15 +40,15 @@ func (b *Budget) AdmitState(bytes int) error {
 	return nil
 }
 
-// Measure is called regularly with the limit of the state. live is the memory that was in use at
-// the end of a garbage collection since the last call, or 0 if there was none.
+// Measure updates the size and limit of long-lived memory, and must be called regularly. live is
+// the heap in use after the latest garbage collection, or 0 if none has run since the last call.
 func (b *Budget) Measure(live, limit int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &b.state
 	if live > 0 {
-		// The accounts may have been at their peak during the collection. What was admitted since
-		// the last call may have come after it.
+		// Subtract the accounts' peak, which may have coincided with the collection. Keep
+		// admitted[1], because those bytes may have been allocated after the collection.
 		s.measured, s.admitted[0] = max(0, live-max(s.peak[0], s.peak[1])), 0
 	}
 	s.limit = limit
@@ -55,8 +57,8 @@ func (b *Budget) Measure(live, limit int64) {
 	b.serve()
 }
 
-// stateExcess returns the part of the state that the accounts have to leave room for. A state at
-// its limit takes half of the budget.
+// stateExcess returns how much long-lived memory counts against the accounts' budget. At its limit,
+// that is half of the budget.
 func (b *Budget) stateExcess() int64 {
 	if b.state.limit == 0 {
 		return 0

@@ -12,9 +12,9 @@ import (
 
 const (
 	allocsLimit = 2
-	// copyTarget is the part of a larger payload that may show in the bytes allocated: what
-	// checkpoints and segments need, which come more often. A log that copied payloads into fresh
-	// memory would be at 1.
+	// copyTarget is the allowed extra allocation per extra payload byte. It covers the more
+	// frequent checkpoints and segments. A log that copied each payload into new memory would score
+	// 1.
 	copyTarget = 0.01
 )
 
@@ -50,8 +50,7 @@ func measureAllocs(ctx context.Context, c *Config) ([]Row, error) {
 	}, nil
 }
 
-// allocations counts what is allocated while writers commit records of size bytes, after a tenth as
-// many to warm up.
+// allocations measures allocations while writers commit records of size bytes, after a 10% warm-up.
 func allocations(ctx context.Context, c *Config, writers, size, commits int) (p perRecord, err error) {
 	batches, err := payloads(writers, 1, size)
 	if err != nil {

@@ -8,12 +8,11 @@ import (
 	"path/filepath"
 )
 
-// appendLoad is a measurement of appends against the bare log, with the same writers and the same
-// bytes.
+// appendLoad compares append throughput with bareLog, using the same writers and payloads.
 type appendLoad struct {
 	name    string
 	writers int
-	size    int // of a record's value
+	size    int // bytes per record value
 }
 
 var appends = []appendLoad{

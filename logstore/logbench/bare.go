@@ -10,14 +10,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// bareLog is the yardstick: the least that a log which confirms must do, and no more. Writers leave
-// their bytes; one goroutine gathers all that were left, writes them with one pwrite behind what is
-// there, forces them to the disk with one fdatasync, and answers. Meanwhile the next group is left.
-// Files are preallocated, the next one ahead of its need. There is no order to keep, no check sum,
-// no index and no reader.
+// bareLog is the baseline: a minimal log with group commit. One goroutine appends all pending
+// writes with one pwrite, calls fdatasync, and confirms them, while the next group accumulates. The
+// next file is preallocated in advance. It has no ordering, checksums, index or readers.
 type bareLog struct {
 	dir  string
-	size int64 // of a file
+	size int64 // bytes per file
 
 	mu       sync.Mutex
 	arrived  sync.Cond // the group is not empty any more, or the log closes
@@ -25,12 +23,12 @@ type bareLog struct {
 	closing  bool
 	finished chan struct{}
 
-	prepared  chan bareFile // made ahead
+	prepared  chan bareFile // the next preallocated file
 	preparing sync.WaitGroup
 	err       error // why writing ended; set before finished is closed
 }
 
-// bareGroup is what one write takes.
+// bareGroup is the data for one group commit.
 type bareGroup struct {
 	pieces [][]byte
 	done   chan struct{} // closed when the bytes are on the disk
@@ -117,7 +115,7 @@ func put(f *os.File, p []byte, pos int64) error {
 	return syncData(f)
 }
 
-// prepare has one file ready at any time.
+// prepare keeps one preallocated file ready.
 func (b *bareLog) prepare() {
 	for n := 0; ; n++ {
 		file := b.newFile(filepath.Join(b.dir, fmt.Sprintf("bare-%06d", n)))
@@ -147,7 +145,7 @@ func (b *bareLog) newFile(name string) bareFile {
 	return bareFile{f: f, err: err}
 }
 
-// close ends the log when all that was appended is on the disk.
+// close waits for pending appends, and stops the log.
 func (b *bareLog) close() error {
 	b.mu.Lock()
 	b.closing = true

@@ -12,31 +12,30 @@ import (
 type Config struct {
 	// Dir is an existing directory on the disk to be measured. What is written there is removed again.
 	Dir string
-	// Only names the measurements to run, or the first parts of their names ("append" is all of
-	// append-1, append-256, ...). Empty: all.
+	// Only selects measurements by name or prefix: "append" selects append-1, append-256 and so on.
+	// Empty selects all.
 	Only []string
 	// Round is how long each side of a comparison runs at a time, Rounds how often it does.
 	Round  time.Duration
 	Rounds int
 	Scale  Scale
-	// Child is the command line of a program that calls Hold with the arguments that are added to it.
-	// A process that is to be killed, or whose memory is to be measured, is such a program.
+	// Child is a command that passes its extra arguments to Hold. It is used for measurements that
+	// kill a process or measure its memory.
 	Child []string
-	// Logf is told how far the run has come. Default: nobody is.
+	// Logf receives progress messages. It may be nil.
 	Logf func(format string, args ...any)
 }
 
-// Scale is how much there is of what takes room. The zero value of a field stands for the figure
-// that the targets are about.
+// Scale sets the workload sizes. A zero field selects the default, which the targets assume.
 type Scale struct {
-	SegmentBytes int64 // of the log and of the yardstick; default 128 MiB
-	Shards       int   // of "shards"; default a million
-	ReadBytes    int64 // of the shard of "read"; default 1 GiB
-	TailBytes    int64 // of its end, which is read as a consumer that keeps up would; default 64 MiB
-	Messages     int   // that wait in "waiting"; default 20 million
-	Backlog      int64 // records that wait in "queue"; default 10,000
-	QueueBytes   int64 // that go through it; default ten segments
-	Commits      int   // over which "allocs" counts; default 200,000
+	SegmentBytes int64 // file size of the log and the baseline; default 128 MiB
+	Shards       int   // shard count in "shards"; default a million
+	ReadBytes    int64 // shard size in "read"; default 1 GiB
+	TailBytes    int64 // size of the tail that a caught-up consumer reads; default 64 MiB
+	Messages     int   // backlog in "waiting"; default 20 million
+	Backlog      int64 // backlog in "queue", in records; default 10,000
+	QueueBytes   int64 // total traffic in "queue"; default ten segments
+	Commits      int   // commits measured in "allocs"; default 200,000
 }
 
 func (c Config) withDefaults() (Config, error) {

@@ -47,7 +47,7 @@ func allocated(dir string) (int64, error) {
 }
 
 // readFiles reads the files of a directory from beginning to end in pieces of len(buf), and returns
-// how many bytes that were.
+// the total bytes read.
 func readFiles(dir string, buf []byte) (n int64, err error) {
 	names, err := filesIn(dir)
 	if err != nil {

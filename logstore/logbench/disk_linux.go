@@ -17,8 +17,7 @@ func syncData(f *os.File) error {
 	return nil
 }
 
-// forget has the system drop what it holds in memory of the files in a directory. They must have
-// been synced.
+// forget evicts a directory's files from the page cache. They must have been synced.
 func forget(dir string) error {
 	names, err := filesIn(dir)
 	if err != nil {

@@ -14,19 +14,18 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// holding is what a process that holds a log tells the one that started it, a line of JSON for
-// each.
+// holding is a status report that the child process sends to its parent as a line of JSON.
 type holding struct {
 	Progress string  `json:",omitempty"`
 	Ready    bool    `json:",omitempty"` // the figures are complete
 	Empty    int64   // resident bytes with nothing in the log
-	Resident int64   // with the log as it is
-	Peak     int64   // the most there ever was
-	Seconds  float64 // from opening to having read the first and the last record
+	Resident int64   // current resident bytes
+	Peak     int64   // peak resident bytes
+	Seconds  float64 // time to open the log and read its first and last record
 }
 
-// Hold is the process that "waiting" starts, measures and kills: `fill DIR MESSAGES` fills a log
-// and waits to be killed, or for the end of in; `start DIR` opens it.
+// Hold is the child process of the "waiting" measurement. `fill DIR MESSAGES SEGMENT_BYTES` fills a
+// log, and waits until it is killed or its input ends. `start DIR` measures opening that log.
 func Hold(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	tell := json.NewEncoder(out).Encode
 	switch {
@@ -52,7 +51,7 @@ func Hold(ctx context.Context, args []string, in io.Reader, out io.Writer) error
 
 const (
 	fillWriters = 16
-	fillAtOnce  = 64  // batches of a transaction; each is a message of its own
+	fillAtOnce  = 64  // single-message batches per transaction
 	fillSize    = 100 // bytes of a message
 )
 
@@ -113,7 +112,7 @@ func holdFull(ctx context.Context, dir string, messages int, segmentBytes int64,
 	return tell(h)
 }
 
-// holdStarted measures a start, which ends when the first and the last record have been read.
+// holdStarted measures startup, which ends when the first and the last record have been read.
 func holdStarted(dir string, tell func(any) error) error {
 	began := time.Now()
 	s, err := logstore.Open(logstore.Options{Dir: dir})
@@ -142,5 +141,5 @@ func holdStarted(dir string, tell func(any) error) error {
 	if h.Resident, h.Peak, err = resident(); err != nil {
 		return err
 	}
-	return tell(h) // the store is left open: it ends as the one before did
+	return tell(h) // the store stays open until the parent kills this process
 }

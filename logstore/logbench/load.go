@@ -8,20 +8,19 @@ import (
 	"time"
 )
 
-// load is a number of writers, each with one call under way at a time: the next begins when the
-// last was answered.
+// load is a closed-loop workload: each writer starts its next call when the previous one returns.
 type load struct {
 	writers int
-	// time is what is measured, after a tenth of it to get going. It is measured again as long as
-	// there were fewer calls than writers.
+	// time is the measurement period, after a 10% warm-up. It is extended until there are at least
+	// as many calls as writers.
 	time time.Duration
 }
 
 // rate is how fast something was done.
 type rate struct {
 	perSecond float64
-	// cpu is the seconds of processor time that the whole process spent for each; 0: it was not
-	// measured. It says what the disk, being slower or faster than another, does not.
+	// cpu is the process's CPU seconds per operation, or 0 if not measured. Unlike throughput, it
+	// is comparable across disks.
 	cpu float64
 }
 
@@ -33,15 +32,14 @@ func (r rate) in(unit Unit) string {
 	return s
 }
 
-// slot counts one writer's answered calls. It has cache lines of its own, so that counting costs
-// nothing.
+// slot counts one writer's completed calls. The padding prevents false sharing.
 type slot struct {
 	n atomic.Int64
 	_ [120]byte
 }
 
-// run has every writer w call f(w) again and again, and returns how many calls were answered. An
-// error ends it.
+// run calls f(w) in a loop for each writer w, and returns the rate of completed calls. It stops at
+// the first error.
 func (l load) run(ctx context.Context, f func(w int) error) (r rate, err error) {
 	var (
 		stop   atomic.Bool
@@ -91,7 +89,7 @@ func (l load) run(ctx context.Context, f func(w int) error) (r rate, err error) 
 		err = ctx.Err()
 	}
 	if calls == 0 {
-		return r, err // it did not come to measuring
+		return r, err // stopped before any call was measured
 	}
 	return rate{calls / took.Seconds(), spent.Seconds() / calls}, err
 }

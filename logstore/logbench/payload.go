@@ -33,7 +33,7 @@ func payloads(writers, records, size int) ([]record.Batch, error) {
 	return batches, nil
 }
 
-// newShard creates the shard of a measurement that has one.
+// newShard creates the shard for a single-shard measurement.
 func newShard(s *logstore.Store) (logstore.Shard, error) {
 	r, err := s.Commit(context.Background(), logstore.Txn{Do: []logstore.Op{logstore.CreateShard("shard")}})
 	if err != nil {
@@ -42,8 +42,8 @@ func newShard(s *logstore.Store) (logstore.Shard, error) {
 	return r.Shard(0), nil
 }
 
-// appender returns the call of a load that appends to the shard, one batch in a durable
-// transaction. The transactions are made in advance: what is measured is the log, not its caller.
+// appender returns a load function that durably appends one batch per call. The transactions are
+// built in advance, so that only the log is measured.
 func appender(s *logstore.Store, sh logstore.Shard, batches []record.Batch) func(w int) error {
 	txns := make([]logstore.Txn, len(batches))
 	for w := range txns {

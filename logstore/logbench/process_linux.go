@@ -32,16 +32,17 @@ func procField(file, name string) (int64, error) {
 	return 0, fmt.Errorf("%s has no %s: %w", file, name, lines.Err())
 }
 
-// readFromDisk returns how many bytes this process has had the disk deliver.
+// readFromDisk returns how many bytes this process has read from the disk, excluding page cache
+// hits.
 func readFromDisk() int64 {
 	n, err := procField("/proc/self/io", "read_bytes")
 	if err != nil {
-		return 0 // the caller says that nothing was seen to come from the disk
+		return 0 // the caller then reports that it read from memory
 	}
 	return n
 }
 
-// resident returns the bytes of memory that this process needs, and the most that it ever had.
+// resident returns this process's current and peak resident memory in bytes.
 func resident() (now, peak int64, err error) {
 	debug.FreeOSMemory() // collects garbage first
 	if now, err = procField("/proc/self/status", "VmRSS"); err != nil {

@@ -18,8 +18,8 @@ const (
 	sampleEvery = 50 * time.Millisecond
 )
 
-// queue is the life of a queue in the log: writers append, a consumer deletes in order and stays
-// half the backlog behind. Writers wait while the whole backlog waits.
+// queue simulates a message queue. Writers append, and block when the backlog limit is reached. A
+// consumer deletes in order, lagging by half that limit.
 type queue struct {
 	s       *logstore.Store
 	sh      logstore.Shard
@@ -27,10 +27,10 @@ type queue struct {
 	append  func(w int) error
 
 	appended atomic.Int64 // confirmed
-	deleted  atomic.Int64 // the consumer's alone to change
+	deleted  atomic.Int64 // written only by the consumer
 	mu       sync.Mutex
 	room     sync.Cond // deleted has grown, or failed is set
-	failed   error     // why there is no consumer any more
+	failed   error     // the error that stopped the consumer
 }
 
 // waiting is how many confirmed records are not deleted.
@@ -56,7 +56,7 @@ func (q *queue) produce(w int) error {
 	return err
 }
 
-// consume deletes what has come, again and again, until stop is closed.
+// consume deletes records as new ones arrive, until stop is closed.
 func (q *queue) consume(stop <-chan struct{}) {
 	grown := make(chan struct{}, 1)
 	defer q.s.NotifyGrowth(q.sh, grown)()
@@ -94,7 +94,7 @@ func (q *queue) deleteSome() error {
 	return err
 }
 
-// run lets the queue live for a round.
+// run runs the writers and the consumer for one round.
 func (q *queue) run(ctx context.Context, round time.Duration) (r rate, err error) {
 	stop := make(chan struct{})
 	var consumer sync.WaitGroup
@@ -105,13 +105,14 @@ func (q *queue) run(ctx context.Context, round time.Duration) (r rate, err error
 	return r, errors.Join(err, q.failed)
 }
 
-// highest is the most disk that was in use, with what lived then.
+// highest is the peak disk usage, and the live bytes at that time.
 type highest struct {
 	bytes int64
-	live  int64 // bytes of records that waited
+	live  int64 // size of the backlog
 }
 
-// watch looks at the disk now and then until stop is closed, once the queue has seen warm records.
+// watch samples disk usage until stop is closed. warm is the number of appended records after which
+// sampling starts.
 func (q *queue) watch(dir string, warm, recordBytes int64, stop <-chan struct{}) (h highest, err error) {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
@@ -164,7 +165,7 @@ func measureQueue(ctx context.Context, c *Config) (rows []Row, err error) {
 
 	var (
 		size    = int64(batches[0].Len())
-		total   = c.Scale.QueueBytes / size // records that go through it, beside those of the warm-up
+		total   = c.Scale.QueueBytes / size // records to append after the warm-up
 		warm    = total / 4
 		stop    = make(chan struct{})
 		sampler sync.WaitGroup

@@ -14,10 +14,10 @@ import (
 const (
 	readPiece  = 1 << 20 // bytes asked for at a time
 	readMemory = 2e9     // bytes a second that reading from memory should reach
-	readTarget = 0.7     // of plain reading from the disk
+	readTarget = 0.7     // target fraction of raw disk read throughput
 )
 
-// readOf measures the reading of a shard whose batches have that many records.
+// readOf returns a read benchmark with the given number of records per batch.
 func readOf(name string, records int) func(ctx context.Context, c *Config) ([]Row, error) {
 	return func(ctx context.Context, c *Config) (rows []Row, err error) {
 		dir := filepath.Join(c.Dir, "log")
@@ -43,7 +43,7 @@ func readOf(name string, records int) func(ctx context.Context, c *Config) ([]Ro
 		if err != nil {
 			return nil, err
 		}
-		// A closed log has no reserved space that plain reading would get for nothing.
+		// Closing trims the preallocated space, which the baseline would read without any disk I/O.
 		if err := s.Close(); err != nil {
 			return nil, err
 		}
@@ -66,7 +66,7 @@ func readOf(name string, records int) func(ctx context.Context, c *Config) ([]Ro
 	}
 }
 
-// fill appends records of 1 KiB to a new shard until it has the bytes that are to be read.
+// fill appends records of 1 KiB to a new shard until it holds Scale.ReadBytes.
 func fill(ctx context.Context, c *Config, s *logstore.Store, records int) (logstore.Shard, error) {
 	const writers = 64
 	batches, err := payloads(writers, records, 1<<10)
@@ -106,10 +106,10 @@ type reading struct {
 	s       *logstore.Store
 	sh      logstore.Shard
 	dir     string
-	tail    int64 // offset at which the shard's end begins
+	tail    int64 // first offset of the shard's tail
 	buf     logstore.Buffer
 	plain   []byte
-	wasCold bool // what should come from the disk did
+	wasCold bool // the last cold read did come from the disk
 }
 
 // from reads the shard from an offset to its end, and returns the bytes of the batches.
@@ -132,13 +132,13 @@ func (r *reading) from(offset int64) (n int64, err error) {
 func (r *reading) shardOnce() (int64, error) { return r.from(0) }
 func (r *reading) filesOnce() (int64, error) { return readFiles(r.dir, r.plain) }
 
-// offsetBefore returns the offset that is about so many bytes before the end.
+// offsetBefore returns the offset that is about this many bytes before the end.
 func (r *reading) offsetBefore(bytes int64) (int64, error) {
 	_, next, err := r.s.Bounds(r.sh)
 	if err != nil {
 		return 0, err
 	}
-	all, err := r.from(0) // brings all into memory, too
+	all, err := r.from(0) // also warms the page cache
 	if err != nil || all == 0 {
 		return 0, fmt.Errorf("the shard has %d bytes: %w", all, err)
 	}
@@ -172,7 +172,7 @@ func timed(round time.Duration, f func() (int64, error)) func(context.Context) (
 	}
 }
 
-// fromDisk runs f once with nothing in memory.
+// fromDisk returns a function that evicts the log from the page cache and times one call of f.
 func (r *reading) fromDisk(f func() (int64, error)) func(context.Context) (rate, error) {
 	return func(ctx context.Context) (rate, error) {
 		if err := forget(r.dir); err != nil {

@@ -70,16 +70,14 @@ func scaled(v, step float64, units ...string) string {
 	return fmt.Sprintf("%.3g %s", v, units[i])
 }
 
-// Row is one result: a figure of the log, what it is held against, and how the two should be
-// related.
+// Row is one result: a measurement, its baseline, and the target ratio.
 type Row struct {
 	Name     string `json:"name"`
 	Measured Figure `json:"measured"`
 	Against  Figure `json:"against"`
 	// Is says what Against is: "bare log", "limit", ...
 	Is string `json:"is"`
-	// Target is the least that Measured divided by Against should be, or with AtMost the most. 0: it
-	// may be anything.
+	// Target is the minimum for Ratio, or the maximum if AtMost is set. 0 means no target.
 	Target float64 `json:"target"`
 	AtMost bool    `json:"at_most"`
 }
@@ -87,7 +85,7 @@ type Row struct {
 // Ratio is Measured divided by Against.
 func (r Row) Ratio() float64 { return r.Measured.Value / r.Against.Value }
 
-// OK reports whether the ratio is what it should be.
+// OK reports whether the ratio meets the target.
 func (r Row) OK() bool {
 	if r.AtMost && r.Target != 0 {
 		return r.Ratio() <= r.Target
@@ -118,12 +116,12 @@ func (r Row) target() string {
 	return fmt.Sprintf("≥ %.2f", r.Target)
 }
 
-// compare is a row of two rates.
+// compare returns a row that compares two rates.
 func compare(name string, unit Unit, log, other float64, is string, target float64) Row {
 	return Row{Name: name, Measured: Figure{log, unit}, Against: Figure{other, unit}, Is: is, Target: target}
 }
 
-// limit is a row of a figure that should not be over a limit.
+// limit returns a row that checks a value against an upper limit.
 func limit(name string, unit Unit, value, most float64, is string) Row {
 	return Row{Name: name, Measured: Figure{value, unit}, Against: Figure{most, unit}, Is: is, Target: 1, AtMost: true}
 }

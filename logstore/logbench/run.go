@@ -11,14 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// measurement makes some rows. It may use c.Dir as it likes.
+// measurement is a benchmark that produces result rows. It has exclusive use of c.Dir.
 type measurement struct {
 	name string
 	what string
 	run  func(ctx context.Context, c *Config) ([]Row, error)
 }
 
-// measurements are all there are, in the order in which they run.
+// measurements returns all benchmarks in execution order.
 func measurements() []measurement {
 	list := []measurement{}
 	for _, a := range appends {
@@ -34,7 +34,7 @@ func measurements() []measurement {
 	)
 }
 
-// Names lists the measurements, each with what it is.
+// Names returns the measurements' names and descriptions.
 func Names() (names, whats []string) {
 	for _, m := range measurements() {
 		names, whats = append(names, m.name), append(whats, m.what)
@@ -42,7 +42,7 @@ func Names() (names, whats []string) {
 	return names, whats
 }
 
-// choose returns the measurements that only asks for, in their own order.
+// choose returns the measurements selected by Config.Only, in execution order.
 func choose(only []string) ([]measurement, error) {
 	all := measurements()
 	if len(only) == 0 {
@@ -70,13 +70,13 @@ func choose(only []string) ([]measurement, error) {
 	return chosen, nil
 }
 
-// Check reports what is wrong with the names of measurements.
+// Check returns an error if a name matches no measurement.
 func Check(only []string) error {
 	_, err := choose(only)
 	return err
 }
 
-// Run measures, and returns the rows that were complete when it ended.
+// Run runs the selected measurements. After an error, it also returns the rows completed so far.
 func Run(ctx context.Context, c Config) ([]Row, error) {
 	c, err := c.withDefaults()
 	if err != nil {
@@ -106,8 +106,8 @@ func Run(ctx context.Context, c Config) ([]Row, error) {
 	return rows, nil
 }
 
-// in runs a measurement in a directory of its own, which is gone afterwards, and its blocks are
-// back with the disk.
+// in runs a measurement in a temporary directory. It then removes the directory, and syncs so that
+// the disk space is freed.
 func (c Config) in(ctx context.Context, m measurement) (rows []Row, err error) {
 	if c.Dir, err = os.MkdirTemp(c.Dir, m.name+"-"); err != nil {
 		return nil, err

@@ -48,7 +48,7 @@ func measureShards(ctx context.Context, c *Config) ([]Row, error) {
 	return []Row{compare("shards", RecordsPerSecond, rateMany, rateOne, "one shard", shardTarget)}, err
 }
 
-// scatterer is appender to shards chosen at random.
+// scatterer is like appender, but picks a random shard for each call.
 func scatterer(s *logstore.Store, shards []logstore.Shard, batches []record.Batch) func(w int) error {
 	ops := make([][]logstore.Op, len(batches))
 	chance := make([]*rand.Rand, len(batches))

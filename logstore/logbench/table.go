@@ -17,7 +17,7 @@ type Table struct {
 // Column is the head of a column.
 type Column struct {
 	Name  string
-	Right bool // numbers are aligned at their right
+	Right bool // right-align the cells
 }
 
 // Write writes the table in aligned columns.
@@ -26,8 +26,8 @@ func (t Table) Write(w io.Writer) error { return t.write(w, "", "  ", "") }
 // WriteMarkdown writes the table in Markdown, aligned as well.
 func (t Table) WriteMarkdown(w io.Writer) error { return t.write(w, "| ", " | ", " |") }
 
-// write puts the three texts at the begin of each line, between cells, and at its end. With a text
-// at the begin there is a rule below the heads.
+// write renders each line with the given prefix, cell separator and suffix. A non-empty prefix also
+// adds a Markdown rule below the header.
 func (t Table) write(w io.Writer, before, between, after string) error {
 	heads := make([]string, len(t.Columns))
 	for i, c := range t.Columns {

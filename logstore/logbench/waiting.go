@@ -14,11 +14,11 @@ import (
 
 const (
 	waitingMemory  = 300 << 20 // bytes above those of an empty store
-	waitingSeconds = 5         // of a start
+	waitingSeconds = 5         // startup time limit
 )
 
-// measureWaiting has another process hold a log full of messages, kills it, and has a third one
-// start on what is left.
+// measureWaiting fills a log in a child process, kills that process, and measures recovery in a new
+// one.
 func measureWaiting(ctx context.Context, c *Config) ([]Row, error) {
 	dir := filepath.Join(c.Dir, "log")
 	full, err := c.child(ctx, "fill", dir, strconv.Itoa(c.Scale.Messages), strconv.FormatInt(c.Scale.SegmentBytes, 10))
@@ -39,7 +39,7 @@ func measureWaiting(ctx context.Context, c *Config) ([]Row, error) {
 	}, nil
 }
 
-// child runs Hold in a process of its own until it has its figures, and kills it.
+// child runs Hold in a subprocess, waits for its results, and kills it.
 func (c *Config) child(ctx context.Context, args ...string) (holding, error) {
 	if len(c.Child) == 0 {
 		return holding{}, errors.New("no command was given that holds a log in a process of its own")

@@ -11,7 +11,8 @@ import (
 	"log/slog"
 )
 
-// Logger lets the views name the type. They may not import log/slog, which has a global logger.
+// Logger is an alias for the view layer, which must not import log/slog because of its global
+// logger.
 type Logger = slog.Logger
 
 // Printer formats lines and gives them a level. The zero value discards them.

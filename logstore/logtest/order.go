@@ -22,11 +22,11 @@ type Order struct {
 	stores []*logstore.Store
 	held   bool     // nothing is delivered
 	down   error    // why proposals are refused
-	late   bool     // the next proposal is put aside
+	late   bool     // delay the next proposal
 	aside  [][]byte // proposals that wait for Arrive
 }
 
-// log is what the orders of all nodes share. Its lock also guards their fields.
+// log is the state shared by every node's Order. Its lock also guards the Orders' fields.
 type log struct {
 	mu        sync.Mutex
 	proposals [][]byte
@@ -36,13 +36,13 @@ type log struct {
 // New returns an empty order, which is available.
 func New() *Order { return &Order{log: &log{changed: make(chan struct{})}} }
 
-// Node returns another access to the same log. Hold, Cut and the like affect only the stores that
-// are attached to the Order on which they are called.
+// Node returns another node's handle to the same log. Hold, Cut and the like affect only the stores
+// that are attached to the Order on which they are called.
 func (o *Order) Node() *Order { return &Order{log: o.log} }
 
 var errCut = errors.New("the test says so")
 
-// Cut refuses new proposals, and ends the waits for transactions that are not patient.
+// Cut simulates quorum loss. It rejects new proposals and calls Store.Interrupt.
 func (o *Order) Cut() {
 	var stores []*logstore.Store
 	cause := &logstore.UnavailableError{Err: errCut}
@@ -52,8 +52,8 @@ func (o *Order) Cut() {
 	}
 }
 
-// Isolate refuses new proposals with an error and delivers nothing more. Unlike Cut it ends no
-// wait.
+// Isolate refuses new proposals with an error and delivers nothing more. Unlike Cut, it does not
+// interrupt pending commits.
 func (o *Order) Isolate(err error) { o.change(func() { o.down, o.held = err, true }) }
 
 // Hold delivers nothing more, but still takes proposals.
@@ -63,7 +63,7 @@ func (o *Order) Hold() { o.change(func() { o.held = true }) }
 // lost its majority.
 func (o *Order) Release() { o.change(func() { o.held = false }) }
 
-// Mend ends Cut, Isolate and Hold.
+// Mend undoes Cut, Isolate and Hold.
 func (o *Order) Mend() { o.change(func() { o.down, o.held = nil, false }) }
 
 // Delay keeps the next proposal out of the log until Arrive.

@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	// MinSize is the size below which an object is not worth its key and its requests.
+	// MinSize is the size below which an object is not worth the cost of a manifest entry and its
+	// requests.
 	MinSize = 4 << 20
-	// MaxSize bounds the batches of an object together. It is that of the largest batch.
+	// MaxSize limits the total size of an object's batches. It equals the maximum batch size.
 	MaxSize = record.MaxBatchSize
 	// BlockSize bounds a block that has more than one batch.
 	BlockSize = 1 << 20
@@ -21,7 +22,7 @@ const (
 	magic      = "PLOGOBJT"
 	entrySize  = 32
 	footerSize = 32
-	// blocksMax holds because two neighbouring blocks have more than BlockSize together.
+	// blocksMax is an upper bound, because any two adjacent blocks together exceed BlockSize.
 	blocksMax = 2*MaxSize/BlockSize + 1
 )
 
@@ -41,15 +42,15 @@ func damaged(name, format string, args ...any) error {
 	return fmt.Errorf("%s: %w: %s", name, ErrDamaged, fmt.Sprintf(format, args...))
 }
 
-// Info is what a reader must know of an object beside its name.
+// Info is the metadata needed to read and verify an object.
 type Info struct {
 	Shard       uint64
 	First, Next int64 // the object covers the offsets from First up to Next
-	Size        int64 // of the whole object
-	Bytes       int64 // of its batches
-	Records     int64 // in its batches
+	Size        int64 // object size in bytes
+	Bytes       int64 // total size of the batches
+	Records     int64 // number of records
 	MaxTime     int64 // the newest timestamp, or -1 if no record has one
-	IndexSize   int32 // with the footer
+	IndexSize   int32 // size of the index and footer
 	Sum         uint32
 }
 

@@ -24,7 +24,7 @@ type Block struct {
 	Sum         uint32
 }
 
-// Index says where the offsets of an object are. It does not change, so goroutines may share it.
+// Index maps an object's offsets to its blocks. It does not change, so goroutines may share it.
 type Index struct{ Blocks []Block }
 
 // ReadIndex downloads an object's index with one request. Like all reads, it fails with the
@@ -79,13 +79,13 @@ func fetch(ctx context.Context, b bucket.Bucket, name string, pos int64, p []byt
 	return err
 }
 
-// Find returns the first block that ends behind the offset, or len(x.Blocks).
+// Find returns the first block that ends after the offset, or len(x.Blocks).
 func (x *Index) Find(offset int64) int {
 	return sort.Search(len(x.Blocks), func(i int) bool { return x.Blocks[i].Next > offset })
 }
 
-// FindTime returns the first block that ends behind from and has a timestamp of ts or later, or
-// len(x.Blocks).
+// FindTime returns the first block that ends after offset from and has a timestamp of ts or later,
+// or len(x.Blocks).
 func (x *Index) FindTime(from, ts int64) int {
 	i := x.Find(from)
 	for i < len(x.Blocks) && x.Blocks[i].MaxTime < ts {

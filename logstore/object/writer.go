@@ -14,8 +14,8 @@ var ErrFull = errors.New("the object is full")
 type Writer struct {
 	shard   uint64
 	first   int64
-	end     int64 // the offset behind the last batch
-	base    int64 // of the last batch
+	end     int64 // the offset after the last batch
+	base    int64 // base offset of the last batch
 	data    []byte
 	blocks  []Block
 	scratch record.Scratch
@@ -52,11 +52,11 @@ func (w *Writer) Add(b record.Batch) error {
 	return nil
 }
 
-// newest returns the batch's newest timestamp. A header without one says nothing of the records.
+// newest returns the batch's newest timestamp. If the header has none, it scans the records.
 func (w *Writer) newest(b record.Batch) int64 {
 	newest := b.MaxTimestamp()
 	if newest < 0 {
-		// Records that cannot be decoded have no time that a search could find.
+		// Ignore decoding errors, because a search by time could not find those records either.
 		for it := b.Iter(&w.scratch); it.Next(); {
 			newest = max(newest, it.Timestamp())
 		}

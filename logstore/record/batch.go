@@ -1,14 +1,14 @@
 package record
 
 // Batch is a view of one record batch. Its header has been checked and its bytes are exactly the
-// batch; the zero Batch is none.
+// batch. The zero Batch represents no batch.
 //
 // A Batch is a value and shares the bytes it was made from. It is made only by this package, and
 // is safe for concurrent reading as long as nobody patches the bytes (SetBase, SetLogAppendTime).
 type Batch struct{ raw []byte }
 
-// Parse takes the batch at the start of b, checks its header and CRC and returns what lies behind
-// it. The records are not looked at; see Validate.
+// Parse takes the batch at the start of b, checks its header and CRC and returns the remaining
+// bytes. The records are not decoded; see Validate.
 func Parse(b []byte) (batch Batch, rest []byte, err error) {
 	if batch, rest, err = ParseTrusted(b); err != nil {
 		return Batch{}, nil, err
@@ -40,14 +40,14 @@ func (b Batch) Bytes() []byte { return b.raw }
 // Len returns the size of the batch in bytes, 0 for the zero Batch.
 func (b Batch) Len() int { return len(b.raw) }
 
-// IsZero tells whether b is no batch at all.
+// IsZero reports whether b is the zero Batch.
 func (b Batch) IsZero() bool { return len(b.raw) == 0 }
 
-// BaseOffset returns the offset that the records' offset deltas add to. There may be no record with
-// it.
+// BaseOffset returns the offset that the records' offset deltas add to. There may be no record at
+// that offset.
 func (b Batch) BaseOffset() int64 { return int64(be64(b.raw, posBase)) }
 
-// LastOffset returns the last offset that the batch covers. There may be no record with it.
+// LastOffset returns the last offset that the batch covers. There may be no record at that offset.
 func (b Batch) LastOffset() int64 { return b.BaseOffset() + int64(b.LastOffsetDelta()) }
 
 // LastOffsetDelta returns the last offset minus the base offset; it is not negative.
@@ -78,7 +78,7 @@ func (b Batch) Control() bool { return b.Attributes()&controlBit != 0 }
 // BaseTimestamp returns the timestamp, in milliseconds, that the records' timestamp deltas add to.
 func (b Batch) BaseTimestamp() int64 { return int64(be64(b.raw, posBaseTimestamp)) }
 
-// MaxTimestamp returns the largest timestamp as the batch's writer claims it.
+// MaxTimestamp returns the largest timestamp according to the header, which the producer wrote.
 func (b Batch) MaxTimestamp() int64 { return int64(be64(b.raw, posMaxTimestamp)) }
 
 // ProducerID returns the idempotent producer's id, -1 if there is none.

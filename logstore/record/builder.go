@@ -8,12 +8,12 @@ import (
 // Builder makes a batch from records. Its memory is reused from batch to batch: once warm, an
 // uncompressed batch costs no allocation. It belongs to one goroutine.
 //
-// Append never fails at once. The first error is kept and returned by Build or AppendTo, and the
+// Append does not return errors. The first error is kept and returned by Build or AppendTo, and the
 // records after it are ignored.
 type Builder struct {
 	buf        []byte // room for the header, then the records
-	h          Header // the count and the last offset delta, -1 before the first record, are of the records in buf
-	last       int    // where in buf the attributes of the record appended last are
+	h          Header // Count and LastOffsetDelta (initially -1) track buf
+	last       int    // position in buf of the last record's attributes
 	codec      Codec
 	err        error
 	out        []byte // the batch, if it is compressed
@@ -28,7 +28,7 @@ func NewBuilder() *Builder {
 	return b
 }
 
-// Reset makes the Builder as new, settings included. The batch built before is no longer valid.
+// Reset clears the Builder's records and settings. The batch built before is no longer valid.
 func (b *Builder) Reset() {
 	b.buf = b.buf[:HeaderSize]
 	b.h = Header{LeaderEpoch: -1, LastOffsetDelta: -1, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1}
@@ -49,11 +49,11 @@ func (b *Builder) Mark() Mark { return Mark{len(b.buf), b.h, b.err} }
 // Rewind takes back the records that were appended since the mark.
 func (b *Builder) Rewind(m Mark) { b.buf, b.h, b.err = b.buf[:m.size], m.h, m.err }
 
-// SetBaseOffset sets the offset that the deltas add to; it is 0 without.
+// SetBaseOffset sets the offset that the deltas add to. The default is 0.
 func (b *Builder) SetBaseOffset(base int64) { b.h.BaseOffset = base }
 
-// SetProducer sets the idempotent producer and the sequence number at the base offset; all are -1
-// without.
+// SetProducer sets the idempotent producer and the sequence number at the base offset. All default
+// to -1.
 func (b *Builder) SetProducer(id int64, epoch int16, sequence int32) {
 	b.h.ProducerID, b.h.ProducerEpoch, b.h.BaseSequence = id, epoch, sequence
 }
@@ -96,8 +96,7 @@ func (b *Builder) Append(ts int64, key, value []byte, headers []RecordHeader) {
 	b.AppendAt(b.h.LastOffsetDelta+1, ts, key, value, headers)
 }
 
-// AppendAt is Append at a given distance from the base offset, which must be over that of the
-// record before.
+// AppendAt is like Append with an explicit offset delta, which must exceed the previous record's.
 func (b *Builder) AppendAt(offsetDelta int32, ts int64, key, value []byte, headers []RecordHeader) {
 	if b.err != nil {
 		return
@@ -165,7 +164,7 @@ func (b *Builder) fail(kind error, format string, args ...any) {
 	}
 }
 
-// Build returns the batch. It lies in the Builder's memory and is valid until the next Append,
+// Build returns the batch. It aliases the Builder's memory and is valid until the next Append,
 // Build or Reset.
 func (b *Builder) Build() (Batch, error) {
 	if err := b.check(); err != nil {
@@ -210,7 +209,7 @@ func (b *Builder) appendCompressed(dst []byte) ([]byte, error) {
 	return out, nil
 }
 
-// check judges the whole batch before it is written.
+// check validates the whole batch before it is written.
 func (b *Builder) check() error {
 	switch {
 	case b.err != nil:

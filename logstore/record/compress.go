@@ -91,8 +91,8 @@ func (c *compressor) compressLZ4(dst, src []byte) ([]byte, error) {
 	return dst, err
 }
 
-// zstdWindow bounds what a streaming consumer must hold for a batch of ours. Most batches are below
-// it.
+// zstdWindow limits the memory that a streaming consumer needs to decompress a batch. Most batches
+// are smaller.
 const zstdWindow = 1 << 20
 
 func (c *compressor) compressZstd(dst, src []byte) ([]byte, error) {

@@ -37,7 +37,7 @@ func (b Batch) decompress(s *Scratch) ([]byte, error) {
 	}
 }
 
-// expansionStep is more than most records expand by, so most batches are decompressed once.
+// expansionStep exceeds typical compression ratios, so most batches are decompressed only once.
 const expansionStep = 8
 
 func (b Batch) decompressUpTo(s *Scratch, limit int) (out []byte, err error) {
@@ -77,7 +77,7 @@ func (s *Scratch) gunzip(src []byte, limit int) ([]byte, error) {
 	return s.readAll(s.gzip, len(src), limit)
 }
 
-// firstRead is the least room to begin with; growth by doubling starts there.
+// firstRead is the minimum initial size of the decompression buffer.
 const firstRead = 4 << 10
 
 // readAll fills the buffer from r to its end. The buffer grows with what arrives and never past the
@@ -99,7 +99,7 @@ func (s *Scratch) readAll(r io.Reader, compressed, limit int) ([]byte, error) {
 		case err != nil:
 			return nil, unexpected(err)
 		}
-		if len(buf) == cap(buf) { // here cap(buf) <= limit, so there is room for one byte that proves the excess
+		if len(buf) == cap(buf) { // grow to at most limit+1, so that an overrun is detectable
 			grown := make([]byte, len(buf), min(2*cap(buf), limit+1))
 			copy(grown, buf)
 			buf = grown
@@ -107,7 +107,8 @@ func (s *Scratch) readAll(r io.Reader, compressed, limit int) ([]byte, error) {
 	}
 }
 
-// unexpected keeps an end inside the compressed bytes from being taken for their end.
+// unexpected converts io.EOF to io.ErrUnexpectedEOF, so that truncated input is not mistaken for a
+// clean end.
 func unexpected(err error) error {
 	if err == io.EOF {
 		return io.ErrUnexpectedEOF

@@ -1,8 +1,8 @@
 package record
 
-// Empty appends to dst a batch that covers the offsets base to last and has no records, as cleaning
-// leaves where every record is gone, and returns it. Readers learn from it that the offsets are
-// past. ts is its base and max timestamp. Filter makes the same of a batch but keeps its producer.
+// Empty appends to dst a batch without records that covers the offsets base to last, and returns
+// it. Such a batch lets readers skip deleted offsets. ts is its base and max timestamp. Unlike a
+// batch emptied by Filter, it has no producer.
 //
 // It panics unless 0 <= base <= last and the two are less than 2^31 apart: offsets come from the
 // log, never from a client.

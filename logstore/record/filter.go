@@ -2,16 +2,15 @@ package record
 
 import "math"
 
-// Filter returns the batch with only the records whose offsets keep wants, and how many those are.
-// It asks keep once per record, in order. Base offset, last offset, leader epoch, base timestamp,
-// attributes and producer fields stay, and so do the records' bytes: their offset deltas leave gaps
-// where records were.
+// Filter returns a batch with only the records for which keep returns true, and their count. It
+// calls keep once per record, in order. The base and last offsets, leader epoch, base timestamp,
+// attributes and producer fields are preserved. Kept records are copied unchanged, so their offsets
+// may have gaps.
 //
-// If every record is kept, out is b itself. Otherwise out is appended to dst; out.Bytes() is what
-// was appended, so a caller that passes buf[:0] goes on with out.Bytes()[:0]. dst must not overlap
-// b. If no record is kept, out covers the same offsets with none and has no codec, and its max
-// timestamp is b's. Otherwise the max timestamp is the largest of the kept records, or b's with log
-// append time.
+// If every record is kept, out is b. Otherwise out is appended to dst, which must not overlap b. A
+// caller that passes buf[:0] can reuse out.Bytes()[:0] next time. If no record is kept, out is
+// empty and uncompressed. The max timestamp is recomputed, unless out is empty or uses log append
+// time.
 //
 // The kept records are compressed again with b's codec. The error is ErrTooLarge if they then
 // exceed MaxBatchSize, which happens only where b's writer compressed better.
@@ -27,7 +26,7 @@ func (b Batch) Filter(keep func(offset int64) bool, s *Scratch, dst []byte) (out
 		gathered = s.kept[:0]
 	}
 
-	// Until the first record is dropped nothing is copied, since it may be that none is.
+	// Copy nothing until a record is dropped, because all records may be kept.
 	it := b.Iter(s)
 	dropped, begin, newest := false, 0, int64(math.MinInt64)
 	for it.Next() {
@@ -57,7 +56,7 @@ func (b Batch) Filter(keep func(offset int64) bool, s *Scratch, dst []byte) (out
 	h := decodeHeader(b.raw)
 	h.Count = int32(kept)
 	if kept > 0 {
-		h.MaxTimestamp = newest // of the whole batch with log append time
+		h.MaxTimestamp = newest // unchanged with log append time
 	}
 	switch {
 	case recompress && kept > 0:

@@ -99,8 +99,8 @@ func decodeHeader(b []byte) Header {
 	}
 }
 
-// seal writes the header over the first HeaderSize bytes of raw, which is a whole batch. Size and
-// CRC are those of raw, whatever h says.
+// seal writes the header over the first HeaderSize bytes of raw, which is a whole batch. It
+// computes the size and CRC from raw, ignoring those in h.
 func (h *Header) seal(raw []byte) Batch {
 	be := binary.BigEndian
 	be.PutUint64(raw[posBase:], uint64(h.BaseOffset))
@@ -119,8 +119,8 @@ func (h *Header) seal(raw []byte) Batch {
 	return Batch{raw[:len(raw):len(raw)]}
 }
 
-// checkHeader judges everything that the header alone can tell and returns the size of the whole
-// batch, which may be longer than b.
+// checkHeader validates the header and returns the size of the whole batch, which may be longer
+// than b.
 func checkHeader(b []byte, allowStub bool) (size int, err error) {
 	base := int64(-1)
 	if len(b) >= posLength {

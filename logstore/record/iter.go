@@ -81,12 +81,11 @@ func (it *HeaderIter) Header() RecordHeader { return it.h }
 //	}
 //	if err := it.Err(); err != nil { … }
 //
-// It checks what it reads: after Next has returned false and Err nil, the batch had exactly the
-// records its header claims, at strictly ascending offsets within the range of the header, and
-// nothing behind them.
+// Iter validates as it reads. If it finishes without an error, the record count matched the header,
+// the offsets were strictly increasing and in range, and there were no trailing bytes.
 type Iter struct {
 	data []byte // the records, decompressed
-	pos  int    // of the next record in data
+	pos  int    // position of the next record in data
 	left int32  // records still to come
 	last int32  // last offset delta of the batch
 	prev int32  // offset delta of the record before, -1 at the start
@@ -189,8 +188,8 @@ func (it *Iter) decode(b []byte, start int) bool {
 	return true
 }
 
-// nullable reads a length and as many bytes; a length of -1 is null. It returns the position
-// behind, or -1 if they do not fit in b.
+// nullable reads a length-prefixed byte string, where length -1 means null. It returns the next
+// position, or -1 if the string does not fit in b.
 func nullable(b []byte, pos int) ([]byte, int) {
 	n, next := byteVarint(b, pos)
 	if next < 0 {
@@ -206,7 +205,7 @@ func nullable(b []byte, pos int) ([]byte, int) {
 	return b[next:end:end], end
 }
 
-// skipHeaders returns the position behind the headers at b[pos:], or -1 if one of them does not fit
+// skipHeaders returns the position after the headers at b[pos:], or -1 if one of them does not fit
 // or has a null key.
 func skipHeaders(b []byte, pos int, count int32) int {
 	for ; count > 0; count-- {
@@ -247,8 +246,8 @@ func (it *Iter) Timestamp() int64 {
 // Err returns why Next ended before all records were read, nil if it did not.
 func (it *Iter) Err() error { return it.err }
 
-// failAt ends the walk at a record; found is the number that was read, room the bytes that were
-// left for it.
+// failAt stops the iteration with a decoding error. found is the value that was read, and room is
+// the number of bytes left.
 func (it *Iter) failAt(pos int, what string, found int32, room int) bool {
 	it.err = failure(ErrMalformed, it.base, "byte %d of the records: %s: found %d, %d bytes are left, %d records to come", pos, what, found, room, it.left)
 	it.rec = Record{}

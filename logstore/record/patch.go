@@ -2,9 +2,9 @@ package record
 
 import "encoding/binary"
 
-// SetBase gives the batch at the start of raw its place in the log: base offset and partition
-// leader epoch, in place. Neither is under the CRC. The caller has parsed raw and owns it, and
-// knows that base is not negative and that base plus the last offset delta fits.
+// SetBase overwrites the base offset and partition leader epoch of the batch at the start of raw.
+// The CRC covers neither. The caller must own raw and have parsed it. base must not be negative,
+// and the last offset must not overflow.
 func SetBase(raw []byte, base int64, leaderEpoch int32) {
 	_ = raw[HeaderSize-1]
 	binary.BigEndian.PutUint64(raw[posBase:], uint64(base))
@@ -27,9 +27,9 @@ func SetMaxTimestamp(raw []byte, ts int64) {
 	binary.BigEndian.PutUint32(raw[posCRC:], checksum(raw))
 }
 
-// Detach takes the batch at the start of raw from its producer and its transaction, lets it cover
-// the offsets up to last, and corrects the CRC. The caller has parsed raw and owns it, and knows
-// that last is not below the batch's last offset and less than 2^31 above its base.
+// Detach clears the producer fields and transactional flag of the batch at the start of raw,
+// extends it to offset last, and updates the CRC. The caller must own raw and have parsed it. last
+// must be at least the batch's last offset, and less than 2^31 above its base.
 func Detach(raw []byte, last int64) {
 	h := decodeHeader(raw)
 	h.ProducerID, h.ProducerEpoch, h.BaseSequence = -1, -1, -1

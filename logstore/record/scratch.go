@@ -12,17 +12,16 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
-// DefaultDecompressedLimit is how many bytes the records of a batch may have once decompressed:
-// twice the largest batch, so that a batch built here always passes and what a small request can
-// make a broker hold stays within the order of what a large one can.
+// DefaultDecompressedLimit limits the decompressed size of a batch. At twice MaxBatchSize, it
+// admits every batch built by this package. It also keeps a small compressed request from using
+// much more memory than a large one.
 const DefaultDecompressedLimit = 2 * MaxBatchSize
 
-// Scratch holds the buffer and the decoders that reading compressed batches needs, for reuse. The
-// zero Scratch is ready. It belongs to one goroutine, and what an Iter returned from a compressed
-// batch is valid until the Scratch is used for another.
+// Scratch holds reusable buffers and decoders for compressed batches. The zero value is ready to
+// use, but not concurrently. Decompressed records are valid until the Scratch is used again.
 type Scratch struct {
-	Limit int // most bytes of one batch's records once decompressed; 0 is DefaultDecompressedLimit
-	// Memory, if set, must admit the decompressed records. Otherwise the error is budget.ErrShort.
+	Limit int // maximum decompressed size; 0 means DefaultDecompressedLimit
+	// Memory,, if set, limits the memory for decompression. Exceeding it returns budget.ErrShort.
 	Memory *budget.Reservation
 
 	buf        []byte // room for the records of one batch
@@ -44,8 +43,8 @@ func (s *Scratch) limit() int {
 	return min(s.Limit, math.MaxInt32)
 }
 
-// maxPooledBuffer is the largest buffer that waits in the pool for its next user: four of Kafka's
-// default largest messages.
+// maxPooledBuffer is the largest buffer kept in the pool: four times Kafka's default maximum
+// message size.
 const maxPooledBuffer = 4 << 20
 
 // scratches holds decoders for callers without a Scratch. A decoder is costly to make, some hundred

@@ -5,8 +5,8 @@ import (
 	"math"
 )
 
-// stubCodec marks a stub. A spare bit of the attributes would not do, because producers can set
-// those. Parse refuses the codec, so no stub can come from a client.
+// stubCodec marks a stub. An unused attribute bit would be unsafe, because producers can set those.
+// Parse refuses the codec, so no stub can come from a client.
 const stubCodec = 7
 
 // Ref is the payload of a stub. It says where in the bucket the original batch lies.
@@ -14,9 +14,9 @@ type Ref struct {
 	Pack      string // the object's name
 	BlockPos  uint32 // where the block begins in the pack
 	BlockSize uint32
-	Index     uint32 // of the batch in the block
-	Size      uint32 // of the batch
-	CRC       uint32 // of the batch
+	Index     uint32 // index of the batch in the block
+	Size      uint32 // size of the original batch
+	CRC       uint32 // CRC of the original batch
 	Values    uint32 // bytes of the records' values
 }
 
@@ -35,7 +35,8 @@ func (b Batch) Stub(r Ref) Batch {
 	return h.seal(append(raw, r.Pack...))
 }
 
-// IsStub reports whether the batch stands for one in a pack. Iterating over a stub fails.
+// IsStub reports whether the batch is a reference to a batch in a pack. Iterating over a stub
+// fails.
 func (b Batch) IsStub() bool { return b.Codec() == stubCodec }
 
 // Ref returns the payload of a stub.

@@ -41,9 +41,9 @@ func (s *Scratch) unlz4(src []byte, limit int) ([]byte, error) {
 	return out, err
 }
 
-// checkLZ4Frame holds src to what Kafka's readers take: exactly one frame of independent blocks.
-// The decoder would also take frames in a row and those of the older kernel format; a batch with
-// them would pass here and fail in a consumer.
+// checkLZ4Frame checks that src is exactly one frame of independent blocks, as Kafka clients
+// require. The decoder also accepts concatenated and legacy frames, which would then fail in
+// consumers.
 func checkLZ4Frame(src []byte, limit int) error {
 	if len(src) < lz4HeaderMin || binary.LittleEndian.Uint32(src) != lz4FrameMagic {
 		return errLZ4Frame

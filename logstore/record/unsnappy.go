@@ -17,8 +17,8 @@ var (
 	snappyFrameHeader = len(snappyFrame) + 4 + 4 // magic, version, least compatible version
 )
 
-// unsnappy appends the decoded src to dst. Java clients write the framing of snappy-java, chunks of
-// a big-endian length and a block each; others write one bare block.
+// unsnappy appends the decoded src to dst. It accepts a raw block, or the snappy-java framing that
+// Java clients use, in which each block has a big-endian length prefix.
 func unsnappy(dst, src []byte, limit int) ([]byte, error) {
 	if len(src) < len(snappyFrame) || [8]byte(src) != snappyFrame {
 		return unsnappyBlock(dst, src, limit)
@@ -48,7 +48,8 @@ func unsnappy(dst, src []byte, limit int) ([]byte, error) {
 	return dst, nil
 }
 
-// maxSnappyRatio is over what a block can expand: a copy of 64 bytes takes three.
+// maxSnappyRatio is an upper bound on the compression ratio. At best, three bytes encode a 64-byte
+// copy.
 const maxSnappyRatio = 22
 
 func unsnappyBlock(dst, src []byte, limit int) ([]byte, error) {
@@ -70,9 +71,9 @@ func unsnappyBlock(dst, src []byte, limit int) ([]byte, error) {
 	return dst[:len(dst)+n], nil
 }
 
-// standardSnappy tells whether a block has no copy from offset 0. The S2 decoder, which is the fast
-// one, gives that a meaning; other readers of Kafka reject it. Anything else that is wrong with the
-// block is left to the decoder.
+// standardSnappy reports whether a block is free of copies with offset 0. The fast S2 decoder
+// accepts those as an extension, but Kafka clients reject them. Other errors are left to the
+// decoder.
 func standardSnappy(src []byte) bool {
 	_, i := binary.Uvarint(src)
 	for i < len(src) {
@@ -93,7 +94,7 @@ func standardSnappy(src []byte) bool {
 				i += width
 			}
 			i += n + 1
-			if i < 0 { // a length of over 2 GiB where int has 32 bits
+			if i < 0 { // overflow on 32-bit platforms
 				return true
 			}
 		case 1: // offset of 11 bits

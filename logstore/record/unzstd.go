@@ -7,22 +7,21 @@ import (
 )
 
 const (
-	// A block decodes to at most 128 KiB, and one that repeats a byte takes four: no frame expands
-	// more.
+	// The highest possible compression ratio is that of a 4-byte RLE block, which decodes to 128
+	// KiB.
 	zstdBlockMax = 128 << 10
 	zstdRatioMax = zstdBlockMax / 4
-	// zstdSlack is room behind the output that lets the decoder copy by words.
+	// zstdSlack is padding after the output that lets the decoder copy by words.
 	zstdSlack = 16
-	// zstdFirstRoom is the room beyond four times the input for records of unknown size. Input that
-	// compresses better is decoded again with four times the room, which costs at most a third more
-	// than knowing the size.
+	// If the output size is unknown, the first buffer is four times the input plus zstdFirstRoom.
+	// Each retry quadruples it, which adds at most a third to the decoding cost.
 	zstdFirstRoom = 64 << 10
 )
 
 var errZstdClaim = errors.New("a frame claims more than its bytes can hold")
 
-// unzstd decodes into a buffer that the decoder does not grow. The output is its own window, so a
-// frame costs no memory by the window it claims.
+// unzstd decodes into a fixed-size buffer. The output doubles as the window, so a frame's declared
+// window size allocates nothing.
 func (s *Scratch) unzstd(src []byte, limit int) ([]byte, error) {
 	most := min(limit, zstdRatioMax*len(src))
 	var frame zstd.Header
@@ -39,9 +38,8 @@ func (s *Scratch) unzstd(src []byte, limit int) ([]byte, error) {
 		}
 	}
 
-	// With room for one block more than allowed, a decoder that stops for want of room has already
-	// gone over what is allowed: its error does not tell that from damage, but the length of what it
-	// decoded does.
+	// The decoder's error does not always distinguish a full buffer from corruption. With one spare
+	// block of space, the output length does: it exceeds room if the buffer filled up.
 	const spare = zstdBlockMax + zstdSlack
 	room := 4*len(src) + zstdFirstRoom
 	for {
@@ -63,8 +61,8 @@ func (s *Scratch) unzstd(src []byte, limit int) ([]byte, error) {
 	}
 }
 
-// decodeZstd decodes into the buffer, as far as size bytes reach. On error it returns what was
-// decoded until then.
+// decodeZstd decodes at most size bytes into the buffer. On error, it also returns the partial
+// output.
 func (s *Scratch) decodeZstd(src []byte, size int) ([]byte, error) {
 	if s.zstd == nil {
 		d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecodeAllCapLimit(true))

@@ -2,10 +2,10 @@ package record
 
 import "math"
 
-// Limits are what Validate holds a batch to.
+// Limits holds the options of Validate.
 type Limits struct {
-	Decompressed int  // most bytes of the records once decompressed; 0 is DefaultDecompressedLimit
-	Dense        bool // every offset from the base to the last has a record, and there is at least one: what a producer must send
+	Decompressed int  // maximum decompressed size; 0 means DefaultDecompressedLimit
+	Dense        bool // require a non-empty batch without offset gaps, as from a producer
 	// Each, if set, is called for every record. Validate returns its first error unchanged.
 	Each func(offset, timestamp int64, r Record) error
 	// Newest, if set, receives the largest timestamp of the records, whatever the header claims.
@@ -13,7 +13,7 @@ type Limits struct {
 }
 
 // Validate walks every record. A batch that passes iterates without error under the same limit. The
-// CRC is Parse's business.
+// CRC is checked by Parse.
 func (b Batch) Validate(l Limits) error {
 	if count, last := b.Count(), b.LastOffsetDelta(); l.Dense && (count == 0 || last != count-1) {
 		return failure(ErrMalformed, b.BaseOffset(), "record count %d with last offset delta %d, every offset must have a record", count, last)
@@ -34,8 +34,8 @@ func (b Batch) Validate(l Limits) error {
 	return b.walk(s, l)
 }
 
-// walk reads the batch to its end. Ascending offsets within the range of a dense header leave no
-// gap, so dense needs no more than that.
+// walk iterates over all records. Limits.Dense needs no check here: if the count matches the offset
+// range, increasing offsets cannot have gaps.
 func (b Batch) walk(s *Scratch, l Limits) error {
 	it := b.Iter(s)
 	newest := int64(math.MinInt64)

@@ -5,17 +5,16 @@ import (
 	"math/bits"
 )
 
-// Most lengths and deltas take one byte. A function that reads those and calls another for the rest
-// is too large for the compiler to inline, so the loop over records asks for one byte first and
-// then for any number, a fifth faster in the whole:
+// Most lengths and deltas take one byte. A function with both that fast path and a fallback is too
+// large to inline, so callers combine the two themselves. That makes iteration about 20% faster:
 //
 //	n, next := byteVarint(b, pos)
 //	if next < 0 {
 //		n, next = varint(b, pos)
 //	}
 
-// byteVarint reads a zigzag integer of one byte at b[pos:] and returns the position behind it, or
-// -1 if it has not one byte.
+// byteVarint reads a one-byte zigzag varint at b[pos:]. It returns the next position, or -1 if the
+// varint is longer or missing.
 func byteVarint(b []byte, pos int) (int32, int) {
 	if pos < len(b) {
 		if c := int32(b[pos]); c < 0x80 {
@@ -25,10 +24,10 @@ func byteVarint(b []byte, pos int) (int32, int) {
 	return 0, -1
 }
 
-// varint reads a zigzag integer of up to five bytes at b[pos:] and returns the position behind it,
-// or -1 if the bytes end inside it or it does not fit in 32 bits.
+// varint reads a zigzag integer of up to five bytes at b[pos:] and returns the next position, or -1
+// if the value is truncated or exceeds 32 bits.
 func varint(b []byte, pos int) (int32, int) {
-	if pos < len(b)-1 && b[pos+1] < 0x80 && b[pos] >= 0x80 { // two bytes, as the length of most values
+	if pos < len(b)-1 && b[pos+1] < 0x80 && b[pos] >= 0x80 { // fast path: most value lengths take two bytes
 		u := uint32(b[pos]&0x7f) | uint32(b[pos+1])<<7
 		return int32(u>>1) ^ -int32(u&1), pos + 2
 	}

@@ -9,9 +9,8 @@ import (
 	"testing"
 )
 
-// FreeAddress returns a loopback address on which nobody listens. The kernel gives neither the host
-// nor the port to a process that does not ask for it, so a node can listen there again after a
-// restart.
+// FreeAddress returns a loopback address on which nobody listens. The kernel never assigns this
+// host or port automatically, so a node can listen there again after a restart.
 func FreeAddress(t testing.TB) string {
 	host := fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254))
 	for {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// patience is long, because it runs out only in a test that fails.
+// patience is the timeout of Await. It can be long, because only failing tests reach it.
 const patience = 2 * time.Minute
 
 // Await polls until a condition holds, and ends the test if it never does.

@@ -17,17 +17,18 @@ import (
 // Environment variables of random tests.
 const (
 	seedVar = "POLYLOG_SEED"       // the one seed to use: 0 to 2^64-1
-	diskVar = "POLYLOG_NEED_DISKS" // anything: a test that cannot mount a disk fails
-	soakVar = "POLYLOG_SOAK"       // anything: new seeds, more of them, and the tests that need luck or time
+	diskVar = "POLYLOG_NEED_DISKS" // if set, tests fail if they cannot mount a disk
+	soakVar = "POLYLOG_SOAK"       // if set, use more, random seeds and run slow tests
 )
 
-// soakFactor is how many times as many histories a test plays when it soaks.
+// soakFactor multiplies the number of seeds in soak mode.
 const soakFactor = 10
 
-// Rand returns the source of a random test, which says how to repeat it if it fails.
+// Rand returns a test's random source. If the test fails, it logs a command to reproduce the
+// failure.
 func Rand(t testing.TB) *rand.Rand { return rand.New(rand.NewPCG(Of(t), 0)) }
 
-// Of returns the seed of a test, which says how to repeat it if it fails.
+// Of returns a test's seed. If the test fails, it logs a command to reproduce the failure.
 func Of(t testing.TB) uint64 {
 	s, given := fromEnvironment()
 	switch {
@@ -36,15 +37,15 @@ func Of(t testing.TB) uint64 {
 		s = rand.Uint64()
 	default:
 		h := fnv.New64a()
-		h.Write([]byte(t.Name())) // a hash takes everything
+		h.Write([]byte(t.Name())) // cannot fail
 		s = h.Sum64()
 	}
 	Tell(t, s)
 	return s
 }
 
-// Draw returns the seeds of n histories, each of which calls Tell: 1 to n, or many new ones when
-// tests soak, or the one of POLYLOG_SEED. With -short it returns the first quarter.
+// Draw returns the seeds 1 to n, or only POLYLOG_SEED if that is set. Soak mode uses more seeds,
+// chosen at random, and -short uses a quarter as many. Each run should pass its seed to Tell.
 func Draw(n int) []uint64 {
 	if s, given := fromEnvironment(); given {
 		return []uint64{s}
@@ -70,10 +71,10 @@ func fromEnvironment() (s uint64, given bool) {
 	return s, err == nil
 }
 
-// Soaking reports whether tests may take long and depend on luck.
+// Soaking reports whether soak mode is on, which enables slow and nondeterministic tests.
 func Soaking() bool { return os.Getenv(soakVar) != "" }
 
-// Soak skips a test that needs luck or much time, unless tests soak.
+// Soak skips a slow or nondeterministic test, except in soak mode.
 func Soak(t testing.TB) {
 	t.Helper()
 	if !Soaking() {
@@ -81,7 +82,8 @@ func Soak(t testing.TB) {
 	}
 }
 
-// Needs skips a test if err says why the machine lacks what it needs. `make test` lists such tests.
+// Needs skips the test if err is not nil, naming the missing prerequisite. `make test` lists such
+// tests.
 func Needs(t testing.TB, what string, err error) {
 	t.Helper()
 	if err != nil {
@@ -89,7 +91,8 @@ func Needs(t testing.TB, what string, err error) {
 	}
 }
 
-// NeedsDisks is Needs for the right to mount small disks. Under .ci/run the test fails instead.
+// NeedsDisks skips the test if err shows that it cannot mount a disk. Under .ci/run, the test fails
+// instead.
 func NeedsDisks(t testing.TB, err error) {
 	t.Helper()
 	if err != nil && os.Getenv(diskVar) != "" {
@@ -98,13 +101,13 @@ func NeedsDisks(t testing.TB, err error) {
 	Needs(t, "the right to mount a tmpfs", err)
 }
 
-// Tell makes a test that uses a seed say how to repeat it if it fails.
+// Tell logs a command that reruns the test with this seed, if the test fails.
 func Tell(t testing.TB, seed uint64) {
 	t.Cleanup(func() {
 		if !t.Failed() {
 			return
 		}
-		dir, err := os.Getwd() // of a test, its package's folder
+		dir, err := os.Getwd() // tests run in their package's directory
 		if err != nil {
 			dir = "."
 		}

@@ -9,10 +9,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/internal/bitmap"
 )
 
-// ParseBitmap reads a set of 64-bit numbers that fills b, in the portable form of roaring bitmaps
-// (docs/design/log-format.md). The library believes what it reads: it allocates by a count that may
-// be 2^63, and a set out of order answers wrongly or panics later. So the bytes are checked first,
-// which takes one pass over them.
+// ParseBitmap decodes b as a portable 64-bit Roaring bitmap (docs/design/log-format.md). It
+// validates b first, in one pass, because the library trusts its input. A bad count could cause a
+// huge allocation, and unsorted values cause wrong results or panics.
 func ParseBitmap(b []byte) (*roaring64.Bitmap, error) {
 	if err := bitmap.Check(b); err != nil {
 		return nil, fmt.Errorf("bitmap of %d bytes: %w", len(b), err)

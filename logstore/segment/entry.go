@@ -34,7 +34,7 @@ const MaxEntry = 64<<20 + MaxMetadata + EntryHeaderSize
 type Kind uint8
 
 const (
-	// KindTxn is a transaction of the order: its operations are replayed at recovery.
+	// KindTxn is a transaction. Its operations are replayed at recovery.
 	KindTxn Kind = 1
 	// KindKept is a batch that cleaning copied from an older file. It holds bytes only and is never
 	// replayed.
@@ -54,23 +54,22 @@ type Entry struct {
 	Seq      uint64
 	Unsynced uint32
 	Kind     Kind
-	Pos      uint32 // of the header in the file
+	Pos      uint32 // file position of the entry's header
 	Meta     []byte
 	Body     []byte // the batches
 	// File reads the file in which a Scanner has found the entry.
 	File io.ReaderAt
 }
 
-// UnsyncedUnknown stands in Entry.Unsynced for this distance and all larger ones.
+// UnsyncedUnknown is the value at which Entry.Unsynced saturates.
 const UnsyncedUnknown = math.MaxUint32
 
-// Unsynced is the distance that an entry stores: how far its number is ahead of the highest one
-// that is known to be durable.
+// Unsynced computes Entry.Unsynced: how far seq is ahead of the highest durable sequence number.
 func Unsynced(seq, durable uint64) uint32 { return uint32(min(seq-durable, UnsyncedUnknown)) }
 
-// Durable is the highest sequence number that was known to be durable when the entry was written,
-// or 0 when it does not say. Then it proves nothing: to take the distance for the largest that can
-// be told would call entries durable that were not.
+// Durable returns the highest sequence number known to be durable when the entry was written. It
+// returns 0 if Unsynced is saturated, because subtracting that value could report unsynced entries
+// as durable.
 func (e *Entry) Durable() uint64 {
 	if e.Unsynced == UnsyncedUnknown || uint64(e.Unsynced) > e.Seq {
 		return 0
@@ -84,11 +83,11 @@ func (e *Entry) Size() int { return EntryHeaderSize + len(e.Meta) + len(e.Body) 
 // BodyPos is the position in the file of the first batch.
 func (e *Entry) BodyPos() uint32 { return e.Pos + EntryHeaderSize + uint32(len(e.Meta)) }
 
-// FinishEntry writes the header of an entry whose metadata stands at
+// FinishEntry writes the header of an entry whose metadata is at
 // b[EntryHeaderSize:EntryHeaderSize+metaLen] and whose batches fill the rest of b.
 //
-// The salt, drawn at random for each segment, keeps a message that contains the bytes of an entry
-// from being taken for one.
+// Each segment has a random salt, so that a message that contains an encoded entry cannot be
+// mistaken for a real entry.
 func FinishEntry(b []byte, salt uint32, seq uint64, unsynced uint32, kind Kind, metaLen int) {
 	_ = b[EntryHeaderSize-1]
 	binary.LittleEndian.PutUint32(b[4:], uint32(len(b)))
@@ -98,7 +97,7 @@ func FinishEntry(b []byte, salt uint32, seq uint64, unsynced uint32, kind Kind, 
 	binary.LittleEndian.PutUint32(b, salt^Checksum(b[4:EntryHeaderSize+metaLen]))
 }
 
-// impliedSalt is the salt with which the header and metadata at b would be good.
+// impliedSalt returns the salt that would make the CRC of the entry at b valid.
 func impliedSalt(b []byte, metaLen int) uint32 {
 	return binary.LittleEndian.Uint32(b) ^ Checksum(b[4:EntryHeaderSize+metaLen])
 }
@@ -109,15 +108,15 @@ var ErrNoEntry = errors.New("no entry")
 // ErrBadEntry means that the bytes are not a whole, undamaged entry.
 var ErrBadEntry = errors.New("bad entry")
 
-// entryLengths returns what the header at b claims: the length of the entry and of its metadata,
-// and whether an entry can have them.
+// entryLengths returns the entry and metadata lengths from the header at b, and whether they are
+// plausible.
 func entryLengths(b []byte) (size, metaLen int, ok bool) {
 	size = int(binary.LittleEndian.Uint32(b[4:]))
 	metaLen = int(binary.LittleEndian.Uint32(b[20:]) & MaxMetadata)
 	return size, metaLen, size >= EntryHeaderSize+metaLen && size <= MaxEntry
 }
 
-// entrySize is entryLengths with the reason why not.
+// entrySize is like entryLengths, but returns a descriptive error.
 func entrySize(b []byte) (size, metaLen int, err error) {
 	size, metaLen, ok := entryLengths(b)
 	switch {
@@ -135,8 +134,8 @@ func entrySize(b []byte) (size, metaLen int, err error) {
 	return size, metaLen, nil
 }
 
-// ParseEntry reads the entry at the start of b and checks its CRC. The batches in Body are not
-// checked: their CRCs are the caller's to compare.
+// ParseEntry reads the entry at the start of b and checks its CRC. The caller must verify the
+// batches in Body.
 func ParseEntry(b []byte, salt uint32) (Entry, error) {
 	if len(b) < EntryHeaderSize {
 		for _, c := range b {

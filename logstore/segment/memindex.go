@@ -7,12 +7,12 @@ type Loc struct {
 	MaxTime int64 // highest record timestamp in the batch, ms
 	Pos     uint32
 	Size    uint32
-	Span    uint32 // offsets covered, at least 1; more than the batch's records when some were filtered away
+	Span    uint32 // offsets covered, at least 1; includes filtered-out records
 	// Packed is 0 unless the batch is a stub. Then it is the size of the batch in the pack.
 	Packed uint32
 }
 
-// End is the offset behind the last one that the batch covers.
+// End is the offset after the last one that the batch covers.
 func (l *Loc) End() int64 { return l.Base + int64(l.Span) }
 
 // node is a Loc in the chain of its shard. jump is the skew-binary skip pointer (Myers, "An
@@ -28,10 +28,10 @@ type node struct {
 const nodeChunk = 1 << 9 // 32 KiB
 
 // MemIndex is the index of the open segment: for each shard a chain of its batches in the order of
-// their offsets. The heads of the chains (Chain) are kept by the caller, beside what else it knows
-// of a shard, which saves a second look-up per append.
+// their offsets. The caller stores each Chain with the shard's other state, which saves a lookup
+// per append.
 //
-// One writer appends; readers must be kept out meanwhile by the caller's lock.
+// MemIndex has no lock. The caller must not read it during an append.
 type MemIndex struct {
 	chunks [][]node
 	n      uint32
@@ -48,9 +48,8 @@ func (x *MemIndex) at(i uint32) *node { i--; return &x.chunks[i/nodeChunk][i%nod
 // Append adds the location of a shard's newest batch to its chain.
 func (x *MemIndex) Append(c *Chain, l Loc) { x.AppendEnding(c, l, l.Pos+l.Size) }
 
-// AppendEnding is Append for a batch that FirstEndingAfter takes to end at another position. A
-// staged batch needs that, because it lies before its entry and perhaps before batches with lower
-// offsets.
+// AppendEnding is like Append, but sets the end position that FirstEndingAfter uses. Staged batches
+// need this, because they are stored before their entry and may be out of offset order.
 func (x *MemIndex) AppendEnding(c *Chain, l Loc, end uint32) {
 	if int(x.n)%nodeChunk == 0 {
 		if int(x.n)/nodeChunk == len(x.chunks) {
@@ -77,13 +76,13 @@ func (x *MemIndex) AppendEnding(c *Chain, l Loc, end uint32) {
 	c.Last = id
 }
 
-// Find returns the number of the first batch of the chain that ends behind offset (it holds the
-// offset, or follows a gap at it), or 0 if there is none.
+// Find returns the number of the chain's first batch that contains or follows offset, or 0 if there
+// is none.
 func (x *MemIndex) Find(c Chain, offset int64) uint32 {
 	return x.search(c, func(n *node) bool { return n.End() > offset })
 }
 
-// FirstEndingAfter returns the number of the first batch of the chain whose bytes end behind file
+// FirstEndingAfter returns the number of the first batch of the chain whose bytes end after file
 // position pos, or 0.
 func (x *MemIndex) FirstEndingAfter(c Chain, pos uint32) uint32 {
 	return x.search(c, func(n *node) bool { return n.end > pos })

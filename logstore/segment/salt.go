@@ -2,9 +2,9 @@ package segment
 
 import "io"
 
-// FindSalt finds out the salt of a segment whose header is damaged, from two entries that follow
-// one another and agree on it, or from the first one if there is only one and accept, which looks
-// at its batches, takes it. The entries lie before end.
+// FindSalt recovers the salt of a segment with a damaged header, reading up to end. It looks for
+// two consecutive entries whose CRCs imply the same salt. If there is only one entry, accept must
+// validate its batches instead.
 func FindSalt(r io.ReaderAt, end int64, accept func(*Entry) bool) (salt uint32, found bool, err error) {
 	s := NewScanner(r, 0, HeaderSize, end)
 	if salt, found, err = s.onlyEntry(accept); found || err != nil {
@@ -66,7 +66,8 @@ func (s *Scanner) onlyEntry(accept func(*Entry) bool) (salt uint32, found bool, 
 	return salt, accept(&e), nil
 }
 
-// implied returns the salt and the length of what would be an entry at the scanner's position.
+// implied assumes that an entry starts at the scanner's position, and returns its implied salt and
+// length.
 func (s *Scanner) implied() (salt uint32, size int, ok bool, err error) {
 	b, err := s.window(EntryHeaderSize)
 	if err != nil || len(b) < EntryHeaderSize {

@@ -12,21 +12,20 @@ import (
 // Scanner reads the entries of a segment file one after another, as recovery and `polylog check`
 // do. It is used by one goroutine.
 type Scanner struct {
-	salt uint32 // of the segment's header
+	salt uint32 // from the segment's header
 	r    io.ReaderAt
-	pos  uint32 // of the next entry
-	end  int64  // of the file, or of the entries if it is sealed
+	pos  uint32 // position of the next entry
+	end  int64  // end of the file, or of the entries if sealed
 	buf  []byte
 	from uint32 // file position of buf[0]
 }
 
-// scanChunk is how much is read at a time: large enough that a read call costs nothing beside its
-// bytes.
+// scanChunk is how much is read at a time: large enough to make system call overhead negligible.
 const scanChunk = 1 << 20
 
-// NewScanner scans the entries of r, a file with this salt in its header, from position pos
-// (HeaderSize for the first) and never reads at or beyond end, nor beyond 4 GiB, where no segment
-// reaches and positions end.
+// NewScanner returns a Scanner for the entries of r in [pos, end). The first entry is at
+// HeaderSize, and salt comes from the segment header. end is capped at 4 GiB, the limit of a 32-bit
+// position.
 func NewScanner(r io.ReaderAt, salt, pos uint32, end int64) *Scanner {
 	return &Scanner{r: r, salt: salt, pos: pos, end: min(end, math.MaxUint32), from: pos}
 }
@@ -34,9 +33,9 @@ func NewScanner(r io.ReaderAt, salt, pos uint32, end int64) *Scanner {
 // Pos is the position of the entry that the next call of Next will read.
 func (s *Scanner) Pos() uint32 { return s.pos }
 
-// Next returns the next entry; it is valid until the call after. The error is ErrNoEntry at the end
-// of what was written, ErrBadEntry for bytes that are no entry, io.EOF at the end of the file, else
-// the disk's.
+// Next returns the next entry, which is valid until the following call. It returns ErrNoEntry at
+// the end of the written data, ErrBadEntry for invalid data, io.EOF at the end of the file, or an
+// I/O error.
 func (s *Scanner) Next() (Entry, error) {
 	if int64(s.pos) >= s.end {
 		return Entry{}, io.EOF
@@ -68,7 +67,7 @@ func (s *Scanner) Next() (Entry, error) {
 
 // window returns the bytes at the current position, at least n of them unless the file ends before.
 func (s *Scanner) window(n int) ([]byte, error) {
-	if s.pos < s.from { // a search has looked ahead and come back
+	if s.pos < s.from { // the scanner was rewound past the buffer's start
 		s.buf, s.from = s.buf[:0], s.pos
 	}
 	have := int(s.from) + len(s.buf) - int(s.pos)
@@ -92,10 +91,9 @@ func (s *Scanner) window(n int) ([]byte, error) {
 	return s.buf, nil
 }
 
-// Resync looks for the next whole entry behind a bad one, byte by byte, and reports whether there
-// is one; Next returns it then. Its sequence number is higher than after: an older one is what an
-// earlier life of the disk left there. accept may refuse a candidate (its batches do not hold what
-// they claim).
+// Resync searches byte by byte for a valid entry after a bad one, and reports whether it found one.
+// Next then returns that entry. Transactions numbered at or below the after argument are stale
+// data, and are skipped. accept can reject a candidate, for example for corrupt batches.
 func (s *Scanner) Resync(after uint64, accept func(*Entry) bool) (bool, error) {
 	start := s.pos
 	for p := int64(start) + 1; p+EntryHeaderSize <= s.end; p++ {
@@ -116,7 +114,7 @@ func (s *Scanner) Resync(after uint64, accept func(*Entry) bool) (bool, error) {
 		if !ok || p+int64(size) > s.end || isNoise(b, after) {
 			continue
 		}
-		// The metadata first: a candidate may claim 80 MiB of batches.
+		// Check the metadata before reading the batches, because a candidate may claim 80 MiB.
 		if b, err = s.window(EntryHeaderSize + metaLen); err != nil {
 			return false, err
 		}
@@ -137,13 +135,13 @@ func (s *Scanner) Resync(after uint64, accept func(*Entry) bool) (bool, error) {
 	return false, nil
 }
 
-// maxLead is how far the sequence number of an entry may be ahead of the last one known: no order
-// comes so far in a thousand years.
+// maxLead is how far the sequence number of an entry may be ahead of the last one known. No log
+// advances that far in a thousand years.
 const maxLead = 1 << 56
 
-// isNoise reports whether the header at b, whose lengths are possible, is none all the same, or one
-// that Resync does not look for. It costs nothing, and among random bytes lets one position in a
-// million through: a CRC over what such a position claims as its metadata is one over 8 MiB.
+// isNoise cheaply rejects a candidate header by its kind and sequence number. Only about one random
+// position in a million passes. This matters because the CRC check for a random candidate covers
+// about 8 MiB.
 func isNoise(b []byte, after uint64) bool {
 	seq, kind := binary.LittleEndian.Uint64(b[8:]), Kind(b[23])
 	return kind != KindKept && kind != KindStaged && (kind != KindTxn || seq <= after) || seq > after && seq-after >= maxLead

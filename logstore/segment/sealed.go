@@ -66,8 +66,8 @@ type Sealed struct {
 	shards            *roaring64.Bitmap
 }
 
-// BuildIndex encodes the index of a segment: what stands in the file from position dataEnd to its
-// end. locs is sorted in place, by shard and offset.
+// BuildIndex encodes a segment's index, to be written at position dataEnd. It sorts locs in place
+// by shard and offset.
 func BuildIndex(locs []Loc, dataEnd uint32, firstSeq, lastSeq uint64) ([]byte, *Sealed) {
 	slices.SortFunc(locs, func(a, b Loc) int {
 		if a.Shard != b.Shard {
@@ -129,8 +129,8 @@ func BuildIndex(locs []Loc, dataEnd uint32, firstSeq, lastSeq uint64) ([]byte, *
 	return append(out, t[:]...), s
 }
 
-// appendLoc encodes one batch's location: the first of a block in full, the others by what differs
-// from the one before.
+// appendLoc encodes one batch's location: the first of a block in full, the others as deltas from
+// the previous one.
 func appendLoc(out []byte, prev, l *Loc, first bool) []byte {
 	if first {
 		*prev = Loc{}
@@ -142,7 +142,7 @@ func appendLoc(out []byte, prev, l *Loc, first bool) []byte {
 		out = binary.AppendUvarint(out, uint64(l.Base-prev.End()))
 	}
 	out = binary.AppendVarint(out, int64(l.Pos)-int64(prev.Pos)-int64(prev.Size))
-	if l.Packed > 0 { // no batch has the size 0, so that announces a stub
+	if l.Packed > 0 { // size 0 marks a stub, since no batch is that small
 		out = binary.AppendUvarint(append(out, 0), uint64(l.Packed))
 	}
 	out = binary.AppendUvarint(out, uint64(l.Size))
@@ -209,12 +209,12 @@ func OpenSealed(r io.ReaderAt, size int64) (*Sealed, error) {
 // Has reports whether the segment holds batches of the shard.
 func (s *Sealed) Has(shard uint64) bool { return s.shards.Contains(shard) }
 
-// FirstBase returns an upper bound for the offset at which the shard's first batch begins, from
-// memory alone. exact: it begins just there. The segment must have the shard.
+// FirstBase returns an upper bound on the base offset of the shard's first batch, without disk
+// reads. exact reports whether the bound is the actual offset. The segment must contain the shard.
 func (s *Sealed) FirstBase(shard uint64) (base int64, exact bool) {
 	i := sort.Search(len(s.blocks), func(i int) bool { return s.blocks[i].shard >= shard })
 	if i == len(s.blocks) || s.blocks[i].shard != shard {
-		return math.MaxInt64, false // it begins inside block i-1
+		return math.MaxInt64, false // the shard begins inside block i-1
 	}
 	return s.blocks[i].base, i == 0
 }
@@ -230,19 +230,20 @@ func (s *Sealed) IndexBytes() uint64 { return uint64(len(s.blocks))*40 + s.shard
 type Cursor struct {
 	s    *Sealed
 	r    io.ReaderAt
-	blk  int // of rest
+	blk  int // number of the current block
 	rest []byte
 	prev Loc
 	head bool // the next loc is its block's first
-	// ahead is what Seek read to find its place, and Next returns first.
+	// ahead is the location at which Seek stopped. Next returns it first.
 	ahead   Loc
 	isAhead bool
 	buf     []byte
-	// MinTime makes Next pass over blocks whose records are all older (ms); 0 passes over none.
+	// MinTime makes Next skip blocks whose records are all older than this Unix ms time. 0 disables
+	// it.
 	MinTime int64
 }
 
-// Seek places c before the first batch of the shard that ends behind offset, or before the next
+// Seek places c before the first batch of the shard that ends after offset, or before the next
 // shard's first if there is none.
 func (s *Sealed) Seek(c *Cursor, r io.ReaderAt, shard uint64, offset int64) error {
 	*c = Cursor{s: s, r: r, buf: c.buf, blk: s.seekBlock(shard, offset) - 1, MinTime: c.MinTime}
@@ -277,8 +278,8 @@ func (s *Sealed) SeekReads(shard uint64, offset int64) (pos, size int64) {
 	return int64(first.pos), int64(last.pos) + int64(last.size) - int64(first.pos)
 }
 
-// NextBlock is the position in the file of the index block that Next will read when it is through
-// with the one it is in; 0: that is the last one.
+// NextBlock returns the file position of the next index block, or 0 if the current block is the
+// last.
 func (c *Cursor) NextBlock() int64 {
 	if c.blk+1 >= len(c.s.blocks) {
 		return 0
@@ -286,7 +287,7 @@ func (c *Cursor) NextBlock() int64 {
 	return int64(c.s.blocks[c.blk+1].pos)
 }
 
-// Next returns the next batch's location, io.EOF behind the last one, or ErrBadIndex.
+// Next returns the next batch's location, io.EOF after the last one, or ErrBadIndex.
 func (c *Cursor) Next() (Loc, error) {
 	if c.isAhead {
 		c.isAhead = false

@@ -10,10 +10,10 @@ import (
 	"slices"
 )
 
-// IndexError says where the index of a sealed segment is not what the entries make it. It unwraps
-// to ErrBadIndex.
+// IndexError says where the index of a sealed segment disagrees with its entries. It unwraps to
+// ErrBadIndex.
 type IndexError struct {
-	Pos  int64 // in the file
+	Pos  int64 // position in the file
 	What string
 }
 
@@ -22,10 +22,9 @@ func (e *IndexError) Error() string {
 }
 func (e *IndexError) Unwrap() error { return ErrBadIndex }
 
-// Verify holds the index to the entries of its file, which r reads and which is size bytes long:
-// locs are all batches in them, in any order, and are sorted in place. Every location is compared,
-// and so is what the directory, the bitmap and the trailer say of them; the sequence numbers are
-// the caller's to judge. The error is an *IndexError, or the disk's.
+// Verify checks the index blocks, directory, bitmap and trailer against locs, which must list all
+// the file's batches. It sorts locs in place. r reads the file, which has the given size. The
+// caller must check the sequence numbers. Verify returns an *IndexError or an I/O error.
 func (s *Sealed) Verify(r io.ReaderAt, size int64, locs []Loc) error {
 	slices.SortFunc(locs, func(a, b Loc) int {
 		return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.Base, b.Base))
@@ -43,7 +42,7 @@ func (s *Sealed) Verify(r io.ReaderAt, size int64, locs []Loc) error {
 		return &IndexError{int64(end), fmt.Sprintf("the blocks end here, and the directory begins at %d", dir)}
 	}
 	var offsets, shards uint64
-	maxTime := int64(0) // as BuildIndex has it: times before 1970 do not show
+	maxTime := int64(0) // as in BuildIndex, negative timestamps are ignored
 	for i := range locs {
 		l := &locs[i]
 		offsets += uint64(l.Span)
@@ -103,8 +102,7 @@ func (s *Sealed) verifyBlocks(r io.ReaderAt, locs []Loc) (end uint32, err error)
 	}
 }
 
-// VerifyBlocks reads every block of the index, which r reads, and compares the checksums. The error
-// matches ErrBadIndex, or is the disk's.
+// VerifyBlocks verifies the checksum of every index block. It returns ErrBadIndex or an I/O error.
 func (s *Sealed) VerifyBlocks(r io.ReaderAt) error {
 	c := Cursor{s: s, r: r, blk: -1}
 	for {
@@ -117,8 +115,8 @@ func (s *Sealed) VerifyBlocks(r io.ReaderAt) error {
 	}
 }
 
-// DamagedTrailer returns an *IndexError if the file of size bytes, which OpenSealed took for one
-// that was not sealed, ends in a trailer with damaged magic, and nil if it was not sealed.
+// DamagedTrailer examines a file for which OpenSealed returned ErrNotSealed. It returns an
+// *IndexError if the file does end in a trailer whose magic is corrupt, and nil otherwise.
 func DamagedTrailer(r io.ReaderAt, size int64) error {
 	if size < HeaderSize+TrailerSize {
 		return nil

@@ -56,7 +56,7 @@ func (h *Histogram) Add(d time.Duration, n int) {
 
 // Counts is a reading of a Histogram.
 type Counts struct {
-	UpTo    [len(Bounds)]uint64 // durations of at most each of the Bounds
+	UpTo    [len(Bounds)]uint64 // cumulative count for each of the Bounds
 	All     uint64
 	Seconds float64 // the sum of all durations
 }

@@ -7,23 +7,22 @@ import (
 	"slices"
 )
 
-// CrashKind says what a crash leaves of what was not synced.
+// CrashKind selects which unsynced changes survive a crash.
 type CrashKind uint8
 
 const (
-	// DropUnsynced leaves nothing of it: power loss with everything still in memory.
+	// DropUnsynced loses all unsynced changes, like a power loss before any writeback.
 	DropUnsynced CrashKind = iota
-	// KeepAll leaves all of it: the process died, the system did not. It is still not durable, so a
-	// second crash can take it.
+	// KeepAll keeps all unsynced changes, like a process crash. They are still not durable, so a
+	// second crash can lose them.
 	KeepAll
-	// KeepPrefix leaves a random number of the first changes as they were issued, over all files and
-	// directories, and of the last of these, if it is a write, a random number of its first sectors.
+	// KeepPrefix keeps a random prefix of the unsynced changes, in issue order across all files and
+	// directories. If the last kept change is a write, it may be torn at a sector boundary.
 	KeepPrefix
-	// Reorder leaves what a disk and a file system without any order among files might have got to.
-	// Each sector is as it was after one of the changes to it; of the changes to each file's size and
-	// to each name a random number of the first survive; all that independently, save that a rename is
-	// in both directories or in neither, and that a sector beyond the surviving size is lost. Where
-	// only the size survived, zeros are read.
+	// Reorder simulates a disk that persists changes in any order. Each sector, file size and name
+	// independently keeps a random prefix of its changes. However, a rename is atomic across
+	// directories, and sectors beyond the surviving size are lost. If only the size survives, the
+	// file reads as zeros there.
 	Reorder
 )
 
@@ -41,17 +40,16 @@ func (k CrashKind) String() string {
 	return fmt.Sprintf("CrashKind(%d)", uint8(k))
 }
 
-// CrashPlan decides how a crash goes. The same plan on the same history gives the same outcome.
+// CrashPlan configures a simulated crash. The same plan on the same history gives the same outcome.
 // Rand is needed for KeepPrefix and Reorder only.
 type CrashPlan struct {
 	Rand *rand.Rand
 	Kind CrashKind
 }
 
-// Crash freezes the file system, so that all that is done to it or its files from now on fails with
-// ErrCrashed, and returns what is found after the restart, with nothing open or locked. After a
-// power loss, all that is found is durable. Crashing it again gives other outcomes of the same
-// crash.
+// Crash returns the file system as it would be after a crash and restart, with nothing open or
+// locked. After a power loss, all its contents are durable. Later operations on m and its files
+// fail with ErrCrashed, but Crash can be called again to get other outcomes.
 func (m *Mem) Crash(plan CrashPlan) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -82,8 +80,8 @@ type pending struct {
 	change *change
 }
 
-// pending lists all that is not durable, in the order of issue. Files are looked for wherever a
-// crash may find them.
+// pending lists all unsynced changes in issue order. It includes every file that could exist after
+// a crash, even if currently unlinked.
 func (m *Mem) pending() []pending {
 	var all []pending
 	seen := map[*inode]bool{}

@@ -8,22 +8,20 @@ import (
 	"sync"
 )
 
-// Fault is a file system that asks a hook before each operation on another one, and fails where the
-// hook says so. It can also keep a list of the operations. Size of an open file is neither asked
-// about nor listed.
+// Fault wraps a file system and calls a hook before each operation, which can inject an error. It
+// can also record the operations. File.Size is neither hooked nor recorded.
 type Fault struct {
 	inner FS
 	hook  func(Op) error
 
-	mu        sync.Mutex // of the fields below; not held while the hook runs
+	mu        sync.Mutex // guards the fields below; not held while the hook runs
 	recording bool
 	ops       []Op
 }
 
-// NewFault puts hook before the operations of inner. An error that it returns is what the operation
-// returns, and then inner is not asked; but a file or lock is closed even then, as close(2) does.
-// The hook is called from the goroutine of the operation, several at once if need be, and may
-// itself use inner. A nil hook lets all pass.
+// NewFault wraps inner with hook, which may be nil. If the hook returns an error, the operation
+// fails without reaching inner. Close is the exception: like close(2), it takes effect anyway. The
+// hook runs on the operation's goroutine, possibly concurrently, and may use inner.
 func NewFault(inner FS, hook func(Op) error) *Fault {
 	if hook == nil {
 		hook = func(Op) error { return nil }
@@ -50,7 +48,7 @@ func (f *Fault) Record() {
 	f.mu.Unlock()
 }
 
-// Ops returns the operations since Record in the order in which they began, those that failed too.
+// Ops returns the operations since Record in the order in which they began, including failed ones.
 func (f *Fault) Ops() []Op {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -67,7 +65,7 @@ func (f *Fault) before(op Op) error {
 	return f.hook(op)
 }
 
-// ask is before for all that is not a write.
+// ask runs the hook for an operation other than a write, and unwraps any ShortWrite.
 func (f *Fault) ask(op Op) error {
 	err := f.before(op)
 	if short, ok := errors.AsType[ShortWrite](err); ok {
@@ -166,7 +164,7 @@ func (f *Fault) Free(dir string) (int64, error) {
 	return f.inner.Free(dir)
 }
 
-// close closes c whatever the hook says.
+// close closes c even if the hook returns an error.
 func (f *Fault) close(name string, c io.Closer) error {
 	hookErr := f.ask(Op{Kind: OpClose, Name: name})
 	if err := c.Close(); err != nil {

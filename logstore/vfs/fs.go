@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// FS is a file system. All methods may be called from several goroutines at once. A name that is
-// missing or in the way is reported by an error that matches fs.ErrNotExist or fs.ErrExist.
+// FS is a file system. All methods may be called from several goroutines at once. Errors for
+// missing or already existing files match fs.ErrNotExist or fs.ErrExist.
 type FS interface {
 	// Create makes a new empty file and opens it for reading and writing. It fails with fs.ErrExist
 	// when the name is taken.
@@ -50,28 +50,27 @@ type File interface {
 	io.WriterAt
 	io.Closer
 
-	// Sync makes data and size durable, but not the name: that is SyncDir's. After an error nothing is
-	// known of what was written since the last Sync, and a second try proves nothing.
+	// Sync makes the data and size durable. The name also needs SyncDir. After an error, any write
+	// since the last Sync may be lost, even if a retry succeeds.
 	Sync() error
-	// Truncate sets the size. Bytes that come to be by it are zero.
+	// Truncate sets the file's size, padding with zeros if it grows.
 	Truncate(size int64) error
 	// Preallocate reserves disk for the first size bytes, and extends the file with zeros if it is
-	// shorter. Writes to them then do not fail for want of room. When there is no room it fails with
-	// ErrNoSpace and the file has the size that it had. It does not shrink a file. The caller must not
-	// write behind the end of the file at the same time.
+	// shorter. Writes in that range then cannot run out of space. On a full disk it returns
+	// ErrNoSpace and leaves the size unchanged. It does not shrink a file. The caller must not
+	// write past the end of the file at the same time.
 	Preallocate(size int64) error
 	// Size returns the number of bytes that can be read.
 	Size() (int64, error)
 }
 
-// Prefetcher is a File that can be told what will be read soon. It is a hint: nothing fails, and
-// the data may come from the disk later all the same.
+// Prefetcher is a File that accepts read-ahead hints. A hint cannot fail, but may have no effect.
 type Prefetcher interface {
 	Prefetch(off, size int64)
 }
 
-// ErrNoSpace means that the disk, or the quota, is full. Ask with IsNoSpace, which knows the
-// system's own errors too.
+// ErrNoSpace means that the disk, or the quota, is full. Test for it with IsNoSpace, which also
+// recognizes OS errors.
 var ErrNoSpace = errors.New("no space left on the disk")
 
 // ErrLocked means that someone else holds the lock.

@@ -1,35 +1,35 @@
 package vfs
 
 const (
-	// sectorSize is what a disk writes in one piece: a write that is cut by power loss is cut between
-	// sectors.
+	// sectorSize is the unit that a disk writes atomically. A power loss tears writes at sector
+	// boundaries.
 	sectorSize = 512
 	// blockSize is the unit in which Mem allocates disk, as ext4 and XFS do by default.
 	blockSize = 4096
-	// leafBlocks makes a leaf 1 MiB of file: its table is 2 KiB to copy when a block of it changes for
-	// the first time after a sync.
+	// leafBlocks makes each leaf cover 1 MiB. The first write to a leaf after a sync copies its 2
+	// KiB table.
 	leafBlocks = 256
 	// maxFileSize keeps a wild offset from growing the table of leaves without bound: 1 TiB is a table
 	// of 8 MiB.
 	maxFileSize = 1 << 40
 )
 
-// image is the content of a file: a size, and the blocks that were written; what was not written
-// reads as zero and costs nothing. Invariants: bytes at and after size are zero; every block with
-// content is among the reserved ones or counted by extra.
+// image is the content of a sparse file. Unwritten blocks read as zero and use no memory.
+// Invariants: all bytes from size on are zero, and every written block is counted in either
+// reserved or extra.
 //
-// Clones share blocks and leaves. A leaf or block may be changed in place only by the image whose
-// edition it bears, and cloning gives both sides a new edition, so that a clone costs a pointer for
-// each MiB and a change afterwards one block.
+// Clones are copy-on-write. An image may modify a leaf or block in place only if their editions
+// match, and cloning gives both images a new edition. A clone costs one pointer per MiB, and a
+// later write copies one block.
 type image struct {
 	size     int64
-	reserved int64 // the first so many blocks are allocated, with content or without
-	extra    int64 // blocks with content after those
+	reserved int64 // number of leading blocks that are preallocated
+	extra    int64 // written blocks beyond the reserved ones
 	leaves   []*leaf
 	edition  *edition
 }
 
-// edition is an identity; the byte makes each one differ from the others.
+// edition is an ownership token, compared by address. The byte gives each one a distinct address.
 type edition struct{ _ byte }
 
 type leaf struct {
@@ -67,7 +67,7 @@ func (im *image) block(b int64) *block {
 	return im.leaves[l].blocks[b%leafBlocks]
 }
 
-// ownLeaf returns leaf number l ready to be changed.
+// ownLeaf returns leaf number l for writing, copying it if it is shared.
 func (im *image) ownLeaf(l int64) *leaf {
 	for int64(len(im.leaves)) <= l {
 		im.leaves = append(im.leaves, nil)
@@ -85,7 +85,7 @@ func (im *image) ownLeaf(l int64) *leaf {
 	return lf
 }
 
-// ownBlock returns block number b ready to be changed.
+// ownBlock returns block number b for writing, copying it if it is shared.
 func (im *image) ownBlock(b int64) *block {
 	lf := im.ownLeaf(b / leafBlocks)
 	bl := lf.blocks[b%leafBlocks]
@@ -104,7 +104,7 @@ func (im *image) ownBlock(b int64) *block {
 	return bl
 }
 
-// readAt copies what is there from off on and returns how many bytes that were.
+// readAt reads from off up to the end of the file, and returns the number of bytes read.
 func (im *image) readAt(p []byte, off int64) int {
 	if off >= im.size {
 		return 0
@@ -116,7 +116,7 @@ func (im *image) readAt(p []byte, off int64) int {
 	return len(p)
 }
 
-// peek fills p with the bytes from off on, whatever the size is.
+// peek fills p with the bytes from off on, ignoring the file's size.
 func (im *image) peek(p []byte, off int64) {
 	for len(p) > 0 {
 		in := off % blockSize
@@ -136,8 +136,8 @@ func (im *image) writeAt(p []byte, off int64) {
 	im.size = max(im.size, off+int64(len(p)))
 }
 
-// poke writes p and leaves the size alone. If that leaves bytes after the size, the caller calls
-// cut in the end.
+// poke writes p without changing the size. If it writes past the size, the caller must call cut
+// afterwards.
 func (im *image) poke(p []byte, off int64) {
 	for len(p) > 0 {
 		n := copy(im.ownBlock(off / blockSize).bytes[off%blockSize:], p)
@@ -154,7 +154,7 @@ func (im *image) resize(size int64) {
 	}
 }
 
-// cut makes zero what lies after the size, and gives its blocks back.
+// cut zeroes the data beyond the file's size, and frees those blocks.
 func (im *image) cut() {
 	end := blocksFor(im.size)
 	if in := im.size % blockSize; in != 0 && im.block(end-1) != nil {
@@ -192,7 +192,7 @@ func (im *image) reserve(size int64) {
 	im.size = max(im.size, size)
 }
 
-// unallocated returns how many of the blocks from first up to end the disk would have to provide.
+// unallocated counts the blocks in [first, end) that have no disk space yet.
 func (im *image) unallocated(first, end int64) int64 {
 	first = max(first, im.reserved)
 	if first >= end {
@@ -220,8 +220,8 @@ func (im *image) written(first, end int64) int64 {
 	return n
 }
 
-// fitting returns how many of the n bytes from off on can be written when the disk provides that
-// many new blocks.
+// fitting returns how many of the n bytes at off can be written with the given number of free
+// blocks.
 func (im *image) fitting(off, n, blocks int64) int64 {
 	end := off + n
 	for b := off / blockSize; b*blockSize < end; b++ {

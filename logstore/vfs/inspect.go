@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// counters counts what was done to a Mem since it came to be, by NewMem, Crash or Snapshot.
+// counters counts the operations on a Mem since NewMem, Crash or Snapshot created it.
 type counters struct {
 	reads, writes, syncs, dirSyncs atomic.Int64
 	handles, maxHandles            atomic.Int64
@@ -60,8 +60,7 @@ func (m *Mem) Contents(name string) ([]byte, error) {
 	return b, nil
 }
 
-// Put makes a file with this content, or gives an existing one this content, and makes content,
-// name and directories durable.
+// Put durably creates or overwrites a file, and creates any missing directories.
 func (m *Mem) Put(name string, data []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -87,7 +86,7 @@ func (m *Mem) Put(name string, data []byte) error {
 	return nil
 }
 
-// placeInMade is place for a file, making the directories first.
+// placeInMade creates a file's parent directories, and then calls place.
 func (m *Mem) placeInMade(name string) (slot, *inode, error) {
 	if err := m.mkdirAll(name + "/.."); err != nil {
 		return slot{}, nil, err
@@ -121,9 +120,9 @@ func (m *Mem) Corrupt(name string, offset int64, mask byte) error {
 	return nil
 }
 
-// Snapshot returns a copy of the file system as it is, down to what is not durable, which goes its
-// own way from here. Nothing is open or locked in it, and files without a name are not in it. A
-// file system that has crashed is copied as it was when it did, and works again.
+// Snapshot returns an independent copy of the file system, including its unsynced changes. Open
+// handles, locks and unlinked files are not copied. The copy of a crashed Mem is usable, and has
+// the state from just before the crash.
 func (m *Mem) Snapshot() *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()

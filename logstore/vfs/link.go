@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Linker is an FS on which a file can have several names.
+// Linker is an FS that supports hard links.
 type Linker interface {
-	// Link gives a file a further name, which is durable after SyncDir of that name's directory.
+	// Link creates a hard link, which is durable after SyncDir on its directory.
 	Link(old, new string) error
 	// Links returns how many names a file has.
 	Links(name string) (int, error)

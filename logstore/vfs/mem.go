@@ -10,21 +10,20 @@ import (
 	"syscall"
 )
 
-// Mem is a file system in memory that knows what would be left of it if power failed now: files
-// that were synced, under names whose directory was synced. It lists the changes that may be lost
-// in the order in which they were made, for Crash to choose from. These lists grow until the file
-// or directory is synced. Directories from MkdirAll are durable at once. Paths start at the root,
-// with a slash or without; there are no symbolic links and no permissions.
+// Mem is an in-memory file system that can simulate power loss. A file is durable once both it and
+// its directory are synced. Mem lists unsynced changes in order, and Crash chooses which survive.
+// These lists grow until the file or directory is synced. Directories from MkdirAll are durable at
+// once. Paths start at the root, with a slash or without; there are no symbolic links and no
+// permissions.
 type Mem struct {
-	// mu is held for writing by who changes the tree or must see all of it stand still, for reading by
-	// all others, who also lock the inode of the file they touch. So operations on different files run
-	// side by side.
+	// mu is write-locked to change or copy the directory tree. File operations take the read lock
+	// plus the inode's lock, so different files can be used concurrently.
 	mu      sync.RWMutex
 	root    *inode
-	relinks []relink // in the order of issue
+	relinks []relink // unsynced directory changes, in issue order
 	crashed bool     // frozen: no operation has effect any more
 
-	seq   atomic.Uint64 // of the last change issued, to files and tree alike
+	seq   atomic.Uint64 // number of the last file or directory change
 	space space
 	count counters
 }
@@ -67,7 +66,7 @@ func (m *Mem) open(name string, writable bool) (File, error) {
 	return m.handle(name, node, writable), nil
 }
 
-// Remove takes the name of a file or an empty directory away; that is durable after SyncDir.
+// Remove unlinks a file or an empty directory. The removal is durable after SyncDir.
 func (m *Mem) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -85,7 +84,7 @@ func (m *Mem) Remove(name string) error {
 	return nil
 }
 
-// unname counts one name less, and gives the space of a file without a name back.
+// unname decrements the link count, and frees the file's space when it reaches zero.
 func (m *Mem) unname(node *inode) {
 	if node.otherNames > 0 {
 		node.otherNames--
@@ -97,7 +96,7 @@ func (m *Mem) unname(node *inode) {
 	}
 }
 
-// Rename moves a name; that is durable after SyncDir of the directory, or of both.
+// Rename moves a file or directory. The change is durable after SyncDir on both parent directories.
 func (m *Mem) Rename(old, new string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

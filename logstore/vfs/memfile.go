@@ -7,17 +7,16 @@ import (
 	"syscall"
 )
 
-// change is a change to a file that is not durable. Size and bytes are apart in it because they
-// reach the disk apart.
+// change is an unsynced change to a file. Size and data are tracked separately, because they can
+// reach the disk independently.
 type change struct {
 	seq        uint64
-	prev, size int64 // of the file, before and after
-	reserve    int64 // the bytes to have reserved after it, 0 for no more than before
-	resized    bool  // the size was set, or disk reserved, rather than the file extended by a write
+	prev, size int64 // file size before and after
+	reserve    int64 // size passed to Preallocate, or 0
+	resized    bool  // caused by Truncate or Preallocate, not by a write
 
-	// Whole sectors as they were in memory afterwards, and where they begin. A disk does not write
-	// less than a sector, so that what survives of a sector is what it was at some time, never a
-	// mixture. Not changed any more, so that copies of the list share it.
+	// sectors holds the affected sectors after the change, starting at off. Sector writes are
+	// atomic, so whole sectors are stored. The slice is immutable, so copies can share it.
 	sectors []byte
 	off     int64
 }
@@ -36,7 +35,7 @@ func (m *Mem) handle(name string, node *inode, writable bool) *memFile {
 	return &memFile{m: m, name: name, node: node, writable: writable}
 }
 
-// usable says why an operation cannot be done, if so. Mem.mu is held.
+// usable returns an error if the handle cannot perform the operation. Mem.mu is held.
 func (f *memFile) usable(op string, toWrite bool) error {
 	var err error
 	switch {
@@ -52,7 +51,7 @@ func (f *memFile) usable(op string, toWrite bool) error {
 	return &fs.PathError{Op: op, Path: f.name, Err: err}
 }
 
-// inBounds says what is wrong with a position in a file, if anything is.
+// inBounds returns an error if pos is negative or too large.
 func (f *memFile) inBounds(op string, pos int64) error {
 	switch {
 	case pos < 0:
@@ -110,7 +109,7 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-// room takes the space for a write and returns how many of its bytes there is room for.
+// room allocates disk space for a write, and returns how many of its bytes fit.
 func (f *memFile) room(off, n int64) int64 {
 	if f.node.gone || n == 0 {
 		return n
@@ -126,8 +125,7 @@ func (f *memFile) room(off, n int64) int64 {
 	return f.node.current.fitting(off, n, got)
 }
 
-// issue notes a change to the current image, just made, that wrote the bytes from off up to end.
-// The inode is locked.
+// issue records an unsynced change that has just written [off, end). The inode must be locked.
 func (f *memFile) issue(c change, off, end int64) {
 	c.seq, c.size = f.m.seq.Add(1), f.node.current.size
 	if off < end {

@@ -10,23 +10,23 @@ import (
 	"syscall"
 )
 
-// inode is a file or directory of a Mem, whatever its name is.
+// inode is a file or directory in a Mem, independent of its names.
 //
 // The fields of a directory are guarded by Mem.mu. Those of a file are guarded either by mu
 // together with Mem.mu held for reading, or by Mem.mu held for writing.
 type inode struct {
-	// Of a directory: what it holds, and what it would hold if power failed now and nothing unsynced
-	// survived. Both nil for a file.
+	// entries is a directory's current content, and stable its durable content. Both are nil for a
+	// file.
 	entries, stable map[string]*inode
 
-	// Of a file: its content, the content that a power loss would leave, and the changes that lead
-	// from durable to current.
+	// These fields hold a file's current and durable content, and the unsynced changes between
+	// them.
 	mu               sync.RWMutex
 	current, durable *image
 	changes          []change
 
 	locked bool // guarded by Mem.mu
-	gone   bool // has no name any more, so takes no space; guarded by Mem.mu
+	gone   bool // unlinked, so it uses no space; guarded by Mem.mu
 	// otherNames counts the names of a file beyond its first. Mem.mu guards it.
 	otherNames int
 }
@@ -41,7 +41,7 @@ func newDir() *inode {
 
 func (n *inode) isDir() bool { return n.entries != nil }
 
-// holds reports whether the directory n is other or has it below.
+// holds reports whether other is n or one of its descendants.
 func (n *inode) holds(other *inode) bool {
 	if n == other {
 		return true
@@ -54,25 +54,24 @@ func (n *inode) holds(other *inode) bool {
 	return false
 }
 
-// slot is a place for a name in a directory.
+// slot identifies a directory entry, which need not exist.
 type slot struct {
 	dir  *inode
 	name string
 }
 
-// relink is a change to the tree that is not durable: a node leaves one slot, goes into another, or
-// both. It survives a power loss as a whole or not at all, and only together with all earlier ones
-// in the same slots; the removal of a directory only together with all earlier ones in it, so that
-// what was moved out is not lost with it.
+// relink is an unsynced creation, removal or rename. It survives a power loss atomically, and only
+// if all earlier changes to the same entries survive. A directory's removal also depends on all
+// earlier changes inside it, so that files moved out of it are not lost.
 type relink struct {
 	seq      uint64
 	node     *inode
 	from, to slot // a slot without a directory is unused
 
-	waitsFrom, waitsTo bool // that directory was not synced since
+	waitsFrom, waitsTo bool // the directory still needs a SyncDir
 }
 
-// slots returns the places that the change is about.
+// slots returns the directory entries that the change affects.
 func (r *relink) slots() []slot {
 	switch {
 	case r.from.dir == nil:
@@ -91,7 +90,7 @@ func (r *relink) removedDir() *inode {
 	return nil
 }
 
-// apply makes the change in the directories' contents as given by entries.
+// apply performs the change on the directory maps that entries returns.
 func (r *relink) apply(entries func(dir *inode) map[string]*inode) {
 	if r.from.dir != nil {
 		delete(entries(r.from.dir), r.from.name)
@@ -101,14 +100,15 @@ func (r *relink) apply(entries func(dir *inode) map[string]*inode) {
 	}
 }
 
-// relink moves node, now, and notes that this is not durable. Mem.mu is held for writing.
+// relink moves node and records the change as unsynced. Mem.mu is held for writing.
 func (m *Mem) relink(node *inode, from, to slot) {
 	r := relink{seq: m.seq.Add(1), node: node, from: from, to: to, waitsFrom: from.dir != nil, waitsTo: to.dir != nil}
 	r.apply(func(dir *inode) map[string]*inode { return dir.entries })
 	m.relinks = append(m.relinks, r)
 }
 
-// settle makes those changes durable that are due, and the earlier ones that they build on.
+// settle makes the changes selected by due durable, along with the earlier changes that they depend
+// on.
 func (m *Mem) settle(due func(*relink) bool) {
 	built := map[slot]bool{}
 	builtDirs := map[*inode]bool{}
@@ -141,7 +141,7 @@ func (m *Mem) settle(due func(*relink) bool) {
 	m.relinks = rest
 }
 
-// elements yields the names on the way from the root. Relative names start there too.
+// elements yields a path's components. Relative paths start at the root.
 func elements(name string) iter.Seq[string] {
 	clean := strings.TrimPrefix(path.Clean("/"+filepath.ToSlash(name)), "/")
 	if clean == "" {
@@ -150,7 +150,7 @@ func elements(name string) iter.Seq[string] {
 	return strings.SplitSeq(clean, "/")
 }
 
-// find returns what has the name, unless the file system has crashed.
+// find resolves a path to its inode. It fails after a crash.
 func (m *Mem) find(op, name string) (*inode, error) {
 	if m.crashed {
 		return nil, &fs.PathError{Op: op, Path: name, Err: ErrCrashed}
@@ -176,7 +176,8 @@ func (m *Mem) findDir(op, name string) (*inode, error) {
 	return n, err
 }
 
-// place returns the slot for the name and what is in it now, nil for nothing. The directory exists.
+// place returns the directory entry for a path, and its inode or nil. The parent directory must
+// exist.
 func (m *Mem) place(op, name string) (slot, *inode, error) {
 	parent, base := path.Split(path.Clean("/" + filepath.ToSlash(name)))
 	dir, err := m.findDir(op, parent)

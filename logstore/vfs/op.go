@@ -56,9 +56,9 @@ func (k OpKind) String() string {
 // Op is one operation.
 type Op struct {
 	Kind   OpKind
-	Name   string // of the file or directory, as the caller gave it; the old one of a rename
+	Name   string // path as given by the caller; the source of a rename
 	To     string // the new name of a rename, else empty
-	Offset int64  // of a read or write
+	Offset int64  // position of a read or write
 	Size   int64  // bytes to read or write; the size asked for by truncate and preallocate
 }
 

@@ -54,9 +54,9 @@ func (osFS) List(dir string) ([]string, error) {
 	return names, nil
 }
 
-// MkdirAll syncs the parent of each directory before it makes the next one inside. So a run that
-// died here leaves at most the deepest existing directory not durable, and that one's parent is
-// synced too, though this call did not make it.
+// MkdirAll syncs each new directory's parent before creating the next level. After a crash, only
+// the deepest existing directory can therefore be unsynced, so MkdirAll always syncs that
+// directory's parent too.
 func (s osFS) MkdirAll(dir string) error {
 	dir = filepath.Clean(dir)
 	info, err := os.Stat(dir)
@@ -66,7 +66,7 @@ func (s osFS) MkdirAll(dir string) error {
 	case err == nil:
 		err = s.SyncDir(filepath.Dir(dir))
 		if errors.Is(err, fs.ErrPermission) {
-			return nil // a directory above that is not ours to read is not one we made something in
+			return nil // we would not have created dir in an unreadable parent
 		}
 		return err
 	case !errors.Is(err, fs.ErrNotExist):
@@ -126,7 +126,7 @@ func (osFS) Lock(name string) (io.Closer, error) {
 type osLock struct{ f *os.File }
 
 // Close unlocks first. A child process shares the lock between its fork and its exec, and closing
-// the file alone would leave the lock to that child for so long.
+// the file alone would leave the lock to that child until the exec.
 func (l osLock) Close() error {
 	err := control(l.f, func(fd int) error { return unix.Flock(fd, unix.LOCK_UN) })
 	return errors.Join(err, l.f.Close())
@@ -137,7 +137,7 @@ func (osFS) Free(dir string) (int64, error) {
 	if err := retry(func() error { return unix.Statfs(dir, &st) }); err != nil {
 		return 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}
 	}
-	// FreeBSD counts below zero what it keeps for the superuser.
+	// On FreeBSD, Bavail is negative when the superuser's reserve is in use.
 	return max(int64(st.Bavail), 0) * availableUnit(&st), nil
 }
 
@@ -146,9 +146,9 @@ type osFile struct{ f *os.File }
 
 func (o osFile) ReadAt(p []byte, off int64) (int, error) { return o.f.ReadAt(p, off) }
 
-// writeStride is the most that one system call writes. For 2 MiB and more Linux takes pages of 2
-// MiB into the page cache, which cost it several times as much processor time as small ones: 1.3 s
-// instead of 0.25 s for a GB in ext4 of Linux 6.18.
+// writeStride is the most that one system call writes. For writes of 2 MiB or more, Linux uses huge
+// pages in the page cache, which cost far more CPU: 1.3 s per GB instead of 0.25 s, on ext4 with
+// Linux 6.18.
 const writeStride = 512 << 10
 
 func (o osFile) WriteAt(p []byte, off int64) (n int, err error) {
@@ -187,7 +187,7 @@ func (o osFile) Preallocate(size int64) error {
 	if err = o.reserve(before, size); err == nil {
 		return nil
 	}
-	// The file may have been extended as far as the room went.
+	// A failed allocation may have partly extended the file.
 	if after, sizeErr := o.Size(); sizeErr == nil && after > before {
 		if err := o.f.Truncate(before); err != nil {
 			return fmt.Errorf("undoing a failed preallocation: %w", err)
@@ -199,8 +199,8 @@ func (o osFile) Preallocate(size int64) error {
 	return pathError("fallocate", o.f, err)
 }
 
-// control calls f with the file's descriptor, which stays open meanwhile, until f is not
-// interrupted by a signal.
+// control calls f with the file's descriptor, which stays open during the call. It retries on
+// EINTR.
 func control(file *os.File, f func(fd int) error) error {
 	conn, err := file.SyscallConn()
 	if err != nil {
@@ -208,7 +208,7 @@ func control(file *os.File, f func(fd int) error) error {
 	}
 	var callErr error
 	if conn.Control(func(fd uintptr) { callErr = retry(func() error { return f(int(fd)) }) }) != nil {
-		return fs.ErrClosed // the one reason not to make the call, of which package os says so by an error of its own
+		return fs.ErrClosed // Control fails only for a closed file, but with an internal error
 	}
 	return callErr
 }
@@ -221,7 +221,7 @@ func retry(f func() error) error {
 	}
 }
 
-// pathError adds what was done to what, unless err says so already.
+// pathError adds the operation and path to err, unless it already has them.
 func pathError(op string, f *os.File, err error) error {
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return err

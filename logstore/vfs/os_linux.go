@@ -13,14 +13,14 @@ func (o osFile) Prefetch(off, size int64) {
 	unix.Fadvise(int(o.f.Fd()), off, size, unix.FADV_WILLNEED) // a hint
 }
 
-// StartWriteback starts writing to the disk, and waits only for room in the disk's queue. The flags
-// that wait for the outcome would take a write error away from the next Sync.
+// StartWriteback starts writing to the disk, and waits only for room in the disk's queue. It omits
+// the wait flags, which would consume a write error that the next Sync must report.
 func (o osFile) StartWriteback(off, size int64) {
 	unix.SyncFileRange(int(o.f.Fd()), off, size, unix.SYNC_FILE_RANGE_WRITE) // a hint
 }
 
-// Sync calls fdatasync, which keeps the size. The times of access and change, which fsync keeps
-// too, are not worth a second write to the journal.
+// Sync calls fdatasync, which persists the data and size. fsync would also persist timestamps,
+// which are not worth another journal write.
 func (o osFile) Sync() error {
 	if err := control(o.f, unix.Fdatasync); err != nil {
 		return pathError("fdatasync", o.f, err)
@@ -28,8 +28,8 @@ func (o osFile) Sync() error {
 	return nil
 }
 
-// reserve allocates blocks for the first size bytes of a file that has the size before. On a file
-// system that cannot reserve, the file only gets its size.
+// reserve allocates the file's first size bytes. before is its current size. If fallocate is
+// unsupported, it only extends the file.
 func (o osFile) reserve(before, size int64) error {
 	err := control(o.f, func(fd int) error { return unix.Fallocate(fd, 0, 0, size) })
 	if !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.ENOSYS) {
@@ -41,7 +41,7 @@ func (o osFile) reserve(before, size int64) error {
 	return o.f.Truncate(size)
 }
 
-// availableUnit returns the bytes of a block as st counts them.
+// availableUnit returns the size in bytes of the blocks that st counts.
 func availableUnit(st *unix.Statfs_t) int64 {
 	if st.Frsize == 0 {
 		return int64(st.Bsize)

@@ -8,10 +8,9 @@ import "golang.org/x/sys/unix"
 // os.File.Sync asks for F_FULLFSYNC there.
 func (o osFile) Sync() error { return o.f.Sync() }
 
-// reserve writes zeros behind the end of a file that has the size before, until it has size bytes.
-// Systems reserve blocks by different calls, and some file systems by none, but all allocate what
-// is written. The sync makes those that allocate late report a full disk here, and saves the first
-// commit to a new segment from waiting for the zeros.
+// reserve extends the file to size by writing zeros, which is the only portable way to allocate
+// blocks. before is its current size. The sync makes file systems with delayed allocation report a
+// full disk now, and spares the segment's first commit from flushing the zeros.
 func (o osFile) reserve(before, size int64) error {
 	if size <= before {
 		return nil
@@ -28,6 +27,6 @@ func (o osFile) reserve(before, size int64) error {
 
 var zeros [writeStride]byte
 
-// availableUnit returns the bytes of a block as st counts them. On Linux that would be Frsize,
-// which is the same on local disks.
+// availableUnit returns the size in bytes of the blocks that st counts. On Linux that would be
+// Frsize, which is the same on local disks.
 func availableUnit(st *unix.Statfs_t) int64 { return int64(st.Bsize) }

@@ -10,7 +10,7 @@ import (
 type outcome struct {
 	dirs  map[*inode]map[string]*inode
 	files map[*inode]*image
-	made  map[*inode]*inode // the files that inode has returned, for their further names
+	made  map[*inode]*inode // files already converted, to preserve hard links
 }
 
 func (o *outcome) dir(n *inode) map[string]*inode {
@@ -31,7 +31,7 @@ func (o *outcome) file(n *inode) *image {
 	return im
 }
 
-// inode returns what became of n, and counts the space it takes.
+// inode returns the post-crash version of n, and adds its disk usage to s.
 func (o *outcome) inode(n *inode, s *space) *inode {
 	if !n.isDir() {
 		if c := o.made[n]; c != nil {
@@ -51,7 +51,7 @@ func (o *outcome) inode(n *inode, s *space) *inode {
 	return d
 }
 
-// keepPrefix lets the first changes survive, and the last of them in part.
+// keepPrefix applies a random prefix of the changes, and may tear the last write.
 func (o *outcome) keepPrefix(all []pending, r *rand.Rand) {
 	kept := r.IntN(len(all) + 1)
 	for i, p := range all[:kept] {
@@ -68,8 +68,8 @@ func (o *outcome) keepPrefix(all []pending, r *rand.Rand) {
 	}
 }
 
-// tear lets the first sectors of a write survive. The size is that after the whole write, or what
-// these need.
+// tear applies a random prefix of a write's sectors. The file's size then covers either the whole
+// write or just those sectors.
 func (c *change) tear(im *image, r *rand.Rand) {
 	n := r.Int64N(int64(len(c.sectors))/sectorSize+1) * sectorSize
 	im.poke(c.sectors[:n], c.off)
@@ -89,12 +89,12 @@ func (c *change) applySize(im *image) {
 	}
 }
 
-// reorder lets changes survive by chance. Once a change to a name or size is lost, what builds on
-// it is lost too; a sector needs no such care, as what was written of it last holds all that went
-// before.
+// reorder applies a random subset of the changes. Losing a name or size change also loses the
+// changes that depend on it. Sector writes are independent, because each holds the sector's full
+// content.
 func (o *outcome) reorder(all []pending, r *rand.Rand) {
 	lost := losses{names: map[slot]bool{}, dirs: map[*inode]bool{}, sizes: map[*inode]bool{}}
-	rate := r.Float64() // of survival, so that some crashes leave next to nothing and some nearly all
+	rate := r.Float64() // survival rate, which varies from crash to crash
 	for _, p := range all {
 		survives := chance(r, rate)
 		if p.relink != nil {
@@ -108,8 +108,9 @@ func (o *outcome) reorder(all []pending, r *rand.Rand) {
 	}
 }
 
-// chance returns what decides over the parts of one change. They tend to share one fate; tossing
-// for each would hardly ever show a large write whole, or gone.
+// chance returns a function that decides whether each part of one change survives. Usually all
+// parts get the same result, because independent draws would almost never keep or lose a whole
+// large write.
 func chance(r *rand.Rand, rate float64) func() bool {
 	toss := func() bool { return r.Float64() < rate }
 	if r.IntN(3) == 0 {
@@ -119,10 +120,10 @@ func chance(r *rand.Rand, rate float64) func() bool {
 	return func() bool { return fate }
 }
 
-// losses is what changes were lost in, so that nothing that builds on them survives.
+// losses tracks the names and sizes that lost a change, so that dependent changes are dropped too.
 type losses struct {
 	names map[slot]bool
-	dirs  map[*inode]bool // with a lost name in them
+	dirs  map[*inode]bool // directories with a lost entry change
 	sizes map[*inode]bool
 }
 

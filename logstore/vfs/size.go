@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// DiskSize returns the bytes, used or free, of the operating system's disk that holds a directory.
+// DiskSize returns the total capacity in bytes of the disk that holds dir.
 func DiskSize(dir string) (int64, error) {
 	var st unix.Statfs_t
 	if err := retry(func() error { return unix.Statfs(dir, &st) }); err != nil {

@@ -2,11 +2,11 @@ package vfs
 
 import "sync"
 
-// unlimited is what Free says of a Mem without a capacity: a lot, and far enough from overflow to
-// be added to.
+// unlimited is the free space of a Mem without a capacity. It is small enough to add to without
+// overflow.
 const unlimited = 1 << 50
 
-// space is the room on the disk of a Mem, in bytes.
+// space tracks a Mem's disk usage in bytes.
 type space struct {
 	mu       sync.Mutex
 	limited  bool
@@ -14,7 +14,7 @@ type space struct {
 	used     int64
 }
 
-// take uses n bytes, or none when there is not that much left.
+// take allocates n bytes, or returns false if they do not fit.
 func (s *space) take(n int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -40,7 +40,8 @@ func (s *space) give(n int64) {
 	s.mu.Unlock()
 }
 
-// left is never negative, though a crash that brings removed files back can use more than there is.
+// left returns the free bytes. It is clamped to 0, because a crash can restore removed files and
+// exceed the capacity.
 func (s *space) left() int64 {
 	if !s.limited {
 		return unlimited
@@ -56,8 +57,8 @@ func (m *Mem) SetCapacity(bytes int64) {
 	m.space.mu.Unlock()
 }
 
-// Used returns the bytes that files take. A file gives its bytes back when its name goes, not when
-// that is durable or the last handle closes.
+// Used returns the bytes that files take. Space is freed as soon as a file is unlinked, even if it
+// is still open or the removal is not durable.
 func (m *Mem) Used() int64 {
 	m.space.mu.Lock()
 	defer m.space.mu.Unlock()

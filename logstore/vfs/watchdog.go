@@ -7,15 +7,15 @@ import (
 )
 
 const (
-	// probeName is the name of a Watchdog's file, for the moment between its creation and removal.
+	// probeName is the Watchdog's file, which is unlinked right after it is created.
 	probeName = "disk-probe"
-	// probesPerLimit is how many probes a Watchdog makes in the time that it allows one.
+	// probesPerLimit is the number of probes per timeout period.
 	probesPerLimit = 8
 )
 
-// Watchdog notices that a disk has stopped answering. It regularly writes and syncs a block of its
-// own, so it also speaks for files that others write to that disk. An error counts as an answer.
-// A nil Watchdog reports a disk that answers.
+// Watchdog detects a hung disk by periodically writing and syncing its own file. That also covers
+// other writers on the same disk. An I/O error counts as a response. A nil Watchdog never reports a
+// hang.
 type Watchdog struct {
 	fs         FS
 	name       string
@@ -45,7 +45,7 @@ func (w *Watchdog) Waited() time.Duration {
 	return time.Duration(w.waited.Load())
 }
 
-// Hangs reports whether the present probe has waited for the limit.
+// Hangs reports whether the current probe has reached the time limit.
 func (w *Watchdog) Hangs() bool { return w != nil && w.Waited() >= w.limit }
 
 // Close ends the Watchdog, once the disk has answered. It must not be called concurrently.
@@ -80,8 +80,8 @@ func (w *Watchdog) run() {
 	}
 }
 
-// count adds up the wait in steps instead of reading the clock. So the time for which the process
-// was stopped, or got no processor, is not blamed on the disk.
+// count measures the wait in timer ticks instead of clock time, so that a paused or CPU-starved
+// process does not blame the disk.
 func (w *Watchdog) count(answered <-chan struct{}) {
 	step := w.limit / (4 * probesPerLimit)
 	for {
@@ -105,6 +105,6 @@ func (w *Watchdog) probe() {
 		w.file = f
 	}
 	if _, err := w.file.WriteAt([]byte{1}, 0); err == nil {
-		w.file.Sync() // the owners of the other files learn of errors themselves
+		w.file.Sync() // only hangs matter; other writers see their own errors
 	}
 }

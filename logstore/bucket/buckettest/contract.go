@@ -14,7 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
-// Contract tests all that bucket.Bucket promises. The bucket must be empty.
+// Contract runs the conformance tests for bucket.Bucket. The bucket must be empty.
 func Contract(t *testing.T, b bucket.Bucket) {
 	t.Run("ranges", func(t *testing.T) { ranges(t, b) })
 	t.Run("lists", func(t *testing.T) { lists(t, b) })

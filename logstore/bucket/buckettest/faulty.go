@@ -31,10 +31,10 @@ type Fault int
 const (
 	None      Fault = iota
 	Fail            // nothing is done, and the error is ErrInjected
-	FailAfter       // the request is done, and the error is ErrInjected all the same
+	FailAfter       // the request takes effect, but returns ErrInjected
 	Hang            // the request waits until its context ends or its fault is changed
 	Throttle        // nothing is done, and the error is bucket.ErrThrottled
-	Garble          // Put stores other bytes, and Get returns other bytes
+	Garble          // Put and Get corrupt the data
 	Lose            // Put and Delete do nothing but succeed, and Get and List find nothing
 	Full            // nothing is done, and the error is bucket.ErrFull
 )
@@ -42,7 +42,7 @@ const (
 // ErrInjected is the cause of the errors of Fail and FailAfter.
 var ErrInjected = errors.New("an injected fault of the bucket")
 
-// Faulty is a bucket that passes requests on to another, with the faults that are set.
+// Faulty wraps a bucket and injects faults into its requests.
 type Faulty struct {
 	to bucket.Bucket
 
@@ -59,7 +59,7 @@ func NewFaulty(b bucket.Bucket) *Faulty {
 	return &Faulty{to: b, faults: map[Op]Fault{}, changed: make(chan struct{}), calls: map[Op]int{}}
 }
 
-// Set gives the methods a fault from now on, or all methods if none is named.
+// Set injects a fault into the given methods, or into all methods if none is given.
 func (f *Faulty) Set(fault Fault, ops ...Op) {
 	if len(ops) == 0 {
 		ops = []Op{Put, Get, List, Delete}
@@ -113,7 +113,8 @@ func (f *Faulty) await(ctx context.Context, op Op) Fault {
 	return f.faults[op]
 }
 
-// request applies the faults that are the same for all methods, and leaves the others to do.
+// request applies the faults that are the same for all methods, and passes any other fault to the
+// callback.
 func (f *Faulty) request(ctx context.Context, op Op, name string, do func(Fault) error) error {
 	fault := f.await(ctx, op)
 	switch fault {
@@ -138,7 +139,7 @@ func garble(p []byte) {
 	}
 }
 
-// Init passes bucket.Init on.
+// Init initializes the wrapped bucket.
 func (f *Faulty) Init(ctx context.Context) error { return bucket.Init(ctx, f.to) }
 
 // Put implements bucket.Bucket.

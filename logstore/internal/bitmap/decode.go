@@ -10,8 +10,8 @@ import (
 const (
 	cookieNoRuns  = 12346
 	cookieRuns    = 12347 // in the lower 16 bits
-	offsetsFrom   = 4     // with runs, positions are stored from this many containers on
-	arrayMax      = 4096  // more values than this are a bitmap
+	offsetsFrom   = 4     // minimum containers for an offset header under cookieRuns
+	arrayMax      = 4096  // larger containers are stored as bitmaps
 	bitmapBytes   = 1 << 13
 	containersMax = 1 << 16
 
@@ -28,7 +28,7 @@ var (
 func Check(b []byte) error { return walk(b, func(container) {}) }
 
 // Decode checks b, and calls f with the first and last number of each run in ascending order. A run
-// may come in several adjacent pieces. f may have been called when Decode fails.
+// may come in several adjacent pieces. Decode may call f before it finds an error.
 func Decode(b []byte, f func(first, last uint64)) error {
 	le := binary.LittleEndian
 	return walk(b, func(c container) {
@@ -64,8 +64,8 @@ type container struct {
 	body   []byte
 }
 
-// walk checks and visits the containers of a 64-bit bitmap: a count, and for each upper half,
-// ascending, a 32-bit bitmap.
+// walk checks and visits the containers of a 64-bit bitmap. The encoding is a count, followed by a
+// 32-bit bitmap for each value of the upper 32 bits, in ascending order.
 func walk(b []byte, visit func(container)) error {
 	if len(b) < 8 {
 		return errBitmapShort
@@ -93,13 +93,13 @@ func walk(b []byte, visit func(container)) error {
 	return nil
 }
 
-// walk32 walks the 32-bit bitmap at the start of b and returns what lies behind it.
+// walk32 walks the 32-bit bitmap at the start of b and returns the remaining bytes.
 func walk32(b []byte, base uint64, visit func(container)) (rest []byte, err error) {
 	if len(b) < 8 {
 		return nil, errBitmapShort
 	}
 	var size int
-	var runs []byte // one bit a container: it is made of runs
+	var runs []byte // one bit per container, set if it is run-length encoded
 	switch cookie := binary.LittleEndian.Uint32(b); {
 	case cookie == cookieNoRuns:
 		n := binary.LittleEndian.Uint32(b[4:])

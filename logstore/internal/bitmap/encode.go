@@ -6,14 +6,14 @@ import (
 )
 
 // alwaysArray is the size up to which a container is an array even if runs would be shorter. Small
-// sets then have the same bytes as the Roaring library gives them.
+// sets then encode exactly as in the Roaring library.
 const alwaysArray = 64
 
 // Encoder encodes sets from their runs. The zero value is ready, and reuses its memory from one set
 // to the next.
 type Encoder struct {
 	parts uint64 // finished 32-bit bitmaps
-	out   []byte // room for their number, and their bytes
+	out   []byte // space for the part count, then the encoded parts
 
 	// The finished containers of the current 32-bit bitmap.
 	containers []containerHead
@@ -29,11 +29,11 @@ type run struct{ from, to int64 }
 
 type containerHead struct {
 	key, countLess1 uint16
-	at              uint32 // in bodies
+	at              uint32 // offset in Encoder.bodies
 	isRuns          bool
 }
 
-// Add adds from <= n < to to the set. Runs must ascend, and may touch.
+// Add adds from <= n < to to the set. Runs must ascend, and may be adjacent.
 func (e *Encoder) Add(from, to int64) {
 	for from < to {
 		if key := from >> 16; key != e.key {

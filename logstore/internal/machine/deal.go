@@ -7,19 +7,20 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// Dealing distributes the offsets after a desk's cursor among its pending requests. The result is a
-// list of ordinary operations in the transaction's own entry, so replay does not deal again. Every
-// node must compute the same operations, so this file, including its constants, is part of the
-// format (docs/design/log-format.md#dealing).
+// Dealing (dispatch by the log) distributes the offsets after a shard's cursor among the consumers
+// that have credit. The result is a list of ordinary operations in the transaction's own entry, so
+// replay does not deal again. Every node must compute the same operations, so this file, including
+// its constants, is part of the format (docs/design/log-format.md#dealing).
 
 const (
-	// DesksMax bounds the desks of one transaction.
+	// DesksMax is the most shards that one transaction can dispatch from.
 	DesksMax = 64
-	// DealBytes bounds what dealing adds to an entry.
+	// DealBytes is the most bytes that dispatch adds to an entry.
 	DealBytes = 32 << 10
-	// deskCost and requestCost cover what a desk and a request add beside their keys and templates.
+	// deskCost and requestCost are the fixed entry overhead per shard and per consumer, excluding
+	// keys and templates.
 	deskCost, requestCost = 256, 192
-	// requestCostMax bounds the room that one request may need.
+	// requestCostMax is the most entry space that one consumer's request may use.
 	requestCostMax = 16 << 10
 )
 
@@ -30,7 +31,7 @@ const (
 	FieldTime  = "\x03" // the transaction's time
 )
 
-// fieldBytes is the longest number.
+// fieldBytes is the maximum length of a decimal int64.
 const fieldBytes = 20
 
 // Deal assigns the shards' waiting offsets to seats with credit, like checkout in a RabbitMQ quorum
@@ -45,14 +46,14 @@ func (st *State) Deal(ops []Op, shards []Shard, now int64, out *Outcome) []Op {
 	return ops
 }
 
-// share is a request, and what it gets in this transaction.
+// share holds a consumer's credit, and the offsets assigned to it in this transaction.
 type share struct {
 	name            string
 	template        []byte
 	limit, given, n int64
 }
 
-// planDeal appends the operations that serve one desk, and takes their bytes from room.
+// planDeal appends the dispatch operations for one shard, and subtracts their size from room.
 func (st *State) planDeal(ops []Op, sh Shard, now int64, room *int) []Op {
 	d, isOpen := st.OpenDesk(sh)
 	if !isOpen {
@@ -64,7 +65,7 @@ func (st *State) planDeal(ops []Op, sh Shard, now int64, room *int) []Op {
 	if len(shares) == 0 {
 		return ops
 	}
-	if isCut { // the others would get nothing of a burst
+	if isCut { // one offset each, so that the omitted consumers get a share later
 		run.To = run.From + int64(len(shares))
 	}
 	last, before := divide(shares, run.To-run.From), len(ops)
@@ -88,11 +89,11 @@ func (st *State) planDeal(ops []Op, sh Shard, now int64, room *int) []Op {
 		Change{Kind: OpAppend, Shard: d.Receipts, Batch: batch}.Op())
 }
 
-// cursorVersion begins a cursor's value.
+// cursorVersion is the first byte of a cursor's value.
 const cursorVersion = 1
 
-// waitingRun returns the first run of live offsets behind a cursor. It is empty if there is none,
-// or if the cursor cannot be read.
+// waitingRun returns the first run of live offsets at or after a cursor. It is empty if there is
+// none, or if the cursor cannot be read.
 func (st *State) waitingRun(id Shard, cursor string) Range {
 	var at int64
 	if v, has := st.KV.Get(cursor); has {
@@ -113,9 +114,9 @@ func (st *State) waitingRun(id Shard, cursor string) Range {
 	return Range{at, sh.Deleted.nextPresent(at, sh.Next)}
 }
 
-// nextRequests returns up to most requests, in turn behind the one that was served last, as far as
-// there is room. A request that cannot be served uses room too, which bounds the work. isCut says
-// that the room has ended the list.
+// nextRequests returns the consumers with credit in round-robin order, limited by most and by the
+// entry space in room. Unusable requests also consume room, which bounds the work. isCut reports
+// whether room ran out.
 func (st *State) nextRequests(sh Shard, most int64, keyBytes int, room *int) (shares []share, isCut bool) {
 	prefix := DealKey(RequestPrefix, sh, "")
 	last, _ := st.KV.Get(DealKey(TurnPrefix, sh, ""))
@@ -125,7 +126,7 @@ func (st *State) nextRequests(sh Shard, most int64, keyBytes int, room *int) (sh
 			return false
 		}
 		cost := requestCost + 3*len(key) + keyBytes + len(v) + 3*fieldBytes
-		if cost > requestCostMax { // it would bar those behind it
+		if cost > requestCostMax { // skip an oversized request, which would block later ones
 			cost, v = requestCost, nil
 		}
 		isCut = cost > *room
@@ -147,8 +148,8 @@ func (st *State) nextRequests(sh Shard, most int64, keyBytes int, room *int) (sh
 	return shares, isCut
 }
 
-// divide shares offsets out as evenly as the limits allow, and returns who got the last one. There
-// are at least as many offsets as shares, so each gets some.
+// divide distributes offsets as evenly as credit allows, and returns the consumer that got the last
+// one. There must be at least one offset per consumer.
 func divide(shares []share, waiting int64) (last string) {
 	for open := int64(len(shares)); waiting > 0 && open > 0; {
 		each := max(1, waiting/open)
@@ -165,7 +166,7 @@ func divide(shares []share, waiting int64) (last string) {
 	return last
 }
 
-// fill returns a template with numbers for its first three fields.
+// fill returns template with its first three placeholders replaced by numbers.
 func fill(template []byte, numbers ...int64) []byte {
 	b, filled := make([]byte, 0, len(template)+3*fieldBytes), 0
 	for _, c := range template {

@@ -6,18 +6,18 @@ import (
 	"strings"
 )
 
-// The keys of dealing (deal.go). They are ordinary keys, and cause nothing by themselves. The
-// shard's number, as ShardValue has it, follows each prefix.
+// These are the key prefixes for dispatch (deal.go). Writing such a key does not itself trigger
+// dispatch. Each prefix is followed by the shard's number, encoded as in ShardValue.
 const (
 	dealPrefix = "deal/"
 
 	DeskPrefix    = "deal/d/" // a Desk
 	TurnPrefix    = "deal/t/" // the name of the seat that was served last
-	SeatPrefix    = "deal/s/" // then a name: how many offsets the seat has got in all
-	RequestPrefix = "deal/r/" // then a name: the limit for that number, and the receipts' template
+	SeatPrefix    = "deal/s/" // per consumer: total offsets assigned
+	RequestPrefix = "deal/r/" // per consumer: credit limit and receipt template
 )
 
-// DealKey returns the key of a shard under one of those prefixes.
+// DealKey builds a dispatch key from a prefix, a shard and an optional consumer name.
 func DealKey(prefix string, sh Shard, name string) string {
 	var room [96]byte
 	return string(append(binary.BigEndian.AppendUint64(append(room[:0], prefix...), uint64(sh)), name...))
@@ -26,29 +26,29 @@ func DealKey(prefix string, sh Shard, name string) string {
 // Desk configures dispatch by the log for one shard. It corresponds to the checkout state of a
 // RabbitMQ quorum queue: it names the cursor to advance and the shard that records the assignments.
 type Desk struct {
-	// Cursor is the key of the next offset to deal. Its value is a byte 1 and the offset, in eight
-	// bytes, big-endian. Without the key the offset is 0.
+	// Cursor is the key that holds the next offset to dispatch. Its value is the byte 1, followed
+	// by a big-endian int64. A missing key means offset 0.
 	Cursor     string
-	Receipts   Shard  // gets a record for each run of offsets that is dealt
-	ReceiptKey []byte // the key of those records
-	// The desk is open while these conditions hold, which are KeyIs or KeyAbsent.
+	Receipts   Shard  // receives a record for each dispatched offset range
+	ReceiptKey []byte // record key of the receipts
+	// While lists KeyIs or KeyAbsent conditions that must hold for dispatch to occur.
 	While []Condition
-	// It is also closed while a key has one of these prefixes.
+	// Unless lists key prefixes. Dispatch is suspended while any key has one of them.
 	Unless []string
 }
 
 const (
-	// deskVersion and requestVersion begin the values.
+	// deskVersion and requestVersion are the first byte of an encoded desk and request.
 	deskVersion, requestVersion = 1, 1
-	// A desk with more bytes or guards is closed, which bounds the work of a transaction.
+	// A Desk that exceeds these limits never dispatches, which bounds a transaction's work.
 	deskBytesMax, guardsMax = 32 << 10, 16
 )
 
-// The kinds of a desk's guards.
+// A guard is the encoded form of one element of Desk.While or Desk.Unless.
 const (
 	guardKeyIs     = byte(CondKeyIs)
 	guardKeyAbsent = byte(CondKeyAbsent)
-	guardNoPrefix  = 5 // not the kind of any condition
+	guardNoPrefix  = 5 // distinct from every ConditionKind
 )
 
 func appendField[T string | []byte](b []byte, field T) []byte {
@@ -72,7 +72,7 @@ func DeskValue(d *Desk) []byte {
 // Size returns the length of the desk's value.
 func (d *Desk) Size() int { return len(DeskValue(d)) }
 
-// MarkVersion begins a value that stands in the place of a desk, and is none.
+// MarkVersion is the first byte of a marker stored under a Desk's key. A marker disables dispatch.
 const MarkVersion = "\x00"
 
 // cutFields splits two fields off b.
@@ -87,8 +87,8 @@ func cutFields(b []byte) (fields [2][]byte, rest []byte, ok bool) {
 	return fields, b, true
 }
 
-// OpenDesk returns a shard's desk without its guards, if they all hold. A desk that cannot be read
-// is closed.
+// OpenDesk decodes a shard's Desk, except for While and Unless, and reports whether those
+// conditions allow dispatch. isOpen is false for a missing or malformed Desk.
 func (st *State) OpenDesk(sh Shard) (d Desk, isOpen bool) {
 	b, _ := st.KV.Get(DealKey(DeskPrefix, sh, ""))
 	if len(b) < 9 || len(b) > deskBytesMax || b[0] != deskVersion {
@@ -131,7 +131,7 @@ func parseRequest(v []byte) (limit int64, template []byte, ok bool) {
 	return limit, v[9:], ok
 }
 
-// Count encodes a seat's value.
+// Count encodes a consumer's count of assigned offsets.
 func Count(n int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(n)) }
 
 // ParseCount reads the Count at the beginning of a value.

@@ -8,7 +8,7 @@ import (
 // ErrConflict matches every *ConflictError.
 var ErrConflict = errors.New("a condition of the transaction is not met")
 
-// ConflictError means that a condition did not hold when the transaction's turn came. Nothing was
+// ConflictError means that a condition did not hold when the transaction was applied. Nothing was
 // changed.
 type ConflictError struct {
 	Condition int    // index in Txn.If; -1 for the key of a CreateShard
@@ -22,14 +22,14 @@ func (e *ConflictError) Error() string {
 // Is makes errors.Is(err, ErrConflict) true.
 func (e *ConflictError) Is(target error) bool { return target == ErrConflict }
 
-// UnknownShardError means that no shard has this number (any more).
+// UnknownShardError means that the shard does not exist or was dropped.
 type UnknownShardError struct{ Shard Shard }
 
 func (e *UnknownShardError) Error() string {
 	return fmt.Sprintf("shard %d does not exist", e.Shard)
 }
 
-// OffsetRangeError means that an offset is not one that the shard has. First is the shard's lowest
+// OffsetRangeError means that an offset is outside the shard's bounds. First is the shard's lowest
 // live offset, Next the one its next record will get.
 type OffsetRangeError struct {
 	Shard               Shard

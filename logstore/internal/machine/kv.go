@@ -6,16 +6,16 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// KV is the ordered key-value map: a B-tree whose copies share what neither has changed since.
-// Values are never changed in place, so they may be handed out.
+// KV is the ordered key-value map: a copy-on-write B-tree. Values are never changed in place, so
+// they may be handed out.
 type KV struct {
 	Map   btree.Map[string, []byte]
-	Bytes int64 // of all keys and values
+	Bytes int64 // total size of keys and values
 }
 
 func (k *KV) Get(key string) ([]byte, bool) { return k.Map.Get(key) }
 
-// Put stores value itself; the caller gives it away.
+// Put takes ownership of value, and stores it without copying.
 func (k *KV) Put(key string, value []byte) {
 	old, had := k.Map.Set(key, value)
 	if had {

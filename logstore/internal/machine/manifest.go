@@ -7,18 +7,18 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// ManifestPrefix begins the keys that say which records are in the bucket. Only the store writes
-// them. They are keys like all others, so they are replicated, hashed and checkpointed.
+// ManifestPrefix is the key prefix of the manifest, which lists the records in the bucket. Only the
+// store writes these keys. They are replicated, hashed and checkpointed like any others.
 const ManifestPrefix = "manifest/"
 
-// ObjectPrefix begins an object's key, which ends with its shard and the end of its offsets. So one
-// seek finds an offset.
+// ObjectPrefix is followed by an object's shard and end offset, so one seek finds the object for
+// any offset.
 const ObjectPrefix = ManifestPrefix + "o/"
 
-// BigEndian returns a number as a part of a key, which sorts as the number does.
+// BigEndian encodes n for use in a key, so that keys sort numerically.
 func BigEndian(n uint64) string { return string(binary.BigEndian.AppendUint64(nil, n)) }
 
-// Put sets a key to the value itself, and counts the entries of the manifest.
+// Put stores value without copying it. For manifest keys, it also updates Uploads or Marked.
 func (st *State) Put(key string, value []byte) {
 	st.KV.Put(key, value)
 	if strings.HasPrefix(key, ObjectPrefix) {
@@ -28,9 +28,9 @@ func (st *State) Put(key string, value []byte) {
 	}
 }
 
-// PackMarkPrefix, a shard and a folder of packs are the key of a PackMark. Applying a stub sets the
-// key, so no stub can lack one. Packs and stubs have no keys of their own, since there are too
-// many.
+// PackMarkPrefix is followed by a shard and a pack folder to form a PackMark's key. Applying a stub
+// sets the key, so no stub can lack one. Packs and stubs have no keys of their own, since there are
+// too many.
 const PackMarkPrefix = ManifestPrefix + "p/"
 
 // MarkKey is the key of the shard's mark for a folder of packs.

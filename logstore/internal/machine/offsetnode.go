@@ -25,7 +25,7 @@ type span struct {
 	level int
 }
 
-// last returns the highest offset. The offset behind it may not fit an int64.
+// last returns the highest offset. The offset after it may not fit an int64.
 func (s span) last() int64 { return s.base + (1<<s.level - 1) }
 
 func (s span) halves() (low, high span) {
@@ -41,8 +41,9 @@ func (s span) clip(r Range) Range { return Range{max(r.From, s.base), min(r.To-1
 //   - a bitmap, at denseLevel;
 //   - two halves, above denseLevel.
 //
-// A full span is always a list, so a run of any length lies in at most two nodes of each level.
-// Methods that take an epoch return the changed node, which is a copy if n has another epoch.
+// A full span is always a list, so a run of any length is stored in at most two nodes of each
+// level. Methods that take an epoch return the changed node, which is a copy if n has another
+// epoch.
 type offsetNode struct {
 	epoch     uint64
 	count     int64

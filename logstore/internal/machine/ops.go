@@ -6,8 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// Shard is the number of an ordered run of offsets (a partition of a topic, a queue). The store
-// gives it out (CreateShard) and never gives the same number twice.
+// Shard identifies an ordered sequence of offsets, such as a topic partition or a queue.
+// CreateShard assigns the numbers, and never reuses one.
 type Shard uint64
 
 // Range is the offsets From <= o < To.
@@ -23,8 +23,8 @@ const (
 	CondNext
 )
 
-// Condition is what must hold for a transaction to have effect. Package logstore exports the type,
-// so it has no exported field: ClauseOf reads it.
+// Condition is a precondition of a transaction. Its content is hidden because package logstore
+// exports the type. Use ClauseOf to read it.
 type Condition struct{ clause Clause }
 
 // ClauseOf returns the content of a condition.
@@ -33,7 +33,7 @@ func ClauseOf(c *Condition) *Clause { return &c.clause }
 // Condition returns the condition with this content.
 func (c Clause) Condition() Condition { return Condition{c} }
 
-// Clause is the content of a Condition. Its kind says which fields count.
+// Clause is the content of a Condition. Its kind says which fields are used.
 type Clause struct {
 	Kind   ConditionKind
 	Key    string
@@ -75,8 +75,8 @@ const (
 	OpPoint
 )
 
-// Op is one operation of a transaction. Package logstore exports the type, so it has no exported
-// field: ChangeOf reads it.
+// Op is one operation of a transaction. Its content is hidden because package logstore exports the
+// type. Use ChangeOf to read it.
 type Op struct{ change Change }
 
 // ChangeOf returns the content of an operation.
@@ -85,12 +85,12 @@ func ChangeOf(o *Op) *Change { return &o.change }
 // Op returns the operation with this content.
 func (c Change) Op() Op { return Op{c} }
 
-// Change is the content of an Op. Its kind says which fields count.
+// Change is the content of an Op. Its kind says which fields are used.
 type Change struct {
 	Kind   OpKind
-	Shared bool // of an append: it may use the stored batch of the operation before it
+	Shared bool // an append may share the previous operation's stored batch
 	Shard  Shard
-	Offset int64 // of an append in a staged proposal: the position of its batch in the segment
+	Offset int64 // trim offset, or the file position of a staged append's batch
 	Key    string
 	Value  []byte
 	Batch  record.Batch

@@ -8,19 +8,19 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// State is what the order of transactions has led to: the shards' bounds and deletions, and the
+// State is the result of all applied transactions: the shards' bounds and deletions, and the
 // key-value map. It is a plain deterministic value without clock, disk or goroutine: the same
 // transactions make the same state on every node. The store guards it with its lock.
 type State struct {
-	Seq       uint64 // of the last transaction applied
-	NextShard Shard  // the number that the next new shard gets; 0 is never one
+	Seq       uint64 // the last transaction applied
+	NextShard Shard  // the next shard number to assign; never 0
 	Shards    shardTable
 	KV        KV
-	epochs    uint64 // snapshots taken so far; the newest epoch is the one whose nodes may be changed in place
+	epochs    uint64 // snapshot count, which is the current copy-on-write epoch
 	// Uploads counts the objects that have entered the manifest since this process began to read the
 	// log. It is not hashed. While it is 0, nothing has to look for remote records.
 	Uploads uint64
-	// Marked says that the state has had a PackMark in that time. It is not hashed either.
+	// Marked is set once this process has seen a PackMark. It is not hashed.
 	Marked bool
 }
 
@@ -39,7 +39,8 @@ func (st *State) Snapshot() State {
 	}
 }
 
-// ownDeleted returns the shard's set of deleted offsets for changing.
+// ownDeleted returns the shard's set of deleted offsets for writing, cloning it if a snapshot
+// shares it.
 func (st *State) ownDeleted(sh *ShardState) *OffsetSet {
 	switch {
 	case sh.Deleted == nil:
@@ -50,8 +51,8 @@ func (st *State) ownDeleted(sh *ShardState) *OffsetSet {
 	return sh.Deleted
 }
 
-// Hash returns a digest of everything that nodes have in common. Equal states have equal hashes,
-// however they came to be.
+// Hash returns a digest of the replicated state. Equal states have equal hashes, regardless of
+// their history.
 func (st *State) Hash() uint64 {
 	h := xxhash.New()
 	buf := make([]byte, 0, 256)
@@ -66,7 +67,7 @@ func (st *State) Hash() uint64 {
 		num(uint64(sh.First))
 		num(uint64(sh.Next))
 		num(sh.Digest)
-		// Runs, not the bitmap's bytes: equal sets may be encoded differently.
+		// Hash the ranges, because equal sets may have different representations.
 		sh.Deleted.Absent(sh.First, sh.Next, func(r Range) {
 			num(uint64(r.From))
 			num(uint64(r.To))
