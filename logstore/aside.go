@@ -48,7 +48,7 @@ func (r *Restoring) finishMoves() error {
 	for _, name := range names {
 		if folder, is := strings.CutSuffix(name, movingSuffix); is {
 			if err := r.moveLog(filepath.Join(r.dir, folder)); err != nil {
-				return fmt.Errorf("setting the log in %s aside: %w", r.dir, err)
+				return fmt.Errorf("moving the old log in %s to a subfolder: %w", r.dir, err)
 			}
 		}
 	}

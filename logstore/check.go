@@ -139,9 +139,9 @@ func (c *checker) sortNames(names []string) {
 		case strings.HasSuffix(name, tmpSuffix):
 			c.report.note("%s was being written when the process ended; the next start removes it", name)
 		case strings.HasSuffix(name, spareSuffix):
-			c.report.note("%s is a file that was kept for later segments; the next start removes it", name)
+			c.report.note("%s is a spare segment file; the next start removes it", name)
 		default:
-			c.report.note("%s is not a file of the log", name)
+			c.report.note("%s is not part of the log", name)
 		}
 	}
 }
@@ -165,7 +165,7 @@ func (c *checker) findAll(names []string) error {
 	}
 	sorted, copies := sortByHeader(c.found)
 	for _, g := range copies {
-		c.report.problem(g.name, 0, "%v, of which there is another file", g.headErr)
+		c.report.problem(g.name, 0, "%v; another file holds the same segment", g.headErr)
 	}
 	c.found = sorted
 	kept := make([]*foundSegment, 0, len(c.found))
@@ -185,7 +185,7 @@ func (c *checker) findAll(names []string) error {
 // unreadable reports a read error as a problem, and marks the file as damaged.
 func (c *checker) unreadable(name string, pos int64, err error) {
 	c.damagedFiles[name] = true
-	c.report.problem(name, pos, "it cannot be read: %v", err)
+	c.report.problem(name, pos, "the file cannot be read: %v", err)
 }
 
 // tellBytes is the number of bytes checked between progress calls.

@@ -48,7 +48,7 @@ func (c *checker) checkCoverage() error {
 		return err
 	}
 	if c.uncovered {
-		c.report.note("it was not checked whether all live records are there: too many indexes are damaged")
+		c.report.note("skipped the check for missing records: too many indexes are damaged")
 		return nil
 	}
 	var lost, missing, twice placesOf
@@ -73,13 +73,13 @@ func (c *checker) checkCoverage() error {
 		})
 	c.missed = len(missing) > 0
 	for _, m := range missing {
-		c.report.problem(m.file, 0, "it is missing, with %v", m)
+		c.report.problem(m.file, 0, "the file is missing, with %v", m)
 	}
 	for _, m := range lost {
-		c.report.problem(m.file, 0, "missing in it: %v", m)
+		c.report.problem(m.file, 0, "missing from this file: %v", m)
 	}
 	for _, m := range twice {
-		c.report.problem(m.file, 0, "in more than one batch: %v", m)
+		c.report.problem(m.file, 0, "stored in more than one batch: %v", m)
 	}
 	c.indexUnreadable(err)
 	return nil

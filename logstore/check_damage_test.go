@@ -249,7 +249,7 @@ func TestCheckAndRepairOfALogOfWhichOnlyCheckpointsAreLeft(t *testing.T) {
 		}
 	}
 	r := mustCheck(t, l.disk)
-	if len(r.Problems) != 1 || !strings.Contains(r.Problems[0].What, fmt.Sprintf("it is missing, with %d live records", r.LiveRecords)) {
+	if len(r.Problems) != 1 || !strings.Contains(r.Problems[0].What, fmt.Sprintf("the file is missing, with %d live records", r.LiveRecords)) {
 		t.Errorf("%d live records are gone; problems: %v", r.LiveRecords, r.Problems)
 	}
 	l.repair(t, l.disk)

@@ -20,7 +20,7 @@ func (s *segmentScan) sortLocs() {
 	kept := s.locs[:0]
 	for _, l := range s.locs {
 		if n := len(kept); n > 0 && kept[n-1].Shard == l.Shard && l.Base < kept[n-1].End() {
-			s.c.report.problem(s.g.name, int64(l.Pos), "the batch at offset %d of shard %d covers offsets that the one at position %d has", l.Base, l.Shard, kept[n-1].Pos)
+			s.c.report.problem(s.g.name, int64(l.Pos), "the batch at offset %d of shard %d overlaps the batch at position %d", l.Base, l.Shard, kept[n-1].Pos)
 			s.damaged = true
 			continue
 		}
@@ -58,9 +58,9 @@ func (s *segmentScan) checkSeqs() {
 	pos := g.size - segment.TrailerSize
 	switch {
 	case g.header.Generation > 0 && (x.LastSeq != g.header.LastSeq || x.FirstSeq > x.LastSeq):
-		s.c.report.problem(g.name, pos, "the trailer says entries %d to %d, the header up to %d", x.FirstSeq, x.LastSeq, g.header.LastSeq)
+		s.c.report.problem(g.name, pos, "the trailer says entries %d to %d, but the header ends at entry %d", x.FirstSeq, x.LastSeq, g.header.LastSeq)
 	case g.header.Generation == 0 && (x.FirstSeq != s.firstSeq || x.LastSeq != s.lastSeq):
-		s.c.report.problem(g.name, pos, "the trailer says entries %d to %d, they are %d to %d", x.FirstSeq, x.LastSeq, s.firstSeq, s.lastSeq)
+		s.c.report.problem(g.name, pos, "the trailer says entries %d to %d, but the file has entries %d to %d", x.FirstSeq, x.LastSeq, s.firstSeq, s.lastSeq)
 	}
 }
 
@@ -77,7 +77,7 @@ func (s *segmentScan) badIndex(err error) {
 	case s.cutOff():
 		s.c.report.note("the index of %s was being written when the process ended; the next start writes it again", g.name)
 	default:
-		s.c.report.problem(g.name, pos, "the index is not that of the entries: %s", what)
+		s.c.report.problem(g.name, pos, "the index does not match the entries: %s", what)
 	}
 	s.reindex = true
 }

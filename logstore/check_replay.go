@@ -60,7 +60,7 @@ func (c *checker) checkCheckpoints(names []string) error {
 	older := good[n-2]
 	if older.id.seq == newest.id.seq {
 		if older.hash != newest.hash {
-			c.report.problem(checkpointName(newest.id), 0, "its state has hash %016x, that of %s has %016x; both are of entry %d",
+			c.report.problem(checkpointName(newest.id), 0, "state hash is %016x, but %s has %016x for the same entry %d",
 				newest.hash, checkpointName(older.id), older.hash, newest.id.seq)
 		}
 		return c.takeUp(newest)
@@ -129,9 +129,9 @@ func (c *checker) meet() error {
 		l.broken = fmt.Sprintf("entries between %d and %d are missing", c.st.Seq, newest.id.seq)
 	}
 	if l.broken != "" {
-		c.report.note("%s was not compared with the one before, at entry %d: %s", name, l.from, l.broken)
+		c.report.note("%s was not compared with the previous checkpoint, at entry %d: %s", name, l.from, l.broken)
 	} else if hash := c.st.Hash(); hash != newest.hash {
-		c.report.problem(name, 0, "the log behind entry %d leads to a state with hash %016x, this checkpoint has %016x", l.from, hash, newest.hash)
+		c.report.problem(name, 0, "replaying the log after entry %d gives state hash %016x, but this checkpoint has %016x", l.from, hash, newest.hash)
 	} else {
 		return nil
 	}

@@ -94,7 +94,7 @@ func (c *checker) checkBadHeader(i int, g *foundSegment) (unused bool, err error
 	}
 	if unused {
 		c.report.Unused++
-		c.report.note("%s was prepared, and nothing in it was ever confirmed; the next start removes it", g.name)
+		c.report.note("%s was preallocated and holds no confirmed writes; the next start removes it", g.name)
 		c.tell(g.size)
 		return true, nil
 	}
@@ -109,12 +109,12 @@ func (c *checker) checkChain(i int, g *foundSegment) {
 	prev, known := g.header.PrevSeq, max(c.completeFrom, c.lastSeq)
 	switch {
 	case prev < c.lastSeq:
-		c.report.problem(g.name, 0, "it follows entry %d, but the segment before it ends with entry %d", prev, c.lastSeq)
+		c.report.problem(g.name, 0, "the segment follows entry %d, but the previous segment ends with entry %d", prev, c.lastSeq)
 	case prev > known:
 		if name := c.missingBefore(i); name != "" {
-			c.report.problem(name, 0, "it is missing: %s follows entry %d, and the last one before is %d", g.name, prev, known)
+			c.report.problem(name, 0, "the file is missing: %s follows entry %d, but the earlier files end at entry %d", g.name, prev, known)
 		} else if i == 0 || !c.damagedFiles[c.found[i-1].name] {
-			c.report.problem(g.name, 0, "it follows entry %d, and the last one before is %d: the end of a segment is missing", prev, known)
+			c.report.problem(g.name, 0, "the segment follows entry %d, but the earlier files end at entry %d: the end of a segment is missing", prev, known)
 		}
 	}
 	if prev > max(c.lastSeq, c.st.Seq) {
@@ -125,7 +125,7 @@ func (c *checker) checkChain(i int, g *foundSegment) {
 	}
 	why := fmt.Sprintf("%s was cleaned up to entry %d", g.name, g.header.LastSeq)
 	if g.header.LastSeq > c.CheckpointSeq {
-		c.report.problem(g.name, 0, "it was cleaned up to entry %d, but the newest good checkpoint ends at %d: a checkpoint is lost", g.header.LastSeq, c.CheckpointSeq)
+		c.report.problem(g.name, 0, "the segment was cleaned up to entry %d, but the newest good checkpoint ends at %d: a checkpoint is lost", g.header.LastSeq, c.CheckpointSeq)
 	}
 	c.interrupt(why)
 }
@@ -199,7 +199,7 @@ func (s *segmentScan) scan(end int64) error {
 }
 
 // errUnreadable replaces a read error that is already in the report.
-var errUnreadable = errors.New("the disk cannot read it")
+var errUnreadable = errors.New("disk read error")
 
 // noteGap remembers that entries are lost. Entries that the state already has do not matter to the
 // replay.
@@ -269,7 +269,7 @@ func (s *segmentScan) entries() (bad error, err error) {
 func (s *segmentScan) checkOrder(e *segment.Entry) error {
 	switch {
 	case e.Kind == segment.KindKept && s.g.header.Generation == 0:
-		return fmt.Errorf("a batch that cleaning kept is in a file that was never cleaned")
+		return fmt.Errorf("unexpected rewritten entry in a segment that was never cleaned")
 	case e.Kind == segment.KindTxn && s.g.header.Generation == 0 && s.lastSeq != 0 && e.Seq <= s.lastSeq:
 		return fmt.Errorf("entry %d follows entry %d", e.Seq, s.lastSeq)
 	}
@@ -281,7 +281,7 @@ func (s *segmentScan) checkBatches(e *segment.Entry) {
 	r := s.c.report
 	if e.Kind == segment.KindStaged {
 		if !s.g.header.Staged && s.g.headErr == nil {
-			r.problem(s.g.name, int64(e.Pos), "bytes are staged in a file of format version %d", s.g.header.Version())
+			r.problem(s.g.name, int64(e.Pos), "staged data is not allowed in format version %d", s.g.header.Version())
 		}
 		return
 	}
@@ -290,7 +290,7 @@ func (s *segmentScan) checkBatches(e *segment.Entry) {
 		o := &s.c.ops[i]
 		if o.Kind != machine.OpAppend {
 			if e.Kind == segment.KindKept {
-				r.problem(s.g.name, int64(e.Pos), "operation kind %d stands among batches that cleaning kept", o.Kind)
+				r.problem(s.g.name, int64(e.Pos), "unexpected operation kind %d in a rewritten entry", o.Kind)
 			}
 			continue
 		}
@@ -311,9 +311,9 @@ func (s *segmentScan) checkBatches(e *segment.Entry) {
 		err := o.Batch.Validate(record.Limits{})
 		switch {
 		case errors.Is(err, record.ErrTooLarge):
-			r.note("%s at position %d: the records were not looked at: %v", s.g.name, o.pos, err)
+			r.note("%s at position %d: the records were not checked: %v", s.g.name, o.pos, err)
 		case err != nil:
-			r.problem(s.g.name, int64(o.pos), "the batch at offset %d of shard %d is whole, but its records cannot be read: %v", o.base, o.Shard, err)
+			r.problem(s.g.name, int64(o.pos), "the batch at offset %d of shard %d has a valid checksum, but its records cannot be read: %v", o.base, o.Shard, err)
 		}
 	}
 }
@@ -327,6 +327,6 @@ func (s *segmentScan) noteTail(bad error, end int64) {
 	case bad == nil || pos >= end:
 		r.note("%s is not sealed: the process that wrote it did not shut down cleanly; the next start seals it", s.g.name)
 	default:
-		r.note("%s is not sealed, and what stands behind position %d was never confirmed (%v); the next start cuts it off and seals the file", s.g.name, pos, bad)
+		r.note("%s is not sealed, and the data after position %d was never confirmed (%v); the next start truncates and seals the file", s.g.name, pos, bad)
 	}
 }

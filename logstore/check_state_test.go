@@ -40,14 +40,14 @@ func TestCheckHoldsTheNewestCheckpointToTheLog(t *testing.T) {
 			putCheckpoint(t, disk, newest, st)
 			r := mustCheck(t, disk)
 			file := checkpointName(newest)
-			if r.OK() || r.Problems[0].File != file || !strings.Contains(r.Problems[0].What, "the log behind entry") {
+			if r.OK() || r.Problems[0].File != file || !strings.Contains(r.Problems[0].What, "replaying the log after entry") {
 				t.Errorf("problems are %v", r.Problems)
 			}
 			// Where there is another of the same entry, there is no log between them.
 			twin := checkpointID{newest.seq, newest.copy + 1}
 			putCheckpoint(t, disk, twin, mustState(t, l.disk, newest))
 			r = mustCheck(t, disk)
-			if r.OK() || r.Problems[0].File != checkpointName(twin) || !strings.Contains(r.Problems[0].What, "both are of entry") {
+			if r.OK() || r.Problems[0].File != checkpointName(twin) || !strings.Contains(r.Problems[0].What, "for the same entry") {
 				t.Errorf("problems are %v", r.Problems)
 			}
 		})
@@ -157,7 +157,7 @@ func TestCheckHoldsFilesToEachOther(t *testing.T) {
 		{"nothing", func(t *testing.T, disk *vfs.Mem) string { rewriteSegment(t, disk, names[1], same); return "" }, ""},
 		{"an older entry before", func(t *testing.T, disk *vfs.Mem) string {
 			return rewriteSegment(t, disk, names[2], func(h *segment.Header, entries []byte) []byte { h.PrevSeq -= 3; return entries })
-		}, "it follows entry"},
+		}, "the segment follows entry"},
 		{"a later entry before", func(t *testing.T, disk *vfs.Mem) string {
 			return rewriteSegment(t, disk, names[2], func(h *segment.Header, entries []byte) []byte { h.PrevSeq += 1000; return entries })
 		}, "the end of a segment is missing"},
@@ -258,8 +258,8 @@ func TestCheckNamesTheFileThatIsMissingBehindTheCheckpoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := mustCheck(t, disk)
-	if len(r.Problems) != 2 || r.Problems[0].File != names[2] || !strings.Contains(r.Problems[0].What, "it is missing: "+names[3]) ||
-		!strings.Contains(r.Problems[1].What, "it is missing, with") {
+	if len(r.Problems) != 2 || r.Problems[0].File != names[2] || !strings.Contains(r.Problems[0].What, "the file is missing: "+names[3]) ||
+		!strings.Contains(r.Problems[1].What, "the file is missing, with") {
 		t.Errorf("%s is missing; problems: %v", names[2], r.Problems)
 	}
 	s := openMem(t, disk, func(o *Options) { o.Repair = true })

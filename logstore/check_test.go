@@ -210,7 +210,7 @@ func TestCheckSaysWhyThereIsNothingToCheck(t *testing.T) {
 	if _, err := Check(ctx, disk, "d", nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("with an ended context: %v", err)
 	}
-	if r := mustCheck(t, disk); !r.OK() || len(r.Notes) != 1 || !strings.Contains(r.Notes[0], "readme is not a file of the log") {
+	if r := mustCheck(t, disk); !r.OK() || len(r.Notes) != 1 || !strings.Contains(r.Notes[0], "readme is not part of the log") {
 		t.Errorf("problems %v, notes %q", r.Problems, r.Notes)
 	}
 	if n := disk.OpenHandles(); n != 0 {

@@ -67,7 +67,7 @@ func (s *Store) checkpointDue() bool {
 // checkpointLoop takes checkpoints when they are due, or when cleaning waits for one.
 func (s *Store) checkpointLoop() {
 	defer s.tasks.Done()
-	outcomes := retryLog{s: s, task: "taking a checkpoint", meanwhile: "the log is kept until one succeeds"}
+	outcomes := retryLog{s: s, task: "taking a checkpoint", meanwhile: "old segments are kept until a checkpoint succeeds"}
 	for {
 		select {
 		case <-s.stopTasks:

@@ -138,13 +138,13 @@ func readCheckpoint(r io.ReaderAt, size int64) (*state, error) {
 	st := newState()
 	st.Seq, st.NextShard = u(16), Shard(u(24))
 	if st.NextShard == 0 || st.NextShard > maxShard+1 {
-		return nil, badCheckpoint("the next shard's number is %d, allowed are 1 to %d", st.NextShard, int64(maxShard)+1)
+		return nil, badCheckpoint("next shard number %d is outside the range 1 to %d", st.NextShard, int64(maxShard)+1)
 	}
 	if err := readCheckpointBlocks(r, size, st.readItems); err != nil {
 		return nil, err
 	}
 	if uint64(st.Shards.Count) != u(32) || uint64(st.KV.Map.Len()) != u(40) {
-		return nil, badCheckpoint("%d shards and %d keys, the header says %d and %d", st.Shards.Count, st.KV.Map.Len(), u(32), u(40))
+		return nil, badCheckpoint("found %d shards and %d keys, but the header says %d and %d", st.Shards.Count, st.KV.Map.Len(), u(32), u(40))
 	}
 	if got := st.Hash(); got != u(48) {
 		return nil, badCheckpoint("the state has hash %016x, the header says %016x", got, u(48))
@@ -156,7 +156,7 @@ func readCheckpoint(r io.ReaderAt, size int64) (*state, error) {
 func readCheckpointHeader(r io.ReaderAt, size int64) ([]byte, error) {
 	h := make([]byte, checkpointHeaderSize)
 	if size < checkpointHeaderSize {
-		return nil, badCheckpoint("%d bytes are less than a header", size)
+		return nil, badCheckpoint("truncated header: only %d bytes", size)
 	}
 	if err := segment.ReadFull(r, h, 0); err != nil {
 		return nil, err
@@ -178,14 +178,14 @@ func readCheckpointBlocks(r io.ReaderAt, size int64, visit func(items []byte) er
 	for pos := int64(checkpointHeaderSize); pos < size; {
 		var bh [8]byte
 		if size-pos < 8 {
-			return badCheckpoint("%d bytes at position %d are less than a block's header", size-pos, pos)
+			return badCheckpoint("truncated block header: only %d bytes at position %d", size-pos, pos)
 		}
 		if err := segment.ReadFull(r, bh[:], pos); err != nil {
 			return err
 		}
 		n := int64(binary.LittleEndian.Uint32(bh[:]))
 		if n > maxCheckpointBlock || n > size-pos-8 {
-			return badCheckpoint("block at position %d claims %d bytes of %d", pos, n, size)
+			return badCheckpoint("block at position %d has length %d, which is too large for a file of %d bytes", pos, n, size)
 		}
 		items := make([]byte, n)
 		if err := segment.ReadFull(r, items, pos+8); err != nil {
@@ -218,7 +218,7 @@ func (st *state) readItems(items []byte) error {
 			case id == 0 || id >= st.NextShard || st.Shards.Get(id) != nil:
 				return fmt.Errorf("shard %d appears twice, or was never created", id)
 			case sh.Next < sh.First: // overflow
-				return fmt.Errorf("shard %d has the bounds %d to %d", id, sh.First, sh.Next)
+				return fmt.Errorf("shard %d has invalid bounds %d to %d", id, sh.First, sh.Next)
 			default:
 				var err error
 				if sh.Deleted, err = readOffsetSet(bm, sh.First, sh.Next); err != nil {
@@ -236,7 +236,7 @@ func (st *state) readItems(items []byte) error {
 		}
 	}
 	if d.bad {
-		return errors.New("an item is cut off, or holds an impossible number")
+		return errors.New("an item is truncated or has an out-of-range field")
 	}
 	return nil
 }

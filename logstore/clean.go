@@ -72,7 +72,7 @@ func (c *cleaner) wake() {
 func (c *cleaner) run() {
 	defer c.s.tasks.Done()
 	t := tick.New(cleanInterval)
-	outcomes := retryLog{s: c.s, task: "cleaning", meanwhile: "it goes on with other segments"}
+	outcomes := retryLog{s: c.s, task: "cleaning", meanwhile: "continuing with other segments"}
 	c.wake()
 	for {
 		kicked := false
@@ -93,7 +93,7 @@ func (c *cleaner) run() {
 				c.s.opts.log.Warnf("removing a spare segment file: %v", err)
 			}
 			for _, name := range c.s.leftovers.retry(now) {
-				c.s.opts.Logf("%s is removed now", name)
+				c.s.opts.Logf("removed %s after an earlier failure", name)
 				kicked = true // a rewrite may have been waiting for this removal or for the freed space
 			}
 		}

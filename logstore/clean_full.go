@@ -105,9 +105,8 @@ func (c *cleaner) warnIfNoCopyFits() {
 		return
 	}
 	c.noFitWarned = time.Now()
-	s.opts.log.Warnf("the space of deleted messages cannot be freed yet: the smallest copy of a "+
-		"segment file needs %d KiB, and there is room for %d KiB; consume more messages, or make "+
-		"room on the disk", slices.Min(sizes)>>10, room>>10)
+	s.opts.log.Warnf("the space of deleted messages cannot be freed yet: rewriting a segment needs at least %d "+
+		"KiB, but only %d KiB are available; consume more messages, or free disk space", slices.Min(sizes)>>10, room>>10)
 }
 
 // hasSettledWithDeadBytes reports whether a mostly live segment is worth rewriting on a full disk.

@@ -46,7 +46,7 @@ func (e undecodableError) Unwrap() error { return e.error }
 // are returned unchanged.
 func unreadable(file string, pos int64, err error) error {
 	if errors.Is(err, syscall.EIO) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: %w", &CorruptError{File: file, Pos: pos, What: "it cannot be read"}, err)
+		return fmt.Errorf("%w: %w", &CorruptError{File: file, Pos: pos, What: "the file cannot be read"}, err)
 	}
 	return err
 }

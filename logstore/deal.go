@@ -190,9 +190,9 @@ func (s *Store) noteDesks(t *Txn, size int) {
 func (t *Txn) validateDeal() error {
 	switch {
 	case len(t.Deal) > machine.DesksMax:
-		return &LimitError{"desks of a transaction", len(t.Deal), machine.DesksMax}
+		return &LimitError{"shards to dispatch from in a transaction", len(t.Deal), machine.DesksMax}
 	case len(t.Deal) > 0 && (len(t.Do) == 0 || len(t.Do) > dealingOpsMax):
-		return &InvalidError{"the transaction deals, and has no operation or too many"}
+		return &InvalidError{"a transaction with Txn.Deal has no operations, or too many"}
 	}
 	return nil
 }

@@ -148,7 +148,7 @@ func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
 			return ops, fmt.Errorf("entry %d has more than %d operations", e.Seq, MaxOps)
 		}
 		if e.Kind == segment.KindKept && o.Kind != machine.OpAppend && o.Kind != machine.OpShare {
-			return ops, fmt.Errorf("entry %d keeps batches and has an operation of kind %d", e.Seq, o.Kind)
+			return ops, fmt.Errorf("rewritten entry %d has an unexpected operation of kind %d", e.Seq, o.Kind)
 		}
 		switch o.Kind {
 		case machine.OpPoint:
@@ -164,7 +164,7 @@ func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
 				break
 			}
 			if size > uint64(len(body)) {
-				return ops, fmt.Errorf("a batch of shard %d claims %d bytes, %d are left of the entry", o.Shard, size, len(body))
+				return ops, fmt.Errorf("a batch of shard %d claims %d bytes, but only %d remain in the entry", o.Shard, size, len(body))
 			}
 			shared := len(d.b) > 0 && machine.OpKind(d.b[0]) == machine.OpShare
 			b, rest, err := record.ParseLogged(body[:size])
@@ -179,7 +179,7 @@ func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
 			body, pos = body[size:], pos+uint32(size)
 		case machine.OpShare:
 			if n == 0 || ops[len(ops)-1].Kind != machine.OpAppend {
-				return ops, fmt.Errorf("operation %d of entry %d shares a batch, and follows no append", n, e.Seq)
+				return ops, fmt.Errorf("operation %d of entry %d shares a batch, but does not follow an append", n, e.Seq)
 			}
 			o = ops[len(ops)-1]
 			o.Shared, o.Shard, o.base = true, d.shard(), d.offset()
@@ -208,7 +208,7 @@ func decodeEntry(e *segment.Entry, ops []appliedOp) ([]appliedOp, error) {
 		ops = append(ops, o)
 	}
 	if d.bad {
-		return ops, fmt.Errorf("the metadata of entry %d ends inside an operation, or holds an impossible length", e.Seq)
+		return ops, fmt.Errorf("the metadata of entry %d is truncated or has an invalid length", e.Seq)
 	}
 	if len(body) != 0 {
 		return ops, fmt.Errorf("entry %d has %d trailing bytes after its last batch", e.Seq, len(body))
@@ -233,7 +233,7 @@ func (o *appliedOp) readStaged(d *decoder, e *segment.Entry, limit int) error {
 	o.Kind, o.Shard, o.base = machine.OpAppend, d.shard(), d.offset()
 	size, crc, pos := d.uvarint(), d.uint32(), d.uvarint()
 	if d.bad || e.File == nil || size > uint64(limit) || pos < segment.HeaderSize || pos > uint64(e.Pos) || pos+size > uint64(e.Pos) {
-		return fmt.Errorf("entry %d points to a batch that does not lie before it", e.Seq)
+		return fmt.Errorf("entry %d has an invalid reference to a staged batch", e.Seq)
 	}
 	raw := make([]byte, size)
 	if err := segment.ReadFull(e.File, raw, int64(pos)); err != nil {
@@ -241,7 +241,7 @@ func (o *appliedOp) readStaged(d *decoder, e *segment.Entry, limit int) error {
 	}
 	b, rest, err := record.ParseLogged(raw)
 	if err == nil && (len(rest) != 0 || b.CRC() != crc || b.LeaderEpoch() != sharedEpoch || o.base >= math.MaxInt64-int64(b.LastOffsetDelta())) {
-		err = fmt.Errorf("it is not the batch of %d bytes with CRC %08x that the entry names", size, crc)
+		err = fmt.Errorf("the batch does not match its entry, which expects %d bytes with CRC %08x", size, crc)
 	}
 	if err != nil {
 		return fmt.Errorf("batch at offset %d of shard %d, staged at position %d: %w", o.base, o.Shard, pos, err)

@@ -61,7 +61,7 @@ func (s *Store) ErasureOverdue() error {
 
 func (e *eraser) init(c *cleaner) {
 	e.c = c
-	e.outcomes = retryLog{s: c.s, task: "erasing deleted data", meanwhile: "it is tried again"}
+	e.outcomes = retryLog{s: c.s, task: "erasing deleted data", meanwhile: "will retry"}
 	e.status.Store(&eraseStatus{until: time.Now()})
 }
 

@@ -70,7 +70,7 @@ func (f *follower) run() {
 		if f.ctx.Err() != nil || f.s.Failure() != nil {
 			return
 		}
-		f.s.opts.log.Warnf("following the replicated log after %d: %v; trying again", after, err)
+		f.s.opts.log.Warnf("following the replicated log after entry %d: %v; trying again", after, err)
 		select {
 		case <-f.ctx.Done():
 		case <-time.After(followRetry):
@@ -208,7 +208,7 @@ func (f *follower) forget(number uint64) bool {
 // deliver passes the next proposal from the sequencer to the ordering goroutine.
 func (f *follower) deliver(seq uint64, p []byte) error {
 	if seq <= f.delivered {
-		return fmt.Errorf("the replicated log delivered %d after %d", seq, f.delivered)
+		return fmt.Errorf("the replicated log delivered entry %d out of order, after entry %d", seq, f.delivered)
 	}
 	var at Place
 	if f.stager != nil {
@@ -224,7 +224,7 @@ func (f *follower) deliver(seq uint64, p []byte) error {
 	switch {
 	case errors.As(err, &limit) || errors.As(err, &invalid) || errors.Is(err, errBadProposal):
 		// Skipping the proposal is safe, because every node rejects it for the same reason.
-		f.s.opts.log.Warnf("proposal %d has no effect: %v", seq, err)
+		f.s.opts.log.Warnf("skipping invalid proposal %d: %v", seq, err)
 		f.mu.Lock()
 		f.delivered = seq
 		f.mu.Unlock()

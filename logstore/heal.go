@@ -152,7 +152,7 @@ func (c *cleaner) healSegment(g *sealedSegment) error {
 		need = g.liveBytes()
 	}
 	if need > max(s.space().copyRoom(), 0) {
-		return fmt.Errorf("the disk has no room for a sound copy of %d bytes", need)
+		return fmt.Errorf("not enough disk space to rewrite the segment: %d bytes are needed", need)
 	}
 	// A rewritten segment cannot be replayed, so all kept checkpoints must cover it.
 	for i := 0; i < keptCheckpoints && g.index.LastSeq > s.checkpoints.oldest.Load(); i++ {
@@ -180,7 +180,7 @@ func (s *Store) rebuildIndex(g *sealedSegment) error {
 	}
 	index, _ := segment.BuildIndex(locs, end, g.index.FirstSeq, g.index.LastSeq)
 	if int64(end)+int64(len(index)) != g.size {
-		return &CorruptError{File: g.name, Pos: int64(end), What: "the entries do not fit the index"}
+		return &CorruptError{File: g.name, Pos: int64(end), What: "cannot rebuild the index: its size does not match the file"}
 	}
 	f, err := s.fs.OpenWrite(filepath.Join(s.dir, g.name))
 	if err != nil {
@@ -221,7 +221,7 @@ func (k *keeper) soundBatch(g *sealedSegment, uses []batchUse) (_ record.Batch, 
 		raw, at, err := seq.FetchBatch(ctx, Shard(l.Shard), l.Base, g.index.LastSeq)
 		if err == nil && raw != nil {
 			if batch, err = parseStored(raw, l); err == nil && uint32(batch.LastOffsetDelta())+1 != l.Span {
-				err = errors.New("its batch has other offsets")
+				err = errors.New("the fetched batch covers different offsets")
 			}
 		}
 		if err == nil {
@@ -229,7 +229,7 @@ func (k *keeper) soundBatch(g *sealedSegment, uses []batchUse) (_ record.Batch, 
 			err = s.awaitDurable(ctx, at)
 		}
 		if err != nil {
-			return batch, false, fmt.Errorf("%w; no other node has sent it: %w", damage, err)
+			return batch, false, fmt.Errorf("%w; fetching the batch from another node failed: %w", damage, err)
 		}
 		if raw != nil {
 			return batch, true, nil

@@ -58,7 +58,7 @@ func ShardValue(sh Shard) []byte { return machine.ShardValue(sh) }
 // ParseShardValue reads a value that CreateShard put.
 func ParseShardValue(v []byte) (Shard, error) {
 	if len(v) != 8 {
-		return 0, errors.New("a shard's number has 8 bytes")
+		return 0, errors.New("an encoded shard number must be 8 bytes long")
 	}
 	return Shard(binary.BigEndian.Uint64(v)), nil
 }

@@ -231,7 +231,7 @@ func (s *Store) ForgetObjects(ctx context.Context, objects []RemoteObject, with 
 			continue
 		}
 		if st.LiveIn(o.Shard, entered.Range) > 0 {
-			return &InvalidError{fmt.Sprintf("object %s has live records, so the manifest must keep it", o.Name)}
+			return &InvalidError{fmt.Sprintf("cannot remove object %s from the manifest: it has live records", o.Name)}
 		}
 		leaving[key] = true
 		t.If, t.Do = append(t.If, KeyIs(key, value)), append(t.Do, Remove(key))

@@ -39,7 +39,7 @@ func (r *recovery) placeMisnamed() error {
 	var copies []*foundSegment
 	r.found, copies = sortByHeader(r.found)
 	for _, g := range copies {
-		r.Damage = append(r.Damage, Damage{g.name, 0, g.size, fmt.Sprintf("%v, of which there is another file", g.headErr)})
+		r.Damage = append(r.Damage, Damage{g.name, 0, g.size, fmt.Sprintf("%v; another file holds the same segment", g.headErr)})
 		if err := r.remove(g.name); err != nil {
 			return err
 		}

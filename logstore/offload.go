@@ -60,7 +60,7 @@ func (s *Store) Offload(ctx context.Context, sh Shard, how Offload) (_ RemoteObj
 		return none, false, &InvalidError{"the store has no bucket"}
 	}
 	if !s.AllHaveRevision(revision.Tiers) {
-		return none, false, &InvalidError{fmt.Sprintf("records move to the bucket once all nodes have revision %d", revision.Tiers)}
+		return none, false, &InvalidError{fmt.Sprintf("cannot offload records until all nodes have revision %d; finish the upgrade", revision.Tiers)}
 	}
 	due, err := s.beginOffload(ctx, sh, how)
 	if due == nil {

@@ -35,7 +35,7 @@ func Open(opts Options) (*Store, error) {
 	s.spares.s, s.packer.s = s, s
 	s.pins.init(s)
 	if err := s.fs.MkdirAll(s.dir); err != nil {
-		return nil, fmt.Errorf("making the directory of the log: %w", err)
+		return nil, fmt.Errorf("creating the log directory: %w", err)
 	}
 	if s.lock, err = s.fs.Lock(filepath.Join(s.dir, lockName)); err != nil {
 		if errors.Is(err, vfs.ErrLocked) {

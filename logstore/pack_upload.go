@@ -315,7 +315,7 @@ func (k *packer) noteOutcome(p *pack) {
 	if k.node.NoteUpload(p.took, p.answer) || p.isProbe && p.answer >= direct.SlowAnswer {
 		k.fail(fmt.Errorf("the bucket is slow: it takes %v to answer an upload", p.answer.Round(100*time.Millisecond)))
 	} else if p.padding > 0 && p.took >= direct.SlowAnswer {
-		k.fail(fmt.Errorf("the bucket is too slow for the traffic: %d KiB take %v", (p.size+p.padding)>>10, p.took.Round(100*time.Millisecond)))
+		k.fail(fmt.Errorf("the bucket is too slow for the traffic: uploading %d KiB took %v", (p.size+p.padding)>>10, p.took.Round(100*time.Millisecond)))
 	} else if p.isProbe {
 		k.failure = nil
 		k.s.opts.log.Infof("direct topics are written to the bucket again")

@@ -188,10 +188,10 @@ func decodeStaged(b []byte, at Place) (id ProposalID, t Txn, err error) {
 	}
 	if version == dealingProposal && !d.bad {
 		if len(b) > dealingProposalMax {
-			return id, t, &LimitError{"bytes of a proposal that deals", len(b), dealingProposalMax}
+			return id, t, &LimitError{"bytes of a proposal with Txn.Deal", len(b), dealingProposalMax}
 		}
 		if n = d.uvarint(); n > machine.DesksMax {
-			return id, t, &LimitError{"desks of a transaction", int(min(n, 1<<31)), machine.DesksMax}
+			return id, t, &LimitError{"shards to dispatch from in a transaction", int(min(n, 1<<31)), machine.DesksMax}
 		} else if n == 0 {
 			d.fail()
 		}

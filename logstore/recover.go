@@ -128,7 +128,7 @@ func (r *recovery) endsEarly() bool {
 }
 
 func (r *recovery) endMissing() string {
-	return fmt.Sprintf("the checkpoint knows entries up to %d, but the last one in the segment files is %d: a segment file, or the end of one, is missing",
+	return fmt.Sprintf("the checkpoint covers entries up to %d, but the segments end at entry %d: a segment file is missing or truncated",
 		r.CheckpointSeq, r.lastSeq)
 }
 
@@ -154,7 +154,7 @@ func (r *recovery) discard(name string, kind fileKind) error {
 	if err == nil || r.repair {
 		return err
 	}
-	r.s.opts.log.Warnf("removing %s: %v; that is tried again", name, err)
+	r.s.opts.log.Warnf("removing %s: %v; will retry", name, err)
 	return nil
 }
 
@@ -217,7 +217,7 @@ func openCheckpoint(fsys vfs.FS, dir string, id checkpointID) (*state, int64, er
 	}
 	st, err := readCheckpoint(f, size)
 	if err == nil && st.Seq != id.seq {
-		err = fmt.Errorf("%w: it is that of entry %d", errBadCheckpoint, st.Seq)
+		err = fmt.Errorf("%w: the contents are for entry %d, which does not match the file name", errBadCheckpoint, st.Seq)
 	}
 	return st, size, err
 }
@@ -271,7 +271,7 @@ func findSegments(fsys vfs.FS, dir string, names []string) ([]*foundSegment, err
 			return nil, fmt.Errorf("reading %s: %w", name, err)
 		}
 		if g.headErr == nil && (g.header.ID != id || g.header.Generation != generation) {
-			g.headErr, g.misnamed = fmt.Errorf("%w: it is that of segment %d, generation %d", segment.ErrBadHeader, g.header.ID, g.header.Generation), true
+			g.headErr, g.misnamed = fmt.Errorf("%w: the header is for segment %d, generation %d, which does not match the file name", segment.ErrBadHeader, g.header.ID, g.header.Generation), true
 		}
 		if g.headErr != nil && !g.misnamed {
 			g.header = segment.Header{ID: id, CoversTo: id, Generation: generation, Salt: g.header.Salt}
@@ -327,14 +327,15 @@ func (r *recovery) readSegment(i int, g *foundSegment) error {
 		}
 	}
 	if known := max(r.completeFrom, r.lastSeq); g.header.Generation == 0 && g.header.PrevSeq > known {
-		err := r.drop(Damage{File: g.name, What: fmt.Sprintf("it follows entry %d, but the last one before it is %d: a segment, or the end of one, is missing",
+		err := r.drop(Damage{File: g.name, What: fmt.Sprintf("the segment follows entry %d, but the earlier files end at entry %d: a segment is missing or truncated",
 			g.header.PrevSeq, known)})
 		if err != nil {
 			return err
 		}
 	}
 	if g.header.Generation > 0 && g.header.LastSeq > r.CheckpointSeq {
-		err := r.drop(Damage{File: g.name, What: fmt.Sprintf("it was cleaned up to entry %d, but the newest good checkpoint ends at %d: a checkpoint is lost; restore the directory from a backup",
+		err := r.drop(Damage{File: g.name, What: fmt.Sprintf("the segment was cleaned up to entry %d, but the newest good checkpoint ends at "+
+			"%d: a checkpoint is lost; restore the directory from a backup",
 			g.header.LastSeq, r.CheckpointSeq)})
 		if err != nil {
 			return err
@@ -528,7 +529,7 @@ func appendLocs(locs []segment.Loc, ops []appliedOp) []segment.Loc {
 // judge classifies an invalid entry or the end of an unsealed segment. It returns nil if nothing
 // after that point was confirmed, or if only sealing was interrupted. Anything else is corruption.
 func (r *recovery) judge(i int, g *foundSegment, pos uint32, lastSeq uint64, bad error) (*CorruptError, error) {
-	what := "the entries end"
+	what := "the entries end here"
 	if bad != nil {
 		what = bad.Error()
 	}
@@ -536,7 +537,7 @@ func (r *recovery) judge(i int, g *foundSegment, pos uint32, lastSeq uint64, bad
 		return &CorruptError{File: g.name, Pos: int64(pos), What: what + ", but " + fmt.Sprintf(why, args...)}, nil
 	}
 	if g.index != nil {
-		return damage("the sealed segment goes on to %d", g.index.DataEnd)
+		return damage("the sealed segment's entries should continue to position %d", g.index.DataEnd)
 	}
 	if i+1 < len(r.found) && !r.restUnused(i+1) {
 		next := r.found[i+1]
@@ -544,22 +545,22 @@ func (r *recovery) judge(i int, g *foundSegment, pos uint32, lastSeq uint64, bad
 			return nil, nil // the entries are complete, and only the index is not
 		}
 		if next.headErr == nil && errors.Is(g.indexErr, segment.ErrNotSealed) || next.headErr != nil {
-			return damage("the next segment follows entry %d, and the last one here is %d", next.header.PrevSeq, lastSeq)
+			return damage("the next segment follows entry %d, while this one ends at entry %d", next.header.PrevSeq, lastSeq)
 		}
-		return damage("its index is damaged, so that its end is not known")
+		return damage("the index is damaged, so the segment's true end is unknown")
 	}
 	if g.header.Generation > 0 {
-		return damage("the file was written completely by cleaning")
+		return damage("this cannot be a torn write, because the cleaner wrote the file atomically")
 	}
 	if lastSeq < r.CheckpointSeq {
-		return damage("the checkpoint knows entries up to %d, and the last one here is %d", r.CheckpointSeq, lastSeq)
+		return damage("the checkpoint covers entries up to %d, while this segment ends at entry %d", r.CheckpointSeq, lastSeq)
 	}
 	proof, err := r.laterEntry(g, pos, lastSeq)
 	if err != nil {
 		return nil, err
 	}
 	if proof != nil {
-		return damage("entry %d at position %d was written after this place was durable", proof.Seq, proof.Pos)
+		return damage("entry %d at position %d was written after this data was synced, so this is not a torn write", proof.Seq, proof.Pos)
 	}
 	if bad != nil && !errors.Is(bad, io.EOF) && !g.cutShort {
 		r.TornFile, r.TornAt = g.name, int64(pos)

@@ -25,7 +25,7 @@ func (e *BucketError) Unwrap() error { return e.Err }
 
 var (
 	errNoBucket   = errors.New("this node has no bucket; set tier.url")
-	errNotCached  = errors.New("it has not been downloaded")
+	errNotCached  = errors.New("the data has not been downloaded")
 	errSlowBucket = errors.New("the bucket has not answered in time")
 )
 

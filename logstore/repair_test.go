@@ -94,12 +94,12 @@ func TestRepairPutsMisnamedFilesInOrder(t *testing.T) {
 		do   func(t *testing.T, disk *vfs.Mem)
 		what string
 	}{
-		"swapped": {func(t *testing.T, disk *vfs.Mem) { swap(t, disk, names[1], names[3]) }, "it is that of segment"},
+		"swapped": {func(t *testing.T, disk *vfs.Mem) { swap(t, disk, names[1], names[3]) }, "the header is for segment"},
 		"copied": {func(t *testing.T, disk *vfs.Mem) {
 			if err := disk.Put("d/"+segmentName(700, 0), files(t, disk)[names[1]]); err != nil {
 				t.Fatal(err)
 			}
-		}, "of which there is another file"},
+		}, "another file holds the same segment"},
 		"under the name that a repair would give": {func(t *testing.T, disk *vfs.Mem) {
 			all := files(t, disk)
 			for name, b := range map[string][]byte{segmentName(2, 1): all[names[2]], segmentName(3, 1): all[names[1]]} {
@@ -112,7 +112,7 @@ func TestRepairPutsMisnamedFilesInOrder(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-		}, "it is that of segment"},
+		}, "the header is for segment"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

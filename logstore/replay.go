@@ -31,12 +31,12 @@ func (r *recovery) replay(g *foundSegment, e *segment.Entry) error {
 		switch {
 		case o.Kind == machine.OpAppend:
 			if out.Bases[appends] != o.base {
-				return &CorruptError{File: g.name, Pos: int64(o.pos), What: fmt.Sprintf("entry %d appends at offset %d of shard %d, which is at %d", e.Seq, o.base, o.Shard, out.Bases[appends])}
+				return &CorruptError{File: g.name, Pos: int64(o.pos), What: fmt.Sprintf("entry %d appends at offset %d of shard %d, but the shard's next offset is %d", e.Seq, o.base, o.Shard, out.Bases[appends])}
 			}
 			appends++
 		case o.Kind == machine.OpCreateShard:
 			if out.Shards[creates] != o.Shard {
-				return &CorruptError{File: g.name, Pos: int64(e.Pos), What: fmt.Sprintf("entry %d makes shard %d, the next number is %d", e.Seq, o.Shard, out.Shards[creates])}
+				return &CorruptError{File: g.name, Pos: int64(e.Pos), What: fmt.Sprintf("entry %d creates shard %d, but the next shard number is %d", e.Seq, o.Shard, out.Shards[creates])}
 			}
 			creates++
 		}

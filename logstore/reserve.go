@@ -57,7 +57,7 @@ func (o *orderer) beginEmergency() {
 		p := <-o.s.prepared
 		o.next, o.asked = p.seg, false
 		if p.err != nil && !vfs.IsNoSpace(p.err) {
-			o.s.fail("making a segment file", p.err)
+			o.s.fail("creating a segment file", p.err)
 		}
 	}
 	if err := o.s.removeIfThere(reserveName); err != nil {

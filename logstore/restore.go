@@ -97,7 +97,7 @@ func lockRestore(fsys vfs.FS, dir string) (*Restoring, error) {
 		fsys = vfs.OS
 	}
 	if err := fsys.MkdirAll(dir); err != nil {
-		return nil, fmt.Errorf("making the directory of the log: %w", err)
+		return nil, fmt.Errorf("creating the log directory: %w", err)
 	}
 	lock, err := fsys.Lock(filepath.Join(dir, lockName))
 	if errors.Is(err, vfs.ErrLocked) {
@@ -153,7 +153,7 @@ func (r *Restoring) Create(name string, size int64) (file int, err error) {
 	case !isLogFile(name):
 		return 0, &InvalidError{fmt.Sprintf("%q is not the name of a segment or a checkpoint", name)}
 	case size < 1 || size > maxRestoredFile || !isCheckpoint && size > maxRestoredSegment:
-		return 0, &InvalidError{fmt.Sprintf("%s claims %d bytes; a segment has at most %d, a checkpoint %d", name, size, int64(maxRestoredSegment), int64(maxRestoredFile))}
+		return 0, &InvalidError{fmt.Sprintf("%s has invalid size %d; the limit is %d for a segment and %d for a checkpoint", name, size, int64(maxRestoredSegment), int64(maxRestoredFile))}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -186,7 +186,7 @@ func (r *Restoring) WriteAt(file int, p []byte, off int64) (int, error) {
 	part := Range{From: off, To: off + int64(len(p))}
 	switch {
 	case off < 0 || part.To > w.size:
-		return 0, &InvalidError{fmt.Sprintf("bytes %d to %d of %s, which has %d", part.From, part.To, w.name, w.size)}
+		return 0, &InvalidError{fmt.Sprintf("cannot write bytes %d to %d of %s: the file has %d bytes", part.From, part.To, w.name, w.size)}
 	case len(p) == 0 || slices.ContainsFunc(w.have, func(h Range) bool { return h.From <= part.From && part.To <= h.To }):
 		return len(p), nil
 	case w.f == nil:
@@ -282,7 +282,7 @@ func (r *Restoring) verify() (st *state, found []*foundSegment, err error) {
 		}
 	}
 	if checkpoints != 1 {
-		return nil, nil, &InvalidError{fmt.Sprintf("%d checkpoints; a snapshot has one", checkpoints)}
+		return nil, nil, &InvalidError{fmt.Sprintf("received %d checkpoints, but a snapshot must have exactly one", checkpoints)}
 	}
 	slices.Sort(names)
 	found, err = findSegments(r.fs, r.dir, names)

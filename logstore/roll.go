@@ -52,7 +52,7 @@ func (o *orderer) nextSegment() (*openSegment, error) {
 	case vfs.IsNoSpace(p.err):
 		return nil, o.noRoom(p.err)
 	}
-	o.s.fail("making a segment file", p.err)
+	o.s.fail("creating a segment file", p.err)
 	return nil, o.s.Failure()
 }
 

@@ -272,12 +272,12 @@ func TestEntriesThatShareWronglyAreBad(t *testing.T) {
 		meta, body []byte
 		says       string
 	}{
-		"no append before":  {encodeShared(nil, 2, 0), nil, "follows no append"},
-		"a drop between":    {encodeShared(append(first, byte(machine.OpDropShard), 3), 2, 0), plain, "follows no append"},
+		"no append before":  {encodeShared(nil, 2, 0), nil, "does not follow an append"},
+		"a drop between":    {encodeShared(append(first, byte(machine.OpDropShard), 3), 2, 0), plain, "does not follow an append"},
 		"not marked":        {encodeShared(first, 2, 0), plain, "leader epoch 0"},
 		"marked and alone":  {first, marked, "leader epoch 1"},
 		"offsets overflow":  {encodeShared(first, 2, math.MaxInt64), marked, "impossible"},
-		"operation cut off": {append(first, byte(machine.OpShare), 2), marked, "ends inside an operation"},
+		"operation cut off": {append(first, byte(machine.OpShare), 2), marked, "is truncated or has an invalid length"},
 	} {
 		_, err := decodeEntry(&segment.Entry{Kind: segment.KindTxn, Meta: c.meta, Body: c.body}, nil)
 		if err == nil || !strings.Contains(err.Error(), c.says) {

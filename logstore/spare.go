@@ -170,7 +170,7 @@ func (s *Store) reuse(name string) (f vfs.File, written int64) {
 		s.stats.reusedSegments.Add(1)
 		return f, old.size
 	}
-	s.opts.log.Warnf("using %s again: %v; making a new file instead", old.name, err)
+	s.opts.log.Warnf("reusing spare file %s: %v; creating a new file instead", old.name, err)
 	// Do not schedule a retry for removing name, because the caller is about to create that file.
 	if err := errors.Join(s.removeFile(old.name, harmless), s.removeIfThere(name)); err != nil {
 		s.opts.log.Warnf("removing the spare segment file %s: %v", old.name, err)

@@ -33,7 +33,7 @@ type StagingSequencer interface {
 }
 
 // ErrNotStaged means that the active segment cannot take the bytes. A later one may.
-var ErrNotStaged = errors.New("the active segment takes no staged bytes")
+var ErrNotStaged = errors.New("the active segment cannot accept staged data")
 
 // Stage writes the pieces, one after another, into the active segment, and returns where they
 // begin. The log does not interpret, sync or verify them. The caller syncs and reads them through

@@ -67,7 +67,7 @@ func (s *Store) downloadBlock(ctx context.Context, ref record.Ref) ([]record.Bat
 	if n, err := s.requests().Get(ctx, ref.Pack, int64(ref.BlockPos), raw); err != nil {
 		return nil, err
 	} else if n < len(raw) {
-		return nil, fmt.Errorf("%w: it lacks %d bytes of the block at position %d", object.ErrDamaged, len(raw)-n, ref.BlockPos)
+		return nil, fmt.Errorf("%w: %d bytes are missing from the block at position %d", object.ErrDamaged, len(raw)-n, ref.BlockPos)
 	}
 	return parseBlock(raw, ref)
 }
@@ -90,7 +90,7 @@ func originalIn(block []record.Batch, ref record.Ref) (record.Batch, error) {
 			return b, nil
 		}
 	}
-	return record.Batch{}, fmt.Errorf("%w: the block at position %d has other batches than were written", object.ErrDamaged, ref.BlockPos)
+	return record.Batch{}, fmt.Errorf("%w: the block at position %d does not contain the expected batch", object.ErrDamaged, ref.BlockPos)
 }
 
 // readStubsAhead prefetches pack blocks starting at offset from. bytes is the reader's read size.

@@ -34,7 +34,7 @@ func verifyEntries(r io.ReaderAt, name string, end int64, visit func([]appliedOp
 	}
 	h, err := segment.ParseHeader(head)
 	if err == nil && segmentName(h.ID, h.Generation) != name {
-		err = fmt.Errorf("the header is that of segment %d, generation %d", h.ID, h.Generation)
+		err = fmt.Errorf("the header is for segment %d, generation %d, which does not match the file name", h.ID, h.Generation)
 	}
 	if err != nil {
 		return &CorruptError{File: name, What: err.Error()}

@@ -40,9 +40,9 @@ var (
 	ErrNotFound  = errors.New("the bucket has no such object")
 	ErrNoBucket  = errors.New("the bucket is not there")
 	ErrDenied    = errors.New("the bucket denies access")
-	ErrThrottled = errors.New("the bucket asks for fewer requests")
+	ErrThrottled = errors.New("the bucket is throttling requests")
 	ErrFull      = errors.New("the bucket is full")
-	ErrName      = errors.New("not a name of an object")
+	ErrName      = errors.New("invalid object name")
 )
 
 // Error describes a failed request. It never matches a file system error, so it cannot be mistaken

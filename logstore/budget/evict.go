@@ -6,7 +6,7 @@ import (
 )
 
 // ErrEvicted is the reason for closing the connection of an evicted account.
-var ErrEvicted = errors.New("the client held memory that others wait for, for longer than limits.stall_timeout; see limits.memory")
+var ErrEvicted = errors.New("the client stalled for longer than limits.stall_timeout while holding memory that others need; see limits.memory")
 
 // progressBytes is how much a client must transfer per timeout to avoid counting as stalled.
 const progressBytes = 1 << 20

@@ -38,7 +38,9 @@ func measureAllocs(ctx context.Context, c *Config) ([]Row, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.Logf("  a record of 1 KiB: %.2f allocations, %.0f bytes by one writer, %.2f, %.0f bytes by 256; by 64 writers %.0f bytes, of 64 KiB: %.0f bytes",
+	c.Logf("  per 1 KiB record: %.2f allocations, %.0f bytes (1 writer); %.2f "+
+		"allocations, %.0f bytes (256 writers); %.0f bytes (64 writers); "+
+		"per 64 KiB record: %.0f bytes (64 writers)",
 		one.allocations, one.bytes, many.allocations, many.bytes, small.bytes, large.bytes)
 	return []Row{
 		limit("allocs-1", Allocations, one.allocations, allocsLimit, "limit"),

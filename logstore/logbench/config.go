@@ -40,7 +40,7 @@ type Scale struct {
 
 func (c Config) withDefaults() (Config, error) {
 	if c.Dir == "" {
-		return c, errors.New("no directory was given to measure in")
+		return c, errors.New("no benchmark directory was given")
 	}
 	if c.Logf == nil {
 		c.Logf = func(string, ...any) {}
@@ -52,7 +52,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.Rounds = 5
 	}
 	if c.Round < 0 || c.Rounds < 0 {
-		return c, fmt.Errorf("%d rounds of %v make no sense", c.Rounds, c.Round)
+		return c, fmt.Errorf("cannot run %d rounds of %v: neither value may be negative", c.Rounds, c.Round)
 	}
 	s := &c.Scale
 	orDefault(&s.SegmentBytes, 128<<20)

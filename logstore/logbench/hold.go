@@ -46,7 +46,7 @@ func Hold(ctx context.Context, args []string, in io.Reader, out io.Writer) error
 	case len(args) == 2 && args[0] == "start":
 		return holdStarted(args[1], tell)
 	}
-	return fmt.Errorf("what to hold is not understood: %q", args)
+	return fmt.Errorf("invalid arguments for the benchmark's child process: %q", args)
 }
 
 const (
@@ -134,7 +134,7 @@ func holdStarted(dir string, tell func(any) error) error {
 			return err
 		}
 		if len(c.Batches) == 0 || c.Batches[0].BaseOffset() != offset {
-			return fmt.Errorf("offset %d, of %d to %d, is not there", offset, first, next)
+			return fmt.Errorf("offset %d is missing from the range %d to %d", offset, first, next)
 		}
 	}
 	h := holding{Ready: true, Seconds: time.Since(began).Seconds()}

@@ -87,7 +87,7 @@ func Run(ctx context.Context, c Config) ([]Row, error) {
 		return nil, err
 	}
 	if isTmpfs(c.Dir) {
-		c.Logf("%s is in memory (tmpfs): what is measured there says nothing about a disk", c.Dir)
+		c.Logf("%s is in memory (tmpfs): the results do not reflect disk performance", c.Dir)
 	}
 	var rows []Row
 	for _, m := range chosen {

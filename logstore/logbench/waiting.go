@@ -30,7 +30,7 @@ func measureWaiting(ctx context.Context, c *Config) ([]Row, error) {
 		return nil, err
 	}
 	in := func(n int64) Figure { return Figure{float64(n), Bytes} }
-	c.Logf("  an empty store: %v, a full one: %v, at most %v, after the start: %v, at most %v", in(full.Empty), in(full.Resident), in(full.Peak),
+	c.Logf("  resident memory: empty store %v, full store %v (peak %v), after restart %v (peak %v)", in(full.Empty), in(full.Resident), in(full.Peak),
 		in(started.Resident), in(started.Peak))
 	return []Row{
 		limit("waiting-memory", Bytes, float64(full.Resident-full.Empty), waitingMemory, "limit"),
@@ -42,7 +42,7 @@ func measureWaiting(ctx context.Context, c *Config) ([]Row, error) {
 // child runs Hold in a subprocess, waits for its results, and kills it.
 func (c *Config) child(ctx context.Context, args ...string) (holding, error) {
 	if len(c.Child) == 0 {
-		return holding{}, errors.New("no command was given that holds a log in a process of its own")
+		return holding{}, errors.New("cannot start the benchmark's child process: Config.Child is empty")
 	}
 	cmd := exec.CommandContext(ctx, c.Child[0], append(c.Child[1:len(c.Child):len(c.Child)], args...)...)
 	var complaint bytes.Buffer

@@ -40,7 +40,7 @@ func New() *Order { return &Order{log: &log{changed: make(chan struct{})}} }
 // that are attached to the Order on which they are called.
 func (o *Order) Node() *Order { return &Order{log: o.log} }
 
-var errCut = errors.New("the test says so")
+var errCut = errors.New("simulated quorum loss")
 
 // Cut simulates quorum loss. It rejects new proposals and calls Store.Interrupt.
 func (o *Order) Cut() {

@@ -90,7 +90,7 @@ func ParseInfo(b []byte) (info Info, rest []byte, err error) {
 	return info, rest, nil
 }
 
-var errInfo = errors.New("not the description of an object")
+var errInfo = errors.New("invalid object metadata")
 
 // possible reports whether a Writer could have made the Info.
 func (i Info) possible() bool {

@@ -38,7 +38,7 @@ func ReadIndex(ctx context.Context, b bucket.Bucket, name string, info Info) (*I
 		return nil, err
 	}
 	if checksum(p) != info.Sum {
-		return nil, damaged(name, "its index does not have the checksum that the log knows")
+		return nil, damaged(name, "its index checksum does not match the manifest")
 	}
 	entries, footer := p[:len(p)-footerSize], p[len(p)-footerSize:]
 	if string(footer[24:]) != magic {
@@ -62,11 +62,11 @@ func ReadIndex(ctx context.Context, b bucket.Bucket, name string, info Info) (*I
 		next, pos = block.Next, pos+int64(block.Size)
 	}
 	if shard != info.Shard || first != info.First || next != info.Next {
-		return nil, damaged(name, "it has the offsets from %d up to %d of shard %d, and not those from %d up to %d of shard %d",
+		return nil, damaged(name, "it covers offsets %d to %d of shard %d, but the manifest expects %d to %d of shard %d",
 			first, next, shard, info.First, info.Next, info.Shard)
 	}
 	if pos != info.Bytes || int(be.Uint32(footer[16:])) != len(x.Blocks) {
-		return nil, damaged(name, "its index does not describe its %d bytes", info.Bytes)
+		return nil, damaged(name, "its index is inconsistent with its data size of %d bytes", info.Bytes)
 	}
 	return x, nil
 }
@@ -116,7 +116,7 @@ func (x *Index) parse(name string, i int, p []byte, batches []record.Batch) ([]r
 		}
 		leads := i == 0 && len(p) == block.Size
 		if b.LastOffset() < end || b.BaseOffset() >= block.Next || !leads && b.BaseOffset() < end {
-			return nil, damaged(name, "the block at byte %d has a batch of offset %d out of place", block.Pos, b.BaseOffset())
+			return nil, damaged(name, "the block at byte %d has an out-of-order batch at offset %d", block.Pos, b.BaseOffset())
 		}
 		batches, end, p = append(batches, b), b.LastOffset()+1, rest
 	}

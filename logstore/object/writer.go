@@ -71,7 +71,7 @@ func (w *Writer) Finish(next int64) (data []byte, info Info, err error) {
 		return nil, Info{}, errors.New("an object needs a batch")
 	}
 	if w.first < 0 || next <= max(w.first, w.base) {
-		return nil, Info{}, fmt.Errorf("an object of the offsets from %d up to %d cannot have a batch at %d", w.first, next, w.base)
+		return nil, Info{}, fmt.Errorf("an object for offsets %d to %d cannot contain a batch at offset %d", w.first, next, w.base)
 	}
 	w.blocks[len(w.blocks)-1].Next = next
 	data = w.data

@@ -29,7 +29,7 @@ func cut(b []byte, allowStub bool) (batch Batch, rest []byte, err error) {
 		return Batch{}, nil, err
 	}
 	if size > len(b) {
-		return Batch{}, nil, failure(ErrTruncated, int64(be64(b, posBase)), "%d bytes, the header says %d", len(b), size)
+		return Batch{}, nil, failure(ErrTruncated, int64(be64(b, posBase)), "got %d bytes, but the header says %d", len(b), size)
 	}
 	return Batch{b[:size:size]}, b[size:], nil
 }
@@ -99,7 +99,7 @@ func (b Batch) Payload() []byte { return b.raw[HeaderSize:] }
 // VerifyCRC compares the stored CRC with that of the bytes.
 func (b Batch) VerifyCRC() error {
 	if sum := checksum(b.raw); sum != b.CRC() {
-		return failure(ErrCRC, b.BaseOffset(), "stored %08x, the bytes have %08x", b.CRC(), sum)
+		return failure(ErrCRC, b.BaseOffset(), "stored %08x, computed %08x", b.CRC(), sum)
 	}
 	return nil
 }

@@ -90,7 +90,7 @@ func (b *Builder) Cap() int { return cap(b.buf) + cap(b.out) }
 // null. All bytes are copied.
 func (b *Builder) Append(ts int64, key, value []byte, headers []RecordHeader) {
 	if b.h.LastOffsetDelta == math.MaxInt32 {
-		b.fail(ErrTooLarge, "the offset deltas are used up")
+		b.fail(ErrTooLarge, "offset delta overflow")
 		return
 	}
 	b.AppendAt(b.h.LastOffsetDelta+1, ts, key, value, headers)
@@ -114,7 +114,7 @@ func (b *Builder) AppendAt(offsetDelta int32, ts int64, key, value []byte, heade
 		size += varlongSize(int64(len(headers[i].Key))) + len(headers[i].Key) + bytesSize(headers[i].Value)
 	}
 	if room := MaxBatchSize - len(b.buf) - varlongSize(int64(size)); size > room {
-		b.fail(ErrTooLarge, "a record of %d bytes behind %d bytes of batch, at most %d are allowed", size, len(b.buf), MaxBatchSize)
+		b.fail(ErrTooLarge, "adding a record of %d bytes to a batch of %d bytes exceeds the limit of %d", size, len(b.buf), MaxBatchSize)
 		return
 	}
 	buf := binary.AppendVarint(b.buf, int64(size))
@@ -215,13 +215,13 @@ func (b *Builder) check() error {
 	case b.err != nil:
 		return b.err
 	case b.h.Count == 0:
-		return failure(ErrMalformed, b.h.BaseOffset, "no records, a built batch has at least one")
+		return failure(ErrMalformed, b.h.BaseOffset, "cannot build a batch without records")
 	case b.h.BaseOffset < 0:
 		return failure(ErrMalformed, -1, "base offset %d is negative", b.h.BaseOffset)
 	case b.h.BaseOffset > math.MaxInt64-int64(b.h.LastOffsetDelta):
-		return failure(ErrMalformed, b.h.BaseOffset, "last offset delta %d leads past the largest offset", b.h.LastOffsetDelta)
+		return failure(ErrMalformed, b.h.BaseOffset, "last offset delta %d overflows the largest offset", b.h.LastOffsetDelta)
 	case b.codec > Zstd:
-		return failure(ErrCodec, b.h.BaseOffset, "codec %d, at most %d is known", uint8(b.codec), uint8(Zstd))
+		return failure(ErrCodec, b.h.BaseOffset, "codec %d, the highest supported is %d", uint8(b.codec), uint8(Zstd))
 	}
 	b.h.Attributes = b.h.Attributes&^codecMask | int16(b.codec)
 	return nil

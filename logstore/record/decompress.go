@@ -59,9 +59,9 @@ func (b Batch) decompressUpTo(s *Scratch, limit int) (out []byte, err error) {
 	case err == nil:
 		return out, nil
 	case errors.Is(err, errOverLimit):
-		return nil, failure(ErrTooLarge, b.BaseOffset(), "%d bytes of %v hold more than the %d bytes of records allowed", len(src), b.Codec(), limit)
+		return nil, failure(ErrTooLarge, b.BaseOffset(), "%d bytes of %v decompress to more than the limit of %d bytes", len(src), b.Codec(), limit)
 	default:
-		return nil, failure(ErrMalformed, b.BaseOffset(), "%d bytes are not %v: %v", len(src), b.Codec(), err)
+		return nil, failure(ErrMalformed, b.BaseOffset(), "cannot decompress %d bytes as %v: %v", len(src), b.Codec(), err)
 	}
 }
 

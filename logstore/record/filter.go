@@ -69,7 +69,7 @@ func (b Batch) Filter(keep func(offset int64) bool, s *Scratch, dst []byte) (out
 		return Batch{}, 0, failure(ErrMalformed, h.BaseOffset, "%v failed: %v", codec, err)
 	}
 	if n := len(gathered) - start; n > MaxBatchSize {
-		return Batch{}, 0, failure(ErrTooLarge, h.BaseOffset, "%d bytes without the dropped records, at most %d are allowed", n, MaxBatchSize)
+		return Batch{}, 0, failure(ErrTooLarge, h.BaseOffset, "the filtered batch has %d bytes, at most %d are allowed", n, MaxBatchSize)
 	}
 	return h.seal(gathered[start:]), kept, nil
 }

@@ -131,7 +131,7 @@ func checkHeader(b []byte, allowStub bool) (size int, err error) {
 		return 0, failure(ErrMagic, base, "magic %d, only %d is supported", b[posMagic], magic)
 	}
 	if len(b) < HeaderSize {
-		return 0, failure(ErrTruncated, base, "%d bytes, a header has %d", len(b), HeaderSize)
+		return 0, failure(ErrTruncated, base, "got %d bytes, but a header needs %d", len(b), HeaderSize)
 	}
 	length := int32(be32(b, posLength))
 	if length < HeaderSize-lengthEnd {
@@ -149,15 +149,15 @@ func checkHeader(b []byte, allowStub bool) (size int, err error) {
 	case last < 0:
 		return 0, failure(ErrMalformed, base, "last offset delta %d is negative", last)
 	case base > math.MaxInt64-int64(last):
-		return 0, failure(ErrMalformed, base, "last offset delta %d leads past the largest offset", last)
+		return 0, failure(ErrMalformed, base, "last offset delta %d overflows the largest offset", last)
 	case count < 0:
 		return 0, failure(ErrMalformed, base, "record count %d is negative", count)
 	case int64(count) > int64(last)+1:
-		return 0, failure(ErrMalformed, base, "record count %d, last offset delta %d has room for %d", count, last, int64(last)+1)
+		return 0, failure(ErrMalformed, base, "record count %d is too high: last offset delta %d allows at most %d", count, last, int64(last)+1)
 	case codec > Zstd && (codec != stubCodec || !allowStub):
-		return 0, failure(ErrCodec, base, "codec %d, at most %d is known", uint8(codec), uint8(Zstd))
+		return 0, failure(ErrCodec, base, "codec %d, the highest supported is %d", uint8(codec), uint8(Zstd))
 	case codec == None && int(count) > (size-HeaderSize)/minRecordSize:
-		return 0, failure(ErrMalformed, base, "record count %d, %d bytes hold at most %d", count, size-HeaderSize, (size-HeaderSize)/minRecordSize)
+		return 0, failure(ErrMalformed, base, "record count %d is too high: %d bytes hold at most %d", count, size-HeaderSize, (size-HeaderSize)/minRecordSize)
 	}
 	return size, nil
 }

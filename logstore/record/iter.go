@@ -124,7 +124,7 @@ func (b Batch) Iter(s *Scratch) Iter {
 func (it *Iter) Next() bool {
 	if it.left == 0 || it.err != nil {
 		if it.err == nil && it.pos != len(it.data) {
-			it.err = failure(ErrMalformed, it.base, "%d bytes behind the last record", len(it.data)-it.pos)
+			it.err = failure(ErrMalformed, it.base, "%d trailing bytes after the last record", len(it.data)-it.pos)
 		}
 		it.rec = Record{}
 		return false
@@ -134,7 +134,7 @@ func (it *Iter) Next() bool {
 		size, pos = varint(it.data, it.pos)
 	}
 	if pos < 0 || size < minRecordSize-1 || int(size) > len(it.data)-pos {
-		return it.failAt(it.pos, "a record's length is impossible", size, len(it.data)-it.pos)
+		return it.failAt(it.pos, "invalid record length", size, len(it.data)-it.pos)
 	}
 	end := pos + int(size)
 	if !it.decode(it.data[:end], pos) {
@@ -154,13 +154,13 @@ func (it *Iter) decode(b []byte, start int) bool {
 	r.TimestampDelta = int64(ts)
 	if pos < 0 {
 		if r.TimestampDelta, pos = varlong(b, start+1); pos < 0 {
-			return it.failAt(start, "the timestamp delta does not end", 0, len(b)-start)
+			return it.failAt(start, "invalid timestamp delta", 0, len(b)-start)
 		}
 	}
 	delta, next := byteVarint(b, pos)
 	if next < 0 {
 		if delta, next = varint(b, pos); next < 0 {
-			return it.failAt(start, "the offset delta does not end", 0, len(b)-start)
+			return it.failAt(start, "invalid offset delta", 0, len(b)-start)
 		}
 	}
 	if delta <= it.prev || delta > it.last {
@@ -169,21 +169,21 @@ func (it *Iter) decode(b []byte, start int) bool {
 	r.OffsetDelta, it.prev = delta, delta
 
 	if r.Key, pos = nullable(b, next); pos < 0 {
-		return it.failAt(start, "the key does not fit", 0, len(b)-start)
+		return it.failAt(start, "invalid key length", 0, len(b)-start)
 	}
 	if r.Value, pos = nullable(b, pos); pos < 0 {
-		return it.failAt(start, "the value does not fit", 0, len(b)-start)
+		return it.failAt(start, "invalid value length", 0, len(b)-start)
 	}
 	count, next := byteVarint(b, pos)
 	if next < 0 {
 		count, next = varint(b, pos)
 	}
 	if next < 0 || count < 0 || int(count) > (len(b)-next)/2 { // a header has at least two lengths of one byte
-		return it.failAt(start, "the header count is impossible", count, len(b)-start)
+		return it.failAt(start, "invalid header count", count, len(b)-start)
 	}
 	r.headers, r.headerCount = b[next:], int(count)
 	if next = skipHeaders(b, next, count); next != len(b) {
-		return it.failAt(start, "the headers do not end with the record", count, len(b)-start)
+		return it.failAt(start, "the headers do not match the record length", count, len(b)-start)
 	}
 	return true
 }
@@ -255,7 +255,7 @@ func (it *Iter) failAt(pos int, what string, found int32, room int) bool {
 }
 
 func (it *Iter) failOffset(pos int, found int32) bool {
-	it.err = failure(ErrMalformed, it.base, "byte %d of the records: offset delta %d, allowed is %d to %d", pos, found, int64(it.prev)+1, it.last)
+	it.err = failure(ErrMalformed, it.base, "byte %d of the records: offset delta %d is outside the range %d to %d", pos, found, int64(it.prev)+1, it.last)
 	it.rec = Record{}
 	return false
 }

@@ -59,7 +59,7 @@ func TestParseJudgesTheHeader(t *testing.T) {
 		{name: "negative count", change: func(h *Header) { h.Count = -1 }, want: ErrMalformed, says: "-1"},
 		{name: "smallest count", change: func(h *Header) { h.Count = math.MinInt32 }, want: ErrMalformed, says: "-2147483648"},
 		{name: "negative last offset delta", change: func(h *Header) { h.LastOffsetDelta = -1; h.Count = 0 }, want: ErrMalformed, says: "-1"},
-		{name: "count over the range", change: func(h *Header) { h.Count = 3 }, want: ErrMalformed, says: "room for 2"},
+		{name: "count over the range", change: func(h *Header) { h.Count = 3 }, want: ErrMalformed, says: "allows at most 2"},
 		{name: "count over the bytes", change: func(h *Header) { h.Count = 4; h.LastOffsetDelta = 9 }, want: ErrMalformed, says: "at most 3"},
 		{name: "compressed count over the bytes", change: func(h *Header) { h.Count = 4; h.LastOffsetDelta = 9; h.Attributes = int16(Zstd) }},
 		{name: "largest count and range", change: func(h *Header) { h.Count = math.MaxInt32; h.LastOffsetDelta = math.MaxInt32; h.Attributes = int16(LZ4) }},
@@ -127,7 +127,7 @@ func TestErrorNamesTheBatch(t *testing.T) {
 	if want := "record: CRC mismatch: base offset 5: stored 9b0aa12c, the bytes have "; !strings.HasPrefix(err.Error(), want) {
 		t.Fatalf("%q does not begin with %q", err, want)
 	}
-	if _, _, err = Parse(nil); err.Error() != "record: truncated batch: 0 bytes, a header has 61" {
+	if _, _, err = Parse(nil); err.Error() != "record: truncated batch: got 0 bytes, but a header needs 61" {
 		t.Fatalf("got %q", err)
 	}
 }

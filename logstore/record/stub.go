@@ -68,7 +68,7 @@ func ParseLogged(b []byte) (batch Batch, rest []byte, err error) {
 	}
 	if batch.IsStub() {
 		if _, ok := parseRef(batch.Payload()); !ok {
-			return Batch{}, nil, failure(ErrMalformed, batch.BaseOffset(), "the stub names no batch of a pack")
+			return Batch{}, nil, failure(ErrMalformed, batch.BaseOffset(), "the stub has an invalid pack reference")
 		}
 	}
 	return batch, rest, nil

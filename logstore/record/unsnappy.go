@@ -9,9 +9,9 @@ import (
 )
 
 var (
-	errSnappyChunk    = errors.New("a chunk does not fit")
-	errSnappyLength   = errors.New("the declared length is impossible")
-	errSnappyDialect  = errors.New("a copy from offset 0, which only the S2 dialect has")
+	errSnappyChunk    = errors.New("truncated chunk")
+	errSnappyLength   = errors.New("invalid decompressed length")
+	errSnappyDialect  = errors.New("copy offset 0 is an S2 extension, and is not valid Snappy")
 	errSnappyVersion  = errors.New("unknown framing version")
 	snappyFrame       = [8]byte{0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0}
 	snappyFrameHeader = len(snappyFrame) + 4 + 4 // magic, version, least compatible version

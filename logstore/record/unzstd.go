@@ -18,7 +18,7 @@ const (
 	zstdFirstRoom = 64 << 10
 )
 
-var errZstdClaim = errors.New("a frame claims more than its bytes can hold")
+var errZstdClaim = errors.New("a frame declares an impossibly large decompressed size")
 
 // unzstd decodes into a fixed-size buffer. The output doubles as the window, so a frame's declared
 // window size allocates nothing.

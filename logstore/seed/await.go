@@ -14,7 +14,7 @@ func Await(t testing.TB, what string, holds func() bool) {
 	deadline := time.Now().Add(patience)
 	for pause := time.Millisecond; !holds(); pause = min(pause+pause/8, 10*time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain: %s", what)
+			t.Fatalf("timed out waiting: %s", what)
 		}
 		time.Sleep(pause)
 	}

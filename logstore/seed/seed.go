@@ -78,7 +78,7 @@ func Soaking() bool { return os.Getenv(soakVar) != "" }
 func Soak(t testing.TB) {
 	t.Helper()
 	if !Soaking() {
-		t.Skipf("needs luck or much time: `make soak` runs it, or %s=1", soakVar)
+		t.Skipf("slow or nondeterministic: `make soak` runs it, or %s=1", soakVar)
 	}
 }
 

@@ -128,7 +128,7 @@ func entrySize(b []byte) (size, metaLen int, err error) {
 		}
 		return 0, 0, ErrNoEntry
 	case !ok:
-		return 0, 0, fmt.Errorf("%w: length %d with %d bytes of metadata (allowed: header and metadata to %d)",
+		return 0, 0, fmt.Errorf("%w: invalid length %d with %d bytes of metadata (the maximum length is %d)",
 			ErrBadEntry, size, metaLen, MaxEntry)
 	}
 	return size, metaLen, nil
@@ -140,7 +140,7 @@ func ParseEntry(b []byte, salt uint32) (Entry, error) {
 	if len(b) < EntryHeaderSize {
 		for _, c := range b {
 			if c != 0 {
-				return Entry{}, fmt.Errorf("%w: %d bytes are less than a header", ErrBadEntry, len(b))
+				return Entry{}, fmt.Errorf("%w: truncated header: only %d bytes", ErrBadEntry, len(b))
 			}
 		}
 		return Entry{}, ErrNoEntry
@@ -150,7 +150,7 @@ func ParseEntry(b []byte, salt uint32) (Entry, error) {
 		return Entry{}, err
 	}
 	if size > len(b) {
-		return Entry{}, fmt.Errorf("%w: claims %d bytes, %d are there", ErrBadEntry, size, len(b))
+		return Entry{}, fmt.Errorf("%w: claims %d bytes, but only %d remain", ErrBadEntry, size, len(b))
 	}
 	if got, want := salt^Checksum(b[4:EntryHeaderSize+metaLen]), binary.LittleEndian.Uint32(b); got != want {
 		return Entry{}, fmt.Errorf("%w: CRC is %08x, stored %08x", ErrBadEntry, got, want)

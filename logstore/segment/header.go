@@ -115,7 +115,7 @@ func ParseHeader(b []byte) (Header, error) {
 		Stubs:      v >= LatestVersion,
 	}
 	if h.ID == 0 || h.CoversTo < h.ID || h.CoversTo > MaxID {
-		return Header{}, fmt.Errorf("%w: segment %d covers to %d (allowed: 1 to %d, ascending)", ErrBadHeader, h.ID, h.CoversTo, uint32(MaxID))
+		return Header{}, fmt.Errorf("%w: invalid segment id range %d to %d (ids must ascend from 1 to %d)", ErrBadHeader, h.ID, h.CoversTo, uint32(MaxID))
 	}
 	return h, nil
 }

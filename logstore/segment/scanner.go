@@ -50,7 +50,7 @@ func (s *Scanner) Next() (Entry, error) {
 			return Entry{}, err
 		}
 		if int64(s.pos)+int64(size) > s.end {
-			return Entry{}, fmt.Errorf("%w: claims %d bytes at position %d of %d", ErrBadEntry, size, s.pos, s.end)
+			return Entry{}, fmt.Errorf("%w: claims %d bytes at position %d but the data ends at %d", ErrBadEntry, size, s.pos, s.end)
 		}
 		if b, err = s.window(size); err != nil {
 			return Entry{}, err

@@ -317,7 +317,7 @@ func (c *Cursor) Next() (Loc, error) {
 	}
 	l, n := decodeLoc(c.rest, &c.prev, c.head)
 	if n <= 0 {
-		return Loc{}, fmt.Errorf("%w: block at %d ends inside an entry, or has an impossible number", ErrBadIndex, c.s.blocks[c.blk].pos)
+		return Loc{}, fmt.Errorf("%w: block at %d is truncated or has an out-of-range field", ErrBadIndex, c.s.blocks[c.blk].pos)
 	}
 	if !c.s.possible(&l, &c.prev, c.head) {
 		return Loc{}, fmt.Errorf("%w: block at %d has an impossible entry %+v", ErrBadIndex, c.s.blocks[c.blk].pos, l)

@@ -39,7 +39,7 @@ func (s *Sealed) Verify(r io.ReaderAt, size int64, locs []Loc) error {
 		return err
 	}
 	if dir := binary.LittleEndian.Uint32(t[44:]); dir != end {
-		return &IndexError{int64(end), fmt.Sprintf("the blocks end here, and the directory begins at %d", dir)}
+		return &IndexError{int64(end), fmt.Sprintf("the blocks end here, but the directory begins at %d", dir)}
 	}
 	var offsets, shards uint64
 	maxTime := int64(0) // as in BuildIndex, negative timestamps are ignored
@@ -55,10 +55,10 @@ func (s *Sealed) Verify(r io.ReaderAt, size int64, locs []Loc) error {
 		}
 	}
 	if n := s.Shards(); n != shards {
-		return &IndexError{int64(binary.LittleEndian.Uint32(t[48:])), fmt.Sprintf("the bitmap has %d shards, the entries %d", n, shards)}
+		return &IndexError{int64(binary.LittleEndian.Uint32(t[48:])), fmt.Sprintf("the bitmap has %d shards, but the entries have %d", n, shards)}
 	}
 	if s.Offsets != offsets || int(s.Batches) != len(locs) || s.MaxTime != maxTime {
-		return &IndexError{trailer, fmt.Sprintf("the trailer says %d batches, %d offsets and the time %d, the entries %d, %d and %d",
+		return &IndexError{trailer, fmt.Sprintf("the trailer says %d batches, %d offsets and max timestamp %d, but the entries have %d, %d and %d",
 			s.Batches, s.Offsets, s.MaxTime, len(locs), offsets, maxTime)}
 	}
 	return nil
@@ -74,7 +74,7 @@ func (s *Sealed) verifyBlocks(r io.ReaderAt, locs []Loc) (end uint32, err error)
 		l, err := c.Next()
 		at := func() int64 { return int64(s.blocks[min(c.blk, len(s.blocks)-1)].pos) }
 		if c.blk > before && before >= 0 && s.blocks[before].maxTime != newest {
-			return 0, &IndexError{int64(s.blocks[before].pos), fmt.Sprintf("the directory says that the block's newest time is %d, it is %d", s.blocks[before].maxTime, newest)}
+			return 0, &IndexError{int64(s.blocks[before].pos), fmt.Sprintf("the directory says that the block's max timestamp is %d, but it is %d", s.blocks[before].maxTime, newest)}
 		}
 		switch {
 		case err == io.EOF && i == len(locs):
@@ -86,14 +86,15 @@ func (s *Sealed) verifyBlocks(r io.ReaderAt, locs []Loc) (end uint32, err error)
 		case err != nil:
 			return 0, err
 		case i == len(locs):
-			return 0, &IndexError{at(), fmt.Sprintf("the index has a batch at offset %d of shard %d, the entries have not", l.Base, l.Shard)}
+			return 0, &IndexError{at(), fmt.Sprintf("the index has a batch at offset %d of shard %d, but no entry contains it", l.Base, l.Shard)}
 		case l != locs[i]:
-			return 0, &IndexError{at(), fmt.Sprintf("the index says %+v, the entries %+v", l, locs[i])}
+			return 0, &IndexError{at(), fmt.Sprintf("the index says %+v, but the entries say %+v", l, locs[i])}
 		}
 		if c.blk > before {
 			b := &s.blocks[c.blk]
 			if c.blk != before+1 || b.pos != end || b.shard != l.Shard || b.base != l.Base {
-				return 0, &IndexError{at(), fmt.Sprintf("the directory says that block %d begins at %d with offset %d of shard %d; it is %d, at %d with offset %d of shard %d",
+				return 0, &IndexError{at(), fmt.Sprintf("the directory says that block %d begins at %d with offset %d of shard "+
+					"%d; expected block %d at %d with offset %d of shard %d",
 					c.blk, b.pos, b.base, b.shard, before+1, end, l.Base, l.Shard)}
 			}
 			end, newest = b.pos+b.size, math.MinInt64

@@ -64,7 +64,7 @@ func (m *Mem) Crash(plan CrashPlan) *Mem {
 	case Reorder:
 		o.reorder(m.pending(), plan.Rand)
 	default:
-		panic("vfs: " + plan.Kind.String() + " is no kind of crash")
+		panic("vfs: " + plan.Kind.String() + " is not a valid CrashKind")
 	}
 	n := NewMem()
 	n.root = o.inode(m.root, &n.space)

@@ -19,9 +19,9 @@ const (
 )
 
 var (
-	errBitmapShort = errors.New("it is truncated")
-	errBitmapOrder = errors.New("its values do not ascend")
-	errBitmapCount = errors.New("a count in it is wrong")
+	errBitmapShort = errors.New("truncated data")
+	errBitmapOrder = errors.New("values are out of order")
+	errBitmapCount = errors.New("inconsistent count")
 )
 
 // Check returns an error unless b is exactly one well-formed bitmap.
@@ -115,7 +115,7 @@ func walk32(b []byte, base uint64, visit func(container)) (rest []byte, err erro
 		}
 		runs, b = b[4:4+n], b[4+n:]
 	default:
-		return nil, fmt.Errorf("it begins with %08x", cookie)
+		return nil, fmt.Errorf("unknown cookie %08x", cookie)
 	}
 	if size == 0 {
 		return nil, errBitmapCount
