@@ -36,17 +36,17 @@ func (c *cleaner) account() (seq uint64, err error) {
 		c.scattered += freed.offsets
 	}
 	// When disk space is low, recount after any deletion: a few records may hold most of the bytes.
-	rescan := c.scattered > 0 && (s.isShortOfRoom() || uint64(c.scattered) >= total/rescanShare)
+	rescan := c.scattered > 0 && (s.isLowOnSpace() || uint64(c.scattered) >= total/rescanShare)
 	rescan = rescan || c.isRescanDue()
 	var st *state
-	if uncounted || rescan || released != c.booked {
+	if uncounted || rescan || released != c.appliedFloors {
 		st = s.st.snapshot()
 	}
 	s.mu.Unlock()
 
-	c.dropBooked(&freed)
-	if released != c.booked {
-		c.book(released, st, &freed)
+	c.dropBelowFloors(&freed)
+	if released != c.appliedFloors {
+		c.applyFloors(released, st, &freed)
 	}
 	live := make(map[*sealedSegment]uint64)
 	if rescan {

@@ -86,9 +86,9 @@ type checker struct {
 
 	progress    func(done, total int64)
 	done, total int64
-	told        int64 // value of done at the last progress call
+	reported    int64 // value of done at the last progress call
 
-	line         checkedLine
+	replayed     replayProgress
 	damagedFiles map[string]bool // files that may have held the missing live records
 	rebuilt      int64           // bytes of the indexes that were rebuilt in memory
 	uncovered    bool            // rebuilt exceeded maxRebuilt, so skip checkCoverage
@@ -100,7 +100,7 @@ func (c *checker) run() error {
 	if err != nil {
 		return err
 	}
-	c.sortNames(names)
+	c.reportOtherFiles(names)
 	if err := c.findAll(names); err != nil {
 		return err
 	}
@@ -125,12 +125,12 @@ func (c *checker) run() error {
 	if err := c.measure(); err != nil {
 		return err
 	}
-	c.tell(c.total - c.done)
+	c.addProgress(c.total - c.done)
 	return nil
 }
 
-// sortNames reports the files that are not part of the log.
-func (c *checker) sortNames(names []string) {
+// reportOtherFiles reports the files that are not part of the log.
+func (c *checker) reportOtherFiles(names []string) {
 	for _, name := range names {
 		switch {
 		case isLogFile(name) || name == lockName || name == reserveName || name == cleaningReserveName || isEndMark(name):
@@ -188,14 +188,14 @@ func (c *checker) unreadable(name string, pos int64, err error) {
 	c.report.problem(name, pos, "the file cannot be read: %v", err)
 }
 
-// tellBytes is the number of bytes checked between progress calls.
-const tellBytes = 1 << 20
+// progressBytes is the number of bytes checked between progress calls.
+const progressBytes = 1 << 20
 
-// tell adds bytes to the checked total, and calls progress when due.
-func (c *checker) tell(bytes int64) {
+// addProgress adds bytes to the checked total, and calls progress when due.
+func (c *checker) addProgress(bytes int64) {
 	c.done += bytes
-	if c.progress != nil && (c.done-c.told >= tellBytes || c.done == c.total) {
-		c.told = c.done
+	if c.progress != nil && (c.done-c.reported >= progressBytes || c.done == c.total) {
+		c.reported = c.done
 		c.progress(c.done, c.total)
 	}
 }

@@ -8,17 +8,17 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// maxPlaces limits how many bad ranges a check traces to a file. Each takes a few reads.
-const maxPlaces = 10000
+// maxTracedRanges limits how many bad ranges a check traces to a file. Each takes a few reads.
+const maxTracedRanges = 10000
 
-// misplaced summarizes one file's live offsets that are missing or stored more than once.
-type misplaced struct {
+// badRanges summarizes one file's live offsets that are missing or stored more than once.
+type badRanges struct {
 	file          string
 	ranges, count int64
 	first         LostRange
 }
 
-func (m *misplaced) String() string {
+func (m *badRanges) String() string {
 	switch {
 	case m.count == 1:
 		return fmt.Sprintf("1 live record (%v)", m.first)
@@ -28,14 +28,14 @@ func (m *misplaced) String() string {
 	return fmt.Sprintf("%d live records (in %d places, the first: %v)", m.count, m.ranges, m.first)
 }
 
-// placesOf groups missing or duplicated offset ranges by file.
-type placesOf []*misplaced
+// rangesByFile groups missing or duplicated offset ranges by file.
+type rangesByFile []*badRanges
 
-func (p *placesOf) add(file string, l LostRange) {
-	i := slices.IndexFunc(*p, func(m *misplaced) bool { return m.file == file })
+func (p *rangesByFile) add(file string, l LostRange) {
+	i := slices.IndexFunc(*p, func(m *badRanges) bool { return m.file == file })
 	if i < 0 {
 		i = len(*p)
-		*p = append(*p, &misplaced{file: file, first: l})
+		*p = append(*p, &badRanges{file: file, first: l})
 	}
 	m := (*p)[i]
 	m.ranges++
@@ -51,13 +51,13 @@ func (c *checker) checkCoverage() error {
 		c.report.note("skipped the check for missing records: too many indexes are damaged")
 		return nil
 	}
-	var lost, missing, twice placesOf
+	var lost, missing, twice rangesByFile
 	places := 0
 	place := func(l LostRange) (file string, there bool) {
-		if places++; places > maxPlaces {
+		if places++; places > maxTracedRanges {
 			return c.dir, true
 		}
-		return c.placeOf(l)
+		return c.expectedFile(l)
 	}
 	err := walkCoverage(c.files, c.sealed, c.st,
 		func(l LostRange) {
@@ -95,10 +95,10 @@ func (c *checker) indexUnreadable(err error) {
 	}
 }
 
-// placeOf returns the file that should hold a missing offset range. It searches between the
+// expectedFile returns the file that should hold a missing offset range. It searches between the
 // segments that hold the shard's neighbouring offsets, and prefers a damaged file to a missing one.
 // The second result reports whether the file exists.
-func (c *checker) placeOf(l LostRange) (file string, there bool) {
+func (c *checker) expectedFile(l LostRange) (file string, there bool) {
 	before, err := c.s.findSealed(c.sealed, l.Shard, l.From, &Buffer{})
 	if err != nil {
 		return c.dir, true
@@ -106,7 +106,7 @@ func (c *checker) placeOf(l LostRange) (file string, there bool) {
 	end := uint64(0) // the highest segment id covered so far
 	if before >= 0 {
 		g := c.sealed[before]
-		if c.damagedFiles[g.name] || c.goesOn(g, l) {
+		if c.damagedFiles[g.name] || c.continues(g, l) {
 			return g.name, true
 		}
 		end = g.header.CoversTo
@@ -133,8 +133,8 @@ func (c *checker) placeOf(l LostRange) (file string, there bool) {
 	return c.fileOf(end+1, end+2)
 }
 
-// goesOn reports whether the segment has batches of the shard after the range.
-func (c *checker) goesOn(g *sealedSegment, l LostRange) bool {
+// continues reports whether the segment has batches of the shard after the range.
+func (c *checker) continues(g *sealedSegment, l LostRange) bool {
 	var cur segment.Cursor
 	if g.index.Seek(&cur, cachedReader{c.files, g.name}, uint64(l.Shard), l.From) != nil {
 		return true

@@ -74,7 +74,7 @@ func (s *segmentScan) badIndex(err error) {
 	switch {
 	case !errors.Is(err, segment.ErrBadIndex):
 		s.c.unreadable(g.name, pos, err)
-	case s.cutOff():
+	case s.isTornIndex():
 		s.c.report.note("the index of %s was being written when the process ended; the next start writes it again", g.name)
 	default:
 		s.c.report.problem(g.name, pos, "the index does not match the entries: %s", what)
@@ -85,9 +85,9 @@ func (s *segmentScan) badIndex(err error) {
 // sectorSize is the unit that a disk writes atomically.
 const sectorSize = 512
 
-// cutOff reports whether a power loss interrupted writing the index. In that case, every sector is
-// either correct or still zero from preallocation.
-func (s *segmentScan) cutOff() bool {
+// isTornIndex reports whether a power loss interrupted writing the index. In that case, every
+// sector is either correct or still zero from preallocation.
+func (s *segmentScan) isTornIndex() bool {
 	pos := s.sc.Pos()
 	if s.damaged || s.g.header.Generation > 0 || !s.c.mayBeUnsynced(s.i) {
 		return false

@@ -8,10 +8,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
-// checkedLine tracks a check's replay of the log. Replay starts from the older of the two retained
-// checkpoints, and must reproduce the state of the newer one. Later entries are replayed as in
-// Open.
-type checkedLine struct {
+// replayProgress tracks a check's replay of the log. Replay starts from the older of the two
+// retained checkpoints, and must reproduce the state of the newer one. Later entries are replayed
+// as in Open.
+type replayProgress struct {
 	from   uint64          // sequence number of the older checkpoint
 	ahead  *goodCheckpoint // the newer checkpoint; nil once replay reaches it
 	broken string          // why replay cannot reach the newer checkpoint, or ""
@@ -37,7 +37,7 @@ func (c *checker) checkCheckpoints(names []string) error {
 			return fmt.Errorf("%s: %w", filepath.Join(c.dir, checkpointName(id)), err)
 		}
 		c.report.Checkpoints = append(c.report.Checkpoints, CheckpointReport{checkpointName(id), id.seq, size, err == nil})
-		c.tell(size)
+		c.addProgress(size)
 		switch {
 		case errors.Is(err, errBadCheckpoint):
 			c.report.problem(checkpointName(id), 0, "%v", err)
@@ -55,7 +55,7 @@ func (c *checker) checkCheckpoints(names []string) error {
 	newest := good[n-1]
 	c.CheckpointSeq, c.completeFrom = newest.id.seq, newest.id.seq
 	if n == 1 {
-		return c.takeUp(newest)
+		return c.loadState(newest)
 	}
 	older := good[n-2]
 	if older.id.seq == newest.id.seq {
@@ -63,15 +63,15 @@ func (c *checker) checkCheckpoints(names []string) error {
 			c.report.problem(checkpointName(newest.id), 0, "state hash is %016x, but %s has %016x for the same entry %d",
 				newest.hash, checkpointName(older.id), older.hash, newest.id.seq)
 		}
-		return c.takeUp(newest)
+		return c.loadState(newest)
 	}
 	c.completeFrom = older.id.seq
-	c.line.from, c.line.ahead = older.id.seq, &newest
-	return c.takeUp(older)
+	c.replayed.from, c.replayed.ahead = older.id.seq, &newest
+	return c.loadState(older)
 }
 
-// takeUp replaces the current state with the checkpoint's.
-func (c *checker) takeUp(g goodCheckpoint) error {
+// loadState replaces the current state with the checkpoint's.
+func (c *checker) loadState(g goodCheckpoint) error {
 	c.st = nil // avoid holding two states in memory
 	st, _, err := openCheckpoint(c.fs, c.dir, g.id)
 	if err != nil {
@@ -83,9 +83,9 @@ func (c *checker) takeUp(g goodCheckpoint) error {
 
 // replayChecked applies an entry that the state does not have yet.
 func (c *checker) replayChecked(g *foundSegment, e *segment.Entry) error {
-	l := &c.line
+	l := &c.replayed
 	if l.ahead != nil && e.Seq > l.ahead.id.seq {
-		if err := c.meet(); err != nil {
+		if err := c.compareCheckpoint(); err != nil {
 			return err
 		}
 	}
@@ -112,17 +112,17 @@ func (c *checker) replayChecked(g *foundSegment, e *segment.Entry) error {
 // interrupt records that entries are missing. The later entries are replayed as in a repair, so
 // that the check can report what a repair would lose.
 func (c *checker) interrupt(why string) {
-	if c.line.ahead == nil {
+	if c.replayed.ahead == nil {
 		c.repair = true
-	} else if c.line.broken == "" {
-		c.line.broken = why
+	} else if c.replayed.broken == "" {
+		c.replayed.broken = why
 	}
 }
 
-// meet compares the replayed state with the newer checkpoint. If they differ, replay continues from
-// the checkpoint's state.
-func (c *checker) meet() error {
-	l, newest := &c.line, *c.line.ahead
+// compareCheckpoint compares the replayed state with the newer checkpoint. If they differ, replay
+// continues from the checkpoint's state.
+func (c *checker) compareCheckpoint() error {
+	l, newest := &c.replayed, *c.replayed.ahead
 	l.ahead = nil
 	name := checkpointName(newest.id)
 	if l.broken == "" && c.st.Seq != newest.id.seq {
@@ -135,14 +135,14 @@ func (c *checker) meet() error {
 	} else {
 		return nil
 	}
-	return c.takeUp(newest)
+	return c.loadState(newest)
 }
 
 // endReplay completes the replay after the last entry, and reports the final sequence number and
 // hash.
 func (c *checker) endReplay() error {
-	if c.line.ahead != nil {
-		if err := c.meet(); err != nil {
+	if c.replayed.ahead != nil {
+		if err := c.compareCheckpoint(); err != nil {
 			return err
 		}
 	}

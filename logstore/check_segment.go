@@ -22,7 +22,7 @@ type segmentScan struct {
 	firstSeq, lastSeq uint64 // firstSeq starts at 0, lastSeq at the preceding entry
 	damaged           bool   // the header or an entry is corrupt
 	reindex           bool   // the index is missing, or cannot be relied upon
-	told              int64  // bytes already reported as progress
+	reported          int64  // bytes already reported as progress
 }
 
 // checkSegment verifies one segment file and replays the entries that are not applied yet.
@@ -78,7 +78,7 @@ func (c *checker) checkSegment(i int, g *foundSegment) error {
 	} else {
 		c.keep(g)
 	}
-	c.tell(g.size - s.told)
+	c.addProgress(g.size - s.reported)
 	return nil
 }
 
@@ -95,7 +95,7 @@ func (c *checker) checkBadHeader(i int, g *foundSegment) (unused bool, err error
 	if unused {
 		c.report.Unused++
 		c.report.note("%s was preallocated and holds no confirmed writes; the next start removes it", g.name)
-		c.tell(g.size)
+		c.addProgress(g.size)
 		return true, nil
 	}
 	c.report.problem(g.name, 0, "%v", g.headErr)
@@ -118,7 +118,7 @@ func (c *checker) checkChain(i int, g *foundSegment) {
 		}
 	}
 	if prev > max(c.lastSeq, c.st.Seq) {
-		c.line.gap = true
+		c.replayed.gap = true
 	}
 	if g.header.Generation == 0 || g.header.LastSeq <= c.st.Seq {
 		return
@@ -206,7 +206,7 @@ var errUnreadable = errors.New("disk read error")
 func (s *segmentScan) noteGap() {
 	s.damaged = true
 	if x := s.g.index; x == nil || x.LastSeq > s.c.st.Seq {
-		s.c.line.gap = true
+		s.c.replayed.gap = true
 	}
 }
 
@@ -219,12 +219,12 @@ func (s *segmentScan) unreadable(err error) {
 func (s *segmentScan) entries() (bad error, err error) {
 	c, g := s.c, s.g
 	for {
-		if n := int64(s.sc.Pos()) - s.told; n >= tellBytes {
+		if n := int64(s.sc.Pos()) - s.reported; n >= progressBytes {
 			if err := c.ctx.Err(); err != nil {
 				return nil, err
 			}
-			c.tell(n)
-			s.told += n
+			c.addProgress(n)
+			s.reported += n
 		}
 		pos := s.sc.Pos()
 		e, err := s.sc.Next()

@@ -84,7 +84,7 @@ func putCheckpoint(t *testing.T, disk *vfs.Mem, id checkpointID, st *state) {
 func simpleLog(t *testing.T, n int, closed bool) *vfs.Mem {
 	t.Helper()
 	disk := vfs.NewMem()
-	s := openMem(t, disk, func(o *Options) { o.checkpointsByHand = true })
+	s := openMem(t, disk, func(o *Options) { o.manualCheckpoints = true })
 	id := newShard(t, s, "the shard")
 	for i := range n {
 		mustCommit(t, s, AppendBatch(id, batchOf(int64(i), fmt.Sprintf("%01000d", i), "x", "y")))
@@ -172,7 +172,7 @@ func TestCheckHoldsFilesToEachOther(t *testing.T) {
 				n := secondEntry(entries) // of the shard's creation
 				return append(entries[:n:n], entries[n+secondEntry(entries[n:]):]...)
 			})
-		}, "missing in it: 3 live records (shard 1, offsets 0 to 2)"},
+		}, "missing from this file: 3 live records (shard 1, offsets 0 to 2)"},
 		{"batches are in two files", func(t *testing.T, disk *vfs.Mem) string {
 			rewriteSegment(t, disk, names[1], func(h *segment.Header, entries []byte) []byte {
 				x := mustSeq(t, disk, names[2])

@@ -34,7 +34,7 @@ func growLog(t testing.TB, seed uint64, closed bool) *grownLog {
 	r := rand.New(rand.NewPCG(seed, 2))
 	l := &grownLog{disk: vfs.NewMem(), m: newModel()}
 	g := &txns{r: r, builder: record.NewBuilder(), big: true}
-	s := openMem(t, l.disk, func(o *Options) { o.checkpointsByHand = true })
+	s := openMem(t, l.disk, func(o *Options) { o.manualCheckpoints = true })
 	for i := range 700 {
 		txn := g.txn(l.m)
 		txn.Do = slices.DeleteFunc(txn.Do, func(o Op) bool {

@@ -128,7 +128,7 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 	}
 	c.publish() // an earlier call skipped this if its removal failed
 	if n := len(c.kept); n > 0 && c.kept[n-1].seq == st.Seq {
-		if n >= keptCheckpoints && c.kept[0].seq == st.Seq && !always && !s.floorsWait(st) {
+		if n >= keptCheckpoints && c.kept[0].seq == st.Seq && !always && !s.floorsNeedCheckpoint(st) {
 			return c.kept[n-1], nil
 		}
 		id.copy = c.kept[n-1].copy + 1 // a second copy lets the older checkpoint be removed
@@ -140,7 +140,7 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 	if vfs.IsNoSpace(err) && len(c.kept) == keptCheckpoints {
 		// Remove the older checkpoint to free space. Without a new checkpoint nothing can be
 		// cleaned, and the disk would stay full.
-		if err := s.removeIfThere(checkpointName(c.kept[0])); err != nil {
+		if err := s.removeIfExists(checkpointName(c.kept[0])); err != nil {
 			return id, err
 		}
 		c.kept = c.kept[1:]

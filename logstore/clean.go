@@ -43,13 +43,14 @@ type cleaner struct {
 
 	// copying is held while a rewrite uses extra disk space. The ordering goroutine may need that
 	// space for a new segment, so waiting for that goroutine with copying held can deadlock.
-	copying   sync.Mutex
-	isAwaited atomic.Bool // a new segment is waiting for the rewrite, which then ignores Options.CleanRate
+	copying sync.Mutex
+	// A new segment is waiting for the rewrite, which then ignores Options.CleanRate.
+	blocksNewSegment atomic.Bool
 
 	rescanAt  time.Time // when to recount all segments because a failed read lost deletions, or zero
 	rescanErr error     // why the last recount skipped a segment
 
-	booked              *keptFloors // the live counts exclude offsets below these floors
+	appliedFloors       *keptFloors // the live counts exclude offsets below these floors
 	nextFloorCheckpoint time.Time
 
 	// waitsForCheckpoint is set while a checkpoint still needs a segment that could be cleaned.
@@ -83,9 +84,9 @@ func (c *cleaner) run() {
 			kicked = true
 		case now := <-t.C:
 			t.Next()
-			c.s.pins.relieve()
-			c.askForFloors(now)
-			if now.Sub(c.reserve.reviewedAt) > c.s.opts.spareMemory/2 {
+			c.s.pins.releaseIfDiskLow()
+			c.requestFloorCheckpoint(now)
+			if now.Sub(c.reserve.reviewedAt) > c.s.opts.spareRetention/2 {
 				c.reserve.review()
 			}
 			c.s.spares.note(now)
@@ -108,10 +109,12 @@ func (c *cleaner) run() {
 		err := c.round()
 		if vfs.IsNoSpace(err) {
 			c.nextResort = time.Now().Add(noRoomPause)
-			c.recheckAt = cmp.Or(c.recheckAt, time.Now().Add(skipFor)) // disk space can become free without notification
+			// Disk space can become free without notification.
+			c.recheckAt = cmp.Or(c.recheckAt, time.Now().Add(skipFor))
 		}
 		c.s.noteDamage(err)
-		if err != nil || len(c.skip) == 0 { // a round that skips segments does not prove that cleaning works again
+		if err != nil || len(c.skip) == 0 {
+			// A round that skips segments does not prove that cleaning works again.
 			outcomes.note(err)
 		}
 		c.s.stats.cleaningRounds.Add(1)
@@ -129,7 +132,7 @@ func (c *cleaner) hasWork() bool {
 	}
 	c.s.mu.RLock()
 	defer c.s.mu.RUnlock()
-	return c.s.freed.offsets > 0 || c.s.checkpoints.released.Load() != c.booked
+	return c.s.freed.offsets > 0 || c.s.checkpoints.released.Load() != c.appliedFloors
 }
 
 // round updates the live counts and cleans until nothing is left to do.
@@ -140,7 +143,8 @@ func (c *cleaner) round() error {
 		if c.isSkipOver() {
 			clear(c.skip)
 		}
-		orphanErr := c.s.leftovers.clear(orphanCopy) // an orphaned copy may occupy the space needed for any rewrite
+		// An orphaned copy may occupy the space needed for any rewrite.
+		orphanErr := c.s.leftovers.clear(orphanCopy)
 		seq, err := c.account()
 		if err != nil {
 			c.rescanAfter(measureRetry) // the consumed deletions are missing from the live counts
@@ -194,7 +198,7 @@ func (c *cleaner) clean(run []*sealedSegment, inReserve bool) error {
 	}
 	if inReserve {
 		err = c.reserve.lend(func() error {
-			defer c.s.pins.relieve() // a snapshot would pin the space needed to refill the reserve
+			defer c.s.pins.releaseIfDiskLow() // a snapshot would pin the space needed to refill the reserve
 			return c.rewrite(st, run, false)
 		})
 	}
@@ -211,18 +215,18 @@ func (c *cleaner) clean(run []*sealedSegment, inReserve bool) error {
 	return err
 }
 
-// leastGain is the minimum number of bytes that rewriting a single segment must reclaim.
-const leastGain = 4 << 10
+// minReclaimBytes is the minimum number of bytes that rewriting a single segment must reclaim.
+const minReclaimBytes = 4 << 10
 
 // isMostlyDead reports whether the segment is worth rewriting on its own, given its live bytes.
 func (g *sealedSegment) isMostlyDead(live int64) bool {
-	return live*2 <= g.size && g.size-live > leastGain
+	return live*2 <= g.size && g.size-live > minReclaimBytes
 }
 
 func (c *cleaner) isSkipOver() bool { return len(c.skip) > 0 && time.Now().After(c.skipUntil) }
 
-// leavesOut reports whether the segment cannot be rewritten now.
-func (c *cleaner) leavesOut(g *sealedSegment) bool { return c.skip[g.name] || c.s.damaged.has(g.name) }
+// mustSkip reports whether the segment cannot be rewritten now.
+func (c *cleaner) mustSkip(g *sealedSegment) bool { return c.skip[g.name] || c.s.damaged.has(g.name) }
 
 // choose returns the segments without live records, and one run of adjacent segments to merge.
 func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
@@ -254,13 +258,14 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 		run, runLive, runSize, runBatches, runDeadMost = nil, 0, 0, 0, false
 	}
 	for _, g := range sealed {
-		if !g.counted || g.live > 0 && c.leavesOut(g) {
+		if !g.counted || g.live > 0 && c.mustSkip(g) {
 			end()
 			continue
 		}
 		live := g.liveBytes()
 		mostlyDead := g.isMostlyDead(live)
-		batches := int(min(g.live, uint64(g.index.Batches))) // a rewrite keeps the index of these batches in memory
+		// A rewrite keeps the index of these batches in memory.
+		batches := int(min(g.live, uint64(g.index.Batches)))
 		small := live < s.opts.SegmentBytes/4 && batches < s.maxIndexed()/4
 		if g.live > 0 && (live > room || !mostlyDead && (!small || alarmed)) {
 			end()
@@ -278,7 +283,7 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 			end()
 			continue
 		}
-		if !tight && g.drain.endsWithin(s.opts.drainPatience, g.live, now) && !disk.isNearlyFull() {
+		if !tight && g.drain.endsWithin(s.opts.drainHorizon, g.live, now) && !disk.isNearlyFull() {
 			c.recheckAt = now.Add(settleTime / 4)
 			end()
 			continue

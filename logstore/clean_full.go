@@ -9,8 +9,8 @@ import (
 // skip (docs/design/cleaning.md#a-full-disk).
 
 const (
-	// A segment is rewritten if more than 1/leastDeadShare of its bytes are dead.
-	leastDeadShare = 8
+	// A segment is rewritten if more than 1/minDeadDivisor of its bytes are dead.
+	minDeadDivisor = 8
 	// settleTime is how long a mostly live segment must go without deletions before it is
 	// rewritten. Active consumers may empty it, which would make the rewrite unnecessary.
 	settleTime = 2 * time.Second
@@ -26,7 +26,7 @@ const (
 )
 
 func (c *cleaner) isLastResortDue() bool {
-	return c.s.isShortOfRoom() && !time.Now().Before(c.nextResort)
+	return c.s.isLowOnSpace() && !time.Now().Before(c.nextResort)
 }
 
 // lastResort rewrites one segment if disk space is low and choose found nothing to clean.
@@ -69,7 +69,7 @@ func (c *cleaner) cheapest() (best *sealedSegment) {
 	defer s.mu.RUnlock()
 	for _, g := range s.segs.sealed {
 		kept := g.measuredLive()
-		if kept >= least || !c.isWorthACopy(g) {
+		if kept >= least || !c.isWorthRewriting(g) {
 			continue
 		}
 		if g.index.LastSeq > s.checkpoints.oldest.Load() {
@@ -81,10 +81,10 @@ func (c *cleaner) cheapest() (best *sealedSegment) {
 	return best
 }
 
-// isWorthACopy reports whether a segment is worth rewriting on a full disk. The caller must hold
-// the store's lock.
-func (c *cleaner) isWorthACopy(g *sealedSegment) bool {
-	return g.live > 0 && !c.leavesOut(g) && (g.isMostlyDead(g.measuredLive()) || g.hasSettledWithDeadBytes())
+// isWorthRewriting reports whether a segment is worth rewriting on a full disk. The caller must
+// hold the store's lock.
+func (c *cleaner) isWorthRewriting(g *sealedSegment) bool {
+	return g.live > 0 && !c.mustSkip(g) && (g.isMostlyDead(g.measuredLive()) || g.hasSettledWithDeadBytes())
 }
 
 // warnIfNoCopyFits tells the operator why deletions have not unblocked the publishers.
@@ -96,7 +96,7 @@ func (c *cleaner) warnIfNoCopyFits() {
 	var sizes []int64
 	s.mu.RLock()
 	for _, g := range s.segs.sealed {
-		if c.isWorthACopy(g) {
+		if c.isWorthRewriting(g) {
 			sizes = append(sizes, g.measuredLive())
 		}
 	}
@@ -112,5 +112,5 @@ func (c *cleaner) warnIfNoCopyFits() {
 // hasSettledWithDeadBytes reports whether a mostly live segment is worth rewriting on a full disk.
 func (g *sealedSegment) hasSettledWithDeadBytes() bool {
 	m := &g.measured
-	return m.deadBytes > max(g.size/leastDeadShare, leastGain) && m.live == g.live && time.Since(m.at) >= settleTime
+	return m.deadBytes > max(g.size/minDeadDivisor, minReclaimBytes) && m.live == g.live && time.Since(m.at) >= settleTime
 }

@@ -339,7 +339,7 @@ func TestDeletionsUseTheCleaningReserveWhenTheirOwnIsGone(t *testing.T) {
 	t.Parallel()
 	m := newMixedLog(t, 0, mixedRecordBytes/2, nil)
 	mustClose(t, m.s)
-	if err := m.s.removeIfThere(reserveName); err != nil {
+	if err := m.s.removeIfExists(reserveName); err != nil {
 		t.Fatal(err)
 	}
 	m.disk.SetCapacity(m.disk.Used())

@@ -89,7 +89,7 @@ func (r *cleaningReserve) needed(room int64) int64 {
 	} else if size < s.opts.SegmentBytes/4 {
 		return 0
 	}
-	return min(s.opts.SegmentBytes-s.opts.SegmentBytes/leastDeadShare, size/8)
+	return min(s.opts.SegmentBytes-s.opts.SegmentBytes/minDeadDivisor, size/8)
 }
 
 // lend releases the reserved space, calls rewrite, and reserves the space again.
@@ -129,7 +129,7 @@ func (r *cleaningReserve) shrink(to int64) {
 }
 
 func (r *cleaningReserve) release() {
-	if err := r.s.removeIfThere(cleaningReserveName); err != nil {
+	if err := r.s.removeIfExists(cleaningReserveName); err != nil {
 		r.s.opts.log.Warnf("releasing the disk space that is reserved for cleaning: %v", err)
 	}
 }

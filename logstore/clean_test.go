@@ -70,7 +70,7 @@ func TestDiskSpaceComesBackWhenEverythingIsDeleted(t *testing.T) {
 // A snapshot, for example, takes a checkpoint for which the cleaner has not asked.
 func TestACheckpointThatFreesASegmentWakesTheCleaner(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, vfs.NewMem(), func(o *Options) { o.checkpointsByHand = true })
+	s := openMem(t, vfs.NewMem(), func(o *Options) { o.manualCheckpoints = true })
 	defer mustClose(t, s)
 	sh := newShard(t, s, "q")
 	fill(t, s, sh, 10, 1)

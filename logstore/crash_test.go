@@ -35,7 +35,7 @@ func newHistory(t *testing.T, of uint64) *history {
 	h.gen = &txns{r: h.r, builder: record.NewBuilder(), big: h.r.IntN(2) == 0}
 	h.policy = []SyncPolicy{SyncAlways, SyncAlways, SyncInterval, SyncOS}[h.r.IntN(4)]
 	h.aheadBytes = []int{1, 4 << 10, aheadBytes}[h.r.IntN(3)]
-	h.spareMemory = []time.Duration{time.Nanosecond, time.Minute}[h.r.IntN(2)]
+	h.spareRetention = []time.Duration{time.Nanosecond, time.Minute}[h.r.IntN(2)]
 	return h
 }
 
@@ -55,8 +55,8 @@ type history struct {
 	s      *Store
 	bucket bucket.Bucket // nil, or a *buckettest.Faulty
 
-	aheadBytes  int
-	spareMemory time.Duration
+	aheadBytes     int
+	spareRetention time.Duration
 
 	m      *model
 	past   []Txn // that took effect, in order: number i has seq i+1
@@ -87,7 +87,7 @@ func (h *history) life() {
 	s, err := Open(Options{
 		Dir: "d", FS: fault, SegmentBytes: minSegmentBytes, CheckpointBytes: 16 << 10, CleanRate: -1, OpenFiles: 3,
 		Sync: h.policy, SyncInterval: time.Millisecond, Logf: h.t.Logf,
-		aheadBytes: h.aheadBytes, spareMemory: h.spareMemory, shrinkBytes: minSegmentBytes / 3, Bucket: h.bucket,
+		aheadBytes: h.aheadBytes, spareRetention: h.spareRetention, shrinkBytes: minSegmentBytes / 3, Bucket: h.bucket,
 	})
 	if err != nil {
 		if ops.Load() < crashAt {

@@ -197,14 +197,14 @@ func (t *Txn) validateDeal() error {
 	return nil
 }
 
-// mostBytes returns an upper bound on the size of the request's entry, including dispatch
+// maxEntryBytes returns an upper bound on the size of the request's entry, including dispatch
 // operations.
-func (r *request) mostBytes() int {
+func (r *request) maxEntryBytes() int {
 	if len(r.txn.Deal) > 0 {
 		return r.size + machine.DealBytes
 	}
 	return r.size
 }
 
-// mostBatches returns an upper bound on the entry's batch count, including dispatch receipts.
-func (r *request) mostBatches() int { return r.txn.batches() + len(r.txn.Deal) }
+// maxEntryBatches returns an upper bound on the entry's batch count, including dispatch receipts.
+func (r *request) maxEntryBatches() int { return r.txn.batches() + len(r.txn.Deal) }

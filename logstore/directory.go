@@ -21,17 +21,17 @@ func CheckUnlocked(dir string) error {
 // CheckHoldsLog returns an error if dir contains no log. It creates no files.
 func CheckHoldsLog(dir string) error { return holdsLog(vfs.OS, dir) }
 
-// removeIfThere removes a file of the store's directory. A missing file is not an error.
-func (s *Store) removeIfThere(name string) error {
+// removeIfExists removes a file of the store's directory. A missing file is not an error.
+func (s *Store) removeIfExists(name string) error {
 	if err := s.fs.Remove(filepath.Join(s.dir, name)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-// removeDurably is removeIfThere for a file that must not come back after a crash.
+// removeDurably is removeIfExists for a file that must not come back after a crash.
 func (s *Store) removeDurably(name string) error {
-	if err := s.removeIfThere(name); err != nil {
+	if err := s.removeIfExists(name); err != nil {
 		return err
 	}
 	return s.fs.SyncDir(s.dir)

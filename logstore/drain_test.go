@@ -39,7 +39,7 @@ func TestASegmentDrainsWhileSteadyDeletionsWillSoonEmptyIt(t *testing.T) {
 
 func TestADrainingSegmentIsCopiedOnlyWhenTheDeletionsHaveStopped(t *testing.T) {
 	t.Parallel()
-	s := openMem(t, vfs.NewMem(), func(o *Options) { o.SegmentBytes, o.drainPatience = 1<<20, time.Hour })
+	s := openMem(t, vfs.NewMem(), func(o *Options) { o.SegmentBytes, o.drainHorizon = 1<<20, time.Hour })
 	defer mustClose(t, s)
 	const records = 20
 	sh := newShard(t, s, "q")

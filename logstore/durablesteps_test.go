@@ -25,7 +25,7 @@ func TestStepsOfTheLogAreDurableWhenTheyReturn(t *testing.T) {
 			return errors.Join(m.Put("d/other", nil), m.SyncDir("d"), s.removeDurably("other"))
 		}, func(file string) bool { return file == "other" }},
 		"the removal of end marks": {func(_ *testing.T, s *Store, _ *vfs.Mem) error { return s.unmark(0, math.MaxUint64) }, isEndMark},
-		"the end of a repair":      {func(_ *testing.T, s *Store, _ *vfs.Mem) error { return s.sealRepair() }, isCheckpoint},
+		"the end of a repair":      {func(_ *testing.T, s *Store, _ *vfs.Mem) error { return s.commitRepair() }, isCheckpoint},
 		"a rebuilt index": {func(t *testing.T, s *Store, m *vfs.Mem) error {
 			s.mu.RLock()
 			g := s.segs.sealed[0]
@@ -37,7 +37,7 @@ func TestStepsOfTheLogAreDurableWhenTheyReturn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			m := vfs.NewMem()
-			s := openMem(t, m, func(o *Options) { o.checkpointsByHand = true })
+			s := openMem(t, m, func(o *Options) { o.manualCheckpoints = true })
 			defer s.Close() // its disk has crashed
 			sh := newShard(t, s, "q")
 			for range 5 {

@@ -101,9 +101,9 @@ func (r *recovery) lostEnds(names []string) (lost []Damage) {
 	return lost
 }
 
-// judgeEnd reports missing or truncated final segments. It then removes the end marks, before
+// checkEndMarks reports missing or truncated final segments. It then removes the end marks, before
 // recovery truncates any file.
-func (r *recovery) judgeEnd(names []string) error {
+func (r *recovery) checkEndMarks(names []string) error {
 	for _, d := range r.lostEnds(names) {
 		if err := r.drop(d); err != nil {
 			return err

@@ -16,7 +16,7 @@ func TestANewestSegmentThatIsMissingOrShortIsDamage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			m := vfs.NewMem()
-			s := openMem(t, m, func(o *Options) { o.checkpointsByHand = true })
+			s := openMem(t, m, func(o *Options) { o.manualCheckpoints = true })
 			sh := newShard(t, s, "q")
 			for i := range 70 {
 				mustCommit(t, s, AppendBatch(sh, batchOf(1, fmt.Sprintf("%01000d", i))))

@@ -170,7 +170,7 @@ func (e *eraser) nextSegment(p *erasePass) *sealedSegment {
 // erase rewrites the segment if it holds data that is deleted in the state.
 func (e *eraser) erase(g *sealedSegment, st *state) (isRewritten bool, err error) {
 	c := e.c
-	if c.leavesOut(g) {
+	if c.mustSkip(g) {
 		return false, errors.New("the file is damaged, or its last rewrite has failed")
 	}
 	if holds, err := e.holdsDeleted(g, st); err != nil || !holds {

@@ -17,7 +17,7 @@ import (
 
 const eraseDeadline = 10 * time.Second
 
-func erasing(o *Options) { o.EraseAfter, o.spareMemory = eraseDeadline, time.Hour }
+func erasing(o *Options) { o.EraseAfter, o.spareRetention = eraseDeadline, time.Hour }
 
 // isOnDisk reports whether any file of the log contains the text.
 func isOnDisk(t *testing.T, fs vfs.FS, text string) bool {

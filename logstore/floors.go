@@ -41,9 +41,9 @@ func (s *Store) keepFloors(st *state) {
 	c.newestFloors = &keptFloors{st.floors(), st.Uploads}
 }
 
-// floorsWait reports whether another checkpoint is needed before the local copies of offloaded
-// records can be dropped.
-func (s *Store) floorsWait(st *state) bool {
+// floorsNeedCheckpoint reports whether another checkpoint is needed before the local copies of
+// offloaded records can be dropped.
+func (s *Store) floorsNeedCheckpoint(st *state) bool {
 	if s.opts.Bucket == nil || st.Uploads == 0 {
 		return false
 	}
@@ -55,15 +55,15 @@ func (s *Store) floorsWait(st *state) bool {
 // copies of offloaded records can be dropped.
 const floorCheckpointRate = 4 << 20
 
-// askForFloors requests a checkpoint if one is needed to drop the local copies of offloaded
-// records.
-func (c *cleaner) askForFloors(now time.Time) {
+// requestFloorCheckpoint requests a checkpoint if one is needed to drop the local copies of
+// offloaded records.
+func (c *cleaner) requestFloorCheckpoint(now time.Time) {
 	s := c.s
 	if s.opts.Bucket == nil || now.Before(c.nextFloorCheckpoint) {
 		return
 	}
 	s.mu.RLock()
-	waits := s.floorsWait(s.st)
+	waits := s.floorsNeedCheckpoint(s.st)
 	s.mu.RUnlock()
 	if !waits {
 		return
@@ -78,22 +78,22 @@ func (c *cleaner) askForFloors(now time.Time) {
 
 // floors returns the floors that the live counts already reflect.
 func (c *cleaner) floors() floors {
-	if c.booked == nil {
+	if c.appliedFloors == nil {
 		return nil
 	}
-	return c.booked.floors
+	return c.appliedFloors.floors
 }
 
-// dropBooked removes from freed the offloaded offsets that the live counts already exclude.
+// dropBelowFloors removes from freed the offloaded offsets that the live counts already exclude.
 // Subtracting them twice could make a segment with live records look empty.
-func (c *cleaner) dropBooked(freed *freedLog) {
-	if c.booked == nil {
+func (c *cleaner) dropBelowFloors(freed *freedLog) {
+	if c.appliedFloors == nil {
 		return
 	}
 	for sh, ranges := range freed.ranges {
 		kept := ranges[:0]
 		for _, r := range ranges {
-			if r.From = max(r.From, c.booked.floors[sh]); r.From < r.To {
+			if r.From = max(r.From, c.appliedFloors.floors[sh]); r.From < r.To {
 				kept = append(kept, r)
 			}
 		}
@@ -104,9 +104,9 @@ func (c *cleaner) dropBooked(freed *freedLog) {
 	}
 }
 
-// book advances the cleaner to newly released floors, and adds the live offsets between the old and
-// new floors to freed. st must have been captured at the same time as freed.
-func (c *cleaner) book(released *keptFloors, st *state, freed *freedLog) {
+// applyFloors advances the cleaner to newly released floors, and adds the live offsets between the
+// old and new floors to freed. st must have been captured at the same time as freed.
+func (c *cleaner) applyFloors(released *keptFloors, st *state, freed *freedLog) {
 	for id, floor := range released.floors {
 		sh := st.Shards.Get(id)
 		if sh == nil {
@@ -119,5 +119,5 @@ func (c *cleaner) book(released *keptFloors, st *state, freed *freedLog) {
 			sh.Deleted.Absent(from, to, func(r Range) { freed.ranges[id] = append(freed.ranges[id], r) })
 		}
 	}
-	c.booked = released
+	c.appliedFloors = released
 }

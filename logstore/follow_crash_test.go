@@ -115,7 +115,7 @@ func TestAFollowerHasWhatItSaysItHas(t *testing.T) {
 			options := func(fsys vfs.FS) Options {
 				return Options{
 					Dir: "d", FS: fsys, SegmentBytes: minSegmentBytes, CheckpointBytes: 16 << 10, CleanRate: -1, OpenFiles: 3, Sync: SyncOS, Logf: t.Logf,
-					aheadBytes: ahead, spareMemory: time.Minute,
+					aheadBytes: ahead, spareRetention: time.Minute,
 				}
 			}
 			for life := range 8 {
@@ -243,7 +243,7 @@ func TestATornTailBehindALargeGapIsNoDamage(t *testing.T) {
 		disk := vfs.NewMem()
 		order := newSparseOrder(r)
 		var f faults
-		s := openMem(t, vfs.NewFault(disk, f.hook), func(o *Options) { o.Sequencer, o.checkpointsByHand = order, true })
+		s := openMem(t, vfs.NewFault(disk, f.hook), func(o *Options) { o.Sequencer, o.manualCheckpoints = order, true })
 		sh := newShard(t, s, "q")
 		if err := s.Sync(context.Background()); err != nil {
 			t.Fatal(err)
@@ -283,7 +283,7 @@ func TestATornTailBehindALargeGapIsNoDamage(t *testing.T) {
 func TestALogThatCannotTellWhatIsDurableSyncs(t *testing.T) {
 	t.Parallel()
 	order := newSparseOrder(seed.Rand(t))
-	s := openMem(t, vfs.NewMem(), func(o *Options) { o.Sequencer, o.checkpointsByHand = order, true })
+	s := openMem(t, vfs.NewMem(), func(o *Options) { o.Sequencer, o.manualCheckpoints = order, true })
 	defer mustClose(t, s)
 	mustCommit(t, s, Put("k", nil))
 	order.mu.Lock()

@@ -111,7 +111,7 @@ func makeGolden(t *testing.T) map[string][]byte {
 	var s *Store
 	for life, txns := range goldenLives() {
 		s = openMem(t, disk, func(o *Options) {
-			o.checkpointsByHand = true
+			o.manualCheckpoints = true
 			o.salt = func() uint32 { return 0xb0a710ad }
 			if life == 2 {
 				o.Sync = SyncOS // so it is certain how far each entry is ahead of what is synced

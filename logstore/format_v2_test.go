@@ -17,7 +17,7 @@ const formatV2Dir = "testdata/format-v2"
 func makeGoldenV2(t *testing.T) map[string][]byte {
 	disk := vfs.NewMem()
 	steady := func(o *Options) {
-		o.checkpointsByHand = true
+		o.manualCheckpoints = true
 		o.salt = func() uint32 { return 0xb0a710ad }
 	}
 	s := openMem(t, disk, steady)

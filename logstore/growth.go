@@ -53,8 +53,8 @@ func (g *growth) cancel(w *growthWait) {
 	}
 }
 
-// tell wakes the readers that wait for these shards. Call it once their new records may be read.
-func (g *growth) tell(shards []Shard) {
+// notify wakes the readers that wait for these shards. Call it once their new records may be read.
+func (g *growth) notify(shards []Shard) {
 	if len(shards) == 0 || g.waiting.Load() == 0 {
 		return
 	}

@@ -42,7 +42,7 @@ func (s *Store) StoredBatch(sh Shard, base int64, since uint64) (batch []byte, s
 		return nil, 0, fmt.Errorf("entry %d is not applied yet", since)
 	}
 	var buf Buffer
-	st, err := s.locateAgain(sh, base, 1, false, &buf)
+	st, err := s.locateWithRetry(sh, base, 1, false, &buf)
 	switch {
 	case errors.As(err, new(*UnknownShardError)):
 		err = nil
@@ -205,9 +205,9 @@ func (s *Store) replaceCheckpoint(id checkpointID) error {
 	return s.verifyCheckpoint(id)
 }
 
-// soundBatch reads a batch from the segment, or fetches it from another node if the local copy is
-// damaged. kept is false if that node has deleted all the batch's records.
-func (k *keeper) soundBatch(g *sealedSegment, uses []batchUse) (_ record.Batch, kept bool, err error) {
+// readOrFetchBatch reads a batch from the segment, or fetches it from another node if the local
+// copy is damaged. kept is false if that node has deleted all the batch's records.
+func (k *rewriter) readOrFetchBatch(g *sealedSegment, uses []batchUse) (_ record.Batch, kept bool, err error) {
 	s := k.c.s
 	batch, damage := s.readBatch(cachedReader{s.files, g.name}, &uses[0].Loc, make([]byte, uses[0].Size))
 	seq, fetches := s.opts.Sequencer.(HealingSequencer)

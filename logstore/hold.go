@@ -38,8 +38,8 @@ func (s *Store) Hold(all []Hold) (release func()) {
 	h.count.Add(int64(len(all)))
 	return func() {
 		h.remove(all)
-		s.lazy.tellFollowers(shards)
-		s.growth.tell(shards)
+		s.lazy.notifyFollowers(shards)
+		s.growth.notify(shards)
 	}
 }
 

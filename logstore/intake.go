@@ -78,9 +78,9 @@ func (r *request) fail(err error) {
 	r.finish()
 }
 
-// isFreeing reports whether the transaction adds no records or shards, or is a small MakesRoom
+// freesSpace reports whether the transaction adds no records or shards, or is a small MakesRoom
 // write. Such transactions are accepted on a full disk, because they lead to freed space.
-func (r *request) isFreeing() bool {
+func (r *request) freesSpace() bool {
 	if r.txn.MakesRoom && r.size <= makesRoomMax {
 		return true
 	}
@@ -154,8 +154,8 @@ func (in *intake) close(err error) {
 	in.wake()
 }
 
-// isOver reports whether the intake is closed and empty.
-func (in *intake) isOver() bool {
+// isDrained reports whether the intake is closed and empty.
+func (in *intake) isDrained() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.closed != nil && len(in.waiting) == 0

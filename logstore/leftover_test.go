@@ -33,7 +33,7 @@ func fillForCleaning(t *testing.T, s *Store, sh Shard) (starts []int64) {
 	return starts
 }
 
-func cleanAtOnce(o *Options) { o.CleanRate, o.checkpointsByHand = -1, true }
+func cleanAtOnce(o *Options) { o.CleanRate, o.manualCheckpoints = -1, true }
 
 // expectAfterRestart checks the log, opens it, and compares the records from an offset on.
 func expectAfterRestart(t *testing.T, disk *vfs.Mem, sh Shard, from int64, want []string) {

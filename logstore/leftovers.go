@@ -48,7 +48,7 @@ type leftovers struct {
 
 // removeFile removes a file of the store's directory. The cleaner retries if that fails.
 func (s *Store) removeFile(name string, kind fileKind) error {
-	return s.leftovers.remove(name, kind, func() error { return s.removeIfThere(name) })
+	return s.leftovers.remove(name, kind, func() error { return s.removeIfExists(name) })
 }
 
 // remove calls the given removal function, and schedules a retry if it fails.

@@ -60,7 +60,7 @@ func (c *cleaner) measure() (more bool) {
 	c.s.mu.RUnlock()
 	began := time.Now()
 	for _, g := range sealed {
-		if !g.needsMeasuringNow() || c.leavesOut(g) || began.Before(g.measured.retryAt) {
+		if !g.needsMeasuringNow() || c.mustSkip(g) || began.Before(g.measured.retryAt) {
 			continue
 		}
 		c.measureSegment(g)
@@ -87,7 +87,7 @@ func (c *cleaner) measureFailure() error {
 
 // maySurvey reports whether the pause between survey steps is over. Low disk space skips the pause.
 func (c *cleaner) maySurvey() bool {
-	return c.s.isShortOfRoom() || !time.Now().Before(c.survey.restUntil)
+	return c.s.isLowOnSpace() || !time.Now().Before(c.survey.restUntil)
 }
 
 // stepSurvey measures changed segments in round-robin order, so that busy segments cannot starve
@@ -98,7 +98,7 @@ func (c *cleaner) stepSurvey(sealed []*sealedSegment) {
 	first := max(0, slices.IndexFunc(sealed, func(g *sealedSegment) bool { return g.header.ID >= v.next }))
 	for i := range sealed {
 		g := sealed[(first+i)%len(sealed)]
-		if !g.hasChanged() && g.measured.err == nil || g.live == 0 || c.leavesOut(g) {
+		if !g.hasChanged() && g.measured.err == nil || g.live == 0 || c.mustSkip(g) {
 			continue
 		}
 		if !mayBegin || began.Before(g.measured.retryAt) {

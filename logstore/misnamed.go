@@ -10,7 +10,7 @@ import (
 // duplicates, such as manual copies, are returned separately.
 func sortByHeader(found []*foundSegment) (sorted, copies []*foundSegment) {
 	for _, g := range found {
-		if g.misnamed && slices.ContainsFunc(found, g.isRepeatedBy) {
+		if g.misnamed && slices.ContainsFunc(found, g.isDuplicateOf) {
 			copies = append(copies, g)
 		} else {
 			sorted = append(sorted, g)
@@ -20,8 +20,8 @@ func sortByHeader(found []*foundSegment) (sorted, copies []*foundSegment) {
 	return sorted, copies
 }
 
-// isRepeatedBy reports whether o holds the same segment as g and should be preferred.
-func (g *foundSegment) isRepeatedBy(o *foundSegment) bool {
+// isDuplicateOf reports whether o holds the same segment as g and should be preferred.
+func (g *foundSegment) isDuplicateOf(o *foundSegment) bool {
 	switch {
 	case o == g || o.header.ID != g.header.ID || o.headErr != nil && !o.misnamed:
 		return false

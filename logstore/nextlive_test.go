@@ -14,7 +14,7 @@ func TestNextStoredStopsAtDeletedBatchesOnTheDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const gap = 1 << 24
-		s := openMem(t, vfs.NewMem(), func(o *Options) { o.checkpointsByHand = true })
+		s := openMem(t, vfs.NewMem(), func(o *Options) { o.manualCheckpoints = true })
 		defer mustClose(t, s)
 		sh := newShard(t, s, "q")
 		expect := func(when string, want int64) {

@@ -44,7 +44,7 @@ func (x *tiered) open(change ...func(*Options)) {
 	x.Store = openMem(x.t, x.disk, append(change, x.withBucket)...)
 }
 
-func onlyOwnCheckpoints(o *Options) { o.checkpointsByHand = true }
+func onlyOwnCheckpoints(o *Options) { o.manualCheckpoints = true }
 
 func mustOffload(t *testing.T, s *Store, sh Shard, before int64) RemoteObject {
 	t.Helper()
@@ -197,10 +197,10 @@ func TestDeletingRemoteRecordsDoesNotFreeTheirLocalNeighbours(t *testing.T) {
 	x.mu.Unlock()
 	for _, g := range sealed {
 		x.mu.RLock()
-		booked, counted := g.live, g.counted
+		appliedFloors, counted := g.live, g.counted
 		x.mu.RUnlock()
-		if live, err := countLive(x.files, g, st, nil); err != nil || counted && live != booked {
-			t.Errorf("%s has %d live offsets (%v), the books say %d", g.name, live, err, booked)
+		if live, err := countLive(x.files, g, st, nil); err != nil || counted && live != appliedFloors {
+			t.Errorf("%s has %d live offsets (%v), the books say %d", g.name, live, err, appliedFloors)
 		}
 	}
 	if got := values(t, x.Store, other, 0, 1<<20); !slices.Equal(got, want) {

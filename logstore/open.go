@@ -24,7 +24,7 @@ func Open(opts Options) (*Store, error) {
 		opts: opts, fs: opts.FS, dir: opts.Dir,
 		files:  newFileCache(opts.FS, opts.Dir, opts.OpenFiles),
 		intake: newIntake(), wide: semaphore.NewWeighted(wideWindow),
-		lazy:   lazyRecords{hurry: make(chan struct{}, 1)},
+		lazy:   lazyRecords{syncNow: make(chan struct{}, 1)},
 		groups: make(chan *group), ahead: make(chan *group), spare: make(chan *group, keptGroups),
 		prepare: make(chan struct{}, 1), prepared: make(chan preparation, 1),
 		seal: make(chan *openSegment, 1), sealFree: make(chan struct{}, 1),
@@ -82,7 +82,7 @@ func (s *Store) start() error {
 	order := &orderer{s: s}
 	switch err := s.holdReserve(); {
 	case vfs.IsNoSpace(err):
-		order.noRoom(err) // the returned error is also stored in order.full
+		order.setDiskFull(err) // the returned error is also stored in order.full
 		order.beginEmergency()
 		s.cleaner.reserve.yield()
 	case err != nil:
@@ -99,7 +99,7 @@ func (s *Store) start() error {
 	go s.prepareLoop(r.nextID)
 	go s.sealLoop()
 	if r.damaged() {
-		if err := s.sealRepair(); err != nil {
+		if err := s.commitRepair(); err != nil {
 			return errors.Join(err, s.Close()) // Close ends the goroutines
 		}
 	}
@@ -114,7 +114,7 @@ func (s *Store) start() error {
 		s.tasks.Add(1)
 		go s.scrubLoop()
 	}
-	if !s.opts.checkpointsByHand {
+	if !s.opts.manualCheckpoints {
 		s.tasks.Add(1)
 		go s.checkpointLoop()
 	}
@@ -129,9 +129,9 @@ func (s *Store) start() error {
 	return nil
 }
 
-// sealRepair makes a repair permanent by replacing the old checkpoints, which still refer to the
+// commitRepair makes a repair permanent by replacing the old checkpoints, which still refer to the
 // dropped data.
-func (s *Store) sealRepair() error {
+func (s *Store) commitRepair() error {
 	c := &s.checkpoints
 	c.mu.Lock()
 	old := slices.Clone(c.kept)
@@ -144,7 +144,7 @@ func (s *Store) sealRepair() error {
 		if id == c.kept[0] {
 			continue
 		}
-		if err := s.removeIfThere(checkpointName(id)); err != nil {
+		if err := s.removeIfExists(checkpointName(id)); err != nil {
 			return fmt.Errorf("removing a checkpoint from before the repair: %w", err)
 		}
 	}

@@ -15,10 +15,10 @@ const (
 	paceSample = 32
 	// paceGroups is the number of paced groups after which throughput is measured again.
 	paceGroups = 512
-	// paceKeeps is the fraction of unpaced throughput that pacing must sustain.
-	paceKeeps = 0.9
+	// paceMinThroughput is the fraction of unpaced throughput that pacing must sustain.
+	paceMinThroughput = 0.9
 	// These bound the exponential backoff after pacing has reduced throughput.
-	paceRestMin, paceRestMax = 16 * time.Millisecond, 4 * time.Second
+	paceBackoffMin, paceBackoffMax = 16 * time.Millisecond, 4 * time.Second
 )
 
 // pacer decides whether a group waits for more records before its sync. It reads no clock.
@@ -65,7 +65,7 @@ func (p *pacer) sampled() {
 	often := intervals > 0 && intervals <= paceSample/2
 	if often && p.shared && p.last.After(p.restUntil) {
 		if rate := float64(p.records) / intervals; rate >= 2 && rate < paceRecords {
-			p.restart(paceKeeps * rate)
+			p.restart(paceMinThroughput * rate)
 			return
 		}
 	}
@@ -81,7 +81,7 @@ func (p *pacer) judge(took time.Duration, records int) {
 	case took > 8*paceInterval: // the clients or the disk stalled; pacing is not the cause
 		p.restart(0)
 	case p.missing > 4*p.expected:
-		p.rest = min(max(2*p.rest, paceRestMin), paceRestMax)
+		p.rest = min(max(2*p.rest, paceBackoffMin), paceBackoffMax)
 		p.restUntil = p.last.Add(p.rest)
 		p.restart(0)
 	case p.groups == paceGroups:

@@ -423,7 +423,7 @@ func TestAnUnreadablePackIsAnErrorAndNoGap(t *testing.T) {
 			}
 		}
 		succeed(t, x.faulty.Put(t.Context(), stubs[0].Name, own))
-		time.Sleep(2 * keepWanted)
+		time.Sleep(2 * reservationTTL)
 		x.expectAll()
 	})
 }

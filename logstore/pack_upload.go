@@ -33,9 +33,9 @@ const (
 	packStall = 5 * time.Second
 	packLimit = 20 * time.Second
 	// A failed upload does not suspend direct writes if another upload succeeded within
-	// packWorking. A saturated network starves individual connections, and falling back to the log
-	// would add more traffic.
-	packWorking = packStall / 2
+	// packSuccessWindow. A saturated network starves individual connections, and falling back to
+	// the log would add more traffic.
+	packSuccessWindow = packStall / 2
 	// packPause is the delay between a failure and the next upload.
 	packPause = 5 * time.Second
 	// A small upload succeeds even if the bandwidth is too low for the traffic, and the writers
@@ -304,7 +304,7 @@ func (k *packer) noteOutcome(p *pack) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.probing = k.probing && !p.isProbe
-	if k.failure == nil && errors.As(p.err, new(*BucketError)) && !bucketretry.IsFinal(p.err) && time.Since(k.storedAt) < packWorking {
+	if k.failure == nil && errors.As(p.err, new(*BucketError)) && !bucketretry.IsFinal(p.err) && time.Since(k.storedAt) < packSuccessWindow {
 		return
 	}
 	if p.err != nil {

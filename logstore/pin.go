@@ -99,9 +99,9 @@ func (p *pins) retire(g *sealedSegment) (held bool, err error) {
 	return true, nil
 }
 
-// relieve removes retired, pinned files if the disk is nearly full. Snapshots that still need them
-// will fail.
-func (p *pins) relieve() {
+// releaseIfDiskLow removes retired, pinned files if the disk is nearly full. Snapshots that still
+// need them will fail.
+func (p *pins) releaseIfDiskLow() {
 	if _, bytes := p.held(); bytes == 0 || !p.s.space().isNearlyFull() {
 		return
 	}

@@ -15,21 +15,21 @@ import (
 type readAhead struct {
 	file *cachedFile
 	end  int64 // end position of the previous read
-	// announced is the offset up to which the current Read has prefetched its batches.
-	announced int64
+	// prefetchedTo is the offset up to which the current Read has prefetched its batches.
+	prefetchedTo int64
 }
 
-// largePiece is the minimum read size that triggers prefetching.
-const largePiece = 128 << 10
+// minPrefetchRead is the minimum read size that triggers prefetching.
+const minPrefetchRead = 128 << 10
 
 // indexAhead is how much of a segment's index is prefetched for a sequential reader. Eight blocks
 // cover a few thousand batches.
 const indexAhead = 32 << 10
 
 func (r *readAhead) read(f *cachedFile, pos, size int64) {
-	goesOn := r.file == f && pos >= r.end && pos-r.end <= gapBytes
+	continues := r.file == f && pos >= r.end && pos-r.end <= gapBytes
 	r.file, r.end = f, pos+size
-	if goesOn && size >= largePiece {
+	if continues && size >= minPrefetchRead {
 		f.prefetch(r.end, size)
 	}
 }
@@ -58,11 +58,11 @@ func (f *cachedFile) readTimed(p []byte, pos int64) (n int, waited bool, err err
 	return n, time.Since(began) > diskWait+time.Duration(len(p))*copyTime, err
 }
 
-// announce prefetches all the batches that a read will load, starting at offset from. A low-traffic
-// shard's batches are scattered, so the read would otherwise wait for the disk once per batch.
-// Errors are ignored, because the read will report them.
-func (s *Store) announce(sh Shard, from int64, bytes int, buf *Buffer) {
-	if from < buf.ahead.announced {
+// prefetchShard prefetches all the batches that a read will load, starting at offset from. A
+// low-traffic shard's batches are scattered, so the read would otherwise wait for the disk once per
+// batch. Errors are ignored, because the read will report them.
+func (s *Store) prefetchShard(sh Shard, from int64, bytes int, buf *Buffer) {
+	if from < buf.ahead.prefetchedTo {
 		return
 	}
 	ahead := Buffer{Unsynced: buf.Unsynced, Before: buf.Before, past: buf.past, hint: buf.hint}
@@ -72,20 +72,20 @@ func (s *Store) announce(sh Shard, from int64, bytes int, buf *Buffer) {
 			break
 		}
 		items := ahead.items[:min(len(ahead.items), aheadBatches-batches)]
-		s.announceBatches(st.name, items)
+		s.prefetchBatches(st.name, items)
 		from, bytes, batches = st.end, bytes-locatedBytes(items), batches+len(items)
 		if len(items) < len(ahead.items) {
 			from = ahead.items[len(items)].Base
 		}
 		if steps == 0 && st.sealed && bytes > 0 {
-			s.announceIndexes(sh, ahead.hint)
+			s.prefetchIndexes(sh, ahead.hint)
 		}
 	}
-	buf.ahead.announced = from
+	buf.ahead.prefetchedTo = from
 }
 
-// announceBatches issues one prefetch hint for each read call needed to load items.
-func (s *Store) announceBatches(name string, items []located) {
+// prefetchBatches issues one prefetch hint for each read call needed to load items.
+func (s *Store) prefetchBatches(name string, items []located) {
 	f, err := s.files.acquire(name)
 	if err != nil {
 		return
@@ -99,8 +99,8 @@ func (s *Store) announceBatches(name string, items []located) {
 	}
 }
 
-// announceIndexes prefetches the shard's index blocks in the segments that follow the given id.
-func (s *Store) announceIndexes(sh Shard, after uint64) {
+// prefetchIndexes prefetches the shard's index blocks in the segments that follow the given id.
+func (s *Store) prefetchIndexes(sh Shard, after uint64) {
 	s.mu.RLock()
 	sealed := s.segs.sealed
 	s.mu.RUnlock()

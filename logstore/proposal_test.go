@@ -77,7 +77,7 @@ func TestBadProposalsAreToldApart(t *testing.T) {
 		"sharing comes first":  {append(head[:17:17], 0, 1, byte(machine.OpShare), 1), "invalid: a shared batch needs"},
 		"sharing after a drop": {append(head[:17:17], 0, 2, byte(machine.OpDropShard), 2, byte(machine.OpShare), 1), "invalid: a shared batch needs"},
 		"no desk":              {append(head[:17:17], 0, 0, 0, 0), "invalid: the proposal is truncated, or has trailing bytes"},
-		"too many desks":       {append(head[:17:17], 0, 0, 65), "desks of a transaction: 65, allowed at most 64"},
+		"too many desks":       {append(head[:17:17], 0, 0, 65), "shards to dispatch from in a transaction: 65, allowed at most 64"},
 		"half a batch":         {good[:len(good)-1], "invalid: the proposal is truncated, or has trailing bytes"},
 		"a range that is none": {append(head[:17:17], 0, 1, byte(machine.OpDelete), 1, 1, 2, 0), "invalid: the proposal is truncated, or has trailing bytes"},
 	} {

@@ -27,7 +27,7 @@ type Chunk struct {
 // Buffer holds Read's options and reusable memory. The zero value is ready. It belongs to one
 // goroutine, and what Read returned is valid until it is passed to Read again.
 type Buffer struct {
-	// Memory,, if set, limits the memory that Read uses. Read returns budget.ErrShort if no batch
+	// Memory, if set, limits the memory that Read uses. Read returns budget.ErrShort if no batch
 	// fits.
 	Memory *budget.Reservation
 	// Unsynced lets Read return the records of Lazy transactions, which a power loss may undo.
@@ -92,7 +92,7 @@ func (b *Buffer) reset(max int) {
 	}
 	clear(b.batches) // they may point into memory that is dropped
 	b.bytes, b.batches, b.deleted = b.bytes[:0], b.batches[:0], b.deleted[:0]
-	b.ahead.announced, b.stubsAhead = 0, 0
+	b.ahead.prefetchedTo, b.stubsAhead = 0, 0
 	if cap(b.bytes) > 4*max && cap(b.bytes) > keptBytes {
 		b.bytes = nil // do not retain a buffer that one large batch inflated
 	}
@@ -227,7 +227,8 @@ func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 	defer s.files.release(f)
 	before := len(buf.batches)
 	err = s.loadFrom(f, st, buf.items, buf, got, max)
-	if err != nil && size > 0 { // release the budget: a fetch may hit uncached stubs in a thousand partitions
+	if err != nil && size > 0 {
+		// Release the budget: a fetch may hit uncached stubs in a thousand partitions.
 		buf.Memory.Return(locatedBytes(buf.items[len(buf.batches)-before:]))
 	}
 	return err
@@ -247,7 +248,7 @@ func (s *Store) loadFrom(f *cachedFile, st *step, items []located, buf *Buffer, 
 		}
 		*got += size
 		if last := &items[n-1]; waited && *got+segment.EntryHeaderSize <= max {
-			s.announce(Shard(last.Shard), last.End(), max-*got, buf)
+			s.prefetchShard(Shard(last.Shard), last.End(), max-*got, buf)
 		}
 		items = items[n:]
 	}

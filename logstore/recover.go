@@ -22,9 +22,10 @@ type Recovery struct {
 	ReplayedBytes   int64
 	// The file whose unconfirmed tail was truncated, and the end of its last complete entry. TornFile
 	// is empty if nothing was truncated.
-	TornFile       string
-	TornAt         int64
-	RebuiltIndexes []string // segment files whose missing or damaged index was rebuilt from the entries
+	TornFile string
+	TornAt   int64
+	// Segment files whose missing or damaged index was rebuilt from the entries.
+	RebuiltIndexes []string
 	// Damage lists the data that a repair dropped.
 	Damage []Damage
 	Lost   []LostRange
@@ -98,7 +99,7 @@ func (r *recovery) run() error {
 	if err := r.findSegments(names); err != nil {
 		return err
 	}
-	if err := r.judgeEnd(names); err != nil {
+	if err := r.checkEndMarks(names); err != nil {
 		return err
 	}
 	for i, g := range r.found {
@@ -112,7 +113,8 @@ func (r *recovery) run() error {
 		}
 	}
 	if r.repair {
-		r.st.Seq = max(r.st.Seq, r.lastSeq) // never reuse a sequence number, even if the latest checkpoint was lost
+		// Never reuse a sequence number, even if the latest checkpoint was lost.
+		r.st.Seq = max(r.st.Seq, r.lastSeq)
 		if err := r.dropUncovered(); err != nil {
 			return err
 		}
@@ -321,7 +323,7 @@ func supersededBy(all []*foundSegment, g *foundSegment) *foundSegment {
 // readSegment replays the entries after the checkpoint, and seals the segment.
 func (r *recovery) readSegment(i int, g *foundSegment) error {
 	if g.headErr != nil {
-		unused, err := r.judgeHeader(i, g)
+		unused, err := r.classifyBadHeader(i, g)
 		if err != nil || unused {
 			return err
 		}
@@ -341,7 +343,7 @@ func (r *recovery) readSegment(i int, g *foundSegment) error {
 			return err
 		}
 	}
-	sound, err := r.settleIndex(i, g)
+	sound, err := r.verifyRecentIndex(i, g)
 	if err != nil {
 		return err
 	}
@@ -353,8 +355,8 @@ func (r *recovery) readSegment(i int, g *foundSegment) error {
 	return r.scan(i, g)
 }
 
-// judgeHeader decides whether a file without a valid header is unused or corrupt.
-func (r *recovery) judgeHeader(i int, g *foundSegment) (unused bool, err error) {
+// classifyBadHeader decides whether a file without a valid header is unused or corrupt.
+func (r *recovery) classifyBadHeader(i int, g *foundSegment) (unused bool, err error) {
 	if unused, err = r.neverUsed(i, g); err != nil {
 		return false, err
 	}

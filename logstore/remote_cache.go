@@ -16,12 +16,12 @@ const (
 	// The cache may use 1/cacheShare of the memory budget. That leaves half of the read-ahead
 	// memory for queues.
 	cacheShare = 8
-	// keepFailure is how long a download error is cached before the download is retried.
-	keepFailure = 500 * time.Millisecond
-	// keepWanted is how long a cached block is reserved for the reader that requested it.
-	keepWanted = 5 * time.Second
-	// keepIdle is how long an unused block or index stays cached.
-	keepIdle = time.Minute
+	// failureTTL is how long a download error is cached before the download is retried.
+	failureTTL = 500 * time.Millisecond
+	// reservationTTL is how long a cached block is reserved for the reader that requested it.
+	reservationTTL = 5 * time.Second
+	// idleTTL is how long an unused block or index stays cached.
+	idleTTL = time.Minute
 	// batchOverhead is the memory overhead of a parsed batch.
 	batchOverhead = 24
 	// pieceOverhead is the memory overhead of a cache entry. It can exceed the size of a small pack
@@ -80,10 +80,10 @@ type piece struct {
 	spent  bool // a reader has reached its end
 }
 
-// isLeft reports whether readers abandoned the block partway, for example after peeking at the head
-// of a queue.
-func (p *piece) isLeft(now time.Time) bool {
-	return p.begun && !p.wanted && now.Sub(p.used) > keepWanted
+// isAbandoned reports whether readers abandoned the block partway, for example after peeking at the
+// head of a queue.
+func (p *piece) isAbandoned(now time.Time) bool {
+	return p.begun && !p.wanted && now.Sub(p.used) > reservationTTL
 }
 
 // isFree reports whether the piece is downloaded, and reserved for no reader.
@@ -150,7 +150,7 @@ func (c *remoteCache) close() {
 	defer c.mu.Unlock()
 	c.dropWritten(func(*piece) bool { return true })
 	c.evict(0, func(*piece) bool { return true })
-	c.offerRoom()
+	c.wakeWaiters()
 }
 
 // spawn runs a transfer on a goroutine for which the store's Close waits. It reports false if the
@@ -171,15 +171,15 @@ func (c *remoteCache) expire() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.pieces {
-		if p.done && now.Sub(p.used) > keepWanted {
+		if p.done && now.Sub(p.used) > reservationTTL {
 			p.wanted = false
 		}
-		if p.done && !p.wanted && (now.Sub(p.used) > keepIdle || tight && p.spent) {
+		if p.done && !p.wanted && (now.Sub(p.used) > idleTTL || tight && p.spent) {
 			c.remove(p)
 		}
 	}
 	c.dropWritten(func(p *piece) bool { return now.Sub(p.used) > keepWritten })
-	c.offerRoom()
+	c.wakeWaiters()
 }
 
 // index returns the index of an object. The errors are those of get.
@@ -215,7 +215,7 @@ func (c *remoteCache) get(id pieceID, size int64, depth int, fetch func(context.
 		return nil, ErrClosed
 	}
 	p := c.pieces[id]
-	if p != nil && p.done && p.err != nil && !p.wanted && now.Sub(p.used) > keepFailure {
+	if p != nil && p.done && p.err != nil && !p.wanted && now.Sub(p.used) > failureTTL {
 		c.remove(p)
 		p = nil
 	}
@@ -265,7 +265,7 @@ func (c *remoteCache) noteRead(p *piece, finished bool) (first bool) {
 	} else if c.pieces[p.id] == p {
 		c.unspent[p] = struct{}{}
 	}
-	c.offerRoom()
+	c.wakeWaiters()
 	return first
 }
 
@@ -278,7 +278,7 @@ func (c *remoteCache) makeRoom(size int64, depth int, now time.Time) bool {
 	}
 	goal := c.capacity - size
 	c.evict(goal, func(p *piece) bool { return p.spent })
-	c.evict(goal, func(p *piece) bool { return p.isLeft(now) })
+	c.evict(goal, func(p *piece) bool { return p.isAbandoned(now) })
 	if depth != demanded {
 		return c.stats.CacheBytes <= goal
 	}
@@ -301,7 +301,7 @@ func (c *remoteCache) makeRoom(size int64, depth int, now time.Time) bool {
 // unread returns the bytes of the blocks that readers are yet to finish.
 func (c *remoteCache) unread(now time.Time) (bytes int64) {
 	for p := range c.unspent {
-		if !p.isLeft(now) {
+		if !p.isAbandoned(now) {
 			bytes += p.size
 		}
 	}
@@ -337,7 +337,7 @@ func (c *remoteCache) count(bytes int64) {
 	c.memory.Set(int(c.stats.CacheBytes))
 }
 
-func (c *remoteCache) offerRoom() {
+func (c *remoteCache) wakeWaiters() {
 	if c.room != nil {
 		close(c.room)
 		c.room = nil
@@ -360,7 +360,7 @@ func (c *remoteCache) download(p *piece, size int64, fetch func(context.Context,
 		return
 	}
 	c.resize(p, 0)
-	c.offerRoom()
+	c.wakeWaiters()
 	c.stats.Failures++
 	if !c.failing && c.ctx.Err() == nil {
 		c.s.opts.log.Warnf("remote records cannot be read: %v", &BucketError{p.id.object, p.err})

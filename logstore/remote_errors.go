@@ -15,7 +15,8 @@ type BucketError struct {
 }
 
 func (e *BucketError) Error() string {
-	if text := e.Err.Error(); e.Object != "" && strings.Contains(text, e.Object) { // do not repeat the long name
+	if text := e.Err.Error(); e.Object != "" && strings.Contains(text, e.Object) {
+		// Do not repeat the long name.
 		return "in the bucket: " + text
 	}
 	return fmt.Sprintf("object %s of the bucket: %v", e.Object, e.Err)

@@ -224,7 +224,7 @@ func TestSearchesOfRemoteShardsOverlap(t *testing.T) {
 		if _, took, err := search(); !errors.As(err, new(*BucketError)) || took > remoteWait {
 			x.t.Errorf("with a bucket that hangs, the search ends after %v with %v", took, err)
 		}
-		time.Sleep(2 * keepIdle)
+		time.Sleep(2 * idleTTL)
 		x.far.set(func() { x.far.hangs, x.far.latency = nil, time.Second })
 		if found, took, err := search(); err != nil || int(found) != len(shards) || took > 8*time.Second {
 			x.t.Errorf("%d offsets were found in %v: %v", found, took, err)

@@ -194,7 +194,7 @@ func TestBlocksThatReadersHaveLeftGiveWayToReadAhead(t *testing.T) {
 			read(from, 1)
 		}
 		x.remote.index(&x.AllObjects()[7], demanded) // read-ahead needs the next object's index first
-		time.Sleep(2 * keepWanted)
+		time.Sleep(2 * reservationTTL)
 		before := x.RemoteStats().DownloadedBytes
 		for from := int64(240); from < 280; from += 4 {
 			read(from, 1)

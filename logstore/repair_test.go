@@ -233,7 +233,7 @@ func wantRepaired(t *testing.T, disk *vfs.Mem) {
 func TestAMissingSegmentIsNoticedAtTheStart(t *testing.T) {
 	t.Parallel()
 	m := vfs.NewMem()
-	s := openMem(t, m, func(o *Options) { o.checkpointsByHand = true })
+	s := openMem(t, m, func(o *Options) { o.manualCheckpoints = true })
 	sh := newShard(t, s, "q")
 	if err := s.Checkpoint(); err != nil {
 		t.Fatal(err)
@@ -266,7 +266,7 @@ func TestAMissingSegmentIsNoticedAtTheStart(t *testing.T) {
 func TestOneCheckpointWithoutItsSegmentsIsNoticed(t *testing.T) {
 	t.Parallel()
 	m := vfs.NewMem()
-	s := openMem(t, m, func(o *Options) { o.checkpointsByHand = true })
+	s := openMem(t, m, func(o *Options) { o.manualCheckpoints = true })
 	sh := newShard(t, s, "q")
 	fill(t, s, sh, 20, 1)
 	if err := s.Checkpoint(); err != nil {
@@ -292,7 +292,7 @@ func TestOneCheckpointWithoutItsSegmentsIsNoticed(t *testing.T) {
 func TestTheCheckReportsAMissingFileWithoutRecords(t *testing.T) {
 	t.Parallel()
 	m := vfs.NewMem()
-	s := openMem(t, m, func(o *Options) { o.checkpointsByHand = true })
+	s := openMem(t, m, func(o *Options) { o.manualCheckpoints = true })
 	mustCommit(t, s, Put("first", nil))
 	if err := s.Checkpoint(); err != nil {
 		t.Fatal(err)

@@ -10,10 +10,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// settleIndex reports whether the segment's index can be trusted. If the previous process may have
-// crashed while writing it, the trailer can be on disk without the other sectors. Such an index is
-// verified and synced first.
-func (r *recovery) settleIndex(i int, g *foundSegment) (sound bool, err error) {
+// verifyRecentIndex reports whether the segment's index can be trusted. If the previous process may
+// have crashed while writing it, the trailer can be on disk without the other sectors. Such an
+// index is verified and synced first.
+func (r *recovery) verifyRecentIndex(i int, g *foundSegment) (sound bool, err error) {
 	if g.index == nil || g.headErr != nil {
 		return false, nil
 	}

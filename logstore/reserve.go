@@ -24,9 +24,9 @@ func (s *Store) smallestSegment() int64 { return max(minSegmentBytes, s.opts.Seg
 // holdReserve allocates the reserve file, if it is not allocated already.
 func (s *Store) holdReserve() error { return s.reserve(reserveName, s.reserveBytes()) }
 
-// holdRest reserves what it can when a store closes on a full disk. Another program could otherwise
-// take the room that consumers need after the next start.
-func (s *Store) holdRest() {
+// reserveOnClose reserves what it can when a store closes on a full disk. Another program could
+// otherwise take the room that consumers need after the next start.
+func (s *Store) reserveOnClose() {
 	size := s.reserveBytes()
 	for s.diskFull.Load() && size >= minSegmentBytes && vfs.IsNoSpace(s.reserve(reserveName, size)) {
 		size -= size / 4
@@ -60,7 +60,7 @@ func (o *orderer) beginEmergency() {
 			o.s.fail("creating a segment file", p.err)
 		}
 	}
-	if err := o.s.removeIfThere(reserveName); err != nil {
+	if err := o.s.removeIfExists(reserveName); err != nil {
 		o.s.opts.log.Warnf("releasing the reserved disk space: %v", err)
 	}
 }
@@ -75,7 +75,7 @@ func (o *orderer) endEmergency() error {
 	switch {
 	case err == nil:
 		o.emergency = false
-		o.roomAgain()
+		o.clearDiskFull()
 		return nil
 	case vfs.IsNoSpace(err):
 		// A segment needs less room than the reserve, so deletions must not wait for this retry.
@@ -86,9 +86,10 @@ func (o *orderer) endEmergency() error {
 	return o.s.Failure()
 }
 
-// lookForRoom clears the disk-full state once clearly more space is free than when the disk filled.
-// The threshold excludes the released reserve, which is only for transactions that free space.
-func (o *orderer) lookForRoom() {
+// pollFreeSpace clears the disk-full state once clearly more space is free than when the disk
+// filled. The threshold excludes the released reserve, which is only for transactions that free
+// space.
+func (o *orderer) pollFreeSpace() {
 	s := o.s
 	if s.space().free < o.freeWhenFull+2*s.reserveBytes() || s.failure.Load() != nil {
 		return
@@ -96,12 +97,12 @@ func (o *orderer) lookForRoom() {
 	if o.emergency {
 		_ = o.endEmergency() // on failure, the disk still counts as full
 	} else if _, err := o.nextSegment(); err == nil {
-		o.roomAgain()
+		o.clearDiskFull()
 	}
 }
 
-// roomAgain clears the disk-full state, unless the reserve is still in use.
-func (o *orderer) roomAgain() {
+// clearDiskFull clears the disk-full state, unless the reserve is still in use.
+func (o *orderer) clearDiskFull() {
 	if o.full == nil || o.emergency {
 		return
 	}

@@ -318,5 +318,6 @@ func (r *Restoring) Abort() error {
 		}
 		w.mu.Unlock()
 	}
-	return errors.Join(append(errs, r.begin(), r.lock.Close())...) // begin also recreates the marker, which a failed Finish may have removed
+	// begin also recreates the marker, which a failed Finish may have removed.
+	return errors.Join(append(errs, r.begin(), r.lock.Close())...)
 }

@@ -107,9 +107,9 @@ func (s *Store) walkShard(ctx context.Context, sh Shard, from int64, f func(b *l
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		st, err := s.locateAgain(sh, from, math.MaxInt, false, &buf)
+		st, err := s.locateWithRetry(sh, from, math.MaxInt, false, &buf)
 		if err != nil && s.awaitHealing(err) {
-			st, err = s.locateAgain(sh, from, math.MaxInt, false, &buf)
+			st, err = s.locateWithRetry(sh, from, math.MaxInt, false, &buf)
 		}
 		if err != nil {
 			return err

@@ -43,7 +43,7 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 		}
 	}
 	name := segmentName(h.ID, h.Generation)
-	k := &keeper{c: c, seq: h.LastSeq, salt: h.Salt, start: time.Now(), healing: healing}
+	k := &rewriter{c: c, seq: h.LastSeq, salt: h.Salt, start: time.Now(), healing: healing}
 	k.thinner.erases = s.opts.EraseAfter > 0
 	isComplete := false
 	err := s.replaceFile(name, func(f vfs.File) error {
@@ -63,7 +63,8 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 	})
 	if err != nil {
 		if isComplete { // the rename may have succeeded before the error
-			_ = s.leftovers.remove(name, orphanCopy, func() error { return s.removeDurably(name) }) // the next round reports any failure
+			// The next round reports any failure.
+			_ = s.leftovers.remove(name, orphanCopy, func() error { return s.removeDurably(name) })
 		}
 		return err
 	}
@@ -90,8 +91,8 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 	return cmp.Or(failed, s.retire(old))
 }
 
-// keeper writes live batches into a new segment file.
-type keeper struct {
+// rewriter writes live batches into a new segment file.
+type rewriter struct {
 	c       *cleaner
 	f       vfs.File
 	seq     uint64 // sequence number for all entries: the source segments' last
@@ -113,7 +114,7 @@ type keeper struct {
 
 // copyLive copies the batches of a segment that have live records, in the order in which they lie
 // in the file.
-func (k *keeper) copyLive(g *sealedSegment, st *state) error {
+func (k *rewriter) copyLive(g *sealedSegment, st *state) error {
 	u, live, err := liveUses(k.c.s.files, g, st, k.c.floors())
 	if err != nil {
 		return err
@@ -136,7 +137,7 @@ func (k *keeper) copyLive(g *sealedSegment, st *state) error {
 			batch, err := parseStored(p[l.Pos-start:][:l.Size], l)
 			if k.healing && (err != nil || readErr != nil) {
 				var kept bool
-				if batch, kept, err = k.soundBatch(g, uses); err != nil {
+				if batch, kept, err = k.readOrFetchBatch(g, uses); err != nil {
 					return err
 				} else if !kept {
 					continue
@@ -175,7 +176,7 @@ func neighbours(list []batchUse) (n int, start, end uint32) {
 }
 
 // add appends a batch to the current entry, storing it once for all shards that reference it.
-func (k *keeper) add(batch record.Batch, uses []batchUse) error {
+func (k *rewriter) add(batch record.Batch, uses []batchUse) error {
 	if len(k.pending)+len(uses) > MaxOps {
 		if err := k.endEntry(); err != nil {
 			return err
@@ -197,7 +198,7 @@ func (k *keeper) add(batch record.Batch, uses []batchUse) error {
 }
 
 // endEntry finishes the current entry, and flushes the buffer once it reaches copyBytes.
-func (k *keeper) endEntry() error {
+func (k *rewriter) endEntry() error {
 	if len(k.pending) == 0 {
 		return nil
 	}
@@ -219,7 +220,7 @@ func (k *keeper) endEntry() error {
 }
 
 // write flushes the buffer to the file, throttled to Options.CleanRate.
-func (k *keeper) write() error {
+func (k *rewriter) write() error {
 	if _, err := k.f.WriteAt(k.buf, k.pos); err != nil {
 		return err
 	}
@@ -227,11 +228,12 @@ func (k *keeper) write() error {
 	k.copied += int64(len(k.buf))
 	k.buf = k.buf[:0]
 	rate := k.c.s.opts.CleanRate
-	if rate < 0 || k.healing || k.c.reserve.isLent.Load() { // using the reserve blocks new segments, so do not throttle
+	if rate < 0 || k.healing || k.c.reserve.isLent.Load() {
+		// Using the reserve blocks new segments, so do not throttle.
 		return nil
 	}
 	due := time.Duration(float64(k.copied) / float64(rate) * float64(time.Second))
-	for wait := due - time.Since(k.start); wait > 0 && !k.c.isAwaited.Load(); wait = due - time.Since(k.start) {
+	for wait := due - time.Since(k.start); wait > 0 && !k.c.blocksNewSegment.Load(); wait = due - time.Since(k.start) {
 		select {
 		case <-k.c.s.closing:
 			return ErrClosed
@@ -242,7 +244,7 @@ func (k *keeper) write() error {
 }
 
 // end writes the remaining batches and the index.
-func (k *keeper) end(firstSeq uint64) error {
+func (k *rewriter) end(firstSeq uint64) error {
 	if err := k.endEntry(); err != nil {
 		return err
 	}

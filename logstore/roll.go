@@ -50,17 +50,18 @@ func (o *orderer) nextSegment() (*openSegment, error) {
 		o.next = p.seg
 		return p.seg, nil
 	case vfs.IsNoSpace(p.err):
-		return nil, o.noRoom(p.err)
+		return nil, o.setDiskFull(p.err)
 	}
 	o.s.fail("creating a segment file", p.err)
 	return nil, o.s.Failure()
 }
 
-// noRoom remembers that the disk is full.
-func (o *orderer) noRoom(err error) error {
+// setDiskFull remembers that the disk is full.
+func (o *orderer) setDiskFull(err error) error {
 	if o.full == nil {
 		o.s.opts.log.Errorf("the disk is full (%v): messages are refused until there is room", err)
-		o.freeWhenFull = min(o.s.space().free, o.s.opts.SegmentBytes) // capped, because space may have been freed since the error
+		// The value is capped, because space may have been freed since the error.
+		o.freeWhenFull = min(o.s.space().free, o.s.opts.SegmentBytes)
 	}
 	o.full, o.retry = &DiskFullError{Dir: o.s.dir, Err: err}, time.Now().Add(fullRetry)
 	o.s.diskFull.Store(true)
@@ -83,18 +84,18 @@ func (o *orderer) isIndexFull() bool {
 func (o *orderer) rollFor(r *request) {
 	err := o.roll(r)
 	if err == nil {
-		o.roomAgain()
+		o.clearDiskFull()
 		return
 	}
 	why := stopRoll
-	if r.isFreeing() {
+	if r.freesSpace() {
 		why = o.orderLocked(r)
 		if why == stopFlush {
 			o.flush()
 			why = o.orderLocked(r)
 		}
 	}
-	if why == stopRoll && r.isFreeing() && o.full != nil && !o.emergency {
+	if why == stopRoll && r.freesSpace() && o.full != nil && !o.emergency {
 		o.beginEmergency()
 		return
 	}
@@ -112,7 +113,7 @@ func (o *orderer) rollFor(r *request) {
 			err, o.skipped = &UnknownOutcomeError{ErrClosed}, true
 		}
 	}
-	if why != stopNot {
+	if why != stopNone {
 		o.refuseUnwritten(r, err)
 	}
 	o.answerDone()
@@ -140,10 +141,10 @@ func (o *orderer) orderLocked(r *request) stop {
 // roll makes a segment active that has room for the request.
 func (o *orderer) roll(r *request) error {
 	s := o.s
-	if o.keptOut(r) {
+	if o.isBlockedByFullDisk(r) {
 		return o.endEmergency()
 	}
-	need := segment.HeaderSize + int64(r.mostBytes()) + indexReserve + int64(r.mostBatches())*indexReservePerBatch
+	need := segment.HeaderSize + int64(r.maxEntryBytes()) + indexReserve + int64(r.maxEntryBatches())*indexReservePerBatch
 	need += need/16 + 64 // the segment's reserve for transactions that free space
 	if a := s.segs.active; a != nil && a.firstSeq == 0 {
 		return o.enlarge(a, need)
@@ -197,7 +198,7 @@ func (o *orderer) enlarge(seg *openSegment, need int64) error {
 		seg.capacity = need
 		return nil
 	case vfs.IsNoSpace(err):
-		return o.noRoom(err)
+		return o.setDiskFull(err)
 	}
 	o.s.fail("enlarging segment file "+seg.name, err)
 	return o.s.Failure()
@@ -238,7 +239,7 @@ func (s *Store) discard(seg *openSegment) {
 		if err := s.unmark(seg.id, seg.id); err != nil {
 			return err
 		}
-		return s.removeIfThere(seg.name)
+		return s.removeIfExists(seg.name)
 	})
 	if err != nil && s.failure.Load() == nil {
 		s.opts.log.Warnf("removing the unused segment file %s: %v", seg.name, err)
@@ -265,9 +266,9 @@ func (s *Store) prepareLoop(nextID uint64) {
 		if vfs.IsNoSpace(err) {
 			// A rewrite may be temporarily using the last free space, including the reserve for
 			// deletions. Wait for it and retry.
-			s.cleaner.isAwaited.Store(true)
+			s.cleaner.blocksNewSegment.Store(true)
 			s.cleaner.copying.Lock()
-			s.cleaner.isAwaited.Store(false)
+			s.cleaner.blocksNewSegment.Store(false)
 			seg, err = attempt()
 			s.cleaner.copying.Unlock()
 		}
@@ -330,7 +331,7 @@ func (s *Store) sealSegment(seg *openSegment) error {
 	seg.index.All(func(l *segment.Loc) { locs = append(locs, *l) })
 	idx, sealed := segment.BuildIndex(locs, seg.pos, seg.firstSeq, seg.lastSeq)
 	size := int64(seg.pos) + int64(len(idx))
-	err := s.whileFull(func() error {
+	err := s.retryWhileFull(func() error {
 		_, err := seg.file.WriteAt(idx, int64(seg.pos))
 		return err
 	})
@@ -338,7 +339,8 @@ func (s *Store) sealSegment(seg *openSegment) error {
 		err = seg.file.Sync()
 	}
 	if err == nil {
-		err = seg.file.Truncate(size) // after the sync, so that the file's old bytes are never taken for the index
+		// Truncate after the sync, so that stale bytes are never mistaken for the index.
+		err = seg.file.Truncate(size)
 	}
 	if err == nil {
 		err = seg.file.Sync()
@@ -362,9 +364,9 @@ func (s *Store) sealSegment(seg *openSegment) error {
 	return nil
 }
 
-// whileFull retries write for as long as the disk is full, or until the store closes. New messages
-// are rejected in the meantime.
-func (s *Store) whileFull(write func() error) error {
+// retryWhileFull retries write for as long as the disk is full, or until the store closes. New
+// messages are rejected in the meantime.
+func (s *Store) retryWhileFull(write func() error) error {
 	err := write()
 	if !vfs.IsNoSpace(err) {
 		return err

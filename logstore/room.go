@@ -73,22 +73,22 @@ func (s *Store) alarmed() bool {
 	return r != nil && r.Alarm
 }
 
-// isShortOfRoom reports whether low space on the local disk blocks new messages.
-func (s *Store) isShortOfRoom() bool { return s.alarmed() || s.diskFull.Load() }
+// isLowOnSpace reports whether low space on the local disk blocks new messages.
+func (s *Store) isLowOnSpace() bool { return s.alarmed() || s.diskFull.Load() }
 
 // refusesMessages reports whether low disk space on any node blocks new messages.
 func (s *Store) refusesMessages() bool {
 	if seq, is := s.opts.Sequencer.(RoomSequencer); is && seq.DiskAlarm() {
 		return true
 	}
-	return s.isShortOfRoom() || s.stuck.Load() != nil
+	return s.isLowOnSpace() || s.stuck.Load() != nil
 }
 
 // admit applies the disk alarm to a request. It comes before the request is ordered, because an
 // entry of a replicated log cannot be refused any more.
 func (s *Store) admit(ctx context.Context, r *request) error {
 	room := s.room.last.Load()
-	if room == nil || !room.Alarm && s.follower == nil || r.isFreeing() || r.txn.batches() == 0 {
+	if room == nil || !room.Alarm && s.follower == nil || r.freesSpace() || r.txn.batches() == 0 {
 		return nil
 	}
 	moves := r.txn.Moves || r.txn.MakesRoom

@@ -126,7 +126,7 @@ func (s *Store) findMissing() (missing error) {
 		if missing != nil || l.Shard == inOpen {
 			return
 		}
-		step, err := s.locateAgain(l.Shard, l.From, 1, false, &buf)
+		step, err := s.locateWithRetry(l.Shard, l.From, 1, false, &buf)
 		if c, is := errors.AsType[*CorruptError](err); is && c.File == s.dir {
 			missing = err
 		} else if err == nil && !step.sealed {

@@ -36,8 +36,8 @@ type openSegment struct {
 	firstSeq uint64 // 0: no entry yet
 	lastSeq  uint64
 	index    segment.MemIndex
-	// stagingOver is set once a call to Stage has not fit in this segment.
-	stagingOver bool
+	// stagingFull is set once a call to Stage has not fit in this segment.
+	stagingFull bool
 }
 
 func (g *openSegment) header() segment.Header {

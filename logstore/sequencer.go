@@ -72,12 +72,12 @@ func (s *Store) CatchUp(ctx context.Context) error {
 	}
 	// The condition forces a round trip through the replicated log. The commit is durable, so it
 	// returns only once all earlier entries are readable.
-	_, err := s.Commit(ctx, Txn{If: []Condition{KeyAbsent(nobodysKey)}})
+	_, err := s.Commit(ctx, Txn{If: []Condition{KeyAbsent(absentKey)}})
 	return err
 }
 
-// nobodysKey is a key that is never set.
-const nobodysKey = "-"
+// absentKey is a key that is never set.
+const absentKey = "-"
 
 // IsFollowing reports whether the store has a Sequencer.
 func (s *Store) IsFollowing() bool { return s.follower != nil }

@@ -51,7 +51,7 @@ func (t *Txn) shares() bool {
 	return false
 }
 
-// sharedEpoch, is stored in a batch's leader epoch field to mark it as shared. The stored base
+// sharedEpoch is stored in a batch's leader epoch field to mark it as shared. The stored base
 // offset is then valid only for the first shard. The batch's CRC covers neither field.
 const sharedEpoch = 1
 

@@ -276,7 +276,7 @@ func TestEntriesThatShareWronglyAreBad(t *testing.T) {
 		"a drop between":    {encodeShared(append(first, byte(machine.OpDropShard), 3), 2, 0), plain, "does not follow an append"},
 		"not marked":        {encodeShared(first, 2, 0), plain, "leader epoch 0"},
 		"marked and alone":  {first, marked, "leader epoch 1"},
-		"offsets overflow":  {encodeShared(first, 2, math.MaxInt64), marked, "impossible"},
+		"offsets overflow":  {encodeShared(first, 2, math.MaxInt64), marked, "invalid length"},
 		"operation cut off": {append(first, byte(machine.OpShare), 2), marked, "is truncated or has an invalid length"},
 	} {
 		_, err := decodeEntry(&segment.Entry{Kind: segment.KindTxn, Meta: c.meta, Body: c.body}, nil)

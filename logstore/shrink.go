@@ -16,7 +16,7 @@ const (
 // removeSpare removes a spare file. The file must have no readers, and its rename must be durable.
 func (s *Store) removeSpare(f spare) error {
 	path := filepath.Join(s.dir, f.name)
-	if f.size > s.opts.shrinkBytes && !s.hasOtherName(f.name) && !s.space().isNearlyFull() {
+	if f.size > s.opts.shrinkBytes && !s.hasHardLink(f.name) && !s.space().isNearlyFull() {
 		s.shrink(path, f.size)
 	}
 	return s.removeFile(f.name, harmless)
@@ -33,7 +33,8 @@ func (s *Store) shrink(path string, size int64) {
 	logged := s.stats.logBytes.Load()
 	for size -= s.opts.shrinkBytes; size > 0; size -= s.opts.shrinkBytes {
 		began := time.Now()
-		if s.damaged.count.Load() > 0 || f.Truncate(size) != nil { // stop if readers are waiting for a repair
+		if s.damaged.count.Load() > 0 || f.Truncate(size) != nil {
+			// Stop if readers are waiting for a repair.
 			return
 		}
 		pause := time.Since(began)

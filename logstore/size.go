@@ -48,7 +48,7 @@ func (s *Store) sizeAboveFloor(ctx context.Context, sh Shard, sizeOf func(*locat
 // the count is incomplete: it exceeded limit, reached offloaded records, or hit an error.
 func (s *Store) Measure(sh Shard, from int64, limit int, buf *Buffer) (bytes int, all bool) {
 	for bytes <= limit {
-		st, err := s.locateAgain(sh, from, limit-bytes, false, buf)
+		st, err := s.locateWithRetry(sh, from, limit-bytes, false, buf)
 		if err != nil || st.object != nil {
 			break
 		}

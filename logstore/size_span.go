@@ -15,7 +15,7 @@ import (
 func (s *Store) LocalSpan(ctx context.Context, sh Shard, r Range, most int, prorates bool) (bytes, end int64, batches int, err error) {
 	var buf Buffer
 	for from := max(r.From, s.Floor(sh)); from < r.To && ctx.Err() == nil; {
-		st, err := s.locateAgain(sh, from, math.MaxInt, false, &buf)
+		st, err := s.locateWithRetry(sh, from, math.MaxInt, false, &buf)
 		if err != nil || st.name == "" {
 			return bytes, r.To, batches, err
 		}

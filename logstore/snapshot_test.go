@@ -393,7 +393,7 @@ func TestACrashDuringACopyLeavesTheStoreWhole(t *testing.T) {
 func TestADeadFileThatASnapshotNeedsIsNoPartOfTheLog(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem()
-	s := openMem(t, disk, func(o *Options) { o.CleanRate, o.checkpointsByHand = -1, true })
+	s := openMem(t, disk, func(o *Options) { o.CleanRate, o.manualCheckpoints = -1, true })
 	sh := newShard(t, s, "q")
 	fill(t, s, sh, 62*7, 1)
 	await(t, func() bool { return s.Stats().Segments >= 7 })

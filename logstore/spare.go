@@ -37,7 +37,7 @@ type spares struct {
 	most   int64     // peak live bytes of sealed segments in about the last minute
 	mostAt time.Time
 	closed bool
-	// nextMade: means that the next segment's file exists or is being created.
+	// nextMade means that the next segment's file exists or is being created.
 	nextMade bool
 }
 
@@ -111,7 +111,7 @@ func (p *spares) note(now time.Time) {
 	p.s.mu.RUnlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if live >= p.most || now.Sub(p.mostAt) > p.s.opts.spareMemory {
+	if live >= p.most || now.Sub(p.mostAt) > p.s.opts.spareRetention {
 		p.most, p.mostAt = live, now
 	}
 }
@@ -125,7 +125,7 @@ func (p *spares) trim(now time.Time) error {
 	case n == 0:
 	case p.closed || p.s.space().isNearlyFull():
 		gone, p.files = p.files, nil
-	case n > p.limit(), now.Sub(p.usedAt) > p.s.opts.spareMemory:
+	case n > p.limit(), now.Sub(p.usedAt) > p.s.opts.spareRetention:
 		gone, p.files = []spare{p.files[n-1]}, p.files[:n-1] // a copy, because add reuses the slot
 	}
 	p.mu.Unlock()
@@ -161,7 +161,7 @@ func (s *Store) reuse(name string) (f vfs.File, written int64) {
 	if !has {
 		return nil, 0
 	}
-	if s.hasOtherName(old.name) { // its staged bytes are still needed
+	if s.hasHardLink(old.name) { // its staged bytes are still needed
 		_ = s.removeFile(old.name, harmless) // the cleaner tries again
 		return nil, 0
 	}
@@ -172,7 +172,7 @@ func (s *Store) reuse(name string) (f vfs.File, written int64) {
 	}
 	s.opts.log.Warnf("reusing spare file %s: %v; creating a new file instead", old.name, err)
 	// Do not schedule a retry for removing name, because the caller is about to create that file.
-	if err := errors.Join(s.removeFile(old.name, harmless), s.removeIfThere(name)); err != nil {
+	if err := errors.Join(s.removeFile(old.name, harmless), s.removeIfExists(name)); err != nil {
 		s.opts.log.Warnf("removing the spare segment file %s: %v", old.name, err)
 	}
 	return nil, 0
@@ -279,5 +279,5 @@ func (s *Store) removeRetired(g *sealedSegment) error {
 		return err
 	}
 	s.files.drop(g.name)
-	return s.removeIfThere(g.name)
+	return s.removeIfExists(g.name)
 }

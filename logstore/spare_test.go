@@ -17,7 +17,7 @@ import (
 )
 
 // keepSpares lets a test's store keep files as a real one does.
-func keepSpares(o *Options) { o.spareMemory = time.Minute }
+func keepSpares(o *Options) { o.spareRetention = time.Minute }
 
 // spareFiles returns the names of spare files in the directory of a test's store.
 func spareFiles(t *testing.T, fsys vfs.FS) []string {
@@ -87,7 +87,7 @@ func TestFilesOfCleanedSegmentsAreWrittenAgain(t *testing.T) {
 func TestASpareFileThatWasNotUsedYetIsNoDamage(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem()
-	s := openMem(t, disk, func(o *Options) { o.checkpointsByHand = true }) // or the segment is gone when the store closes
+	s := openMem(t, disk, func(o *Options) { o.manualCheckpoints = true }) // or the segment is gone when the store closes
 	sh := newShard(t, s, "q")
 	fill(t, s, sh, 50, 1)
 	mustCommit(t, s, TrimBefore(sh, 50))

@@ -65,8 +65,8 @@ func (s *Store) LinkSegment(segment uint64, name string) error {
 	return fsys.Link(filepath.Join(s.dir, segmentName(segment, 0)), name)
 }
 
-// hasOtherName reports whether a log file may have another hard link.
-func (s *Store) hasOtherName(name string) bool {
+// hasHardLink reports whether a log file may have another hard link.
+func (s *Store) hasHardLink(name string) bool {
 	fsys, links := s.fs.(vfs.Linker)
 	if !links {
 		return false
@@ -92,14 +92,14 @@ func (o *orderer) stage(r *request) stop {
 	}
 	if seg == nil || seg.firstSeq == 0 || !seg.staged || o.emergency || s.stuck.Load() != nil {
 		o.refuse(r, ErrNotStaged)
-		return stopNot
+		return stopNone
 	}
 	// Leave room for the transactions that will point to the staged data. After one rejection,
 	// reject smaller requests too, because their transactions would arrive after the segment is
 	// full.
-	if seg.stagingOver = seg.stagingOver || seg.room(0)-seg.capacity/32-seg.capacity/64 < int64(size); seg.stagingOver {
+	if seg.stagingFull = seg.stagingFull || seg.room(0)-seg.capacity/32-seg.capacity/64 < int64(size); seg.stagingFull {
 		o.refuse(r, ErrNotStaged)
-		return stopNot
+		return stopNone
 	}
 	if len(g.buf) > 0 && len(g.buf)+size > groupBytes {
 		return stopFlush
@@ -119,7 +119,7 @@ func (o *orderer) stage(r *request) stop {
 	g.lastSeq, g.waiters = seg.lastSeq, append(g.waiters, r)
 	s.stats.logBytes.Add(int64(len(g.buf) - start))
 	o.prepareNext(seg)
-	return stopNot
+	return stopNone
 }
 
 // pointTo makes the transaction's appends point to their staged batches if those lie in the

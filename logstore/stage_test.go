@@ -123,7 +123,7 @@ const formatV3Dir = "testdata/format-v3"
 func makeGoldenV3(t *testing.T) *vfs.Mem {
 	disk := vfs.NewMem()
 	o := openStaging(t, disk, func(o *Options) {
-		o.checkpointsByHand = true
+		o.manualCheckpoints = true
 		o.salt = func() uint32 { return 0xb0a710ad }
 	})
 	early := o.stage(sharedBy(batchOf(1, "early"), 1, 2)...)

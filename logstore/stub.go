@@ -112,7 +112,8 @@ func (s *Store) readStubsAhead(sh Shard, from int64, bytes, depth int) {
 func (s *Store) EachPacked(ctx context.Context, sh Shard, f func(RemoteObject) bool) error {
 	r := s.markedRange(sh)
 	buf := Buffer{HeadersOnly: true, stubsOnly: true, Before: r.To}
-	for bytes := 1; r.From < r.To && ctx.Err() == nil; bytes = stubsReadBytes { // many callers want only the first
+	// Start with one batch, because many callers want only the first.
+	for bytes := 1; r.From < r.To && ctx.Err() == nil; bytes = stubsReadBytes {
 		chunk, more, err := s.ReadFrom(sh, r.From, bytes, &buf)
 		if err != nil || !more {
 			return err

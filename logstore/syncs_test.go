@@ -23,7 +23,7 @@ func succeed(t *testing.T, err error) {
 }
 
 // syncsRarely leaves only the syncs that the log needs for itself.
-func syncsRarely(o *Options) { o.Sync, o.checkpointsByHand, o.CleanRate = SyncOS, true, -1 }
+func syncsRarely(o *Options) { o.Sync, o.manualCheckpoints, o.CleanRate = SyncOS, true, -1 }
 
 // killedLog returns what a killed process leaves: an open segment with a confirmed record.
 func killedLog(t *testing.T) (*vfs.Mem, Shard) {

@@ -134,8 +134,8 @@ func (s *Store) dropWatcher(w *Watcher) {
 	}
 }
 
-// tell sends a transaction's key changes to the watchers. The store's lock is held.
-func (s *Store) tell(seq uint64, t *Txn, out *machine.Outcome) {
+// notifyWatchers delivers a transaction's key changes. The store's lock is held.
+func (s *Store) notifyWatchers(seq uint64, t *Txn, out *machine.Outcome) {
 	if len(s.watchers) == 0 {
 		return
 	}

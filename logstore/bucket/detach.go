@@ -54,9 +54,10 @@ func (d *Dir) detach(ctx context.Context, op, name string, do func(*call) error)
 		if err == nil {
 			return nil
 		}
-		return &Error{op, name, notLocal(err)}
+		return &Error{op, name, toBucketError(err)}
 	case <-ctx.Done():
-		return &Error{op, name, d.late(c.withCaller(func() {}))} // wait for any access to the caller's memory
+		// Wait for any access to the caller's memory.
+		return &Error{op, name, d.late(c.withCaller(func() {}))}
 	}
 }
 
@@ -68,9 +69,9 @@ func (d *Dir) late(ended error) error {
 	return ended
 }
 
-// notLocal converts a file system error so that it cannot be mistaken for a local disk failure.
-// Only the original's text is kept.
-func notLocal(err error) error {
+// toBucketError converts a file system error so that it cannot be mistaken for a local disk
+// failure. Only the original's text is kept.
+func toBucketError(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w: %v", ErrDenied, err)

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// markName is the marker file that distinguishes a bucket from an empty mount point.
-	markName = ".polylog-bucket"
-	markText = "This directory holds records of Polylog. Keep this file.\n"
+	// markerName is the marker file that distinguishes a bucket from an empty mount point.
+	markerName = ".polylog-bucket"
+	markerText = "This directory holds records of Polylog. Keep this file.\n"
 	// pieceSize is how much is copied at a time between the caller's memory and a file.
 	pieceSize = 256 << 10
 	// listStep is how many names are read from a directory at a time.
@@ -37,25 +37,25 @@ func NewDir(root string) *Dir { return &Dir{root: root, calls: make(chan struct{
 // Init marks the directory as a bucket. The directory must exist.
 func (d *Dir) Init(ctx context.Context) error {
 	return d.detach(ctx, "init", "", func(c *call) error {
-		if _, err := os.Stat(d.root); errors.Is(err, fs.ErrNotExist) || d.marked() == nil {
-			return d.marked()
+		if _, err := os.Stat(d.root); errors.Is(err, fs.ErrNotExist) || d.checkMarker() == nil {
+			return d.checkMarker()
 		}
-		return d.write(c, markName, []byte(markText))
+		return d.write(c, markerName, []byte(markerText))
 	})
 }
 
 func (d *Dir) file(name string) string { return filepath.Join(d.root, filepath.FromSlash(name)) }
 
-// marked returns nil if the directory is a bucket.
-func (d *Dir) marked() error {
-	_, err := os.Stat(d.file(markName))
+// checkMarker returns nil if the directory is a bucket.
+func (d *Dir) checkMarker() error {
+	_, err := os.Stat(d.file(markerName))
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if _, err := os.Stat(d.root); err != nil {
 		return fmt.Errorf("%w: the directory %s does not exist", ErrNoBucket, d.root)
 	}
-	return fmt.Errorf("%w: the directory %s has no file %s; is it mounted?", ErrNoBucket, d.root, markName)
+	return fmt.Errorf("%w: the directory %s has no file %s; is it mounted?", ErrNoBucket, d.root, markerName)
 }
 
 // Put implements Bucket.
@@ -64,7 +64,7 @@ func (d *Dir) Put(ctx context.Context, name string, data []byte) error {
 		if err := CheckName(name); err != nil {
 			return err
 		}
-		if err := d.marked(); err != nil {
+		if err := d.checkMarker(); err != nil {
 			return err
 		}
 		if err := d.makeFolder(path.Dir(name)); err != nil {
@@ -142,7 +142,7 @@ func (d *Dir) Get(ctx context.Context, name string, off int64, p []byte) (int, e
 		}
 		f, err := os.Open(d.file(name))
 		if errors.Is(err, fs.ErrNotExist) {
-			if err = d.marked(); err == nil {
+			if err = d.checkMarker(); err == nil {
 				err = ErrNotFound
 			}
 		}
@@ -178,7 +178,7 @@ func (d *Dir) List(ctx context.Context, prefix string, each func(Entry) error) e
 		if err := CheckPrefix(prefix); err != nil {
 			return err
 		}
-		if err := d.marked(); err != nil {
+		if err := d.checkMarker(); err != nil {
 			return err
 		}
 		err := d.walk(prefix, func(e Entry) error {
@@ -190,7 +190,7 @@ func (d *Dir) List(ctx context.Context, prefix string, each func(Entry) error) e
 		if err != nil {
 			return err
 		}
-		return d.marked() // a concurrent unmount would truncate the listing
+		return d.checkMarker() // a concurrent unmount would truncate the listing
 	})
 	if refused != nil {
 		return refused
@@ -249,6 +249,6 @@ func (d *Dir) Delete(ctx context.Context, name string) error {
 		if err := os.Remove(d.file(name)); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		return d.marked()
+		return d.checkMarker()
 	})
 }

@@ -25,13 +25,14 @@ import (
 type Kind uint8
 
 const (
-	Incoming  Kind = iota // requests, bodies and transactions that are not stored yet
-	Outgoing              // deliveries and responses that are not written yet
-	Moving                // messages being copied within the log; never held while waiting for a client
-	Scratch               // decoding buffers; never held while waiting for a client or for more memory
-	ReadAhead             // records that queues keep for their next delivery; optional
-	Spare                 // buffers that connections keep for reuse; optional
-	Kinds                 // the number of kinds
+	Incoming Kind = iota // requests, bodies and transactions that are not stored yet
+	Outgoing             // deliveries and responses that are not written yet
+	// Messages being copied within the log; never held while waiting for a client.
+	Moving
+	Scratch   // decoding buffers; never held while waiting for a client or for more memory
+	ReadAhead // records that queues keep for their next delivery; optional
+	Spare     // buffers that connections keep for reuse; optional
+	Kinds     // the number of kinds
 )
 
 func (k Kind) String() string {

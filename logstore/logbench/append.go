@@ -61,7 +61,7 @@ func (a appendLoad) run(ctx context.Context, c *Config) (rows []Row, err error) 
 			return rate{r.perSecond * perCall, r.cpu / perCall}, err
 		}
 	}
-	log, other, err := c.inTurn(ctx, unit,
+	log, other, err := c.alternate(ctx, unit,
 		side{"log", rateOf(appender(s, sh, batches))},
 		side{"bare log", rateOf(func(w int) error { return bare.append(batches[w].Bytes()) })})
 	return []Row{compare(a.name, unit, log, other, "bare log", appendTarget)}, err

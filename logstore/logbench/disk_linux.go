@@ -17,8 +17,8 @@ func syncData(f *os.File) error {
 	return nil
 }
 
-// forget evicts a directory's files from the page cache. They must have been synced.
-func forget(dir string) error {
+// dropPageCache evicts a directory's files from the page cache. They must have been synced.
+func dropPageCache(dir string) error {
 	names, err := filesIn(dir)
 	if err != nil {
 		return err

@@ -14,8 +14,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// holding is a status report that the child process sends to its parent as a line of JSON.
-type holding struct {
+// childReport is a status report that the child process sends to its parent as a line of JSON.
+type childReport struct {
 	Progress string  `json:",omitempty"`
 	Ready    bool    `json:",omitempty"` // the figures are complete
 	Empty    int64   // resident bytes with nothing in the log
@@ -65,7 +65,7 @@ func holdFull(ctx context.Context, dir string, messages int, segmentBytes int64,
 	if err != nil {
 		return err
 	}
-	var h holding
+	var h childReport
 	if h.Empty, _, err = resident(); err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func holdFull(ctx context.Context, dir string, messages int, segmentBytes int64,
 				_, errs[w] = s.Commit(ctx, logstore.Txn{Do: ops[:n], Wait: logstore.Relaxed})
 				if after/tenth > (after-fillAtOnce)/tenth {
 					told.Lock()
-					tell(holding{Progress: thousands(float64(after/tenth*tenth)) + " messages wait"})
+					tell(childReport{Progress: thousands(float64(after/tenth*tenth)) + " messages wait"})
 					told.Unlock()
 				}
 			}
@@ -137,7 +137,7 @@ func holdStarted(dir string, tell func(any) error) error {
 			return fmt.Errorf("offset %d is missing from the range %d to %d", offset, first, next)
 		}
 	}
-	h := holding{Ready: true, Seconds: time.Since(began).Seconds()}
+	h := childReport{Ready: true, Seconds: time.Since(began).Seconds()}
 	if h.Resident, h.Peak, err = resident(); err != nil {
 		return err
 	}

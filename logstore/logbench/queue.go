@@ -105,15 +105,15 @@ func (q *queue) run(ctx context.Context, round time.Duration) (r rate, err error
 	return r, errors.Join(err, q.failed)
 }
 
-// highest is the peak disk usage, and the live bytes at that time.
-type highest struct {
+// peakUsage is the peak disk usage, and the live bytes at that time.
+type peakUsage struct {
 	bytes int64
 	live  int64 // size of the backlog
 }
 
 // watch samples disk usage until stop is closed. warm is the number of appended records after which
 // sampling starts.
-func (q *queue) watch(dir string, warm, recordBytes int64, stop <-chan struct{}) (h highest, err error) {
+func (q *queue) watch(dir string, warm, recordBytes int64, stop <-chan struct{}) (h peakUsage, err error) {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
 	for over := false; !over; {
@@ -130,7 +130,7 @@ func (q *queue) watch(dir string, warm, recordBytes int64, stop <-chan struct{})
 			return h, err
 		}
 		if used > h.bytes {
-			h = highest{used, q.waiting() * recordBytes}
+			h = peakUsage{used, q.waiting() * recordBytes}
 		}
 	}
 	return h, nil
@@ -169,12 +169,12 @@ func measureQueue(ctx context.Context, c *Config) (rows []Row, err error) {
 		warm    = total / 4
 		stop    = make(chan struct{})
 		sampler sync.WaitGroup
-		most    highest
+		most    peakUsage
 		diskErr error
 	)
 	sampler.Go(func() { most, diskErr = q.watch(dir, warm, size, stop) })
 	appendOnly := appender(plainStore, plainShard, batches)
-	live, plain, err := c.inTurn(ctx, RecordsPerSecond,
+	live, plain, err := c.alternate(ctx, RecordsPerSecond,
 		side{"queue", func(ctx context.Context) (rate, error) { return q.run(ctx, c.Round) }},
 		side{"appends only", func(ctx context.Context) (rate, error) { return load{queueWriters, c.Round}.run(ctx, appendOnly) }})
 	for told := int64(0); err == nil && q.appended.Load() < warm+total; {

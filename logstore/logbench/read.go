@@ -35,11 +35,11 @@ func readOf(name string, records int) func(ctx context.Context, c *Config) ([]Ro
 			return nil, err
 		}
 		plainly := side{"plain reading of all files", r.plainFromMemory(c.Round)}
-		tail, _, err := c.inTurn(ctx, BytesPerSecond, side{"the shard's end", r.fromMemory(r.tail, c.Round)}, plainly)
+		tail, _, err := c.alternate(ctx, BytesPerSecond, side{"the shard's end", r.fromMemory(r.tail, c.Round)}, plainly)
 		if err != nil {
 			return nil, err
 		}
-		all, _, err := c.inTurn(ctx, BytesPerSecond, side{"the shard", r.fromMemory(0, c.Round)}, plainly)
+		all, _, err := c.alternate(ctx, BytesPerSecond, side{"the shard", r.fromMemory(0, c.Round)}, plainly)
 		if err != nil {
 			return nil, err
 		}
@@ -51,7 +51,7 @@ func readOf(name string, records int) func(ctx context.Context, c *Config) ([]Ro
 			return nil, err
 		}
 		r.s = s
-		cold, plain, err := c.inTurn(ctx, BytesPerSecond, side{"the shard", r.fromDisk(r.shardOnce)}, side{"plain reading of all files", r.fromDisk(r.filesOnce)})
+		cold, plain, err := c.alternate(ctx, BytesPerSecond, side{"the shard", r.fromDisk(r.shardOnce)}, side{"plain reading of all files", r.fromDisk(r.filesOnce)})
 		if err != nil {
 			return nil, err
 		}
@@ -175,7 +175,7 @@ func timed(round time.Duration, f func() (int64, error)) func(context.Context) (
 // fromDisk returns a function that evicts the log from the page cache and times one call of f.
 func (r *reading) fromDisk(f func() (int64, error)) func(context.Context) (rate, error) {
 	return func(ctx context.Context) (rate, error) {
-		if err := forget(r.dir); err != nil {
+		if err := dropPageCache(r.dir); err != nil {
 			return rate{}, err
 		}
 		before := readFromDisk()

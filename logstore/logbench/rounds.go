@@ -11,9 +11,9 @@ type side struct {
 	run  func(ctx context.Context) (rate, error)
 }
 
-// inTurn runs the two sides one after the other, round after round, and returns the medians of
+// alternate runs the two sides one after the other, round after round, and returns the medians of
 // their rates.
-func (c *Config) inTurn(ctx context.Context, unit Unit, a, b side) (rateA, rateB float64, err error) {
+func (c *Config) alternate(ctx context.Context, unit Unit, a, b side) (rateA, rateB float64, err error) {
 	var rates, cpus [2][]float64
 	for round := range c.Rounds {
 		for i, s := range []side{a, b} {

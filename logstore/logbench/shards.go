@@ -41,15 +41,15 @@ func measureShards(ctx context.Context, c *Config) ([]Row, error) {
 				return r, err
 			}
 			defer func() { err = errors.Join(err, s.Close()) }()
-			return load{shardWriters, c.Round}.run(ctx, scatterer(s, shards, batches))
+			return load{shardWriters, c.Round}.run(ctx, randomAppender(s, shards, batches))
 		}
 	}
-	rateMany, rateOne, err := c.inTurn(ctx, RecordsPerSecond, side{"many shards", on(manyDir, many)}, side{"one shard", on(oneDir, one)})
+	rateMany, rateOne, err := c.alternate(ctx, RecordsPerSecond, side{"many shards", on(manyDir, many)}, side{"one shard", on(oneDir, one)})
 	return []Row{compare("shards", RecordsPerSecond, rateMany, rateOne, "one shard", shardTarget)}, err
 }
 
-// scatterer is like appender, but picks a random shard for each call.
-func scatterer(s *logstore.Store, shards []logstore.Shard, batches []record.Batch) func(w int) error {
+// randomAppender is like appender, but picks a random shard for each call.
+func randomAppender(s *logstore.Store, shards []logstore.Shard, batches []record.Batch) func(w int) error {
 	ops := make([][]logstore.Op, len(batches))
 	chance := make([]*rand.Rand, len(batches))
 	for w := range batches {

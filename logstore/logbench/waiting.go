@@ -40,37 +40,37 @@ func measureWaiting(ctx context.Context, c *Config) ([]Row, error) {
 }
 
 // child runs Hold in a subprocess, waits for its results, and kills it.
-func (c *Config) child(ctx context.Context, args ...string) (holding, error) {
+func (c *Config) child(ctx context.Context, args ...string) (childReport, error) {
 	if len(c.Child) == 0 {
-		return holding{}, errors.New("cannot start the benchmark's child process: Config.Child is empty")
+		return childReport{}, errors.New("cannot start the benchmark's child process: Config.Child is empty")
 	}
 	cmd := exec.CommandContext(ctx, c.Child[0], append(c.Child[1:len(c.Child):len(c.Child)], args...)...)
-	var complaint bytes.Buffer
-	cmd.Stderr = &complaint
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	stdin, err := cmd.StdinPipe() // open as long as this process lives
 	if err != nil {
-		return holding{}, err
+		return childReport{}, err
 	}
 	defer stdin.Close()
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
-		return holding{}, err
+		return childReport{}, err
 	}
 	if err := cmd.Start(); err != nil {
-		return holding{}, err
+		return childReport{}, err
 	}
 	h, err := c.listen(json.NewDecoder(stdout))
 	killed := cmd.Process.Kill()
 	waited := cmd.Wait()
 	if err != nil {
-		return h, fmt.Errorf("%s: %w (%v, %v) %s", strings.Join(args, " "), err, killed, waited, complaint.String())
+		return h, fmt.Errorf("%s: %w (%v, %v) %s", strings.Join(args, " "), err, killed, waited, stderr.String())
 	}
 	return h, nil
 }
 
-func (c *Config) listen(from *json.Decoder) (holding, error) {
+func (c *Config) listen(from *json.Decoder) (childReport, error) {
 	for {
-		var h holding
+		var h childReport
 		if err := from.Decode(&h); err != nil {
 			return h, err
 		}

@@ -84,7 +84,7 @@ func ParseInfo(b []byte) (info Info, rest []byte, err error) {
 		Shard: uint64(v[0]), First: v[1], Next: v[2], Size: v[3] + v[6], Bytes: v[3],
 		Records: v[4], MaxTime: v[5], IndexSize: int32(v[6]), Sum: uint32(v[7]),
 	}
-	if !info.possible() {
+	if !info.isValid() {
 		return Info{}, nil, errInfo
 	}
 	return info, rest, nil
@@ -92,8 +92,8 @@ func ParseInfo(b []byte) (info Info, rest []byte, err error) {
 
 var errInfo = errors.New("invalid object metadata")
 
-// possible reports whether a Writer could have made the Info.
-func (i Info) possible() bool {
+// isValid reports whether a Writer could have made the Info.
+func (i Info) isValid() bool {
 	entries := int(i.IndexSize) - footerSize
 	return 0 <= i.First && i.First < i.Next && 0 < i.Bytes && i.Bytes <= MaxSize &&
 		0 < entries && entries <= blocksMax*entrySize && entries%entrySize == 0 && i.Size == i.Bytes+int64(i.IndexSize)

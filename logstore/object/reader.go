@@ -30,7 +30,7 @@ type Index struct{ Blocks []Block }
 // ReadIndex downloads an object's index with one request. Like all reads, it fails with the
 // bucket's error, ErrDamaged or ErrVersion.
 func ReadIndex(ctx context.Context, b bucket.Bucket, name string, info Info) (*Index, error) {
-	if !info.possible() {
+	if !info.isValid() {
 		return nil, fmt.Errorf("%s: %w", name, errInfo)
 	}
 	p := make([]byte, info.IndexSize)

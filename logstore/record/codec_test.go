@@ -125,7 +125,7 @@ func TestWhatOtherReadersRefuseIsRefused(t *testing.T) {
 	p := one()
 	frame := lz4With(t, p)
 	dependent := slices.Clone(frame)
-	dependent[lz4FlagsPos] &^= lz4BlocksApart
+	dependent[lz4FlagsPos] &^= lz4IndependentBlocks
 	version := packSnappyJava(t, p)
 	version[15] = 2
 	for name, c := range map[string]struct {

@@ -15,7 +15,7 @@ var errOverLimit = errors.New("over the limit")
 func (b Batch) decompress(s *Scratch) ([]byte, error) {
 	if s == nil {
 		s = borrowScratch()
-		defer s.giveBack()
+		defer s.returnToPool()
 		keep := s.buf
 		s.buf = nil
 		defer func() { s.buf = keep }()
@@ -24,7 +24,7 @@ func (b Batch) decompress(s *Scratch) ([]byte, error) {
 		return b.decompressUpTo(s, s.limit())
 	}
 	// The size is unknown beforehand, so the limit is raised in steps that Memory admits.
-	for limit := max(cap(s.buf), expansionStep*b.Len()+firstRead); ; limit *= expansionStep {
+	for limit := max(cap(s.buf), expansionStep*b.Len()+minDecodeBuffer); ; limit *= expansionStep {
 		limit = min(limit, s.limit())
 		if err := s.Memory.Admit(limit); err != nil {
 			return nil, err
@@ -77,14 +77,14 @@ func (s *Scratch) gunzip(src []byte, limit int) ([]byte, error) {
 	return s.readAll(s.gzip, len(src), limit)
 }
 
-// firstRead is the minimum initial size of the decompression buffer.
-const firstRead = 4 << 10
+// minDecodeBuffer is the minimum initial size of the decompression buffer.
+const minDecodeBuffer = 4 << 10
 
 // readAll fills the buffer from r to its end. The buffer grows with what arrives and never past the
 // limit.
 func (s *Scratch) readAll(r io.Reader, compressed, limit int) ([]byte, error) {
 	buf := s.buf[:0]
-	if room := min(max(firstRead, 2*compressed), limit+1); cap(buf) < room {
+	if room := min(max(minDecodeBuffer, 2*compressed), limit+1); cap(buf) < room {
 		buf = make([]byte, 0, room)
 	}
 	defer func() { s.buf = buf }()

@@ -11,8 +11,9 @@ var (
 	ErrCRC       = errors.New("CRC mismatch")            // the bytes are not those that were written
 	ErrMagic     = errors.New("unsupported batch magic") // not format v2
 	ErrMalformed = errors.New("malformed batch")         // contradicts itself or the format
-	ErrTooLarge  = errors.New("batch too large")         // over MaxBatchSize, or over the limit once decompressed
-	ErrCodec     = errors.New("unsupported codec")       // a codec that does not exist
+	// Over MaxBatchSize, or over the limit once decompressed.
+	ErrTooLarge = errors.New("batch too large")
+	ErrCodec    = errors.New("unsupported codec") // a codec that does not exist
 )
 
 // Error says what is wrong with one batch.

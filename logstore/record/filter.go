@@ -17,7 +17,7 @@ import "math"
 func (b Batch) Filter(keep func(offset int64) bool, s *Scratch, dst []byte) (out Batch, kept int, err error) {
 	if s == nil {
 		s = borrowScratch()
-		defer s.giveBack()
+		defer s.returnToPool()
 	}
 	codec := b.Codec()
 	recompress := codec != None

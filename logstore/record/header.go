@@ -13,9 +13,10 @@ const (
 	// or one transaction of the log can make a broker hold; Kafka's own default for a batch is 1 MiB.
 	MaxBatchSize = 64 << 20
 
-	magic         = 2
-	lengthEnd     = 12 // the length field counts from here
-	minRecordSize = 7  // one byte each: length, attributes, two deltas, null key, null value, no headers
+	magic     = 2
+	lengthEnd = 12 // the length field counts from here
+	// One byte each: length, attributes, two deltas, null key, null value, no headers.
+	minRecordSize = 7
 )
 
 // Positions of the header fields.

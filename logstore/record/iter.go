@@ -178,7 +178,8 @@ func (it *Iter) decode(b []byte, start int) bool {
 	if next < 0 {
 		count, next = varint(b, pos)
 	}
-	if next < 0 || count < 0 || int(count) > (len(b)-next)/2 { // a header has at least two lengths of one byte
+	if next < 0 || count < 0 || int(count) > (len(b)-next)/2 {
+		// A header has at least two lengths of one byte.
 		return it.failAt(start, "invalid header count", count, len(b)-start)
 	}
 	r.headers, r.headerCount = b[next:], int(count)

@@ -124,7 +124,7 @@ func TestErrorNamesTheBatch(t *testing.T) {
 	if !errors.As(err, &e) || e.Offset != 5 || e.Kind != ErrCRC {
 		t.Fatalf("got %+v", err)
 	}
-	if want := "record: CRC mismatch: base offset 5: stored 9b0aa12c, the bytes have "; !strings.HasPrefix(err.Error(), want) {
+	if want := "record: CRC mismatch: base offset 5: stored 9b0aa12c, computed "; !strings.HasPrefix(err.Error(), want) {
 		t.Fatalf("%q does not begin with %q", err, want)
 	}
 	if _, _, err = Parse(nil); err.Error() != "record: truncated batch: got 0 bytes, but a header needs 61" {

@@ -21,7 +21,7 @@ const DefaultDecompressedLimit = 2 * MaxBatchSize
 // use, but not concurrently. Decompressed records are valid until the Scratch is used again.
 type Scratch struct {
 	Limit int // maximum decompressed size; 0 means DefaultDecompressedLimit
-	// Memory,, if set, limits the memory for decompression. Exceeding it returns budget.ErrShort.
+	// Memory, if set, limits the memory for decompression. Exceeding it returns budget.ErrShort.
 	Memory *budget.Reservation
 
 	buf        []byte // room for the records of one batch
@@ -53,7 +53,7 @@ var scratches = sync.Pool{New: func() any { return new(Scratch) }}
 
 func borrowScratch() *Scratch { return scratches.Get().(*Scratch) }
 
-func (s *Scratch) giveBack() {
+func (s *Scratch) returnToPool() {
 	s.Limit = 0
 	if cap(s.buf) > maxPooledBuffer {
 		s.buf = nil

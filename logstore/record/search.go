@@ -9,7 +9,7 @@ func FirstOffsetAtOrAfterTime(b Batch, ts int64, s *Scratch) (offset, timestamp 
 	}
 	if s == nil {
 		s = borrowScratch()
-		defer s.giveBack()
+		defer s.returnToPool()
 	}
 	it := b.Iter(s)
 	for it.Next() {

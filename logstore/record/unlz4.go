@@ -15,15 +15,15 @@ var (
 // The fixed part of a frame: magic, flags, block size; then the content's size if the flags say so,
 // and a checksum of the header.
 const (
-	lz4FrameMagic     = 0x184D2204
-	lz4FlagsPos       = 4
-	lz4SizePos        = 6
-	lz4ContentSum     = 1 << 2
-	lz4ContentSize    = 1 << 3
-	lz4BlockSum       = 1 << 4
-	lz4BlocksApart    = 1 << 5
-	lz4HeaderMin      = 7
-	lz4BlockLengthMax = 1<<31 - 1 // the top bit says that the block is not compressed
+	lz4FrameMagic        = 0x184D2204
+	lz4FlagsPos          = 4
+	lz4SizePos           = 6
+	lz4ContentSum        = 1 << 2
+	lz4ContentSize       = 1 << 3
+	lz4BlockSum          = 1 << 4
+	lz4IndependentBlocks = 1 << 5
+	lz4HeaderMin         = 7
+	lz4BlockLengthMax    = 1<<31 - 1 // the top bit says that the block is not compressed
 )
 
 func (s *Scratch) unlz4(src []byte, limit int) ([]byte, error) {
@@ -49,7 +49,7 @@ func checkLZ4Frame(src []byte, limit int) error {
 		return errLZ4Frame
 	}
 	flags := src[lz4FlagsPos]
-	if flags&lz4BlocksApart == 0 {
+	if flags&lz4IndependentBlocks == 0 {
 		return errLZ4Dependent
 	}
 	pos, blockSum := lz4HeaderMin, 0

@@ -29,7 +29,7 @@ func (b Batch) Validate(l Limits) error {
 		return b.walk(nil, l)
 	}
 	s := borrowScratch()
-	defer s.giveBack()
+	defer s.returnToPool()
 	s.Limit = limit
 	return b.walk(s, l)
 }

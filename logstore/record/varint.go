@@ -27,7 +27,8 @@ func byteVarint(b []byte, pos int) (int32, int) {
 // varint reads a zigzag integer of up to five bytes at b[pos:] and returns the next position, or -1
 // if the value is truncated or exceeds 32 bits.
 func varint(b []byte, pos int) (int32, int) {
-	if pos < len(b)-1 && b[pos+1] < 0x80 && b[pos] >= 0x80 { // fast path: most value lengths take two bytes
+	if pos < len(b)-1 && b[pos+1] < 0x80 && b[pos] >= 0x80 {
+		// Fast path: most value lengths take two bytes.
 		u := uint32(b[pos]&0x7f) | uint32(b[pos+1])<<7
 		return int32(u>>1) ^ -int32(u&1), pos + 2
 	}

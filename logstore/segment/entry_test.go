@@ -107,7 +107,7 @@ func TestBadEntriesAreToldApart(t *testing.T) {
 		{"cut off", good[:len(good)-1], ErrBadEntry, "claims 32 bytes, but only 31 remain"},
 		{"shorter than its metadata", change(func(b []byte) { binary.LittleEndian.PutUint32(b[4:], EntryHeaderSize+3) }), ErrBadEntry, "length 27 with 4 bytes of metadata"},
 		{"largest length", change(func(b []byte) { binary.LittleEndian.PutUint32(b[4:], math.MaxUint32) }), ErrBadEntry, "length 4294967295"},
-		{"one over the limit", change(func(b []byte) { binary.LittleEndian.PutUint32(b[4:], MaxEntry+1) }), ErrBadEntry, "to 83886103"},
+		{"one over the limit", change(func(b []byte) { binary.LittleEndian.PutUint32(b[4:], MaxEntry+1) }), ErrBadEntry, "maximum length is 83886103"},
 		{"the limit", change(func(b []byte) { binary.LittleEndian.PutUint32(b[4:], MaxEntry) }), ErrBadEntry, "claims 83886103 bytes, but only 32 remain"},
 		{"kind 0", change(func(b []byte) { b[23] = 0 }), ErrBadEntry, "kind 0 is unknown to this version"},
 		{"kind 4", change(func(b []byte) { b[23] = 4 }), ErrBadEntry, "kind 4 is unknown to this version"},

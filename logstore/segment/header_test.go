@@ -75,7 +75,7 @@ func TestSegmentHeadersThatCannotBeAreRefused(t *testing.T) {
 		{"another magic", func(b []byte) []byte { b[7] = '2'; return b }, ErrBadHeader, `magic is "PLOGSEG2"`},
 		{"newer version", func(b []byte) []byte { b[8] = 5; return b }, ErrVersion, "version 5, this program knows 4"},
 		{"version 0", func(b []byte) []byte { b[8] = 0; return b }, ErrVersion, "version 0"},
-		{"id 0", func(b []byte) []byte { clear(b[16:24]); return b }, ErrBadHeader, "segment 0"},
+		{"id 0", func(b []byte) []byte { clear(b[16:24]); return b }, ErrBadHeader, "id range 0 to"},
 		{"covers backwards", func(b []byte) []byte { b[24] = 6; return b }, ErrBadHeader, "id range 7 to 6"},
 		{"id beyond 32 bits", func(b []byte) []byte { b[28] = 1; return b }, ErrBadHeader, "7 to 4294967308 (ids must ascend from 1 to 4294967295)"},
 	} {

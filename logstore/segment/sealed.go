@@ -34,7 +34,9 @@ var trailerMagic = [8]byte{'P', 'L', 'O', 'G', 'I', 'D', 'X', '1'}
 
 const (
 	blockTarget = 4 << 10 // bytes of an index block: one page read finds a batch
-	dirEntry    = 36      // u64 shard, i64 base, i64 highest timestamp, u32 position, u32 length, u32 CRC-32C of the block
+	// u64 shard, i64 base, i64 highest timestamp, u32 position, u32 length, u32 CRC-32C of the
+	// block.
+	dirEntry = 36
 )
 
 // ErrBadIndex means that the index of a sealed segment is damaged. The index can be rebuilt from
@@ -319,16 +321,16 @@ func (c *Cursor) Next() (Loc, error) {
 	if n <= 0 {
 		return Loc{}, fmt.Errorf("%w: block at %d is truncated or has an out-of-range field", ErrBadIndex, c.s.blocks[c.blk].pos)
 	}
-	if !c.s.possible(&l, &c.prev, c.head) {
+	if !c.s.isValidLoc(&l, &c.prev, c.head) {
 		return Loc{}, fmt.Errorf("%w: block at %d has an impossible entry %+v", ErrBadIndex, c.s.blocks[c.blk].pos, l)
 	}
 	c.rest, c.prev, c.head = c.rest[n:], l, false
 	return l, nil
 }
 
-// possible reports whether l is a valid location for the batch after prev. Readers of the index
+// isValidLoc reports whether l is a valid location for the batch after prev. Readers of the index
 // rely on this check, and do not repeat it.
-func (s *Sealed) possible(l, prev *Loc, first bool) bool {
+func (s *Sealed) isValidLoc(l, prev *Loc, first bool) bool {
 	return l.Base >= 0 && l.Span > 0 && l.Base <= math.MaxInt64-int64(l.Span) &&
 		l.Pos >= HeaderSize && int64(l.Pos)+int64(l.Size) <= int64(s.DataEnd) &&
 		(first || l.Shard > prev.Shard || l.Shard == prev.Shard && l.Base > prev.Base)

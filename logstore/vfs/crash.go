@@ -122,7 +122,7 @@ func (m *Mem) copy() *Mem {
 		if c, ok := copies[n]; ok {
 			return c
 		}
-		c := &inode{gone: n.gone, otherNames: n.otherNames}
+		c := &inode{gone: n.gone, extraLinks: n.extraLinks}
 		copies[n] = c
 		if !n.isDir() {
 			c.current, c.durable, c.changes = n.current.clone(), n.durable.clone(), slices.Clone(n.changes)

@@ -64,7 +64,7 @@ func (m *Mem) Contents(name string) ([]byte, error) {
 func (m *Mem) Put(name string, data []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	at, node, err := m.placeInMade(name)
+	at, node, err := m.placeWithParents(name)
 	if err != nil {
 		return err
 	}
@@ -86,8 +86,8 @@ func (m *Mem) Put(name string, data []byte) error {
 	return nil
 }
 
-// placeInMade creates a file's parent directories, and then calls place.
-func (m *Mem) placeInMade(name string) (slot, *inode, error) {
+// placeWithParents creates a file's parent directories, and then calls place.
+func (m *Mem) placeWithParents(name string) (slot, *inode, error) {
 	if err := m.mkdirAll(name + "/.."); err != nil {
 		return slot{}, nil, err
 	}

@@ -44,7 +44,7 @@ func (m *Mem) Link(old, new string) error {
 	case node.isDir():
 		return &fs.PathError{Op: "link", Path: old, Err: syscall.EPERM}
 	}
-	node.otherNames++
+	node.extraLinks++
 	m.relink(node, slot{}, to)
 	return nil
 }
@@ -57,7 +57,7 @@ func (m *Mem) Links(name string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return 1 + node.otherNames, nil
+	return 1 + node.extraLinks, nil
 }
 
 // Link implements Linker. The hook sees it as the creation of the new name.

@@ -80,14 +80,14 @@ func (m *Mem) Remove(name string) error {
 		return &fs.PathError{Op: "remove", Path: name, Err: syscall.ENOTEMPTY}
 	}
 	m.relink(node, at, slot{})
-	m.unname(node)
+	m.unlink(node)
 	return nil
 }
 
-// unname decrements the link count, and frees the file's space when it reaches zero.
-func (m *Mem) unname(node *inode) {
-	if node.otherNames > 0 {
-		node.otherNames--
+// unlink decrements the link count, and frees the file's space when it reaches zero.
+func (m *Mem) unlink(node *inode) {
+	if node.extraLinks > 0 {
+		node.extraLinks--
 		return
 	}
 	node.gone = true
@@ -121,7 +121,7 @@ func (m *Mem) Rename(old, new string) error {
 		return &fs.PathError{Op: "rename", Path: new, Err: syscall.EINVAL}
 	}
 	if replaced != nil {
-		m.unname(replaced)
+		m.unlink(replaced)
 	}
 	m.relink(node, from, to)
 	return nil

@@ -175,7 +175,8 @@ func (f *memFile) Truncate(size int64) error {
 	f.node.current.resize(size)
 	wrote := size
 	if size < prev {
-		wrote = (size + sectorSize - 1) / sectorSize * sectorSize // the rest of the last sector became zero
+		// The rest of the last sector became zero.
+		wrote = (size + sectorSize - 1) / sectorSize * sectorSize
 	}
 	f.issue(change{prev: prev, resized: true}, size, wrote)
 	if !f.node.gone {

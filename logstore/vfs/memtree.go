@@ -27,8 +27,8 @@ type inode struct {
 
 	locked bool // guarded by Mem.mu
 	gone   bool // unlinked, so it uses no space; guarded by Mem.mu
-	// otherNames counts the names of a file beyond its first. Mem.mu guards it.
-	otherNames int
+	// extraLinks counts the names of a file beyond its first. Mem.mu guards it.
+	extraLinks int
 }
 
 func newFile() *inode {

@@ -103,7 +103,8 @@ func (osFS) Stat(name string) (Info, error) {
 	if err := retry(func() error { return unix.Stat(name, &st) }); err != nil {
 		return Info{}, &fs.PathError{Op: "stat", Path: name, Err: err}
 	}
-	return Info{Size: st.Size, Allocated: st.Blocks * 512}, nil // st_blocks counts 512 bytes whatever the block size is
+	// st_blocks counts 512 bytes whatever the block size is.
+	return Info{Size: st.Size, Allocated: st.Blocks * 512}, nil
 }
 
 func (osFS) Lock(name string) (io.Closer, error) {

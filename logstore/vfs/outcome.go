@@ -35,7 +35,7 @@ func (o *outcome) file(n *inode) *image {
 func (o *outcome) inode(n *inode, s *space) *inode {
 	if !n.isDir() {
 		if c := o.made[n]; c != nil {
-			c.otherNames++
+			c.extraLinks++
 			return c
 		}
 		im := o.file(n)
