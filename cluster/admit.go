@@ -15,21 +15,21 @@ import (
 // joinInfo describes the cluster to a starting node. Only members that accept writes send it.
 type joinInfo struct {
 	Voters  []natsd.VoterID `json:"voters"`  // the meta group and the members' servers
-	Removed []string        `json:"removed"` // nodes that were members once
+	Removed []string        `json:"removed"` // former members
 	Log     *logSize        `json:"log,omitempty"`
-	Epoch   uint64          `json:"epoch,omitempty"`   // of the member that tells
-	Running []string        `json:"running,omitempty"` // the live members that it hears
+	Epoch   uint64          `json:"epoch,omitempty"`   // the responding member's epoch
+	Running []string        `json:"running,omitempty"` // live members whose heartbeats it receives
 }
 
-// admit decides whether the embedded server may start in the data directory. It comes first,
-// because NATS gives a vote to every server that connects.
+// admit decides whether the embedded server may start in the data directory. It runs before the
+// server starts, because NATS gives a vote to every server that connects.
 func (p *Peer) admit() (err error) {
 	o := &p.o
 	if p.home, err = readHome(o.Dir); err != nil {
 		return err
 	}
 	if len(o.External) > 0 {
-		if p.home.Replaced && p.home.Node == o.Node { // without a server, a node may change its name
+		if p.home.Replaced && p.home.Node == o.Node { // with external NATS, a node may change its name
 			return &dismissedError{o.Node, p.home.Cluster, true}
 		}
 		return nil
@@ -42,18 +42,19 @@ func (p *Peer) admit() (err error) {
 	if err != nil {
 		return err
 	}
-	isNamesake := func(g greeting) bool { return g.Node == p.home.Node && g.JoinInfo != nil }
-	if p.home.Epoch == 0 && slices.ContainsFunc(others, isNamesake) { // opening the log takes time
-		if at, err := peek(o.Dir); err == nil { // without the epoch, the start is refused too
+	hasSameName := func(g greeting) bool { return g.Node == p.home.Node && g.JoinInfo != nil }
+	if p.home.Epoch == 0 && slices.ContainsFunc(others, hasSameName) {
+		// Opening the log is slow, so do it only for a name conflict.
+		if at, err := peekPosition(o.Dir); err == nil { // on error, the start is still refused below
 			p.home.recallEpoch(at.roster)
 		}
 	}
 	for _, g := range others {
-		if err := g.objection(o, p.home); err != nil {
+		if err := g.checkConflict(o, p.home); err != nil {
 			return p.noteReplaced(err)
 		}
 	}
-	if !p.mayDropDamaged(others) && p.home.server != "" && !lostItsVote(p.home.server, others) {
+	if !p.mayDropDamaged(others) && p.home.server != "" && !isRemovedVoter(p.home.server, others) {
 		p.replicaEnd, _ = findReplica(o.Dir, p.home.Identity).latest(math.MaxUint64)
 		return nil
 	}
@@ -64,9 +65,9 @@ func (p *Peer) admit() (err error) {
 	return err
 }
 
-// objection returns why a process with these options and this directory must not join the process
-// that sent the greeting.
-func (g *greeting) objection(o *Options, h home) error {
+// checkConflict returns an error if a node with these options and this data directory must not join
+// the greeting's sender.
+func (g *greeting) checkConflict(o *Options, h home) error {
 	if err := g.dismissal(o, h); err != nil {
 		return err
 	}
@@ -85,8 +86,8 @@ func (g *greeting) objection(o *Options, h home) error {
 	return nil
 }
 
-// notReplaced refuses a restored or recovered directory, because the greeting's node follows the
-// former replicated log. Only a node that takes writes proves that the directory is not needed.
+// notReplaced returns the error for a restored or recovered directory whose peer still follows the
+// old replicated log. The directory is known to be unnecessary only if that peer accepts writes.
 func (g *greeting) notReplaced(dir string) error {
 	state := "so the other nodes may have newer data. If most of them still have their disks, the safe step is"
 	if g.JoinInfo != nil {
@@ -97,7 +98,7 @@ func (g *greeting) notReplaced(dir string) error {
 		"reverts the cluster to the restored data, and loses all writes confirmed since", dir, g.Node, state)
 }
 
-// hasReplaced refuses a member's directory, because the greeting's node was restored or recovered.
+// hasReplaced returns the error for a member whose peer was restored or recovered.
 func (g *greeting) hasReplaced(dir string) error {
 	harmless := ""
 	if g.Identity == "" { // no cluster has begun with that node's log yet
@@ -120,9 +121,9 @@ func otherReplicatedLog(o *Options, own, theirs string) error {
 		o.Dir, own, o.Name, theirs, o.refoundingAdvice())
 }
 
-// lostItsVote reports whether members have answered and none of them counts the server as a voter.
-// NATS does not take a removed server back for five minutes.
-func lostItsVote(server string, others []greeting) bool {
+// isRemovedVoter reports whether members have answered and none of them counts the server as a
+// voter. NATS does not take a removed server back for five minutes.
+func isRemovedVoter(server string, others []greeting) bool {
 	answered := false
 	for _, g := range others {
 		if g.JoinInfo != nil && slices.Contains(g.JoinInfo.Voters, natsd.VoterOf(server)) {
@@ -164,7 +165,7 @@ func (p *Peer) noteJoined(n *Node) error {
 	p.member, p.self.Identity, p.self.Ready = n, n.s.identity, true
 	p.mu.Unlock()
 	p.b.joined.Store(true)
-	p.b.takeOverVotes()
+	p.b.manageVoters()
 	h := &p.home
 	h.Cluster, h.Node, h.Identity = p.o.Name, p.o.Node, n.s.identity
 	h.Epoch, h.Replaced = n.Epoch(), false

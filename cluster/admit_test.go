@@ -40,13 +40,13 @@ func TestGreetingsThatKeepANodeOut(t *testing.T) {
 		"a restored cluster runs": {member, greeting{Identity: "new", Replaces: "old"}, "may hold newer data. To use the restored data"},
 		"recovered long ago":      {home{Identity: "new", Replaces: "old"}, greeting{Identity: "old"}, ""},
 	} {
-		t.Run(name, func(t *testing.T) { wantError(t, c.other.objection(&Options{Node: "n1"}, c.own), c.want) })
+		t.Run(name, func(t *testing.T) { wantError(t, c.other.checkConflict(&Options{Node: "n1"}, c.own), c.want) })
 	}
 }
 
 func TestAServerKeepsItsStoreUnlessAllMembersDenyItsVote(t *testing.T) {
 	knows, denies := greeting{JoinInfo: &joinInfo{Voters: []natsd.VoterID{natsd.VoterOf("s")}}}, greeting{JoinInfo: &joinInfo{}}
-	if lostItsVote("s", []greeting{{}}) || lostItsVote("s", []greeting{denies, knows}) || !lostItsVote("s", []greeting{{}, denies}) {
+	if isRemovedVoter("s", []greeting{{}}) || isRemovedVoter("s", []greeting{denies, knows}) || !isRemovedVoter("s", []greeting{{}, denies}) {
 		t.Error("the vote is judged wrongly")
 	}
 }
@@ -93,7 +93,7 @@ func TestWrongStartsAreRefusedBeforeTheyVote(t *testing.T) {
 	c.await("n3 is removed and has no vote", func() bool {
 		first.n.Remove(t.Context(), "n3") // it fails until n3 is declared gone
 		a, b := first.n.joinInfo(), c.nodes[1].n.joinInfo()
-		return a != nil && b != nil && lostItsVote(server, []greeting{{JoinInfo: a}, {JoinInfo: b}})
+		return a != nil && b != nil && isRemovedVoter(server, []greeting{{JoinInfo: a}, {JoinInfo: b}})
 	})
 	refused("was removed from the cluster", func(*Options) {})
 

@@ -2,15 +2,16 @@ package cluster
 
 import "context"
 
-// A recovery stops all nodes and may lose confirmed messages. So the log advises one only when the
-// nodes that answer cannot go on by themselves.
+// A recovery stops all nodes and may lose confirmed messages. Log messages therefore suggest one
+// only if the reachable nodes cannot continue on their own.
 
-// recoverAdvice ends the messages about states that a cluster may not leave by itself.
+// recoverAdvice is appended to messages about failures that the cluster may not recover from by
+// itself.
 const recoverAdvice = "stop all nodes and see 'polylog cluster recover -h'"
 
-// refoundingAdvice ends the refusal of a log that is foreign to the replicated log. With an
-// external NATS, that log may be the one that matters, because an empty node can found a cluster
-// alone.
+// refoundingAdvice returns extra advice for a local log that does not belong to the replicated log.
+// With external NATS, the local log may hold the real data, because an empty node can create a new
+// cluster on its own.
 func (o *Options) refoundingAdvice() string {
 	if len(o.External) == 0 {
 		return ""
@@ -19,8 +20,8 @@ func (o *Options) refoundingAdvice() string {
 		"keep this log, and see \"Mistakes\" in docs/recovery.md"
 }
 
-// whyUnanswered explains that JetStream is silent.
-func (o *Options) whyUnanswered(ctx context.Context) string {
+// timeoutCause returns the likely reason why JetStream is not responding.
+func (o *Options) timeoutCause(ctx context.Context) string {
 	if o.isTied != nil && o.isTied() {
 		return "no answer yet; only half of the voters are running: " + tieAdvice + "; if " +
 			"half of all nodes are permanently lost, " + recoverAdvice
@@ -42,12 +43,13 @@ func (p *Peer) lacksMajority(ctx context.Context) bool {
 		return !p.b.reachesMajority(seeds, voters)
 	}
 	all, err := sayHello(ctx, p.b.nc, &p.o, helloWait)
-	return err == nil && tooFewFollow(all, seeds)
+	return err == nil && seemsWithoutQuorum(all, seeds)
 }
 
-// tooFewFollow decides for a node that does not know the voters. It reports whether a node has a
-// log that follows a replicated log, and those that have or may have one are no majority.
-func tooFewFollow(all []greeting, seeds int) bool {
+// seemsWithoutQuorum estimates quorum loss for a node that does not know the voters. It reports
+// whether a cluster exists, but the responding nodes that may belong to it are not a majority of
+// the seeds.
+func seemsWithoutQuorum(all []greeting, seeds int) bool {
 	following, unknown := 0, 0
 	for _, g := range all {
 		switch {
@@ -55,15 +57,15 @@ func tooFewFollow(all []greeting, seeds int) bool {
 			return false
 		case g.Identity != "":
 			following++
-		case !g.Ready: // it has not looked at its log yet
+		case !g.Ready: // the node has not read its log yet
 			unknown++
 		}
 	}
 	return following > 0 && 2*(following+unknown) <= seeds
 }
 
-// othersServe reports whether another node answers as a member that takes writes.
-func (p *Peer) othersServe(ctx context.Context) bool {
+// hasWritablePeer reports whether another node answers as a member that takes writes.
+func (p *Peer) hasWritablePeer(ctx context.Context) bool {
 	all, _ := sayHello(ctx, p.b.nc, &p.o, helloWait) // without a connection, no node answers
 	for _, g := range all {
 		if g.JoinInfo != nil && g.Process != p.id {

@@ -13,7 +13,7 @@ func TestAFirstStartAdvisesNoRecovery(t *testing.T) {
 	p, err := Start(newTrio(t).nodes[0].options())
 	must(t, err)
 	defer p.Close()
-	if why := p.o.whyUnanswered(t.Context()); strings.Contains(why, recoverAdvice) {
+	if why := p.o.timeoutCause(t.Context()); strings.Contains(why, recoverAdvice) {
 		t.Error(why)
 	}
 }
@@ -32,7 +32,7 @@ func TestAnEmptyNodeAdvisesRecoveryOnlyIfMostLogsAreLost(t *testing.T) {
 		{member, empty, false},
 		{old, empty, true},
 	} {
-		if got := tooFewFollow([]greeting{empty, c.second, c.third}, 3); got != c.advises {
+		if got := seemsWithoutQuorum([]greeting{empty, c.second, c.third}, 3); got != c.advises {
 			t.Errorf("%+v: the advice is %v", c, got)
 		}
 	}

@@ -10,21 +10,22 @@ import (
 )
 
 const (
-	// answerPiece is the size of the messages that carry an answer. An empty one ends it.
+	// answerPiece is the size of the messages into which a response is split. An empty message ends
+	// the response.
 	answerPiece = 512 << 10
 	// AnswerMax bounds an answer. It is below what the NATS client buffers for a subscription.
 	AnswerMax = 48 << 20
-	// answerWait is how long a node may take to begin its answer, and to go on with it.
+	// answerWait is the timeout for each message of a response.
 	answerWait = 2 * time.Second
 )
 
-// Answer has f answer the questions that other nodes put to this one, one at a time, until stop is
-// called. Questions and answers stay out of the replicated log.
+// Answer serves other nodes' Ask requests with f, one at a time, until stop is called. Requests and
+// responses bypass the replicated log.
 func (n *Node) Answer(f func(question []byte) []byte) (stop func(), err error) {
 	s, err := n.p.b.nc.Subscribe(n.o.subject("ask."+n.o.Node), func(m *nats.Msg) {
 		for piece := range slices.Chunk(f(m.Data), answerPiece) {
 			if m.Respond(piece) != nil {
-				return // without the end, the other node takes nothing
+				return // the requester discards an unterminated response
 			}
 		}
 		m.Respond(nil)
@@ -35,8 +36,8 @@ func (n *Node) Answer(f func(question []byte) []byte) (stop func(), err error) {
 	return func() { s.Unsubscribe() }, nil // it fails only on a closed connection
 }
 
-// Ask returns another node's answer. It fails if the node is silent, or of a release without
-// Answer.
+// Ask sends a request to another node and returns the response. It fails if that node does not
+// respond, or runs a release without Answer.
 func (n *Node) Ask(ctx context.Context, node string, question []byte) (answer []byte, err error) {
 	nc := n.p.b.nc
 	s, err := nc.SubscribeSync(nc.NewInbox())

@@ -12,33 +12,38 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Nodes exchange these messages about bodies. None is a request, and any may be lost.
+// A body is a large chunk that is sent directly to the nodes, while the replicated log carries only
+// a reference to it. Nodes exchange the following messages about bodies. All are one-way, and any
+// may be lost.
 const (
-	subjectBody = "body" // a body, from its writer to all
-	// + writer: the body's id, then the name of the server that has synced it
+	subjectBody = "body" // a body, broadcast by its writer
+	// subjectKept + writer acknowledges a synced body. Payload: body id, server name.
 	subjectKept = "kept."
-	// + node, or alone for all nodes: the body's id, u64 sequence of its name, then the asking node
+	// subjectFetch requests a body from all nodes, or from one if a node name is appended. Payload:
+	// body id, u64 sequence of the reference, requesting node.
 	subjectFetch   = "fetch"
-	subjectFetched = "fetched." // + asking node: the body
-	// + asking node: the body's id, from a node that lacks it and has applied its name
+	subjectFetched = "fetched." // + requesting node; carries the body
+	// subjectPassed + requesting node reports that the sender has applied a body but no longer has
+	// it. Payload: body id.
 	subjectPassed = "passed."
 )
 
 const (
-	// lateBy is how long after its name a body may still be on its way.
-	lateBy = 100 * time.Millisecond
-	// askAfter is how long an answer may take before all nodes are asked.
-	askAfter = 500 * time.Millisecond
-	// askDoublings is how often that wait doubles. Every node that is asked sends the whole body
-	// again.
-	askDoublings = 3
-	// missingAfter is how long a body may be missing before the node takes a copy of a log or logs an
-	// error. It is also how long a writer that did not answer is not asked alone.
+	// bodyGracePeriod is how long a node waits for a body after its reference arrives, before
+	// fetching it.
+	bodyGracePeriod = 100 * time.Millisecond
+	// fetchTimeout is the timeout for a fetch, after which all nodes are asked.
+	fetchTimeout = 500 * time.Millisecond
+	// fetchDoublings is how many times fetchTimeout doubles. Backoff matters because every node
+	// that is asked sends the whole body.
+	fetchDoublings = 3
+	// missingAfter is how long a body may be missing before the node copies another node's log or
+	// logs an error. It is also how long fetches go to all nodes after a writer fails to respond.
 	missingAfter = 10 * time.Second
 )
 
-// bodies keeps the bodies that come to this node, finds those that names ask for, and serves
-// others.
+// bodies stores incoming bodies, resolves the replicated log's references to them, and serves other
+// nodes' fetches.
 type bodies struct {
 	o       *Options
 	server  string
@@ -51,7 +56,7 @@ type bodies struct {
 	wanted *wantedBody
 
 	// These fields belong to the goroutine that follows the replicated log.
-	behind bool                 // the last body had to be fetched, so the next one will not come by itself
+	behind bool                 // the last body was fetched, so fetch the next without waiting
 	silent map[string]time.Time // when a writer last failed to answer
 
 	fetched, damaged atomic.Int64
@@ -61,11 +66,11 @@ func newBodies(o *Options, server string, store *bodyStore, publish func(string,
 	return &bodies{o: o, server: server, store: store, publish: publish, silent: map[string]time.Time{}}
 }
 
-// wantedBody is the body for which following waits.
+// wantedBody is the body that the apply loop is waiting for.
 type wantedBody struct {
 	id      roster.BodyID
 	arrived chan arrival
-	passed  atomic.Bool // another node has applied the name, and lacks the body
+	passed  atomic.Bool // another node has applied the body but no longer has it
 }
 
 type arrival struct {
@@ -73,21 +78,20 @@ type arrival struct {
 	fetched bool
 }
 
-// handlers returns the functions that take this node's messages, by subject.
+// handlers returns this node's message handlers, keyed by subject.
 func (b *bodies) handlers() map[string]func(data []byte) {
 	node := b.o.Node
 	return map[string]func([]byte){
 		subjectBody:               func(data []byte) { b.receive(data, false) },
 		subjectFetched + node:     func(data []byte) { b.receive(data, true) },
-		subjectKept + node:        b.hearKept,
-		subjectFetch:              b.hearFetch,
-		subjectFetch + "." + node: b.hearFetch,
-		subjectPassed + node:      b.hearPassed,
+		subjectKept + node:        b.handleBodyAck,
+		subjectFetch:              b.handleFetch,
+		subjectFetch + "." + node: b.handleFetch,
+		subjectPassed + node:      b.handlePassed,
 	}
 }
 
-// attach lets a replicated log read bodies, and send them to the other nodes with a function that
-// does not block. It is called before the replicated log is used.
+// attach enables r to read and send bodies. send must not block. Call attach before r is used.
 func (b *bodies) attach(r *replicatedLog, send func(body []byte)) {
 	r.findBody = b.find
 	r.out.mu.Lock()
@@ -115,7 +119,7 @@ func (b *bodies) receive(data []byte, fetched bool) {
 		synced = func() { b.publish(subjectKept+writer, append(id.Append(nil), b.server...)) }
 	}
 	b.store.keep(body, synced)
-	if w := b.waitingFor(body.ID); w != nil { // it does not depend on room in the store
+	if w := b.waitingFor(body.ID); w != nil { // deliver even if the body store is full
 		select {
 		case w.arrived <- arrival{body, fetched}:
 		default:
@@ -123,7 +127,7 @@ func (b *bodies) receive(data []byte, fetched bool) {
 	}
 }
 
-func (b *bodies) hearKept(data []byte) {
+func (b *bodies) handleBodyAck(data []byte) {
 	if id, server, ok := roster.CutBodyID(data); ok {
 		if r := b.replicated.Load(); r != nil {
 			r.out.kept(id, string(server), time.Now())
@@ -131,7 +135,7 @@ func (b *bodies) hearKept(data []byte) {
 	}
 }
 
-func (b *bodies) hearFetch(data []byte) {
+func (b *bodies) handleFetch(data []byte) {
 	id, rest, ok := roster.CutBodyID(data)
 	if !ok || len(rest) < 8 || CheckName(string(rest[8:])) != nil {
 		return
@@ -144,7 +148,7 @@ func (b *bodies) hearFetch(data []byte) {
 	}
 }
 
-func (b *bodies) hearPassed(data []byte) {
+func (b *bodies) handlePassed(data []byte) {
 	id, _, _ := roster.CutBodyID(data)
 	if w := b.waitingFor(id); w != nil {
 		w.passed.Store(true)
@@ -159,7 +163,8 @@ func (b *bodies) get(id roster.BodyID) (roster.Body, bool) {
 	return body, ok
 }
 
-// getWritten is get after the body's write, so that the log can point to it if it was staged.
+// getWritten is like get, but first waits for the body's write, so that the log can point to the
+// staged copy.
 func (b *bodies) getWritten(ctx context.Context, id roster.BodyID) (roster.Body, bool) {
 	b.store.awaitWrite(ctx, id)
 	return b.get(id)
@@ -185,8 +190,8 @@ func (b *bodies) want(w *wantedBody) {
 	b.wanted = w
 }
 
-// find returns the body that a name at a sequence stands for. It waits until a node has sent it, or
-// until only a copy of another node's log can help. It never skips a body.
+// find returns the body that the chunk at sequence refers to, fetching it if necessary. It never
+// skips a body: it waits until one arrives, or until the only option is to copy another node's log.
 func (b *bodies) find(ctx context.Context, sequence uint64, c *roster.Chunk) (roster.Body, error) {
 	w := &wantedBody{id: c.Named, arrived: make(chan arrival, 1)}
 	b.want(w)
@@ -195,12 +200,12 @@ func (b *bodies) find(ctx context.Context, sequence uint64, c *roster.Chunk) (ro
 		b.behind = false
 		return body, nil
 	}
-	wait := lateBy + b.patience()
+	wait := bodyGracePeriod + b.patience()
 	if b.behind {
 		wait = 0
 	}
 	request := append(binary.LittleEndian.AppendUint64(w.id.Append(nil), sequence), b.o.Node...)
-	for try, since := 0, time.Now(); ; try, wait = try+1, askAfter<<min(try, askDoublings)+b.patience() {
+	for try, since := 0, time.Now(); ; try, wait = try+1, fetchTimeout<<min(try, fetchDoublings)+b.patience() {
 		select {
 		case a := <-w.arrived:
 			b.behind = a.fetched
@@ -219,18 +224,18 @@ func (b *bodies) find(ctx context.Context, sequence uint64, c *roster.Chunk) (ro
 			if w.passed.Load() {
 				return roster.Body{}, fmt.Errorf("%w, although another node has already applied the entry: %w", err, &BehindError{Need: sequence, First: sequence, Damaged: true})
 			}
-			if b.o.othersServe != nil && b.o.othersServe(ctx) {
+			if b.o.hasWritablePeer != nil && b.o.hasWritablePeer(ctx) {
 				b.o.log.Errorf("%v yet: later entries cannot be applied until it arrives", err)
 			} else {
 				b.o.log.Errorf("%v: later entries cannot be applied; start a node that has the batch, or if none is left, %s", err, recoverAdvice)
 			}
 			since = time.Now()
 		}
-		b.publish(b.whomToAsk(c.Writer, try), request)
+		b.publish(b.fetchSubject(c.Writer, try), request)
 	}
 }
 
-// patience returns how much longer a body takes because links are full.
+// patience returns the extra time to allow for a body because of network congestion.
 func (b *bodies) patience() time.Duration {
 	if r := b.replicated.Load(); r != nil {
 		return r.out.patience()
@@ -238,9 +243,9 @@ func (b *bodies) patience() time.Duration {
 	return 0
 }
 
-// whomToAsk returns the subject for a fetch. The writer is asked first, because every node that is
-// asked sends the body.
-func (b *bodies) whomToAsk(writer string, try int) string {
+// fetchSubject returns the subject for a fetch. The writer is asked first, because every node that
+// is asked sends the body.
+func (b *bodies) fetchSubject(writer string, try int) string {
 	if try > 0 {
 		b.silent[writer] = time.Now()
 	}
@@ -250,7 +255,7 @@ func (b *bodies) whomToAsk(writer string, try int) string {
 	return subjectFetch + "." + writer
 }
 
-// missingBodyError means that a body is not to be had.
+// missingBodyError means that no node has supplied a referenced body.
 type missingBodyError struct {
 	id       roster.BodyID
 	writer   string

@@ -285,7 +285,7 @@ func TestANodeThatGetsNoBodiesFetchesThem(t *testing.T) {
 			must(c.t, c.write(c.nodes[i%2].store, 1))
 		}
 		c.conclude()
-		if got, took := c.nodes[2].bodies.fetched.Load(), time.Since(began); got != 30 || took > 3*lateBy {
+		if got, took := c.nodes[2].bodies.fetched.Load(), time.Since(began); got != 30 || took > 3*bodyGracePeriod {
 			c.t.Errorf("n3 has fetched %d of 30 bodies in %v", got, took)
 		}
 	})

@@ -20,10 +20,9 @@ import (
 //	u32 seal: CRC-32C of the replicated log's identity, the length and the body's checksum
 //	    the body
 //
-// The records in a linked segment of the log are the same, with the log's entries between them.
-// Files are written again from their beginning, and a scan then meets the remains of older records.
-// The seal keeps it from taking a client's bytes in those, or a body of another replicated log, for
-// a record.
+// A hard-linked log segment holds the same records, interleaved with log entries. Body files are
+// reused, so a scan can meet stale data. The seal prevents it from mistaking a client's payload, or
+// another cluster's body, for a record.
 const (
 	recordAlign  = logstore.StageAlign
 	recordHeader = 8
@@ -39,9 +38,9 @@ type bodyFile struct {
 	live  int       // bodies in it that are not freed
 	begun time.Time // when this process created it
 	freed time.Time // when it became a spare
-	// segment is the id of the open log's segment that the file is a link to, or 0.
+	// segment is the id of the log segment that this file is a hard link to, or 0.
 	segment uint64
-	failed  atomic.Bool // a write or sync has failed, so it takes no more
+	failed  atomic.Bool // a write or sync failed, so the file is not written again
 }
 
 // isLink reports whether the file is or was a segment of the log, and must never be written.
@@ -51,25 +50,25 @@ func recordSize(bodyBytes int) int {
 	return (recordHeader + bodyBytes + recordAlign - 1) &^ (recordAlign - 1)
 }
 
-// sealOf returns the seal of a record with this length, whose body begins with these bytes.
+// sealOf computes a record's seal. It needs only the first eight bytes of body.
 func sealOf(identity string, length uint32, body []byte) uint32 {
 	sealed := append(binary.LittleEndian.AppendUint32([]byte(identity), length), body[4:8]...)
 	return crc32.Checksum(sealed, roster.CRCTable)
 }
 
-// recordHead returns what precedes a body in its record.
+// recordHead returns the header of a body's record.
 func recordHead(identity string, body []byte) []byte {
 	length := uint32(len(body))
 	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, length), sealOf(identity, length, body))
 }
 
-// appendRecord appends a record, and zeros up to the place of the next one.
+// appendRecord appends a record, padded with zeros to recordAlign.
 func appendRecord(b []byte, identity string, body []byte) []byte {
 	b = append(append(b, recordHead(identity, body)...), body...)
 	return append(b, make([]byte, recordSize(len(body))-recordHeader-len(body))...)
 }
 
-// scan calls found for each sound record, with the body's place. It passes over everything else.
+// scan calls found with each valid body and its file position. It skips all other data.
 func (f *bodyFile) scan(identity string, found func(b roster.Body, at int64)) error {
 	size, err := f.Size()
 	if err != nil {
@@ -92,7 +91,7 @@ func (f *bodyFile) scan(identity string, found func(b roster.Body, at int64)) er
 	return nil
 }
 
-// read returns the body at a place.
+// read returns the body at a file position.
 func (f *bodyFile) read(at int64, length int) (roster.Body, error) {
 	raw := make([]byte, length)
 	if n, err := f.ReadAt(raw, at); n < length {

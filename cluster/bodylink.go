@@ -17,8 +17,8 @@ import (
 // reclaimEvery is how often a node frees bodies and decides whether it sends them.
 const reclaimEvery = time.Second
 
-// bodyLink connects a node's bodies to the other nodes. It has a connection of its own, because a
-// server closes one that lags, and that must never be the one that follows the replicated log.
+// bodyLink connects a node's bodies to the other nodes. It uses its own NATS connection, because
+// NATS disconnects slow consumers and that must not interrupt the replicated log.
 type bodyLink struct {
 	*bodies
 	nc       *nats.Conn
@@ -27,9 +27,9 @@ type bodyLink struct {
 
 func bodiesDir(dir string) string { return filepath.Join(OrderDir(dir), bodiesFolder) }
 
-// openBodies begins to serve this node's bodies. Others may need them before its log is open, in
-// replicated log to become the members from which it copies a log. With an external NATS there are
-// no bodies, since the replicated log could outlive them.
+// openBodies starts serving this node's bodies. This happens before the log is open, because the
+// nodes from which it may have to copy a log can need those bodies to join. Bodies are disabled
+// with external NATS, because the replicated log could outlive them.
 func (n *Node) openBodies(freeMin int64) (err error) {
 	if n.p.b.srv == nil {
 		return nil
@@ -45,7 +45,8 @@ func (n *Node) openBodies(freeMin int64) (err error) {
 	l.bodies = newBodies(n.o, n.p.b.name, store, l.publish)
 	l.nc, err = nats.Connect("", nats.InProcessServer(n.p.b.srv), nats.UserInfo(clientUser, n.o.Secret),
 		nats.Name("polylog bodies "+n.o.Node), nats.NoEcho(), nats.MaxReconnects(-1), nats.ReconnectWait(retryPause),
-		nats.ReconnectBufSize(-1), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})) // losses are fetched
+		// Lost bodies are fetched later.
+		nats.ReconnectBufSize(-1), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
 	if err != nil {
 		store.close()
 		return fmt.Errorf("opening the NATS connection for large batches: %w", err)
@@ -72,13 +73,13 @@ func (l *bodyLink) attach(r *replicatedLog) {
 	l.bodies.attach(r, func(body []byte) {
 		select {
 		case l.outgoing <- body:
-		default: // the sender gives up on it
+		default: // the sender falls back to the stream
 		}
 	})
 }
 
-// sendAll publishes this node's bodies until ctx ends. The sender cannot, because small chunks
-// would wait for it.
+// sendAll publishes this node's bodies until ctx ends. It runs separately from the sender so that
+// bodies do not delay small chunks.
 func (l *bodyLink) sendAll(ctx context.Context) {
 	for {
 		select {
@@ -105,19 +106,20 @@ func (n *Node) bodyBytes() int64 {
 	return n.bodies.store.size()
 }
 
-// watchBodies frees bodies, and tells the sender whether to send them and who must keep them.
+// watchBodies frees bodies, and tells the sender whether to send them and which servers must store
+// them.
 func (n *Node) watchBodies() {
 	n.every(reclaimEvery, func() {
 		sends := n.sendsBodies()
 		if !sends {
-			n.replicated.out.setCopies(nil)
+			n.replicated.out.setReplicas(nil)
 		}
 		var first uint64
 		if sends || n.bodyBytes() > 0 {
 			if info, err := n.s.info(n.ctx); err == nil {
 				first = info.State.FirstSeq
 				if sends {
-					n.replicated.out.setCopies(copiesOf(info))
+					n.replicated.out.setReplicas(replicaServers(info))
 				}
 			}
 		}
@@ -125,7 +127,7 @@ func (n *Node) watchBodies() {
 	})
 }
 
-// sendsBodies reports whether all members read names, and have room for bodies as far as is known.
+// sendsBodies reports whether all members support bodies and appear to have disk space for them.
 func (n *Node) sendsBodies() bool {
 	const margin = 4 * bodyFileBytes
 	disk := n.replicated.admission.fullest.Load()
@@ -133,10 +135,9 @@ func (n *Node) sendsBodies() bool {
 		(disk == nil || disk.Free > disk.Min+margin) && n.bodyBytes() < n.o.StreamBytes-n.o.StreamBytes/8
 }
 
-// copiesOf returns the servers that vote on the stream, offline ones too, or nil if it has no
-// leader. Every majority that can go on with the replicated log shares a server with any majority
-// of these.
-func copiesOf(info *jetstream.StreamInfo) []string {
+// replicaServers returns the stream's voting servers, including offline ones, or nil if it has no
+// leader. A body stored on a majority of these is available to any quorum.
+func replicaServers(info *jetstream.StreamInfo) []string {
 	c := info.Cluster
 	if c == nil || c.Leader == "" {
 		return nil

@@ -20,15 +20,16 @@ import (
 const (
 	// bodiesFolder is in OrderDir.
 	bodiesFolder = "bodies"
-	// bodyFileBytes is the size from which on the next file is written.
+	// bodyFileBytes is the size at which a new body file is started.
 	bodyFileBytes = 16 << 20
-	// bodyQueueBytes bounds the bodies that wait for the disk. Further ones are not kept here.
+	// bodyQueueBytes limits the bytes waiting to be written. Bodies beyond the limit are dropped.
 	bodyQueueBytes = 32 << 20
-	// bodyCacheBytes bounds the written bodies that stay in memory until their names come.
+	// bodyCacheBytes bounds the written bodies that stay in memory until their references arrive.
 	bodyCacheBytes = 4 * bodyWindowBytes
 	// bodyQueueLength bounds the bodies that wait for their write, and those that wait for a sync.
 	bodyQueueLength = 1024
-	// spareFor is how long an unused file stays. Writing it again is cheaper than growing a new one.
+	// spareFor is how long an empty file is kept for reuse, which is cheaper than growing a new
+	// one.
 	spareFor = 10 * time.Second
 )
 
@@ -36,55 +37,56 @@ const (
 type bodyStoreOptions struct {
 	fs        vfs.FS
 	dir       string
-	identity  string // of the replicated log
-	limit     int64  // of the bodies' bytes
-	freeMin   int64  // no file is added that would leave less of the disk
+	identity  string // identity of the replicated log
+	limit     int64  // maximum total size of the bodies
+	freeMin   int64  // disk space that new files must leave free
 	fileBytes int64  // bodyFileBytes, except in tests
 	warnf     func(format string, args ...any)
-	// fileLife, if above 0, is how long a file takes new bodies. Files are then not reused either, so
-	// that freed bodies leave the disk.
+	// fileLife, if positive, is how long a file accepts new bodies. It also disables file reuse, so
+	// that freed bodies are erased from the disk.
 	fileLife time.Duration
 }
 
-// bodyStore keeps bodies on the disk until the replicated log is trimmed past their names.
+// bodyStore keeps bodies on the disk until the replicated log is trimmed past their references.
 type bodyStore struct {
 	bodyStoreOptions
 
-	// writing is held while files change hands, and during a write. It is taken before mu.
+	// writing guards the file lists, and is held during a write. Acquire it before mu.
 	writing sync.Mutex
-	files   []*bodyFile // that hold bodies
-	active  *bodyFile   // the one of files that is being written, or nil
-	spares  []*bodyFile // the most recently freed last
+	files   []*bodyFile // files that hold bodies
+	active  *bodyFile   // the file being written, or nil
+	spares  []*bodyFile // empty files, most recently freed last
 	buffer  []byte
 	failing atomic.Bool // the last write or sync failed, and that was logged
 
-	until atomic.Uint64 // the highest decidedAt of the bodies that the last free has left
+	until atomic.Uint64 // highest decidedAt among the bodies left by the last free
 
 	mu     sync.Mutex
 	log    stager // nil: nothing is staged
 	bodies map[roster.BodyID]*storedBody
 	queued int   // bytes in queue
 	cached int   // bytes of written bodies that are in memory too
-	bytes  int64 // of all bodies
+	bytes  int64 // total size of all bodies
 
 	queue, unsynced chan *storedBody
 	stop, done      chan struct{}
 }
 
-// storedBody is a body in the store. It has its bytes in memory at least until it has a file.
+// storedBody is a body in the store. Its bytes stay in memory at least until they are written.
 type storedBody struct {
 	roster.Body
 	length  int
 	file    *bodyFile
 	at      int64
-	written chan struct{} // closed when it has a file, or gets none
+	written chan struct{} // closed when the write succeeds or fails
 	synced  func()        // may be nil
 	durable bool
-	// decidedAt is a sequence of the stream after which the body's name cannot come; 0: it still can.
+	// decidedAt is a stream sequence after which no reference to the body can appear, or 0 if one
+	// still can.
 	decidedAt uint64
 }
 
-// openBodyStore finds the bodies in a folder. It changes nothing before the first keep or free.
+// openBodyStore loads the bodies in a folder. It changes nothing before the first keep or free.
 func openBodyStore(o bodyStoreOptions) (*bodyStore, error) {
 	s := &bodyStore{
 		bodyStoreOptions: o, bodies: map[roster.BodyID]*storedBody{},
@@ -121,7 +123,7 @@ func (s *bodyStore) load() error {
 			if s.bodies[b.ID] == nil {
 				e := s.add(b)
 				s.place(e, f, at)
-				e.durable = true // or never reported as kept
+				e.durable = true // if it is not, it was never acknowledged
 			}
 		})
 		if err != nil { // other nodes have these bodies too
@@ -150,7 +152,7 @@ func (s *bodyStore) place(e *storedBody, f *bodyFile, at int64) {
 	}
 }
 
-// uncache lets go of the memory of a body that was written.
+// uncache frees the in-memory copy of a body that has been written.
 func (s *bodyStore) uncache(e *storedBody) {
 	if e.file != nil && e.Bytes != nil {
 		s.cached -= e.length
@@ -171,8 +173,8 @@ func (s *bodyStore) remove(e *storedBody) {
 }
 
 // keep stores a body and calls synced, if that is not nil, once it is durable. It does neither if
-// the store has the body already, has no room, or fails to write. A body without synced is one that
-// is applied from memory, so it is not staged.
+// the store has the body already, has no room, or fails to write. If synced is nil, the body is
+// applied from memory, so it is not staged in the log.
 func (s *bodyStore) keep(b roster.Body, synced func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -186,7 +188,7 @@ func (s *bodyStore) keep(b roster.Body, synced func()) {
 	s.queue <- e
 }
 
-// awaitWrite returns when a body does not wait for its write any more, or ctx ends.
+// awaitWrite waits until a body's pending write finishes or ctx ends.
 func (s *bodyStore) awaitWrite(ctx context.Context, id roster.BodyID) {
 	s.mu.Lock()
 	e := s.bodies[id]
@@ -199,8 +201,8 @@ func (s *bodyStore) awaitWrite(ctx context.Context, id roster.BodyID) {
 	}
 }
 
-// get returns a body, durable or not, and takes it out of the cache. It forgets a damaged one, and
-// returns an error for it.
+// get returns a body, durable or not, and takes it out of the cache. A corrupt body is removed and
+// reported as an error.
 func (s *bodyStore) get(id roster.BodyID) (b roster.Body, ok bool, err error) {
 	s.mu.Lock()
 	e := s.bodies[id]
@@ -237,15 +239,15 @@ func (s *bodyStore) size() int64 {
 	return s.bytes
 }
 
-func (s *bodyStore) isShortOfRoom() bool {
+func (s *bodyStore) isLowOnSpace() bool {
 	free, err := s.fs.Free(s.dir)
 	return err == nil && free < s.freeMin+s.fileBytes
 }
 
 func (s *bodyStore) discard(f *bodyFile) error { return errors.Join(f.Close(), s.fs.Remove(f.path)) }
 
-// decide marks the bodies whose names cannot come any more. reached returns a sequence of the
-// stream that is at least that of everything on which the earlier calls of isDecided have relied.
+// decide marks the bodies that can no longer be referenced by a new entry. reached must return a
+// stream sequence that covers all the state that isDecided has seen.
 func (s *bodyStore) decide(isDecided func(*roster.Body) bool, reached func() uint64) {
 	s.mu.Lock()
 	var open []*storedBody
@@ -265,8 +267,8 @@ func (s *bodyStore) decide(isDecided func(*roster.Body) bool, reached func() uin
 	}
 }
 
-// free removes the bodies that were decided before first, the stream's first sequence. No node can
-// read their names any more.
+// free removes the bodies whose references have been trimmed from the stream. first is the stream's
+// first sequence.
 func (s *bodyStore) free(first uint64, now time.Time) {
 	var unused []*bodyFile
 	s.writing.Lock()
@@ -296,7 +298,7 @@ func (s *bodyStore) free(first uint64, now time.Time) {
 	})
 	s.mu.Unlock()
 	n := 0
-	for short := len(s.spares) > 0 && s.isShortOfRoom(); n < len(s.spares) && (short || now.Sub(s.spares[n].freed) >= spareFor); {
+	for short := len(s.spares) > 0 && s.isLowOnSpace(); n < len(s.spares) && (short || now.Sub(s.spares[n].freed) >= spareFor); {
 		n++
 	}
 	unused = append(unused, s.spares[:n]...)
@@ -309,7 +311,8 @@ func (s *bodyStore) free(first uint64, now time.Time) {
 	}
 }
 
-// close drops the bodies that wait for the disk, which nobody was told of.
+// close stops the store. It drops unwritten bodies, which is safe because they were not
+// acknowledged.
 func (s *bodyStore) close() {
 	close(s.stop)
 	<-s.done

@@ -23,7 +23,7 @@ type stager interface {
 	LinkSegment(segment uint64, name string) error
 }
 
-// stageIn has further bodies staged in a log.
+// stageIn sets the log in which new bodies are staged. nil disables staging.
 func (s *bodyStore) stageIn(log stager) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -42,7 +42,7 @@ func (s *bodyStore) writeAll() {
 	}
 }
 
-// write puts a body into a file, or forgets it.
+// write writes a body to disk, or drops it on error.
 func (s *bodyStore) write(e *storedBody) {
 	s.mu.Lock()
 	log := s.log
@@ -50,7 +50,7 @@ func (s *bodyStore) write(e *storedBody) {
 	var at logstore.Place
 	// The pieces of a large proposal are joined in memory, so no entry could point to them.
 	if log != nil && e.synced != nil && e.Kind == roster.KindData {
-		at, _ = log.Stage(recordHead(s.identity, e.Bytes), e.Bytes) // without a place it goes to a file
+		at, _ = log.Stage(recordHead(s.identity, e.Bytes), e.Bytes) // on failure, use a body file
 	}
 	s.writing.Lock()
 	f, pos, err := s.fileFor(e, log, at)
@@ -130,7 +130,7 @@ func (s *bodyStore) nextFile() (f *bodyFile, err error) {
 	if err := s.fs.MkdirAll(s.dir); err != nil {
 		return nil, err
 	}
-	if s.isShortOfRoom() {
+	if s.isLowOnSpace() {
 		return nil, vfs.ErrNoSpace
 	}
 	f = &bodyFile{path: filepath.Join(s.dir, randomText(10)+bodySuffix), begun: time.Now()}
@@ -143,7 +143,7 @@ func (s *bodyStore) nextFile() (f *bodyFile, err error) {
 	return f, nil
 }
 
-// syncAll syncs all that was written meanwhile, each file once, and reports those bodies as kept.
+// syncAll syncs written bodies in batches, with one sync per file, and acknowledges them.
 func (s *bodyStore) syncAll() {
 	defer close(s.done)
 	for e := range s.unsynced {
@@ -163,7 +163,8 @@ func (s *bodyStore) syncAll() {
 	}
 }
 
-// errFailedBefore is why a file is not synced again: a second try proves nothing.
+// errFailedBefore is returned instead of syncing a file after a failure, because a retry could
+// falsely succeed.
 var errFailedBefore = errors.New("an earlier write to the file has failed")
 
 func (f *bodyFile) sync() error {
@@ -177,7 +178,7 @@ func (f *bodyFile) sync() error {
 	return err
 }
 
-// settle reports a body as kept, or forgets it after a failed sync.
+// settle acknowledges a synced body, or drops it if the sync failed.
 func (s *bodyStore) settle(e *storedBody, err error) {
 	s.mu.Lock()
 	kept := err == nil && s.bodies[e.ID] == e // a read may have found it damaged meanwhile
@@ -185,7 +186,7 @@ func (s *bodyStore) settle(e *storedBody, err error) {
 	if err != nil {
 		s.remove(e)
 		if e.file.isLink() {
-			s.log = nil // what the log wrote before may be lost too
+			s.log = nil // the failed sync may have lost the log's own writes too
 		}
 	}
 	s.mu.Unlock()

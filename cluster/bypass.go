@@ -12,9 +12,10 @@ import (
 // bypasses its replica and reads another one, so that its clients do not wait for the slow disk.
 
 const (
-	// slowerFor is how long a disk must be the slower one. It spans several probes of the watchdog.
+	// slowerFor is how long a disk must be slower than the majority's before it is bypassed. It
+	// spans several probes of the watchdog.
 	slowerFor = 2 * time.Second
-	// slowerBy is the smallest difference between two fsync times that is not taken for noise.
+	// slowerBy is the smallest difference between two fsync times that counts as significant.
 	slowerBy = time.Millisecond
 )
 
@@ -23,16 +24,16 @@ var errSlowerDisk = errors.New("this node's disk is slower than the others, and 
 // bypass says whether a node avoids its own replica because of its disk.
 type bypass struct{ until atomic.Pointer[time.Time] }
 
-func (b *bypass) extend() { b.until.Store(new(time.Now().Add(slowLasts))) }
+func (b *bypass) extend() { b.until.Store(new(time.Now().Add(slowSyncTTL))) }
 
 func (b *bypass) isOn() bool {
 	until := b.until.Load()
 	return until != nil && time.Now().Before(*until)
 }
 
-// keepDuringOutage extends a bypass while the faster majority lacks only members that are down.
-// Writes then wait for this disk, so its warning must stay. The heartbeat calls it, because the
-// node may have no subscription meanwhile.
+// keepDuringOutage extends a bypass if the faster nodes are short of a majority only because some
+// members are down. Writes then wait for this disk, so its warning must stay. The heartbeat loop
+// calls it, because the node may have no subscription during the outage.
 func (b *bypass) keepDuringOutage(s situation, own time.Duration) {
 	down := len(s.names(func(p peerState) bool { return p.Name != s.self.Node && !p.isRunning() }))
 	if faster := s.countFaster(own); faster > 0 && !s.isMajority(faster) && s.isMajority(faster+down) {
@@ -53,7 +54,7 @@ func (s situation) outpaces(own time.Duration) bool { return s.isMajority(s.coun
 
 // bypassWatch decides when a subscription leaves the node's own replica. It counts in ticks.
 type bypassWatch struct {
-	slower time.Duration // how long the disk has been the slower one
+	slower time.Duration // how long the disk has been slower than the majority's
 	goal   uint64        // a sequence that another node has
 	late   time.Duration // how long the subscription has been waiting for goal
 }

@@ -30,12 +30,12 @@ func TestANodeBypassesItsReplicaOnlyIfASlowerDiskHoldsItBack(t *testing.T) {
 				return peerState{Member: Member{Name: name}, contact: contact{beat: b}}
 			}
 			r.situation = func(time.Time) situation {
-				return situation{self: leaderRef{Node: "n1"}, peers: []peerState{
+				return situation{self: nodeEpoch{Node: "n1"}, peers: []peerState{
 					peer("n1", beat{Bypasses: r.bypass.isOn()}), peer("n2", beat{SyncTime: c.second}), peer("n3", beat{SyncTime: c.third}),
 				}}
 			}
 			for i := range uint64(50) {
-				time.AfterFunc(time.Duration(i)*100*ms, func() { r.last.Store(c.gain * i); r.know(3 * i) })
+				time.AfterFunc(time.Duration(i)*100*ms, func() { r.last.Store(c.gain * i); r.noteSequence(3 * i) })
 			}
 			read := func(server string, limit time.Duration) error {
 				ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -47,7 +47,7 @@ func TestANodeBypassesItsReplicaOnlyIfASlowerDiskHoldsItBack(t *testing.T) {
 			}
 			expectBypass := func(want bool) {
 				t.Helper()
-				err := read("n2-x", 2*slowLasts)
+				err := read("n2-x", 2*slowSyncTTL)
 				warnings := strings.Join(r.situation(time.Now()).bypassWarnings(), "")
 				if err != nil || r.prefers("n1-x") == want || strings.Contains(warnings, "disk of node 'n1'") != want {
 					t.Errorf("%s: want a bypass: %v; got the error %v and the warnings %q", name, want, err, warnings)
@@ -73,13 +73,13 @@ func TestASlowerDiskStaysReportedWhileAFastNodeIsDown(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			quick := contact{beat: beat{SyncTime: fast}}
-			s := situation{self: leaderRef{Node: "n1"}, peers: []peerState{
+			s := situation{self: nodeEpoch{Node: "n1"}, peers: []peerState{
 				{Member: Member{Name: "n1"}}, {Member: Member{Name: "n2"}, contact: quick},
 				{Member: Member{Name: "n3"}, contact: quick, silence: c.silence},
 			}}
 			var b bypass
 			b.extend()
-			for range 2 * slowLasts / beatEvery {
+			for range 2 * slowSyncTTL / beatEvery {
 				time.Sleep(beatEvery)
 				b.keepDuringOutage(s, c.own)
 			}

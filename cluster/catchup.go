@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// A node gets its Kafka partitions when its join is ordered, and serves them when it has applied
-// that join. So it joins only when little is left to apply before it.
+// Kafka partitions are assigned to a node as soon as its join is committed, but it can serve them
+// only after applying that entry. A node therefore catches up before it joins.
 
 const (
-	// shortRound is a round of catching up during which the others cannot have written much.
+	// A catch-up round faster than shortRound leaves little backlog, so the node can join.
 	shortRound = 500 * time.Millisecond
-	// roundsMax lets a node join under a load that it can barely follow.
+	// roundsMax limits the catch-up rounds, so that a node can join even if it barely keeps up.
 	roundsMax = 8
 )
 
@@ -35,15 +35,15 @@ func (n *Node) catchUp(ctx context.Context) error {
 		}
 		if n.held != nil && time.Since(kept) > copyIdle/4 {
 			kept = time.Now()
-			n.held.keep(ctx) // if what is needed is trimmed, following says so
+			n.held.keep(ctx) // on failure, the apply loop reports any trimmed entries
 		}
 		return nil
 	}
 	return inRounds(func() (time.Duration, error) { return n.applyToEnd(ctx, check) })
 }
 
-// inRounds repeats a round, each of which applies what was written during the one before. It gives
-// up when two in a row were not shorter, since the rest then only grows.
+// inRounds repeats a catch-up round, each of which applies the entries written during the previous
+// one. It stops if two consecutive rounds get no faster, because the backlog is then growing.
 func inRounds(round func() (time.Duration, error)) error {
 	var before time.Duration
 	setbacks := 0
@@ -61,15 +61,15 @@ func inRounds(round func() (time.Duration, error)) error {
 	return nil
 }
 
-// applyToEnd waits until the log has applied what the replicated log has now, and returns how long
-// that took. An error of check ends the wait.
+// applyToEnd waits until the node has applied the replicated log up to its current end, and returns
+// the time taken. It stops if check returns an error.
 func (n *Node) applyToEnd(ctx context.Context, check func(context.Context) error) (time.Duration, error) {
 	var target uint64
 	err := retry(ctx, n.o, "looking up the last entry of the replicated log", func(ctx context.Context) error {
 		info, err := n.s.info(ctx)
 		if err == nil {
 			target = info.State.LastSeq
-			n.replicated.know(target)
+			n.replicated.noteSequence(target)
 		}
 		return err
 	})
@@ -89,7 +89,7 @@ func (n *Node) applyToEnd(ctx context.Context, check func(context.Context) error
 	return time.Since(began), err
 }
 
-// whyNotJoined completes "still joining: ".
+// whyNotJoined returns the reason for the "still joining" log message.
 func (n *Node) whyNotJoined() string {
 	if known, at := n.replicated.known.Load(), n.replicated.applied(n.store); at < known {
 		return fmt.Sprintf("%d entries of the replicated log are not applied yet", known-at)

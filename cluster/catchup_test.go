@@ -46,7 +46,7 @@ func TestAJoiningNodeThatIsBehindBlamesNoMajority(t *testing.T) {
 	if why := n.whyNotJoined(); !strings.Contains(why, "no majority") {
 		t.Errorf("with all applied, it says %q", why)
 	}
-	n.replicated.know(100)
+	n.replicated.noteSequence(100)
 	if why := n.whyNotJoined(); !strings.HasPrefix(why, "40 entries") {
 		t.Errorf("with 40 entries to apply, it says %q", why)
 	}

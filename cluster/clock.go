@@ -11,46 +11,46 @@ import (
 const (
 	// clockTolerance is how far a clock may be from the others before it counts as wrong.
 	clockTolerance = time.Second
-	// clockNoise is the least correction that is made to a time that was taken from other nodes.
+	// clockNoise is the smallest adjustment applied to a time adopted from other nodes.
 	clockNoise = 50 * time.Millisecond
-	// readingLife is how long the reading of a silent node's clock counts.
-	readingLife = 10 * time.Second
+	// readingTTL is how long a reading of another node's clock stays valid.
+	readingTTL = 10 * time.Second
 )
 
-// clock is the cluster's time: that of this machine while it agrees with a majority of the nodes,
-// and otherwise the majority's. It runs on the monotonic clock, so a jump of the wall clock has no
-// effect before it was compared. docs/design/cluster.md#clocks has the reasons.
+// clock provides the cluster's time. It uses this machine's clock while that agrees with a majority
+// of the nodes, and otherwise the majority's time. It advances with the monotonic clock, so a wall
+// clock jump has no effect until it has been compared. See docs/design/cluster.md#clocks.
 type clock struct {
 	self   string
-	wall   func(time.Time) int64 // Unix ns; tests make it wrong
+	wall   func(time.Time) int64 // wall clock in Unix ns; tests inject skew
 	anchor atomic.Pointer[anchor]
 
 	mu        sync.Mutex
-	readings  map[string]reading       // of the other nodes
-	offsets   map[string]time.Duration // of the machines' clocks from the majority's, by node
+	readings  map[string]reading       // latest reading from each other node
+	offsets   map[string]time.Duration // each node's skew from the majority
 	agreed    bool                     // a majority has agreed on the time, now or earlier
-	corrected bool                     // the time is not this machine's
+	corrected bool                     // the majority's time is used instead of the local clock
 }
 
-// anchor says what the cluster's time was at a moment of the local monotonic clock.
+// anchor maps an instant of the local monotonic clock to the cluster's time.
 type anchor struct{ local, time time.Time }
 
-// clockReport is what a node says of its time.
+// clockReport is a node's response to a time request.
 type clockReport struct {
 	Node   string `json:"node"`
-	Wall   int64  `json:"wall"` // of its machine, Unix ns
-	Time   int64  `json:"time"` // that it uses
+	Wall   int64  `json:"wall"` // the machine's wall clock, in Unix ns
+	Time   int64  `json:"time"` // the cluster time that the node uses
 	Agreed bool   `json:"agreed"`
 }
 
-// reading is a report that was made at an unknown moment of a round trip.
+// reading is a clock report, generated at some point between asked and answered.
 type reading struct {
 	clockReport
 	asked, answered time.Time
 }
 
-// ahead returns the least amount by which a time in the report can be ahead of base at the moment
-// now. A slow answer therefore never looks like a wrong clock.
+// ahead returns how far a reported time is ahead of base at the instant now. It picks the smallest
+// skew consistent with the round trip, so a slow response never looks like a wrong clock.
 func (r reading) ahead(reported int64, base, now time.Time) time.Duration {
 	difference := time.Duration(reported - base.UnixNano())
 	return min(max(0, difference+now.Sub(r.answered)), difference+now.Sub(r.asked))
@@ -83,7 +83,7 @@ func (c *clock) note(r reading) {
 	c.readings[r.Node] = r
 }
 
-// compare sets the time from the readings, in a cluster of so many nodes.
+// compare updates the cluster time from the readings. nodes is the cluster's size.
 func (c *clock) compare(nodes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,7 +91,7 @@ func (c *clock) compare(nodes int) {
 	current := a.time.Add(now.Sub(a.local))
 	own := time.Duration(c.wall(now) - current.UnixNano())
 	offsets := map[string]time.Duration{c.self: own}
-	maps.DeleteFunc(c.readings, func(_ string, r reading) bool { return now.Sub(r.answered) > readingLife })
+	maps.DeleteFunc(c.readings, func(_ string, r reading) bool { return now.Sub(r.answered) > readingTTL })
 	for name, r := range c.readings {
 		offsets[name] = r.ahead(r.Wall, current, now)
 	}
@@ -101,13 +101,13 @@ func (c *clock) compare(nodes int) {
 	}
 	limit := clockTolerance
 	if c.corrected {
-		limit /= 2 // a clock that is just at the limit must not move the time back and forth
+		limit /= 2 // hysteresis, so that a clock near the limit does not flap
 	}
 	if c.offsets, c.corrected = offsets, (own-right).Abs() > limit; !c.corrected {
 		right = own
 	}
-	// Add also moves the monotonic reading of a time, and with it the timeouts that are running.
-	// That is avoided for as long as this machine's clock has always been used.
+	// Time.Add also shifts the monotonic reading, which affects running timeouts. Avoid that if the
+	// time has never been corrected.
 	if !c.corrected && a.time.Sub(a.local) == 0 {
 		c.useOwn(now)
 	} else if right.Abs() > clockNoise {
@@ -115,8 +115,8 @@ func (c *clock) compare(nodes int) {
 	}
 }
 
-// choose returns by how much the right time is ahead of the current one. offsets are those of the
-// machines' clocks, sorted.
+// choose returns the correction to apply to the current time. offsets holds the sorted skews of the
+// machines' clocks.
 func (c *clock) choose(offsets []time.Duration, nodes int, current, now time.Time) time.Duration {
 	median, near := offsets[(len(offsets)-1)/2], 0
 	for _, o := range offsets {
@@ -147,7 +147,7 @@ func (c *clock) offset(node string) time.Duration {
 	return c.offsets[node]
 }
 
-// wrong returns the nodes whose clocks are wrong, by name.
+// wrong returns the sorted names of the nodes whose skew exceeds clockTolerance.
 func (c *clock) wrong() (nodes []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

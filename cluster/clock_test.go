@@ -25,7 +25,7 @@ func (m *machines) start(nodes ...int) {
 func (m *machines) expect(off time.Duration, wrong string) {
 	m.t.Helper()
 	for range 3 {
-		time.Sleep(readingLife + clockEvery)
+		time.Sleep(readingTTL + clockEvery)
 		for _, c := range m.clocks {
 			for _, other := range m.clocks {
 				if c != nil && other != nil && other != c {

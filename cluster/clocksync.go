@@ -13,20 +13,20 @@ import (
 )
 
 const (
-	// clockEvery is how often a node looks at its clock. It asks the others for their time as often,
-	// or after idleEvery while all clocks agree.
+	// clockEvery is how often a node checks its clock and polls the other nodes' clocks. While all
+	// clocks agree, polling slows to idleEvery.
 	clockEvery = 500 * time.Millisecond
 	// clockWait is how long a joining node waits for a majority's time. Older releases never answer.
 	clockWait = time.Second
 )
 
-// clockMessage is a request for a node's time, and with the report its answer.
+// clockMessage is a time request. The response echoes it and adds a clockReport.
 type clockMessage struct {
-	Asked time.Duration `json:"asked"` // since the asking process began to ask
+	Asked time.Duration `json:"asked"` // send time, relative to the requester's start
 	clockReport
 }
 
-// startClock answers and asks the other nodes for as long as the Peer lives.
+// startClock exchanges clock readings with the other nodes until the Peer closes.
 func (p *Peer) startClock() error {
 	p.clock = newClock(p.o.Node, time.Time.UnixNano)
 	began, answers := time.Now(), "clock."+p.id
@@ -52,7 +52,8 @@ func (p *Peer) startClock() error {
 		for round := time.Duration(0); ; round += clockEvery {
 			if round%idleEvery == 0 || len(wrong) > 0 || !p.clock.report().Agreed {
 				request := fmt.Appendf(nil, `{"asked":%d}`, time.Since(began))
-				p.b.nc.PublishRequest(p.o.subject("clock"), p.o.subject(answers), request) // it is repeated
+				// A lost request is repeated in the next round.
+				p.b.nc.PublishRequest(p.o.subject("clock"), p.o.subject(answers), request)
 			}
 			select {
 			case <-p.b.life.Done():
@@ -77,7 +78,7 @@ func (p *Peer) nodeCount() int {
 	return max(len(member.Members()), len(p.o.Seeds))
 }
 
-// logClocks logs which clocks have gone wrong or right, and returns the wrong ones.
+// logClocks logs changes in the set of skewed clocks, and returns the current set.
 func (p *Peer) logClocks(before []string) []string {
 	wrong := p.clock.wrong()
 	for _, node := range wrong {
@@ -101,7 +102,7 @@ func (p *Peer) clockWarning(node string) string {
 }
 
 // awaitClock waits a moment for the majority's time, so that a node with a wrong clock does not
-// begin by expiring what is stored.
+// expire stored data prematurely.
 func (n *Node) awaitClock(ctx context.Context) {
 	if len(n.o.Seeds) == 0 && !slices.ContainsFunc(n.Members(), func(m Member) bool { return m.Name != n.o.Node }) {
 		return

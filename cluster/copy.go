@@ -13,40 +13,38 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// A node whose log cannot follow the stream any more, or that has none, becomes a copy of another
-// one's: it asks all for a copy, takes the first offer, reads the files piece by piece, and opens
-// them. While a copy is open, the node that gives it keeps its files and what of the replicated log
-// comes behind it.
+// A node whose log is empty or too far behind copies another node's log. It broadcasts a request,
+// accepts the first offer, downloads the files in pieces, and opens them. While the copy is open,
+// the source node retains those files and the later entries of the replicated log.
 
 const (
 	copyPiece = 512 << 10
 	// copyAhead is how many pieces are asked for at a time.
 	copyAhead = 8
-	// copyIdle is after how long without a request a copy is closed.
+	// copyIdle is the idle timeout after which the source node closes a copy.
 	copyIdle = 30 * time.Second
-	// copyTry is the first timeout of a request for an offer or a piece. The node tries each piece up
-	// to copyTries times.
-	copyTry   = 5 * time.Second
-	copyTries = 6
+	// copyTimeout is the first timeout of a request for an offer or a piece. The node tries each
+	// piece up to copyTries times.
+	copyTimeout = 5 * time.Second
+	copyTries   = 6
 	// offerWaitMax bounds the wait for an offer, for which the other node writes a checkpoint.
-	offerWaitMax = 8 * copyTry
-	// copiesMax bounds the copies that a node gives at a time.
+	offerWaitMax = 8 * copyTimeout
+	// copiesMax limits how many copies a node serves concurrently.
 	copiesMax = 4
 )
 
-// copies are those that this node gives.
+// copies tracks the log snapshots that this node is serving to other nodes.
 type copies struct {
 	mu   sync.Mutex
-	open map[string]*givenCopy
+	open map[string]*servedCopy
 }
 
-type givenCopy struct {
+type servedCopy struct {
 	s    *logstore.Snapshot
 	used time.Time
 }
 
-// held returns the number of the replicated log up to which the oldest open copy goes; 0: none is
-// open.
+// held returns the last entry of the oldest open copy, or 0 if none is open.
 func (c *copies) held() (min uint64) {
 	c.expire(time.Now().Add(-copyIdle)) // the node that asked may be gone
 	c.mu.Lock()
@@ -59,7 +57,7 @@ func (c *copies) held() (min uint64) {
 	return min
 }
 
-// offer is what a node that asks for a copy is told.
+// offer is the response to a request for a copy of the log.
 type offer struct {
 	Node     string                  `json:"node"`
 	ID       string                  `json:"id"`
@@ -67,10 +65,10 @@ type offer struct {
 	Seq      uint64                  `json:"seq"`
 	Files    []logstore.SnapshotFile `json:"files"`
 	Err      string                  `json:"error,omitempty"`
-	Writers  map[string][]byte       `json:"writers,omitempty"` // the keys under writerPrefix
+	Writers  map[string][]byte       `json:"writers,omitempty"` // the keys under roster.WriterPrefix
 }
 
-// pieceRequest asks for a piece of a copy, or that it be closed.
+// pieceRequest requests part of a copy, or closes the copy if Done is set.
 type pieceRequest struct {
 	ID   string `json:"id"`
 	File int    `json:"file"`
@@ -81,9 +79,9 @@ type pieceRequest struct {
 	Damaged string `json:"damaged,omitempty"`
 }
 
-// giveCopies makes this node answer others that need a copy. Only members do: what they have is in
-// the replicated log.
-func (n *Node) giveCopies() (stop func(), err error) {
+// serveCopies starts serving copies of this node's log. Only members serve copies, because their
+// logs are known to match the replicated log.
+func (n *Node) serveCopies() (stop func(), err error) {
 	c := &n.p.copies
 	var subs []*nats.Subscription
 	listen := func(subject string, f func(*nats.Msg)) {
@@ -102,8 +100,8 @@ func (n *Node) giveCopies() (stop func(), err error) {
 	listen("piece."+n.o.Node, func(m *nats.Msg) {
 		giving.Go(func() { c.give(m, n.store) })
 	})
-	listen("batch."+n.o.Node, n.giveBatch)
-	listen("room", n.hearRoomRequest)
+	listen("batch."+n.o.Node, n.serveBatch)
+	listen("room", n.handleRoomRequest)
 	return func() {
 		for _, s := range subs {
 			s.Unsubscribe() // the connection may be gone
@@ -113,15 +111,16 @@ func (n *Node) giveCopies() (stop func(), err error) {
 	}, err
 }
 
-// offer opens a copy for the node that asks. A member without a majority does so too, because the
-// majority may be waiting for its log, but it lets members that are up to date answer first.
+// offer takes a snapshot and offers it to the requesting node. A member without quorum also makes
+// an offer, because regaining quorum may depend on its log. It waits first, so that up-to-date
+// members can respond sooner.
 func (n *Node) offer(c *copies, m *nats.Msg) {
 	if string(m.Data) == n.o.Node {
 		return
 	}
 	if n.store.Available() != nil {
 		select {
-		case <-time.After(copyTry / 5):
+		case <-time.After(copyTimeout / 5):
 		case <-n.ctx.Done():
 			return
 		}
@@ -145,25 +144,26 @@ func (n *Node) offer(c *copies, m *nats.Msg) {
 	o := offer{Node: n.o.Node, ID: randomText(10), Identity: n.s.identity, Seq: s.Seq, Files: s.Files}
 	o.Writers = n.writerKeys()
 	c.mu.Lock()
-	c.open[o.ID] = &givenCopy{s, time.Now()}
+	c.open[o.ID] = &servedCopy{s, time.Now()}
 	c.mu.Unlock()
 	n.o.Logf("sending node '%s' a copy of the log: %d files", m.Data, len(s.Files))
 	reply(m, o)
 }
 
-// expire closes copies that were not used since a time; the zero time: all.
+// expire closes the copies that have been idle since the given time, or all copies for the zero
+// time.
 func (c *copies) expire(before time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for id, g := range c.open {
 		if before.IsZero() || g.used.Before(before) {
 			delete(c.open, id)
-			g.s.Close() // it only lets go
+			g.s.Close() // only unpins files
 		}
 	}
 }
 
-// give answers with a piece: its checksum and its bytes.
+// give responds to a pieceRequest with the piece's checksum and bytes.
 func (c *copies) give(m *nats.Msg, store *logstore.Store) {
 	var r pieceRequest
 	if json.Unmarshal(m.Data, &r) != nil {
@@ -180,12 +180,12 @@ func (c *copies) give(m *nats.Msg, store *logstore.Store) {
 	c.mu.Unlock()
 	switch {
 	case g == nil:
-		m.Respond(nil) // who asked asks again
+		m.Respond(nil) // the requester retries
 		return
 	case r.Done:
 		store.Suspect(r.Damaged)
-		g.s.Close()    // it only lets go
-		m.Respond(nil) // it is done
+		g.s.Close()    // only unpins files
+		m.Respond(nil) // the copy is closed either way
 		return
 	case r.N < 0 || r.N > copyPiece:
 		return
@@ -193,10 +193,10 @@ func (c *copies) give(m *nats.Msg, store *logstore.Store) {
 	b := make([]byte, 4+r.N)
 	if r.N > 0 {
 		if _, err := g.s.ReadAt(r.File, b[4:], r.Off); err != nil {
-			m.Respond([]byte{0}) // who asked asks again
+			m.Respond([]byte{0}) // the requester retries
 			return
 		}
 	}
 	binary.LittleEndian.PutUint32(b, crc32.Checksum(b[4:], roster.CRCTable))
-	m.Respond(b) // who asked asks again
+	m.Respond(b) // the requester retries
 }

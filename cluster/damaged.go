@@ -19,16 +19,16 @@ import (
 // damagedFile in OrderDir tells the next start that the embedded server has reported damage.
 const damagedFile = "damaged"
 
-// failDamaged marks the NATS server as failed, and leaves a note for the next start.
+// failDamaged marks the NATS server as failed, and leaves a marker file for the next start.
 func (b *natsServer) failDamaged(dir, line string) {
-	// Without the note, the next server reports the damage again.
-	os.WriteFile(filepath.Join(OrderDir(dir), damagedFile), []byte(line), 0o600) // see above
+	// If this write fails, the next server reports the damage again.
+	os.WriteFile(filepath.Join(OrderDir(dir), damagedFile), []byte(line), 0o600)
 	b.fail("a file of its replica is damaged (" + line + ")")
 }
 
-// damagedPeerList returns a Raft group's list of peers whose group size cannot be right, or "".
-// NATS keeps no checksum of that file. A server that takes 3 for 1 would lead by itself and commit
-// alone.
+// damagedPeerList returns the name of a Raft peer list with an implausible group size, or "". NATS
+// does not checksum these files. A server that read size 1 instead of 3 would elect itself and
+// commit alone.
 func damagedPeerList(dir string, seeds int) string {
 	files := os.DirFS(OrderDir(dir))
 	names, _ := fs.Glob(files, natsd.RaftFolders+"/"+natsd.PeerListFile) // the pattern is well formed
@@ -42,8 +42,8 @@ func damagedPeerList(dir string, seeds int) string {
 	return ""
 }
 
-// checkRaftLogs returns the worst block of all Raft logs. NATS would cut a log at damage, and then
-// vote as if it had never acknowledged the rest.
+// checkRaftLogs returns the most severely damaged block in any Raft log, and its state. NATS would
+// truncate the log at the damage, and then vote as if it had never acknowledged the later entries.
 func checkRaftLogs(dir string) (worst string, state natsd.BlockState) {
 	r := natsd.Store{Files: os.DirFS(OrderDir(dir))}
 	groups, _ := fs.Glob(r.Files, natsd.RaftFolders) // the pattern is well formed
@@ -58,17 +58,17 @@ func checkRaftLogs(dir string) (worst string, state natsd.BlockState) {
 	return worst, state
 }
 
-// tornWarning is for the operator, who alone knows whether the machine has crashed. A disk that
-// loses what it has synced leaves the same traces.
+// tornWarning returns the warning for a torn Raft log. A crash and a disk that loses synced writes
+// look the same, so only the operator can tell them apart.
 func tornWarning(node string) string {
 	return fmt.Sprintf("a Raft log of node '%s' ended in a torn write at its start: "+
 		"check its disk, unless the machine had crashed or the disk was full", node)
 }
 
-// checkStream warns of damage in the stream's store, and removes its index if a sequence is
-// damaged. With an index, NATS believes a sequence before its checksum. It marks the whole gap as
-// deleted, which hides later writes or exhausts memory. Without one it drops the rest of a damaged
-// block, so the index stays after any other damage.
+// checkStream warns about corruption in the stream's files, and removes the index if a sequence
+// number is corrupt. With an index, NATS trusts sequence numbers without verifying checksums. It
+// marks the apparent gap as deleted, which hides later writes or exhausts memory. For other
+// corruption the index is kept, because NATS would otherwise drop the rest of the block.
 func checkStream(o *Options) error {
 	dir := filepath.Join(OrderDir(o.Dir), server.JetStreamStoreDir)
 	r := natsd.Store{Files: os.DirFS(dir)}
@@ -89,8 +89,8 @@ func checkStream(o *Options) error {
 	return nil
 }
 
-// mayDropDamaged removes the note of damage. It reports whether there was one, and the other nodes
-// can do without this copy: they are a majority and take writes.
+// mayDropDamaged removes the damage marker file. It reports whether the marker existed and this
+// replica can be discarded, which requires the other nodes to have quorum and accept writes.
 func (p *Peer) mayDropDamaged(others []greeting) bool {
 	if err := os.Remove(filepath.Join(OrderDir(p.o.Dir), damagedFile)); errors.Is(err, fs.ErrNotExist) {
 		return false
@@ -102,7 +102,7 @@ func (p *Peer) mayDropDamaged(others []greeting) bool {
 	_, majority := largestLog(others, identity)
 	if !majority {
 		text := "this node's replica is damaged; it will be replaced once the other nodes form a majority and accept writes"
-		if len(others) == 0 || tooFewFollow(others, len(p.o.Seeds)) {
+		if len(others) == 0 || seemsWithoutQuorum(others, len(p.o.Seeds)) {
 			text += "; if they cannot form a majority, " + recoverAdvice
 		}
 		p.o.log.Warnf("%s", text)

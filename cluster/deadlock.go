@@ -12,8 +12,8 @@ import (
 
 // A replica that is behind the leader's snapshot fetches the older messages from the leader, and
 // acknowledges new entries meanwhile. If the leader is lost then, NATS may elect nobody: the
-// fetching replica does not stand, and refuses its vote to a replica that lacks its last entries.
-// The API of NATS has no way out of that, so the nodes tell the operator.
+// fetching replica does not campaign, and refuses its vote to a replica that lacks its last
+// entries. The API of NATS cannot resolve this deadlock, so the nodes tell the operator.
 
 // deadlockAfter is how long a majority may lack a leader before the operator is told. It outlasts
 // two elections by Raft's own timers.
@@ -22,22 +22,22 @@ const deadlockAfter = 20 * time.Second
 const deadlockWarning = "the replicated log has lost its leader while a copy was catching up, and no running node " +
 	"has all entries: start the node that is missing; if it is lost for good, " + recoverAdvice
 
-// externalDeadlockWarning names the same state as a possible cause, because the replicas of an
-// external NATS cannot be asked.
+// externalDeadlockWarning reports the election deadlock only as a possible cause, because the
+// replicas of an external NATS cannot be inspected.
 const externalDeadlockWarning = "the servers of cluster.nats answer, but replicate no write: if the stream has no leader, " +
 	"start the server that is missing, also if a majority runs, because a copy that was catching up cannot lead; " +
 	"if that server is lost for good, " + recoverAdvice
 
-// mayBeDeadlocked reports whether an external NATS is reached, and has taken no write for as long
-// as a deadlock needs to show.
+// mayBeDeadlocked reports whether external NATS is reachable, but has committed no write for long
+// enough to suggest an election deadlock.
 func (s situation) mayBeDeadlocked(w writing) bool {
 	return s.isExternal && !w.isDisconnected && w.stuck >= deadlockAfter+w.slow
 }
 
-// replicaState is a server's part in the stream's Raft group.
+// replicaState is a server's state in the stream's Raft group.
 type replicaState struct {
-	// Fetching says that the replica lacks older messages, although its leader may take it for
-	// current. Damage in the leader's copy prolongs that until the stream is trimmed.
+	// Fetching says that the replica lacks older messages, although its leader may consider it up
+	// to date. Damage in the leader's copy prolongs that until the stream is trimmed.
 	Fetching   bool `json:"fetching,omitempty"`
 	Leaderless bool `json:"leaderless,omitempty"`
 }
@@ -48,7 +48,7 @@ func (r *replicaState) isFetching() bool { return r != nil && r.Fetching }
 // node cannot join without a leader.
 func (p *Peer) watchReplica() {
 	asked := time.Now() // when the other replicas were last asked, or the group last had a leader
-	electable := asked  // when no fetching replica last stood in the way of an election
+	electable := asked  // when an election was last seen to be possible
 	for {
 		select {
 		case <-p.b.life.Done():
@@ -61,7 +61,7 @@ func (p *Peer) watchReplica() {
 		if own == nil || !own.Leaderless {
 			asked, electable = now, now
 		} else if now.Sub(asked) >= quietAfter {
-			if stoodStill := now.Sub(asked) >= deadlockAfter/2; stoodStill || !p.isBlocked(group) {
+			if wasPaused := now.Sub(asked) >= deadlockAfter/2; wasPaused || !p.isBlocked(group) {
 				electable = now
 			}
 			asked = now
@@ -73,26 +73,27 @@ func (p *Peer) watchReplica() {
 	}
 }
 
-// stateIn returns nil if the server has no replica, and so no group.
+// stateIn returns the server's state in a Raft group, or nil if group is nil.
 func (b *natsServer) stateIn(group server.RaftNode) *replicaState {
 	if group == nil {
 		return nil
 	}
 	own := &replicaState{Fetching: natsd.IsPaused(group), Leaderless: group.Leaderless()}
-	if own.Fetching && !own.Leaderless { // a replica that never stands never forgets its leader
+	if own.Fetching && !own.Leaderless {
+		// A fetching replica never campaigns, so it keeps a stale leader.
 		connected, err := b.connected()
 		own.Leaderless = err == nil && !connected[natsd.VoterID(group.GroupLeader())]
 	}
 	return own
 }
 
-// isBlocked reports whether a majority runs without a leader, lacks a node, and has a fetching
-// replica.
+// isBlocked detects the election deadlock: a majority is running without a leader, a voter is
+// missing, and a running replica is still fetching.
 func (p *Peer) isBlocked(group server.RaftNode) bool {
 	all, _ := p.greet(p.b.life) // without a connection, no node answers
 	voters := group.VotingPeerNames()
 	all = slices.DeleteFunc(all, func(g greeting) bool {
-		hasLeader := g.JoinInfo != nil // an earlier release tells only that it takes writes
+		hasLeader := g.JoinInfo != nil // older releases report only whether they accept writes
 		if g.Replica != nil {
 			hasLeader = !g.Replica.Leaderless
 		}

@@ -22,11 +22,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Files in OrderDir, beside what JetStream stores.
+// These files are in OrderDir, next to JetStream's data.
 const (
 	lockFile = "lock"
-	nameFile = "name" // of the embedded server
-	homeFile = "home" // a home as JSON
+	nameFile = "name" // holds the embedded server's name
+	homeFile = "home" // holds a storedHome as JSON
 )
 
 // OrderDir returns the folder of a data directory that belongs to the embedded server.
@@ -48,8 +48,8 @@ func lockDirectory(dir string) (io.Closer, error) {
 	return lock, nil
 }
 
-// lockOrderDirForReading is lockDirectory for a directory with a log, and creates nothing. The
-// caller takes the log's own lock.
+// lockOrderDirForReading is like lockDirectory, but requires an existing log and creates no files.
+// The caller takes the log's own lock.
 func lockOrderDirForReading(dir string) (io.Closer, error) {
 	if err := logstore.CheckHoldsLog(dir); err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func lockOrderDirForReading(dir string) (io.Closer, error) {
 }
 
 // LockForReading keeps brokers out of a directory with a log, and writes nothing. The error matches
-// vfs.ErrLocked if one has the directory.
+// vfs.ErrLocked if a broker is using the directory.
 func LockForReading(dir string) (io.Closer, error) {
 	orderDir, err := lockOrderDirForReading(dir)
 	if err != nil {
@@ -75,22 +75,23 @@ type locks struct{ orderDir, log io.Closer }
 
 func (l locks) Close() error { return errors.Join(l.log.Close(), l.orderDir.Close()) }
 
-// home says where a data directory belongs. It repeats what the log knows, because it is needed
-// before the embedded server starts, and also when the log is damaged.
+// home records which cluster and node a data directory belongs to. It duplicates information in the
+// log, because it is needed before the embedded server starts, and also when the log is damaged.
 type home struct {
-	// Cluster, Node and Identity are as at the last join. They are empty before the first one, and
-	// in a directory of the first release.
+	// Cluster, Node and Identity are set at each join. They are empty before the first join, and in
+	// directories written by the first release.
 	Cluster  string `json:"cluster,omitempty"`
 	Node     string `json:"node,omitempty"`
 	Identity string `json:"identity,omitempty"`
 	// Replaces is the identity of the replicated log that Recover has ended.
 	Replaces string `json:"replaces,omitempty"`
-	// Replaced says that another directory has become this node. Epoch is that of the last join, or 0
-	// after an earlier release. Neither is in the sum, which an earlier release checks too.
+	// Replaced means that another data directory has taken over this node's name. Epoch is the
+	// epoch of the last join, or 0 if an older release wrote the file. The checksum omits both
+	// fields, so that older releases can still verify it.
 	Replaced bool   `json:"replaced,omitempty"`
 	Epoch    uint64 `json:"epoch,omitempty"`
 
-	server string // the content of nameFile before this start; "": no server has run here
+	server string // nameFile's content at startup; "" if no server has run here
 }
 
 func readHome(dir string) (h home, err error) {
@@ -108,7 +109,7 @@ func readHome(dir string) (h home, err error) {
 	}
 	stored := storedHome{home: h}
 	if json.Unmarshal(text, &stored) != nil || stored.Sum != "" && stored.Sum != stored.sum() {
-		return h, nil // the log knows the same, and the next join writes the file again
+		return h, nil // the log has the same data, and the next join rewrites the file
 	}
 	return stored.home, nil
 }
@@ -132,8 +133,8 @@ func (h home) write(dir string) error {
 	return writeFile(filepath.Join(OrderDir(dir), homeFile), text)
 }
 
-// check returns why the embedded server of a node with these options may not use the directory.
-// Under another node's name it would be taken for the successor of that node's server.
+// check returns an error if the data directory belongs to another cluster or node. A server started
+// under the wrong node name would be mistaken for that node's replacement.
 func (h home) check(o *Options) error {
 	if h.Cluster != "" && h.Cluster != o.Name {
 		return fmt.Errorf("the data directory %s belongs to the cluster '%s', but cluster.name is '%s': "+
@@ -160,15 +161,14 @@ func (h home) owner(o *Options) (string, error) {
 	if h.server == "" || nodeInServerName(h.server) == o.Node {
 		return o.Node, nil
 	}
-	at, err := look(logstore.Options{Dir: o.Dir, Offline: true})
+	at, err := readPosition(logstore.Options{Dir: o.Dir, Offline: true})
 	if err != nil || at.roster.Members[o.Node].Server == h.server {
 		return o.Node, err
 	}
 	return cmp.Or(at.roster.NodeOf(h.server), o.Node), nil
 }
 
-// A replaced log or copy of the replicated log is kept in a folder of the data directory whose name
-// begins so.
+// These are the name prefixes of the folders that keep a replaced log or replica.
 const (
 	asideLog     = datadir.AsidePrefix + "log-"
 	asideReplica = datadir.AsidePrefix + "order-"
@@ -176,10 +176,10 @@ const (
 
 func asideName(prefix string) string { return prefix + time.Now().UTC().Format("20060102T150405.000Z") }
 
-// setReplicaAside moves the embedded server's name, store and note of damage, and further entries
-// of OrderDir, to a new folder, so that the next start is that of a new voter. It returns the
-// folder, or "" if there was nothing to move. The name goes first: a server that has its name and
-// not its store could vote twice.
+// setReplicaAside moves the embedded server's name file, store and damage marker, plus any further
+// entries of OrderDir, to a new folder. The server then starts as a new voter. It returns the
+// folder, or "" if there was nothing to move. The name is moved first, because a server with its
+// old name but no store could vote twice.
 func setReplicaAside(dir string, further ...string) (to string, err error) {
 	folder := filepath.Join(dir, asideName(asideReplica))
 	for _, name := range append([]string{nameFile, server.JetStreamStoreDir, damagedFile}, further...) {

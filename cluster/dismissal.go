@@ -9,17 +9,18 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
-// A node's membership ends for good when the operator removes it, or starts another directory under
-// its name. Its server then loses its vote, so the node would serve without holding a copy. It
-// learns of that from the greetings of the members, or else from the log once it has caught up.
+// A node's membership ends permanently when the operator removes it, or starts another directory
+// under its name. Its server then loses its vote, so the node would serve without holding a
+// replica. The node learns of its removal from the greetings of the members, or else from the log
+// once it has caught up.
 
-// Remove makes a node that was stopped, or is gone, no member any more, for good. A live one is not
-// removed. After an error nothing was changed, unless the error says otherwise.
+// Remove permanently removes a stopped or expired node from the cluster. It refuses to remove a
+// live node. After an error nothing was changed, unless the error says otherwise.
 func (n *Node) Remove(ctx context.Context, name string) error {
 	if tie := n.tieWarnings(); tie != nil {
 		return fmt.Errorf("node '%s' was not removed: %s", name, tie[0])
 	}
-	// The sender never gives up a chunk, so it gets none until a write has shown a majority.
+	// The sender retries a chunk forever, so confirm quorum before submitting the removal.
 	if err := n.proveMajority(ctx); err != nil {
 		return fmt.Errorf("node '%s' was not removed, because that needs a majority of the nodes "+
 			"(%w): start the stopped ones; if they are permanently lost, %s", name, err, recoverAdvice)
@@ -50,9 +51,9 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 	})
 }
 
-// removalWait bounds each of the two writes of a removal. Together they end before the command
-// gives up on its request.
-const removalWait = 4 * apiSlow / 5
+// removalWait bounds each of the two writes of a removal. Both fit within the command's request
+// timeout.
+const removalWait = 4 * apiTimeout / 5
 
 // proveMajority makes a round trip through the replicated log that changes nothing.
 func (n *Node) proveMajority(ctx context.Context) error {
@@ -76,10 +77,10 @@ func (n *Node) storedMember(name string) (m Member, is bool, err error) {
 	return m, false, err
 }
 
-// dismissedError means that a directory's membership is over for good.
+// dismissedError means that this data directory's node was permanently removed or replaced.
 type dismissedError struct {
 	node, cluster string
-	replaced      bool // another directory has the name; otherwise nobody has
+	replaced      bool // another directory took over the name; false if removed
 }
 
 func (e *dismissedError) Error() string {
@@ -92,15 +93,15 @@ func (e *dismissedError) Error() string {
 		"an empty data directory to add it again", e.node, e.cluster)
 }
 
-// hasJoined reports whether the directory has been this node's in the replicated log with this
-// identity.
+// hasJoined reports whether the directory has joined the given replicated log under this node's
+// name.
 func (h home) hasJoined(o *Options, identity string) bool {
 	return h.Identity != "" && h.Identity == identity && h.Node == o.Node
 }
 
-// dismissal returns a *dismissedError if the greeting of another process shows that the directory's
-// membership is over. Only a later epoch shows a successor, because a replaced process that has
-// just woken greets as a member too.
+// dismissal returns a *dismissedError if the greeting shows that this node was removed or replaced.
+// A sender with the same name is the replacement only if its epoch is higher, because a replaced
+// process that resumes from a pause also claims to be a member.
 func (g *greeting) dismissal(o *Options, h home) error {
 	switch {
 	case g.JoinInfo == nil || !h.hasJoined(o, g.Identity):
@@ -113,8 +114,9 @@ func (g *greeting) dismissal(o *Options, h home) error {
 	return nil
 }
 
-// recallEpoch gives a home that an earlier release has written the epoch that the directory's log
-// has. A log that names another server has followed past the join of a successor.
+// recallEpoch fills in Epoch from the log's roster, for a home file written by an older release. If
+// the roster names a different server, the log has already applied the replacement's join, so this
+// directory had the previous epoch.
 func (h *home) recallEpoch(r *roster.Roster) {
 	m, is := r.Members[h.Node]
 	if h.Epoch != 0 || !is {
@@ -126,14 +128,15 @@ func (h *home) recallEpoch(r *roster.Roster) {
 	}
 }
 
-// checkDismissal is dismissal for a log that has caught up. Only a process that has had the name
-// counts as replaced: a new one may be on a disk that the operator has put back.
+// checkDismissal checks the caught-up log for this node's removal or replacement. Only a process
+// that has already joined can count as replaced, because a new process may be using a disk that the
+// operator reinstalled on purpose.
 func (n *Node) checkDismissal(ctx context.Context) error {
 	p := n.p
 	now, is, err := n.storedMember(n.o.Node)
 	_, wasEver := n.store.Get(roster.WriterPrefix + n.o.Node)
 	hasJoined := wasEver && p.home.hasJoined(n.o, n.s.identity)
-	keptServer := p.b.name != "" && p.b.name == p.home.server // admit has not set it aside
+	keptServer := p.b.name != "" && p.b.name == p.home.server // admit kept the existing replica
 	switch epoch := p.lastEpoch.Load(); {
 	case err != nil:
 		return err
@@ -149,15 +152,15 @@ func (n *Node) checkDismissal(ctx context.Context) error {
 	return nil
 }
 
-// checkVote ends the Peer with a fault if its server has lost its vote, which admit has missed if
-// no member took writes then. The next admit makes the node a new voter. A node that has never
-// joined does not wait for a member, because the cluster may have none yet.
+// checkVote fails the Peer if its server is no longer a voter. admit cannot detect that while no
+// member accepts writes. The next admit makes the node a new voter. A node that has never joined
+// does not wait for a member, because the cluster may have none yet.
 func (p *Peer) checkVote(ctx context.Context, hasJoined bool) error {
 	all, err := sayHello(ctx, p.b.nc, &p.o, helloWait)
 	switch {
 	case err != nil:
 		return err
-	case lostItsVote(p.b.name, all):
+	case isRemovedVoter(p.b.name, all):
 		p.b.fail("its embedded NATS server was removed from the cluster's voters")
 		return &permanentError{p.Fault()}
 	case hasJoined && !slices.ContainsFunc(all, func(g greeting) bool { return g.JoinInfo != nil }):
@@ -166,9 +169,9 @@ func (p *Peer) checkVote(ctx context.Context, hasJoined bool) error {
 	return nil
 }
 
-// noteReplaced records in the directory that it was replaced, if err says so, and returns err. A
-// service manager starts the node again and again, and it would otherwise take its name back while
-// its successor restarts.
+// noteReplaced persists the Replaced flag if err says that this node was replaced, and returns err.
+// Otherwise a service manager's restart loop could reclaim the name while the replacement is
+// restarting.
 func (p *Peer) noteReplaced(err error) error {
 	if dismissed, is := errors.AsType[*dismissedError](err); !is || !dismissed.replaced || p.home.Replaced {
 		return err

@@ -107,7 +107,7 @@ func (c *trio) replaceLast(t *testing.T) (oldDir string) {
 func (c *trio) awaitNoVote(server string) {
 	c.await(server+" has no vote", func() bool {
 		a, b := c.nodes[0].n.joinInfo(), c.nodes[1].n.joinInfo()
-		return a != nil && b != nil && lostItsVote(server, []greeting{{JoinInfo: a}, {JoinInfo: b}})
+		return a != nil && b != nil && isRemovedVoter(server, []greeting{{JoinInfo: a}, {JoinInfo: b}})
 	})
 }
 

@@ -6,13 +6,13 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// A Raft leader that is cut off goes on appending entries that are never committed. Back as a
-// follower, NATS removes them at the rate of one in two seconds, and the server counts for no
-// majority until it has finished. A follower that is behind the leader's snapshot gets that
-// snapshot instead, which replaces its whole log at once.
+// A partitioned Raft leader keeps appending entries that are never committed. When it returns as a
+// follower, NATS removes them at one entry per two seconds, and the server does not count toward
+// quorum until then. A snapshot on the leader avoids this: a follower that is behind the snapshot
+// has its whole log replaced at once.
 
 const (
-	// divergedAfter is how long a follower that answers may make no progress on quick disks.
+	// divergedAfter is how long a responsive follower may make no progress, assuming fast disks.
 	divergedAfter = 2 * time.Second
 	// snapshotRetry is short because NATS takes no snapshot while it sends entries to a follower,
 	// and pauses only briefly between two attempts at that.
@@ -20,8 +20,8 @@ const (
 )
 
 // rescueFollowers takes a snapshot whenever the embedded server leads the stream and a follower is
-// stuck. The meta group is left alone: it has few entries, and a snapshot that is asked for from
-// outside may miss one that is being applied.
+// stuck. The meta group is left alone: it has few entries, and a forced snapshot may miss an entry
+// that is being applied.
 func (n *Node) rescueFollowers() {
 	b := n.p.b
 	if b.srv == nil {
@@ -49,9 +49,9 @@ type followerWatch struct {
 	lastAt time.Time
 }
 
-// needsSnapshot reports whether a follower is stuck and the leader can afford to free it. A
-// snapshot holds up writes and Raft's heartbeats for several syncs. So a slow follower must not
-// pass for a stuck one, and a leader with a very slow disk would lose its lead.
+// needsSnapshot reports whether a follower is stuck and the leader can afford a snapshot. A
+// snapshot blocks writes and Raft heartbeats for several syncs. It is therefore skipped if the
+// follower is merely slow, or if the leader's disk is so slow that it would lose leadership.
 func (w *followerWatch) needsSnapshot(now time.Time) bool {
 	if now.Sub(w.lastAt) < w.disks.times(syncsPerWrite) || w.disks.of(w.node) >= unelectableSync {
 		return false
@@ -75,7 +75,8 @@ func (b *natsServer) ledGroup() server.RaftzGroup {
 	return server.RaftzGroup{}
 }
 
-// hasStuckFollower reports whether a follower that answers was behind and has come no further.
+// hasStuckFollower reports whether a responsive follower was behind and has made no progress
+// between two samples.
 func hasStuckFollower(before, now *server.RaftzGroup) bool {
 	for id, was := range before.Peers {
 		is := now.Peers[id]

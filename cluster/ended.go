@@ -9,23 +9,26 @@ import (
 	"time"
 )
 
-// Silence does not tell a dead node from a busy one, so it is given much time. But the kernel
-// closes the connections of a process that ends, and nothing listens at its address afterwards. A
-// node that sees both says at once that it misses the other. When a majority says so, the other
-// loses its leads.
+// Missing heartbeats cannot distinguish a dead node from a busy one, so their timeout is long. A
+// process exit can be detected sooner: its connections close, and its address stops listening. A
+// node that sees both immediately reports the peer as missing. Once a majority does so, the peer
+// loses its leader roles.
 //
-// A firewall that resets connections, or a proxy that restarts, leaves the same traces. So they
-// never end an epoch: that would drop the clients of a running node, and delete its queues.
+// A firewall that resets connections, or a proxy that restarts, looks the same. These signals
+// therefore never expire a member, which would drop the clients of a running node, and delete its
+// queues.
 
 const (
-	// knockLimit is how long an address may take to accept a connection. It lets TCP repeat a lost
-	// request once. The address of a container vanishes with its process, and refuses nothing.
-	knockLimit = 1200 * time.Millisecond
-	// lastWords is for how long after the end of a connection its heartbeats may still be read.
-	lastWords = beatEvery
+	// portCheckTimeout is the dial timeout for checking a peer, and allows for one TCP
+	// retransmission. A timeout is needed because a stopped container's address drops connections
+	// instead of refusing them.
+	portCheckTimeout = 1200 * time.Millisecond
+	// heartbeatDrainTime is how long buffered heartbeats may still arrive after their connection
+	// closes.
+	heartbeatDrainTime = beatEvery
 )
 
-// watchHangUps finds out whether the members that close their routes have ended.
+// watchHangUps checks whether a member's process has exited when its NATS route closes.
 func (n *Node) watchHangUps() {
 	for {
 		select {
@@ -58,7 +61,7 @@ func (n *Node) noteIfEnded(name, address string, at time.Time) {
 // isListening reports whether a process accepts a connection and keeps it. A proxy may accept it
 // for a process that is gone, and so may the kernel while it closes the sockets one by one.
 func isListening(ctx context.Context, address string) bool {
-	conn, err := (&net.Dialer{Timeout: knockLimit}).DialContext(ctx, "tcp", address)
+	conn, err := (&net.Dialer{Timeout: portCheckTimeout}).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return false
 	}
@@ -68,11 +71,14 @@ func isListening(ctx context.Context, address string) bool {
 	return err == nil || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// hasEnded reports whether this node has seen the other's process end, and heard no further one.
-func (c contact) hasEnded() bool { return !c.ended.IsZero() && c.heard.Sub(c.ended) < lastWords }
+// hasEnded reports whether the peer's process was seen to exit, and no new process has been heard
+// from since.
+func (c contact) hasEnded() bool {
+	return !c.ended.IsZero() && c.heard.Sub(c.ended) < heartbeatDrainTime
+}
 
-// isLost reports whether a member has ended or fallen silent, and a majority misses it. One node's
-// word is not enough, because that node may be the one that was cut off or stood still.
+// isLost reports whether a member has exited or gone silent, as confirmed by a majority. One node's
+// view is not enough, because that node may itself be partitioned or paused.
 func (s situation) isLost(p peerState) bool {
 	misses := func(other peerState) bool {
 		return other.Name == s.self.Node || other.isRunning() && slices.Contains(other.beat.Misses, p.Name)

@@ -11,25 +11,27 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// With logstore.Options.EraseAfter, no entry may stay in the replicated log's files for that long,
-// because its records may have been deleted at once. NATS keeps trimmed entries until enough newer
-// ones follow, so a quiet cluster writes padding.
+// No entry may stay in the replicated log's files for longer than logstore.Options.EraseAfter,
+// because its records may have been deleted right after they were written. NATS keeps trimmed
+// entries until enough newer ones follow, so a quiet cluster writes padding.
 
 const (
-	// paddingBytes is the size of one proposal of padding. Larger ones could travel as bodies.
+	// paddingBytes is the size of a padding proposal. A larger one could bypass the stream as a
+	// body.
 	paddingBytes = quickMax - 1<<10
-	// paddingProposals displace all older entries, although a trim may leave trimMin entries.
+	// paddingProposals is enough padding to push out all older entries, even if a trim leaves
+	// trimMin entries.
 	paddingProposals = natsd.DisplacingBytes/paddingBytes + 2*trimMin
 )
 
-// erasure is a node's deadline for the entries in its files.
+// erasure tracks the deadline for erasing entries from this node's replica files.
 type erasure struct {
-	after   time.Duration // 0: none, or the NATS servers are external
+	after   time.Duration // 0 if there is no deadline, or NATS is external
 	overdue atomic.Pointer[error]
 }
 
-// padsAt returns the age of the oldest entry at which a node writes padding. Other nodes than the
-// leader wait longer, because the leader's padding usually serves them too.
+// padsAt returns the age of the oldest entry at which a node writes padding. Followers wait longer,
+// because the leader's padding usually serves them too.
 func (e *erasure) padsAt(leads bool) time.Duration {
 	if leads {
 		return e.after / 4
@@ -37,8 +39,9 @@ func (e *erasure) padsAt(leads bool) time.Duration {
 	return e.after / 8 * 3
 }
 
-// mustTrim reports whether an entry from that time is too old to be kept for an offline member. The
-// entry's body can hold a link to a segment with records that are older by a third of the deadline.
+// mustTrim reports whether an entry written at the given time is too old to keep for an offline
+// member. The limit is half the deadline, because the entry's body may hard-link a segment whose
+// records are up to a third of the deadline older.
 func (e *erasure) mustTrim(written time.Time) bool {
 	return e.after > 0 && !written.IsZero() && time.Since(written) > e.after/2
 }
@@ -51,7 +54,8 @@ func (n *Node) ErasureOverdue() error {
 	return nil
 }
 
-// keepErased watches the age of the oldest entry in the embedded server's files.
+// keepErased monitors the oldest entry in the embedded server's files, and writes padding to push
+// it out before the erasure deadline.
 func (n *Node) keepErased() {
 	e := &n.erasure
 	if e.after <= 0 {

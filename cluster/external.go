@@ -9,16 +9,17 @@ import (
 )
 
 const (
-	// frozenAfter is for how long a server of cluster.nats may be silent before the node looks for
-	// another. It is below quietAfter, so that the other nodes need not notice. It is above the
-	// interval of a subscription's heartbeats, which come even while the way to the server is full.
+	// frozenAfter is how long an external NATS server may be silent before the node fails over. It
+	// is below quietAfter, so that other nodes do not notice. It exceeds the interval of
+	// subscription heartbeats, which arrive even if the uplink is saturated.
 	frozenAfter = 6 * beatEvery
-	// staleAfter is for how long pings may go unanswered. They wait behind data on a full link.
+	// staleAfter is the ping timeout. It is long because pings queue behind data on a saturated
+	// link.
 	staleAfter = 15 * time.Second
 )
 
-// watchExternal returns the options of the node's one connection to cluster.nats. With them it
-// leaves a frozen server before the other nodes expire it.
+// watchExternal returns the connection options for external NATS. They make the node fail over from
+// a frozen server before its membership expires.
 func (b *natsServer) watchExternal(o *Options) []nats.Option {
 	w := &frozen.Watch{Patience: min(frozenAfter, o.GoneAfter/3), Moved: func(from, to string) {
 		o.log.Warnf("the NATS server at %s is not responding; switching to %s", from, to)
@@ -36,8 +37,8 @@ func (b *natsServer) watchExternal(o *Options) []nats.Option {
 		}))
 }
 
-// isDisconnected reports whether the node lacks a connection to cluster.nats. The moment between
-// two servers does not count, because a refusal of writes closes clients' connections.
+// isDisconnected reports whether the node lacks a connection to cluster.nats. A failover in
+// progress does not count, because rejecting writes would disconnect clients.
 func (b *natsServer) isDisconnected() bool {
 	return !b.nc.IsConnected() && !b.watch.IsMoving()
 }

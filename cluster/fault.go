@@ -20,11 +20,13 @@ type FaultError struct{ Reason string }
 func (e *FaultError) Error() string { return "this node cannot store the replicated log: " + e.Reason }
 
 const (
-	// faultEvery is how often a node looks for a fault, and for room after one.
+	// faultEvery is how often a node checks for a fault, and for free disk space after a fault.
 	faultEvery = time.Second
-	// logFullAfter is how long the log may wait for room before the node gives up its clients.
+	// logFullAfter is how long the log may wait for disk space before the node fails and drops its
+	// clients.
 	logFullAfter = 5 * time.Second
-	// probeBytes is the room that a server needs to start and to order acknowledgements.
+	// probeBytes is the disk space that the embedded server needs to start and to commit
+	// acknowledgements.
 	probeBytes = 4 << 20
 )
 
@@ -39,8 +41,8 @@ func (p *Peer) Fault() error {
 // fail marks the NATS server as failed. Only the first reason counts.
 func (b *natsServer) fail(reason string) { b.end(&FaultError{reason}) }
 
-// supervise takes it for a fault when JetStream is off or hangs, and shuts the server down after
-// any fault. The other servers would otherwise go on counting on this one.
+// supervise raises a fault if JetStream is disabled or hung, and shuts the server down after any
+// fault. The other servers would otherwise keep relying on it.
 func (b *natsServer) supervise(diskTimeout time.Duration) {
 	go b.watchServer(diskTimeout)
 	<-b.life.Done()
@@ -50,7 +52,7 @@ func (b *natsServer) supervise(diskTimeout time.Duration) {
 }
 
 func (b *natsServer) watchServer(diskTimeout time.Duration) {
-	// The disk's watchdog must have the time to tell a hung disk from a hung server.
+	// Give the disk watchdog time to distinguish a hung disk from a hung server.
 	limit := max(lockLimitMin, 2*diskTimeout)
 	for {
 		select {
@@ -66,27 +68,27 @@ func (b *natsServer) watchServer(diskTimeout time.Duration) {
 	}
 }
 
-// endingWith returns a context that also ends with another one, and for the same cause.
-func endingWith(ctx, other context.Context) (context.Context, context.CancelFunc) {
+// withCancelOn returns a child of ctx that is also cancelled when other is, with the same cause.
+func withCancelOn(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
 	return ctx, func() { stop(); cancel(nil) }
 }
 
-// probe returns why the disk has no room for the embedded server, or nil.
+// probe writes a test file, and returns an error if the disk has no room for the embedded server.
 func (p *Peer) probe() error {
 	name, filling := filepath.Join(OrderDir(p.o.Dir), "probe"), make([]byte, probeBytes)
-	rand.Read(filling) // crypto/rand does not fail; zeros may take no room
+	rand.Read(filling) // cannot fail; the file system might compress zeros
 	err := os.WriteFile(name, filling, 0o600)
 	os.Remove(name)                     // the next probe replaces it
-	if errors.Is(err, os.ErrNotExist) { // a start makes the directory again
+	if errors.Is(err, os.ErrNotExist) { // the next start recreates the directory
 		return nil
 	}
 	return err
 }
 
-// faultIfFull gives the Peer a fault in the place of a server if the disk is full. The caller then
-// waits for room, as after any fault.
+// faultIfFull reports whether the disk is full, and if so marks the Peer as faulted without
+// starting a server. The caller then waits for space, as after any fault.
 func (p *Peer) faultIfFull() bool {
 	if free, err := vfs.OS.Free(p.o.Dir); err != nil || free >= probeBytes || len(p.o.External) > 0 {
 		return false
@@ -97,8 +99,8 @@ func (p *Peer) faultIfFull() bool {
 	return true
 }
 
-// AwaitRoom returns when the data directory takes writes, or ctx ends. It makes room where it can:
-// first from the reserve, and then by giving up the log (shrink.go). It fails if the embedded
+// AwaitRoom waits until the data directory is writable or ctx ends. It frees space if it can, first
+// by releasing the reserve and then by deleting the local log (shrink.go). It fails if the embedded
 // server does not stop after a fault. The process must then exit.
 func (p *Peer) AwaitRoom(ctx context.Context) error {
 	if p.Fault() != nil {
@@ -114,7 +116,7 @@ func (p *Peer) AwaitRoom(ctx context.Context) error {
 	}
 	for asked := (time.Time{}); ; {
 		if time.Since(asked) >= shrinkEvery {
-			if err := p.giveUpLog(ctx); err != nil {
+			if err := p.discardLog(ctx); err != nil {
 				p.o.log.Warnf("this node cannot free disk space automatically: %v", err)
 			}
 			asked = time.Now()
@@ -132,7 +134,7 @@ func (p *Peer) AwaitRoom(ctx context.Context) error {
 	}
 }
 
-// watchDisk keeps the reserve, and closes the log after a fault of roomTimer.
+// watchDisk maintains the disk reserve, and closes the log if a full disk stalls it for too long.
 func (n *Node) watchDisk() {
 	n.holdReserve()
 	hasRoom := n.roomTimer()
@@ -145,9 +147,9 @@ func (n *Node) watchDisk() {
 	})
 }
 
-// roomTimer returns a function to call regularly. It declares a fault, and returns false, when the
-// log has applied nothing for want of room. A member in that state would keep its messages,
-// partitions and leadership without serving them.
+// roomTimer returns a check to call periodically. The check raises a fault and returns false once a
+// full disk has stalled the log for logFullAfter. A stalled member would otherwise keep its
+// messages, partitions and leadership without serving them.
 func (n *Node) roomTimer() (hasRoom func() bool) {
 	var before uint64
 	since := time.Now()
@@ -163,8 +165,8 @@ func (n *Node) roomTimer() (hasRoom func() bool) {
 	}
 }
 
-// abortLog closes the log under its users. Nothing else ends a commit that was ordered and now
-// waits for room.
+// abortLog closes the log while it is still in use. That is the only way to unblock a committed
+// transaction that is waiting for disk space.
 func (n *Node) abortLog() {
 	n.store.Close() // Node.Close gets the same error
 }

@@ -12,22 +12,23 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// A stopped node may be rolled back to a release that cannot read chunks that deal. Its peers stop
-// dealing when they apply its stopping mark, but a lagging peer applies the mark late. So before
-// the node leaves, it asks each peer to flush: to catch up, and to get its remaining chunks
-// committed.
+// A stopped node may be rolled back to a release that cannot read chunks that use dispatch by the
+// log (logstore.Desk). Its peers stop sending those when they apply its stopping mark, but a
+// lagging peer applies the mark late. So before the node leaves, it asks each peer to flush: to
+// catch up, and to get its remaining chunks committed.
 
 const (
-	// subjectFlush and a node's name is the subject of flush requests. Older releases do not listen.
+	// subjectFlush is the subject prefix for flush requests to a node. Older releases do not
+	// subscribe.
 	subjectFlush = "flush."
 	// flushLimit bounds the delay that a frozen peer adds to a shutdown.
 	flushLimit = 5 * time.Second
 	flushPoll  = 10 * time.Millisecond
 )
 
-// FlushPeers waits until no member can still send a chunk that deals. Call it between Withdraw and
-// Leave. After an error the node can still leave, but a release without dealing may not start on
-// it.
+// FlushPeers waits until no member can still send a chunk that uses dispatch by the log. Call it
+// between Withdraw and Leave. After an error the node can still leave, but a release without that
+// feature may fail to start on its data.
 func (n *Node) FlushPeers(ctx context.Context) error {
 	if !n.store.AllHaveRevision(revision.Dealing) || !n.replicated.hasDealt.Load() && !n.store.HasDesks() {
 		return nil
@@ -46,7 +47,8 @@ func (n *Node) FlushPeers(ctx context.Context) error {
 	return err
 }
 
-// askToFlush returns nil once the member has flushed or has ended, or if it does not listen.
+// askToFlush returns nil once the member has flushed or has exited, or if it does not support flush
+// requests.
 func (n *Node) askToFlush(ctx context.Context, m Member) error {
 	answered := make(chan error, 1)
 	go func() {
@@ -88,8 +90,8 @@ func (n *Node) answerFlushes() {
 	})
 }
 
-// flush applies all committed entries, and then waits until this node's chunks that deal are
-// committed. The last round trip follows any duplicates of them that the sender has resent.
+// flush applies all committed entries, and then waits until this node's chunks that dispatch are
+// committed. The final round trip ensures that any resent duplicates are applied too.
 func (n *Node) flush(ctx context.Context) error {
 	if err := n.store.CatchUp(ctx); err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 
 // formatEntry is the entry of Member.Serves in which a node announces the highest log format that
 // it reads. It cannot be a field of Member: every node encodes members into its own log, and an
-// older node, which drops unknown fields, would come to another state.
+// older node, which drops unknown fields, would diverge.
 const formatEntry = "log-format"
 
 // revisionEntry is the entry of Member.Serves in which a node announces its revision.
@@ -18,10 +18,10 @@ const revisionEntry = "revision"
 
 const (
 	sharingFormat = 2 // the log format that adds shared batches
-	dealingFormat = 4 // the one that adds dealing
+	dealingFormat = 4 // the log format that adds dispatch by the log
 )
 
-// withFormat returns the member with the announcement of this program's log format and revision.
+// withFormat returns m with this release's log format and revision added to Serves.
 func (m Member) withFormat() Member {
 	serves := map[string]string{
 		formatEntry:   strconv.Itoa(logstore.ProposalVersion),
@@ -71,10 +71,9 @@ var _ logstore.RevisionSequencer = (*replicatedLog)(nil)
 // LowestRevision implements logstore.RevisionSequencer.
 func (r *replicatedLog) LowestRevision() int { return int(r.lowestRevision.Load()) }
 
-// founders returns how many nodes must have joined before the members speak for the cluster. Only a
-// cluster that begins empty waits, for the nodes that hold its replicated log: it has served
-// nothing yet. The stream gains copies only for nodes that have joined, so a further seed takes no
-// feature away.
+// founders returns how many nodes must have joined before their revisions can enable features. Only
+// a cluster that started empty waits, for its replica holders, since it has served nothing yet.
+// Replicas are added only for nodes that have joined, so adding a seed never disables a feature.
 func (r *replicatedLog) founders() int {
 	if r.s.base > 0 {
 		return 0

@@ -17,10 +17,11 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// A replicated log that began without a node's data would shut that node out for good. So one
-// begins only when each seed, and every other node that runs, has told what its log holds.
+// Creating the replicated log without a node's existing data would exclude that data permanently.
+// It is therefore created only after every seed and every other running node has reported what its
+// log holds.
 
-// findReplicatedLog finds the replicated log, or founds it.
+// findReplicatedLog looks up the replicated log's stream, and creates it for a new cluster.
 func (p *Peer) findReplicatedLog(ctx context.Context, at *position) (s *stream, err error) {
 	err = retry(ctx, &p.o, "looking for the replicated log of the cluster", func(ctx context.Context) error {
 		if err := p.releaseIfDue(ctx); err != nil {
@@ -63,18 +64,19 @@ func (p *Peer) findReplicatedLog(ctx context.Context, at *position) (s *stream, 
 	return s, err
 }
 
-// greet returns the greetings of all nodes, this one's among them. It leaves out those of scouts.
+// greet collects the greetings of all nodes, including this one. It omits nodes that are still in
+// discovery (scout.go).
 func (p *Peer) greet(ctx context.Context) ([]greeting, error) {
 	all, err := sayHello(ctx, p.b.nc, &p.o, helloWait)
 	return slices.DeleteFunc(all, func(g greeting) bool { return g.Node == "" }), err
 }
 
-// holdBackIfBlank keeps a server without a history from standing for election in the meta group.
-// Two such servers would elect one another while the members are down. The members would follow
-// that leader when they return, and NATS would delete the stream of which it knows nothing.
+// holdBackIfBlank prevents a server with an empty Raft log from campaigning in the meta group. Two
+// such servers could elect a leader while the members are down. The returning members would follow
+// that leader, and NATS would delete the stream because the leader does not know it.
 func (b *natsServer) holdBackIfBlank() {
 	if meta := b.metaNode(); meta != nil && isBlank(meta) {
-		meta.SetObserver(true) // it still votes
+		meta.SetObserver(true) // an observer still votes
 		b.heldBack.Store(true)
 	}
 }
@@ -84,7 +86,7 @@ func isBlank(group server.RaftNode) bool {
 	return index == 0
 }
 
-// release ends what holdBackIfBlank has begun.
+// release lets a server that holdBackIfBlank restricted campaign again.
 func (b *natsServer) release() {
 	if b.heldBack.Swap(false) {
 		if meta := b.metaNode(); meta != nil {
@@ -93,8 +95,8 @@ func (b *natsServer) release() {
 	}
 }
 
-// releaseIfDue releases a server that a leader has reached. If all servers are held back, it begins
-// the first election, or returns the seed for which that must wait.
+// releaseIfDue lets a held-back server campaign once a leader has contacted it. If all servers are
+// held back, it starts the first election, or returns an error that names a missing seed.
 func (p *Peer) releaseIfDue(ctx context.Context) error {
 	if !p.b.heldBack.Load() {
 		return nil
@@ -115,15 +117,16 @@ func (p *Peer) releaseIfDue(ctx context.Context) error {
 	return meta.Campaign()
 }
 
-// chooseFounder returns the node that has data, or else the first by name. The error says why that
-// cannot be decided yet, or ever (*permanentError).
+// chooseFounder picks the node that creates the replicated log: the one with data, or else the
+// first by name. It returns an error if it cannot decide yet, or a *permanentError if it never can.
 func chooseFounder(all []greeting) (string, error) {
 	if len(all) == 0 {
 		return "", errors.New("no node has answered yet")
 	}
 	slices.SortFunc(all, func(a, b greeting) int { return cmp.Or(cmp.Compare(b.Last, a.Last), cmp.Compare(a.Node, b.Node)) })
 	if i := slices.IndexFunc(all, func(g greeting) bool { return g.JoinInfo != nil }); i >= 0 {
-		return "", fmt.Errorf("NATS cannot find the replicated log yet, although node '%s' accepts writes", all[i].Node) // it may be brand new
+		// The stream may have just been created.
+		return "", fmt.Errorf("NATS cannot find the replicated log yet, although node '%s' accepts writes", all[i].Node)
 	}
 	if i := slices.IndexFunc(all, func(g greeting) bool { return g.Identity != "" }); i >= 0 {
 		return "", &permanentError{fmt.Errorf("node '%s' follows a replicated log that no longer exists, probably "+
@@ -140,8 +143,8 @@ func chooseFounder(all []greeting) (string, error) {
 	return all[0].Node, nil
 }
 
-// checkSeeds returns an error unless each seed is among the nodes that have greeted. Their number
-// would not do: empty nodes that are no seeds could make up for the seed that has the data.
+// checkSeeds returns an error unless every seed has sent a greeting. Counting greetings is not
+// enough, because an empty non-seed node could stand in for the seed that has the data.
 func (p *Peer) checkSeeds(ctx context.Context, all []greeting) error {
 	for _, seed := range p.o.Seeds {
 		if seed == cmp.Or(p.o.Advertise, p.o.Listen) {
@@ -151,7 +154,7 @@ func (p *Peer) checkSeeds(ctx context.Context, all []greeting) error {
 		if err == nil && !slices.ContainsFunc(all, func(g greeting) bool { return g.hasServer(name) }) {
 			err = errors.New("it is starting, or belongs to another cluster")
 		}
-		if err != nil { // it is not wrapped, because retry would take a timeout for one of JetStream
+		if err != nil { // not wrapped, or retry would report a JetStream timeout
 			return fmt.Errorf("cannot create the replicated log until all nodes of cluster.seeds are running, "+
 				"and %s is missing (%v): start that node with the cluster's settings, or, if it "+
 				"was removed from the cluster, correct cluster.seeds on all nodes", seed, err)
@@ -164,8 +167,8 @@ func (g *greeting) hasServer(name string) bool {
 	return g.Server == name || g.Server == "" && g.Node == nodeInServerName(name)
 }
 
-// serverAt returns the name of the embedded server at an address, which NATS says first on each
-// route.
+// serverAt returns the name of the embedded server at an address, taken from the INFO line that
+// NATS sends on connect.
 func (o *Options) serverAt(ctx context.Context, address string) (string, error) {
 	conn, err := (&net.Dialer{Timeout: scoutLimit}).DialContext(ctx, "tcp", address)
 	if err != nil {

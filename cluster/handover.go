@@ -14,14 +14,15 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// stoppingPrefix and a node's name is the key that names the last epoch in which the node began a
-// clean shutdown.
+// The key stoppingPrefix + node name holds the last epoch in which that node began a clean
+// shutdown.
 const stoppingPrefix = "cluster/stopping/"
 
 // stepDownLimit is how long a stopping node waits for the election of the stream's next leader.
 const stepDownLimit = time.Second
 
-// stoppingMark is the value under stoppingPrefix. It names the stream, in which epochs are unique.
+// stoppingMark is the value under stoppingPrefix. It includes the stream's identity, because epochs
+// are unique only within a stream.
 func (s *stream) stoppingMark(epoch uint64) string { return fmt.Sprint(s.identity, " ", epoch) }
 
 // isStopping reports whether the member has called Withdraw in its current epoch.
@@ -30,7 +31,7 @@ func (n *Node) isStopping(m Member) bool {
 	return ok && string(mark) == n.s.stoppingMark(m.Epoch)
 }
 
-// stopping is the key and the value with which a member says that it stops.
+// stopping is the key and value that a member writes when it begins a clean shutdown.
 type stopping struct{ key, mark string }
 
 var _ logstore.AttendedSequencer = (*replicatedLog)(nil)
@@ -57,17 +58,17 @@ func (r *replicatedLog) noteAttendance() {
 	r.attending.Store(&members)
 }
 
-// allHandOver reports whether all members know stoppingPrefix and Generation, which came with the
-// first revision.
-func allHandOver(members []Member) bool {
+// allSupportHandover reports whether all members support stoppingPrefix and Generation, which came
+// with the first revision.
+func allSupportHandover(members []Member) bool {
 	return !slices.ContainsFunc(members, func(m Member) bool { return m.Serves[revisionEntry] == "" })
 }
 
 // Withdraw takes this node out of Serving on all nodes. The node stays a member, and can write
-// until Leave. Withdraw reports false if a member is too old to notice, and would send clients
-// back.
+// until Leave. Withdraw reports false if a member runs a release that would keep directing clients
+// to this node.
 func (n *Node) Withdraw(ctx context.Context) (bool, error) {
-	if !allHandOver(n.Members()) {
+	if !allSupportHandover(n.Members()) {
 		return false, nil
 	}
 	mark := logstore.Put(stoppingPrefix+n.o.Node, []byte(n.s.stoppingMark(n.Epoch())))
@@ -75,10 +76,11 @@ func (n *Node) Withdraw(ctx context.Context) (bool, error) {
 	return err == nil, err
 }
 
-// Serving returns the live members that are not shutting down, by their numbers.
+// Serving returns the live members that are not shutting down, sorted by ID.
 func (n *Node) Serving() []Member { return slices.DeleteFunc(n.Live(), n.isStopping) }
 
-// Unreachable returns the live members that a majority does not hear. They may yet return.
+// Unreachable returns the live members that a majority has lost contact with. They have not
+// expired, and may return.
 func (n *Node) Unreachable() (members []Member) {
 	s := n.situation(time.Now())
 	for _, p := range s.peers {
@@ -89,9 +91,9 @@ func (n *Node) Unreachable() (members []Member) {
 	return members
 }
 
-// Silent returns the names of the live members whose process has ended, that lag behind the
-// log or say that they cannot work, or whose last heartbeats have not reached this node on any way.
-// That says much less than Unreachable, and says it sooner. This node may be among them.
+// Silent returns the names of the live members that are suspected of failure, possibly including
+// this node. A member is suspected if it has exited, is lagging, reports that it cannot work, or
+// has missed recent heartbeats. This signal is faster but much weaker than Unreachable.
 func (n *Node) Silent() []string {
 	return n.situation(time.Now()).silent()
 }
@@ -103,9 +105,9 @@ func (s situation) silent() []string {
 	})
 }
 
-// Successors returns the members that may be going on without this node, by their numbers. There
-// are none unless this node has been cut off from enough of them, and for so long that they would
-// take it for Unreachable. It cannot know whether they still run.
+// Successors returns the members that may have taken over from this node, sorted by ID. It is empty
+// unless this node has been partitioned from a quorum for long enough to be considered Unreachable.
+// The returned members may themselves be down.
 func (n *Node) Successors() []Member {
 	if n.store.Available() == nil {
 		return nil
@@ -121,10 +123,10 @@ func (s situation) successors(isStopping func(Member) bool) (silent []Member) {
 		}
 		others++
 		wait := quietAfter
-		if p.hasEnded() { // it cannot go on before it has started again
+		if p.hasEnded() { // allow time for the member to restart
 			wait += s.goneAfter
 		}
-		// Unlike silence, this time does not restart after a stall, which would bring the clients back.
+		// Use p.heard, because p.silence resets after a local pause and would attract clients back.
 		if s.now.Sub(p.heard) >= wait {
 			silent = append(silent, p.Member)
 		}
@@ -132,7 +134,7 @@ func (s situation) successors(isStopping func(Member) bool) (silent []Member) {
 	slices.SortFunc(silent, func(a, b Member) int { return int(a.ID - b.ID) })
 	needed := len(s.peers)/2 + 1
 	if s.isExternal {
-		needed = others // one can write alone, but a node that hears any other is not cut off
+		needed = others // any node can write alone, so require losing contact with all of them
 	}
 	if len(silent) < needed {
 		return nil
@@ -141,12 +143,12 @@ func (s situation) successors(isStopping func(Member) bool) (silent []Member) {
 }
 
 // Generation returns a number that grows whenever Serving changes. It is equal on nodes that have
-// applied the same entries, and 0 while a member is too old to count it.
+// applied the same entries, and 0 while a member runs a release without this feature.
 //
 // Each epoch of each node counts once when it begins, and once more when the node stops serving.
 func (n *Node) Generation() (generation uint64) {
 	members := n.Members()
-	if !allHandOver(members) {
+	if !allSupportHandover(members) {
 		return 0
 	}
 	for _, m := range members {
@@ -155,7 +157,8 @@ func (n *Node) Generation() (generation uint64) {
 			generation--
 		}
 	}
-	n.store.Scan(roster.WriterPrefix, func(key string, value []byte) bool { // Removed nodes keep counting.
+	n.store.Scan(roster.WriterPrefix, func(key string, value []byte) bool {
+		// Removed nodes keep counting.
 		name := strings.TrimPrefix(key, roster.WriterPrefix)
 		w, err := roster.ParseWriter(value)
 		if err == nil && !slices.ContainsFunc(members, func(m Member) bool { return m.Name == name }) {
@@ -187,8 +190,8 @@ func (n *Node) resendAfterElections() {
 	sub.Unsubscribe() // the connection may be gone
 }
 
-// StepDown passes the lead of the stream to another server while the embedded one can still vote.
-// If that fails, the other servers elect a leader by themselves.
+// StepDown transfers the stream's Raft leadership to another server while the embedded one can
+// still vote. If that fails, the other servers elect a leader by themselves.
 func (n *Node) StepDown(ctx context.Context) {
 	srv, stream := n.p.b.srv, n.o.streamName()
 	if srv == nil || !srv.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, stream) || len(n.Serving()) == 0 {

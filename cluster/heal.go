@@ -12,13 +12,14 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// A log heals a damaged batch with another member's while the node serves. If that is not enough,
-// or the others are of an older release, the node replaces its whole log by a copy.
+// A node repairs a damaged batch online by fetching it from another member. If that fails, or the
+// other members run an older release, it replaces its whole log with a copy of theirs.
 
 const (
-	// fetchRounds is how often all members are asked for a batch, since they may be a little behind.
+	// fetchRounds is how many times all members are asked for a batch, since they may be a little
+	// behind.
 	fetchRounds = 5
-	// replaceAfter is how long damage may last before the node takes a copy.
+	// replaceAfter is how long damage may last before the node copies another node's log.
 	replaceAfter = 15 * time.Second
 )
 
@@ -33,12 +34,12 @@ type batchRequest struct {
 
 type batchPiece struct {
 	Seq  uint64 `json:"seq"`
-	Size int    `json:"size"` // of the whole batch
+	Size int    `json:"size"` // size of the whole batch
 	Data []byte `json:"data"`
 	Err  string `json:"error,omitempty"`
 }
 
-func (n *Node) giveBatch(m *nats.Msg) {
+func (n *Node) serveBatch(m *nats.Msg) {
 	var r batchRequest
 	if json.Unmarshal(m.Data, &r) != nil || r.Identity != n.s.identity || r.Off < 0 {
 		reply(m, batchPiece{Err: "the node follows another replicated log"})
@@ -58,7 +59,7 @@ var _ logstore.HealingSequencer = (*replicatedLog)(nil)
 // FetchBatch implements logstore.HealingSequencer. The log verifies the batch.
 func (r *replicatedLog) FetchBatch(ctx context.Context, sh logstore.Shard, base int64, since uint64) ([]byte, uint64, error) {
 	request := batchRequest{Identity: r.s.identity, Shard: sh, Base: base, Since: since}
-	waits := map[string]time.Duration{} // grow for the nodes that have not answered in time
+	waits := map[string]time.Duration{} // per-node timeouts, which grow after each expiry
 	for round := 1; ; round++ {
 		var errs []error
 		for _, m := range r.live() {
@@ -82,11 +83,11 @@ func (r *replicatedLog) FetchBatch(ctx context.Context, sh logstore.Shard, base 
 	}
 }
 
-// fetchFrom waits for each piece of the batch for a time.
+// fetchFrom downloads a batch from one node. wait is the timeout for each piece.
 func (r *replicatedLog) fetchFrom(ctx context.Context, node string, request batchRequest, wait time.Duration) (batch []byte, seq uint64, err error) {
 	for size := -1; len(batch) != size; {
 		request.Off = len(batch)
-		text, _ := json.Marshal(request) // it has a JSON form
+		text, _ := json.Marshal(request) // cannot fail
 		try, cancel := context.WithTimeout(ctx, wait)
 		m, err := r.b.nc.RequestWithContext(try, r.o.subject("batch."+node), text)
 		cancel()
@@ -107,17 +108,17 @@ func (r *replicatedLog) fetchFrom(ctx context.Context, node string, request batc
 	return batch, seq, nil
 }
 
-// errDamagedMeanwhile makes a start look at its log again.
+// errDamagedMeanwhile makes Peer.Open examine the log again.
 var errDamagedMeanwhile = errors.New("damage was found in the log during startup")
 
-// afterFailedOpen returns errDamagedMeanwhile if the log was sound a moment ago and can be
+// afterFailedOpen returns errDamagedMeanwhile if the log became corrupt during startup and can be
 // replaced. Otherwise it returns err.
 func (n *Node) afterFailedOpen(so logstore.Options, err error) error {
 	if !errors.As(err, new(*logstore.CorruptError)) || n.held == nil && n.p.home.Identity == "" {
 		return err
 	}
 	n.o.Errorf("%v: %v", errDamagedMeanwhile, err)
-	if n.held != nil { // the log is only a copy
+	if n.held != nil { // the log was just copied, so it can be discarded
 		n.held.close()
 		if err := logstore.Abandon(so.FS, so.Dir); err != nil {
 			return err
@@ -132,7 +133,7 @@ func (s situation) damagedMembers() []string {
 }
 
 // watchDamage ends this node's epoch if its log stays damaged and can be replaced. Nodes do that
-// one at a time, and only while the others are a majority that has a sound log.
+// one at a time, and only while the others are a majority and one of them has an intact log.
 func (n *Node) watchDamage() {
 	since := time.Now()
 	n.every(faultEvery, func() {

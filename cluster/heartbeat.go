@@ -10,18 +10,18 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// beat is what a node says of itself all the time.
+// beat is the status that each node broadcasts periodically.
 type beat struct {
 	Node  string `json:"node"`
 	Epoch uint64 `json:"epoch"`
-	// Last is the last sequence of the stream that has come, Need the first one that this node may ask
-	// for again.
+	// Last is the last stream sequence received. Need is the lowest sequence that the node may have
+	// to read again.
 	Last uint64 `json:"last"`
 	Need uint64 `json:"need"`
-	// Pending counts the sequences that have come and are not applied yet.
+	// Pending counts the entries that are received but not applied yet.
 	Pending uint64 `json:"pending,omitempty"`
-	// ReadDelay is how long the entries that have come take to become readable. A node of an older
-	// release does not report it.
+	// ReadDelay is how long received entries take to become readable. A node of an older release
+	// does not report it.
 	ReadDelay time.Duration `json:"read_delay,omitempty"`
 	// BodiesUntil is the sequence past which the replicated log must be trimmed for the node to
 	// free its bodies, or 0. A node of an older release does not report it.
@@ -32,34 +32,37 @@ type beat struct {
 	// reads another replica because its disk is slower. A node of an older release reports neither.
 	SyncTime time.Duration `json:"sync_time,omitempty"`
 	Bypasses bool          `json:"bypasses,omitempty"`
-	// Leaves says that the node gives up its epoch, because its disk hangs.
+	// Leaves means that the node is leaving the cluster because its disk hangs.
 	Leaves bool `json:"leaves,omitempty"`
 	// Paused says that the node's replica applies nothing, because it still fetches older entries.
 	Paused bool `json:"paused,omitempty"`
-	// Offers says which dealt claims the node has not delivered. Release 0.7.0 does not report it.
+	// Offers reports which messages dispatched to it the node has not yet delivered. Release 0.7.0
+	// does not report it.
 	Offers offers.Report `json:"offers,omitzero"`
 
-	// These fields serve while a link is cut (links.go).
-	Misses   []string    `json:"misses,omitempty"`   // the members that the node does not hear directly
-	Stranded bool        `json:"stranded,omitempty"` // the node lacks a link, and cannot write
+	// These fields handle partial network partitions (links.go).
+	// The members that the node does not hear directly.
+	Misses   []string    `json:"misses,omitempty"`
+	Stranded bool        `json:"stranded,omitempty"` // a broken link prevents the node from writing
 	Via      string      `json:"via,omitempty"`      // the node that has relayed this beat
-	Fenced   []leaderRef `json:"fenced,omitempty"`   // the epochs of stranded nodes that are over
+	Fenced   []nodeEpoch `json:"fenced,omitempty"`   // stranded nodes whose epochs have expired
 
 	Disk    logstore.Room `json:"disk,omitzero"`
 	Damaged bool          `json:"damaged,omitempty"` // the node has failed to heal its log
 	forgoes bool          // see roomRequest
 }
 
-func (n *Node) hear(b *beat) {
+func (n *Node) receiveHeartbeat(b *beat) {
 	if n.noteBeat(b, time.Now()) {
 		b.Via = n.o.Node
 		n.publishBeat(b)
 	}
 }
 
-// noteBeat takes in a beat, and reports whether it should be relayed.
+// noteBeat records a heartbeat, and reports whether it should be relayed.
 func (n *Node) noteBeat(b *beat, now time.Time) (relay bool) {
-	// A stranded node is not to blame while this one cannot write either, as during an election.
+	// Do not count a peer's failure to write against it while this node cannot write either, as
+	// during an election.
 	isWorking := !b.Stranded || n.replicated.out.stuckFor(now) >= quietAfter/2
 	v := &n.view
 	v.mu.Lock()
@@ -68,7 +71,7 @@ func (n *Node) noteBeat(b *beat, now time.Time) (relay bool) {
 	if b.Via == "" {
 		c.direct = now
 	} else if v.hearsDirectly(b.Node, now) {
-		return false // it may be older than the last direct one
+		return false // a relayed heartbeat may be older than the last direct one
 	}
 	if b.Last != c.beat.Last || b.Last >= n.replicated.last.Load() {
 		c.advanced = now
@@ -87,19 +90,19 @@ func (n *Node) noteBeat(b *beat, now time.Time) (relay bool) {
 		if isWorking {
 			c.lived = now
 		}
-		v.lastBeats[leaderRef{b.Node, b.Epoch}] = now
-		delete(v.lastBeats, leaderRef{b.Node, b.Epoch - 2})
+		v.lastBeats[nodeEpoch{b.Node, b.Epoch}] = now
+		delete(v.lastBeats, nodeEpoch{b.Node, b.Epoch - 2})
 	}
-	n.replicated.know(b.Last)
+	n.replicated.noteSequence(b.Last)
 	c.lagMeter.note(b.Last, n.replicated.known.Load(), now)
-	if slices.Contains(b.Fenced, leaderRef{v.self, v.own}) {
+	if slices.Contains(b.Fenced, nodeEpoch{v.self, v.own}) {
 		n.replicated.tell(eventGone)
 	}
 	return v.shouldRelay(b, now)
 }
 
-// say tells the others that this node lives.
-func (n *Node) say() {
+// sendHeartbeat broadcasts this node's heartbeat.
+func (n *Node) sendHeartbeat() {
 	b := n.ownBeat(time.Now())
 	b.DiskWait, b.Leaves = n.p.b.disk.Waited(), n.p.b.hung.Load()
 	b.SyncTime, b.Bypasses = time.Duration(n.p.b.syncTime.Load()), n.replicated.bypass.isOn()
@@ -129,9 +132,9 @@ func (n *Node) publishBeat(b *beat) {
 	n.p.b.nc.Publish(n.o.subject("beat"), data) // a node that cannot send it should count as silent
 }
 
-// need returns the lowest sequence of the stream that this node may read again. After a crash it
-// reads what its log had not synced, and the first pieces of incomplete proposals. A node that is
-// copying its log goes on from the end of that copy, so those entries count too.
+// need returns the lowest sequence of the stream that this node may read again. That includes
+// entries that its log has not synced, the first pieces of incomplete proposals, and the entries
+// after any snapshot that another node is copying.
 func (n *Node) need() uint64 {
 	end := n.store.DurableSeq()
 	if held := n.p.copies.held(); held != 0 {
@@ -140,14 +143,14 @@ func (n *Node) need() uint64 {
 	return n.replicated.neededFrom(end)
 }
 
-// speak sends heartbeats. It begins as soon as the log follows, before the node has joined.
-func (n *Node) speak() {
+// heartbeatLoop is the heartbeat loop. It starts once the log is open, before the node joins.
+func (n *Node) heartbeatLoop() {
 	t := tick.New(beatEvery)
 	for {
 		news := n.view.nextNews()
-		n.say()
+		n.sendHeartbeat()
 		select {
-		case <-n.over: // closing may wait for the disk, and the others must not
+		case <-n.over: // stop now, so that peers do not wait for a Close that is blocked on the disk
 			return
 		case <-n.ctx.Done():
 			return

@@ -8,11 +8,11 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
-// Heartbeats need no disk, neither ours nor Raft's. So a node whose disk hangs would keep its
-// clients, its partitions and the lead of the replicated log. It takes itself out instead, as after
-// a fault.
+// Neither our heartbeats nor Raft's touch the disk, so a node with a hung disk would keep its
+// clients, partitions and Raft leadership. Such a node therefore raises a fault and leaves the
+// cluster.
 
-// watchForHungDisk ends the Peer with a fault when the cluster is better off without this node.
+// watchForHungDisk fails the Peer if its disk hangs and shouldLeave agrees.
 func (n *Node) watchForHungDisk() {
 	b := n.p.b
 	n.every(beatEvery, func() {
@@ -20,20 +20,21 @@ func (n *Node) watchForHungDisk() {
 			return
 		}
 		waited := b.disk.Waited().Round(time.Second)
-		n.say()
+		n.sendHeartbeat()
 		time.Sleep(beatEvery) // the fault stops the server, which must first send that heartbeat
 		b.fail(fmt.Sprintf("its disk has not answered for %v", waited))
 		b.resign()
 	})
 }
 
-// leavingPatience is how long a node that has said that it leaves may be silent.
-const leavingPatience = 4 * beatEvery
+// leavingTimeout is the shortened expiry timeout for a node that has announced that it is leaving.
+const leavingTimeout = 4 * beatEvery
 
-// hasWaited reports whether the member's disk has reached a limit. A negative one is never reached.
+// hasWaited reports whether the member has been waiting for its disk for at least limit. A limit of
+// 0 or less disables the check.
 func (p peerState) hasWaited(limit time.Duration) bool { return limit > 0 && p.beat.DiskWait >= limit }
 
-// hungWarnings tells of the members whose disks hang, whether they have left or stay.
+// hungWarnings returns a warning for each member with a hung disk, whether or not it has left.
 func (s situation) hungWarnings() (warnings []string) {
 	for _, p := range s.peers {
 		switch b := p.beat; {
@@ -48,8 +49,8 @@ func (s situation) hungWarnings() (warnings []string) {
 	return warnings
 }
 
-// shouldLeave decides for a node whose disk has hung for the limit. The node stays if the other
-// disks hang too, as when they share a device: its clients would find no better node.
+// shouldLeave reports whether this node should leave because of its hung disk. The node stays if
+// the other disks hang too, as when they share a device: its clients would find no better node.
 func (s situation) shouldLeave(waited time.Duration) bool {
 	sound, hanging := 0, 0
 	for _, p := range s.peers {
@@ -64,19 +65,19 @@ func (s situation) shouldLeave(waited time.Duration) bool {
 	if s.isMajority(sound) || s.isExternal && sound > 0 {
 		return true
 	}
-	// The others may be unheard only because the embedded server waits for the disk.
+	// Heartbeats may be missing only because the embedded server is blocked on the disk.
 	return hanging == 0 && waited >= 2*s.diskTimeout
 }
 
-// resign makes the embedded server give up the lead of all its Raft groups, and does not wait.
-// A group's heartbeats end as soon as it tries to write that down, and the others elect a leader.
+// resign asynchronously steps down from all Raft groups. Persisting that blocks on the hung disk,
+// which stops the group's heartbeats and so triggers an election.
 func (b *natsServer) resign() {
 	if b.srv == nil {
 		return
 	}
 	for _, group := range natsd.RaftGroups(b.srv) {
 		go func() {
-			group.StepDown() // it may not lead
+			group.StepDown() // fails harmlessly on a follower
 			group.SetObserver(true)
 		}()
 	}

@@ -32,7 +32,7 @@ func TestANodeThatSaysThatItLeavesIsNotWaitedFor(t *testing.T) {
 		n.view.begin(nodes[0].epoch)
 		n.noteBeat(&beat{Node: "n2", Epoch: nodes[1].epoch, Leaves: true}, time.Now())
 		n.noteBeat(&beat{Node: "n3", Epoch: nodes[2].epoch}, time.Now())
-		time.Sleep(leavingPatience)
+		time.Sleep(leavingTimeout)
 		n.lead(time.Now())
 		time.Sleep(time.Minute)
 		if second, third := n.Dead("n2", nodes[1].epoch), n.Dead("n3", nodes[2].epoch); !second || third {
@@ -59,7 +59,7 @@ func TestWritesWaitForTheElectionAfterAHungDisk(t *testing.T) {
 			for waited := time.Second; waited < time.Minute; waited += time.Second {
 				time.Sleep(time.Second)
 				n.noteBeat(&beat{Node: "n2", Leaves: waited >= c.leaves}, time.Now())
-				n.judge(time.Now())
+				n.updateAvailability(time.Now())
 				if err := n.replicated.Available(); (err != nil) != (waited >= c.refused) {
 					t.Fatalf("a node leaves after %v; after %v writes get the error %v", c.leaves, waited, err)
 				}

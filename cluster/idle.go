@@ -10,19 +10,19 @@ import (
 // pulses and few probes. Its heartbeats go on, and anything unusual in them ends the idleness.
 
 const (
-	// idleAfter is for how long nothing must happen before a node is idle.
+	// idleAfter is how long a node must be inactive to count as idle.
 	idleAfter = quietAfter
 	// idleEvery is how often an idle node sends a probe, and compares clocks that agree.
 	idleEvery = 2 * time.Second
 )
 
-// progress is how far a node has got with its own chunks and with the replicated log.
+// progress holds the bytes that a node has sent and the last sequence that it has received.
 type progress struct {
 	sent     int64
 	received uint64
 }
 
-// idleness follows a node from beat to beat. One goroutine owns it.
+// idleness detects an idle node by comparing its activity at each heartbeat. One goroutine owns it.
 type idleness struct {
 	seen         progress
 	published    uint64
@@ -30,8 +30,8 @@ type idleness struct {
 }
 
 // tick reports whether the node is idle, and whether to send a probe at this beat. published counts
-// all bytes that the node has given to NATS, also answers and copies of its log. isCalm says that
-// nothing is on its way, and that all members are sound.
+// all bytes that the node has sent to NATS, including responses and log copies. isCalm means that
+// nothing is in flight and all members are healthy.
 func (i *idleness) tick(p progress, published uint64, isCalm bool, now time.Time) (isIdle, probes bool) {
 	if !isCalm || p != i.seen || published-i.published >= smallBytes || i.busy.IsZero() {
 		i.busy = now
@@ -51,8 +51,8 @@ func (s situation) isCalm(received uint64) bool {
 	})
 }
 
-// calm returns the position behind all that was sent, and reports whether the links have carried
-// it, and owe no ack.
+// calm returns the total bytes sent, and reports whether all of them were acknowledged and no probe
+// ack is overdue.
 func (o *sender) calm(now time.Time) (sent int64, isCalm bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -60,7 +60,8 @@ func (o *sender) calm(now time.Time) (sent int64, isCalm bool) {
 	return sent, sent == o.link.carried && o.link.waiting == nil && o.link.overdue(now) < linkBusy
 }
 
-// skipProbe notes a beat without a probe. No ack is owed for it, so the paths do not age.
+// skipProbe advances the paths' timestamps for a skipped probe, so that its missing ack does not
+// count as a delay.
 func (o *sender) skipProbe() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

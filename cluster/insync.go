@@ -7,26 +7,26 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// syncSample is what the last status has shown of the members. It is never changed.
+// syncSample is an immutable snapshot of the members' replication state.
 type syncSample struct {
-	// inSync has the epoch of each member that no quorum lacks, by name. The epoch keeps a member that
-	// has restarted since the sample from counting.
+	// inSync maps each member that counts toward every quorum to its epoch. The epoch keeps a
+	// member that has restarted since the sample from counting.
 	inSync  map[string]uint64
-	holders []string // nil with an external NATS
+	holders []string // members with a replica; nil with external NATS
 }
 
-// next returns the sample that follows from a status. s may be nil. While the replicated log does
-// not answer, the holders stay the same and no member becomes in sync.
+// next computes a new sample from a status. s may be nil. While the replicated log does not answer,
+// the holders stay the same and no member becomes in sync.
 func (s *syncSample) next(st *Status, stream *jetstream.StreamInfo, embedded bool) *syncSample {
 	before := cmp.Or(s, &syncSample{})
 	next, missing := &syncSample{map[string]uint64{}, before.holders}, nodeQuorum(st.Members).missing
-	unplaced := 0 // copies that no member holds, as after the loss of a disk
+	unplaced := 0 // replicas not assigned to any member, as after a disk loss
 	if embedded && hasLeader(stream) {
 		next.holders = slices.DeleteFunc(slices.Clone(st.Order.Holders), func(name string) bool {
 			return !slices.ContainsFunc(st.Members, func(m MemberStatus) bool { return m.Name == name })
 		})
-		if len(st.Order.Holders) > 0 { // a stream outside a NATS cluster names none
-			unplaced = meantCopies(&stream.Config) - len(next.holders)
+		if len(st.Order.Holders) > 0 { // a stream on a standalone NATS server lists no holders
+			unplaced = targetReplicas(&stream.Config) - len(next.holders)
 		}
 	}
 	for _, m := range st.Members {
@@ -34,7 +34,7 @@ func (s *syncSample) next(st *Status, stream *jetstream.StreamInfo, embedded boo
 		if !hasLeader(stream) {
 			isBehind = !before.has(m.Member)
 		} else if unplaced > 0 && !slices.Contains(next.holders, m.Name) {
-			// Until the copy is placed, this member counts as a holder that is behind.
+			// Until the replica is assigned, count this member as an out-of-sync holder.
 			isBehind, unplaced, next.holders = true, unplaced-1, append(next.holders, m.Name)
 		}
 		if !slices.Contains(missing, m.Name) && !(embedded && isBehind) {
@@ -63,5 +63,5 @@ func (n *Node) Replication() (copies int, holders, inSync []Member) {
 			}
 		}
 	}
-	return cmp.Or(int(n.meantCopies.Load()), n.o.Replicas), holders, inSync
+	return cmp.Or(int(n.targetReplicas.Load()), n.o.Replicas), holders, inSync
 }

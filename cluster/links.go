@@ -8,21 +8,21 @@ import (
 	"time"
 )
 
-// NATS carries a message over one link only. Two nodes whose link is cut would take each other for
-// dead, although both may reach the replicated log. So the nodes that hear both relay their beats.
-// A node that can write reaches the replicated log's leader, so one relay is enough between any two
-// such nodes.
+// NATS does not forward messages between servers. Two nodes with a broken link would consider each
+// other dead, even if both can write. Nodes that hear both therefore relay their heartbeats. One
+// hop is enough, because every node that can write reaches the replicated log's leader.
 //
-// Being heard then does not prove that a node can write. While a link is cut, all nodes try it, and
-// the beats of a node that fails do not keep it a member.
+// With relaying, a heartbeat no longer proves that a node can write. While any link is broken, all
+// nodes therefore make test writes. A node whose writes fail is called stranded, and expires
+// despite its heartbeats.
 
 const (
 	// missAfter is how long a node goes without a direct beat before it asks for relayed ones.
 	missAfter = 3 * beatEvery
-	// cutAfter is for how long running nodes must miss each other before their link counts as cut. It
-	// outlasts the time for which a node that has died still counts as running.
+	// cutAfter is how long two running nodes must miss each other's heartbeats before their link
+	// counts as broken. It exceeds the time for which a dead node still appears to be running.
 	cutAfter = quietAfter/2 + beatEvery
-	// tryEvery is how often a node tries the replicated log while a link is cut.
+	// tryEvery is the interval between test writes while a link is broken.
 	tryEvery = time.Second
 )
 
@@ -33,8 +33,8 @@ func linkOf(a, b string) link { return link{min(a, b), max(a, b)} }
 
 func (l link) has(node string) bool { return l[0] == node || l[1] == node }
 
-// hearsDirectly reports whether a direct beat of a node has come lately. Relaying needs that of
-// nodes that are no members yet, which a situation lacks. The lock is held.
+// hearsDirectly reports whether a node's heartbeat recently arrived without a relay. Unlike a
+// situation, it also covers nodes that have not joined yet, as relaying requires. The lock is held.
 func (v *clusterView) hearsDirectly(name string, now time.Time) bool {
 	return v.age(name, v.contact(name).direct, now) < missAfter
 }
@@ -44,8 +44,9 @@ func (s situation) missed() []string {
 	return s.names(func(p peerState) bool { return !p.isNeighbour() })
 }
 
-// shouldRelay reports whether a beat has come directly, and a neighbour of this node lacks it. A
-// node of an earlier release does not say whom it misses, so the word of either end counts.
+// shouldRelay reports whether a heartbeat arrived directly and a directly connected peer cannot
+// receive it. A report from either end of the broken link is enough, because older releases do not
+// report missing peers.
 func (v *clusterView) shouldRelay(b *beat, now time.Time) bool {
 	if b.Via != "" || b.Node == v.self {
 		return false
@@ -59,11 +60,12 @@ func (v *clusterView) shouldRelay(b *beat, now time.Time) bool {
 	return false
 }
 
-// noteCuts records since when running nodes have missed each other.
+// noteCuts records which links between running nodes are broken, and since when.
 func (v *clusterView) noteCuts(now time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	// The limit is shorter than that of peerState.isRunning, so that a death is not taken for a cut.
+	// The limit is shorter than that of peerState.isRunning, so that a dead node is not mistaken
+	// for a broken link.
 	wasJustHeard := func(name string) bool {
 		c := v.contacts[name]
 		return c != nil && now.Sub(c.heard) < quietAfter/2 && !c.hasEnded()
@@ -92,18 +94,18 @@ func (v *clusterView) cutLinks(now time.Time) (links []link) {
 }
 
 // CutLinks returns the pairs of running nodes that do not reach each other. known is false while a
-// link is in doubt, as it is when this node has just started.
+// link's state is uncertain, such as just after startup.
 func (n *Node) CutLinks() (pairs [][2]string, known bool) {
 	s := n.situation(time.Now())
 	for _, l := range s.cuts {
 		pairs = append(pairs, l)
 	}
-	return pairs, !s.doubtsLinks()
+	return pairs, !s.hasSuspectLinks()
 }
 
-// doubtsLinks reports whether beats are missing between two members that may both be running, and
-// whose link does not count as cut yet.
-func (s situation) doubtsLinks() bool {
+// hasSuspectLinks reports whether beats are missing between two members that may both be running,
+// and whose link does not count as cut yet.
+func (s situation) hasSuspectLinks() bool {
 	mayRun := func(p peerState) bool { return p.Live && p.isHeard() }
 	for _, a := range s.peers {
 		for _, b := range s.peers {
@@ -123,30 +125,33 @@ func (s situation) lacksLink(node string) bool {
 	return slices.ContainsFunc(s.cuts, func(l link) bool { return l.has(node) })
 }
 
-// isStranded reports whether this node lacks a link, and its writes make no progress. A node with
-// all its links is merely slow.
+// isStranded reports whether this node has a broken link and its writes are stuck. With all links
+// intact, stuck writes only mean that the node is slow.
 func (s situation) isStranded(stuck time.Duration) bool {
 	return s.lacksLink(s.self.Node) && stuck >= quietAfter
 }
 
-// fenced returns the epochs of stranded nodes that were declared gone and still run. Such a node
-// cannot read that in the replicated log, and would keep sending Kafka clients to the wrong nodes.
-func (s situation) fenced() (epochs []leaderRef) {
+// fenced returns the epochs of stranded nodes that have expired but are still running. Such a node
+// cannot learn of its expiry from the replicated log, and would keep sending Kafka clients to the
+// wrong nodes.
+func (s situation) fenced() (epochs []nodeEpoch) {
 	for _, p := range s.peers {
 		if !p.Live && p.beat.Stranded && p.beatIsCurrent() && p.isHeard() {
-			epochs = append(epochs, leaderRef{p.Name, p.Epoch})
+			epochs = append(epochs, nodeEpoch{p.Name, p.Epoch})
 		}
 	}
 	return epochs
 }
 
-// mayBeUnableToWrite reports whether a link is cut, or that to an external NATS may be.
+// mayBeUnableToWrite reports whether a link between nodes is broken, or the link to external NATS
+// may be.
 func (s situation) mayBeUnableToWrite() bool {
 	isMissed := func(p peerState) bool { return p.Live && !p.isHeard() }
 	return len(s.cuts) > 0 || s.isExternal && slices.ContainsFunc(s.peers, isMissed)
 }
 
-// tryWritingWhileCut makes an idle node find out whether it can still write.
+// tryWritingWhileCut makes test writes while a link is broken, so that even an idle node learns
+// whether it can write.
 func (n *Node) tryWritingWhileCut() {
 	n.every(tryEvery, func() {
 		now := time.Now()
@@ -155,7 +160,7 @@ func (n *Node) tryWritingWhileCut() {
 		}
 		ctx, cancel := context.WithTimeout(n.ctx, tryEvery)
 		defer cancel()
-		n.store.CatchUp(ctx) // the sender keeps sending it, and stuckFor tells the outcome
+		n.store.CatchUp(ctx) // the sender keeps retrying, and stuckFor shows the result
 	})
 }
 

@@ -5,17 +5,17 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Keys of the log that the cluster has beside those of its roster.
+// These are the cluster's keys in the log, in addition to those of package roster.
 const (
-	leaderKey   = "cluster/leader" // name and epoch of who leads (membership.go)
+	leaderKey   = "cluster/leader" // the leader's name and epoch (membership.go)
 	identityKey = "cluster/id"     // the stream that the log follows
 )
 
-// Member is a node of the cluster, as everybody sees it. It is in the log, and so the same on every
-// node that has applied as much of the replicated log.
+// Member describes a node of the cluster. It is stored in the log, so nodes that have applied the
+// same entries agree on it.
 type Member roster.Member
 
-// readMembers returns the members that a log knows, by name.
+// readMembers returns the members stored in a log, sorted by name.
 func readMembers(s *logstore.Store) (ms []Member, err error) {
 	stored, err := roster.ReadMembers(s)
 	for _, m := range stored {
@@ -24,6 +24,6 @@ func readMembers(s *logstore.Store) (ms []Member, err error) {
 	return ms, err
 }
 
-// VersionError means that another node of the cluster writes what this program does not know. What
-// names it, Got is its version, and Know the highest that this program reads.
+// VersionError means that another node wrote data in a newer format. What describes the data, Got
+// is its version, and Know is the highest version that this release supports.
 type VersionError = roster.VersionError

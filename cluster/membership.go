@@ -14,26 +14,26 @@ import (
 )
 
 const (
-	// beatEvery is how often a node says that it lives.
+	// beatEvery is the time between a node's heartbeats.
 	beatEvery = 250 * time.Millisecond
-	// quietAfter is after how much silence a node does not count for a majority.
+	// quietAfter is how long a node may be silent before it stops counting toward quorum.
 	quietAfter = 8 * beatEvery
-	// stuckAfter is after how long without progress writes are refused although a majority is heard.
-	// It outlasts one election (docs/cluster.md, "Failover").
+	// stuckAfter is how long writes may be stuck, despite a reachable majority, before new writes
+	// are rejected. It outlasts one election (docs/cluster.md, "Failover").
 	stuckAfter = 12 * time.Second
-	// leapAfter is how late the membership's clock may be before this process takes it that it was
-	// stopped, and has not heard others for that reason.
-	leapAfter = time.Second
+	// pauseThreshold is the tick delay above which this process assumes that it was paused. Missed
+	// heartbeats are then not blamed on the other nodes.
+	pauseThreshold = time.Second
 )
 
-// Members returns all members, by name.
+// Members returns all members, sorted by name.
 func (n *Node) Members() []Member {
 	n.view.mu.Lock()
 	defer n.view.mu.Unlock()
 	return slices.Clone(n.view.members)
 }
 
-// Live returns the members whose epoch goes on, by their numbers.
+// Live returns the members that have neither left nor expired, sorted by ID.
 func (n *Node) Live() []Member {
 	ms := slices.DeleteFunc(n.Members(), func(m Member) bool { return !m.Live })
 	slices.SortFunc(ms, func(a, b Member) int { return int(a.ID - b.ID) })
@@ -48,15 +48,15 @@ func (n *Node) Epoch() uint64 { return n.view.epoch() }
 func (n *Node) LastHeard(node string, epoch uint64) time.Time {
 	n.view.mu.Lock()
 	defer n.view.mu.Unlock()
-	return n.view.lastBeats[leaderRef{node, epoch}]
+	return n.view.lastBeats[nodeEpoch{node, epoch}]
 }
 
-// Leads reports whether this node has the duties that one node has for all. Another one may already
-// have them, so what is done because of it has conditions.
+// Leads reports whether this node is the leader, which runs cluster-wide maintenance. The result
+// may be stale, so a leader's writes must be conditional.
 func (n *Node) Leads() bool {
 	n.view.mu.Lock()
 	defer n.view.mu.Unlock()
-	return n.view.own != 0 && n.view.leader == leaderRef{n.view.self, n.view.own}
+	return n.view.own != 0 && n.view.leader == nodeEpoch{n.view.self, n.view.own}
 }
 
 // Leader returns the name of the member that leads, or "".
@@ -66,7 +66,7 @@ func (n *Node) Leader() string {
 	return n.view.leader.Node
 }
 
-// listen begins to hear the other nodes and to trim the replicated log. A node does so before it
+// listen starts receiving heartbeats and trimming the replicated log. A node does so before it
 // joins, because the replicated log may be too full for its join.
 func (n *Node) listen() error {
 	if err := n.view.refresh(n.store); err != nil {
@@ -89,7 +89,7 @@ func (n *Node) startMembership(epoch uint64) error {
 	if err := n.view.refresh(n.store); err != nil {
 		return err
 	}
-	stopGiving, err := n.giveCopies()
+	stopServing, err := n.serveCopies()
 	if err != nil {
 		return err
 	}
@@ -99,13 +99,13 @@ func (n *Node) startMembership(epoch uint64) error {
 	n.tasks.Go(n.resendAfterElections)
 	n.tasks.Go(n.tryWritingWhileCut)
 	n.tasks.Go(n.steerElections)
-	n.tasks.Go(n.giveVotes)
+	n.tasks.Go(n.addVoters)
 	n.tasks.Go(n.sendProbes)
 	n.tasks.Go(n.shareRounds)
 	n.tasks.Go(n.measureReadDelay)
 	n.tasks.Go(func() {
 		n.tick()
-		stopGiving()
+		stopServing()
 	})
 	n.tasks.Go(n.watchDisk)
 	n.tasks.Go(n.watchForHungDisk)
@@ -124,7 +124,7 @@ func (n *Node) follow() {
 		if err := n.view.refresh(n.store); err != nil {
 			n.o.log.Errorf("cannot read the list of cluster members: %v", err)
 		}
-		n.nudge()
+		n.notifyChanged()
 	}
 	keywatch.Follow(n.ctx, n.store, "cluster/", refresh, func(e logstore.Event) {
 		if !strings.HasPrefix(e.Key, roster.WriterPrefix) && !strings.HasPrefix(e.Key, roster.NamedPrefix) {
@@ -133,7 +133,8 @@ func (n *Node) follow() {
 	})
 }
 
-// tick is the goroutine of the membership's clock.
+// tick is the membership loop. It periodically updates write availability and runs the leader's
+// duties.
 func (n *Node) tick() {
 	t := tick.New(beatEvery)
 	last, news := time.Now(), n.view.nextNews()
@@ -147,16 +148,17 @@ func (n *Node) tick() {
 			news = n.view.nextNews()
 		}
 		now := time.Now()
-		if now.Sub(last) > leapAfter {
+		if now.Sub(last) > pauseThreshold {
 			n.view.mu.Lock()
 			n.view.since = now
 			n.view.mu.Unlock()
 		}
 		n.view.noteCuts(now)
-		isCutOff := n.judge(now)
-		// Links return one by one after an outage, and the node that is heard last is sound too.
+		isCutOff := n.updateAvailability(now)
+		// Do not count this node's own outage toward other nodes' expiry. Links recover one by one,
+		// and the last node to reconnect may be healthy.
 		if isCutOff {
-			n.view.discount(now.Sub(last), now)
+			n.view.postponeExpiry(now.Sub(last), now)
 		}
 		last = now
 		received := n.replicated.last.Load()
@@ -174,8 +176,9 @@ func (n *Node) writing(now time.Time) writing {
 	}
 }
 
-// judge decides whether proposals are taken, and reports whether this node is cut off.
-func (n *Node) judge(now time.Time) (isCutOff bool) {
+// updateAvailability updates whether this node accepts writes, and reports whether it is
+// partitioned.
+func (n *Node) updateAvailability(now time.Time) (isCutOff bool) {
 	s, w := n.situation(now), n.writing(now)
 	var why *logstore.UnavailableError
 	if err := s.refusal(w); err != nil {
@@ -191,12 +194,12 @@ func (n *Node) judge(now time.Time) (isCutOff bool) {
 		} else {
 			n.o.Logf("writes are accepted again")
 		}
-		n.nudge()
+		n.notifyChanged()
 	}
 	return s.isCutOff(w)
 }
 
-// lead sees to it that somebody leads, and does the leader's part of the membership.
+// lead claims leadership if there is no leader. On the leader, it expires failed members.
 func (n *Node) lead(now time.Time) {
 	s := n.situation(now)
 	if s.shouldTakeLead() && n.takeLead(s.self.Epoch) {
@@ -204,14 +207,15 @@ func (n *Node) lead(now time.Time) {
 	}
 	for _, p := range s.expired() {
 		n.o.log.Warnf("node '%s' %s; it is declared gone", p.Name, s.whyGone(p))
-		n.replicated.out.control(roster.KindGone, p.Name, p.Epoch) // it fails only when this node's part is over
+		// This fails only if this node's epoch has ended.
+		n.replicated.out.control(roster.KindGone, p.Name, p.Epoch)
 		n.view.note(p.Name, func(c *contact) { c.declared = p.Epoch })
 	}
 }
 
-// takeLead makes this node the leader, if nobody else has become it meanwhile.
+// takeLead makes this node the leader, unless another node claims leadership first.
 func (n *Node) takeLead(epoch uint64) (leads bool) {
-	v, err := json.Marshal(leaderRef{n.o.Node, epoch})
+	v, err := json.Marshal(nodeEpoch{n.o.Node, epoch})
 	if err != nil {
 		panic("cannot encode the leader as JSON: " + err.Error())
 	}

@@ -56,12 +56,12 @@ func TestASlowStartRefusesNoWrites(t *testing.T) {
 			t.Fatalf("the node knows of %d members", got)
 		}
 		time.Sleep(beatEvery)
-		n.judge(time.Now())
+		n.updateAvailability(time.Now())
 		if err := n.store.Available(); err != nil {
 			t.Errorf("a node that has just joined refuses writes: %v", err)
 		}
 		time.Sleep(quietAfter)
-		n.judge(time.Now())
+		n.updateAvailability(time.Now())
 		if n.store.Available() == nil {
 			t.Errorf("a node that heard nobody for %v takes writes", quietAfter)
 		}

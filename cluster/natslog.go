@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
-// routeReportEvery is after how many attempts, one a second, NATS reports again that it cannot
-// reach a node. Such a report is logged as the error that it is by then.
+// routeReportEvery is the number of failed connection attempts, one per second, between NATS's
+// reports of an unreachable node. Unlike the first report, the repeats are logged as failures.
 const routeReportEvery = 30
 
 // natsLog passes on the warnings and errors of the embedded server, except those of a normal start.
@@ -19,9 +19,9 @@ type natsLog struct {
 	logf    func(format string, args ...any)
 	warnf   func(format string, args ...any)
 	errorf  func(format string, args ...any)
-	fail    func(reason string)    // is told of critical errors
-	damaged func(line string)      // is told of damage that NATS does not repair
-	hangUps chan<- natsd.HangUp    // gets the routes that were closed from the other end, if it has room
+	fail    func(reason string)    // called for critical errors
+	damaged func(line string)      // called for corruption that NATS cannot repair
+	hangUps chan<- natsd.HangUp    // receives remotely closed routes; never blocks
 	awaited sync.Map               // the addresses that were logged as not listening yet
 	fatal   atomic.Pointer[string] // the first fatal error
 }

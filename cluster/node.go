@@ -17,8 +17,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Node is this process as a member of the cluster: its log follows the replicated log, and its
-// epoch goes on until it leaves or is declared gone.
+// Node is this process's membership in the cluster. It applies the replicated log to the local log.
+// Its epoch lasts until it leaves or expires.
 type Node struct {
 	o          *Options
 	p          *Peer
@@ -29,40 +29,41 @@ type Node struct {
 	bodies *bodyLink
 
 	events  chan event
-	changed chan struct{} // has a value when the members may have changed
-	over    chan struct{} // closed when this node's part is over
-	overErr error         // why
+	changed chan struct{} // signalled when the members may have changed
+	over    chan struct{} // closed when this node's epoch has ended
+	overErr error         // why the epoch ended
 
 	view        clusterView
 	readDelay   readDelay
 	erasure     erasure
-	streamBytes atomic.Int64    // as the leader last saw it
-	alarmMin    atomic.Int64    // Room.Min of the disk whose alarm blocks publishers; 0: none does
+	streamBytes atomic.Int64    // size of the replicated log; set only on the leader
+	alarmMin    atomic.Int64    // Room.Min of the disk that blocks publishers, or 0
 	unapplied   atomic.Uint64   // beat.Pending; a heartbeat must not wait for the log's lock
-	held        *heldCopy       // until this node has joined
+	held        *heldCopy       // the source node's snapshot, kept open until the join
 	deadVoters  []natsd.VoterID // found by the last round of removeServers
 
-	tolerates   atomic.Int64 // see watchStanding
-	meantCopies atomic.Int32 // is set by watchStanding; 0: not known yet
-	synced      atomic.Pointer[syncSample]
+	tolerates      atomic.Int64 // see watchHealth
+	targetReplicas atomic.Int32 // target replica count, set by watchHealth; 0 if unknown
+	synced         atomic.Pointer[syncSample]
 
 	ctx   context.Context
 	stop  context.CancelFunc
 	tasks sync.WaitGroup
 }
 
-// Open finds the replicated log, brings the log in so.Dir up to it, with a copy of another node's
-// log if need be, and opens it. The log then follows; Join makes the node a member. It waits for
-// other nodes as long as ctx lasts.
+// Open finds the replicated log, opens the local log in so.Dir, and catches up, copying another
+// node's log if necessary. The log then keeps applying new entries. Call Join to become a member.
+// Open waits for other nodes until ctx ends.
 func (p *Peer) Open(ctx context.Context, so logstore.Options) (*Node, error) {
-	ctx, cancel := endingWith(ctx, p.b.life)
+	ctx, cancel := withCancelOn(ctx, p.b.life)
 	defer cancel()
 	for {
 		n, err := p.open(ctx, so)
 		if errors.Is(err, errDamagedMeanwhile) {
 			continue
 		}
-		if behind := (*BehindError)(nil); errors.As(err, &behind) && ctx.Err() == nil { // it was trimmed since its bounds were asked for, or is damaged
+		if behind := (*BehindError)(nil); errors.As(err, &behind) && ctx.Err() == nil {
+			// The stream was trimmed after the check, or is damaged.
 			p.o.log.Warnf("%v", err)
 			p.lost(behind)
 			continue
@@ -95,11 +96,12 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	if p.b.srv != nil {
 		n.erasure.after = max(so.EraseAfter, 0)
 	}
-	at, err := look(so)
+	at, err := readPosition(so)
 	if vfs.IsNoSpace(err) {
 		p.b.fail(err.Error())
 	}
-	if errors.As(err, new(*logstore.CorruptError)) && p.home.Identity != "" { // other nodes have this log too
+	if errors.As(err, new(*logstore.CorruptError)) && p.home.Identity != "" {
+		// Other nodes can supply a copy.
 		at.identity, at.damage, err = p.home.Identity, err, nil
 	}
 	if err != nil {
@@ -112,7 +114,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	if err := retry(ctx, &p.o, "connecting to NATS", p.b.checkPayload); err != nil {
 		return nil, err
 	}
-	if err := retry(ctx, &p.o, "registering the node's name", p.checkAlone); err != nil {
+	if err := retry(ctx, &p.o, "registering the node's name", p.checkNodeName); err != nil {
 		return nil, err
 	}
 	if n.s, err = p.findReplicatedLog(ctx, &at); err != nil {
@@ -133,13 +135,14 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	if n.bodies != nil {
 		n.bodies.attach(n.replicated)
 	}
-	so.Sequencer, so.Sync = n.replicated, logstore.SyncOS // the replicated log has the writes that a crash loses
+	// Lost writes are replayed from the replicated log.
+	so.Sequencer, so.Sync = n.replicated, logstore.SyncOS
 	if n.store, err = logstore.Open(so); err != nil {
 		n.replicated.out.close()
 		n.closeBodies()
 		return nil, n.afterFailedOpen(so, err)
 	}
-	n.tasks.Go(n.speak)
+	n.tasks.Go(n.heartbeatLoop)
 	if n.bodies != nil {
 		n.tasks.Go(n.watchBodies)
 		n.tasks.Go(func() { n.bodies.sendAll(n.ctx) })
@@ -150,13 +153,14 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	if err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
-	if n.bodies != nil { // what was staged while catching up would be applied segments later
+	if n.bodies != nil {
+		// Do not stage during catch-up, when bodies are applied many segments later.
 		n.bodies.store.stageIn(n.store)
 	}
 	return n, nil
 }
 
-// applied returns the last sequence of the stream that the log has applied whole.
+// applied returns the last sequence of the stream that the log has fully applied.
 func (r *replicatedLog) applied(s *logstore.Store) uint64 {
 	last := r.last.Load()
 	if applied, pending := s.Following(); pending > 0 {
@@ -201,9 +205,9 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 		stop := context.AfterFunc(n.p.b.life, func() { n.replicated.lose(context.Cause(n.p.b.life)) })
 		defer stop()
 		n.watch()
-		cancel(n.overErr) // a node that follows no more would wait for its join for ever
+		cancel(n.overErr) // otherwise Join would wait forever
 	})
-	told := time.AfterFunc(tellEvery, func() { n.o.log.Warnf("still joining: %s", n.whyNotJoined()) })
+	told := time.AfterFunc(progressLogEvery, func() { n.o.log.Warnf("still joining: %s", n.whyNotJoined()) })
 	defer told.Stop()
 	if epoch, err = n.replicated.join(ctx, w.Epoch, description); err != nil {
 		return 0, fmt.Errorf("joining the cluster: %w", err)
@@ -214,7 +218,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	if err := n.startMembership(epoch); err != nil {
 		return 0, err
 	}
-	n.tasks.Go(n.watchStanding)
+	n.tasks.Go(n.watchHealth)
 	if n.held != nil {
 		n.held.close()
 		n.held = nil
@@ -229,7 +233,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	return epoch, nil
 }
 
-// awaitEpoch waits until the log itself has the epoch.
+// awaitEpoch waits until the local log has applied this node's join.
 func (n *Node) awaitEpoch(ctx context.Context, epoch uint64) error {
 	w := n.store.Watch(roster.MemberPrefix + n.o.Node)
 	defer w.Stop()
@@ -254,7 +258,7 @@ func (n *Node) Over() <-chan struct{} { return n.over }
 // a *logstore.CorruptError, or an error that says that the replicated log was replaced.
 func (n *Node) Err() error { return n.overErr }
 
-// Changed has a value when the members, or who leads, may have changed since it was last read.
+// Changed returns a channel that is signalled when the members or the leader may have changed.
 func (n *Node) Changed() <-chan struct{} { return n.changed }
 
 // Leave ends the node's epoch cleanly. It returns when the replicated log has recorded that, or
@@ -278,7 +282,7 @@ func (n *Node) Leave(ctx context.Context) error {
 	}
 }
 
-// Close ends following and closes the log.
+// Close stops replication and closes the log.
 func (n *Node) Close() error {
 	n.p.mu.Lock()
 	n.p.member = nil
@@ -297,7 +301,7 @@ func (n *Node) Close() error {
 	return err
 }
 
-// watch is the goroutine that looks at what the replicated log says of the members.
+// watch ends the node when its epoch expires or it can no longer follow the replicated log.
 func (n *Node) watch() {
 	for {
 		select {
@@ -321,14 +325,14 @@ func (n *Node) watch() {
 	}
 }
 
-func (n *Node) nudge() { wake(n.changed) }
+func (n *Node) notifyChanged() { wake(n.changed) }
 
-// Dead reports whether an epoch of a node is over. What is in the log of an epoch that was begun is
-// judged rightly, however the members change meanwhile.
+// Dead reports whether a node's epoch has ended. It reads the log directly, so it is correct for
+// any epoch found in the log, even during membership changes.
 func (n *Node) Dead(node string, epoch uint64) bool {
 	raw, ok := n.store.Get(roster.WriterPrefix + node)
 	if !ok {
-		return true // it never joined, so it wrote as a single node, before the replicated log began
+		return true // the node wrote in standalone mode, before the cluster existed
 	}
 	w, err := roster.ParseWriter(raw)
 	return err == nil && (epoch < w.Epoch || epoch == w.Epoch && !w.Live)

@@ -58,12 +58,13 @@ func (n *Node) shareRounds() {
 		return // The connection is closed, so nothing can be sent either.
 	}
 	syncTime := func() time.Duration {
-		if n.meantCopies.Load() == 1 { // a stream without Raft syncs each chunk by itself
+		if n.targetReplicas.Load() == 1 { // a stream without Raft syncs each chunk by itself
 			return 0
 		}
 		return time.Duration(n.p.b.syncTime.Load())
 	}
-	out.useRounds(syncTime, func(own notice) { nc.Publish(subject, own.encode()) }) // it may be lost
+	// Notices are best effort.
+	out.useRounds(syncTime, func(own notice) { nc.Publish(subject, own.encode()) })
 	<-n.ctx.Done()
 	sub.Unsubscribe() // the connection may be gone
 }

@@ -16,53 +16,54 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Options say how a node takes part in a cluster. The zero value of every field but Name, Node, Dir
-// and Listen or External stands for its default.
+// Options configures a cluster node. Name, Node, Dir and either Listen or External are required. In
+// other fields, the zero value selects the default.
 type Options struct {
-	Name string // of the cluster: the same on all nodes; letters, digits, - and _
+	Name string // cluster name, the same on all nodes; letters, digits, - and _
 	Node string // this node's name; letters, digits, - and _
-	Dir  string // the data directory: the log's, with what the embedded server keeps in the folder order
+	Dir  string // data directory; the embedded server uses its subfolder "order"
 
 	Listen    string      // HOST:PORT where the other nodes' servers connect to this one's
-	Advertise string      // what they are told instead of Listen; default: Listen
-	Seeds     []string    // HOST:PORT of the nodes, this one may be among them
-	Secret    string      // that all nodes share
-	External  []string    // URLs of a NATS cluster that is operated elsewhere, instead of the embedded one
+	Advertise string      // address announced to other nodes; default: Listen
+	Seeds     []string    // HOST:PORT of each node, optionally including this one
+	Secret    string      // password shared by all nodes
+	External  []string    // URLs of an external NATS cluster to use instead of the embedded one
 	TLS       Credentials // nil: nothing is encrypted
 
 	Replicas     int           // copies of the replicated log; default 3
 	StreamBytes  int64         // how large the replicated log may grow; default 8 GiB
-	BacklogBytes int64         // how much of it is kept for nodes that are away; default an eighth of StreamBytes
-	GoneAfter    time.Duration // after how much silence a node is declared gone; default 10 s
-	// DiskTimeout is how long the disk may hang before the node leaves; default 8 s, negative: for
-	// ever.
+	BacklogBytes int64         // size retained for offline nodes; default StreamBytes/8
+	GoneAfter    time.Duration // silence after which a member expires; default 10 s
+	// DiskTimeout is how long the disk may hang before the node leaves. The default is 8 s, and a
+	// negative value disables the timeout.
 	DiskTimeout time.Duration
-	// Bodies makes the node send large chunks beside the replicated log, once all members read
-	// them. Every node with an embedded server keeps and reads the bodies of others, whatever this
-	// says.
+	// Bodies makes the node send large chunks directly to its peers instead of through the
+	// replicated log, once all members support that. A node with an embedded server always accepts
+	// other nodes' bodies.
 	Bodies bool
 	// Settings should be the same on all nodes. Nodes warn when they differ.
 	Settings map[string]string
-	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may
+	// be nil.
 	Logger *slog.Logger
 	Logf   func(format string, args ...any)
 	log    logging.Printer // writes to Logger or Logf
-	// Errorf, if set, receives the errors instead.
+	// Errorf, if set, receives error-level lines instead of Logger or Logf.
 	Errorf func(format string, args ...any)
 
 	scoutLimit time.Duration // replaces the constant in tests
 	waiting    *atomic.Value // the string of Peer.Waiting
-	watched    vfs.FS        // the disk of DiskTimeout; tests replace it
+	watched    vfs.FS        // the file system that the watchdog probes; replaced in tests
 
 	disks *slowDisks
-	// These functions are the Peer's, and nil until its server runs.
-	lacksMajority, othersServe func(context.Context) bool
-	isTied, isDeadlocked       func() bool
+	// The Peer sets these callbacks once its server is running.
+	lacksMajority, hasWritablePeer func(context.Context) bool
+	isTied, isDeadlocked           func() bool
 }
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
 
-// CheckName returns why a cluster or node cannot have this name.
+// CheckName returns an error if name is not a valid cluster or node name.
 func CheckName(name string) error {
 	if !namePattern.MatchString(name) {
 		return fmt.Errorf("invalid node or cluster name %q: use 1 to 64 letters, digits, - or _", name)

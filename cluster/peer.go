@@ -16,59 +16,58 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Peer is this process's part of the NATS that carries the replicated log. It lives as long as the
+// Peer is this process's NATS connection and embedded server, if any. It lives as long as the
 // process. A Node, which follows the replicated log, may end earlier and be restarted.
 type Peer struct {
 	o  Options
 	b  *natsServer
 	js jetstream.JetStream
-	id string // of this process: two with the same name are told apart by it
+	id string // random id that distinguishes processes with the same node name
 
-	lock       io.Closer // of the data directory
+	lock       io.Closer // lock on the data directory
 	home       home
 	replicaEnd uint64 // the last sequence that the embedded server had stored before its start
 	copies     copies
 	clock      *clock
 	forgoes    bool                 // see roomRequest
-	listener   atomic.Pointer[Node] // it gets the heartbeats; nil: no Node listens now
-	lastEpoch  atomic.Uint64        // that a closed Node had or asked for; its join may arrive later
+	listener   atomic.Pointer[Node] // receives the heartbeats; may be nil
+	lastEpoch  atomic.Uint64        // epoch of the last closed Node, whose join may still arrive
 
 	// watchReplica sets these fields, because greetings and heartbeats must not wait for NATS's locks.
-	replica    atomic.Pointer[replicaState] // nil: the node has none
+	replica    atomic.Pointer[replicaState] // nil without a replica
 	deadlocked atomic.Bool                  // see deadlockWarning
 
 	mu        sync.Mutex
 	self      greeting
-	member    *Node // nil: this process is no member now
-	damaged   bool  // this node's copy of the replicated log, as the last Node that followed it has found
-	logDamage error // that the last Node has failed to heal
+	member    *Node // nil unless this process is a member
+	damaged   bool  // the last Node found this node's replica damaged
+	logDamage error // log corruption that the last Node could not repair
 }
 
-// greeting is what a process tells a starting node of itself.
+// greeting is a process's response to a starting node's hello request.
 type greeting struct {
 	Node     string    `json:"node"`
 	Process  string    `json:"process"`
-	Server   string    `json:"server,omitempty"`    // the embedded one; an earlier release does not tell
-	Last     uint64    `json:"last"`                // what its log has counted
-	Identity string    `json:"identity"`            // of the replicated log that its log follows; "": none
-	Ready    bool      `json:"ready"`               // it looked at its log
+	Server   string    `json:"server,omitempty"`    // embedded server; omitted by older releases
+	Last     uint64    `json:"last"`                // last sequence number in its log
+	Identity string    `json:"identity"`            // the replicated log that it follows, or ""
+	Ready    bool      `json:"ready"`               // Last and Identity have been read from the log
 	Replaces string    `json:"replaces,omitempty"`  // see home
 	HeldBack bool      `json:"held_back,omitempty"` // see holdBackIfBlank
 	JoinInfo *joinInfo `json:"roll,omitempty"`
 
-	Replica *replicaState `json:"replica,omitempty"` // an earlier release does not tell
+	Replica *replicaState `json:"replica,omitempty"` // omitted by older releases
 }
 
-// Start starts the embedded server, or connects to the cluster that is operated elsewhere.
-// It fails if the data directory or a running node shows that this node must not join.
-// On a full disk it returns a Peer that has a Fault. After a *FaultError, another start may
-// succeed, unless the error is also ErrServerHangs.
+// Start starts the embedded server, or connects to external NATS. It fails if the data directory or
+// a running node shows that this node must not join. On a full disk it returns a Peer that has a
+// Fault. After a *FaultError, another start may succeed, unless the error is also ErrServerHangs.
 func Start(o Options) (*Peer, error) {
 	o, err := o.withDefaults()
 	if err != nil {
 		return nil, err
 	}
-	p := &Peer{o: o, id: randomText(10), copies: copies{open: map[string]*givenCopy{}}}
+	p := &Peer{o: o, id: randomText(10), copies: copies{open: map[string]*servedCopy{}}}
 	p.self = greeting{Node: o.Node, Process: p.id}
 	if p.lock, err = lockDirectory(o.Dir); err != nil {
 		return nil, err
@@ -93,9 +92,9 @@ func Start(o Options) (*Peer, error) {
 	}
 	p.self.Server = p.b.name
 	p.b.joined.Store(p.home.Identity != "")
-	p.b.takeOverVotes()
+	p.b.manageVoters()
 	p.b.keepQuorum(len(o.Seeds))
-	p.o.lacksMajority, p.o.othersServe = p.lacksMajority, p.othersServe
+	p.o.lacksMajority, p.o.hasWritablePeer = p.lacksMajority, p.hasWritablePeer
 	p.o.isTied = func() bool { return p.b.isTied(len(o.Seeds), p.b.voters()) }
 	p.o.isDeadlocked = p.deadlocked.Load
 	p.b.disk = vfs.Watch(timedFS{o.watched, &p.b.syncTime}, OrderDir(o.Dir), o.DiskTimeout)
@@ -109,7 +108,7 @@ func Start(o Options) (*Peer, error) {
 	if err := p.startClock(); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
-	if err := p.answer("beat", p.hearBeat); err != nil {
+	if err := p.answer("beat", p.handleHeartbeat); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
 	if err := p.answer("hello", func(m *nats.Msg) {
@@ -127,9 +126,9 @@ func Start(o Options) (*Peer, error) {
 	return p, nil
 }
 
-// hearBeat takes in a heartbeat. What it says of its node's disk counts from this process's start,
-// because a node needs JetStream long before it is a member.
-func (p *Peer) hearBeat(m *nats.Msg) {
+// handleHeartbeat handles a heartbeat. Disk latencies are recorded even before this node joins,
+// because its JetStream timeouts already depend on them.
+func (p *Peer) handleHeartbeat(m *nats.Msg) {
 	var b beat
 	if json.Unmarshal(m.Data, &b) != nil {
 		return
@@ -137,13 +136,14 @@ func (p *Peer) hearBeat(m *nats.Msg) {
 	p.o.disks.note(b.Node, b.DiskWait)
 	p.o.disks.note(p.o.Node, p.b.disk.Waited()) // a starting node sends no heartbeats
 	if n := p.listener.Load(); n != nil {
-		n.hear(&b)
+		n.receiveHeartbeat(&b)
 	}
 }
 
-// answer has f called for each message on a subject of the cluster's.
+// answer subscribes f to one of the cluster's subjects.
 func (p *Peer) answer(what string, f func(*nats.Msg)) error {
-	if _, err := p.b.nc.Subscribe(p.o.subject(what), f); err != nil { // it ends with the connection
+	if _, err := p.b.nc.Subscribe(p.o.subject(what), f); err != nil {
+		// The subscription ends with the connection.
 		return fmt.Errorf("subscribing to requests from other nodes: %w", err)
 	}
 	return nil
@@ -154,10 +154,10 @@ func reply(m *nats.Msg, v any) {
 	if err != nil {
 		panic("cannot encode a response as JSON: " + err.Error())
 	}
-	m.Respond(b) // who asked asks again
+	m.Respond(b) // the requester retries
 }
 
-// Close ends the connection and the embedded server, after the Node.
+// Close closes the connection and stops the embedded server. Close the Node first.
 func (p *Peer) Close() error {
 	err := p.b.stop()
 	p.b.disk.Close()
@@ -167,17 +167,17 @@ func (p *Peer) Close() error {
 	return p.lock.Close()
 }
 
-// helloWait is how long nodes may take to say who they are.
+// helloWait is how long a node collects responses to a hello request.
 const helloWait = 500 * time.Millisecond
 
-// sayHello returns the greetings that come within the wait.
+// sayHello broadcasts a hello request, and returns the greetings received within wait.
 func sayHello(ctx context.Context, nc *nats.Conn, o *Options, wait time.Duration) (all []greeting, err error) {
 	inbox := nc.NewInbox()
 	s, err := nc.SubscribeSync(inbox)
 	if err != nil {
 		return nil, err
 	}
-	defer s.Unsubscribe() // nothing comes any more
+	defer s.Unsubscribe() // later responses are not needed
 	if err := nc.PublishRequest(o.subject("hello"), inbox, nil); err != nil {
 		return nil, err
 	}
@@ -186,7 +186,7 @@ func sayHello(ctx context.Context, nc *nats.Conn, o *Options, wait time.Duration
 	for {
 		m, err := s.NextMsgWithContext(ctx)
 		if err != nil {
-			return all, nil // the time is over
+			return all, nil // the wait has expired
 		}
 		var g greeting
 		if json.Unmarshal(m.Data, &g) == nil {
@@ -195,9 +195,9 @@ func sayHello(ctx context.Context, nc *nats.Conn, o *Options, wait time.Duration
 	}
 }
 
-// checkAlone returns why this node cannot have its name: another process has it, or it was
-// dismissed.
-func (p *Peer) checkAlone(ctx context.Context) error {
+// checkNodeName returns an error if another process uses this node's name, or if this node was
+// removed or replaced.
+func (p *Peer) checkNodeName(ctx context.Context) error {
 	all, err := sayHello(ctx, p.b.nc, &p.o, helloWait)
 	for _, g := range all {
 		if g.Process == p.id {
@@ -213,7 +213,7 @@ func (p *Peer) checkAlone(ctx context.Context) error {
 	return err
 }
 
-// Waiting returns what the node has last said that it waits for, or "".
+// Waiting describes what the starting node is waiting for, or returns "".
 func (p *Peer) Waiting() string {
 	text, _ := p.o.waiting.Load().(string)
 	return text

@@ -5,21 +5,22 @@ import (
 	"time"
 )
 
-// The pieces of a copy share their link with the heartbeats, which wait behind them. So pieces are
-// only as large as the link carries without delay, and none is asked for again while it may be on
-// its way.
+// A log copy shares its link with heartbeats, which queue behind it. The piece size therefore
+// adapts to what the link carries without delay, and a piece is not requested again while it may
+// still be in flight.
 
 const (
-	// leastPiece is the size of the first pieces, and of the smallest.
-	leastPiece = 16 << 10
-	// pieceDelay is how much longer than the quickest piece another may take.
+	// minPieceBytes is the initial and minimum piece size.
+	minPieceBytes = 16 << 10
+	// pieceDelay is the latency above the fastest round trip at which the piece size is halved.
 	pieceDelay = 500 * time.Millisecond
 )
 
-// piecePace follows the round trips of one copy. The zero value is that of a new copy.
+// piecePace adapts a copy's piece size and timeout to the measured round trips. The zero value is
+// ready to use.
 type piecePace struct {
 	mu               sync.Mutex
-	doublings        int // of leastPiece
+	doublings        int // the piece size is minPieceBytes << doublings
 	quickest, latest time.Duration
 }
 
@@ -27,19 +28,19 @@ type piecePace struct {
 func (p *piecePace) size() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return leastPiece << p.doublings
+	return minPieceBytes << p.doublings
 }
 
-// wait returns how long a piece may take after a number of failed tries. The other node would close
-// the copy during a wait of copyIdle.
+// wait returns how long a piece may take after a number of failed tries. It stays below copyIdle,
+// after which the source node closes the copy.
 func (p *piecePace) wait(failed int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return min(max(copyTry, 4*p.latest)<<min(failed, 2), copyIdle*2/3)
+	return min(max(copyTimeout, 4*p.latest)<<min(failed, 2), copyIdle*2/3)
 }
 
-// note takes in the round trip of a piece, or the time after which it was given up. Only pieces of
-// the present size change that size, since the others tell of an earlier state of the link.
+// note records a piece's round-trip time, or its timeout. Pieces requested before a size change
+// cannot repeat that change, because they reflect an earlier state of the link.
 func (p *piecePace) note(bytes int, took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -47,7 +48,7 @@ func (p *piecePace) note(bytes int, took time.Duration) {
 	if p.quickest == 0 || took < p.quickest {
 		p.quickest = took
 	}
-	switch size, delay := leastPiece<<p.doublings, took-p.quickest; {
+	switch size, delay := minPieceBytes<<p.doublings, took-p.quickest; {
 	case delay > pieceDelay && bytes <= size && p.doublings > 0:
 		p.doublings--
 	case delay < pieceDelay/8 && bytes == size && size < copyPiece:

@@ -13,8 +13,8 @@ func TestPiecesAreAsLargeAsTheLinkCarriesWithoutDelay(t *testing.T) {
 		distance       time.Duration
 		least          int // size of the last piece
 	}{
-		{1e6 / 8, 0, leastPiece},
-		{10e6 / 8, 0, leastPiece},
+		{1e6 / 8, 0, minPieceBytes},
+		{10e6 / 8, 0, minPieceBytes},
 		{1e9 / 8, 0, copyPiece},
 		{1e9 / 8, 700 * time.Millisecond, copyPiece},
 	} {

@@ -19,18 +19,18 @@ import (
 // that the log had from the replicated log. The key itself never goes through a replicated log.
 const detachedKey = "cluster/detached"
 
-// position is how a log stands to a replicated log.
+// position describes a local log's state relative to the replicated log.
 type position struct {
-	last, hash uint64 // of the log's state
-	identity   string // of the replicated log that it follows or has followed; "": none
+	last, hash uint64 // the log's last sequence number and state hash
+	identity   string // the replicated log that it last followed, or ""
 	detached   uint64 // the value of detachedKey; 0: there is none
 	roster     *roster.Roster
 	unfinished bool  // the log is an incomplete copy of another log
-	damage     error // why it cannot be opened
+	damage     error // why the log cannot be opened
 }
 
-// look opens the log by itself and returns its position.
-func look(so logstore.Options) (at position, err error) {
+// readPosition opens the log without replication and returns its position.
+func readPosition(so logstore.Options) (at position, err error) {
 	at.roster = roster.New()
 	if at.unfinished, err = logstore.Unfinished(so.FS, so.Dir); err != nil || at.unfinished {
 		return at, err
@@ -49,40 +49,39 @@ func look(so logstore.Options) (at position, err error) {
 	return at, errors.Join(err, s.Close())
 }
 
-// peek is look, and writes nothing.
-func peek(dir string) (position, error) {
-	return look(logstore.Options{Dir: dir, FS: dryfs.New(), Offline: true, CleanRate: 1})
+// peekPosition reads a log's position without writing to the directory.
+func peekPosition(dir string) (position, error) {
+	return readPosition(logstore.Options{Dir: dir, FS: dryfs.New(), Offline: true, CleanRate: 1})
 }
 
-// origin describes the log with which a replicated log begins. Its length alone would not do: any
-// two short logs have the same base.
+// origin identifies the log from which a cluster is created. It includes the hash, because any two
+// short logs have the same base.
 func (at *position) origin() string { return fmt.Sprintf("%d-%016x", at.last, at.hash) }
 
-// resumesAt returns the first sequence that following reads: that of the log's last entry, which
-// the log may have in part, or of the first piece of an incomplete proposal.
+// resumesAt returns the stream sequence at which replication resumes. That is the first piece of an
+// incomplete proposal, or else the log's last chunk, which may be only partly applied.
 func (at *position) resumesAt(n numbering) uint64 {
 	end, _ := n.split(at.last)
 	return max(cmp.Or(at.roster.FirstPart(), end), 1)
 }
 
-// endsWith reports whether the log's last entry came from this chunk. A process draws its
-// incarnation at random, so no other history of the replicated log has the same chunk in that
-// place.
+// endsWith reports whether the log's last entry came from this chunk. Incarnations are random, so a
+// diverged history cannot have the same chunk at that position.
 func (at *position) endsWith(c *roster.Chunk) bool {
 	w := at.roster.Writers[c.Writer]
 	if w == nil || w.Epoch != c.Epoch || w.Incarnation != c.Incarnation {
 		return false
 	}
-	// The proposal that a last piece completes is applied before the piece is counted.
+	// A split proposal is applied before the roster records its last piece.
 	return c.Number == w.Number || c.Kind == roster.KindLast && c.Number == w.Number+1
 }
 
-// exceeds reports whether the log has counted a chunk that another log, which has these writers'
-// keys, has not. That reveals a fork whose beginning was trimmed, unless each writer has a later
-// epoch there.
+// exceeds reports whether this log has applied a chunk that another log has not. writers holds the
+// other log's writer keys. This detects divergence even after its start was trimmed, unless every
+// writer has a later epoch in the other log.
 func (at *position) exceeds(writers map[string][]byte) bool {
 	if writers == nil {
-		return false // the first release does not tell them
+		return false // the first release does not send writer keys
 	}
 	for name, own := range at.roster.Writers {
 		w, _ := roster.ParseWriter(writers[roster.WriterPrefix+name]) // an unknown writer has epoch 0
@@ -100,9 +99,9 @@ func IsAttached(s *logstore.Store) bool {
 	return follows && !isDetached
 }
 
-// Detach must be called before a log that was opened without a cluster is changed. It reports
-// whether the log is a cluster's, and marks such a log so that it never follows its replicated log
-// again. It fails with vfs.ErrLocked if a starting node has the directory.
+// Detach must be called before writing to a log in standalone mode. It reports whether the log is a
+// cluster's, and marks such a log so that it never follows its replicated log again. It fails with
+// vfs.ErrLocked if a starting node has the directory.
 func Detach(ctx context.Context, s *logstore.Store, dir string) (wasClustered bool, err error) {
 	lock, err := vfs.OS.Lock(filepath.Join(OrderDir(dir), lockFile))
 	if err == nil {

@@ -9,17 +9,17 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// misfit says why a log must be replaced by a copy of another node's.
-type misfit struct {
+// copyReason says why a log must be replaced by a copy of another node's.
+type copyReason struct {
 	why        string
 	keep       bool // the log may hold confirmed messages that no other node has
-	unreadable bool // it cannot be opened
+	unreadable bool // the log cannot be opened
 }
 
-// prepare makes the log in the directory one that can follow the stream. A log that cannot stays
-// untouched until another node has offered its own.
+// prepare replaces the local log with a copy if it cannot follow the stream. The old log is left
+// untouched until another node offers a copy.
 func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) error {
-	var m *misfit
+	var m *copyReason
 	err := retry(ctx, n.o, "comparing this node's log with the replicated log", func(ctx context.Context) (err error) {
 		if err = n.checkReplica(ctx); err == nil {
 			m, err = n.compare(ctx, &at)
@@ -30,8 +30,8 @@ func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) er
 		return err
 	}
 	n.o.Logf("this node must copy another node's log: %s", m.why)
-	var failed string // the node whose copy could not be used last
-	wait := copyTry
+	var failed string // the source of the last failed copy
+	wait := copyTimeout
 	return retry(ctx, n.o, "copying the log of another node", func(ctx context.Context) error {
 		o, err := n.askForCopy(ctx, failed, wait)
 		if err == nil {
@@ -45,7 +45,7 @@ func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) er
 	})
 }
 
-// checkOrigin refuses a log that has nothing to do with the replicated log.
+// checkOrigin refuses a log that belongs to another cluster or holds unrelated data.
 func (n *Node) checkOrigin(at *position) error {
 	switch {
 	case at.identity != "" && at.identity != n.s.identity:
@@ -59,7 +59,7 @@ func (n *Node) checkOrigin(at *position) error {
 }
 
 // compare returns nil if the log is a prefix of the replicated log and the stream has all the rest.
-func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
+func (n *Node) compare(ctx context.Context, at *position) (*copyReason, error) {
 	info, err := n.s.info(ctx)
 	if err != nil {
 		return nil, err
@@ -72,32 +72,33 @@ func (n *Node) compare(ctx context.Context, at *position) (*misfit, error) {
 	end, _ := n.s.split(at.last)
 	switch {
 	case at.damage != nil:
-		return &misfit{fmt.Sprintf("its log is damaged (%v)", at.damage), true, true}, nil
+		return &copyReason{fmt.Sprintf("its log is damaged (%v)", at.damage), true, true}, nil
 	case at.detached != 0:
-		return &misfit{why: "its log has diverged from the replicated log, because it was repaired or served without the cluster's settings", keep: true}, nil
+		return &copyReason{why: "its log has diverged from the replicated log, because it was repaired or served without the cluster's settings", keep: true}, nil
 	case logDamage != nil:
-		return &misfit{why: fmt.Sprintf("its log is damaged (%v)", logDamage)}, nil
+		return &copyReason{why: fmt.Sprintf("its log is damaged (%v)", logDamage)}, nil
 	case damaged:
-		return &misfit{why: "a part of the replicated log that it needs is damaged"}, nil
+		return &copyReason{why: "a part of the replicated log that it needs is damaged"}, nil
 	case at.unfinished:
-		return &misfit{why: "the last copy was not finished"}, nil
+		return &copyReason{why: "the last copy was not finished"}, nil
 	case at.last == 0 && (n.s.base > 0 || first > 1):
-		return &misfit{why: "its log is empty"}, nil
+		return &copyReason{why: "its log is empty"}, nil
 	case max(end, 1) < first:
-		return &misfit{why: fmt.Sprintf("the replicated log begins at %d and this node's log ends at %d", first, end)}, nil
+		return &copyReason{why: fmt.Sprintf("the replicated log begins at %d and this node's log ends at %d", first, end)}, nil
 	case at.resumesAt(n.s.numbering) < first:
-		return &misfit{why: "its log ends within a large transaction whose beginning was trimmed"}, nil
+		return &copyReason{why: "its log ends within a large transaction whose beginning was trimmed"}, nil
 	case end == 0:
 		return nil, nil
 	}
 	if forked, err := n.forked(ctx, end, info.State.LastSeq, at.endsWith); err != nil || !forked {
 		return nil, err
 	}
-	return &misfit{fmt.Sprintf("its log ends with entry %d, which the replicated log does not have; "+
+	return &copyReason{fmt.Sprintf("its log ends with entry %d, which the replicated log does not have; "+
 		"the other nodes may have been restored to an earlier state", end), true, false}, nil
 }
 
-// setLogAside moves the log out of the way of a copy, and tells the operator where it is.
+// setLogAside moves the log to a subfolder so that a copy can replace it, and logs the new
+// location.
 func (n *Node) setLogAside(so logstore.Options) error {
 	folder := asideName(asideLog)
 	if err := logstore.SetAside(so.FS, so.Dir, folder); err != nil {

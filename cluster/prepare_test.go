@@ -191,7 +191,7 @@ func TestALogThatEndsJustBeforeTheStreamIsReplaced(t *testing.T) {
 	_, stop := mustJoin(t, url, "n2", dir)
 	stop()
 	put(t, other.store, "later", nil)
-	at, err := look(logstore.Options{Dir: dir})
+	at, err := readPosition(logstore.Options{Dir: dir})
 	must(t, err)
 	end, _ := other.s.split(at.last)
 	must(t, other.s.s.Purge(t.Context(), jetstream.WithPurgeSequence(end+1)))
@@ -220,7 +220,7 @@ func TestAnOfferThatNobodyTookDoesNotHoldTheOrder(t *testing.T) {
 		put(t, s, "a", nil)
 		snapshot, err := s.Snapshot(t.Context())
 		must(t, err)
-		c := copies{open: map[string]*givenCopy{"": {snapshot, time.Now().Add(-2 * copyIdle)}}}
+		c := copies{open: map[string]*servedCopy{"": {snapshot, time.Now().Add(-2 * copyIdle)}}}
 		if held := c.held(); held != 0 {
 			t.Errorf("the order is held from %d", held)
 		}
@@ -235,9 +235,9 @@ func TestAMemberWithoutAMajorityOffersItsLog(t *testing.T) {
 	n.tasks.Wait()
 	n.replicated.unavailable.Store(errNotJoined)
 	giver := &Node{o: n.o, p: n.p, s: n.s, store: n.store, ctx: t.Context()}
-	stopGiving, err := giver.giveCopies()
+	stopServing, err := giver.serveCopies()
 	must(t, err)
-	defer stopGiving()
+	defer stopServing()
 	_, err = n.p.b.nc.Request(n.o.subject("copy"), []byte("n2"), time.Minute)
 	must(t, err)
 }

@@ -17,7 +17,8 @@ import (
 // from that leader to its followers. Either can be saturated, so probes (window.go) use both. The
 // subjects are part of the protocol between releases.
 const (
-	subjectProbe    = "mark"  // broadcast by a writer; the replicated log's leader relays it on the Raft connection
+	// Broadcast by a writer; the replicated log's leader relays it on the Raft connection.
+	subjectProbe    = "mark"
 	subjectProbeAck = "echo." // + the writer's incarnation: the probe, returned with its path
 	// subjectPulse carries a node's name on the Raft connection, so that the node stays visibly alive
 	// while its heartbeats queue behind a large body.

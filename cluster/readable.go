@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// A node goes on receiving and applying many megabytes while its log waits for the disk, but its
-// consumers can read only what is written. So beat.Last does not show that they get nothing.
+// While its disk is slow, a node can keep receiving and applying many megabytes that its consumers
+// cannot read yet. beat.Last does not reveal this lag, so it is measured separately.
 
 // readDelay is how long received entries take to become readable. It has its own lock, because a
 // heartbeat must not wait for the log's.
 type readDelay struct {
 	mu    sync.Mutex
-	since time.Time     // when the open measurement began; zero: none is open
-	took  time.Duration // the measurement before
+	since time.Time     // start of the current measurement, or zero
+	took  time.Duration // result of the previous measurement
 }
 
 func (d *readDelay) set(since time.Time, took time.Duration) {
@@ -31,8 +31,9 @@ func (d *readDelay) at(now time.Time) time.Duration {
 	return max(d.took, now.Sub(d.since))
 }
 
-// measureReadDelay times an empty transaction behind the received entries. That transaction stays
-// on this node, and causes no write and no sync. An idle log that was quick is left alone.
+// measureReadDelay times an empty transaction queued after the received entries. That transaction
+// stays on this node, and causes no write and no sync. The measurement is skipped if the log is
+// idle and the last result was fast.
 func (n *Node) measureReadDelay() {
 	var measured uint64
 	var took time.Duration
@@ -42,7 +43,7 @@ func (n *Node) measureReadDelay() {
 			return
 		}
 		n.readDelay.set(began, took)
-		n.store.AwaitDurable(n.ctx) // a log that has failed ends the node
+		n.store.AwaitDurable(n.ctx) // a log failure stops the node anyway
 		measured, took = received, time.Since(began)
 		n.readDelay.set(time.Time{}, took)
 	})

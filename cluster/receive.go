@@ -19,7 +19,7 @@ import (
 
 // This file is the receiving side of copy.go.
 
-// heldCopy is a copy that another node keeps open for this one.
+// heldCopy is a log snapshot that another node keeps open for this node to download.
 type heldCopy struct {
 	p       *Peer
 	from    string
@@ -28,14 +28,15 @@ type heldCopy struct {
 	pace    piecePace
 }
 
-// keep says that the copy is still needed.
+// keep sends a keepalive, so that the source node does not close the copy.
 func (h *heldCopy) keep(ctx context.Context) error {
-	_, err := h.ask(ctx, pieceRequest{ID: h.id}, copyTry)
+	_, err := h.ask(ctx, pieceRequest{ID: h.id}, copyTimeout)
 	return err
 }
 
 func (h *heldCopy) close() {
-	h.ask(context.Background(), pieceRequest{ID: h.id, Done: true, Damaged: h.damaged}, copyTry) // it is closed by itself too
+	// On failure, the copy times out.
+	h.ask(context.Background(), pieceRequest{ID: h.id, Done: true, Damaged: h.damaged}, copyTimeout)
 }
 
 var errCopyGone = errors.New("the other node has closed the log transfer")
@@ -64,9 +65,9 @@ func (h *heldCopy) ask(ctx context.Context, r pieceRequest, wait time.Duration) 
 	return m.Data[4:], nil
 }
 
-// takeOffer makes the log in so.Dir a copy of the offered one. The caller tries again after an
-// error, so m and old are cleared when the old log is out of the way.
-func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *misfit, old *position) (err error) {
+// takeOffer replaces the log in so.Dir with the offered copy. It clears m and old once the old log
+// has been dealt with, because the caller retries after an error.
+func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *copyReason, old *position) (err error) {
 	h := &heldCopy{p: n.p, from: o.Node, id: o.ID}
 	defer func() {
 		if err != nil {
@@ -79,24 +80,24 @@ func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *m
 	keep := m.keep || old.exceeds(o.Writers)
 	mayDelete := !keep || m.unreadable
 	room := func() int64 {
-		beside, instead := roomForCopy(so)
+		ifKept, ifDeleted := roomForCopy(so)
 		if mayDelete {
-			return instead
+			return ifDeleted
 		}
-		return beside
+		return ifKept
 	}
 	if size := o.size(); size > room() {
 		h.close()
 		return errors.Join(errors.New("not enough disk space to copy another node's log"), n.awaitSmallerLog(ctx, size, room))
 	}
-	if beside, _ := roomForCopy(so); keep && mayDelete && o.size() > beside {
+	if ifKept, _ := roomForCopy(so); keep && mayDelete && o.size() > ifKept {
 		n.o.Errorf("deleting the damaged log to free disk space for a copy from another node")
 	} else if keep {
 		if err := n.setLogAside(so); err != nil {
 			return &permanentError{err}
 		}
 	}
-	*m, *old = misfit{}, position{roster: roster.New()}
+	*m, *old = copyReason{}, position{roster: roster.New()}
 	if err := n.receive(ctx, h, o, so); err != nil {
 		return err
 	}
@@ -111,8 +112,8 @@ func (o *offer) size() (bytes int64) {
 	return bytes
 }
 
-// askForCopy asks all members and takes the first offer. It takes that of the node to avoid only if
-// no other comes within the wait.
+// askForCopy requests a copy from all members and returns the first offer. An offer from the node
+// named by avoid is used only if no other arrives in time.
 func (n *Node) askForCopy(ctx context.Context, avoid string, wait time.Duration) (o offer, err error) {
 	nc := n.p.b.nc
 	answers, err := nc.SubscribeSync(nc.NewInbox())
@@ -130,7 +131,7 @@ func (n *Node) askForCopy(ctx context.Context, avoid string, wait time.Duration)
 		switch {
 		case err != nil && o.Node != "":
 			return o, nil
-		case err != nil && n.p.othersServe(ctx):
+		case err != nil && n.p.hasWritablePeer(ctx):
 			return o, fmt.Errorf("no member can provide an intact copy of its log yet (%w): the members are slow, or are repairing their logs", err)
 		case err != nil:
 			return o, fmt.Errorf("no member can provide an intact copy of its log (%w): start the other nodes; if all "+
@@ -141,15 +142,15 @@ func (n *Node) askForCopy(ctx context.Context, avoid string, wait time.Duration)
 		if o = (offer{}); json.Unmarshal(m.Data, &o) != nil {
 			return o, errors.New("cannot decode another node's response to a log copy request")
 		}
-		if soon := time.Now().Add(2 * copyTry); soon.Before(end) { // an offer does not last
+		if soon := time.Now().Add(2 * copyTimeout); soon.Before(end) { // offers expire
 			end = soon
 		}
 	}
 	return o, nil
 }
 
-// declineOffers closes the copies that are offered besides the one that was taken, or too late.
-// Each keeps its node from cleaning and trimming, and from offering further ones.
+// declineOffers closes unused and late offers. An open offer blocks cleaning and trimming on its
+// node, and counts against copiesMax.
 func (p *Peer) declineOffers(answers *nats.Subscription) {
 	defer answers.Unsubscribe() // the connection may be gone
 	ctx, cancel := context.WithTimeout(p.b.life, offerWaitMax)
@@ -210,7 +211,7 @@ func (n *Node) receive(ctx context.Context, h *heldCopy, o offer, so logstore.Op
 		}
 	}()
 	began := time.Now()
-	progress := time.NewTicker(tellEvery)
+	progress := time.NewTicker(progressLogEvery)
 	defer progress.Stop()
 	var wg sync.WaitGroup
 	for range copyAhead {
@@ -260,7 +261,7 @@ func (h *heldCopy) verify(ctx context.Context, r *logstore.Restoring) error {
 	for {
 		select {
 		case <-time.After(copyIdle / 4):
-			h.keep(ctx) // if what is needed is trimmed, following says so
+			h.keep(ctx) // on failure, the apply loop reports any trimmed entries
 		case err := <-done:
 			if damage, is := errors.AsType[*logstore.CorruptError](err); is {
 				h.damaged = damage.File
@@ -270,7 +271,7 @@ func (h *heldCopy) verify(ctx context.Context, r *logstore.Restoring) error {
 	}
 }
 
-// fetch reads a piece, again and again if it has to.
+// fetch downloads a piece, with up to copyTries attempts.
 func (h *heldCopy) fetch(ctx context.Context, p piece) (b []byte, err error) {
 	for failed := range copyTries {
 		began := time.Now()

@@ -58,7 +58,7 @@ func TestASoundLogIsNeverDeletedToMakeRoomForACopy(t *testing.T) {
 		disk.roomyAnswers.Store(roomyAnswers)
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel() // the node neither waits for room nor copies
-		if n.takeOffer(ctx, logstore.Options{Dir: dir, FS: disk}, offered, &misfit{keep: true}, &position{}) == nil {
+		if n.takeOffer(ctx, logstore.Options{Dir: dir, FS: disk}, offered, &copyReason{keep: true}, &position{}) == nil {
 			t.Fatal("a copy that nobody offers was taken")
 		}
 		if aside, _ := filepath.Glob(filepath.Join(dir, asideLog+"*")); len(aside) > 0 {

@@ -16,27 +16,29 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Survivor is the data directory of a stopped node, or a backup, with which a new replicated log
-// can begin. It holds the directory's lock until Close.
+// Survivor is the data directory of a stopped node, or a backup, from which a cluster can be
+// recovered. It holds the directory's lock until Close.
 type Survivor struct {
 	Dir     string
-	Node    string   // whose directory it is; "": not known, as of a backup
+	Node    string   // the directory's node; "" if unknown, as for a backup
 	Order   string   // the identity of the replicated log that it followed
-	Members []string // of the cluster, as the log knows them
-	// Position says how far the log and the directory's copy of the replicated log reach together.
-	// Another directory may have confirmed entries that this one lacks even so; see Combine.
+	Members []string // cluster members according to the log
+	// Position is the last entry that can be recovered from the directory's log and replica
+	// together. Other directories may still hold confirmed entries that this one lacks; see
+	// Combine.
 	Position uint64
 	Beyond   uint64 // entries of the replicated log that the log has not applied yet
-	Stranded uint64 // entries of the replicated log behind a gap, which cannot be applied
+	Stranded uint64 // replica entries after a gap, which cannot be applied
 	Detached bool   // the log was changed outside the replicated log
-	// LacksBody says that the entries behind Position wait for a body, which another node may have.
+	// LacksBody means that the entry after Position refers to a missing body, which another node
+	// may have.
 	LacksBody bool
 
 	lock    io.Closer
 	at      position
-	replica *replica // nil: the directory has none
+	replica *replica // nil if the directory has no replica
 	bodies  *bodyStore
-	remains *remains // nil: nothing can be taken in
+	remains *remains // nil if no replica entries can be applied
 }
 
 var errUnfinished = errors.New("the directory holds an unfinished copy of another log")
@@ -44,7 +46,7 @@ var errUnfinished = errors.New("the directory holds an unfinished copy of anothe
 // ErrNoOrder matches the error of Examine for a log that is empty, recovered, or a single node's.
 var ErrNoOrder = errors.New("its log does not belong to a cluster")
 
-// Examine locks a directory and finds out how far it has come. It writes nothing.
+// Examine locks a directory and determines how much can be recovered from it. It writes nothing.
 func Examine(dir string) (_ *Survivor, err error) {
 	s := &Survivor{Dir: dir}
 	if s.lock, err = lockOrderDirForReading(dir); err != nil {
@@ -61,7 +63,7 @@ func (s *Survivor) examine() error {
 	if err != nil {
 		return err
 	}
-	switch s.at, err = peek(s.Dir); {
+	switch s.at, err = peekPosition(s.Dir); {
 	case err != nil:
 		return err
 	case s.at.unfinished:
@@ -83,7 +85,7 @@ func (s *Survivor) examine() error {
 // logEnd returns the last number that the log has from the replicated log.
 func (s *Survivor) logEnd() uint64 { return cmp.Or(s.at.detached, s.at.last) }
 
-// measure finds out how far the log gets with these remains, which may be nil.
+// measure computes how far the log can advance with the given replica entries, which may be nil.
 func (s *Survivor) measure(from *remains) error {
 	s.remains, s.Position, s.LacksBody = from, s.logEnd()>>roster.PlaceBits, false
 	if from == nil {
@@ -94,7 +96,7 @@ func (s *Survivor) measure(from *remains) error {
 	defer trial.out.close()
 	trial.roster = s.at.roster.Clone()
 	trial.begin(s.at.last)
-	reached, highest, err := s.readOn(func(sequence uint64, message []byte) error {
+	reached, highest, err := s.readRemaining(func(sequence uint64, message []byte) error {
 		return trial.message(context.Background(), sequence, message, func(uint64, []byte) error { return nil })
 	})
 	if s.Detached || reached < end {
@@ -115,14 +117,14 @@ func noOrderError(h home, last uint64) error {
 	return fmt.Errorf("%w, so a new cluster can start from it without recovery", ErrNoOrder)
 }
 
-// readOn visits the entries that following would read next, without a gap and each once. It returns
-// the last sequence that it has visited, and the highest one in the remains.
-func (s *Survivor) readOn(visit natsd.Visitor) (reached, highest uint64, err error) {
+// readRemaining visits the entries that the log needs next, in order, up to the first gap. It
+// returns the last sequence visited, and the highest sequence in any replica.
+func (s *Survivor) readRemaining(visit natsd.Visitor) (reached, highest uint64, err error) {
 	end, _ := s.remains.split(s.at.last)
 	fits := func(sequence uint64, c *roster.Chunk) bool { return sequence != end || s.at.endsWith(c) }
 	reached, highest, err = s.remains.readFrom(s.at.resumesAt(s.remains.numbering), fits, visit)
 	if s.LacksBody = errors.As(err, new(*missingBodyError)); s.LacksBody {
-		err = nil // it is a gap like any other
+		err = nil // treat a missing body as a gap
 	}
 	return reached, highest, err
 }
@@ -151,18 +153,20 @@ func Furthest(all []*Survivor) (*Survivor, error) {
 	return best, nil
 }
 
-// Combine returns the survivor to recover, and lets it take in the entries and bodies of all the
+// Combine returns the survivor to recover, and gives it access to the entries and bodies of all the
 // others, which must stay open. Its Position and Stranded then count those too.
 //
 // One directory may not have every confirmed entry. A replica that was catching up has new entries
-// without the old ones, and that of a former leader may end in entries that were replaced.
+// without the old ones, and a former leader's replica may end in entries that were overwritten
+// elsewhere.
 func Combine(all []*Survivor) (*Survivor, error) {
 	furthest, err := Furthest(all)
 	attached := slices.DeleteFunc(slices.Clone(all), func(s *Survivor) bool { return s.Detached })
 	if err != nil || len(all) == 1 || len(attached) == 0 {
 		return furthest, err
 	}
-	// A log has only committed entries, and also those that the replicas have trimmed.
+	// Start from the longest log. Logs hold only committed entries, including those that the
+	// replicas have trimmed.
 	base := slices.MaxFunc(attached, func(a, b *Survivor) int {
 		return cmp.Or(cmp.Compare(a.logEnd(), b.logEnd()), cmp.Compare(a.Position, b.Position))
 	})
@@ -175,9 +179,9 @@ func Combine(all []*Survivor) (*Survivor, error) {
 	return base, nil
 }
 
-// Recover applies what the directory's copy of the replicated log has beyond the log, and makes the
-// log one that follows no replicated log, like a single node's. It returns the folder to which the
-// copy of the old replicated log went, if there was one. After a crash it can be done again.
+// Recover applies the remaining replica entries to the log, and converts it to a standalone log. It
+// returns the folder to which the old replica was moved, if any. It is safe to repeat after a
+// crash.
 func (s *Survivor) Recover(ctx context.Context) (aside string, err error) {
 	if err := s.lockForWriting(); err != nil {
 		return "", err
@@ -196,7 +200,7 @@ func (s *Survivor) Recover(ctx context.Context) (aside string, err error) {
 	return aside, endReplicatedLog(ctx, logstore.Options{Dir: s.Dir, Offline: true})
 }
 
-// lockForWriting replaces the lock of Examine, which a directory without a lock file lacks.
+// lockForWriting replaces Examine's lock, which has no effect if the directory has no lock file.
 func (s *Survivor) lockForWriting() error {
 	err := s.lock.Close()
 	s.lock = io.NopCloser(nil)
@@ -211,7 +215,7 @@ func (s *Survivor) lockForWriting() error {
 }
 
 // endReplicatedLog removes the replicated log's identity and members from a log, and ends all
-// epochs. Epochs go on counting, so that claims from before are known to be dead.
+// epochs. Epoch counters are kept, so that old claims are recognized as expired.
 func endReplicatedLog(ctx context.Context, so logstore.Options) (err error) {
 	s, err := logstore.Open(so)
 	if err != nil {
@@ -234,9 +238,9 @@ func endReplicatedLog(ctx context.Context, so logstore.Options) (err error) {
 	return err
 }
 
-// formerIDPrefix and a node's name is the key of the id that the node had before a recovery.
-// Kafka's Java client keeps its connections by broker id, and would keep asking the wrong node if
-// two nodes swapped their ids.
+// The key formerIDPrefix + node name holds the id that the node had before a recovery. Kafka's Java
+// client keeps its connections by broker id, and would keep asking the wrong node if two nodes
+// swapped their ids.
 const formerIDPrefix = "cluster/former-id/"
 
 // formerID returns the id that this node asks for when it first joins a recovered cluster, or 0.

@@ -83,7 +83,7 @@ func survivorsOf(t *testing.T, m *member) func(blocks, bodies string) *Survivor 
 	snapshot, err := m.n.store.Snapshot(t.Context())
 	must(t, err)
 	m.p.copies.mu.Lock()
-	m.p.copies.open["keeps the order from being trimmed"] = &givenCopy{snapshot, time.Now().Add(time.Hour)}
+	m.p.copies.open["keeps the order from being trimmed"] = &servedCopy{snapshot, time.Now().Add(time.Hour)}
 	m.p.copies.mu.Unlock()
 	must(t, snapshot.WriteArchive(&early))
 	return func(blocks, bodies string) *Survivor {

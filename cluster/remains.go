@@ -9,12 +9,12 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
-// remains is what the replicas of some stopped nodes have of one replicated log.
+// remains combines the entries and bodies in the replicas of several stopped nodes.
 type remains struct {
 	numbering
-	// sources visit entries. Where they differ, the first is right: the stores have only committed
-	// entries, and Raft prefers the log with the latest term. Entries that only an outdated Raft log
-	// has do no harm, because a roster takes them for chunks that have come late.
+	// sources lists the entry iterators in order of precedence. Stream stores come first, because
+	// they hold only committed entries. Raft logs follow, latest term first. Entries found only in
+	// an outdated Raft log are harmless, because the roster treats them as late chunks.
 	sources []func(natsd.Visitor) error
 	bodies  []*bodyStore
 }
@@ -37,20 +37,20 @@ func remainsOf(all ...*Survivor) *remains {
 	return r
 }
 
-// stretch is the entries from first to last, which one source has without a gap.
-type stretch struct {
+// entryRange is a contiguous range of entries in one source.
+type entryRange struct {
 	first, last uint64
 	source      int
 }
 
-// readFrom visits the whole entries that fit, in order from a sequence up to the first gap. It
-// returns the last sequence that it has visited, and the highest one in any source.
+// readFrom visits the intact entries that fits accepts, in order, up to the first gap. It returns
+// the last sequence that it has visited, and the highest one in any source.
 func (r *remains) readFrom(first uint64, fits func(uint64, *roster.Chunk) bool, visit natsd.Visitor) (reached, highest uint64, err error) {
 	read := func(source int, visit natsd.Visitor) error {
 		return r.sources[source](func(sequence uint64, message []byte) error {
 			c, err := roster.ParseChunk(message)
 			if errors.Is(err, roster.ErrBadChunk) {
-				return nil // another source may have it whole
+				return nil // another source may have an intact copy
 			}
 			highest = max(highest, sequence)
 			if err != nil || !fits(sequence, &c) {
@@ -59,13 +59,13 @@ func (r *remains) readFrom(first uint64, fits func(uint64, *roster.Chunk) bool, 
 			return visit(sequence, message)
 		})
 	}
-	var all []stretch // in the order of the sources
+	var all []entryRange // in the order of the sources
 	for source := 0; source < len(r.sources) && err == nil; source++ {
 		err = read(source, func(sequence uint64, _ []byte) error {
 			if i := len(all) - 1; i >= 0 && all[i].source == source && all[i].last+1 == sequence {
 				all[i].last++
 			} else {
-				all = append(all, stretch{sequence, sequence, source})
+				all = append(all, entryRange{sequence, sequence, source})
 			}
 			return nil
 		})

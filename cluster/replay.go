@@ -10,7 +10,7 @@ import (
 )
 
 // replay is the logstore.Sequencer that feeds a log from a stopped server's copy of the replicated
-// log. It judges chunks with the code of a running node, and takes no proposals.
+// log. It validates chunks with the same code as a running node, and rejects new proposals.
 type replay struct {
 	replicated *replicatedLog
 	from       *Survivor
@@ -23,7 +23,7 @@ func (r *replay) Attach(s *logstore.Store) error        { return r.replicated.At
 
 func (r *replay) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
 	r.replicated.begin(after)
-	_, _, err := r.from.readOn(func(sequence uint64, message []byte) error {
+	_, _, err := r.from.readRemaining(func(sequence uint64, message []byte) error {
 		return r.replicated.message(ctx, sequence, message, deliver)
 	})
 	r.done <- err
@@ -31,13 +31,13 @@ func (r *replay) Follow(ctx context.Context, after uint64, deliver func(uint64, 
 	return err
 }
 
-// newReplicatedLog returns a replicated log that judges the entries of the remains, and has only
-// their bodies.
+// newReplicatedLog returns an offline replicatedLog that reads bodies only from the stopped nodes'
+// directories.
 func (s *Survivor) newReplicatedLog() *replicatedLog {
 	r := newReplicatedLog(&Options{}, nil, &stream{numbering: s.remains.numbering, identity: s.Order}, nil)
 	r.findBody = func(_ context.Context, sequence uint64, c *roster.Chunk) (roster.Body, error) {
 		for _, store := range s.remains.bodies {
-			if b, ok, _ := store.get(c.Named); ok { // a damaged body is a missing one
+			if b, ok, _ := store.get(c.Named); ok { // treat a corrupt body as missing
 				return b, nil
 			}
 		}
@@ -46,7 +46,7 @@ func (s *Survivor) newReplicatedLog() *replicatedLog {
 	return r
 }
 
-// applyRemains applies what the remains have beyond the log.
+// applyRemains applies the replica entries that the log does not have yet.
 func (s *Survivor) applyRemains(ctx context.Context) error {
 	r := &replay{replicated: s.newReplicatedLog(), from: s, done: make(chan error, 1)}
 	defer r.replicated.out.close()
@@ -57,7 +57,8 @@ func (s *Survivor) applyRemains(ctx context.Context) error {
 	return errors.Join(r.await(ctx, store), store.Close())
 }
 
-// await returns when the log has applied everything. Closing it then puts that on its disk.
+// await returns when the log has applied everything. Closing the log afterwards makes the entries
+// durable.
 func (r *replay) await(ctx context.Context, s *logstore.Store) error {
 	for delivered := false; ; {
 		select {

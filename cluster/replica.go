@@ -25,8 +25,8 @@ func findReplica(dir, identity string) *replica {
 	return nil
 }
 
-// latest returns the last whole chunk up to a sequence in the stream's store, or sequence 0. r may
-// be nil, and the server may be running.
+// latest returns the last intact chunk at or before upTo in the stream's store, or sequence 0. r
+// may be nil, and the server may be running.
 func (r *replica) latest(upTo uint64) (sequence uint64, last roster.Chunk) {
 	if r == nil || upTo == 0 {
 		return 0, last
@@ -38,7 +38,7 @@ func (r *replica) latest(upTo uint64) (sequence uint64, last roster.Chunk) {
 			}
 			return nil
 		})
-		if err != nil || sequence != 0 { // a block that was trimmed meanwhile has none before it
+		if err != nil || sequence != 0 { // if a block was just trimmed, so were all earlier ones
 			break
 		}
 	}

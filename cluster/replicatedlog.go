@@ -12,63 +12,63 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// replicatedLog is the logstore.Sequencer of one node. Proposals go out by the sender; the stream
-// is followed from the copy that this node's own server has, if it has one.
+// replicatedLog is the logstore.Sequencer of one node. It submits proposals through the sender, and
+// reads the stream from the local replica if there is one.
 type replicatedLog struct {
 	o      *Options
 	b      *natsServer
 	s      *stream
 	out    *sender
 	events chan<- event
-	// findBody returns what a name stands for. It is nil where there are no bodies.
+	// findBody resolves a reference to a body. It is nil if bodies are not supported.
 	findBody func(ctx context.Context, sequence uint64, c *roster.Chunk) (roster.Body, error)
 	// removeConsumer deletes a consumer and does not wait for the answer.
 	removeConsumer func(name string)
 
-	// unavailable says why proposals are refused now; nil: they are not. The membership's clock sets
-	// it.
+	// unavailable is the reason why proposals are currently rejected, or nil. Node.tick updates it.
 	unavailable atomic.Pointer[logstore.UnavailableError]
-	// canShare: all nodes read shared batches (format.go).
+	// canShare is set if all nodes support shared batches (format.go).
 	canShare atomic.Bool
 	// lowestRevision is the lowest revision among the nodes (format.go).
 	lowestRevision atomic.Int32
-	// attending has the members, unless one is not live or cannot deal (handover.go).
+	// attending holds the members' shutdown markers. It is nil if any member is offline or does not
+	// support dispatch by the log (handover.go).
 	attending atomic.Pointer[[]stopping]
-	// hasDealt is set once this process has read a chunk that deals (flush.go).
+	// hasDealt is set once this process has read a chunk that uses dispatch by the log (flush.go).
 	hasDealt atomic.Bool
 	bypass   bypass
 
-	// Of the following goroutine.
-	roster *roster.Roster // as of next-1
-	next   uint64         // the sequence of the stream that must come now; 0: following has not begun
-	done   int            // the last place of the chunk next that the log has already; -1: it has nothing of it
-	from   uint64         // pieces of proposals are read again from here up to next
+	// The goroutine that runs Follow owns these fields.
+	roster *roster.Roster // state after sequence next-1
+	next   uint64         // next stream sequence to apply; 0 before Follow
+	done   int            // last proposal already applied from chunk next, or -1
+	from   uint64         // next sequence to read; below next while rereading pieces
 	avoid  avoidance
 	pace   pace
-	staged logstore.Place // of the proposal that is being delivered
+	staged logstore.Place // location of the proposal being delivered
 
 	last  atomic.Uint64 // the last sequence that was delivered here
-	floor atomic.Uint64 // everything from here on is needed for what is not whole yet; 0: nothing
+	floor atomic.Uint64 // first sequence of any incomplete proposal, or 0
 	spans spans
 	known atomic.Uint64 // a sequence that is known to exist, from acknowledgements and other nodes
 
 	admission admission
-	live      func() []Member // the members that may send a batch
-	// situation returns the cluster as the node sees it. It is nil where no node follows.
+	live      func() []Member // members to fetch damaged batches from
+	// situation returns the cluster as the node sees it. It is nil during offline recovery.
 	situation func(now time.Time) situation
 
 	refused     atomic.Int64
-	incarnation uint64 // of this process: its chunks have it
+	incarnation uint64 // random id of this process, included in its chunks
 
 	mu          sync.Mutex
-	epoch       uint64 // of this node, or that which it asks for; 0: it does not yet
+	epoch       uint64 // current or requested epoch; 0 before joining
 	description []byte
-	isIn        bool
+	isJoined    bool
 	joined      chan struct{}
 	lost        error // why this node cannot follow any more; see Node.Err
 }
 
-// event is something of the replicated log that the membership must know at once.
+// event is a notification from the replicated log that ends the node's membership.
 type event uint8
 
 const (
@@ -76,11 +76,11 @@ const (
 	eventLost              // this node cannot follow any more
 )
 
-// BehindError means that what a node must apply next is not in the stream any more, or cannot be
-// read: it needs a copy of another node's log.
+// BehindError means that the next entry that a node needs was trimmed or is unreadable. The node
+// must copy another node's log.
 type BehindError struct {
 	Need, First uint64 // sequences of the stream
-	Damaged     bool   // the stream had it, and this server's copy has not
+	Damaged     bool   // the entry was not trimmed, but the replica has lost it
 }
 
 func (e *BehindError) Error() string {
@@ -95,7 +95,8 @@ func (e *BehindError) Error() string {
 func newReplicatedLog(o *Options, b *natsServer, s *stream, events chan<- event) *replicatedLog {
 	r := &replicatedLog{o: o, b: b, s: s, events: events, incarnation: randomNumber(), joined: make(chan struct{})}
 	r.removeConsumer = func(name string) {
-		b.nc.Publish("$JS.API.CONSUMER.DELETE."+o.streamName()+"."+name, nil) // it expires too
+		// On failure, the consumer expires.
+		b.nc.Publish("$JS.API.CONSUMER.DELETE."+o.streamName()+"."+name, nil)
 	}
 	subject := o.subject("order")
 	r.out = newSender(o.Node, r.incarnation, func(chunk []byte) error { return b.nc.Publish(subject, chunk) }, o.disks, resendAfter, resendPause)
@@ -147,12 +148,12 @@ func (r *replicatedLog) Follow(ctx context.Context, after uint64, deliver func(u
 	})
 	if errors.As(err, new(*BehindError)) || errors.As(err, new(*VersionError)) || errors.Is(err, errStreamReplaced) {
 		r.lose(err)
-		<-ctx.Done() // it would fail in the same way each time
+		<-ctx.Done() // retrying would fail in the same way
 	}
 	return err
 }
 
-// lose tells the membership that this node cannot follow any more.
+// lose notifies the Node that it can no longer follow the replicated log.
 func (r *replicatedLog) lose(why error) {
 	r.mu.Lock()
 	r.lost = why
@@ -160,7 +161,7 @@ func (r *replicatedLog) lose(why error) {
 	r.tell(eventLost)
 }
 
-// begin finds where following begins, when it does for the first time.
+// begin sets the starting position on the first call to Follow.
 func (r *replicatedLog) begin(after uint64) {
 	if r.next == 0 {
 		sequence, place := r.s.split(after)
@@ -174,7 +175,8 @@ func (r *replicatedLog) begin(after uint64) {
 	}
 }
 
-// gap says what it means that the stream goes on with another sequence than the one that must come.
+// gap returns the error for a gap in the stream, and determines whether trimming or damage caused
+// it.
 func (r *replicatedLog) gap(ctx context.Context, need, got uint64) error {
 	err := &BehindError{Need: need, First: got}
 	if info, infoErr := r.s.info(ctx); infoErr == nil && info.State.FirstSeq <= need {
@@ -183,7 +185,7 @@ func (r *replicatedLog) gap(ctx context.Context, need, got uint64) error {
 	return err
 }
 
-// message takes in one message of the stream.
+// message parses and applies one stream message.
 func (r *replicatedLog) message(ctx context.Context, sequence uint64, data []byte, deliver func(uint64, []byte) error) error {
 	c, err := roster.ParseChunk(data)
 	if err != nil {
@@ -207,8 +209,8 @@ func (r *replicatedLog) message(ctx context.Context, sequence uint64, data []byt
 	return nil
 }
 
-// resolve gives a name its content. Only a chunk that counts is resolved: a name that comes twice
-// would wait for a body that has been freed.
+// resolve loads the body that a chunk refers to. Call it only for accepted chunks, because a
+// duplicate could wait for a body that was already freed.
 func (r *replicatedLog) resolve(ctx context.Context, sequence uint64, c *roster.Chunk) error {
 	if !c.LacksBody() {
 		return nil
@@ -221,7 +223,7 @@ func (r *replicatedLog) resolve(ctx context.Context, sequence uint64, c *roster.
 	return err
 }
 
-// recollect takes in a chunk that the log has counted already.
+// recollect rereads an already applied chunk, to reassemble an incomplete proposal.
 func (r *replicatedLog) recollect(ctx context.Context, sequence uint64, c *roster.Chunk) error {
 	if c.Kind == roster.KindPart && r.roster.Recollects(c, sequence) {
 		if err := r.resolve(ctx, sequence, c); err != nil {
@@ -232,16 +234,16 @@ func (r *replicatedLog) recollect(ctx context.Context, sequence uint64, c *roste
 	return nil
 }
 
-// chunk judges a chunk and hands what counts to the log.
+// chunk checks a chunk against the roster, and delivers its proposals to the log if it is accepted.
 func (r *replicatedLog) chunk(ctx context.Context, sequence uint64, c *roster.Chunk, deliver func(uint64, []byte) error) error {
 	mine := c.Writer == r.o.Node && c.Incarnation == r.incarnation
-	// The chunk's changes of the roster are applied first. Only the change that ends a proposal's
-	// pieces follows that proposal.
+	// A chunk's roster update is applied before its proposals. For the last piece of a split
+	// proposal, it is applied afterwards.
 	own := 0
 	if c.Kind == roster.KindLast {
 		own = 1
 	}
-	if r.done >= own { // the log has it, so it was accepted
+	if r.done >= own { // the roster update is already applied, so the chunk was accepted
 		if c.Kind != roster.KindLast {
 			if err := r.resolve(ctx, sequence, c); err != nil {
 				return err
@@ -258,7 +260,7 @@ func (r *replicatedLog) chunk(ctx context.Context, sequence uint64, c *roster.Ch
 				r.out.seen(c.Epoch, c.Number, time.Now())
 			}
 			if mine && v == roster.Expired && c.Kind == roster.KindJoin {
-				r.askAgain(c.Epoch)
+				r.retryJoin(c.Epoch)
 			}
 			return nil
 		}
@@ -308,17 +310,17 @@ func (r *replicatedLog) chunk(ctx context.Context, sequence uint64, c *roster.Ch
 	return nil
 }
 
-// changed tells the membership.
+// changed handles a membership change, including this node's own join or expiry.
 func (r *replicatedLog) changed(c *roster.Chunk, mine bool) {
 	r.noteFormats()
 	r.noteAttendance()
 	r.mu.Lock()
-	if c.Kind == roster.KindJoin && mine && !r.isIn {
-		r.isIn = true
+	if c.Kind == roster.KindJoin && mine && !r.isJoined {
+		r.isJoined = true
 		close(r.joined)
 	}
 	w := r.roster.Writers[r.o.Node]
-	gone := r.isIn && (w.Incarnation != r.incarnation || !w.Live)
+	gone := r.isJoined && (w.Incarnation != r.incarnation || !w.Live)
 	r.mu.Unlock()
 	if gone {
 		r.out.end(&logstore.UnavailableError{Err: ErrGone})
@@ -329,11 +331,11 @@ func (r *replicatedLog) changed(c *roster.Chunk, mine bool) {
 func (r *replicatedLog) tell(e event) {
 	select {
 	case r.events <- e:
-	default: // there are enough waiting to be looked at
+	default: // a pending event will already end the node
 	}
 }
 
-// join begins an epoch of this node and returns it when the replicated log has it.
+// join starts a new epoch for this node, and returns it once the join is committed.
 func (r *replicatedLog) join(ctx context.Context, after uint64, description []byte) (epoch uint64, err error) {
 	r.mu.Lock()
 	r.epoch, r.description = after+1, description
@@ -349,25 +351,25 @@ func (r *replicatedLog) join(ctx context.Context, after uint64, description []by
 	}
 }
 
-// wanted returns the epoch that this node has or asks for; 0: it does not yet.
+// wanted returns this node's current or requested epoch, or 0 before it tries to join.
 func (r *replicatedLog) wanted() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.epoch
 }
 
-// know notes that the stream has a sequence.
-func (r *replicatedLog) know(sequence uint64) {
+// noteSequence raises the highest stream sequence known to exist.
+func (r *replicatedLog) noteSequence(sequence uint64) {
 	for k := r.known.Load(); k < sequence && !r.known.CompareAndSwap(k, sequence); k = r.known.Load() {
 	}
 }
 
-// askAgain asks for the next epoch, since somebody else has the one that this process wanted: most
-// often what the process before it had still on its way.
-func (r *replicatedLog) askAgain(refused uint64) {
+// retryJoin retries a join with the next epoch, because the requested one is taken. The usual cause
+// is a delayed join from this node's previous process.
+func (r *replicatedLog) retryJoin(refused uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.isIn || refused != r.epoch {
+	if r.isJoined || refused != r.epoch {
 		return
 	}
 	r.epoch = r.roster.Writers[r.o.Node].Epoch + 1

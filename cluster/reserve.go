@@ -22,9 +22,9 @@ func (o *Options) reservePath() string { return filepath.Join(OrderDir(o.Dir), r
 // releaseReserve reports whether there was a reserve to release.
 func (p *Peer) releaseReserve() bool { return os.Remove(p.o.reservePath()) == nil }
 
-// holdReserve makes the reserve if it is missing and the disk stays well clear of its alarm with
-// it. It releases the reserve if that alone blocks publishers, with no backlog for consumers to
-// drain.
+// holdReserve creates the reserve if it is missing and would leave the disk well above its alarm
+// limit. It releases the reserve if that is the only cause of an alarm and consumers have no
+// backlog to drain.
 func (n *Node) holdReserve() {
 	path, size, room := n.o.reservePath(), min(reserveMax, defaultFreeMin(n.o.Dir)/2), n.store.Room()
 	if room.Alarm && room.Free+size > room.Min+size/4 && n.store.Stats().CopyBytes < size {
@@ -36,7 +36,7 @@ func (n *Node) holdReserve() {
 	f, err := vfs.OS.Create(path)
 	if err == nil {
 		if err = errors.Join(f.Preallocate(size), f.Close()); err != nil {
-			os.Remove(path) // an empty reserve only costs one start
+			os.Remove(path) // if this fails, the empty file costs only one extra restart
 		}
 	}
 	if err != nil {

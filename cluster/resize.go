@@ -13,30 +13,31 @@ import (
 )
 
 const (
-	// metaCopies is the number of copies that the replicated log is meant to have once there are
-	// enough nodes.
+	// metaCopies is the stream metadata key for the target replica count, which applies once there
+	// are enough nodes.
 	metaCopies = "polylog-copies"
 	// replicasSetting is the key of Options.Replicas in Options.Settings.
 	replicasSetting = "cluster.replicas"
-	// replenishRounds is for how many rounds of trimming NATS may leave a copy of the replicated
-	// log unplaced.
+	// replenishRounds is how many trim intervals a replica may stay unassigned before replenish
+	// intervenes.
 	replenishRounds = 8
-	// overdraftStep is room for the send windows of a few nodes.
+	// overdraftStep is how much a full stream's limit is raised at a time. It fits the send windows
+	// of a few nodes.
 	overdraftStep = 8 * windowBytes
 	// overdraftMax bounds how far the limit is raised beyond Options.StreamBytes.
 	overdraftMax = 2 * logstore.MaxTxn
 )
 
-// meantCopies returns how many copies the stream has once there are enough nodes.
-func meantCopies(c *jetstream.StreamConfig) int {
-	meant, _ := strconv.Atoi(c.Metadata[metaCopies]) // the first release does not note it
+// targetReplicas returns the stream's target replica count, which applies once there are enough
+// nodes.
+func targetReplicas(c *jetstream.StreamConfig) int {
+	meant, _ := strconv.Atoi(c.Metadata[metaCopies]) // the first release does not set it
 	return max(meant, c.Replicas)
 }
 
-// copiesWarnings says that the replicated log does not follow this node's Options.Replicas, and
-// why.
+// copiesWarnings returns a warning if the replicated log cannot adopt this node's Options.Replicas.
 func (n *Node) copiesWarnings() []string {
-	meant, why := int(n.meantCopies.Load()), ""
+	meant, why := int(n.targetReplicas.Load()), ""
 	switch {
 	case meant == 0 || meant == n.o.Replicas:
 		return nil
@@ -51,14 +52,13 @@ func (n *Node) copiesWarnings() []string {
 		replicasSetting, n.o.Replicas, meant, why)}
 }
 
-// resize raises the stream's limit and its number of copies, and reports whether both are as this
-// node wants them. It never lowers the limit, because JetStream would drop entries to meet it. Nor
-// does it lower the number of copies, because a forgotten setting would cost the cluster its
-// safety.
+// resize raises the stream's size limit and replica count as needed, and reports whether it
+// succeeded. It never lowers the limit, because JetStream would drop entries. It never lowers the
+// replica count, because a forgotten setting would silently reduce redundancy.
 func (n *Node) resize(info *jetstream.StreamInfo) bool {
 	c := info.Config
 	c.MaxBytes = n.limitFor(info)
-	meant := meantCopies(&c)
+	meant := targetReplicas(&c)
 	if n.Leads() && c.MaxBytes == info.Config.MaxBytes && len(n.o.External) == 0 {
 		if n.o.Replicas > meant && agreeOn(replicasSetting, n.Members()) {
 			meant = n.o.Replicas
@@ -67,10 +67,10 @@ func (n *Node) resize(info *jetstream.StreamInfo) bool {
 		}
 		c.Replicas = max(c.Replicas, min(meant, len(n.Live())))
 	}
-	if c.MaxBytes == info.Config.MaxBytes && c.Replicas == info.Config.Replicas && meant == meantCopies(&info.Config) {
+	if c.MaxBytes == info.Config.MaxBytes && c.Replicas == info.Config.Replicas && meant == targetReplicas(&info.Config) {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
+	ctx, cancel := context.WithTimeout(n.ctx, apiTimeout)
 	defer cancel()
 	if _, err := n.s.js.UpdateStream(ctx, c); err != nil {
 		n.o.log.Warnf("cannot resize the replicated log to %d MiB and %d replicas; will retry: %v", c.MaxBytes>>20, c.Replicas, err)
@@ -80,10 +80,9 @@ func (n *Node) resize(info *jetstream.StreamInfo) bool {
 	return true
 }
 
-// replenish has the meta group elect another leader if the replicated log lacks a copy for which
-// there is a node. NATS places a missing copy only at the moment at which a server joins, and after
-// such an election. replenish takes and returns the number of rounds for which the copy has been
-// lacking.
+// replenish forces a meta group election if a replica is missing and a node is available for it.
+// NATS assigns missing replicas only when a server joins or after such an election. The rounds
+// argument and the result count how long the replica has been missing.
 func (n *Node) replenish(info *jetstream.StreamInfo, rounds int) int {
 	c := info.Cluster
 	if n.p.b.srv == nil || c == nil || 1+len(c.Replicas) >= min(info.Config.Replicas, len(n.Live())) {
@@ -99,9 +98,9 @@ func (n *Node) replenish(info *jetstream.StreamInfo, rounds int) int {
 	return 0
 }
 
-// limitFor returns the limit that the stream should have now. A full replicated log gets an
-// overdraft if only a further entry can free it: it begins with an unfinished proposal, or holds
-// only repeated chunks.
+// limitFor returns the limit that the stream should have now. A full stream may exceed the
+// configured limit if it cannot be trimmed without another write. That happens if it starts with an
+// incomplete proposal, or holds only duplicate chunks.
 func (n *Node) limitFor(info *jetstream.StreamInfo) int64 {
 	limit := max(info.Config.MaxBytes, n.o.StreamBytes)
 	applied, _ := n.store.Following()

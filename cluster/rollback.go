@@ -14,20 +14,20 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
-// Raft assumes that a disk never goes back. When copies of running nodes are restored, disks do:
-// the replicated log loses committed entries. This file finds the logs and replicas that still have
-// them. If the replicated log fits no log at all, the nodes wait for a recovery: only the operator
-// may give up a confirm.
+// Raft assumes that disks never lose synced data. Restoring disk snapshots of running nodes breaks
+// that assumption, and the replicated log loses committed entries. This file detects logs and
+// replicas that still hold those entries. If no log matches the replicated log, the nodes wait for
+// a manual recovery, because only the operator may discard confirmed messages.
 
 // forked reports whether the replicated log has lost an entry that this node has seen at a
-// sequence. last is the end of the stream as its leader has told it, and isOwn recognizes the
+// sequence. last is the end of the stream as reported by its leader, and isOwn recognizes the
 // entry.
 func (n *Node) forked(ctx context.Context, sequence, last uint64, isOwn func(*roster.Chunk) bool) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, apiSlow+n.o.disks.times(syncsPerWrite))
+	ctx, cancel := context.WithTimeout(ctx, apiTimeout+n.o.disks.times(syncsPerWrite))
 	defer cancel()
 	if sequence > last {
-		// A deposed leader may have told the end. Only a write proves where it is: a chunk of epoch 0,
-		// which no roster counts.
+		// A deposed leader may have reported a stale end, so confirm it with a write. The chunk has
+		// epoch 0, which every roster ignores.
 		probe := roster.BeginChunk(nil, roster.KindData, n.o.Node, 0, 0)
 		roster.FinishChunk(probe, 0)
 		ack, err := n.s.js.Publish(ctx, n.o.subject("order"), probe)
@@ -37,7 +37,7 @@ func (n *Node) forked(ctx context.Context, sequence, last uint64, isOwn func(*ro
 	}
 	m, err := query(ctx, n.o.disks, func(ctx context.Context) (*jetstream.RawStreamMsg, error) { return n.s.s.GetMsg(ctx, sequence) })
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
-		return false, nil // trimmed or damaged, which following finds out
+		return false, nil // trimmed or damaged; Follow detects which
 	}
 	if err != nil {
 		return false, err
@@ -47,10 +47,11 @@ func (n *Node) forked(ctx context.Context, sequence, last uint64, isOwn func(*ro
 }
 
 // checkReplica ends the Peer with a fault if its server stores entries that the replicated log has
-// lost. NATS would keep them and skip the true ones. The next start is that of a new voter.
+// lost. NATS would keep those entries instead of the cluster's. The server restarts as a new voter.
 func (n *Node) checkReplica(ctx context.Context) error {
 	r := findReplica(n.o.Dir, n.s.identity)
-	for _, upTo := range []uint64{n.p.replicaEnd, math.MaxUint64} { // true entries may follow the lost ones
+	// Valid entries may follow the diverged ones.
+	for _, upTo := range []uint64{n.p.replicaEnd, math.MaxUint64} {
 		sequence, own := r.latest(upTo)
 		if sequence == 0 {
 			continue

@@ -12,17 +12,17 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Every node stores every message, so the fullest disk of the live members blocks the publishers
-// on all nodes. A node decides before it proposes, because nothing that is ordered can be refused.
+// Every node stores every message, so the fullest disk of the live members blocks the publishers on
+// all nodes. A node decides before it proposes, because a committed entry cannot be rejected.
 
 const (
 	// The default of logstore.Options.FreeMin is a twentieth of the disk, within these bounds.
 	freeMinLow  = 32 << 20
 	freeMinHigh = 256 << 20
-	// timesStored is how often a message is on a disk for a moment: in the Raft log, in the stream
-	// and in the node's log.
+	// timesStored is the peak number of copies of a message on one disk: in the Raft log, in the
+	// stream and in the node's log.
 	timesStored = 3
-	// admitPause is how often a proposal that waits for its allowance looks again.
+	// admitPause is the polling interval of a proposal that is waiting for admission.allowance.
 	admitPause = beatEvery / 10
 )
 
@@ -36,7 +36,7 @@ func defaultFreeMin(dir string) int64 {
 	return min(max(size/20, freeMinLow), freeMinHigh, size/3)
 }
 
-// memberRoom is a member's disk.
+// memberRoom is a member's free disk space and alarm state.
 type memberRoom struct {
 	node string
 	logstore.Room
@@ -45,7 +45,7 @@ type memberRoom struct {
 // usable returns the bytes that publishers may fill before the alarm has reached all nodes.
 func (r *memberRoom) usable() int64 { return r.Free - r.Min/2 }
 
-// admission is what a node needs to admit a proposal that adds records.
+// admission holds the disk space information used to admit proposals that add records.
 type admission struct {
 	fullest atomic.Pointer[memberRoom]     // nil: no disk has an alarm limit
 	own     atomic.Pointer[logstore.Store] // set before fullest
@@ -136,7 +136,7 @@ func (s situation) rooms(own logstore.Room) (rooms []memberRoom, live int) {
 
 // watchRoom keeps the admission up to date until the node is closed.
 func (n *Node) watchRoom() {
-	// Without a limit, a proposal that waits for its allowance gets the error of the closed sender.
+	// Clear the limit on exit, so that waiting proposals proceed and get the closed sender's error.
 	defer n.replicated.admission.fullest.Store(nil)
 	n.every(beatEvery, n.updateAdmission)
 }
@@ -159,7 +159,7 @@ func (n *Node) updateAdmission() {
 	a.own.Store(n.store)
 	a.fullest.Store(disk)
 	switch {
-	case disk.Alarm && !was && disk.node != n.o.Node: // the log tells of its own disk
+	case disk.Alarm && !was && disk.node != n.o.Node: // logstore logs local alarms
 		n.o.log.Warnf("%s", disk.alarmText())
 	case was && !disk.Alarm:
 		n.o.Logf("the disk alarm has cleared on all nodes; publishers are unblocked")
@@ -171,7 +171,7 @@ func (r *memberRoom) alarmText() string {
 		"on all nodes until messages are consumed or disk space is freed", r.node, r.Free>>20, r.Min>>20)
 }
 
-// diskWarnings tells of the members with a disk alarm or with damage.
+// diskWarnings returns a warning for each member with a disk alarm or with damage.
 func (s situation) diskWarnings(own logstore.Room) (warnings []string) {
 	rooms, _ := s.rooms(own)
 	for _, r := range rooms {
@@ -186,8 +186,8 @@ func (s situation) diskWarnings(own logstore.Room) (warnings []string) {
 	return warnings
 }
 
-// crowdsDisk reports whether a replicated log of this size takes room that blocked publishers wait
-// for.
+// crowdsDisk reports whether a replicated log of this size contributes significantly to a disk
+// alarm.
 func (n *Node) crowdsDisk(bytes int64) bool {
 	margin := n.alarmMin.Load()
 	return margin > 0 && bytes > margin/4

@@ -6,9 +6,10 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
-// Raft's leader syncs an entry, and then a follower does. Whatever arrives during the leader's sync
-// shares the next entry, and is confirmed after three syncs. Any later chunk adds an entry that
-// delays the earlier ones too, because one goroutine syncs and counts acknowledgements.
+// A commit takes one sync on the Raft leader and then one on a follower. Chunks that arrive during
+// the leader's sync share the next entry, and are confirmed after three syncs. A later chunk adds
+// another entry, which also delays the earlier ones, because one goroutine both syncs and counts
+// acknowledgements.
 //
 // So on slow disks the nodes send their small chunks in rounds. The first chunk opens a round, the
 // others may join it for a part of a sync, and later ones wait until the round's chunks are
@@ -16,41 +17,44 @@ import (
 // chunk is first sent, so a lost notice or a node that sends none costs nothing but time.
 
 const (
-	// A round can be joined for this part of a chunk's trip, which takes two or three syncs.
+	// A round accepts chunks for 1/joinsPerTrip of the commit latency, which is two or three syncs.
 	joinsPerTrip = 4
-	// tripsPerRound ends a round whose chunks do not come, as when their writer has died.
+	// A round times out after tripsPerRound times the commit latency, in case a writer has died.
 	tripsPerRound = 3
-	// Rounds need a timer that is on time within a sync.
+	// Rounds are disabled for syncs faster than roundSyncMin, because timers are not precise
+	// enough.
 	roundSyncMin = time.Millisecond
-	// A trip of more syncs than this waits for links or processors, where it pays to overlap trips.
+	// Rounds are disabled if a commit takes longer than roundSyncsMax syncs. The network or CPU is
+	// then the bottleneck, and pipelining works better.
 	roundSyncsMax = 12
 	// roundTripMax keeps the longest wait for a round far below stuckAfter.
 	roundTripMax = time.Second
-	// bulkLasts is how long there are no rounds after a large chunk, whose sender does not wait.
-	bulkLasts = 250 * time.Millisecond
+	// bulkPause is how long rounds are disabled after a large chunk, because large chunks ignore
+	// rounds.
+	bulkPause = 250 * time.Millisecond
 )
 
 // chunkRef names a chunk among those of one writer.
 type chunkRef struct{ incarnation, number uint64 }
 
-// covers reports whether the other chunk is ordered once this one is.
+// covers reports whether committing c implies that other is committed too.
 func (c chunkRef) covers(other chunkRef) bool {
 	return c.incarnation == other.incarnation && c.number >= other.number
 }
 
 // rounds is a sender's view of the current round. The sender's lock guards it.
 type rounds struct {
-	syncTime func() time.Duration // of this node's disk; nil: there are no rounds
-	tell     func(notice)         // does not block
+	syncTime func() time.Duration // local sync latency; nil disables rounds
+	tell     func(notice)         // broadcasts a notice without blocking
 
-	trip     time.Duration // of this node's latest chunk
+	trip     time.Duration // commit latency of this node's latest chunk
 	bulkEnds time.Time
 	ordered  map[string]chunkRef // the latest chunk of each writer
 
 	began    time.Time
 	awaited  map[string]chunkRef // the round's last chunk of each writer; empty between rounds
-	lastCall bool                // a chunk has waited for smallWindow while the round could be joined
-	wakeAt   time.Time           // when a chunk that waits may go at the latest; zero: none waits
+	lastCall bool                // smallWindow blocked a chunk while the round was open
+	wakeAt   time.Time           // deadline for sending a waiting chunk, or zero
 	ended    chan struct{}       // is closed when the round ends; nil: nobody waits for that
 }
 
@@ -79,8 +83,9 @@ func (r *rounds) end() {
 	}
 }
 
-// admits reports whether a small chunk may be sent beside so many others in flight. The proposals
-// that find smallWindow full go together when the round closes, or they would miss it.
+// admits reports whether another small chunk may be sent, given the number already in flight.
+// Proposals blocked by smallWindow are sent together as the round closes, so that they do not miss
+// it.
 func (r *rounds) admits(small int, now time.Time) bool {
 	hasRoom := small < smallWindow
 	switch {
@@ -99,7 +104,7 @@ func (r *rounds) admits(small int, now time.Time) bool {
 	return false
 }
 
-// sent counts a small chunk of this node into a round, and tells the other nodes.
+// sent adds one of this node's small chunks to a round, and tells the other nodes.
 func (r *rounds) sent(writer string, c chunkRef, now time.Time) {
 	if r.apply(now) {
 		n := notice{writer: writer, chunk: c, opens: !r.isRunning(now)}
@@ -108,8 +113,8 @@ func (r *rounds) sent(writer string, c chunkRef, now time.Time) {
 	}
 }
 
-// add counts a chunk into the current round, or begins a round with it. A node that lags still
-// waits for the last round when another opens the next, and would never get its turn.
+// add adds a chunk to the current round, or starts a new round. A peer's new round replaces the
+// current one. Otherwise a lagging node would always be waiting for an old round, and would starve.
 func (r *rounds) add(n notice, now time.Time) {
 	if r.ordered[n.writer].covers(n.chunk) {
 		return
@@ -121,14 +126,14 @@ func (r *rounds) add(n notice, now time.Time) {
 	r.awaited[n.writer] = n.chunk
 }
 
-// useRounds lets the sender wait for rounds from now on.
+// useRounds enables sending small chunks in rounds.
 func (o *sender) useRounds(syncTime func() time.Duration, tell func(notice)) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.rounds.syncTime, o.rounds.tell = syncTime, tell
 }
 
-// noticed takes in another node's notice.
+// noticed adds the chunk in another node's notice to the current round.
 func (o *sender) noticed(n notice, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -138,14 +143,15 @@ func (o *sender) noticed(n notice, now time.Time) {
 	}
 }
 
-// noteOrdered takes in a chunk of any writer that the replicated log has accepted.
+// noteOrdered records that a chunk from any writer was committed, and ends the round if it was the
+// last.
 func (o *sender) noteOrdered(c *roster.Chunk, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	r, ref := &o.rounds, chunkRef{c.Incarnation, c.Number}
 	r.ordered[c.Writer] = ref
 	if len(c.Body) >= smallBytes {
-		r.bulkEnds = now.Add(bulkLasts + r.trip)
+		r.bulkEnds = now.Add(bulkPause + r.trip)
 	}
 	if ref.covers(r.awaited[c.Writer]) {
 		delete(r.awaited, c.Writer)
@@ -183,8 +189,8 @@ func (o *sender) awaitRound(now time.Time) bool {
 	return true
 }
 
-// nextLook returns how long the sender may sleep if nothing wakes it.
-func (o *sender) nextLook(now time.Time) time.Duration {
+// nextWakeup returns how long the sender may sleep if nothing wakes it.
+func (o *sender) nextWakeup(now time.Time) time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if at := o.rounds.wakeAt; !at.IsZero() {

@@ -2,17 +2,17 @@ package cluster
 
 import "time"
 
-// A sender with any load has chunks in flight all the time, and more load makes them larger. So its
-// time counts by how full they are (docs/design/gateway.md#busy-time).
+// A sender has chunks in flight at any load, and higher load makes them larger. Its busy time is
+// therefore weighted by how full the chunks are (docs/design/gateway.md#busy-time).
 
-// busyChunks is the fewest full chunks in flight that count as a full load. Fewer leave the nodes
-// idle in turns, and a lone publisher's chunk of chunkMax bytes must stay below the alert.
+// busyChunks is the minimum number of full chunks in flight that counts as 100% load. Fewer do not
+// keep all nodes busy, and a single chunk of chunkMax bytes must not trigger the alert.
 const busyChunks = 6
 
 // saturation adds up a sender's time, weighted by its load. The sender's lock guards it.
 type saturation struct {
 	since time.Time
-	load  float64 // since then
+	load  float64 // load at the last update
 	total time.Duration
 }
 

@@ -44,7 +44,7 @@ func saturationOf(t *testing.T, copies []string, proposals, bytes int) float64 {
 	defer o.close()
 	synctest.Wait()
 	o.bodies.send = func(roster.Body) {}
-	o.setCopies(copies)
+	o.setReplicas(copies)
 	o.begin(1, nil)
 	synctest.Wait()
 	o.seen(1, 1, time.Now())

@@ -19,7 +19,7 @@ import (
 const (
 	// scoutLimit is how long a start waits for a node that accepts connections and does not answer.
 	scoutLimit = 3 * time.Second
-	// scoutRound is the first wait for answers. Each further one is longer by as much.
+	// scoutRound is the first wait for answers. The wait grows linearly with each retry.
 	scoutRound = 20 * time.Millisecond
 	// dialLimit is how long a start first waits for a seed whose machine is down.
 	dialLimit = 500 * time.Millisecond
@@ -29,7 +29,7 @@ const (
 // NATS server without JetStream, which has no vote and touches no file.
 func (p *Peer) scout() ([]greeting, error) { return p.scoutWith(func(*nats.Conn) {}) }
 
-// scoutWith is scout, and calls tell before each round of greetings.
+// scoutWith is like scout, but calls tell before each round of greetings.
 func (p *Peer) scoutWith(tell func(*nats.Conn)) ([]greeting, error) {
 	limit := cmp.Or(p.o.scoutLimit, scoutLimit)
 	running := countListening(p.o.Seeds, limit, net.DialTimeout)
@@ -52,7 +52,7 @@ func (p *Peer) scoutWith(tell func(*nats.Conn)) ([]greeting, error) {
 		return nil, fmt.Errorf("connecting to NATS: %w", err)
 	}
 	defer nc.Close()
-	self := greeting{Process: p.id} // without a name, only other scouts count it
+	self := greeting{Process: p.id} // has no node name, so only other starting nodes count it
 	if _, err := nc.Subscribe(p.o.subject("hello"), func(m *nats.Msg) { reply(m, self) }); err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (p *Peer) scoutWith(tell func(*nats.Conn)) ([]greeting, error) {
 	defer cancel()
 	others := map[string]greeting{}
 	awaitsMore := func() bool {
-		return len(others) < max(running, srv.NumRemotes()) || lacksNamesake(p.o.Node, others)
+		return len(others) < max(running, srv.NumRemotes()) || awaitsSameName(p.o.Node, others)
 	}
 	for wait := scoutRound; awaitsMore() && ctx.Err() == nil; wait += scoutRound {
 		tell(nc)
@@ -76,9 +76,10 @@ func (p *Peer) scoutWith(tell func(*nats.Conn)) ([]greeting, error) {
 	return slices.Collect(maps.Values(others)), nil
 }
 
-// lacksNamesake reports whether a member hears a process with this node's name that has not greeted
-// yet. A successor that is no seed reaches its predecessor's address only once a second.
-func lacksNamesake(node string, others map[string]greeting) (isHeard bool) {
+// awaitsSameName reports whether a member sees another process with this node's name, whose
+// greeting has not arrived yet. That greeting can be late, because a replacement that is not a seed
+// dials this address only once a second.
+func awaitsSameName(node string, others map[string]greeting) (isHeard bool) {
 	for _, g := range others {
 		if g.Node == node {
 			return false
@@ -88,9 +89,9 @@ func lacksNamesake(node string, others map[string]greeting) (isHeard bool) {
 	return isHeard
 }
 
-// countListening returns how many of the addresses accept a connection. If none does and one is
-// silent, it tries again for longer, up to a limit: this machine may have stalled, and a node that
-// skips the scout may start with a vote that it has lost.
+// countListening returns how many of the addresses accept a connection. If none does and a dial
+// timed out, it retries with longer timeouts up to limit. The timeout may be due to a local stall,
+// and a node that skips discovery could start as a voter that was already removed.
 func countListening(addresses []string, limit time.Duration, dial func(_, _ string, _ time.Duration) (net.Conn, error)) int {
 	for wait := dialLimit; ; wait *= 2 {
 		var count, silent atomic.Int64

@@ -13,58 +13,59 @@ import (
 )
 
 const (
-	// chunkBytes is how much is gathered into one chunk: with every replica syncing, about 64 to 256
-	// KiB carry the most.
+	// chunkBytes is the target size of a chunk. When every replica syncs, throughput peaks at about
+	// 64 to 256 KiB.
 	chunkBytes = 256 << 10
-	// chunkMax is the largest body of a chunk. A proposal that is larger travels in pieces of it.
+	// chunkMax is the maximum payload of a chunk. Larger proposals are split into pieces.
 	chunkMax = 1 << 20
-	// windowBytes and windowChunks bound what is sent and not seen in the replicated log yet.
+	// windowBytes and windowChunks limit the chunks that are sent but not yet committed.
 	windowBytes  = 4 << 20
 	windowChunks = 32
-	// quickMax is the largest proposal that goes before larger ones.
+	// quickMax is the largest proposal that uses the high-priority lane.
 	quickMax = 16 << 10
-	// smallBytes is a chunk that is not worth its own sync: there are no more than smallWindow of
-	// those on their way, and what comes meanwhile gathers. On slow disks see rounds.go.
+	// A chunk below smallBytes is not worth its own sync. At most smallWindow such chunks are in
+	// flight, and later proposals are batched in the meantime. For slow disks, see rounds.go.
 	smallBytes  = 32 << 10
 	smallWindow = 2
-	// senderBytes bounds what waits to be sent in each lane; who proposes more waits.
+	// senderBytes limits the bytes queued in each lane. Further proposals block.
 	senderBytes = 32 << 20
-	// resendAfter is how long after the last sign of progress chunks are sent again; see toResend.
+	// resendAfter is how long the sender waits without progress before it resends; see toResend.
 	resendAfter = time.Second
-	// resendPause is the least time between two such: one lost chunk is noticed at each that was on
-	// its way behind it.
+	// resendPause is the minimum time between resends. Without it, every chunk that follows a lost
+	// one would trigger its own resend.
 	resendPause = 100 * time.Millisecond
 )
 
-// ErrGone is why nothing of this node's epoch counts any more.
+// ErrGone means that this node's membership has expired, so its further writes have no effect.
 var ErrGone = errors.New("the other nodes have declared this node gone")
 
 // inflightChunk is a chunk that was sent and not seen in the replicated log yet.
 type inflightChunk struct {
 	number uint64
 	bytes  []byte
-	named  int // the size of the body that it names; 0: it is no name
+	named  int // size of the referenced body, or 0
 	sent   time.Time
 }
 
-// lane is chunks that wait to be sent, the last of them perhaps still being filled.
+// lane is a queue of unsent chunks. The last chunk may still accept proposals.
 type lane struct {
 	chunks [][]byte
-	bytes  int // of them
-	count  int // proposals in the last one; 0: it is complete, or there is none
+	bytes  int // total size of chunks
+	count  int // proposals in the last chunk; 0 if it accepts no more
 }
 
-// sender holds what this node wants in the replicated log until it is there. Chunks get ascending
-// numbers when they are sent, in a window, and are sent again until they are seen. So each gets
-// there once and in its place, whatever becomes of single messages; see Roster.Judge.
+// sender delivers this node's proposals to the replicated log. It numbers chunks consecutively,
+// sends them within a window, and resends them until they appear in the stream. Together with
+// Roster.Judge, this applies each chunk exactly once and in order, even if messages are lost or
+// duplicated.
 //
-// There are two lanes: what is small goes before what is large, since it is claims, settlements and
-// the like, for which consumers wait. What is committed at the same time has no order of its own.
+// Small proposals have a high-priority lane, because they are typically claims and acknowledgements
+// that consumers wait for. Overtaking is safe, because concurrent commits have no defined order.
 type sender struct {
 	publish     func(b []byte) error
 	name        string
 	incarnation uint64
-	disks       *slowDisks // the slower they are, the longer the sender waits
+	disks       *slowDisks // slow disks extend the timeouts
 	// These fields hold the constants of the same names, except in tests.
 	resendAfter, resendPause time.Duration
 	chunkMax                 int
@@ -80,11 +81,11 @@ type sender struct {
 	rounds      rounds
 	saturation  saturation
 	next        uint64
-	progress    time.Time // when something of what is in flight was last seen, or flight began
-	tried       time.Time // when all of it was last sent anew, or something was seen
+	progress    time.Time // time of the last commit, or of the first send after being idle
+	tried       time.Time // time of the last resend or progress
 	elected     time.Time // when the replicated log last got a new leader
-	again       bool      // all is to be sent once more
-	closed      error     // nothing is taken any more
+	again       bool      // resend all chunks in flight
+	closed      error     // if set, new proposals fail with this error
 	resent      atomic.Int64
 	kick        chan struct{}
 	stop        chan struct{}
@@ -105,7 +106,7 @@ func newSender(name string, incarnation uint64, publish func([]byte) error, disk
 
 var errNotJoined = &logstore.UnavailableError{Err: errors.New("this node has not joined yet")}
 
-// begin begins an epoch with its join chunk. Nothing of an earlier one is sent any more.
+// begin starts an epoch by queueing its join chunk. It discards all chunks from earlier epochs.
 func (o *sender) begin(epoch uint64, description []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -142,7 +143,7 @@ func (l *lane) take() []byte {
 // isFull reports whether a proposal of this size must wait for room.
 func (l *lane) isFull(size int) bool { return l.bytes > 0 && l.bytes+size > senderBytes }
 
-// propose adds a proposal.
+// propose queues a proposal, and blocks while its lane is full.
 func (o *sender) propose(ctx context.Context, p []byte) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -185,7 +186,7 @@ func (o *sender) gather(l *lane, p []byte) {
 	l.count++
 }
 
-// control sends a chunk of the membership's.
+// control queues a chunk that changes a node's membership.
 func (o *sender) control(k roster.Kind, name string, epoch uint64) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -197,7 +198,7 @@ func (o *sender) control(k roster.Kind, name string, epoch uint64) error {
 	return nil
 }
 
-// split has a large proposal sent in pieces.
+// split queues a large proposal as several chunks.
 func (o *sender) split(p []byte) {
 	version := logstore.VersionOf(p)
 	size := o.link.pieceBytes(o.chunkMax / 2)
@@ -215,7 +216,7 @@ func (o *sender) split(p []byte) {
 
 func (o *sender) wake() { wake(o.kick) }
 
-// wake puts a value into a channel with room for one, unless it has one.
+// wake signals c without blocking.
 func wake(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -223,7 +224,7 @@ func wake(c chan<- struct{}) {
 	}
 }
 
-// seen takes the chunks up to number out: they are in the replicated log.
+// seen marks the chunks up to number as committed, and removes them from the window.
 func (o *sender) seen(epoch, number uint64, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -249,15 +250,16 @@ func (o *sender) seen(epoch, number uint64, now time.Time) {
 	o.wake()
 }
 
-// resend has everything sent again: one on the way was lost, and those behind it did not count.
+// resend schedules all chunks in flight to be resent. After one chunk is lost, the roster rejects
+// all later ones.
 func (o *sender) resend() {
 	o.mu.Lock()
 	o.again = true
 	o.mu.Unlock()
 }
 
-// resendToNewLeader has everything sent again at once, and then at growing intervals until it
-// arrives.
+// resendToNewLeader resends all chunks in flight immediately, and then with backoff until they are
+// committed.
 func (o *sender) resendToNewLeader(now time.Time) {
 	o.mu.Lock()
 	o.again, o.elected = true, now
@@ -266,8 +268,8 @@ func (o *sender) resendToNewLeader(now time.Time) {
 	o.wake()
 }
 
-// stuckFor returns for how long nothing has come into the replicated log though something is on its
-// way; 0: nothing is.
+// stuckFor returns how long chunks have been in flight without any being committed, or 0 if none
+// are in flight.
 func (o *sender) stuckFor(now time.Time) time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -289,7 +291,7 @@ func (o *sender) unordered() int64 {
 	return int64(o.flightBytes + o.bodies.bytes + o.quick.bytes + o.bulk.bytes)
 }
 
-// end takes nothing any more, because of err.
+// end makes waiting and future proposals fail with err.
 func (o *sender) end(err error) {
 	o.mu.Lock()
 	o.closed = err
@@ -297,7 +299,7 @@ func (o *sender) end(err error) {
 	o.mu.Unlock()
 }
 
-// close ends the sending.
+// close stops the sender and waits for its goroutine.
 func (o *sender) close() {
 	o.end(logstore.ErrClosed)
 	close(o.stop)
@@ -311,10 +313,10 @@ func (o *sender) run() {
 	for {
 		for _, b := range o.due(time.Now()) {
 			if err := o.publish(b); err != nil {
-				break // the connection is down or full; the timer comes back to it
+				break // the connection is down or full; retry on the timer
 			}
 		}
-		t.Reset(o.nextLook(time.Now()))
+		t.Reset(o.nextWakeup(time.Now()))
 		select {
 		case <-o.stop:
 			return
@@ -324,16 +326,17 @@ func (o *sender) run() {
 	}
 }
 
-// due returns what is to be sent now.
+// due returns the chunks to send or resend now.
 func (o *sender) due(now time.Time) (bs [][]byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	slow := o.link.patience(now) + o.disks.times(syncsPerResend)
 	after := o.resendAfter + slow
 	if o.tried.After(o.progress) {
-		after *= 2 // a disk that is slow does not get faster by more to write
+		after *= 2 // back off, because resending adds load to a slow disk
 	}
-	// A leader may be announced before it listens, and still commit what its predecessor took.
+	// Retry sooner after an election, even if chunks are being committed. A new leader may be
+	// announced, and commit its predecessor's entries, before it accepts new ones.
 	if o.elected.After(o.progress) || now.Sub(o.elected) < o.resendAfter {
 		after = min(after, max(o.tried.Sub(o.elected), 0)+o.resendPause+slow)
 	}
@@ -351,8 +354,8 @@ func (o *sender) due(now time.Time) (bs [][]byte) {
 			small++
 		}
 	}
-	// send launches the first chunks of a lane for as long as there is one that fits, and it is worth
-	// its own sync.
+	// send takes chunks from the front of a lane while the windows and the limit on small chunks
+	// allow.
 	send := func(l *lane, fits func(size int) bool) {
 		for len(l.chunks) > 0 {
 			size := len(l.chunks[0])
@@ -367,7 +370,7 @@ func (o *sender) due(now time.Time) (bs [][]byte) {
 		}
 	}
 	send(&o.quick, func(int) bool { return len(o.inFlight) < windowChunks && o.flightBytes < 2*windowBytes })
-	bs = o.launchNames(bs, now)
+	bs = o.launchReferences(bs, now)
 	send(&o.bulk, func(size int) bool {
 		if len(o.bodies.shipments) > 0 || o.shipsNext(now) { // the pieces of a proposal keep their order
 			return false
@@ -383,10 +386,11 @@ func (o *sender) due(now time.Time) (bs [][]byte) {
 	return bs
 }
 
-// toResend returns the chunks to send again. Silence may only mean that the replicated log is slow,
-// and a whole window of repeats every few seconds would then leave no room for anything new. So
-// only the last chunk of a large window goes: if others were lost, it arrives early and resend is
-// called. A lost join cannot be found that way, because the chunks behind it count as expired.
+// toResend returns the chunks to resend. A timeout may only mean that the replicated log is slow,
+// and resending the whole window would crowd out new chunks. For a large window it therefore
+// returns only the last chunk. If earlier ones were lost, that chunk arrives out of order and
+// triggers a full resend. This does not work for a lost join, because later chunks are then
+// rejected as expired.
 func (o *sender) toResend() []inflightChunk {
 	if joining := o.inFlight[0].number == 1; o.again || joining || o.flightBytes <= chunkBytes {
 		return o.inFlight
@@ -394,7 +398,8 @@ func (o *sender) toResend() []inflightChunk {
 	return o.inFlight[len(o.inFlight)-1:]
 }
 
-// launch numbers a chunk: it is in flight from here on. named is as in inflightChunk.
+// launch assigns a chunk its number and marks it as in flight. named is the size of the referenced
+// body, or 0.
 func (o *sender) launch(b []byte, named int, now time.Time) []byte {
 	roster.FinishChunk(b, o.next)
 	if len(o.inFlight) == 0 {

@@ -12,9 +12,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// removeServers takes the vote from embedded servers that belong to no member and are not running:
-// those of lost disks, of removed nodes and of processes that never joined. Each would count
-// against the majority for ever. Every round looks at the groups again, so no answer is trusted.
+// removeServers removes voters that are not running and belong to no member. They are left by lost
+// disks, removed nodes and processes that never joined, and would otherwise raise the quorum
+// forever. Each call rereads the Raft groups instead of trusting earlier responses.
 func (n *Node) removeServers() {
 	voters := n.p.b.voters()
 	if len(voters) == 0 {
@@ -49,7 +49,7 @@ func (n *Node) removeServers() {
 	n.forgetServers(dead)
 }
 
-// deadVoters returns the voters that are neither a member's nor connected, each once.
+// deadVoters returns the distinct voters that are disconnected and belong to no member.
 func deadVoters(voters []natsd.VoterID, members []Member, connected map[natsd.VoterID]bool) []natsd.VoterID {
 	dead := slices.DeleteFunc(slices.Clone(voters), func(id natsd.VoterID) bool {
 		return connected[id] || slices.ContainsFunc(members, func(m Member) bool { return natsd.VoterOf(m.Server) == id })
@@ -58,8 +58,8 @@ func deadVoters(voters []natsd.VoterID, members []Member, connected map[natsd.Vo
 	return slices.Compact(dead)
 }
 
-// forgetServers deletes the notes of replaced servers, except those of dead voters. A leader of the
-// first release removes whichever server has such a note.
+// forgetServers deletes the keys that mark servers as replaced, except for dead voters. A leader
+// running the first release removes every server that has such a key.
 func (n *Node) forgetServers(dead []natsd.VoterID) {
 	var ops []logstore.Op
 	n.store.Scan(roster.ServerPrefix, func(key string, _ []byte) bool {
@@ -71,7 +71,7 @@ func (n *Node) forgetServers(dead []natsd.VoterID) {
 	if len(ops) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, apiSlow)
+	ctx, cancel := context.WithTimeout(n.ctx, apiTimeout)
 	defer cancel()
 	n.store.Commit(ctx, logstore.Txn{Do: ops}) // the next round does it again
 }

@@ -7,44 +7,44 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
-// This file has the sender's part of bodies. A large chunk of the bulk lane is sent as a
-// body. Its name is launched once a majority of the replicated log's copies has synced it, in the
-// lane's order.
+// This file implements sending bodies. A large chunk in the bulk lane is sent directly to the nodes
+// as a body. Once a majority of the replicas has synced it, a reference to it is sent through the
+// stream, in lane order.
 
 const (
 	// keepWait is how long a body waits for a majority without any progress. Its content then goes
 	// through the stream after all, so bodies are never needed for the cluster to take writes.
 	keepWait = time.Second
-	// inlineFor is how long no further bodies are sent after that.
+	// inlineFor is how long bodies are disabled after one times out.
 	inlineFor = 5 * time.Second
-	// bodyWindowBytes bounds the bodies whose names are not in the replicated log yet.
+	// bodyWindowBytes bounds the bodies whose references are not in the replicated log yet.
 	bodyWindowBytes = 8 << 20
 )
 
-// shipping is the sender's state of bodies. The sender's lock guards it.
+// shipping tracks the bodies that the sender has in flight. The sender's lock guards it.
 type shipping struct {
 	send      func(roster.Body) // does not block
 	copies    []string          // the servers that hold the replicated log; nil: no bodies are sent
 	shipments []*shipment
-	number    uint64    // of the last body
-	bytes     int       // of shipments, and of the bodies whose names are in flight
+	number    uint64    // number of the last body sent
+	bytes     int       // size of the bodies whose references are not committed
 	progress  time.Time // when a body last reached its majority
-	paused    time.Time // until when no bodies are sent
+	paused    time.Time // bodies are disabled until this time
 
 	sent, inlined int64
 }
 
-// shipment is a body that was sent and not named yet.
+// shipment is a body that was sent, but whose reference was not sent yet.
 type shipment struct {
 	roster.Body
 	sent    time.Time
 	awaited []string // servers that have not synced it
-	needed  int      // how many of them must
+	needed  int      // acknowledgements still required for a majority
 }
 
-// setCopies says which servers hold the replicated log. With nil, large chunks go through the
+// setReplicas says which servers hold the replicated log. With nil, large chunks go through the
 // stream.
-func (o *sender) setCopies(servers []string) {
+func (o *sender) setReplicas(servers []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.bodies.copies = servers
@@ -65,8 +65,8 @@ func (o *sender) kept(id roster.BodyID, server string, now time.Time) {
 	}
 }
 
-// shipsNext reports whether the first chunk of the bulk lane is to be sent as a body. A small one
-// is, if it is complete and would otherwise have to wait for the bodies before it.
+// shipsNext reports whether the first chunk of the bulk lane is to be sent as a body. A small chunk
+// qualifies only if it is complete and would otherwise have to wait for the bodies before it.
 func (o *sender) shipsNext(now time.Time) bool {
 	b, l := &o.bodies, &o.bulk
 	if len(l.chunks) == 0 || b.copies == nil || now.Before(b.paused) {
@@ -92,8 +92,9 @@ func (o *sender) ship(now time.Time) {
 	}
 }
 
-// launchNames appends to bs the names that are due.
-func (o *sender) launchNames(bs [][]byte, now time.Time) [][]byte {
+// launchReferences appends to bs the references of the bodies that a majority has synced. A body
+// that timed out is inlined in its reference.
+func (o *sender) launchReferences(bs [][]byte, now time.Time) [][]byte {
 	b := &o.bodies
 	for len(b.shipments) > 0 {
 		s := b.shipments[0]
@@ -112,8 +113,7 @@ func (o *sender) launchNames(bs [][]byte, now time.Time) [][]byte {
 	return bs
 }
 
-// bodyCounts returns how many bodies were sent, and how many of them went through the stream after
-// all.
+// bodyCounts returns how many bodies were sent, and how many of them fell back to the stream.
 func (o *sender) bodyCounts() (sent, inlined int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -32,7 +32,7 @@ func withShipping(t *testing.T, test func(t *testing.T, o *sender, sent *[]roste
 		}
 		synctest.Wait()
 		o.bodies.send = func(b roster.Body) { sent = append(sent, b.ID) }
-		o.setCopies([]string{"a", "b", "c"})
+		o.setReplicas([]string{"a", "b", "c"})
 		o.begin(1, nil)
 		launched()
 		o.seen(1, 1, time.Now())
@@ -65,7 +65,7 @@ func TestNamesKeepTheOrderOfTheirBodies(t *testing.T) {
 	withShipping(t, func(t *testing.T, o *sender, sent *[]roster.BodyID, launched func() []roster.Chunk) {
 		must(t, o.propose(t.Context(), make([]byte, chunkMax+1))) // its third piece has one byte
 		launched()
-		o.setCopies(nil)
+		o.setReplicas(nil)
 		must(t, o.propose(t.Context(), make([]byte, smallBytes)))
 		for _, id := range slices.Backward(*sent) {
 			if got := launched(); len(got) > 0 {
@@ -85,11 +85,11 @@ func TestNamesKeepTheOrderOfTheirBodies(t *testing.T) {
 
 func TestOfflineCopiesCountInTheMajority(t *testing.T) {
 	info := &jetstream.StreamInfo{Cluster: &jetstream.ClusterInfo{Replicas: []*jetstream.PeerInfo{{Name: "b", Offline: true}, {Name: "c"}}}}
-	if got := copiesOf(info); got != nil {
+	if got := replicaServers(info); got != nil {
 		t.Errorf("without a leader the copies are %v", got)
 	}
 	info.Cluster.Leader = "a"
-	if got := copiesOf(info); !slices.Equal(got, []string{"a", "b", "c"}) {
+	if got := replicaServers(info); !slices.Equal(got, []string{"a", "b", "c"}) {
 		t.Errorf("the copies are %v", got)
 	}
 }

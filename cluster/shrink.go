@@ -21,7 +21,7 @@ import (
 
 // A node whose disk is full of its own log cannot apply the acknowledgements that would empty it,
 // because the messages before them do not fit. Once the log of the other members has shrunk enough,
-// the node gives up its own and copies theirs.
+// the node deletes its own log and copies theirs.
 
 // shrinkEvery is how often a node without room asks for the size of the others' log.
 const shrinkEvery = 3 * time.Second
@@ -29,17 +29,17 @@ const shrinkEvery = 3 * time.Second
 // roomRequest asks the members to reclaim the space of deleted messages, for a smaller copy.
 type roomRequest struct {
 	Node string `json:"node"`
-	// Forgoes says that the node will take a copy, so that the replicated log need not be kept for
-	// it.
+	// Forgoes means that the node will copy a log, so the replicated log need not retain entries
+	// for it.
 	Forgoes bool `json:"forgoes,omitempty"`
 }
 
 func (r roomRequest) send(nc *nats.Conn, o *Options) {
-	text, _ := json.Marshal(r)          // it has a JSON form
+	text, _ := json.Marshal(r)          // cannot fail
 	nc.Publish(o.subject("room"), text) // the node asks again
 }
 
-func (n *Node) hearRoomRequest(m *nats.Msg) {
+func (n *Node) handleRoomRequest(m *nats.Msg) {
 	var r roomRequest
 	if json.Unmarshal(m.Data, &r) != nil {
 		return
@@ -52,9 +52,9 @@ func (n *Node) hearRoomRequest(m *nats.Msg) {
 
 // logSize describes a member's log in a joinInfo. Older releases omit it.
 type logSize struct {
-	Bytes   int64             `json:"bytes"`   // of a copy
+	Bytes   int64             `json:"bytes"`   // size of a copy of the log
 	Order   int64             `json:"order"`   // bytes of the replicated log, if this member leads
-	Members int               `json:"members"` // of the cluster
+	Members int               `json:"members"` // cluster size
 	Writers map[string][]byte `json:"writers"`
 }
 
@@ -62,7 +62,7 @@ func (n *Node) logSize(members int) *logSize {
 	return &logSize{n.store.Stats().CopyBytes, n.streamBytes.Load(), members, n.writerKeys()}
 }
 
-// writerKeys returns the keys under writerPrefix with their values.
+// writerKeys returns the keys under roster.WriterPrefix with their values.
 func (n *Node) writerKeys() map[string][]byte {
 	keys := map[string][]byte{}
 	n.store.Scan(roster.WriterPrefix, func(key string, v []byte) bool {
@@ -72,8 +72,8 @@ func (n *Node) writerKeys() map[string][]byte {
 	return keys
 }
 
-// largestLog combines the answers of the members that follow a replicated log and take writes. It
-// returns nil if none tells its size. majority reports whether they are a majority of the members.
+// largestLog returns the largest log size reported by this cluster's writable members, or nil if
+// none reports one. majority reports whether the responding members form a majority.
 func largestLog(answers []greeting, identity string) (largest *logSize, majority bool) {
 	count := 0
 	for _, g := range answers {
@@ -90,15 +90,15 @@ func largestLog(answers []greeting, identity string) (largest *logSize, majority
 	return largest, largest != nil && 2*count > largest.Members
 }
 
-// logBytes returns the size of the files that go when the log in a directory is given up.
+// logBytes returns the disk space that deleting the log in dir would free.
 func logBytes(fsys vfs.FS, dir string) (total int64) {
-	names, _ := fsys.List(dir) // what cannot be listed cannot be freed either
+	names, _ := fsys.List(dir) // on error, count nothing
 	for _, name := range names {
 		info, _ := fsys.Stat(filepath.Join(dir, name))
 		if strings.HasSuffix(name, datadir.SegmentSuffix) || strings.HasSuffix(name, datadir.CheckpointSuffix) {
 			total += info.Size
 		} else if name == datadir.CleaningReserve {
-			total += info.Allocated // it is sparse where space cannot be reserved
+			total += info.Allocated // the file is sparse if preallocation is unsupported
 		}
 	}
 	return total
@@ -106,7 +106,7 @@ func logBytes(fsys vfs.FS, dir string) (total int64) {
 
 // treeBytes returns the size of all files below a directory.
 func treeBytes(dir string) (total int64) {
-	filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { // it skips errors
+	filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error { // errors are skipped
 		if err == nil && !e.IsDir() {
 			if info, err := e.Info(); err == nil {
 				total += info.Size()
@@ -123,15 +123,15 @@ func (p *Peer) askOthers(ctx context.Context, r roomRequest) ([]greeting, error)
 		r.send(p.b.nc, &p.o)
 		return sayHello(ctx, p.b.nc, &p.o, helloWait)
 	}
-	if err := p.b.shutDown(); err != nil { // the scout takes the server's port
+	if err := p.b.shutDown(); err != nil { // the temporary discovery server needs the port
 		return nil, err
 	}
 	return p.scoutWith(func(nc *nats.Conn) { r.send(nc, &p.o) })
 }
 
-// giveUpLog removes this node's log if the disk is short of room, a majority of the members has
-// all that the log has, and their log will fit. It does nothing otherwise.
-func (p *Peer) giveUpLog(ctx context.Context) error {
+// discardLog deletes this node's log to free disk space. It does so only if space is low, a
+// majority of the members has all the log's entries, and a copy of their log will fit.
+func (p *Peer) discardLog(ctx context.Context) error {
 	dir, margin := p.o.Dir, defaultFreeMin(p.o.Dir)
 	free, err := vfs.OS.Free(dir)
 	own, replica := logBytes(vfs.OS, dir), treeBytes(OrderDir(dir))
@@ -145,9 +145,9 @@ func (p *Peer) giveUpLog(ctx context.Context) error {
 		return err
 	}
 	if own == 0 {
-		return p.giveUpReplica(replica, margin)
+		return p.discardReplica(replica, margin)
 	}
-	at, err := look(logstore.Options{Dir: dir, Offline: true})
+	at, err := readPosition(logstore.Options{Dir: dir, Offline: true})
 	covered := at.identity == p.home.Identity && at.roster != nil && at.detached == 0 && !at.exceeds(theirs.Writers)
 	if !covered && !at.unfinished {
 		return fmt.Errorf("its log cannot be replaced, because it may hold messages that the cluster lacks (%v)", err)
@@ -157,9 +157,9 @@ func (p *Peer) giveUpLog(ctx context.Context) error {
 	return logstore.Abandon(vfs.OS, dir)
 }
 
-// giveUpReplica removes the embedded server's files if they are what fills the disk. The node then
+// discardReplica removes the embedded server's files if they are what fills the disk. The node then
 // returns as a new voter, like one that has lost its disk.
-func (p *Peer) giveUpReplica(size, margin int64) error {
+func (p *Peer) discardReplica(size, margin int64) error {
 	if size < margin {
 		return nil
 	}
@@ -171,21 +171,23 @@ func (p *Peer) giveUpReplica(size, margin int64) error {
 	return os.RemoveAll(aside)
 }
 
-// roomForCopy returns how large a copy may be beside the log in the directory, and in its place.
-func roomForCopy(so logstore.Options) (beside, instead int64) {
+// roomForCopy returns the space available for a copy if the current log is kept, and if it is
+// deleted.
+func roomForCopy(so logstore.Options) (ifKept, ifDeleted int64) {
 	fsys := so.FS
 	if fsys == nil {
 		fsys = vfs.OS
 	}
 	free, err := fsys.Free(so.Dir)
 	if err != nil {
-		free = 1 << 60 // the copy itself will tell
+		free = 1 << 60 // assume enough; the copy fails if not
 	}
-	beside = free - min(max(so.FreeMin, 0), defaultFreeMin(so.Dir))/2
-	return beside, beside + logBytes(fsys, so.Dir)
+	ifKept = free - min(max(so.FreeMin, 0), defaultFreeMin(so.Dir))/2
+	return ifKept, ifKept + logBytes(fsys, so.Dir)
 }
 
-// awaitSmallerLog returns when a member's log may fit into the room, or a member does not tell.
+// awaitSmallerLog waits until the other members' log fits in the available space. It also returns
+// if no member reports its size.
 func (n *Node) awaitSmallerLog(ctx context.Context, size int64, room func() int64) error {
 	for {
 		why := fmt.Sprintf("not enough disk space to copy another node's log: %d MiB needed, %d MiB "+

@@ -14,19 +14,21 @@ import (
 
 // JetStream can deadlock when a write fails while it trims the stream, and loop for ever on a
 // damaged sequence (damaged.go). Its server then cannot be shut down, keeps its vote and its
-// connections, and stalls the other servers. Only the end of the process frees them.
+// connections, and stalls the other servers. The only remedy is to exit the process.
 
 const (
 	// shutdownLimit is how long the embedded server may take to shut down.
 	shutdownLimit = 20 * time.Second
-	// lockLimitMin is the least time for which the embedded server may hold a lock.
+	// lockLimitMin is the minimum time for which the embedded server must hold a lock to count as
+	// hung.
 	lockLimitMin = 10 * time.Second
 )
 
-// ErrServerHangs means that no other Peer can start in this process, whatever fault comes with it.
+// ErrServerHangs means that the embedded server cannot be stopped. No new Peer can start in this
+// process, even after an otherwise recoverable fault.
 var ErrServerHangs = errors.New("cannot stop the embedded NATS server; restart this process")
 
-// serverShutdown is the one attempt to shut a server down.
+// serverShutdown ensures that shutdown is attempted only once, and keeps the result.
 type serverShutdown struct {
 	limit atomic.Int64 // in nanoseconds; 0: shutdownLimit
 	once  sync.Once
@@ -56,8 +58,8 @@ func (b *natsServer) shutDown() error {
 	return b.shutdown.err
 }
 
-// returnsWithin runs a call into the server, and reports whether it has returned in time. The time
-// for which the disk keeps others waiting does not count, because a new server would wait too.
+// returnsWithin runs a call into the server, and reports whether it has returned in time. Time
+// during which the disk is stalled does not count, because a new server would wait too.
 func (b *natsServer) returnsWithin(limit time.Duration, call func()) bool {
 	done := make(chan struct{})
 	go func() {
@@ -79,7 +81,7 @@ func (b *natsServer) returnsWithin(limit time.Duration, call func()) bool {
 
 // takeLocks waits in turn for the locks of JetStream, of its stream's store and of its Raft groups.
 func (b *natsServer) takeLocks() {
-	b.srv.Jsz(nil) // only its return matters
+	b.srv.Jsz(nil) // called only to detect a hang
 	for _, group := range natsd.RaftGroups(b.srv) {
 		group.Size()
 	}

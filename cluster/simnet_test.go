@@ -85,7 +85,7 @@ func (n *simNode) openBodies() {
 func (n *simNode) attachBodies(r *replicatedLog) {
 	if n.openBodies(); n.bodies != nil {
 		n.bodies.attach(r, func(body []byte) { n.net.publish(n.name, subjectBody, body) })
-		r.out.setCopies([]string{"n1", "n2", "n3"})
+		r.out.setReplicas([]string{"n1", "n2", "n3"})
 	}
 }
 

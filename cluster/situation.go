@@ -12,34 +12,35 @@ import (
 // goroutine takes its own snapshot, because some of them may hang with the disk.
 type situation struct {
 	now    time.Time
-	self   leaderRef   // with the epoch 0 before the node has joined
-	peers  []peerState // all members by name, this node among them
-	leader leaderRef
+	self   nodeEpoch   // the epoch is 0 before the node has joined
+	peers  []peerState // all members including this node, sorted by name
+	leader nodeEpoch
 	cuts   []link // the links that are cut, sorted
 
-	listened      time.Duration // since this node began to listen, or last stood still
-	sinceOwnBeat  time.Duration // since a beat of this node last came back from NATS
-	sinceResigned time.Duration // since a node last said that it leaves
+	listened      time.Duration // time since this node started listening or resumed from a pause
+	sinceOwnBeat  time.Duration // time since NATS last echoed this node's heartbeat
+	sinceResigned time.Duration // time since any node announced that it is leaving
 
 	goneAfter, diskTimeout time.Duration // as in Options
-	isExternal             bool          // NATS is operated elsewhere
+	isExternal             bool          // NATS is external
 }
 
-// peerState is a member and what was heard of it. The durations that say for how long something has
-// not come are at most situation.listened, and 0 for the node itself.
+// peerState is a member and its recent activity. silence, directSilence, absence and stall are
+// capped at situation.listened, and are 0 for the local node.
 type peerState struct {
 	Member
 	contact
-	silence       time.Duration // anything of its process
-	directSilence time.Duration // the same, without a relay
-	// absence ignores a process that only catches up, so that what the process before it held does
-	// not wait for it. It leaves out the time for which this node was cut off.
+	silence       time.Duration // time since any message from the member's process
+	directSilence time.Duration // time since a message that was not relayed
+	// absence is the time that counts toward the member's expiry. Heartbeats from a restarted
+	// process that is still catching up do not reset it, so the old process's resources are
+	// released promptly. It excludes time during which this node was partitioned.
 	absence time.Duration
-	// stall is the time without any progress in the replicated log. Trimming cannot go by lag,
-	// because a node that catches up lags for long, and needs its entries.
+	// stall is the time without any progress in the replicated log. Trimming uses it instead of
+	// lag, because a node that is catching up lags for a long time but still needs its entries.
 	stall    time.Duration
-	lag      time.Duration // in receiving entries, or in making them readable; also of the node itself
-	slowSync time.Duration // its longest sync of late
+	lag      time.Duration // delay in receiving entries or making them readable
+	slowSync time.Duration // longest recent sync
 }
 
 // situation returns the snapshot from which this node decides.
@@ -52,25 +53,25 @@ func (n *Node) situation(now time.Time) situation {
 	return s
 }
 
-// isHeard reports whether the member counts for a majority.
+// isHeard reports whether the member was heard from recently enough to count toward quorum.
 func (p peerState) isHeard() bool { return p.silence < quietAfter }
 
-// isRunning reports whether the member is heard, and not known to have ended since.
+// isRunning reports whether the member was heard from recently and is not known to have exited.
 func (p peerState) isRunning() bool { return p.isHeard() && !p.hasEnded() }
 
-// isNeighbour reports whether the member is heard over the link to it.
+// isNeighbour reports whether the member's heartbeats arrive directly, without a relay.
 func (p peerState) isNeighbour() bool { return p.directSilence < missAfter && !p.hasEnded() }
 
 // beatIsCurrent reports whether the last beat is from the member's latest epoch.
 func (p peerState) beatIsCurrent() bool { return p.beat.Epoch == p.Epoch }
 
-// isStarting reports whether the member's epoch goes on, while a process that has not joined speaks
-// under its name. That lasts if no majority is left to end the epoch.
+// isStarting reports whether the member has restarted and not rejoined, while its old epoch is
+// still live. This state persists if there is no quorum to end that epoch.
 func (p peerState) isStarting() bool {
 	return p.Live && p.isRunning() && !p.heard.IsZero() && p.beat.Epoch == 0
 }
 
-// names returns the members of which something is true.
+// names returns the names of the members that match a predicate.
 func (s situation) names(is func(peerState) bool) (names []string) {
 	for _, p := range s.peers {
 		if is(p) {
@@ -80,16 +81,16 @@ func (s situation) names(is func(peerState) bool) (names []string) {
 	return names
 }
 
-// isMajority counts the members that have left too, because their copies of the replicated log
-// still vote.
+// isMajority reports whether count is a majority of all members. Members that have left are
+// included, because their replicas are still voters.
 func (s situation) isMajority(count int) bool { return 2*count > len(s.peers) }
 
-// writing is how this node's own writes do.
+// writing describes the health of this node's own writes.
 type writing struct {
 	stuck          time.Duration // see sender.stuckFor
 	slow           time.Duration // how long a write may take on the slowest disk
-	isDisconnected bool          // from an external NATS
-	isRefused      bool          // so far
+	isDisconnected bool          // the connection to external NATS is down
+	isRefused      bool          // writes are already being rejected
 }
 
 // refusal returns why this node must refuse writes, or nil.
@@ -111,9 +112,9 @@ func (s situation) refusal(w writing) error {
 	return nil
 }
 
-// isCutOff reports whether this node cannot tell who lives. With an external NATS it needs no
-// majority, so it goes by its own beats. Only its writes show a split among those servers, and that
-// takes up to 5 s.
+// isCutOff reports whether this node is too isolated to judge other nodes' liveness. With external
+// NATS no majority of nodes is needed, so it checks the echo of its own heartbeats. A partition
+// between NATS servers shows only as stuck writes, after up to 5 s.
 func (s situation) isCutOff(w writing) bool {
 	if s.isExternal {
 		return s.sinceOwnBeat >= missAfter || w.stuck >= quietAfter+w.slow
@@ -121,12 +122,13 @@ func (s situation) isCutOff(w writing) bool {
 	return !s.isMajority(len(s.names(func(p peerState) bool { return p.silence < missAfter })))
 }
 
-// whyGone completes "node 'n1' ..." for a member whose epoch should end, and is "" for the others.
+// whyGone returns the reason to expire a member, or "" if there is none. The text follows the
+// node's name in a log message.
 func (s situation) whyGone(p peerState) string {
 	switch {
 	case !p.Live:
 		return ""
-	case p.beat.Leaves && p.beatIsCurrent() && p.absence >= leavingPatience:
+	case p.beat.Leaves && p.beatIsCurrent() && p.absence >= leavingTimeout:
 		return "has left, because its disk hangs"
 	case p.absence < s.goneAfter:
 		return ""
@@ -137,11 +139,11 @@ func (s situation) whyGone(p peerState) string {
 }
 
 // shouldTakeLead reports whether the cluster lacks a leader, and it is this node's turn to try.
-// After a start, the nodes before it by name try first.
+// After startup, nodes try in name order.
 func (s situation) shouldTakeLead() bool {
 	leads := func(p peerState) bool {
 		seemsDead := p.hasEnded() && s.isLost(p)
-		return s.leader == leaderRef{p.Name, p.Epoch} && p.Live && !seemsDead && s.whyGone(p) == ""
+		return s.leader == nodeEpoch{p.Name, p.Epoch} && p.Live && !seemsDead && s.whyGone(p) == ""
 	}
 	before := s.names(func(p peerState) bool { return p.Live && p.Name < s.self.Node && p.isHeard() })
 	return !slices.ContainsFunc(s.peers, leads) && s.listened >= time.Duration(len(before))*2*beatEvery

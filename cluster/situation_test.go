@@ -20,7 +20,7 @@ type scene struct {
 // calmScene has nothing amiss. The node a leads.
 func calmScene() *scene {
 	s := &scene{situation: situation{
-		self: leaderRef{"a", 1}, leader: leaderRef{"a", 1}, listened: time.Hour, sinceResigned: time.Hour,
+		self: nodeEpoch{"a", 1}, leader: nodeEpoch{"a", 1}, listened: time.Hour, sinceResigned: time.Hour,
 		goneAfter: 10 * time.Second, diskTimeout: 8 * time.Second,
 	}}
 	for _, name := range []string{"a", "b", "c"} {
@@ -134,8 +134,8 @@ func TestWhatANodeDecides(t *testing.T) {
 		{"the leader is silent for long", func(s *scene) { s.b.fallSilent(gone); s.leader.Node = "b" },
 			"takes the lead; fit [ac]"},
 		{"the leader has a new epoch", func(s *scene) { s.b.Epoch, s.leader.Node = 2, "b" }, "takes the lead"},
-		{"the first node tries first", func(s *scene) { s.leader, s.listened = leaderRef{}, 0 }, "takes the lead"},
-		{"the second node waits", func(s *scene) { s.leader, s.listened, s.self.Node = leaderRef{}, 0, "b" }, ""},
+		{"the first node tries first", func(s *scene) { s.leader, s.listened = nodeEpoch{}, 0 }, "takes the lead"},
+		{"the second node waits", func(s *scene) { s.leader, s.listened, s.self.Node = nodeEpoch{}, 0, "b" }, ""},
 		{"it was declared gone", func(s *scene) { s.b.fallSilent(gone); s.b.declared = 1 }, "fit [ac]"},
 
 		{"a majority misses a quiet one", func(s *scene) { s.b.fallSilent(quietAfter); s.c.beat.Misses = []string{"b"} },
@@ -166,7 +166,7 @@ func TestWhatANodeDecides(t *testing.T) {
 		{"a disk hangs", func(s *scene) { s.b.beat.DiskWait = hung }, "fit [ac]; unfit [b]; 1 hung"},
 		{"disks may hang for ever", func(s *scene) { s.b.beat.DiskWait, s.diskTimeout = hung, -1 }, ""},
 		{"its node says that it leaves", func(s *scene) { s.b.beat.Leaves = true }, "fit [ac]; unfit [b]; 1 hung"},
-		{"its node has left", func(s *scene) { s.b.beat.Leaves = true; s.b.fallSilent(leavingPatience) },
+		{"its node has left", func(s *scene) { s.b.beat.Leaves = true; s.b.fallSilent(leavingTimeout) },
 			"b has left, because its disk hangs; fit [ac]; unfit [b]; 1 hung"},
 		{"the own disk hangs", func(s *scene) { s.a.beat.DiskWait, s.c.beat.DiskWait = hung, 2*time.Second },
 			"leaves; fit [bc]; unfit [a]; 1 hung"},

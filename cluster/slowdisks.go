@@ -7,14 +7,13 @@ import (
 	"time"
 )
 
-// Whatever JetStream does takes several syncs in a row, and it answers little during each. With
-// slow disks, a node that gave up after a fixed time and asked again would only add to that work.
-// So each wait for JetStream grows by a number of syncs, of the length that the nodes' watchdogs
-// measure.
+// Every JetStream operation takes several sequential syncs, during which it barely responds. On
+// slow disks, retrying after a fixed timeout would only add load. Each JetStream timeout is
+// therefore extended by a multiple of the sync latency that the nodes' watchdogs measure.
 
 const (
-	// slowLasts is how long a measured sync counts.
-	slowLasts = 10 * time.Second
+	// slowSyncTTL is how long a slow sync is remembered.
+	slowSyncTTL = 10 * time.Second
 	// slowWarning is the shortest sync that the status warns of.
 	slowWarning = 250 * time.Millisecond
 
@@ -27,8 +26,7 @@ const (
 	syncsPerConsumer = 10
 )
 
-// slowDisks knows how long the syncs of all nodes have lately taken. A nil slowDisks knows of no
-// slow one.
+// slowDisks tracks the recent sync latencies of all nodes. A nil slowDisks reports no slow disks.
 type slowDisks struct {
 	hangsAfter time.Duration
 
@@ -42,8 +40,8 @@ type diskWait struct {
 	at     time.Time
 }
 
-// note takes in for how long a node has been waiting for its disk. A disk that hangs does not count
-// as slow, because waiting longer for it would not help.
+// note records how long a node has been waiting for its disk. A disk that hangs does not count as
+// slow, because waiting longer for it would not help.
 func (s *slowDisks) note(node string, waited time.Duration) {
 	if s == nil || waited <= 0 {
 		return
@@ -52,7 +50,7 @@ func (s *slowDisks) note(node string, waited time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waits = slices.DeleteFunc(s.waits, func(w diskWait) bool {
-		return now.Sub(w.at) >= slowLasts || w.node == node && (hangs || w.waited <= waited)
+		return now.Sub(w.at) >= slowSyncTTL || w.node == node && (hangs || w.waited <= waited)
 	})
 	if !hangs {
 		s.waits = append(s.waits, diskWait{node, waited, now})
@@ -69,7 +67,7 @@ func (s *slowDisks) times(syncs time.Duration) time.Duration {
 	defer s.mu.Unlock()
 	var slowest time.Duration
 	for _, w := range s.waits {
-		if time.Since(w.at) < slowLasts {
+		if time.Since(w.at) < slowSyncTTL {
 			slowest = max(slowest, w.waited)
 		}
 	}
@@ -85,14 +83,14 @@ func (s *slowDisks) isOnly(node string) bool {
 	defer s.mu.Unlock()
 	own, other := false, false
 	for _, w := range s.waits {
-		if time.Since(w.at) < slowLasts {
+		if time.Since(w.at) < slowSyncTTL {
 			own, other = own || w.node == node, other || w.node != node
 		}
 	}
 	return own && !other
 }
 
-// of returns the longest sync that a node has lately had.
+// of returns a node's longest recent sync.
 func (s *slowDisks) of(node string) (slowest time.Duration) {
 	if s == nil {
 		return 0
@@ -100,19 +98,19 @@ func (s *slowDisks) of(node string) (slowest time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, w := range s.waits {
-		if w.node == node && time.Since(w.at) < slowLasts {
+		if w.node == node && time.Since(w.at) < slowSyncTTL {
 			slowest = max(slowest, w.waited)
 		}
 	}
 	return slowest
 }
 
-// warnings tells of the members whose disks are slow.
+// warnings returns a warning for each member with a slow disk.
 func (s *slowDisks) warnings(members []Member) (warnings []string) {
 	for _, m := range members {
 		if took := s.of(m.Name); took >= slowWarning {
 			warnings = append(warnings, fmt.Sprintf("the disk of node '%s' is slow: a sync took at least %v "+
-				"within the last %v", m.Name, took.Truncate(time.Millisecond), slowLasts))
+				"within the last %v", m.Name, took.Truncate(time.Millisecond), slowSyncTTL))
 		}
 	}
 	return warnings

@@ -20,15 +20,15 @@ func TestASlowDiskCountsForAWhileAndAHungOneDoesNot(t *testing.T) {
 			}
 		}
 		s.note("n1", 2*time.Second)
-		time.Sleep(slowLasts / 2)
+		time.Sleep(slowSyncTTL / 2)
 		s.note("n1", time.Second)
 		s.note("n2", 7*time.Second)
 		expect(7 * time.Second)
 		s.note("n2", 8*time.Second)
 		expect(2 * time.Second)
-		time.Sleep(slowLasts / 2)
+		time.Sleep(slowSyncTTL / 2)
 		expect(time.Second)
-		time.Sleep(slowLasts / 2)
+		time.Sleep(slowSyncTTL / 2)
 		expect(0)
 	})
 }
@@ -44,7 +44,7 @@ func TestASlowDiskIsNamedForAWhile(t *testing.T) {
 		if got := s.warnings(members); !slices.Equal(got, want) {
 			t.Errorf("the warnings are %q", got)
 		}
-		time.Sleep(slowLasts)
+		time.Sleep(slowSyncTTL)
 		if got := s.warnings(members); got != nil || s.of("n2") != 0 {
 			t.Errorf("later, the warnings are %q, and a sync takes %v", got, s.of("n2"))
 		}
@@ -57,7 +57,7 @@ func TestASubscriptionOutlastsSlowSyncs(t *testing.T) {
 	for sync, want := range map[time.Duration]error{0: errSilent, 2 * time.Second: nil} {
 		synctest.Test(t, func(t *testing.T) {
 			r := &replicatedLog{o: &Options{disks: &slowDisks{hangsAfter: 8 * time.Second}}, b: &natsServer{}}
-			r.know(1)
+			r.noteSequence(1)
 			r.o.disks.note("n1", sync)
 			ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
 			defer cancel()
@@ -92,7 +92,7 @@ func TestTheOnlySlowNodeReadsAnotherCopy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := &replicatedLog{o: &Options{Node: "n1", disks: &slowDisks{hangsAfter: 8 * time.Second}}, b: &natsServer{}}
-		r.know(100)
+		r.noteSequence(100)
 		r.o.disks.note("n1", time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
 		defer cancel()
@@ -118,7 +118,7 @@ func TestASlowNodeReadsAnotherCopyOnlyIfItsOwnStaysFarBehind(t *testing.T) {
 					r.o.disks.note("n1", sync)
 					r.o.disks.note("n2", sync)
 					r.last.Store(i)
-					r.know(i + behind)
+					r.noteSequence(i + behind)
 				})
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 120*sync)
@@ -146,7 +146,7 @@ func TestAWriteWaitsForSlowDisks(t *testing.T) {
 			disks.note("n1", 2*time.Second)
 			time.Sleep(time.Second)
 		}
-		if n.judge(time.Now()); n.replicated.Available() != nil || out.resent.Load() != 0 {
+		if n.updateAvailability(time.Now()); n.replicated.Available() != nil || out.resent.Load() != 0 {
 			t.Errorf("%d chunks were sent again, and writes get the error %v", out.resent.Load(), n.replicated.Available())
 		}
 	})

@@ -7,8 +7,9 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
-// spans remembers where the stream had proposals in pieces. A log that ends inside such a span,
-// after a power failure or as a copy, reads the pieces again, although this process has them whole.
+// spans tracks the stream ranges that hold split proposals. After a power loss or a copy, a log may
+// end inside such a range and must reread all its pieces, even though this process has already
+// assembled them.
 type spans struct {
 	mu  sync.Mutex
 	all []span // ascending
@@ -16,10 +17,11 @@ type spans struct {
 
 type span struct {
 	first uint64 // the sequence of the proposal's first piece
-	until uint64 // the number in the replicated log from which on a log does not need the pieces
+	until uint64 // a log that has reached this entry no longer needs the pieces
 }
 
-// noteFloor updates the floor after a chunk, and remembers the span that the chunk has ended.
+// noteFloor updates the first sequence of any incomplete proposal, and records the span that this
+// chunk has completed, if any.
 func (r *replicatedLog) noteFloor(sequence uint64, c *roster.Chunk) {
 	floor := r.roster.FirstPart()
 	if was := r.floor.Load(); was != 0 && was != floor {

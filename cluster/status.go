@@ -28,14 +28,14 @@ type Status struct {
 	Revision int `json:"revision"`
 }
 
-// MemberStatus is a member and how it does.
+// MemberStatus is a member and its health.
 type MemberStatus struct {
 	Member
-	SilentMillis int64  `json:"silent_ms"`       // since it was last heard directly
-	Last         uint64 `json:"last"`            // the last entry of the stream that has come to it
+	SilentMillis int64  `json:"silent_ms"`       // time since its last direct heartbeat
+	Last         uint64 `json:"last"`            // last stream entry received
 	Lag          uint64 `json:"lag"`             // how many entries it has not applied
 	ClockMillis  int64  `json:"clock_offset_ms"` // how far its clock is ahead of the majority's
-	LogFormat    int    `json:"log_format"`      // the highest that it reads
+	LogFormat    int    `json:"log_format"`      // highest supported version
 	// Disk is as of the member's last heartbeat. A member of an older release does not report it.
 	Disk logstore.Room `json:"disk,omitzero"`
 	// Phase is set for a live member that does not serve. It is "starting" if only a new process is
@@ -45,43 +45,45 @@ type MemberStatus struct {
 	paused bool // beat.Paused
 }
 
-// OrderStatus is the stream's.
+// OrderStatus is the state of the replicated log's stream.
 type OrderStatus struct {
 	First  uint64 `json:"first"`
 	Last   uint64 `json:"last"`
 	Bytes  uint64 `json:"bytes"`
 	Limit  int64  `json:"bytes_max"`
-	Copies int    `json:"copies"`           // that there should be
-	Leader string `json:"leader,omitempty"` // the server that has the say
-	// Holders are the nodes that hold a copy, or the servers where those belong to no node.
+	Copies int    `json:"copies"`           // configured replica count
+	Leader string `json:"leader,omitempty"` // the stream's Raft leader
+	// Holders lists the nodes that hold a replica. A server that belongs to no node is listed by
+	// its own name.
 	Holders []string `json:"holders,omitempty"`
-	// Behind are servers whose copy is not up to date.
+	// Behind lists the servers whose replica is not up to date.
 	Behind []string `json:"behind,omitempty"`
 	// BodyBytes is the size of the bodies that this node keeps beside the stream.
 	BodyBytes int64  `json:"body_bytes"`
-	Error     string `json:"error,omitempty"` // why the rest is not known
+	Error     string `json:"error,omitempty"` // why the stream could not be queried
 }
 
-// statusWait is how long Status waits for the stream. The status is most needed when that is
-// silent.
-const statusWait = 3 * apiTry
+// statusWait is how long Status waits for the stream. It is short, because the status matters most
+// when the stream is not responding.
+const statusWait = 3 * apiRetryInterval
 
-// Status asks the stream and returns what this node knows.
+// Status queries the stream and returns this node's view of the cluster.
 func (n *Node) Status(ctx context.Context) Status {
-	st, _ := n.standing(ctx)
+	st, _ := n.health(ctx)
 	st.Order.BodyBytes = n.bodyBytes()
 	st.Warnings = slices.Concat(n.Warnings(), n.tieWarnings(), n.o.disks.warnings(n.Members()))
 	return st
 }
 
-// standing returns the part of the status from which the tolerance follows, and the stream's
-// answer, or nil if none has come. It also updates Replication, which thus agrees with the status.
-func (n *Node) standing(ctx context.Context) (Status, *jetstream.StreamInfo) {
+// health returns the membership, replication and fault tolerance parts of the status, and the
+// stream's info, which is nil if the query failed. It also updates the result of Replication to
+// match.
+func (n *Node) health(ctx context.Context) (Status, *jetstream.StreamInfo) {
 	st := Status{Cluster: n.o.Name, Node: n.o.Node, Epoch: n.Epoch(), Leader: n.Leader(), SharesBatches: n.replicated.CanShare()}
 	st.Revision = n.replicated.LowestRevision()
 	wait := statusWait
 	if err := n.store.Available(); err != nil {
-		st.Unavailable, wait = err.Error(), apiTry
+		st.Unavailable, wait = err.Error(), apiRetryInterval
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -98,7 +100,8 @@ func (n *Node) standing(ctx context.Context) (Status, *jetstream.StreamInfo) {
 	}
 	n.synced.Store(n.synced.Load().next(&st, info, n.p.b.srv != nil))
 	st.Tolerates = toleranceOf(&st, info, n.p.b.voters(), n.p.b.srv != nil)
-	if cuts := len(n.situation(time.Now()).cuts); cuts > 0 { // the nodes that remain may be a link's ends
+	if cuts := len(n.situation(time.Now()).cuts); cuts > 0 {
+		// The surviving nodes may be the two with the broken link.
 		st.Tolerates.Failures = max(0, st.Tolerates.Failures-cuts)
 		st.Tolerates.Reasons = append(st.Tolerates.Reasons, fmt.Sprintf("links that are cut: %d", cuts))
 	}
@@ -125,34 +128,33 @@ func (n *Node) memberStatuses() (all []MemberStatus) {
 	return all
 }
 
-// Figures are what a node measures of its part.
+// Figures holds a node's cluster metrics.
 type Figures struct {
-	Live        int64 // members whose epoch goes on
+	Live        int64 // members that have neither left nor expired
 	Tolerates   int64 // Tolerance.Failures, as of a moment ago
 	Leads       bool
 	Available   bool
-	Last        uint64        // the last entry of the replicated log that has come here
-	Behind      uint64        // how many entries of the replicated log this node knows of and has not
-	Pending     int64         // proposals that have come and are not applied yet
-	Waiting     int64         // bytes of proposals of this node's that are not in the replicated log yet
+	Last        uint64        // last entry received
+	Behind      uint64        // entries known to exist but not received yet
+	Pending     int64         // proposals received but not applied yet
+	Waiting     int64         // bytes proposed by this node but not committed yet
 	Need        uint64        // the first entry of the replicated log that this node may ask for again
 	Resent      int64         // chunks sent more than once
-	OrderBytes  int64         // size of the replicated log, as the leader last saw it; 0 elsewhere
-	ClockOffset time.Duration // of this machine's clock from the majority's
-	SlowSync    time.Duration // the longest that this node has lately waited for its disk
-	Refused     int64         // chunks that did not count: repeats, disorder, epochs that are over
-	Saturated   time.Duration // the time so far, weighted by how near the sender was to its limit
+	OrderBytes  int64         // size of the replicated log; 0 except on the leader
+	ClockOffset time.Duration // skew of this machine's clock from the majority's
+	SlowSync    time.Duration // this node's longest recent disk wait
+	Refused     int64         // chunks rejected as duplicate, out of order or expired
+	Saturated   time.Duration // elapsed time, weighted by the sender's load
 
-	BodyBytes     int64 // kept on this node
+	BodyBytes     int64 // size of the bodies stored on this node
 	BodiesSent    int64
-	BodiesInlined int64 // sent, and then put into the stream for want of a majority
+	BodiesInlined int64 // bodies that timed out and fell back to the stream
 	BodiesFetched int64
 	BodiesDamaged int64
 
-	Members int64 // also those that have stopped or are gone
+	Members int64 // including stopped and expired members
 }
 
-// Figures returns the node's figures.
 func (n *Node) Figures() Figures {
 	_, pending := n.store.Following()
 	r := n.replicated

@@ -18,13 +18,13 @@ const (
 	metaIdentity = "polylog-id"
 	metaOrigin   = "polylog-origin"
 	metaFormat   = "polylog-format"
-	// streamFormat is that of the chunks and their numbering. A node that does not know it does not
-	// join.
+	// streamFormat is the version of the chunk format and numbering. A node does not join a stream
+	// with another version.
 	streamFormat = 1
-	// apiTry is when a request to JetStream is repeated (insist.go).
-	apiTry = 500 * time.Millisecond
-	// apiSlow is how long a caller waits for the answer.
-	apiSlow = 5 * time.Second
+	// apiRetryInterval is the retry interval for JetStream requests (hedge.go).
+	apiRetryInterval = 500 * time.Millisecond
+	// apiTimeout is the total timeout for a JetStream request.
+	apiTimeout = 5 * time.Second
 )
 
 func (o *Options) streamName() string { return "POLYLOG_" + o.Name }
@@ -36,14 +36,14 @@ func (o *Options) subject(what string) string {
 type stream struct {
 	numbering
 	identity string
-	origin   string // of the founder's log (position.origin); "": the first release founded the stream
+	origin   string // position.origin of the initial log; "" if created by the first release
 	s        jetstream.Stream
 	js       jetstream.JetStream
 	replicas int
 	disks    *slowDisks
 }
 
-// errNoStream means that there is a JetStream, and no stream yet.
+// errNoStream means that JetStream is available, but the stream does not exist yet.
 var errNoStream = errors.New("there is no replicated log yet")
 
 // findStream looks for the stream, once.
@@ -78,7 +78,7 @@ func readStream(s jetstream.Stream, js jetstream.JetStream, o *Options) (*stream
 // createStream makes the stream. If another node does so at the same time, one of them gets an
 // error.
 func createStream(ctx context.Context, js jetstream.JetStream, o *Options, base uint64, origin string, copies int) (*stream, error) {
-	ctx, cancel := context.WithTimeout(ctx, apiSlow)
+	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
 	s, err := js.CreateStream(ctx, jetstream.StreamConfig{
 		Name: o.streamName(), Subjects: []string{o.subject("order")}, Description: "the order of entries of the Polylog cluster " + o.Name,
@@ -98,8 +98,8 @@ func createStream(ctx context.Context, js jetstream.JetStream, o *Options, base 
 	return readStream(s, js, o)
 }
 
-// checkPayload fails for good if NATS would refuse the largest chunk. The node would send such a
-// chunk again for ever, and nothing behind it.
+// checkPayload returns a permanent error if NATS's max_payload is below the largest chunk. The node
+// would resend such a chunk forever, blocking all later ones.
 func (b *natsServer) checkPayload(context.Context) error {
 	if !b.nc.IsConnected() {
 		if b.srv != nil {
@@ -124,7 +124,7 @@ func (s *stream) info(ctx context.Context) (*jetstream.StreamInfo, error) {
 // other node accepts.
 var errStreamReplaced = errors.New("this node's replicated log was deleted, and a new one was created with the same name")
 
-// checkIdentity returns errStreamReplaced if an answer is about another stream of this one's name.
+// checkIdentity returns errStreamReplaced if info describes a different stream with the same name.
 func (s *stream) checkIdentity(info *jetstream.StreamInfo) error {
 	if info.Config.Metadata[metaIdentity] != s.identity {
 		return errStreamReplaced
@@ -132,7 +132,7 @@ func (s *stream) checkIdentity(info *jetstream.StreamInfo) error {
 	return nil
 }
 
-// retry calls try until it succeeds or ctx ends. It logs what it waits for every tellEvery.
+// retry calls try until it succeeds or ctx ends. It logs what it waits for every progressLogEvery.
 func retry(ctx context.Context, o *Options, what string, try func(ctx context.Context) error) error {
 	told := time.Now()
 	defer o.noteWait("")
@@ -145,13 +145,13 @@ func retry(ctx context.Context, o *Options, what string, try func(ctx context.Co
 		if errors.As(err, &permanent) {
 			return permanent.err
 		}
-		if time.Since(told) > tellEvery {
+		if time.Since(told) > progressLogEvery {
 			told = time.Now()
 			why := err.Error()
 			if o.isDeadlocked != nil && o.isDeadlocked() {
 				why = deadlockWarning
 			} else if unanswered(err) {
-				why = o.whyUnanswered(ctx)
+				why = o.timeoutCause(ctx)
 			}
 			o.log.Warnf("still %s: %s", what, why)
 			o.noteWait(what + ": " + why)
@@ -164,7 +164,8 @@ func retry(ctx context.Context, o *Options, what string, try func(ctx context.Co
 	}
 }
 
-// unanswered reports whether a request failed as all do while JetStream has no leader.
+// unanswered reports whether err is a timeout or unavailability error, as when JetStream has no
+// leader.
 func unanswered(err error) bool {
 	if api, is := errors.AsType[*jetstream.APIError](err); is {
 		return api.ErrorCode == jetstream.ErrorCode(server.JSClusterNotAvailErr)
@@ -172,12 +173,12 @@ func unanswered(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded)
 }
 
-// permanentError ends a retry.
+// permanentError wraps an error that retry must return instead of retrying.
 type permanentError struct{ err error }
 
 func (e *permanentError) Error() string { return e.err.Error() }
 
 const (
-	retryPause = 100 * time.Millisecond
-	tellEvery  = 5 * time.Second
+	retryPause       = 100 * time.Millisecond
+	progressLogEvery = 5 * time.Second
 )

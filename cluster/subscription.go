@@ -14,32 +14,32 @@ import (
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
-// subscription is a consumer of the stream. It reads the copy on this node's own server if that
-// copy works, and another server's otherwise.
+// subscription is a JetStream consumer of the replicated log. It reads the local replica if that is
+// healthy, and otherwise another server's.
 type subscription struct {
 	r      *replicatedLog
 	name   string
-	server string // whose copy it reads; "": not known
+	server string // the server that it reads from, or "" if unknown
 	it     jetstream.MessagesContext
-	// silence is pullSilence, and stay is how long another server's copy is read at least. Both are
-	// longer in a slow cluster, where a new subscription costs much.
+	// silence is the delivery timeout, and stay is the minimum time before switching back to the
+	// local replica. Both are longer in a slow cluster, where resubscribing is expensive.
 	silence, stay time.Duration
 	busy          atomic.Bool // this node is applying a message
 }
 
 const (
-	// pinTries bounds the consumers that are made to get one on the preferred server. JetStream
-	// chooses the server at random.
+	// pinTries limits the attempts to create a consumer on the preferred server. JetStream chooses
+	// the server at random.
 	pinTries = 12
-	// pullBytes is what is asked for at a time.
+	// pullBytes is the size of a pull request.
 	pullBytes = 4 << 20
 	// pullSilence is how long a subscription may deliver nothing although the stream has more.
 	pullSilence = 2 * time.Second
 	// firstProbe is how long awaitRoute waits for its first answer: a few round trips in one site.
 	firstProbe = 5 * time.Millisecond
-	// forgetAfter is when the server forgets a consumer that nobody asks any more.
-	forgetAfter = 30 * time.Second
-	// avoidFor is how long other copies are preferred to one that stopped delivering.
+	// consumerIdleTimeout is the idle time after which the server deletes a consumer.
+	consumerIdleTimeout = 30 * time.Second
+	// avoidFor is how long a replica is avoided after it stops delivering.
 	avoidFor = 20 * time.Second
 )
 
@@ -77,8 +77,8 @@ func (r *replicatedLog) read(ctx context.Context, f func(sequence uint64, data [
 	}
 }
 
-// awaitSubscription subscribes at r.from. It waits out an election, which is part of every restart
-// and which the caller of Follow would log as a failure.
+// awaitSubscription subscribes at r.from. It retries during elections, which are normal on restart
+// and should not be logged as failures.
 func (r *replicatedLog) awaitSubscription(ctx context.Context) (c *subscription, err error) {
 	err = retry(ctx, r.o, "subscribing to the replicated log", func(ctx context.Context) error {
 		if c, err = r.subscribe(ctx, r.from); err != nil && !unanswered(err) {
@@ -110,8 +110,8 @@ func (r *replicatedLog) subscribe(ctx context.Context, from uint64) (*subscripti
 	return c, nil
 }
 
-// awaitRoute waits until pulls reach a new consumer on another server. The answer that the consumer
-// exists takes the system account's route, and can overtake the news of the consumer's subject. A
+// awaitRoute waits until pulls reach a new consumer on another server. The creation response uses
+// the system account's route, so it can arrive before the consumer's subscription has propagated. A
 // pull that is sent in between is lost, and the node would apply nothing for pullSilence.
 //
 // The probe is a malformed pull, which the consumer refuses without delivering an entry. If no
@@ -129,8 +129,9 @@ func (c *subscription) awaitRoute(ctx context.Context) {
 	}
 }
 
-// checkExternalStream makes sure that a new consumer reads this node's stream, with which it ends.
-// Embedded servers found no stream without each seed, so their failover is spared this round trip.
+// checkExternalStream verifies that the stream was not replaced. One check per consumer is enough,
+// because deleting a stream ends its consumers. Embedded servers skip this round trip, because they
+// cannot recreate the stream without every seed.
 func (r *replicatedLog) checkExternalStream(ctx context.Context) error {
 	if len(r.o.External) == 0 {
 		return nil
@@ -142,9 +143,9 @@ func (r *replicatedLog) checkExternalStream(ctx context.Context) error {
 	return r.s.checkIdentity(info)
 }
 
-// placeConsumer makes consumers until one is on a preferred server. It keeps each until it has the
-// next, because the preferred server may be the one that never answers. In a slow cluster it makes
-// do with another server, because nothing is applied meanwhile.
+// placeConsumer creates consumers until one lands on a preferred server. It keeps the previous
+// consumer as a fallback, because the preferred server may be unresponsive. In a slow cluster it
+// accepts any server, because no entries are applied during the search.
 func (r *replicatedLog) placeConsumer(ctx context.Context, from uint64) (jetstream.Consumer, error) {
 	every, limit := r.pace.waits(r.missesMember())
 	kept, err := r.consumer(ctx, from, every, limit, syncsPerConsumer)
@@ -176,7 +177,7 @@ func (r *replicatedLog) missesMember() bool {
 	return r.hasMember(func(p peerState) bool { return p.Live && !p.isNeighbour() })
 }
 
-// hasEnded reports whether another node embeds a server, and seems to have ended.
+// hasEnded reports whether server belongs to another node that appears to have exited.
 func (r *replicatedLog) hasEnded(server string) bool {
 	return server != r.b.name && r.hasMember(func(p peerState) bool { return p.Server == server && p.hasEnded() })
 }
@@ -188,7 +189,7 @@ func serverOf(c jetstream.Consumer) string {
 	return ""
 }
 
-// prefers reports whether no copy is better to read than that of a server.
+// prefers reports whether the given server is a preferred one to read from.
 func (r *replicatedLog) prefers(server string) bool {
 	if r.bypass.isOn() {
 		return server != r.b.name && !r.avoid.covers(server)
@@ -210,14 +211,14 @@ func (r *replicatedLog) hasCurrentCopy() bool {
 		r.b.srv.JetStreamIsStreamCurrent(server.DEFAULT_GLOBAL_ACCOUNT, r.o.streamName())
 }
 
-// consumer makes a consumer, and deletes those that its other requests may have made.
+// consumer creates a consumer with hedged requests, and deletes any duplicates.
 func (r *replicatedLog) consumer(ctx context.Context, from uint64, every, limit, syncs time.Duration) (jetstream.Consumer, error) {
 	js := r.s.js
 	create := func(ctx context.Context) (jetstream.Consumer, error) {
 		name := randomText(10)
 		c, err := js.CreateConsumer(ctx, r.o.streamName(), jetstream.ConsumerConfig{
 			Name: name, DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: from,
-			AckPolicy: jetstream.AckNonePolicy, MemoryStorage: true, Replicas: 1, InactiveThreshold: forgetAfter,
+			AckPolicy: jetstream.AckNonePolicy, MemoryStorage: true, Replicas: 1, InactiveThreshold: consumerIdleTimeout,
 		})
 		if err != nil && ctx.Err() != nil {
 			r.removeConsumer(name)
@@ -251,7 +252,7 @@ func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []
 	var delivered uint64
 	for missed := time.Duration(0); ; {
 		m, err := c.it.Next()
-		if errors.Is(err, jetstream.ErrNoHeartbeat) && c.excuses(missed) {
+		if errors.Is(err, jetstream.ErrNoHeartbeat) && c.toleratesMiss(missed) {
 			missed += c.silence
 			continue
 		}
@@ -265,7 +266,8 @@ func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []
 		if err != nil {
 			return fmt.Errorf("following the replicated log: %w", err)
 		}
-		// NATS does not repeat what a broken connection has lost, and that gap is no damage.
+		// NATS does not redeliver messages lost on a broken connection. Such a gap does not mean
+		// that the replica is damaged.
 		if delivered++; meta.Sequence.Consumer != delivered {
 			return errDropped
 		}
@@ -278,20 +280,22 @@ func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []
 	}
 }
 
-// excuses reports whether the server may still be sound, although its heartbeats have been missed
-// for a time, and now once more. The embedded server is stopped or starved together with this node.
-func (c *subscription) excuses(missed time.Duration) bool {
+// toleratesMiss reports whether to tolerate another missed consumer heartbeat, given how long they
+// have been missing. The embedded server gets one free miss, because it is paused or starved
+// whenever this process is.
+func (c *subscription) toleratesMiss(missed time.Duration) bool {
 	return missed == 0 && c.server == c.r.b.name || missed < c.r.o.disks.times(syncsPerWrite)
 }
 
-// watch returns when another copy should be read, or ctx ends. A node returns to its own copy,
-// because it would otherwise stall when the other server fails. Silence is counted in ticks, so
-// that the time for which this process did not run is not blamed on the copy.
+// watch returns when the node should switch replicas, or ctx ends. A node switches back to its
+// local replica so that another server's failure cannot stall it. Timeouts are counted in ticks, so
+// that a pause of this process is not blamed on the replica.
 func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 	r := c.r
 	began := time.Now()
 	last, silent := r.last.Load(), time.Duration(0)
-	goal, late := r.known.Load(), time.Duration(0) // a sequence that exists, and for how long it has not come
+	// A sequence known to exist, and the time spent waiting for it.
+	goal, late := r.known.Load(), time.Duration(0)
 	var slowerDisk bypassWatch
 	t := tick.New(beatEvery)
 	for {
@@ -306,13 +310,13 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 			last, silent = at, 0
 		}
 		late += beatEvery
-		// A slow follower goes on delivering, but falls ever further behind a quick majority. Even
-		// among slow nodes, it does not make up for a stall while the load lasts.
+		// Detect a local replica that keeps delivering but lags because of a slow disk. Even if all
+		// disks are slow, it cannot recover from a stall while the load lasts.
 		if last >= goal || c.busy.Load() || c.server != r.b.name || r.o.disks.of(r.o.Node) == 0 {
 			goal, late = r.known.Load(), 0
 		}
 		lateLimit := 2 * c.silence
-		if !r.o.disks.isOnly(r.o.Node) { // then every follower trails its leader
+		if !r.o.disks.isOnly(r.o.Node) { // with several slow disks, every follower lags
 			lateLimit += r.o.disks.times(syncsPerWrite)
 		}
 		limit := c.silence + r.o.disks.times(syncsPerWrite)
@@ -325,7 +329,7 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 		case slowerDisk.tick(c):
 			return errSlowerDisk
 		case r.bypass.isOn():
-		case r.o.disks.times(1) > 0: // a new subscription would hold up this node for long
+		case r.o.disks.times(1) > 0: // resubscribing takes too long on slow disks
 		case c.server != r.b.name && time.Since(began) >= c.stay && !avoid.covers(r.b.name) && r.hasCurrentCopy():
 			return errOwnCopy
 		}

@@ -53,7 +53,7 @@ func TestANodeReadsTheCopyOfTheOrderThatWorks(t *testing.T) {
 	})
 
 	stream.js = m.n.s.js
-	r.know(1 << 20)
+	r.noteSequence(1 << 20)
 	c.await("the node gives up its own copy, which delivers less than there is", func() bool {
 		return errors.Is(r.read(ctx, ignore), errSilent) && r.avoid.server == own
 	})

@@ -10,36 +10,37 @@ import (
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
-// Raft waits 4 to 9 s before each election, and chance picks the winner. Our heartbeats tell sooner
-// that a leader is lost, that its disk hangs or that it lacks a link, and which node would do
-// better. So such a leader hands over if it can, and the better nodes call the election early, one
-// after another. They do the same when a group has no leader, as after a returning server has
-// deposed it. No node is ever barred from standing: if there is no better one, or it fails, Raft
-// goes on by its own timers.
+// Raft waits 4 to 9 s before an election, and the winner is random. Our heartbeats detect a dead
+// leader, a hung disk or a broken link sooner, and show which nodes are healthy. An unhealthy
+// leader steps down if it can, and healthy nodes take turns calling an early election. They also do
+// so if a group has no leader, as after a returning server has deposed it. No node is barred from
+// campaigning, so Raft's own timers remain the fallback.
 
 const (
 	// electionPause is how long an election may take, on quick disks, before another is called.
 	electionPause = 400 * time.Millisecond
-	// pauseDoublings takes that pause beyond Raft's own timers.
+	// pauseDoublings limits the backoff of electionPause. The maximum exceeds Raft's own timeout.
 	pauseDoublings = 5
 	// syncsPerElection is how many syncs in a row a vote takes.
 	syncsPerElection = 4
-	// turnsPerPause divides the pause into the turns that keep two servers from standing at once.
+	// turnsPerPause divides electionPause into time slots, so that two servers do not campaign at
+	// once.
 	turnsPerPause = 4
 	// steerEvery is how often a node looks at a group that needs a leader.
 	steerEvery = 25 * time.Millisecond
-	// listenFirst is how long a server that was away waits before it stands. It covers a heartbeat
-	// of Raft. The server's log is behind, so its call would only depose a leader that works.
+	// listenFirst is how long a reconnected server waits before campaigning, and covers one Raft
+	// heartbeat. The server's log is behind, so campaigning would only depose a working leader.
 	listenFirst = 1500 * time.Millisecond
-	// unelectableSync is so slow that a vote may outlast Raft's timers, and no election ends.
+	// unelectableSync is the sync latency at which a vote may outlast Raft's timeout, so that
+	// elections never complete.
 	unelectableSync = time.Second
 )
 
-// fitness says which servers should lead a Raft group. Slow ones are in no list, nor are silent
-// ones that a majority does not miss.
+// fitness classifies servers by their suitability as Raft leader. It omits slow servers, and silent
+// ones that a majority has not reported missing.
 type fitness struct{ fit, unfit, lost []natsd.VoterID }
 
-// fitness judges the members by their heartbeats. No server is fit unless a majority can vote.
+// fitness classifies the members by their heartbeats. No server is fit unless a majority can vote.
 func (s situation) fitness() (f fitness) {
 	voters := 0
 	for _, p := range s.peers {
@@ -66,13 +67,13 @@ func (s situation) fitness() (f fitness) {
 	return f
 }
 
-// steerElections finds fit leaders for the embedded server's Raft groups.
+// steerElections moves leadership to healthy servers in the embedded server's Raft groups.
 func (n *Node) steerElections() {
 	if n.p.b.srv == nil {
 		return
 	}
 	successions := map[string]succession{}
-	var away time.Time // when this node last stood still, or saw no majority
+	var away time.Time // when this node was last paused or without quorum
 	for wait, news := beatEvery, n.view.nextNews(); ; {
 		slept := time.Now()
 		select {
@@ -84,7 +85,8 @@ func (n *Node) steerElections() {
 		}
 		wait = beatEvery
 		f := n.situation(time.Now()).fitness()
-		if len(f.fit) == 0 || time.Since(slept) > leapAfter { // a node that stood still has heard nobody
+		if len(f.fit) == 0 || time.Since(slept) > pauseThreshold {
+			// After a pause, the heartbeat data is stale.
 			clear(successions)
 			away = time.Now()
 			continue
@@ -105,36 +107,37 @@ func (n *Node) steerElections() {
 	}
 }
 
-// succession is this node's part in finding a fit leader for one Raft group.
+// succession holds this node's state for steering one Raft group's elections.
 type succession struct {
 	term     uint64
-	since    time.Time // when this node last acted, or saw the lead fall vacant or an election begin
-	failures int       // elections that have brought no fit leader
+	since    time.Time // time of the last action, leader loss or new term
+	failures int       // elections that produced no healthy leader
 	away     time.Time // when this node was last out of touch with the others
 }
 
-// steer takes the next step, if one is due, and reports whether the group waits for a leader. Each
-// failure doubles the pause, so that a slow election is not interrupted for ever.
+// steer campaigns or steps down if that is due, and reports whether the group waits for a leader.
+// Each failure doubles the pause, so that a slow election is not interrupted for ever.
 func (s *succession) steer(group server.RaftNode, f fitness, pause time.Duration, now time.Time) (waits bool) {
 	leader := natsd.VoterID(group.GroupLeader())
 	pause <<= min(s.failures, pauseDoublings)
 	switch {
 	case leader == "" && !group.HadPreviousLeader(): // the group has yet to hear its first leader
 	case leader == "", slices.Contains(f.lost, leader):
-		s.stand(group, f, pause, now)
+		s.campaign(group, f, pause, now)
 		return true
 	case !slices.Contains(f.unfit, leader):
 		*s = succession{}
 	case now.Sub(s.since) >= pause:
 		s.depose(group, f, now)
 	}
-	return urgeFollowers(group)
+	return heartbeatAfterElection(group)
 }
 
-// urgeFollowers sends a heartbeat if this server was elected and has yet to apply its first entry,
-// and reports whether it did. A follower that gets that entry while it catches up acknowledges it
-// only at the next heartbeat. Raft sends that after 1 or 2 s, and nothing can be proposed before.
-func urgeFollowers(group server.RaftNode) bool {
+// heartbeatAfterElection sends a heartbeat if this server was elected and has yet to apply its
+// first entry, and reports whether it did. A follower that gets that entry while it catches up
+// acknowledges it only at the next heartbeat. Raft sends that after 1 or 2 s, and nothing can be
+// proposed before.
+func heartbeatAfterElection(group server.RaftNode) bool {
 	if group.State() != server.Leader || group.Leader() {
 		return false
 	}
@@ -142,8 +145,8 @@ func urgeFollowers(group server.RaftNode) bool {
 	return true
 }
 
-// stand calls an election when it is this server's turn.
-func (s *succession) stand(group server.RaftNode, f fitness, pause time.Duration, now time.Time) {
+// campaign calls an election when it is this server's turn.
+func (s *succession) campaign(group server.RaftNode, f fitness, pause time.Duration, now time.Time) {
 	if term := group.Term(); term != s.term {
 		s.term, s.since = term, now
 	}
@@ -154,12 +157,12 @@ func (s *succession) stand(group server.RaftNode, f fitness, pause time.Duration
 	case turns < 0:
 		return
 	case now.Sub(s.away) < listenFirst:
-		s.since = now // the turns begin afterwards, or all that were away would stand at once
+		s.since = now // start the slots after the wait, or all reconnected servers would campaign at once
 		return
 	case group.GroupLeader() != "" && s.failures == 0: // no election has begun
 	case natsd.HasVoted(group):
 		turns += turnsPerPause
-	default: // it has refused a candidate with a shorter log, or has been deposed
+	default: // this server rejected a candidate with a shorter log, or was deposed
 		turns++
 	}
 	if now.Sub(s.since) >= time.Duration(turns)*pause/turnsPerPause {
@@ -169,7 +172,7 @@ func (s *succession) stand(group server.RaftNode, f fitness, pause time.Duration
 	}
 }
 
-// depose takes the lead from a server that runs, and is unfit.
+// depose moves leadership away from a server that is running but unhealthy.
 func (s *succession) depose(group server.RaftNode, f fitness, now time.Time) {
 	switch self := group.ID(); {
 	case self == group.GroupLeader():
@@ -177,10 +180,10 @@ func (s *succession) depose(group server.RaftNode, f fitness, now time.Time) {
 		if heir < 0 {
 			return
 		}
-		group.StepDown(string(f.fit[heir])) // it may have lost the lead meanwhile
+		group.StepDown(string(f.fit[heir])) // fails harmlessly if no longer the leader
 		s.failures++
 	case slices.Contains(f.fit, natsd.VoterID(self)):
-		group.Campaign() // a message of the present leader calls it off, so it is repeated
+		group.Campaign() // repeated, because any message from the leader cancels it
 	}
 	s.since = now
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/polylog-broker/polylog/internal/offers"
 )
 
-// revokeAfter is the silence after which a member loses its offers. The member has then stalled for
-// at least offers.StaleAfter, so it notices the stall before it delivers another offer.
+// revokeAfter is how long a member may be silent before its offers (dispatched but undelivered
+// messages) are revoked. By then it has stalled for at least offers.StaleAfter, so it notices the
+// stall before delivering any of them.
 const revokeAfter = offers.StaleAfter + beatEvery
 
 // Offers returns the gate whose reports go out with this node's heartbeats, and a function that
@@ -17,8 +18,8 @@ func (n *Node) Offers() (*offers.Gate, func() []offers.Suspect) {
 	return &n.view.gate, func() []offers.Suspect { return n.situation(time.Now()).suspects() }
 }
 
-// suspects leaves out members without a report, such as those of release 0.7.0. They keep their
-// claims until they expire.
+// suspects returns the members whose offers may have to be revoked. It omits members without a
+// report, such as those of release 0.7.0. They keep their claims until they expire.
 func (s situation) suspects() (all []offers.Suspect) {
 	silent := s.silent()
 	for _, p := range s.peers {
@@ -45,7 +46,7 @@ func (s situation) hasFailed(p peerState) bool {
 	return isConfirmed && (p.hasEnded() || p.silence >= revokeAfter)
 }
 
-// mayBeMissed reports whether the other members may take this node for failed.
+// mayBeMissed reports whether the other members may consider this node failed.
 func (s situation) mayBeMissed() bool {
 	if s.isExternal {
 		return s.sinceOwnBeat >= missAfter

@@ -12,11 +12,11 @@ import (
 // handshakeSeconds bounds a TLS handshake between two nodes.
 const handshakeSeconds = 10
 
-// Credentials return this node's certificate, and the authorities that the other nodes'
-// certificates must chain to. They are asked at each handshake, so the answer may change.
+// Credentials returns this node's certificate and the CAs for verifying other nodes. It is called
+// for each handshake, so certificates can be rotated.
 type Credentials func() (*tls.Certificate, *x509.CertPool)
 
-// CheckCertificate returns why nodes with these authorities would refuse a node's certificate.
+// CheckCertificate returns an error if nodes that trust these CAs would reject the certificate.
 func CheckCertificate(own *tls.Certificate, authorities *x509.CertPool) error {
 	var chain []*x509.Certificate
 	for _, der := range own.Certificate {
@@ -29,9 +29,9 @@ func CheckCertificate(own *tls.Certificate, authorities *x509.CertPool) error {
 	return verifyNode(chain, authorities)
 }
 
-// verifyNode accepts a server certificate of the authorities, whichever side has dialed. So a
-// client's certificate from the same authority makes no node. Host names are not compared, because
-// nodes learn each other's IP addresses from third nodes.
+// verifyNode requires a server certificate from one of the CAs, whichever side dialed. A client
+// certificate from the same CA therefore cannot be used to join. Host names are not compared,
+// because nodes learn each other's IP addresses from third nodes.
 func verifyNode(chain []*x509.Certificate, authorities *x509.CertPool) error {
 	if len(chain) == 0 || authorities == nil {
 		return errors.New("a certificate and a CA are required")
@@ -59,7 +59,8 @@ func (get Credentials) secureRoutes(routes *server.ClusterOpts) {
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return own() },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own() },
-		// The built-in checks cannot follow a change of the authorities. VerifyConnection replaces both.
+		// The built-in verification does not support CA rotation, so VerifyConnection replaces it
+		// in both directions.
 		InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert,
 		VerifyConnection: func(state tls.ConnectionState) error {
 			_, authorities := get()

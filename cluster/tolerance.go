@@ -11,19 +11,19 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
-// Tolerance says how many more nodes may fail, whichever they are, while writes go on.
+// Tolerance is how many more arbitrary nodes can fail without stopping writes.
 type Tolerance struct {
 	Failures int `json:"failures"`
 	// Reasons has one line for each majority that a write needs.
 	Reasons []string `json:"reasons"`
 }
 
-// lagMax is how many entries a copy may lack only because they are in flight.
+// lagMax is the replica lag, in entries, that can be explained by entries in flight.
 const lagMax = 2 * windowChunks
 
-// quorum is a group of which a part must work.
+// quorum is a group of nodes, voters or replicas, of which a minimum number must be available.
 type quorum struct {
-	what          string // completes "2 of 3 ..."
+	what          string // description, printed after "2 of 3"
 	total, needed int
 	missing       []string
 }
@@ -40,8 +40,9 @@ func (q quorum) String() string {
 	return s
 }
 
-// toleranceOf judges a status. stream is nil if the replicated log did not answer. voters are the
-// members of JetStream's meta group; embedded is false if NATS is operated elsewhere.
+// toleranceOf computes the fault tolerance from a status. stream is nil if the replicated log did
+// not answer. voters are the members of JetStream's meta group; embedded is false if NATS is
+// external.
 func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[natsd.VoterID]string, embedded bool) Tolerance {
 	nodes := nodeQuorum(st.Members)
 	quorums := []quorum{nodes}
@@ -66,7 +67,7 @@ func toleranceOf(st *Status, stream *jetstream.StreamInfo, voters map[natsd.Vote
 	return t
 }
 
-// IsHeard reports whether the member was heard lately enough to count for a majority.
+// IsHeard reports whether the member was heard from recently enough to count toward quorum.
 func (m *MemberStatus) IsHeard() bool { return m.SilentMillis < quietAfter.Milliseconds() }
 
 func hasLeader(stream *jetstream.StreamInfo) bool {
@@ -117,7 +118,7 @@ func copyQuorum(stream *jetstream.StreamInfo, members []MemberStatus) quorum {
 // holdersOf returns OrderStatus.Holders, sorted. It is nil while the stream has no leader, because
 // the list would lack the server that has answered.
 func holdersOf(stream *jetstream.StreamInfo, members []MemberStatus) []string {
-	holders := copiesOf(stream)
+	holders := replicaServers(stream)
 	for i, name := range holders {
 		for _, m := range members {
 			if natsd.IsServer(&jetstream.PeerInfo{Name: name}, m.Server) {
@@ -129,14 +130,14 @@ func holdersOf(stream *jetstream.StreamInfo, members []MemberStatus) []string {
 	return holders
 }
 
-// watchStanding keeps Figures.Tolerates, Replication and the warning about copies up to date,
+// watchHealth keeps Figures.Tolerates, Replication and the warning about copies up to date,
 // because their callers must not wait for the stream.
-func (n *Node) watchStanding() {
+func (n *Node) watchHealth() {
 	note := func() {
-		st, info := n.standing(n.ctx)
+		st, info := n.health(n.ctx)
 		n.tolerates.Store(int64(st.Tolerates.Failures))
 		if info != nil {
-			n.meantCopies.Store(int32(meantCopies(&info.Config)))
+			n.targetReplicas.Store(int32(targetReplicas(&info.Config)))
 		}
 	}
 	note()

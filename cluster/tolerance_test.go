@@ -74,7 +74,7 @@ func TestANodeThatShutsDownOrStartsDoesNotCount(t *testing.T) {
 		return first.Figures().Tolerates == 0 && first.memberStatuses()[2].Phase == "stopping"
 	})
 	seed.Await(t, "the beat of a new process", func() bool {
-		first.hear(&beat{Node: c.nodes[1].name})
+		first.receiveHeartbeat(&beat{Node: c.nodes[1].name})
 		return first.memberStatuses()[1].Phase == "starting"
 	})
 }

@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// trimEvery is how often the log is forced to the disk and the replicated log is trimmed behind
-	// it.
+	// trimEvery is how often the local log is synced and the replicated log is trimmed.
 	trimEvery = 2 * time.Second
-	// trimMin is how many entries are worth a trim while the replicated log has room.
+	// trimMin is the minimum number of entries to trim, unless space is low.
 	trimMin = 64
-	// trimBytes is the size from which on the replicated log is worth a trim of fewer entries.
+	// trimBytes is the stream size above which trimMin does not apply.
 	trimBytes = 4 << 20
-	// stalledAfter is how long a node that is heard may receive nothing before it counts as away.
+	// stalledAfter is how long a reachable node may make no progress before trimming treats it as
+	// offline.
 	stalledAfter = 30 * time.Second
 )
 
@@ -36,9 +36,9 @@ func (n *Node) every(interval time.Duration, f func()) {
 	}
 }
 
-// keepTrimmed forces the log to the disk and trims the replicated log. A full replicated log lets
-// no node write, lead or join. So besides the leader, every node trims whose chunks do not get in,
-// member or not.
+// keepTrimmed periodically syncs the local log and trims the replicated log. Normally only the
+// leader trims. A full replicated log also blocks elections and joins, so any node whose writes are
+// stuck trims too, even before it has joined.
 func (n *Node) keepTrimmed() {
 	var synced uint64
 	raised := false // the replicated log's limit is at least this node's setting
@@ -83,9 +83,9 @@ func isNearlyFull(info *jetstream.StreamInfo, limit int64) bool {
 	return limit > 0 && int64(info.State.Bytes) > limit-limit/8
 }
 
-// trim removes the front of the replicated log that no node needs any more. A member that is away
-// keeps its place until the replicated log has outgrown the backlog or must be erased, and then
-// starts with a copy of another log.
+// trim removes the front of the replicated log that no node needs any more. Entries are kept for an
+// offline member until they exceed the backlog limit or must be erased. That member must then copy
+// another node's log.
 func (n *Node) trim(info *jetstream.StreamInfo) {
 	bodies := n.bodyBytes()
 	size := int64(info.State.Bytes) + bodies
@@ -93,12 +93,13 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 		n.erasure.mustTrim(info.State.FirstTime)
 	copying := func(r *jetstream.PeerInfo) bool { return !r.Current && !r.Offline }
 	if c := info.Cluster; c != nil && !crowded && slices.ContainsFunc(c.Replicas, copying) {
-		return // a server copies the replicated log from its front, and starts again when that is gone
+		return // trimming would restart a replica's catch-up
 	}
 	s := n.situation(time.Now())
 	first, floor := info.State.FirstSeq, s.firstNeeded(info.State.LastSeq, crowded)
 	hasBodies := bodies > 0 || s.bodiesUntil() >= first
-	isUrgent := hasBodies || crowded || s.hasPausedReplica() // it may wait at a damaged entry
+	// A paused replica may be stuck at a damaged entry.
+	isUrgent := hasBodies || crowded || s.hasPausedReplica()
 	if floor <= first || floor < first+trimMin && size < trimBytes && !isUrgent {
 		return
 	}
@@ -106,20 +107,20 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 		return nil, n.s.s.Purge(ctx, jetstream.WithPurgeSequence(floor))
 	}
 	_, _, err := hedgedRequest[any]{
-		every: apiSlow, limit: apiSlow, disks: n.o.disks, syncs: syncsPerWrite, request: purge,
+		every: apiTimeout, limit: apiTimeout, disks: n.o.disks, syncs: syncsPerWrite, request: purge,
 	}.do(n.ctx)
 	if err != nil && n.ctx.Err() == nil {
 		n.o.log.Warnf("cannot trim the replicated log; will retry: %v", err)
 	}
 }
 
-// writePastBodies adds an empty entry to an idle replicated log whose last entry keeps a member's
-// bodies, because a trim never removes the last entry. The new entry keeps no bodies, so it is
-// written once.
+// writePastBodies appends an empty entry if the last entry of an idle stream prevents bodies from
+// being freed. Trimming never removes the last entry. The new entry refers to no body, so one is
+// enough.
 func (n *Node) writePastBodies() {
 	applied, _ := n.store.Following()
 	last, _ := n.s.split(applied)
-	if !n.keepsBodiesAlone(last) {
+	if !n.lastEntryPinsBodies(last) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, trimEvery)
@@ -127,9 +128,9 @@ func (n *Node) writePastBodies() {
 	n.store.CatchUp(ctx) // the next round does it again
 }
 
-// keepsBodiesAlone reports whether a member's bodies wait for a trim past the last entry, and no
-// member needs an earlier one.
-func (n *Node) keepsBodiesAlone(last uint64) bool {
+// lastEntryPinsBodies reports whether only the stream's last entry prevents a member's bodies from
+// being freed.
+func (n *Node) lastEntryPinsBodies(last uint64) bool {
 	s := n.situation(time.Now())
 	return last != 0 && s.bodiesUntil() == last && s.firstNeeded(last, false) == last
 }
@@ -148,13 +149,13 @@ func (s situation) hasPausedReplica() bool {
 }
 
 // firstNeeded returns the lowest sequence that a member may read again, or 0 if that is not known.
-// If the replicated log is crowded, it leaves out members that are away, provided that a majority
-// remains: a trimmed entry exists only in the logs of those that were counted.
+// If crowded is set, it ignores offline members. A majority must remain, because trimmed entries
+// survive only in the logs of the counted members.
 func (s situation) firstNeeded(last uint64, crowded bool) uint64 {
 	floor, counted := last, 0
 	for _, p := range s.peers {
 		patience := quietAfter
-		if p.Live { // a full replicated log has no room for the entry that declares it gone
+		if p.Live { // use the timeout, since a full stream cannot record the member's expiry
 			patience = max(patience, s.goneAfter)
 		}
 		away := p.silence >= patience || p.stall >= stalledAfter

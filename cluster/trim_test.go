@@ -107,7 +107,7 @@ func TestWhenAnIdleLeaderWritesPastBodies(t *testing.T) {
 		n.view.init("n1")
 		n.view.members = []Member{{Name: "n1"}, {Name: "n2"}}
 		n.view.contact("n1").beat, n.view.contact("n2").beat = beat{Need: 100}, c.other
-		if got := n.keepsBodiesAlone(100); got != c.want {
+		if got := n.lastEntryPinsBodies(100); got != c.want {
 			t.Errorf("%s: writes is %v", name, got)
 		}
 	}

@@ -11,54 +11,54 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// clusterView collects what this node knows of the others: the members as the replicated log has
-// them, and what has come from each node. It decides nothing. Decisions are made from a situation.
+// clusterView collects the membership from the log and the heartbeats from each node. It only holds
+// data. Decisions are made from a snapshot of it, called a situation.
 type clusterView struct {
 	self string
 	gate offers.Gate // has its own lock
 
 	mu       sync.Mutex
-	own      uint64 // epoch; 0: not joined
+	own      uint64 // this node's epoch; 0 before joining
 	members  []Member
-	leader   leaderRef
-	contacts map[string]*contact // also of nodes that are no members
-	since    time.Time           // silence counts from here on
+	leader   nodeEpoch
+	contacts map[string]*contact // includes nodes that are not members
+	since    time.Time           // earliest time from which silence is measured
 	resigned time.Time           // when a node last said that it leaves, because its disk hangs
 
-	lastBeats map[leaderRef]time.Time // when the last beat of a node's recent epochs arrived
-	cuts      map[link]time.Time      // since when a link between running nodes has been cut
+	lastBeats map[nodeEpoch]time.Time // when the last beat of a node's recent epochs arrived
+	cuts      map[link]time.Time      // when each broken link was first noticed
 
 	news chan struct{} // see announce
 }
 
-// contact is a node's last beat, and when the node last gave each sign of life.
+// contact holds a node's last heartbeat and the times of its latest activity.
 type contact struct {
 	beat     beat
-	heard    time.Time // its process
-	direct   time.Time // its process, without a relay
-	lived    time.Time // the node as a member, or as one that is joining
-	advanced time.Time // it had received more than before, or all that this node had
+	heard    time.Time // last message from its process
+	direct   time.Time // last message that was not relayed
+	lived    time.Time // last heartbeat as a working or joining member
+	advanced time.Time // last time it made progress or was caught up
 	lagMeter lagMeter
 
-	report      offers.Report // the latest one, which outlasts the heartbeats of a restarting process
-	reportEpoch uint64        // of report; 0 if there is none
+	report      offers.Report // latest report; kept while the node restarts
+	reportEpoch uint64        // epoch of report, or 0
 
-	ended    time.Time // when its process closed its connections, and listened no more (ended.go)
-	declared uint64    // its last epoch that this node has declared gone
+	ended    time.Time // when its process was seen to exit (ended.go)
+	declared uint64    // its last epoch that this node has expired
 }
 
-// leaderRef is who leads, as the replicated log has it.
-type leaderRef struct {
+// nodeEpoch identifies one epoch of a node. It is also the stored form of the cluster's leader.
+type nodeEpoch struct {
 	Node  string `json:"node"`
 	Epoch uint64 `json:"epoch"`
 }
 
 func (v *clusterView) init(self string) {
 	v.self, v.since, v.news = self, time.Now(), make(chan struct{})
-	v.contacts, v.lastBeats = map[string]*contact{}, map[leaderRef]time.Time{}
+	v.contacts, v.lastBeats = map[string]*contact{}, map[nodeEpoch]time.Time{}
 }
 
-// contact returns the entry of a node, which may be new. The lock is held.
+// contact returns a node's entry, creating it if necessary. The lock is held.
 func (v *clusterView) contact(name string) *contact {
 	if v.contacts[name] == nil {
 		v.contacts[name] = &contact{}
@@ -66,7 +66,7 @@ func (v *clusterView) contact(name string) *contact {
 	return v.contacts[name]
 }
 
-// note changes the entry of a node.
+// note updates a node's entry under the lock.
 func (v *clusterView) note(name string, change func(*contact)) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -87,17 +87,17 @@ func (v *clusterView) nextNews() <-chan struct{} {
 	return v.news
 }
 
-// begin sets this node's epoch, or 0. It is called when the node has begun to listen to the others,
-// because silence counts from here on: a node that was opening its log has heard nobody, however
-// long that took.
+// begin sets this node's epoch, which may be 0, and resets the silence timers. It is called once
+// the node is receiving heartbeats, so that time spent opening the log is not blamed on other
+// nodes.
 func (v *clusterView) begin(epoch uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.own, v.since = epoch, time.Now()
 }
 
-// discount takes a time off the absence of all nodes.
-func (v *clusterView) discount(d time.Duration, now time.Time) {
+// postponeExpiry postpones every node's expiry by d.
+func (v *clusterView) postponeExpiry(d time.Duration, now time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for name, c := range v.contacts {
@@ -112,13 +112,13 @@ func (v *clusterView) epoch() uint64 {
 	return v.own
 }
 
-// refresh reads what the log says.
+// refresh reloads the members and the leader from the log.
 func (v *clusterView) refresh(s *logstore.Store) error {
 	ms, err := readMembers(s)
 	if err != nil {
 		return err
 	}
-	var l leaderRef
+	var l nodeEpoch
 	if raw, ok := s.Get(leaderKey); ok {
 		if err := json.Unmarshal(raw, &l); err != nil {
 			return fmt.Errorf("decoding the leader's key: %w", err)
@@ -126,7 +126,7 @@ func (v *clusterView) refresh(s *logstore.Store) error {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for _, m := range ms { // a new epoch is as good as a beat
+	for _, m := range ms { // a join counts as a heartbeat
 		if !slices.ContainsFunc(v.members, func(was Member) bool { return was.Name == m.Name && was.Epoch == m.Epoch }) {
 			v.contact(m.Name).lived = time.Now()
 		}
@@ -135,7 +135,8 @@ func (v *clusterView) refresh(s *logstore.Store) error {
 	return nil
 }
 
-// age returns how long ago a node gave a sign of life. The lock is held.
+// age returns the time since sign, but counts no time before v.since. It is 0 for the local node.
+// The lock is held.
 func (v *clusterView) age(name string, sign, now time.Time) time.Duration {
 	if name == v.self {
 		return 0
@@ -143,12 +144,12 @@ func (v *clusterView) age(name string, sign, now time.Time) time.Duration {
 	return min(now.Sub(sign), now.Sub(v.since))
 }
 
-// at returns a snapshot.
+// at returns a snapshot of the view, with durations measured up to now.
 func (v *clusterView) at(now time.Time) situation {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	s := situation{
-		now: now, self: leaderRef{v.self, v.own}, leader: v.leader, cuts: v.cutLinks(now),
+		now: now, self: nodeEpoch{v.self, v.own}, leader: v.leader, cuts: v.cutLinks(now),
 		listened: now.Sub(v.since), sinceResigned: now.Sub(v.resigned),
 		sinceOwnBeat: now.Sub(v.contact(v.self).heard),
 	}

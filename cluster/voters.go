@@ -46,10 +46,11 @@ func (b *natsServer) connected() (map[natsd.VoterID]bool, error) {
 	return all, nil
 }
 
-// reachesMajority reports whether the embedded server has routes to a majority of the seeds, and of
-// the voters: a node that has lost its disk answers, and has no vote.
+// reachesMajority reports whether the embedded server has routes to a majority of both the seeds
+// and the voters. These can differ, because a node that has lost its disk is reachable but has no
+// vote.
 func (b *natsServer) reachesMajority(seeds int, voters map[natsd.VoterID]string) bool {
-	connected, _ := b.connected() // without an answer, no server counts
+	connected, _ := b.connected() // on error, count no servers
 	return 2*len(connected) > seeds && 2*countReached(voters, connected) > len(voters)
 }
 
@@ -107,7 +108,7 @@ func callJetStream(ctx context.Context, nc *nats.Conn, subject string, request a
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, apiSlow)
+	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
 	m, err := nc.RequestWithContext(ctx, subject, q)
 	if err != nil {
@@ -119,7 +120,8 @@ func callJetStream(ctx context.Context, nc *nats.Conn, subject string, request a
 	return answer.ToError()
 }
 
-// metaNode returns the embedded server's part of the meta group, or nil if its JetStream is off.
+// metaNode returns the embedded server's Raft node in the meta group, or nil if its JetStream is
+// off.
 func (b *natsServer) metaNode() server.RaftNode {
 	for _, group := range natsd.RaftGroups(b.srv) {
 		if group.Group() == natsd.MetaGroup {
@@ -129,7 +131,8 @@ func (b *natsServer) metaNode() server.RaftNode {
 	return nil
 }
 
-// streamNode returns the embedded server's part of the stream's group, or nil if it has no replica.
+// streamNode returns the embedded server's Raft node in the stream's group, or nil if it has no
+// replica.
 func (b *natsServer) streamNode() server.RaftNode {
 	for _, group := range natsd.RaftGroups(b.srv) {
 		if group.Group() != natsd.MetaGroup {

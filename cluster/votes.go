@@ -8,20 +8,20 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
-// NATS gives a vote in the meta group to every server that connects. The successor of a lost disk
-// would be the fourth voter of three nodes, and if it ended then, the two sound nodes would lack
-// the majority that can take a vote away. So once a cluster has begun, its nodes give the votes:
-// only to members, and only after the votes of dead servers are gone.
+// NATS makes every server that connects a voter in the meta group. In a three-node cluster, the
+// replacement for a lost disk would become a fourth voter. If it then failed, the two healthy nodes
+// would lack the quorum to remove a voter. Once a cluster exists, the nodes therefore add voters
+// themselves: only members, and only after dead voters are removed.
 
-// takeOverVotes stops the embedded server from giving votes by itself when it leads. That waits
-// until the node has joined, because the founding of a cluster needs voters. It also waits until
-// the server votes, because it would apply nothing before.
-func (b *natsServer) takeOverVotes() {
-	if b.srv == nil || !b.joined.Load() || b.givesVotes.Load() {
+// manageVoters stops the embedded server from adding voters automatically. It does nothing until
+// the node has joined, because creating a cluster relies on that behaviour. The server must also be
+// a voter already, or it would apply no entries.
+func (b *natsServer) manageVoters() {
+	if b.srv == nil || !b.joined.Load() || b.managesVoters.Load() {
 		return
 	}
 	if meta := b.metaNode(); isVoter(meta) && !isBlank(meta) {
-		b.givesVotes.Store(natsd.SetManaged(meta, true))
+		b.managesVoters.Store(natsd.SetManaged(meta, true))
 	}
 }
 
@@ -30,15 +30,15 @@ func isVoter(group server.RaftNode) bool {
 	return group != nil && slices.Contains(group.PeerNames(), group.ID())
 }
 
-// giveVotes makes voters of the members' servers, whenever the embedded server leads the meta
-// group. It also corrects a size that NATS has guessed too low; see keepQuorum.
-func (n *Node) giveVotes() {
+// addVoters adds the members' servers as voters, whenever the embedded server leads the meta group.
+// It also corrects a group size that NATS has guessed too low; see keepQuorum.
+func (n *Node) addVoters() {
 	b := n.p.b
 	if b.srv == nil {
 		return
 	}
 	n.every(beatEvery, func() {
-		b.takeOverVotes()
+		b.manageVoters()
 		meta := b.metaNode()
 		if meta == nil || !meta.Leader() {
 			return
@@ -62,31 +62,34 @@ func (n *Node) giveVotes() {
 		case size < peers:
 			meta.AdjustClusterSize(peers) // the next round does it again
 		default:
-			meta.ProposeAddPeer(string(natsd.VoterOf(members[next].Server))) // the next round repeats a failed proposal
+			// The next round repeats a failed proposal.
+			meta.ProposeAddPeer(string(natsd.VoterOf(members[next].Server)))
 		}
 	})
 }
 
-// keepQuorum stops NATS from guessing the size of a meta group that it knows. Until a server has
-// met a leader, NATS takes a scout for a sign that not all seeds have JetStream, and makes the
-// number of those that it has seen the group's size. Two of five servers would then be a majority.
-// A group that may be tied is left to that guess, because nothing else gives it a leader again.
+// keepQuorum stops NATS from re-estimating the size of an established meta group. Until a server
+// has seen a leader, a discovery server (scout.go) makes NATS assume that some seeds lack
+// JetStream. It then shrinks the group to the servers seen so far, so two of five could form a
+// quorum. A group that may be tied keeps this behaviour, because it has no other way to elect a
+// leader.
 func (b *natsServer) keepQuorum(seeds int) {
-	if b.givesVotes.Load() && !mayBeTied(len(b.voters()), seeds) {
+	if b.managesVoters.Load() && !mayBeTied(len(b.voters()), seeds) {
 		natsd.SetHadLeader(b.metaNode())
 	}
 }
 
-// mayBeTied reports whether there may be a surplus voter, which a leader of an earlier release has
-// admitted, and which makes a majority of the nodes only half of the voters.
+// mayBeTied reports whether an older release may have added an extra voter, so that a majority of
+// the nodes holds only half of the votes.
 func mayBeTied(voters, seeds int) bool { return voters > seeds && voters%2 == 0 }
 
-// isTied reports whether the embedded server reaches just half of the voters of such a group.
+// isTied reports whether the meta group may have an extra voter, and exactly half of the voters are
+// reachable.
 func (b *natsServer) isTied(seeds int, voters map[natsd.VoterID]string) bool {
 	if !mayBeTied(len(voters), seeds) {
 		return false
 	}
-	connected, _ := b.connected() // without an answer, no server counts
+	connected, _ := b.connected() // on error, count no servers
 	return 2*countReached(voters, connected) == len(voters)
 }
 
@@ -94,7 +97,7 @@ func (b *natsServer) isTied(seeds int, voters map[natsd.VoterID]string) bool {
 const tieAdvice = "start the stopped nodes as they are; if that does not help and a replacement " +
 	"has ended before it joined, restart a running node, and then start the replacement with an empty data directory"
 
-// tieWarnings says that servers of no member keep the nodes from a majority of the votes.
+// tieWarnings returns a warning if voters that belong to no member prevent a quorum.
 func (n *Node) tieWarnings() []string {
 	b := n.p.b
 	if voters := b.voters(); !b.isTied(len(n.o.Seeds), voters) || len(voters) <= len(n.Members()) {

@@ -139,7 +139,7 @@ func TestAVoteThatAnEarlierReleaseGaveIsNamedAndTheAdviceHelps(t *testing.T) {
 	c.start()
 	first, second, lost := c.nodes[0], c.nodes[1], c.nodes[2]
 	for _, m := range c.nodes {
-		c.await("the node gives the votes", m.p.b.givesVotes.Load)
+		c.await("the node gives the votes", m.p.b.managesVoters.Load)
 		natsd.SetManaged(m.p.b.metaNode(), false)
 	}
 	lost.loseDisk()
@@ -156,7 +156,7 @@ func TestAVoteThatAnEarlierReleaseGaveIsNamedAndTheAdviceHelps(t *testing.T) {
 	second.p, err = Start(second.options())
 	must(t, err)
 	c.await("the nodes advise an empty node", func() bool {
-		return strings.Contains(second.p.o.whyUnanswered(t.Context()), tieAdvice) &&
+		return strings.Contains(second.p.o.timeoutCause(t.Context()), tieAdvice) &&
 			strings.Contains(fmt.Sprint(first.n.tieWarnings()), tieAdvice)
 	})
 	var joining sync.WaitGroup

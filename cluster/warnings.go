@@ -12,7 +12,7 @@ import (
 )
 
 // settingsEntry is the entry of Member.Serves in which a node announces Options.Settings, encoded
-// as the query of a URL. See formatEntry for why it is no field.
+// as the query of a URL. See formatEntry for why it is not a field of Member.
 const settingsEntry = "settings"
 
 func encodeSettings(settings map[string]string) string {
@@ -34,10 +34,10 @@ func agreeOn(key string, members []Member) bool {
 	return !slices.ContainsFunc(members, func(m Member) bool { return m.Setting(key) != members[0].Setting(key) })
 }
 
-// differingSettings returns a warning for each setting in which the members differ. They are not
-// refused for it, because a setting is changed one node at a time.
+// differingSettings returns a warning for each setting in which the members differ. A difference is
+// not an error, because a setting is changed one node at a time.
 func differingSettings(members []Member) (warnings []string) {
-	nodes := map[string]map[string][]string{} // by key and value
+	nodes := map[string]map[string][]string{} // node names by setting and value
 	for _, m := range members {
 		q, _ := url.ParseQuery(m.Serves[settingsEntry]) // an older node announces none
 		for key := range q {
@@ -63,7 +63,7 @@ func differingSettings(members []Member) (warnings []string) {
 // warningLife is how long a node warns of something that has happened once.
 const warningLife = 15 * time.Minute
 
-// Warnings returns what the operator should put right although the node works.
+// Warnings returns the non-fatal problems that the operator should fix.
 func (n *Node) Warnings() []string {
 	s := n.situation(time.Now())
 	return slices.Concat(s.hungWarnings(), s.diskWarnings(n.store.Room()), n.setupWarnings(s))

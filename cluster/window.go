@@ -37,7 +37,7 @@ type probePath struct {
 // pathState holds the measurements for one path.
 type pathState struct {
 	carried     int64
-	sent, acked time.Time     // of the last probe that was acked
+	sent, acked time.Time     // times of the last acked probe
 	base        time.Duration // the minimum round-trip time, which excludes queueing delay
 }
 
@@ -50,11 +50,12 @@ type linkWindow struct {
 	probeDue chan struct{}
 
 	ordered, probed, carried int64
-	ticked                   int64     // the value of carried at the last tick
-	growsFrom                int64     // bytes before this position were sent during congestion
-	waiting, second          *lane     // the lanes blocked by the window, in the order in which they resume
-	limited                  bool      // the window has blocked a chunk since it last grew
-	used                     time.Time // when much of the window was last in use
+	ticked                   int64 // the value of carried at the last tick
+	growsFrom                int64 // bytes before this position were sent during congestion
+	// The lanes blocked by the window, in the order in which they resume.
+	waiting, second *lane
+	limited         bool      // the window has blocked a chunk since it last grew
+	used            time.Time // when much of the window was last in use
 
 	worst   time.Duration // the longest delay since the last tick
 	delay   time.Duration // the longest recent delay

@@ -23,18 +23,19 @@ import (
 )
 
 const (
-	// looks is how often a connection is looked at within the patience. Silence is counted in looks,
-	// so that the server is not blamed for a time in which this process did not run.
-	looks = 6
-	// dialLimit bounds a dial, a greeting and a move. It is the timeout of the NATS client.
+	// checks is the number of checks per Watch.Patience. Silence is counted in checks, so that a
+	// pause of this process is not blamed on the server.
+	checks = 6
+	// dialLimit is the timeout for dialing, for a server's greeting, and for a failover. It matches
+	// the NATS client's timeout.
 	dialLimit = 2 * time.Second
 )
 
-var errPassedOver = errors.New("skipped this NATS server, because another one has just responded")
+var errSkipped = errors.New("skipped this NATS server, because another one has just responded")
 
 // Watch is the dialer of one NATS client, and watches the connection that it has dialed last.
 type Watch struct {
-	// Patience is for how long a server may be silent.
+	// Patience is how long a server may be silent before the client fails over.
 	Patience time.Duration
 	// Moved is called when the connection to a silent server has been closed.
 	Moved func(from, to string)
@@ -42,8 +43,8 @@ type Watch struct {
 	mu      sync.Mutex
 	servers []string // URLs
 	current *conn
-	target  string    // the address that greeted before the last move
-	until   time.Time // when that move counts as over
+	target  string    // address chosen for the last failover
+	until   time.Time // when the failover times out
 }
 
 // SetServers tells the watch the URLs of all servers that the client knows.
@@ -53,8 +54,8 @@ func (w *Watch) SetServers(urls []string) {
 	w.servers = urls
 }
 
-// IsMoving reports whether the watch has just closed a connection, so that the client may be
-// without one although a server answers.
+// IsMoving reports whether a failover is in progress, during which the client may be briefly
+// disconnected.
 func (w *Watch) IsMoving() bool { return w.movingTo() != "" }
 
 func (w *Watch) movingTo() string {
@@ -66,17 +67,17 @@ func (w *Watch) movingTo() string {
 	return ""
 }
 
-// Dial implements nats.CustomDialer. During a move it refuses all servers but the one that has
-// greeted, because each frozen one would cost the client a timeout.
+// Dial implements nats.CustomDialer. During a failover it allows only the chosen server, because
+// each frozen server would cost the client a timeout.
 func (w *Watch) Dial(network, address string) (net.Conn, error) {
 	if target := w.movingTo(); target != "" && target != address {
-		return nil, errPassedOver
+		return nil, errSkipped
 	}
 	socket, err := net.DialTimeout(network, address, dialLimit)
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: socket, address: address, longWrite: w.Patience / looks}
+	c := &conn{Conn: socket, address: address, longWrite: w.Patience / checks}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.current = c
@@ -85,10 +86,10 @@ func (w *Watch) Dial(network, address string) (net.Conn, error) {
 
 // Run watches until ctx ends.
 func (w *Watch) Run(ctx context.Context) {
-	tick := time.NewTicker(w.Patience / looks)
+	tick := time.NewTicker(w.Patience / checks)
 	defer tick.Stop()
 	var watched *conn
-	var signs uint64
+	var activity uint64
 	for silent := 0; ; {
 		select {
 		case <-ctx.Done():
@@ -101,10 +102,10 @@ func (w *Watch) Run(ctx context.Context) {
 		if c == nil || c.closed.Load() {
 			continue
 		}
-		if now := c.signs.Load(); c != watched || now != signs {
-			watched, signs, silent = c, now, 0
-		} else if silent++; silent >= looks {
-			if to := firstToGreet(ctx, servers); to != "" && c.signs.Load() == signs && !c.closed.Load() {
+		if now := c.activity.Load(); c != watched || now != activity {
+			watched, activity, silent = c, now, 0
+		} else if silent++; silent >= checks {
+			if to := firstToGreet(ctx, servers); to != "" && c.activity.Load() == activity && !c.closed.Load() {
 				w.move(c, to)
 			}
 			silent = 0
@@ -139,7 +140,7 @@ func firstToGreet(ctx context.Context, servers []string) string {
 	for _, server := range servers {
 		if u, err := url.Parse(server); err == nil {
 			go func() {
-				hosts, _ := net.DefaultResolver.LookupHost(ctx, u.Hostname()) // an unknown name greets nobody
+				hosts, _ := net.DefaultResolver.LookupHost(ctx, u.Hostname()) // skip names that do not resolve
 				for _, host := range hosts {
 					go try(net.JoinHostPort(host, u.Port()))
 				}
@@ -155,7 +156,7 @@ func firstToGreet(ctx context.Context, servers []string) string {
 }
 
 // greets waits for the first byte of a server's INFO. A connection alone proves nothing, because
-// the kernel accepts it for a process that stands still.
+// the kernel accepts it even for a frozen process.
 func greets(ctx context.Context, address string) bool {
 	socket, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
@@ -171,31 +172,31 @@ func greets(ctx context.Context, address string) bool {
 type conn struct {
 	net.Conn
 	address   string
-	longWrite time.Duration // a write that takes so long has waited for the server
-	signs     atomic.Uint64
+	longWrite time.Duration // a slower write must have blocked on the server
+	activity  atomic.Uint64
 	closed    atomic.Bool
 }
 
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 {
-		c.signs.Add(1)
+		c.activity.Add(1)
 	}
 	return n, err
 }
 
-// writeBytes is the size of the pieces in which a large write shows its progress.
+// writeBytes is the size into which large writes are split, so that their progress is visible.
 const writeBytes = 64 << 10
 
-// Write counts only the pieces that had to wait. The kernel takes the others also for a frozen
-// server.
+// Write counts a write as server activity only if it blocked and then completed. The kernel buffers
+// other writes even if the server is frozen.
 func (c *conn) Write(p []byte) (written int, err error) {
 	for written < len(p) && err == nil {
 		began, n := time.Now(), 0
 		n, err = c.Conn.Write(p[written:min(len(p), written+writeBytes)])
 		written += n
 		if n > 0 && time.Since(began) >= c.longWrite {
-			c.signs.Add(1)
+			c.activity.Add(1)
 		}
 	}
 	return written, err

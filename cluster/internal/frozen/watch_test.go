@@ -70,7 +70,7 @@ func TestAFrozenServerIsLeftForOneThatGreets(t *testing.T) {
 	if to := <-moves; to != sound.address {
 		t.Errorf("the client moves to %s, want %s", to, sound.address)
 	}
-	if _, err := w.Dial("tcp", alsoFrozen.address); w.IsMoving() && !errors.Is(err, errPassedOver) {
+	if _, err := w.Dial("tcp", alsoFrozen.address); w.IsMoving() && !errors.Is(err, errSkipped) {
 		t.Errorf("a dial to another frozen server: %v", err)
 	}
 	seed.Await(t, "the move is over", func() bool { return !w.IsMoving() })
@@ -108,7 +108,7 @@ func TestProgressOnASlowLinkIsASignOfLife(t *testing.T) {
 	slow.Read(data)
 	buffered := &conn{Conn: slowLink{}, longWrite: time.Hour}
 	buffered.Write(data)
-	if slow.signs.Load() != 4 || buffered.signs.Load() != 0 {
-		t.Errorf("three slow pieces and a read are %d signs, and a write to the kernel's buffer is %d", slow.signs.Load(), buffered.signs.Load())
+	if slow.activity.Load() != 4 || buffered.activity.Load() != 0 {
+		t.Errorf("three slow pieces and a read are %d signs, and a write to the kernel's buffer is %d", slow.activity.Load(), buffered.activity.Load())
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// DisplacingBytes is how much must follow an entry for NATS to remove it from its files, once it is
-// trimmed. It is the size of a stream's block, and the size at which a Raft log is compacted.
+// DisplacingBytes is how much must be written after a trimmed entry before NATS erases it from
+// disk. It is the size of a stream's block, and the size at which a Raft log is compacted.
 const DisplacingBytes = 8 << 20
 
 // OldestAge returns the age of the oldest record in the files of the stream and its Raft log,

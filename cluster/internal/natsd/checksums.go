@@ -16,13 +16,14 @@ import (
 // one. The bound is needed because a payload can look like any number of long records.
 const searchBytesMax = 1 << 30
 
-// recordHash checks the records of one block of NATS.
+// recordHash verifies the record checksums in one JetStream block file.
 type recordHash struct {
 	hash   hash.Hash64
 	hashed int
 }
 
-// NewRecordHash takes the key from the name of the block's store and the number of the block.
+// NewRecordHash derives the hash key from the name of the block's store and the number of the
+// block.
 func NewRecordHash(block string) *recordHash {
 	store, number := path.Base(path.Dir(path.Dir(block))), strings.TrimSuffix(path.Base(block), ".blk")
 	key := sha256.Sum256([]byte(store + "-" + number))
@@ -30,7 +31,8 @@ func NewRecordHash(block string) *recordHash {
 	return &recordHash{hash: h}
 }
 
-// matches checks a record that comes without its length. The subject's length is not hashed either.
+// matches verifies the checksum of a record, given without its length prefix. The checksum does not
+// cover the subject's length.
 func (h *recordHash) matches(record Fields) bool {
 	end := len(record) - hashBytes
 	h.hashed += end
@@ -40,7 +42,8 @@ func (h *recordHash) matches(record Fields) bool {
 	return h.hash.Sum64() == binary.LittleEndian.Uint64(record[end:])
 }
 
-// RaftRecord returns the length of the sound record of a Raft log with which rest begins, or 0.
+// RaftRecord returns the length of the valid Raft log record at the start of rest, or 0 if there is
+// none.
 func (h *recordHash) RaftRecord(rest Fields) int {
 	record := rest.take(rest.number(4) - 4)
 	if len(record) < recordHeadBytes+hashBytes {
@@ -57,13 +60,13 @@ type BlockState int
 
 const (
 	BlockSound BlockState = iota
-	BlockTorn             // the last write has not reached the disk whole, so it was never acknowledged
+	BlockTorn             // the last write is incomplete, so it was never acknowledged
 	BlockDamaged
 )
 
-// CheckRaftBlock tells damage from a torn write. NATS syncs each entry of a Raft log, so only the
-// last record of the last block can be torn. Tombstones share a sync, and a tear among them counts
-// as damage.
+// CheckRaftBlock distinguishes corruption from a torn write. NATS syncs each entry of a Raft log,
+// so only the last record of the last block can be torn. Tombstones share a sync, and a tear among
+// them counts as damage.
 func (r *Store) CheckRaftBlock(block string, isLast bool) BlockState {
 	content, _ := fs.ReadFile(r.Files, block) // NATS reports a block that is unreadable
 	h, before, rest := NewRecordHash(block), uint64(0), Fields(content)
@@ -73,7 +76,7 @@ func (r *Store) CheckRaftBlock(block string, isLast bool) BlockState {
 	if len(rest) == 0 {
 		return BlockSound
 	}
-	// A torn write may leave zeros, which can only lower a sequence.
+	// A torn write leaves zeros, which can lower a sequence number but never raise it.
 	if !isLast || before > 0 && SequenceOf(rest) > before+1 || !h.looksTorn(rest, len(content)-len(rest)) {
 		return BlockDamaged
 	}
@@ -85,17 +88,18 @@ func (r *Store) CheckRaftBlock(block string, isLast bool) BlockState {
 	return BlockTorn
 }
 
-// sectorBytes is the least that a disk writes at once.
+// sectorBytes is the unit that a disk writes atomically.
 const sectorBytes = 512
 
-// looksTorn reports whether the unsound end of a block, which begins at an offset, lacks some
-// bytes: it is shorter than its length says, or has zeros at its end or in a whole sector. Bytes
-// that have changed in any other way are damage.
+// looksTorn reports whether a block's invalid tail, which starts at offset, could be a torn write.
+// That requires it to be truncated, to end in zeros, or to have a zeroed sector. Anything else is
+// corruption.
 func (h *recordHash) looksTorn(end Fields, offset int) bool {
 	record := end
 	length := record.number(4)
 	if len(record) >= recordHeadBytes+hashBytes && h.matches(record) {
-		// Only what the hash leaves out has changed, and a tear can only have zeroed the length.
+		// The checksum matches, so only unhashed fields changed. A torn write could only have
+		// zeroed the length.
 		return len(bytes.Trim(end[:min(4, sectorBytes-offset%sectorBytes)], "\x00")) == 0
 	}
 	if len(end) < 4 || length > uint64(len(end)) || end[len(end)-1] == 0 {
@@ -111,7 +115,7 @@ func (h *recordHash) looksTorn(end Fields, offset int) bool {
 	return false
 }
 
-// SequenceOf returns the sequence of the record with which rest begins, or 0 for a tombstone.
+// SequenceOf returns the sequence of the record at the start of rest, or 0 for a tombstone.
 func SequenceOf(rest Fields) uint64 {
 	rest.take(4)
 	if sequence := rest.number(8); sequence&tombstoneBit == 0 {
@@ -120,8 +124,8 @@ func SequenceOf(rest Fields) uint64 {
 	return 0
 }
 
-// CheckStreamBlock reports whether a record of a block has a wrong hash, and whether one does not
-// follow the one before it.
+// CheckStreamBlock reports whether a block has a record with a bad checksum, and whether its
+// sequence numbers have a gap.
 func (r *Store) CheckStreamBlock(block string) (hasWrongHash, hasGap bool) {
 	h, before := NewRecordHash(block), uint64(0)
 	r.eachRawRecord(block, func(record Fields) error {

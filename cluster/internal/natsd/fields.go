@@ -33,8 +33,7 @@ const (
 	hadLeaderField privateField[atomic.Bool]  = "pleader"
 )
 
-// of returns the field of the struct to which owner points, or nil if that has none of this name
-// and type.
+// of returns a pointer to the field in *owner, or nil if there is no field with this name and type.
 func (name privateField[T]) of(owner any) *T {
 	f := reflect.ValueOf(owner).Elem().FieldByName(string(name))
 	if !f.IsValid() || f.Type() != reflect.TypeFor[T]() {
@@ -60,7 +59,8 @@ func MissingFields(srv any, group server.RaftNode) []string {
 		voteField.missingIn(group), managedField.missingIn(group), hadLeaderField.missingIn(group))
 }
 
-// FieldWarnings is for a program that was built with another version of NATS than go.mod names.
+// FieldWarnings returns a warning if fields are missing, which means that the binary was built with
+// a different NATS version than go.mod specifies.
 func FieldWarnings(missing []string) []string {
 	if len(missing) == 0 {
 		return nil
@@ -93,8 +93,8 @@ func IsPaused(group server.RaftNode) bool {
 	return *paused
 }
 
-// CampaignNow is Campaign without its wait of 100 to 800 ms. CampaignImmediately would not do,
-// because it also counts the votes of servers with an empty log.
+// CampaignNow is Campaign without its wait of 100 to 800 ms. CampaignImmediately is unsafe, because
+// it also counts the votes of servers with an empty log.
 func CampaignNow(group server.RaftNode) {
 	mu, timer := lockField.of(group), timerField.of(group)
 	if group.Campaign() != nil || mu == nil || timer == nil {
@@ -118,8 +118,8 @@ func HasVoted(group server.RaftNode) bool {
 	return *vote != ""
 }
 
-// SetManaged sets whether a group's leader leaves it to others to add voters, as that of a stream
-// does. It reports whether it could.
+// SetManaged sets whether voters must be added explicitly, as in a stream's group, instead of
+// automatically by the leader. It reports whether it succeeded.
 func SetManaged(group server.RaftNode, to bool) bool {
 	mu, managed := lockField.of(group), managedField.of(group)
 	if mu == nil || managed == nil {
@@ -131,7 +131,7 @@ func SetManaged(group server.RaftNode, to bool) bool {
 	return true
 }
 
-// SetHadLeader makes a group, which may be nil, believe that it has met a leader since its start.
+// SetHadLeader marks a group as having seen a leader since startup. group may be nil.
 func SetHadLeader(group server.RaftNode) {
 	if group == nil {
 		return

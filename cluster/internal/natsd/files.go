@@ -17,14 +17,14 @@ import (
 
 // The names of JetStream's folders and files.
 const (
-	RaftFolders       = "*/*/_js_/*"   // of all Raft groups, from OrderDir
-	StreamRaftFolders = "SYS/_js_/S-*" // of the streams' Raft groups, from JetStream's folder
-	StreamFolders     = "*/streams/*"  // of the streams' stores, from JetStream's folder
+	RaftFolders       = "*/*/_js_/*"   // all Raft groups, relative to OrderDir
+	StreamRaftFolders = "SYS/_js_/S-*" // stream Raft groups, relative to JetStream's folder
+	StreamFolders     = "*/streams/*"  // stream stores, relative to JetStream's folder
 	PeerListFile      = "peers.idx"    // in the folder of a Raft group
 	IndexFile         = "index.db"     // beside the blocks of a store
 )
 
-// ParsePeerList reads a peerListFile.
+// ParsePeerList reads a PeerListFile.
 //
 //	group size u32 | count u32 | peers
 func ParsePeerList(list Fields) (size, count uint64, ok bool) {
@@ -36,14 +36,15 @@ func ParsePeerList(list Fields) (size, count uint64, ok bool) {
 // do that without a majority. The caller must verify each message by a checksum of its own.
 type Store struct {
 	Files  fs.FS
-	Stream string // its folder in files
+	Stream string // the stream's folder in Files
 }
 
 // StreamsIn yields the streams of the server with this directory, each with its metadata.
 func StreamsIn(dir string) iter.Seq2[Store, map[string]string] {
 	return func(yield func(Store, map[string]string) bool) {
 		files := os.DirFS(filepath.Join(dir, server.JetStreamStoreDir))
-		names, _ := fs.Glob(files, StreamFolders+"/"+server.JetStreamMetaFile) // the pattern is well formed
+		// The pattern is well formed.
+		names, _ := fs.Glob(files, StreamFolders+"/"+server.JetStreamMetaFile)
 		for _, name := range names {
 			var config struct{ Metadata map[string]string }
 			text, err := fs.ReadFile(files, name)
@@ -73,7 +74,7 @@ func (r *Store) LastTerm() (term uint64) {
 		head.take(8)
 		term = head.number(8)
 		return nil
-	}) // eachLogged reports a block that is unreadable
+	}) // EachLogged reports unreadable blocks
 	return term
 }
 
@@ -117,7 +118,8 @@ const (
 	hashBytes       = 8
 )
 
-// eachRawRecord visits all records of a block without their length, up to its end or a torn record.
+// eachRawRecord visits all records of a block without their length prefixes. It stops at a torn
+// record.
 //
 //	length u32 | sequence u64 | time u64 | subject (u16 length) | message | hash u64
 func (r *Store) eachRawRecord(name string, visit func(record Fields) error) error {
@@ -130,7 +132,7 @@ func (r *Store) eachRawRecord(name string, visit func(record Fields) error) erro
 	return err
 }
 
-// PayloadMax bounds a message of NATS: the largest chunk and what surrounds it.
+// PayloadMax is the maximum NATS message size. It fits the largest chunk and its headers.
 const PayloadMax = 2 << 20
 
 // eachProposed visits the stream's messages in one record of a Raft log.
@@ -170,7 +172,7 @@ func eachProposed(record Fields, visit Visitor) error {
 	return nil
 }
 
-// Fields are bytes that are read from the front. Reading past their end empties them.
+// Fields is a byte slice that is consumed as it is decoded. Reading past the end leaves it empty.
 type Fields []byte
 
 func (f *Fields) take(n uint64) (front Fields) {

@@ -14,8 +14,8 @@ import (
 
 // This file has the log lines and the names of NATS that this package understands.
 
-// Routine lists the beginnings of the warnings that NATS gives in every start. If a start does not
-// get on, retry logs what the node waits for.
+// Routine lists the prefixes of warnings that NATS logs on every startup. They can be dropped,
+// because the node itself logs what it is waiting for if startup stalls.
 var Routine = []string{
 	"Plaintext passwords", // they are in memory only
 	"Waiting for routing to be established",
@@ -26,18 +26,18 @@ var Routine = []string{
 }
 
 // Critical matches the errors after which JetStream, or one of its streams, stores nothing more.
-// NATS tells an embedding program of them in no other way, and logs some of them as warnings.
+// NATS reports them only through its log, and logs some of them as warnings.
 var Critical = regexp.MustCompile(`(?i)critical write error|will be disabled|disabling JetStream`)
 
-// BeyondRepair matches the lines in which NATS reports such damage.
+// BeyondRepair matches the log lines for corruption that NATS cannot repair.
 var BeyondRepair = regexp.MustCompile(`(?i)snapshot corrupt|corrupt peer state`)
 
-// AbortedHandshake ends the error about a connection that was closed without a word, as by a node
-// that looks whether this one listens.
+// AbortedHandshake is the suffix of the error for a connection that closed without sending
+// anything, such as another node's port check.
 const AbortedHandshake = "TLS route handshake error: EOF"
 
-// hangUpNotice matches the line in which NATS tells of a hangUp, as it does in no other way. A
-// route that either server has given up for want of answers is closed with another reason.
+// hangUpNotice matches the log line for a remotely closed route, which NATS reports in no other
+// way. It does not match routes closed after a ping timeout.
 var hangUpNotice = regexp.MustCompile(
 	`^(\S+) - .*Router connection closed: (?:Client Closed|Read Error|Write Error) - Remote: (\S+), Host: (\S+)$`)
 
@@ -83,7 +83,7 @@ func VoterOf(serverName string) VoterID {
 }
 
 // IsServer reports whether a follower is the server of this name. For a server that NATS has not
-// met since its start, it gives a sentence with the id in place of the name.
+// seen since startup, f.Name is a sentence that contains the server's id.
 func IsServer(f *jetstream.PeerInfo, name string) bool {
 	return name != "" && (f.Name == name || strings.Contains(f.Name, string(VoterOf(name))))
 }
@@ -91,7 +91,7 @@ func IsServer(f *jetstream.PeerInfo, name string) bool {
 // HangUp is a route that was closed from its other end.
 type HangUp struct {
 	Server  string
-	Address string // at which that server listens
+	Address string // the remote server's listen address
 }
 
 // VoterID is the id under which the Raft groups of NATS know a server. They store no names: after

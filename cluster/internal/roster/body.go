@@ -7,11 +7,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// JetStream writes each byte of the stream twice on every node. So a large chunk travels beside the
-// stream, as a body that each node stores once, and only its name goes through the stream.
+// JetStream writes each byte of the stream twice on every node. So a large chunk is sent outside
+// the stream, as a body that each node stores once, and only a reference to it (its name) goes
+// through the stream.
 //
-// A body is a chunk whose kind has bodyMark added, and whose number counts the bodies of its
-// writer's process. A name is a chunk of kindNamed, with this content:
+// A body is a chunk with bodyMark added to its kind. Each process numbers its bodies separately
+// from its other chunks. A reference is a chunk of kindNamed, with this content:
 //
 //	u64 number of the body
 //	u32 checksum of the body
@@ -52,10 +53,10 @@ type Body struct {
 	ID      BodyID
 	Writer  string
 	epoch   uint64
-	Kind    Kind           // without the mark
+	Kind    Kind           // without bodyMark
 	Bytes   []byte         // as it is sent and stored
-	Content []byte         // the part of bytes behind the header
-	Staged  logstore.Place // of content, if that lies in a segment of the open log
+	Content []byte         // the part of Bytes after the header
+	Staged  logstore.Place // location of Content, if it is staged in the log
 }
 
 // FinishBody turns an unfinished chunk of a writer into a body, in place.
@@ -65,7 +66,7 @@ func FinishBody(b []byte, number uint64) Body {
 	return bodyOf(b, SplitChunk(b))
 }
 
-// ParseBody verifies a body. It ignores the version, which the name repeats.
+// ParseBody verifies a body. It ignores the version, which the reference repeats.
 func ParseBody(b []byte) (Body, error) {
 	if err := checkChunk(b); err != nil {
 		return Body{}, err
@@ -82,7 +83,8 @@ func bodyOf(b []byte, c Chunk) Body {
 	return Body{ID: id, Writer: c.Writer, epoch: c.Epoch, Kind: c.Kind - bodyMark, Bytes: b, Content: c.Body}
 }
 
-// Name returns the unfinished chunk that stands for the body in the stream.
+// Name returns the reference chunk that represents the body in the stream. The caller must call
+// FinishChunk.
 func (b *Body) Name() []byte {
 	name := make([]byte, 0, ChunkHeader+len(b.Writer)+nameBytes)
 	name = BeginChunk(name, kindNamed, b.Writer, b.epoch, b.ID.Incarnation)
@@ -92,7 +94,7 @@ func (b *Body) Name() []byte {
 	return append(name, byte(b.Kind))
 }
 
-// parseName turns a chunk of kindNamed into the chunk that it stands for.
+// parseName decodes a reference chunk in place, giving it the kind and id of its body.
 func (c *Chunk) parseName() error {
 	if len(c.Body) < nameBytes || !Kind(c.Body[12]).carriesProposals() {
 		return fmt.Errorf("%w: invalid reference to a large batch", ErrBadChunk)
@@ -104,16 +106,17 @@ func (c *Chunk) parseName() error {
 
 func (c *Chunk) IsNamed() bool { return c.Named != BodyID{} }
 
-// LacksBody reports whether the chunk's content must still be looked up by its name.
+// LacksBody reports whether the chunk is a reference whose body is not loaded yet.
 func (c *Chunk) LacksBody() bool { return c.IsNamed() && len(c.Body) == 0 }
 
-// noteNamed returns the operation that records a name as its writer's latest.
+// noteNamed returns the operation that records this chunk's body as its writer's latest committed
+// one.
 func (c *Chunk) noteNamed() logstore.Op {
 	return logstore.Put(NamedPrefix+c.Writer, c.Named.Append(nil))
 }
 
-// IsDecided reports whether no name of a body can come after what a log has applied. A writer names
-// its bodies in the order of their numbers, and only while its epoch lasts.
+// IsDecided reports whether no entry after those applied to s can refer to the body. A writer sends
+// references in order, and only during its epoch.
 func IsDecided(s *logstore.Store, b *Body) bool {
 	raw, _ := s.Get(WriterPrefix + b.Writer)
 	w, err := ParseWriter(raw)

@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// A chunk is one message of the stream: proposals of one writer, gathered.
+// A chunk is one stream message, and holds a batch of proposals from one writer.
 //
 //	u8  version: the highest of its proposals, at least 1
 //	u8  kind
@@ -20,13 +20,12 @@ import (
 //	u64 incarnation of the writer: drawn by its process, so that two that think to have the same epoch are told apart
 //	    name, then the body
 //
-// The body of data is proposals, each behind its length (uvarint); of a part, a piece of one
-// proposal that is too large for a message; of join, a member's description (JSON); of gone, leave
-// and forget, the name (to its end) of whom they are about behind the epoch (u64). Numbers are
-// little-endian. The server notices damage to a stored message only sometimes, so the chunk has a
-// checksum of its own.
+// The payload depends on the kind. A data chunk has proposals, each with a uvarint length prefix. A
+// part has one piece of an oversized proposal. A join has a Member as JSON. Gone, leave and forget
+// have the affected node's epoch (u64) and name. Integers are little-endian. Chunks have their own
+// checksum, because NATS does not always detect corruption.
 const (
-	chunkVersion = logstore.ProposalVersion // the highest that this program reads
+	chunkVersion = logstore.ProposalVersion // highest supported version
 	ChunkHeader  = 32
 )
 
@@ -34,13 +33,13 @@ type Kind uint8
 
 const (
 	KindData   Kind = iota + 1
-	KindPart        // not the last piece
-	KindLast        // the last piece
+	KindPart        // a piece of a split proposal, other than the last
+	KindLast        // the last piece of a split proposal
 	KindJoin        // the writer begins its epoch
-	KindGone        // a writer's epoch is over, its sender says
-	KindLeave       // the writer's own epoch is over
-	KindForget      // a writer that has left is no member any more
-	kindNamed       // it stands for a chunk that travels beside the stream (body.go)
+	KindGone        // the sender expires another writer's epoch
+	KindLeave       // the writer ends its own epoch
+	KindForget      // removes an offline member
+	kindNamed       // a reference to a body sent outside the stream (body.go)
 )
 
 // carriesProposals reports whether a chunk of the kind has proposals, or a piece of one.
@@ -64,29 +63,28 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind %d", uint8(k))
 }
 
-// Chunk is a chunk as it is read. body points into the message.
+// Chunk is a decoded chunk. Body aliases the message.
 type Chunk struct {
 	Kind          Kind
 	Writer        string
 	Epoch, Number uint64
 	Incarnation   uint64
 	Body          []byte
-	Named         BodyID         // if it came as a name; kind and body are then those of what it stands for
-	Staged        logstore.Place // of body, if the log has it staged
+	Named         BodyID         // set for a reference; Kind and Body then describe the body
+	Staged        logstore.Place // location of Body, if it is staged in the log
 }
 
-// PlaceBits is how many bits of a proposal's number in the replicated log are its place in a chunk.
+// PlaceBits is the number of low bits in a proposal's number that hold its index within the chunk.
 const PlaceBits = 12
 
-// ProposalsMax bounds the proposals of a chunk: their numbers in the replicated log are that of the
-// chunk and their place in it.
+// ProposalsMax limits the proposals per chunk, so that their indexes fit in PlaceBits.
 const ProposalsMax = 1<<PlaceBits - 2
 
 var CRCTable = crc32.MakeTable(crc32.Castagnoli)
 
 var ErrBadChunk = errors.New("damaged chunk")
 
-// BeginChunk appends an unfinished header; what follows is the body.
+// BeginChunk appends a chunk header to b. The caller appends the payload and calls FinishChunk.
 func BeginChunk(b []byte, k Kind, writer string, epoch, incarnation uint64) []byte {
 	b = append(b, 1, byte(k))
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(writer)))
@@ -98,8 +96,8 @@ func BeginChunk(b []byte, k Kind, writer string, epoch, incarnation uint64) []by
 }
 
 // RaiseVersion gives a chunk at least the version of a proposal in it. A node that cannot read the
-// proposal must stop before the chunk: once its roster has counted the chunk, it would skip the
-// rest as a repetition.
+// proposal must reject the whole chunk. If its roster recorded the chunk first, the remaining
+// proposals would later be skipped as duplicates.
 func RaiseVersion(chunk []byte, version int) { chunk[0] = max(chunk[0], byte(version)) }
 
 // FinishChunk gives a chunk its number and its checksum.
@@ -112,7 +110,7 @@ func chunkSum(b []byte) uint32 {
 	return crc32.Update(crc32.Checksum(b[:4], CRCTable), CRCTable, b[8:])
 }
 
-// VersionError means that another node of the cluster writes what this program does not know.
+// VersionError means that another node wrote data in a format that this release does not support.
 type VersionError struct {
 	What      string
 	Got, Know int
@@ -122,7 +120,7 @@ func (e *VersionError) Error() string {
 	return fmt.Sprintf("%s has format version %d, but this release supports version %d; upgrade this node", e.What, e.Got, e.Know)
 }
 
-// ParseChunk reads a chunk: a *VersionError, or errBadChunk.
+// ParseChunk decodes and verifies a chunk. It fails with a *VersionError or ErrBadChunk.
 func ParseChunk(b []byte) (c Chunk, err error) {
 	if err := checkChunk(b); err != nil {
 		return c, err
@@ -180,12 +178,12 @@ func (c *Chunk) Proposals(f func(place, at int, proposal []byte) error) error {
 	return nil
 }
 
-// AppendAbout appends whom a chunk of kind gone, leave or forget is about.
+// AppendAbout appends the epoch and name of the node that a gone, leave or forget chunk affects.
 func AppendAbout(b []byte, name string, epoch uint64) []byte {
 	return append(binary.LittleEndian.AppendUint64(b, epoch), name...)
 }
 
-func parseAbout(body []byte) (name string, epoch uint64, err error) {
+func parseTarget(body []byte) (name string, epoch uint64, err error) {
 	if len(body) < 9 {
 		return "", 0, fmt.Errorf("%w: %d bytes are too few for a node's name and epoch", ErrBadChunk, len(body))
 	}

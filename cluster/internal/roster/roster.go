@@ -15,34 +15,36 @@ import (
 // same way.
 const (
 	MemberPrefix = "cluster/n/" // + name: Member as JSON
-	WriterPrefix = "cluster/w/" // + name: how far the writer has come (Writer.Encode)
-	NamedPrefix  = "cluster/b/" // + name: the id of the writer's latest named body (body.go)
-	ServerPrefix = "cluster/x/" // + name of an embedded server that is gone for good and is to be removed from the NATS cluster (servers.go)
+	WriterPrefix = "cluster/w/" // + name: the writer's progress (Writer.Encode)
+	NamedPrefix  = "cluster/b/" // + name: id of the writer's latest committed body (body.go)
+	ServerPrefix = "cluster/x/" // + server name: marks a server for removal from NATS
 )
 
-// Member is a node of the cluster, as everybody sees it. It is in the log, and so the same on every
-// node that has applied as much of the replicated log.
+// Member describes a node of the cluster. It is stored in the log, so nodes that have applied the
+// same entries agree on it.
 type Member struct {
 	Name string `json:"name"`
 	// Epoch counts the times that the node has joined. A write from an expired epoch has no effect.
 	Epoch uint64 `json:"epoch"`
-	Live  bool   `json:"live"`           // its epoch goes on
-	Left  bool   `json:"left,omitempty"` // it ended in order
-	// ID numbers the nodes from 1, in the order in which they first joined, unless a node brings a
-	// number of its own. Kafka clients know them by it.
-	ID      int32             `json:"id"`
-	Server  string            `json:"server,omitempty"`  // the name of its embedded NATS server, one for each disk that it ever had
-	Version string            `json:"version,omitempty"` // of its program
-	Serves  map[string]string `json:"serves,omitempty"`  // protocol -> address for clients, and the node's format
+	Live  bool   `json:"live"`           // the epoch has not ended
+	Left  bool   `json:"left,omitempty"` // the node shut down cleanly
+	// ID is the node's Kafka broker id. Unless a node requests its own, ids are assigned from 1 in
+	// join order.
+	ID int32 `json:"id"`
+	// Embedded NATS server; renamed with each new disk.
+	Server  string `json:"server,omitempty"`
+	Version string `json:"version,omitempty"` // the node's Polylog version
+	// Serves maps each protocol to its client address, and also announces format versions.
+	Serves map[string]string `json:"serves,omitempty"`
 }
 
-// Writer is how far a node's chunks have come into the replicated log.
+// Writer tracks the last chunk accepted from a node.
 type Writer struct {
 	Epoch, Number uint64
-	Incarnation   uint64 // of the process that has the epoch
+	Incarnation   uint64 // identifies the process that owns the epoch
 	Live          bool
-	// Parts is the stream's sequence of the first piece of a proposal whose last piece has not come
-	// yet; 0: there is none.
+	// Parts is the stream sequence of the first piece of an incomplete proposal, or 0 if there is
+	// none.
 	Parts uint64
 }
 
@@ -70,19 +72,19 @@ func ParseWriter(b []byte) (w Writer, err error) {
 	return Writer{Live: b[1] == 1, Epoch: u(b[2:]), Number: u(b[10:]), Parts: u(b[18:]), Incarnation: u(b[26:])}, nil
 }
 
-// Roster decides which chunks count. It is a pure machine: every node feeds it the same chunks in
-// the same order, and it says the same everywhere. What it knows is also in the log, put there by
-// the operations that it gives out with each chunk, so that a restart goes on from there.
+// Roster decides which chunks are accepted. It is a deterministic state machine, so all nodes reach
+// the same verdicts. The operations that it returns for each chunk persist its state in the log,
+// from which it is loaded after a restart.
 type Roster struct {
 	Writers map[string]*Writer
 	Members map[string]Member
 	pieces  map[string]pieces
-	// recollected is the number of each writer's last chunk that was read again.
-	recollected map[string]uint64
+	// reread is the number of each writer's last chunk that was read again.
+	reread map[string]uint64
 }
 
-// pieces are those of a proposal that is not whole yet. They are joined once, because a growing
-// slice would copy a large proposal five times while all later proposals wait.
+// pieces holds the parts of an incomplete proposal. They are joined once, because a growing slice
+// would copy a large proposal five times while all later proposals wait.
 type pieces struct {
 	all   [][]byte
 	bytes int
@@ -92,7 +94,7 @@ func (p pieces) with(piece []byte) pieces { return pieces{append(p.all, piece), 
 
 // New returns the roster of a log without chunks.
 func New() *Roster {
-	return &Roster{Writers: map[string]*Writer{}, Members: map[string]Member{}, pieces: map[string]pieces{}, recollected: map[string]uint64{}}
+	return &Roster{Writers: map[string]*Writer{}, Members: map[string]Member{}, pieces: map[string]pieces{}, reread: map[string]uint64{}}
 }
 
 // Load reads the roster that a log holds.
@@ -116,7 +118,7 @@ func Load(s *logstore.Store) (*Roster, error) {
 	return r, err
 }
 
-// ReadMembers returns the members that a log knows, by name.
+// ReadMembers returns the members stored in a log, sorted by name.
 func ReadMembers(s *logstore.Store) (ms []Member, err error) {
 	s.Scan(MemberPrefix, func(key string, v []byte) bool {
 		var m Member
@@ -129,13 +131,13 @@ func ReadMembers(s *logstore.Store) (ms []Member, err error) {
 	return ms, err
 }
 
-// verdict is what becomes of a chunk.
+// verdict says whether a chunk is accepted, or why it is not.
 type verdict uint8
 
 const (
 	Accepted verdict = iota
-	Repeated         // it has come before
-	Early            // one before it is missing; its writer sends them all again
+	Repeated         // a duplicate
+	Early            // an earlier chunk is missing, so the writer must resend
 	Expired          // its epoch is over, or not begun
 )
 
@@ -143,7 +145,7 @@ func (v verdict) String() string {
 	return [...]string{"accepted", "repeated", "early", "expired"}[v]
 }
 
-// Judge says whether a chunk counts, and changes nothing.
+// Judge returns the verdict for a chunk without changing the roster.
 func (r *Roster) Judge(c *Chunk) verdict {
 	w := r.Writers[c.Writer]
 	if c.Kind == KindJoin {
@@ -170,9 +172,9 @@ func (r *Roster) Judge(c *Chunk) verdict {
 	return Accepted
 }
 
-// Take takes in an accepted chunk at a sequence of the stream, and returns what changes in the log
-// with it. whole is the proposal that its last piece has completed. The chunk's bytes must not
-// change afterwards.
+// Take applies an accepted chunk, and returns the operations that persist the roster's changes. If
+// the chunk is a proposal's last piece, whole is the reassembled proposal. The chunk's bytes must
+// not change afterwards.
 func (r *Roster) Take(c *Chunk, sequence uint64) (ops []logstore.Op, whole []byte, err error) {
 	w := r.Writers[c.Writer]
 	if c.Kind == KindJoin {
@@ -225,7 +227,7 @@ func (r *Roster) join(c *Chunk) ([]logstore.Op, error) {
 	return append(ops, putMember(m), logstore.Put(WriterPrefix+c.Writer, w.Encode())), nil
 }
 
-// hasID reports whether another member has the number.
+// hasID reports whether a member other than the named one uses id.
 func (r *Roster) hasID(id int32, but string) bool {
 	for name, m := range r.Members {
 		if m.ID == id && name != but {
@@ -235,7 +237,7 @@ func (r *Roster) hasID(id int32, but string) bool {
 	return false
 }
 
-// idFor returns the number that a node has, or the lowest that nobody has.
+// idFor returns the node's existing id, or else the lowest unused one.
 func (r *Roster) idFor(name string) int32 {
 	if m, ok := r.Members[name]; ok {
 		return m.ID
@@ -251,9 +253,9 @@ func (r *Roster) idFor(name string) int32 {
 	return id
 }
 
-// end ends an epoch, unless it is over already or another one has begun.
+// end applies a gone, leave or forget chunk. It ignores duplicates and chunks for other epochs.
 func (r *Roster) end(c *Chunk) ([]logstore.Op, error) {
-	name, epoch, err := parseAbout(c.Body)
+	name, epoch, err := parseTarget(c.Body)
 	if err != nil {
 		return nil, err
 	}
@@ -266,7 +268,7 @@ func (r *Roster) end(c *Chunk) ([]logstore.Op, error) {
 		if m.Live {
 			return nil, nil
 		}
-		// The writer's place stays: its epochs go on counting if it ever comes back.
+		// Keep the Writer, so that epochs keep increasing if the node rejoins.
 		delete(r.Members, name)
 		ops := []logstore.Op{logstore.Remove(MemberPrefix + name)}
 		if m.Server != "" {
@@ -296,8 +298,8 @@ func putMember(m Member) logstore.Op {
 	return logstore.Put(MemberPrefix+m.Name, v)
 }
 
-// FirstPart returns the lowest sequence of the stream that has a piece of a proposal that is not
-// whole; 0: there is none.
+// FirstPart returns the lowest stream sequence that holds a piece of an incomplete proposal, or 0
+// if there is none.
 func (r *Roster) FirstPart() (first uint64) {
 	for _, w := range r.Writers {
 		if w.Parts != 0 && (first == 0 || w.Parts < first) {
@@ -307,30 +309,29 @@ func (r *Roster) FirstPart() (first uint64) {
 	return first
 }
 
-// Recollects reports whether a chunk that the log has counted already belongs to what its writer
-// has sent since the first piece of an incomplete proposal. Repeats and disorder are passed over as
-// they were the first time.
+// Recollects reports whether an already applied chunk is the next one to reread for its writer's
+// incomplete proposal. Duplicate and out-of-order chunks are skipped, as they were the first time.
 func (r *Roster) Recollects(c *Chunk, sequence uint64) bool {
 	w := r.Writers[c.Writer]
 	if w == nil || w.Parts == 0 || sequence < w.Parts || c.Epoch != w.Epoch || c.Incarnation != w.Incarnation {
 		return false
 	}
-	return sequence == w.Parts || c.Number == r.recollected[c.Writer]+1
+	return sequence == w.Parts || c.Number == r.reread[c.Writer]+1
 }
 
-// Recollect takes in a chunk that the log has counted already, when the stream is read again from
-// the first piece of an incomplete proposal.
+// Recollect rebuilds an incomplete proposal from an already applied chunk, when the stream is
+// reread from the proposal's first piece.
 func (r *Roster) Recollect(c *Chunk, sequence uint64) {
 	if !r.Recollects(c, sequence) {
 		return
 	}
-	r.recollected[c.Writer] = c.Number
+	r.reread[c.Writer] = c.Number
 	if c.Kind == KindPart {
 		r.pieces[c.Writer] = r.pieces[c.Writer].with(c.Body)
 	}
 }
 
-// Clone returns a copy of a roster that holds no pieces.
+// Clone copies the roster, except for the pieces of incomplete proposals.
 func (r *Roster) Clone() *Roster {
 	c := New()
 	maps.Copy(c.Members, r.Members)
@@ -340,8 +341,9 @@ func (r *Roster) Clone() *Roster {
 	return c
 }
 
-// AllAre reports whether every node is known to have an ability. Offline members count, because
-// they will follow the replicated log or copy a log. So do founders that have not joined yet.
+// AllAre reports whether every node is known to satisfy able. Offline members count, because they
+// will follow the replicated log or copy a log. It returns false until the given number of founding
+// nodes has joined.
 func (r *Roster) AllAre(able func(Member) bool, founders int) bool {
 	for _, m := range r.Members {
 		if !able(m) {
@@ -351,7 +353,7 @@ func (r *Roster) AllAre(able func(Member) bool, founders int) bool {
 	return len(r.Writers) >= max(founders, 1) // writers include the nodes that were removed
 }
 
-// NodeOf returns the member that has an embedded server, or "".
+// NodeOf returns the member that runs the named embedded server, or "".
 func (r *Roster) NodeOf(server string) string {
 	for name, m := range r.Members {
 		if server != "" && m.Server == server {

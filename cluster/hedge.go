@@ -9,24 +9,24 @@ import (
 // repeated. A slow JetStream answers late, so the earlier requests must stay open meanwhile.
 
 const (
-	// answerLimit is how long a request stays open at least.
+	// answerLimit is the minimum timeout of each attempt.
 	answerLimit = 20 * time.Second
-	// paceLasts is how long a measured round trip counts.
-	paceLasts = 2 * time.Minute
+	// paceTTL is how long a round-trip measurement stays valid.
+	paceTTL = 2 * time.Minute
 )
 
 // hedgedRequest is a request that may be made several times.
 type hedgedRequest[T any] struct {
-	every, limit time.Duration // on quick disks
+	every, limit time.Duration // retry interval and total timeout, for fast disks
 	disks        *slowDisks
-	syncs        time.Duration // how many a request takes in a row
+	syncs        time.Duration // sequential syncs that one request needs
 	request      func(context.Context) (T, error)
-	discard      func(T) // gets the results that come too late; may be nil
+	discard      func(T) // cleans up late results; may be nil
 }
 
 // do repeats the request at an interval, and returns the first answer with its round trip. After
-// the limit it returns context.DeadlineExceeded. Slow disks lengthen both times, but only for as
-// long as they count as slow: a disk that hangs looks slow at first.
+// the limit it returns context.DeadlineExceeded. Slow disks extend the interval and the limit. The
+// extension is rechecked while waiting, because a hung disk looks merely slow at first.
 func (in hedgedRequest[T]) do(ctx context.Context) (result T, took time.Duration, err error) {
 	type answer struct {
 		result T
@@ -63,37 +63,38 @@ func (in hedgedRequest[T]) do(ctx context.Context) (result T, took time.Duration
 	return result, 0, context.DeadlineExceeded
 }
 
-// query makes a request that changes nothing.
+// query sends a read-only JetStream request with hedging.
 func query[T any](ctx context.Context, disks *slowDisks, request func(context.Context) (T, error)) (T, error) {
 	result, _, err := hedgedRequest[T]{
-		every: apiTry, limit: apiSlow, disks: disks, syncs: syncsPerQuery, request: request,
+		every: apiRetryInterval, limit: apiTimeout, disks: disks, syncs: syncsPerQuery, request: request,
 	}.do(ctx)
 	return result, err
 }
 
-// pace is how long JetStream has lately taken to make a consumer. That takes a few syncs on several
-// servers, so it tells how slow the cluster is.
+// pace tracks how long JetStream recently took to create a consumer. That takes a few syncs on
+// several servers, so it tells how slow the cluster is.
 type pace struct {
 	roundTrip time.Duration
 	measured  time.Time
-	timeouts  int // since the last answer
+	timeouts  int // consecutive timeouts since the last response
 }
 
 func (p *pace) note(roundTrip time.Duration) { *p = pace{roundTrip: roundTrip, measured: time.Now()} }
 
 // times returns a multiple of the round trip, within bounds.
 func (p *pace) times(factor, least, most time.Duration) time.Duration {
-	if time.Since(p.measured) > paceLasts {
+	if time.Since(p.measured) > paceTTL {
 		return least
 	}
 	return min(max(factor*p.roundTrip, least), most)
 }
 
-// waits returns when a request is repeated and when it is given up. Both grow with each timeout.
-// While a member is missed, a request is repeated sooner: JetStream may have given it to that one.
+// waits returns the retry interval and total timeout for creating a consumer. Both grow with each
+// timeout. Retries are faster while a member is missing, because JetStream may have routed the
+// request to that member.
 func (p *pace) waits(missesMember bool) (every, limit time.Duration) {
-	limit = min(apiSlow<<min(p.timeouts, 2), answerLimit)
-	least := max(2*apiTry, limit/8)
+	limit = min(apiTimeout<<min(p.timeouts, 2), answerLimit)
+	least := max(2*apiRetryInterval, limit/8)
 	if missesMember && p.timeouts == 0 {
 		least = beatEvery
 	}

@@ -73,7 +73,7 @@ func TestASlowJetStreamGivesOneConsumerAndKeepsNoOther(t *testing.T) {
 func TestARequestIsRepeatedOnceASlowDiskTurnsOutToHang(t *testing.T) {
 	t.Parallel()
 	for waited, want := range map[time.Duration]time.Duration{
-		7 * time.Second: apiTry + 5*time.Second*syncsPerQuery, // it stays slow
+		7 * time.Second: apiRetryInterval + 5*time.Second*syncsPerQuery, // it stays slow
 		8 * time.Second: 3 * time.Second,
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -141,10 +141,10 @@ func TestRecoveryIsAdvisedOnlyWithoutAMajority(t *testing.T) {
 	c := newTrio(t)
 	c.start()
 	o := &c.nodes[0].p.o
-	c.await("no advice while all nodes run", func() bool { return !strings.Contains(o.whyUnanswered(t.Context()), recoverAdvice) })
+	c.await("no advice while all nodes run", func() bool { return !strings.Contains(o.timeoutCause(t.Context()), recoverAdvice) })
 	c.nodes[1].stop()
 	c.nodes[2].stop()
-	c.await("the advice", func() bool { return strings.Contains(o.whyUnanswered(t.Context()), recoverAdvice) })
+	c.await("the advice", func() bool { return strings.Contains(o.timeoutCause(t.Context()), recoverAdvice) })
 }
 
 func TestAConsumerIsSoonAskedForAgainWhileAMemberIsMissed(t *testing.T) {
