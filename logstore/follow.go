@@ -130,7 +130,7 @@ func (f *follower) propose(ctx context.Context, r *request, leaveWide func()) (R
 		if f.forget(id.Number) {
 			return Result{}, &UnknownOutcomeError{err}
 		}
-		<-r.answer // it is being applied
+		<-r.answer // the proposal is already being applied
 	}
 	res, err := r.res, r.err
 	r.free()

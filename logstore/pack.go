@@ -154,7 +154,8 @@ func (t *Txn) hasStubs() bool {
 // PackStats are the statistics of a node's direct writes.
 type PackStats struct {
 	Packs, Bytes int64 // totals uploaded
-	// FallbackBytes were meant for a pack, and have gone through the log.
+	// FallbackBytes counts the bytes that were meant for a pack, but were written to the log
+	// instead.
 	FallbackBytes int64
 	// Failure says why writes go through the log at present, or is nil.
 	Failure error

@@ -23,7 +23,7 @@ const alarmSlack = 16
 // Room describes a disk's free space and alarm state.
 type Room struct {
 	Free int64 `json:"free_bytes"`
-	// Min is Options.FreeMin plus the size of a checkpoint, or 0 if there is no disk alarm.
+	// Min is the alarm threshold: Options.FreeMin plus the size of a checkpoint, or 0 if disabled.
 	Min int64 `json:"free_min_bytes"`
 	// Alarm is set below Min, and cleared a little above it.
 	Alarm bool `json:"alarm"`

@@ -223,7 +223,7 @@ func (s *Store) retire(gone []*sealedSegment) (failed error) {
 			return err
 		}
 		wanted := s.spares.wants(g.size, len(kept)) && !s.damaged.has(g.name) // its blocks may be bad
-		large := g.size > s.opts.shrinkBytes && !s.space().isNearlyFull()     // it is removed in steps
+		large := g.size > s.opts.shrinkBytes && !s.space().isNearlyFull()     // removed by gradual truncation
 		if !wanted && !large {
 			s.files.drop(g.name)
 			return s.fs.Remove(filepath.Join(s.dir, g.name))

@@ -122,8 +122,8 @@ func (o *orderer) stage(r *request) stop {
 	return stopNone
 }
 
-// pointTo makes the transaction's appends point to their staged batches if those lie in the
-// segment, and copy them otherwise. It returns the bytes that are not written again.
+// pointTo decides whether the transaction can point to its staged batches instead of copying them,
+// which requires them to be in seg. It returns the bytes saved.
 func (t *Txn) pointTo(seg *openSegment) (saved int) {
 	if t.points = t.staged == seg.id; !t.points {
 		return 0
@@ -136,7 +136,7 @@ func (t *Txn) pointTo(seg *openSegment) (saved int) {
 	return saved
 }
 
-// pointerBytes is the most that the position of a staged batch takes in the metadata.
+// pointerBytes is the maximum encoded size of a staged batch's position.
 const pointerBytes = 5
 
 // pointsAt reports whether operation i appends a staged batch. A staged batch is written before its

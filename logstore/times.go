@@ -9,7 +9,7 @@ import (
 // Times says how long the log's work has taken since the store was opened.
 type Times struct {
 	Ordering time.Duration // checking and applying transactions, without waits for the writer
-	Writing  time.Duration // in write calls
+	Writing  time.Duration // time spent in write calls
 	// Syncing counts only the syncs of large groups. Small groups keep the disk syncing at any load,
 	// because more transactions then share each sync. See docs/design/gateway.md#busy-time.
 	Syncing time.Duration

@@ -116,7 +116,7 @@ func TestCheckOfADamagedLogSaysWhatToDoAndRepairWhatIsLost(t *testing.T) {
 	if code != ExitFailed || stderr != "" {
 		t.Errorf("exit status %d, stderr %q", code, stderr)
 	}
-	wantLines(t, stdout, dir+": the log is DAMAGED, in 3 places", "damage:", file+", position ", file+": missing in it: 1 live record (shard 1, offset ", rebuilt+", position ", "What to do: ")
+	wantLines(t, stdout, dir+": the log is DAMAGED, in 3 places", "damage:", file+", position ", file+": missing from this file: 1 live record (shard 1, offset ", rebuilt+", position ", "What to do: ")
 	if !strings.Contains(stdout, "polylog check -repair "+dir) {
 		t.Errorf("it does not say what to do:\n%s", stdout)
 	}

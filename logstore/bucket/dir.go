@@ -149,7 +149,7 @@ func (d *Dir) Get(ctx context.Context, name string, off int64, p []byte) (int, e
 		if err != nil {
 			return err
 		}
-		defer f.Close() // it was only read
+		defer f.Close() // read-only, so the error is irrelevant
 		piece := make([]byte, min(len(p), pieceSize))
 		for got < len(p) {
 			n, readErr := f.ReadAt(piece[:min(len(piece), len(p)-got)], off+int64(got))
@@ -206,7 +206,7 @@ func (d *Dir) walk(prefix string, each func(Entry) error) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close() // it was only read
+	defer f.Close() // read-only, so the error is irrelevant
 	for {
 		files, err := f.ReadDir(listStep)
 		if err == io.EOF {

@@ -101,7 +101,7 @@ func fill(ctx context.Context, c *Config, s *logstore.Store, records int) (logst
 	return sh, err
 }
 
-// reading reads a shard, and the files that it lies in. One goroutine uses it.
+// reading holds the state of a read benchmark. It is not safe for concurrent use.
 type reading struct {
 	s       *logstore.Store
 	sh      logstore.Shard

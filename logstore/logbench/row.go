@@ -93,7 +93,7 @@ func (r Row) OK() bool {
 	return r.Ratio() >= r.Target
 }
 
-// verdict is "ok", or on which side of the target the ratio lies; "" without a target.
+// verdict returns "ok", "high" or "low", or "" if there is no target.
 func (r Row) verdict() string {
 	switch {
 	case r.Target == 0:

@@ -1,6 +1,6 @@
 package segment
 
-// Loc says where one batch lies: offsets Base .. Base+Span-1 of Shard are the Size bytes at Pos.
+// Loc locates one batch: offsets Base to Base+Span-1 of Shard are stored in Size bytes at Pos.
 type Loc struct {
 	Shard   uint64
 	Base    int64

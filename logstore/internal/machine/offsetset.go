@@ -12,7 +12,7 @@ import (
 // It is copy-on-write: a set may be changed only by the state whose epoch it carries (ownDeleted).
 type OffsetSet struct {
 	root  *offsetNode
-	span  span // of the root; it begins at 0, and doubles as higher offsets are added
+	span  span // the root's range; starts at 0 and doubles as needed
 	epoch uint64
 }
 
