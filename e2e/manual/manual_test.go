@@ -31,7 +31,6 @@ var featurePages = []string{
 	"mqtt",
 	"mqtt-access",
 	"operating",
-	"page",
 	"policies",
 	"queues",
 	"recovery",
@@ -43,6 +42,7 @@ var featurePages = []string{
 	"topics",
 	"transactions",
 	"tutorial",
+	"web-ui",
 }
 
 func TestFeaturePagesHaveAnExample(t *testing.T) {
