@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"math"
+	"strconv"
+	"time"
 )
 
 // On Kafka, Spring lists the Java class of each header in one more header, and gives applications
@@ -22,7 +24,7 @@ var javaClasses = [256]string{
 	TypeInt16: "java.lang.Short", TypeInt16Spec: "java.lang.Short", TypeUint8: "java.lang.Short",
 	TypeInt32: "java.lang.Integer", TypeUint16: "java.lang.Integer",
 	TypeInt64: "java.lang.Long", TypeInt64Spec: "java.lang.Long", TypeUint32: "java.lang.Long",
-	TypeFloat: "java.lang.Float", TypeDouble: "java.lang.Double",
+	TypeFloat: "java.lang.Float", TypeDouble: "java.lang.Double", TypeTimestamp: "java.util.Date",
 }
 
 // springTypes caches the last parsed list, because a producer sends the same one in most records.
@@ -48,7 +50,10 @@ func (s *springTypes) of(headers Table) map[string]FieldType {
 	}
 	s.source, s.byName = append(s.source[:0], list...), map[string]FieldType{}
 	for name, class := range classes {
-		for _, t := range [...]FieldType{TypeText, TypeBool, TypeInt8, TypeInt16, TypeInt32, TypeInt64, TypeFloat, TypeDouble} {
+		if class == "java.util.UUID" { // Spring AMQP sends it as a string
+			s.byName[name] = TypeText
+		}
+		for _, t := range [...]FieldType{TypeText, TypeBool, TypeInt8, TypeInt16, TypeInt32, TypeInt64, TypeFloat, TypeDouble, TypeTimestamp} {
 			if javaClasses[t] == class {
 				s.byName[name] = t
 			}
@@ -74,10 +79,25 @@ func (a *adapter) typed(f Field, types map[string]FieldType) Value {
 		}
 		text = []byte(unquoted)
 	}
+	if t == TypeTimestamp {
+		text = dateSeconds(text)
+	}
 	if a.value, ok = parseText(a.value[:0], t, text); !ok {
 		return f.Value
 	}
 	return Value{a.value}
+}
+
+// dateSeconds converts a Java Date to AMQP's seconds, or returns nil. Jackson 2 writes a Date as
+// milliseconds, and Jackson 3 as in RFC 3339.
+func dateSeconds(text []byte) []byte {
+	if millis, err := strconv.ParseUint(string(text), 10, 64); err == nil {
+		return strconv.AppendUint(nil, millis/1000, 10)
+	}
+	if at, err := time.Parse(time.RFC3339, string(text)); err == nil {
+		return strconv.AppendInt(nil, at.Unix(), 10)
+	}
+	return nil
 }
 
 // storeSpring lists the headers' classes. Spring copies incoming headers to its output, so an
@@ -110,6 +130,11 @@ func (a *adapter) storeSpring() {
 func (a *adapter) addListed(name []byte, v Value) {
 	if text, _ := v.Text(); isQuoted(text) {
 		a.addText(name, appendQuoted(nil, text))
+	} else if seconds, ok := v.Timestamp(); ok && seconds <= math.MaxInt64/1000 {
+		a.addText(name, strconv.AppendUint(nil, seconds*1000, 10))
+	} else if ok { // too large for a Date
+		a.add(name, v)
+		return
 	} else {
 		a.add(name, v)
 	}

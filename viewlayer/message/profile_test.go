@@ -51,7 +51,11 @@ func TestProfilesAdaptKafkaRecords(t *testing.T) {
 		{
 			"spring", `contentType="a/b" n=3 bad=x id="u" ` + springTypesName +
 				`={"contentType":"java.lang.String","n":"java.lang.Long","bad":"java.lang.Integer","id":"java.util.UUID"}`,
-			`(a/b|) x-partition=l0 contentType=Sa/b n=l3 bad=Sx id=S"u"`,
+			`(a/b|) x-partition=l0 contentType=Sa/b n=l3 bad=Sx id=Su`,
+		},
+		{
+			"spring", `a=5000 b="1970-01-01T00:00:05.123Z" c=-1 ` + springTypesName + `={"a":"java.util.Date","b":"java.util.Date","c":"java.util.Date"}`,
+			`(|) x-partition=l0 a=T1970-01-01T00:00:05Z b=T1970-01-01T00:00:05Z c=S-1`,
 		},
 		{"spring", "n=3 " + springTypesName + "={", "(|) x-partition=l0 n=S3 " + springTypesName + "=S{"},
 		{"faststream", "correlation_id=c", "(|c) x-partition=l0 correlation_id=Sc"},
