@@ -73,7 +73,7 @@ func TestKafkaTransactionsSpanACutoverAndItsRollback(t *testing.T) {
 	expectBilled(t, b, ch, "amq.topic/paid:before")
 	admin.MoveSays(t, b, "billing -to-group billing -topics paid", 0, "already", `topic "paid", partition 1: continues at offset 1, 1 waiting`)
 	member := joinBilling(t, b, "paid", "after", kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	admin.MoveSays(t, b, "billing -from-group billing", 1, "has members")
+	admin.MoveSays(t, b, "billing -from-group billing -timeout 10ms", 1, "has members")
 	member.Close()
 
 	begin("read early")

@@ -305,7 +305,7 @@ func (m *meeting) mustRun(line string) {
 // move gives up at once if the move has something to wait for, and otherwise has all the time.
 func (m *meeting) move(direction string) string {
 	line := "move Q " + direction + " Q"
-	if plan, _ := admin.RunAtNode(m.t.Context(), m.b, m.expand(line+" -dry-run")); strings.Contains(plan, "would wait") {
+	if plan, _ := admin.RunAtNode(m.t.Context(), m.b, m.expand(line+" -dry-run")); strings.Contains(plan, "would wait") || strings.Contains(plan, "has members") {
 		line += " -timeout 10ms"
 	}
 	return m.run(line)

@@ -55,7 +55,7 @@ func TestOperatorMovesAQueueToAGroupAndBack(t *testing.T) {
 	if e, ok := errors.AsType[*amqp.Error](err); !ok || e.Code != amqp.PreconditionFailed {
 		t.Errorf("purging a moved queue: %v", err)
 	}
-	admin.MoveSays(t, b, "orders -from-group billing", 1, "has members", `"biller"`)
+	admin.MoveSays(t, b, "orders -from-group billing -timeout 10ms", 1, "has members", `"biller"`)
 	member.Close()
 	admin.MoveSays(t, b, "orders -from-group billing -dry-run", 0, "would be moved back", "offset 4, 2 waiting")
 	admin.MoveSays(t, b, "orders -from-group billing", 0, "is moved back", "offset 4, 2 waiting")
@@ -98,12 +98,12 @@ func TestASecondQueueMovesToARunningGroup(t *testing.T) {
 		expect(running, "2")
 		joined := join("joined", second)
 		expect(joined, "1")
-		admin.MoveSays(t, b, second+" -from-group "+group, 1, "has members", "'"+second+`': "joined" at`)
+		admin.MoveSays(t, b, second+" -from-group "+group+" -timeout 10ms", 1, "has members", "'"+second+`': "joined" at`)
 		joined.Close()
 		admin.CommandSoonSays(t, b, "move "+second+" -from-group "+group, "offset 2, 1 waiting")
 		must(t, b.Settle())
 		client.ExpectFields(t, "2", string(client.Get(t, ch, second).Body))
-		admin.MoveSays(t, b, first+" -from-group "+group, 1, "has members", `"running"`)
+		admin.MoveSays(t, b, first+" -from-group "+group+" -timeout 10ms", 1, "has members", `"running"`)
 	}
 }
 

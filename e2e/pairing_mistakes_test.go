@@ -99,12 +99,17 @@ func TestMistakesInTheCutoverGuideAreHarmlessOrReported(t *testing.T) {
 			runs = append(runs, slices.Insert(slices.Clone(omitted), i-1, step))
 		}
 	}
+	// In these runs, no later command can reveal the mistake.
+	runs = append(runs, []string{"switch-producer"}, cutoverGuide[:2])
 	for i, steps := range runs {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()
 			sim.Needed(t)
 			sim.Test(t)
-			steps = slices.Insert(slices.Clone(steps), 1+seed.Rand(t).IntN(len(steps)), "redeploy")
+			rng := seed.Rand(t)
+			for range 2 {
+				steps = slices.Insert(slices.Clone(steps), 1+rng.IntN(len(steps)), "redeploy")
+			}
 			r := &guideRun{t: t, handled: map[string][]string{}}
 			r.b, r.ch = startEvents(t)
 			must(t, r.ch.Confirm(false))
@@ -116,9 +121,6 @@ func TestMistakesInTheCutoverGuideAreHarmlessOrReported(t *testing.T) {
 			isExact := slices.Equal(r.handled["billing"], r.sent) && slices.Equal(r.handled["shipping"], r.sent)
 			if r.told == "" && (!isExact || i == 0) {
 				time.Sleep(time.Minute) // of simulated time
-				if !slices.Contains(steps, cutoverGuide[len(cutoverGuide)-1]) {
-					time.Sleep(5 * time.Minute) // without a rollback the records wait, and the group may restart
-				}
 				r.readProblems()
 			}
 			if !isExact && r.told == "" || i == 0 && r.told != "" {

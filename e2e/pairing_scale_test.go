@@ -4,7 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -17,7 +20,7 @@ import (
 )
 
 // Each event is sent by AMQP and by Kafka in each phase. A node is killed after the pairing, and
-// halfway through the cutovers and the rollbacks.
+// during one of the cutovers and one of the rollbacks.
 func TestFortyPairedServicesSwitchAndRollBackThroughKills(t *testing.T) {
 	t.Parallel()
 	seed.Soak(t)
@@ -42,7 +45,7 @@ func TestFortyPairedServicesSwitchAndRollBackThroughKills(t *testing.T) {
 			must(t, ch.QueueBind(queue, subscribed[queue][j], "events", false, nil))
 		}
 	}
-	kills := 0
+	kills, rng := 0, seed.Rand(t)
 	kill := func() {
 		victim := c.Nodes[kills]
 		must(t, victim.Kill())
@@ -69,10 +72,20 @@ func TestFortyPairedServicesSwitchAndRollBackThroughKills(t *testing.T) {
 	}
 	moveAll := func(flag string) {
 		for i, queue := range queues {
-			if i == services/2 {
-				kill()
+			line := fmt.Sprintf("move %s %s %[1]s -topics auto", queue, flag)
+			if i != services/2 {
+				admin.LoginSays(t, b, line, 0)
+				continue
 			}
-			admin.LoginSays(t, b, fmt.Sprintf("move %s %s %[1]s -topics auto", queue, flag), 0)
+			var interrupted sync.WaitGroup
+			victim := b
+			interrupted.Go(func() { t.Log(flag, "during a kill:", admin.CheckLogin(t, victim, line, 0)) })
+			time.Sleep(time.Duration(rng.Int64N(int64(killWithin))))
+			kill()
+			interrupted.Wait()
+			if err := admin.CheckLogin(t, b, line, 0); err != nil && !strings.Contains(err.Error(), "its AMQP consumers have it") {
+				t.Fatal(err)
+			}
 		}
 	}
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -50,7 +51,8 @@ func TestPairingCoversLaterTopicsAndIsExported(t *testing.T) {
 	admin.AwaitAPI(t, b, "overview", `lacks the paired topic \"order.new\"`)
 	admin.AwaitAPI(t, b, "polylog/exchanges/%2F/events/pairing", `"lacking":["order.new"]`, `{"queues":["shipping"],"ready":0}`)
 
-	admin.LoginSays(t, b, "move billing -to-group billing -topics auto", 0, `topic "order.new", partition 0: continues at offset 1`)
+	admin.LoginSays(t, b, "move billing -to-group billing -topics auto", 1, "has not read 1")
+	admin.LoginSays(t, b, "move billing -to-group billing -topics auto -unread skip", 0, `topic "order.new", partition 0: continues at offset 1`)
 
 	file := admin.CallAPI(t, b.HTTP, "GET definitions/%2F", ``)
 	must(t, client.ExpectText(file, "the cutover of queue"))
@@ -126,4 +128,49 @@ func TestStoppedGroupShowsItsMissedRecords(t *testing.T) {
 		await(t, line, func() error { return admin.CheckLogin(t, b, line, 0, "(3 missed)") })
 	}
 	admin.AwaitAPI(t, b, "polylog/topics/%2F/billing/offsets", `"committed":1,"lag":1,"missed":3`)
+}
+
+func TestPairingBeyondAQuotaChangesNothing(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b, ch := startEvents(t)
+	must(t, ch.QueueBind("billing", "order.new", "events", false, nil))
+	admin.LoginSays(t, b, "limit set max-partitions 4", 0)
+	for _, flag := range []string{" -dry-run", ""} {
+		admin.LoginSays(t, b, "exchange pair events -topic-per key -partitions 3"+flag, 1, "2 new topics with 6 partitions", "max-partitions")
+	}
+	admin.LoginSays(t, b, "exchange unpair events", 1, "is not paired")
+	admin.LoginSays(t, b, "exchange pair events -topic-per key -partitions 2", 0, "created order.new", "created order.paid")
+	admin.LoginSays(t, b, "exchange pair events", 0)
+}
+
+func TestOmittedMoveIsReported(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
+	b, _ := startEvents(t)
+	admin.LoginSays(t, b, "exchange pair events -topic-per key", 0)
+	client.Produce(t, client.Kafka(t, b), client.Record("order.paid", 0, "1"))
+	member := joinBilling(t, b, "order.paid", "1")
+	admin.AwaitAPI(t, b, "overview", `queue \"billing\" has no consumer for messages that group \"billing\" reads`)
+	if overview := admin.CallAPI(t, b.HTTP, "GET overview", ``); strings.Contains(overview, "shipping") {
+		t.Errorf("another service's queue is reported: %s", overview)
+	}
+	member.Close()
+	admin.LoginSays(t, b, "move billing -to-group billing -topics auto", 1, "-unread keep")
+	admin.LoginSays(t, b, "move billing -to-group billing -topics auto -unread keep", 0, "purge the duplicates")
+}
+
+func TestRollbackWaitsForAStaleSession(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	sim.Test(t)
+	b, ch := startEvents(t)
+	admin.LoginSays(t, b, "exchange pair events -topic-per key", 0)
+	admin.LoginSays(t, b, "move billing -to-group billing -topics auto", 0)
+	client.Produce(t, client.Kafka(t, b), client.Record("order.paid", 0, "1"), client.Record("order.paid", 0, "2"))
+	// A static member does not leave its group when it stops.
+	joinBilling(t, b, "order.paid", "1", kgo.InstanceID("stale"), kgo.SessionTimeout(15*time.Second)).Close()
+	admin.LoginSays(t, b, "move billing -from-group billing -timeout 2s", 1, "has members", "session timeout")
+	admin.LoginSays(t, b, "move billing -from-group billing", 0, "copied 1 record")
+	expectBilled(t, b, ch, "events/order.paid:2")
 }

@@ -3,8 +3,10 @@ package gateway
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
+	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -57,5 +59,56 @@ func (g *Gateway) findBrokenPairings(l *problemList) {
 		g.views.router.PairingProblems(vhost.Name, func(exchange string, _ *topic.Topic, cause string) {
 			l.report("pairing", problem.Facts{Vhost: vhost.Name, Name: exchange, Detail: cause})
 		})
+		g.views.findOmittedMoves(l, vhost.Name)
 	}
+}
+
+// findOmittedMoves finds services that have switched to Kafka without a cutover. Their queue fills
+// up, while a running group with a similar name reads the same messages from a paired topic.
+func (v *views) findOmittedMoves(l *problemList, vhost string) {
+	if len(v.router.Pairings(vhost)) == 0 {
+		return
+	}
+	all, _ := v.topics.List(vhost) // every request that lists topics or groups reports the error
+	groups, _ := v.groups.Summaries(vhost)
+	for _, q := range all {
+		if !v.isAbandoned(q) {
+			continue
+		}
+		for _, g := range groups {
+			if len(g.Members) == 0 || !strings.Contains(q.Name, g.Name) && !strings.Contains(g.Name, q.Name) {
+				continue
+			}
+			if t := v.sharedTopic(q, g.Members); t != nil {
+				l.report("pairing", problem.Facts{Vhost: vhost, Name: t.Config[topic.ConfigRouteExchange], Detail: fmt.Sprintf(
+					"queue %q has no consumer for messages that group %.100q reads from topic %q; if the group replaces the queue, "+
+						"stop the group and run 'polylog move' with -topics auto -unread keep", q.Name, g.Name, t.Name)})
+			}
+		}
+	}
+}
+
+// isAbandoned reports whether t is a queue with messages, and has neither a consumer nor a group.
+func (v *views) isAbandoned(t *topic.Topic) bool {
+	if cutTo, _ := v.queues.CutoverOf(t); !t.IsQueue() || cutTo != "" || t.MovedTo != "" {
+		return false
+	}
+	q, err := v.queues.Find(t.Namespace, t.Name, t.Owner)
+	if err != nil || q.Consumers() > 0 {
+		return false
+	}
+	ready, _ := q.Ready() // a deleted queue has none
+	return ready > 0
+}
+
+// sharedTopic returns a paired topic that gets the queue's messages and that a member reads.
+func (v *views) sharedTopic(queue *topic.Topic, members []group.MemberSummary) *topic.Topic {
+	paired, _ := v.router.PairedTopicsFor(queue)
+	for _, t := range paired {
+		subscribes := func(m group.MemberSummary) bool { return slices.Contains(m.Topics, topic.KafkaName(t.Name)) }
+		if t.IsRouted() && t.WarnsOfRoutes() && slices.ContainsFunc(members, subscribes) {
+			return t
+		}
+	}
+	return nil
 }

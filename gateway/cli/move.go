@@ -16,7 +16,7 @@ func moveCommand() Command {
 		flags: map[string]string{
 			"to-group":     "cut the queue over from its AMQP consumers to this Kafka `GROUP`",
 			"from-group":   "roll back: AMQP consumers continue at the committed offsets of this `GROUP`",
-			"timeout":      "fail if the AMQP consumers have not finished after this `DURATION` (default 30s)",
+			"timeout":      "fail if the AMQP consumers or the group's members have not finished after this `DURATION` (default 30s)",
 			"topics":       "the comma-separated event `TOPICS` that the group reads instead of the queue, or auto for its paired topics",
 			"keep-offsets": "with -topics: keep the committed offsets of a group that already reads the topics",
 			"unrouted":     "`ACTION` for unread records that the queue's bindings do not match: skip or copy",

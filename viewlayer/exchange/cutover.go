@@ -92,7 +92,7 @@ func (r *Router) CompareBindingsOfAll(queues, topics []*topic.Topic) (warnings [
 		}
 	}
 	for _, bound := range slices.Concat(queues, topics) {
-		bindings := r.BindingsTo(bound)
+		bindings := r.probesOf(bound)
 		for _, b := range bindings[:min(len(bindings), probesMax)] {
 			probe := message.Published{Exchange: []byte(b.Source), RoutingKey: []byte(b.Key)}
 			if r.Route(namespace, &probe, to) != nil || !includes(to.Queues, bound) {
@@ -108,6 +108,24 @@ func (r *Router) CompareBindingsOfAll(queues, topics []*topic.Topic) (warnings [
 	}
 	return warnings
 }
+
+// probesOf returns the bindings whose keys CompareBindings tries. A topic that routes by partition
+// is bound with "#", but its publishers use only the keys of its partitions.
+func (r *Router) probesOf(t *topic.Topic) (probes []Binding) {
+	for _, b := range r.BindingsTo(t) {
+		if !t.RoutesByPartition() || keyPattern(b.Key) != anyKey || b.Source != t.Config[topic.ConfigRouteExchange] {
+			probes = append(probes, b)
+			continue
+		}
+		for i := range t.Shards {
+			probes = append(probes, Binding{Source: b.Source, Key: keyOfPartition(t.Name, i)})
+		}
+	}
+	return probes
+}
+
+// keyOfPartition returns a partition's routing key under route.key=topic-partition.
+func keyOfPartition(name string, partition int) string { return fmt.Sprintf("%s-%d", name, partition) }
 
 func (to *Route) compare(queues, topics []*topic.Topic) string {
 	var reached []string

@@ -31,7 +31,6 @@ func (r *Router) Rerouter(queue *topic.Topic) func(*topic.Topic, *record.Iter) (
 func (r *Router) PartitionRerouter(queue *topic.Topic) func(*topic.Topic, int, *record.Iter) (message.Published, cutover.Match, error) {
 	rr := &rerouter{r: r, queue: queue}
 	rr.route.FromMQTT = true // MQTT's subscribers have had the messages
-	_, rr.upstream = r.graphOf(queue.Namespace).upstream(queue)
 	return rr.reroute
 }
 
@@ -39,7 +38,15 @@ type rerouter struct {
 	recordRouter
 	r        *Router
 	queue    *topic.Topic
-	upstream map[string]bool // the exchanges that lead to the queue
+	upstream map[string]bool // the cache of leadsToQueue
+}
+
+// leadsToQueue builds the vhost's graph on its first call, because few records need it.
+func (rr *rerouter) leadsToQueue(exchange string) bool {
+	if rr.upstream == nil {
+		_, rr.upstream = rr.r.graphOf(rr.queue.Namespace).upstream(rr.queue)
+	}
+	return rr.upstream[exchange]
 }
 
 func (rr *rerouter) reroute(t *topic.Topic, partition int, it *record.Iter) (message.Published, cutover.Match, error) {
@@ -68,7 +75,7 @@ func (rr *rerouter) reroute(t *topic.Topic, partition int, it *record.Iter) (mes
 // match evaluates rr.route.
 func (rr *rerouter) match() cutover.Match {
 	for _, x := range rr.route.exchanges.list {
-		if x.matches != Random || !rr.upstream[x.Name] {
+		if x.matches != Random || !rr.leadsToQueue(x.Name) {
 			continue
 		}
 		if root := rr.r.table.Load().tries.get(x.id); root != nil && root.targets.len() > 1 {
@@ -84,12 +91,12 @@ func (rr *rerouter) match() cutover.Match {
 // hidesRoute reports whether a message of t may have reached the queue by more than its address.
 func (rr *rerouter) hidesRoute(t *topic.Topic, m *message.Published) bool {
 	switch exchange, key := borrow(m.Exchange), borrow(m.RoutingKey); {
-	case len(m.Blind) > 0 && rr.upstream[exchange]:
+	case len(m.Blind) > 0 && rr.leadsToQueue(exchange):
 		return true
 	case exchange == message.TopicExchange: // MQTT's first level or an AMQP 1.0 address names the queue
 		return strings.HasPrefix(key+".", rr.queue.Name+".")
 	default: // an MQTT publish has no address in its own topic, unless that topic is bound
-		return exchange == "" && key == t.Name && !t.IsClosedToMQTT() && rr.upstream[message.TopicExchange]
+		return exchange == "" && key == t.Name && !t.IsClosedToMQTT() && rr.leadsToQueue(message.TopicExchange)
 	}
 }
 

@@ -15,7 +15,7 @@
 //
 //	r/e/<namespace><name>                    an exchange, see encode.go
 //	r/b/<source id><destination id><digest>  a binding, see encode.go
-//	r/s/<exchange id>                        a random stamp, replaced by each new binding
+//	r/s/<exchange id>                        a random stamp, replaced by each new binding or changed route
 //	r/v                                      the version: a random stamp, replaced by each change
 //	r/p/<namespace><name>                    the pairing of an exchange, see pairing.go
 //	r/t/<namespace><topic id>                the name of the exchange with which a topic is paired

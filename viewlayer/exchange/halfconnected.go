@@ -24,7 +24,7 @@ type Bypass struct {
 // route.exchange, that is any queue of the exchange: the caller knows that its records have matched
 // none. The search assumes that headers and selectors let every message pass.
 func (r *Router) FindBypasses(topics []*topic.Topic, except ...*topic.Topic) (all []Bypass) {
-	s := bypassSearch{r: r, except: except, leaving: map[string][]edge{}}
+	s := bypassSearch{r: r, except: except, leaving: map[string][]edge{}, byKey: map[string]map[string][]string{}}
 	for _, t := range topics {
 		if !t.WarnsOfRoutes() {
 			continue
@@ -44,6 +44,7 @@ type bypassSearch struct {
 	r       *Router
 	except  []*topic.Topic
 	leaving map[string][]edge
+	byKey   map[string]map[string][]string // the cache of exchangesWithKey
 	steps   int
 }
 
@@ -61,6 +62,23 @@ func (s *bypassSearch) edgesFrom(x *exchange) []edge {
 		s.leaving[x.id] = edges
 	}
 	return edges
+}
+
+// exchangesWithKey returns the exchanges that route by key, and have a binding with this key.
+func (s *bypassSearch) exchangesWithKey(namespace, key string) []string {
+	if s.byKey[namespace] == nil {
+		byKey := map[string][]string{}
+		for _, x := range s.r.stored(namespace) {
+			if !x.usesKeys() {
+				continue
+			}
+			for _, b := range s.edgesFrom(x) {
+				byKey[b.Key] = append(byKey[b.Key], x.Name)
+			}
+		}
+		s.byKey[namespace] = byKey
+	}
+	return slices.Compact(slices.Clone(s.byKey[namespace][key]))
 }
 
 // standsFor returns the publishes that a topic's Kafka producers have probably replaced.
@@ -81,6 +99,9 @@ func (s *bypassSearch) standsFor(t *topic.Topic) (all []entrance) {
 		add(b.Source, keyPattern(b.Key))
 	}
 	add(t.Name, anyKey)
+	for _, name := range s.exchangesWithKey(t.Namespace, t.Name) {
+		add(name, keyPattern(t.Name))
+	}
 	// A binding such as "#" says nothing about the names of an exchange's events.
 	namesTopic := func(b edge) bool {
 		return strings.Trim(b.Key, "#*.") != "" && keyPattern(b.Key).overlaps(keyPattern(t.Name))

@@ -49,7 +49,7 @@ type Paired struct {
 }
 
 // Pair connects an exchange and its topics in both directions, durably. A *PairingError, an invalid
-// option or a missing permission is found before anything changes.
+// option, a missing permission or an exceeded quota is found before anything changes.
 func (r *Router) Pair(ctx context.Context, request PairRequest) (done Paired, err error) {
 	err = r.update(ctx, func() error {
 		if obstacle := upgrade.Obstacle(r.store, revision.Pairings); obstacle != "" {
@@ -195,7 +195,7 @@ func (r *Router) checkUnpairing(by *access.Principal, p *pairing, topics []*topi
 			return err
 		}
 		if queue := cutover.AnyQueueOf(r.store, t.ID); queue != "" {
-			reason := fmt.Sprintf("cannot be unpaired, because queue %q is cut over to topic %q; move the queue back first", queue, t.Name)
+			reason := fmt.Sprintf("cannot be unpaired, because queue %q is cut over to topic %q; move the queue back or delete it first", queue, t.Name)
 			return &PairingError{p.Exchange, reason}
 		}
 	}

@@ -82,10 +82,26 @@ func (r *Router) planPairing(request *PairRequest, x *exchange, existing *pairin
 	if isFull || p.added > 0 && p.added+r.store.Count(namespaced(pairedPrefix, p.namespace)) > pairedMax {
 		return nil, p.refuse("a vhost can have at most %d pairings and as many paired topics", pairedMax)
 	}
+	if err := p.checkQuotas(); err != nil {
+		return nil, err
+	}
 	if request.Topics == nil && p.TopicPer == perExchange {
-		return p, p.checkFilters(&p.steps[0].spec)
+		return p, p.checkFilters(&p.steps[0])
 	}
 	return p, nil
+}
+
+func (p *pairPlan) checkQuotas() error {
+	var topics, partitions int64
+	for _, s := range p.steps {
+		if s.topic == nil {
+			topics, partitions = topics+1, partitions+int64(s.spec.Partitions)
+		}
+	}
+	if err := p.r.Quota(p.namespace).AdmitTopics(new(logstore.Txn), topics, partitions); err != nil {
+		return fmt.Errorf("exchange %q cannot be paired, because it needs %d new topics with %d partitions: %w", p.Exchange, topics, partitions, err)
+	}
+	return nil
 }
 
 func (p *pairPlan) earlier() *pairing { return p.existing.in[p.namespace][p.Exchange] }
@@ -324,11 +340,32 @@ func (r *Router) hasPairedBinding(p *pairing, x *exchange, t *topic.Topic) bool 
 	return exists
 }
 
-func (p *pairPlan) checkFilters(s *topic.Spec) error {
+func (p *pairPlan) checkFilters(step *pairStep) error {
+	s, bound, advice := &step.spec, p.boundPartitions(), "use -topic-per key, or set route.key and -partitions"
+	if bound > 0 {
+		advice = fmt.Sprintf("use -partitions %d route.key=topic-partition", bound)
+	}
 	if key, found := p.r.unreachedKey(p.pairing, s.Config, s.Partitions); found {
-		return p.refuse("no Kafka record would match the binding key %q; use -topic-per key, or set route.key and -partitions", key)
+		return p.refuse("no Kafka record would match the binding key %q; %s", key, advice)
+	}
+	// Spring's Kafka producers use all partitions of a topic, whatever their own partition count is.
+	if bound > 0 && bound < s.Partitions && s.Config[topic.ConfigRouteKey] == "topic-partition" {
+		reason := fmt.Sprintf("no queue is bound with the key %q, so the partitioned queues would miss that partition's records", keyOfPartition(p.Exchange, bound))
+		if step.topic == nil { // partitions cannot be removed later
+			return p.refuse("%s; bind its queue, or %s", reason, advice)
+		}
+		p.warn("%s", reason)
 	}
 	return nil
+}
+
+// boundPartitions counts the consecutive binding keys EXCHANGE-0, EXCHANGE-1 and so on.
+func (p *pairPlan) boundPartitions() (n int) {
+	keys, _ := p.r.boundKeys(p.pairing)
+	for p.Type == Topic && keys[keyOfPartition(p.Exchange, n)] {
+		n++
+	}
+	return n
 }
 
 // unreachedKey returns a binding key of a queue that no record of the exchange's one topic reaches.
@@ -339,7 +376,7 @@ func (r *Router) unreachedKey(p *pairing, config map[string]string, partitions i
 		keys = append(keys, keyPattern(p.Exchange))
 	case "topic-partition":
 		for i := range partitions {
-			keys = append(keys, keyPattern(fmt.Sprintf("%s-%d", p.Exchange, i)))
+			keys = append(keys, keyPattern(keyOfPartition(p.Exchange, i)))
 		}
 	}
 	if p.Type != Topic || keys == nil { // no binding filters, or the producers choose the keys

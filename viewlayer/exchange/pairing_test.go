@@ -229,7 +229,7 @@ func TestBypassedQueuesAreFound(t *testing.T) {
 	s.bind("amq.topic", "billing", "refund.*")
 	s.pair(Pairing{Exchange: "amq.topic", TopicPer: perKey})
 	topics := []*topic.Topic{s.add(kafkaSpec("intended", "route.warn=false"))}
-	for _, name := range []string{"bound", "apart", "events", "refund.new", "clicks"} {
+	for _, name := range []string{"bound", "apart", "events", "refund.new", "clicks", "order.paid"} {
 		topics = append(topics, s.add(kafkaSpec(name)))
 	}
 	s.bind("events", "intended", "#")
@@ -239,7 +239,7 @@ func TestBypassedQueuesAreFound(t *testing.T) {
 	for _, b := range s.FindBypasses(topics) {
 		got = append(got, b.Topic.Name+">"+b.Exchange+">"+b.Queue.Name)
 	}
-	if fmt.Sprint(got) != "[bound>events>billing events>events>billing refund.new>amq.topic>billing]" {
+	if fmt.Sprint(got) != "[bound>events>billing events>events>billing refund.new>amq.topic>billing order.paid>events>billing]" {
 		t.Errorf("the bypasses are %v", got)
 	}
 }
@@ -268,5 +268,29 @@ func TestOnlyAnAdministratorsPairingOutlivesItsToken(t *testing.T) {
 		s.must(s.Delete(t.Context(), "/", "events", false))
 		s.declare("events", Topic)
 		s.expect(want, "events", "order.paid")
+	}
+}
+
+func TestPartitionsAreComparedWithTheirQueues(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.declare("orders", Topic)
+	var queues []*topic.Topic
+	for _, suffix := range []string{"-0", "-1"} {
+		queues = append(queues, s.add(queueSpec("billing"+suffix)))
+		s.bind("orders", "billing"+suffix, "orders"+suffix)
+	}
+	p := Pairing{Exchange: "orders", TopicPer: perExchange, Settings: configOf("route.key=topic-partition")}
+	for _, p.Partitions = range []int{1, 3} {
+		if _, err := s.Pair(t.Context(), PairRequest{Pairing: p, Namespace: "/"}); !strings.Contains(fmt.Sprint(err), "use -partitions 2") {
+			t.Errorf("with %d partitions: %v", p.Partitions, err)
+		}
+	}
+	p.Partitions = 2
+	s.pair(p)
+	topics := s.PairedTopics("/", "orders")
+	all, one := s.CompareBindingsOfAll(queues, topics), s.CompareBindingsOfAll(queues[:1], topics)
+	if all != nil || len(one) != 1 || !strings.Contains(one[0], `"orders-1"`) {
+		t.Errorf("the warnings are %q for all queues, and %q for the first", all, one)
 	}
 }

@@ -64,6 +64,7 @@ func Open(ctx context.Context, o Options) (*Router, error) {
 	r.deadLetters, r.resume, r.turnstile = o.DeadLetters, o.Resume, turnstile.New()
 	r.topics.Attach(r)
 	r.topics.AttachPairings(r.creatingTopic, r.adoptingTopic)
+	r.topics.AttachRerouting(r.reroutingTopic)
 	r.policies = policy.Open(policy.Options{Store: r.store, NewID: o.NewID, Logger: o.Logger})
 	r.policies.Attach(r)
 	r.policies.Enforce(r.topics.Quotas())

@@ -60,11 +60,12 @@ func (c *Coordinator) HasPending(group string, t *topic.Topic) bool {
 	return c.opts.Store.Count(groupName{t.Namespace, group}.key(pendingPrefix)+string(t.ID[:])) > 0
 }
 
-// memberlessGrace is the time that an operator has to start the members after a move.
-const memberlessGrace = 5 * time.Minute
+// memberlessGrace is the time that an operator has to start the members after a move. It lets
+// the survey report a wrong group name or an omitted rollback within a minute.
+const memberlessGrace = 45 * time.Second
 
 // Neglects reports whether a group does not read a topic: none of its members subscribes to the
-// topic, or it has had neither members nor commits in the topic for some minutes.
+// topic, or it has had neither members nor commits in the topic for memberlessGrace.
 func (c *Coordinator) Neglects(group string, t *topic.Topic) bool {
 	n := groupName{t.Namespace, group}
 	h, _, err := c.storedHead(n)

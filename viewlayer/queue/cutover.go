@@ -34,7 +34,7 @@ type Cutover struct {
 	KeepUnread, SkipUnread bool
 	// With lists more queues to cut over or roll back atomically with this one.
 	With []*Queue
-	// MayName, if set, reports whether a warning may reveal the name of another topic of the group.
+	// MayName, if set, reports whether a message may name a topic or queue that the request omits.
 	MayName func(*topic.Topic) bool
 }
 
@@ -79,6 +79,8 @@ func (c *Cutover) matches(state *cutover.State) bool {
 	return c.Group == state.Group && slices.Equal(c.sortedTopics(), topicNames(state))
 }
 
+func (c *Cutover) mayName(t *topic.Topic) bool { return c.MayName == nil || c.MayName(t) }
+
 func (c *Cutover) sortedTopics() []string {
 	return slices.Compact(slices.Sorted(slices.Values(c.Topics)))
 }
@@ -90,15 +92,17 @@ func describeCutover(state *cutover.State) string {
 // cutoverRun holds the state of one CutOver call.
 type cutoverRun struct {
 	Cutover
-	q       *Queue
-	queues  cutQueues
-	topics  []*topic.Topic
-	added   []*topic.Topic          // the topics that are not yet part of the cutover
-	starts  map[topic.ID]groupStart // in the added topics
-	done    Moved
-	skipped int64 // unread records of the topics with startAtEndBySample
-	isCut   bool
-	ends    [][]int64 // end offsets of each queue's pre-cutover backlog, once known
+	q      *Queue
+	queues cutQueues
+	topics []*topic.Topic
+	added  []*topic.Topic          // the topics that are not yet part of the cutover
+	starts map[topic.ID]groupStart // in the added topics
+	done   Moved
+	isCut  bool
+	ends   [][]int64 // end offsets of each queue's pre-cutover backlog, once known
+
+	marks    map[topic.ID]string      // the metadata of the group's offsets
+	verified map[logstore.Shard]int64 // the queues have had the unread records below these offsets
 }
 
 // CutOver durably switches the queue to a group: messages routed to both the queue and one of the
@@ -106,7 +110,7 @@ type cutoverRun struct {
 // earlier messages. The cutover stays if that wait fails, and the call can be repeated, also with
 // more topics. The errors are those of MoveToGroup.
 func (q *Queue) CutOver(ctx context.Context, request Cutover) (Moved, error) {
-	c := cutoverRun{Cutover: request, q: q}
+	c := cutoverRun{Cutover: request, q: q, verified: map[logstore.Shard]int64{}}
 	reason, err := q.retryMove(ctx, c.Move, func() error {
 		if !c.isCut {
 			if err := c.cut(ctx); err != nil || c.DryRun || c.KeepOffsets || !c.reliesOnBacklog() {
@@ -150,7 +154,7 @@ func (q *Queue) retryMove(ctx context.Context, m Move, step func() error) (reaso
 func (c *cutoverRun) cut(ctx context.Context) (err error) {
 	v := c.q.v
 	var txn logstore.Txn
-	if c.queues, err = c.q.loadCutover(ctx, c.With, &txn); err != nil {
+	if c.queues, err = c.q.loadCutover(ctx, &c.Cutover, &txn); err != nil {
 		return err
 	}
 	t, state := c.queues[0].topic, c.queues[0].state
@@ -159,6 +163,9 @@ func (c *cutoverRun) cut(ctx context.Context) (err error) {
 		return c.describeExisting(state)
 	}
 	if err := c.check(ctx, &txn); err != nil {
+		return err
+	}
+	if err := c.verifyUnread(ctx, verifyBytes); err != nil {
 		return err
 	}
 	c.planStates(&txn)
@@ -171,6 +178,9 @@ func (c *cutoverRun) cut(ctx context.Context) (err error) {
 		}
 	}
 	err = c.queues.fenced(ctx, &txn, &c.done, func() error {
+		if err := c.verifyUnread(ctx, chunkBytes); err != nil {
+			return err
+		}
 		if err := c.planOffsets(&txn); err != nil {
 			return err
 		}
@@ -272,7 +282,11 @@ func (c *cutoverRun) checkQueue(ctx context.Context, q *Queue, t *topic.Topic, t
 		c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("queue %q has %d messages, which the group may get too, because it keeps its offsets; "+
 			"check them with polylog queue peek, and purge the duplicates", t.Name, backlog))
 	case backlog > 0 && q.Consumers() == 0 && !q.v.isPolled(t):
-		return q.refuseMove(fmt.Sprintf("has %d messages and no consumer; the group gets only new messages, so start the queue's consumers first", backlog))
+		reason := fmt.Sprintf("has %d messages and no consumer; the group gets only new messages, so start the queue's consumers first", backlog)
+		if slices.ContainsFunc(c.added, func(t *topic.Topic) bool { return c.starts[t.ID] == startUndecided }) {
+			reason += ", or add -unread keep if the group has already replaced them"
+		}
+		return q.refuseMove(reason)
 	}
 	for i := 0; c.KeepOffsets && i < len(ends); i++ {
 		txn.If = append(txn.If, logstore.NextIs(t.Shards[i], ends[i]))
@@ -301,8 +315,12 @@ func (c *cutoverRun) findTopics(txn *logstore.Txn) error {
 			continue
 		}
 		if other := cutover.QueueOf(v.store, t.ID, c.Group); other != "" {
-			return q.refuseMove(fmt.Sprintf("cannot be cut over, because the group already reads topic %q in place of queue %q; "+
-				"move that queue back, and name both queues in one move", name, other))
+			replaced := "another queue"
+			if found, err := v.topics.Find(t.Namespace, other); err == nil && c.mayName(found) {
+				replaced = fmt.Sprintf("queue %q", other)
+			}
+			return q.refuseMove(fmt.Sprintf("cannot be cut over, because the group already reads topic %q in place of %s; "+
+				"move that queue back, and name both queues in one move", name, replaced))
 		}
 		c.added = append(c.added, t)
 	}
@@ -349,7 +367,6 @@ func (c *cutoverRun) planStates(txn *logstore.Txn) {
 // planOffsets adds the group's offsets in the added topics to txn.
 func (c *cutoverRun) planOffsets(txn *logstore.Txn) (err error) {
 	v, starts := c.q.v, make([][]int64, len(c.topics))
-	c.skipped = 0
 	for i, t := range c.topics {
 		if !slices.Contains(c.added, t) {
 			continue
@@ -365,10 +382,6 @@ func (c *cutoverRun) planOffsets(txn *logstore.Txn) (err error) {
 			}
 		}
 		cutover.Begin(txn, listedTopics(c.queues.topics()), c.Group, t.ID, starts[i])
-	}
-	if c.skipped > 0 {
-		c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("the group skips %d unread records that the queue's bindings match; if a binding or "+
-			"route.exchange was missing for a while, the queue has not had them all, and polylog group reset returns them to the group", c.skipped))
 	}
 	c.done.Topics, err = v.moves.describeTopics(c.Group, c.topics, starts)
 	hasOffset := func(t MovedTopic) bool {

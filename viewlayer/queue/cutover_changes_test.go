@@ -3,6 +3,7 @@ package queue
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -42,12 +43,30 @@ func TestRepeatedCutoverSkipsOnlyWhatTheQueueHad(t *testing.T) {
 		s.declare("q")
 		s.bindKeys("amq.direct", "q", "a")
 	}
+	rebind := func(s movingStand) {
+		s.check(s.v.router.Unbind(s.t.Context(), b))
+		s.emit("a1", "b1")
+		s.bindKeys("amq.direct", "q", "a")
+	}
+	reroute := func(s movingStand) {
+		s.set("a", topic.ConfigRouteExchange, "amq.fanout")
+		s.emit("a1")
+		s.set("a", topic.ConfigRouteExchange, "amq.direct")
+	}
 	for name, c := range map[string]struct {
 		change func(movingStand)
 		asks   bool
 		unread []string
 	}{
-		"nothing":           {func(s movingStand) { s.emit("a1") }, false, nil},
+		"nothing": {func(s movingStand) { s.emit("a1") }, false, nil},
+		"redeployed": {func(s movingStand) {
+			s.bindKeys("amq.direct", "q", "a")
+			s.declare("z")
+			s.bindKeys("amq.topic", "z", "z")
+			s.emit("a1")
+		}, false, nil},
+		"bound again":       {rebind, true, []string{"a1"}},
+		"routed again":      {reroute, true, []string{"a1"}},
 		"new queue":         {recreate, false, []string{"a1"}},
 		"new queue in use":  {func(s movingStand) { recreate(s); s.emit("a2") }, true, []string{"a1", "a2"}},
 		"the group has run": {func(s movingStand) { s.emit("a1", "a2"); s.commitInA(1) }, true, []string{"a2"}},
@@ -56,6 +75,7 @@ func TestRepeatedCutoverSkipsOnlyWhatTheQueueHad(t *testing.T) {
 		for _, keeps := range []bool{true, false} {
 			cutoverTest(t, func(s movingStand) {
 				s.t.Log(name, keeps)
+				s.set("a", topic.ConfigRouteExchange, "amq.direct")
 				s.check(s.cutOver(toTopicA))
 				s.check(s.rollBack(toTopicA))
 				c.change(s)
@@ -68,7 +88,7 @@ func TestRepeatedCutoverSkipsOnlyWhatTheQueueHad(t *testing.T) {
 				done, err := s.find("q").CutOver(s.t.Context(), again)
 				s.check(err)
 				if c.unread == nil {
-					s.expectSentences(done.Warnings, "can miss all", "skips 1 unread")
+					s.expectSentences(done.Warnings, "can miss all")
 				}
 				if again.SkipUnread {
 					s.expectUnread()
@@ -77,6 +97,39 @@ func TestRepeatedCutoverSkipsOnlyWhatTheQueueHad(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestRepeatedCutoverChecksEveryUnreadRecord(t *testing.T) {
+	t.Parallel()
+	for _, middle := range []string{"a", "c"} {
+		cutoverTest(t, func(s movingStand) {
+			s.bindKeys("amq.direct", "a", "c")
+			s.check(s.cutOver(toTopicA))
+			s.check(s.rollBack(toTopicA))
+			s.expectRefusal(racetest.ErrorOf(s.find("q").MoveFromGroup(s.t.Context(), toTopicA.Move)), "has already finished")
+			many := slices.Repeat([]string{strings.Repeat("a", chunkReadBytes/10)}, 20)
+			for _, body := range slices.Concat(many, []string{middle}, many) {
+				s.emit(body)
+			}
+			s.takeInOrder("q")
+
+			scan := routeScan{store: s.store, rerouters: []rerouter{s.v.router.PartitionRerouter(s.topicNamed("q"))}, verified: map[logstore.Shard]int64{}}
+			had, calls, err := false, 0, error(errVerifying)
+			for ; err != nil && calls < 41; calls++ {
+				scan.limit = 1
+				had, err = scan.allReachQueues(s.topicNamed("a"), 0, 0, 41)
+			}
+			if err != nil || calls < 2 || had != (middle == "a") {
+				s.t.Errorf("with %s, the scan returns %v, %v after %d calls", middle, had, err, calls)
+			}
+			if middle == "c" {
+				s.expectRefusal(s.cutOver(toTopicA), "has not read 41")
+			} else {
+				s.check(s.cutOver(toTopicA))
+				s.expectUnread()
+			}
+		})
 	}
 }
 
@@ -100,7 +153,12 @@ func TestCutoverTakesMoreTopics(t *testing.T) {
 				s.expectRefusal(s.cutOver(toTopics("a", "b")), "2 messages and no consumer")
 			}
 			s.expectInOrder("q", "a1", "a2")
-			s.check(s.cutOver(toTopics("a", "b")))
+			more := toTopics("a", "b")
+			if !hasRead {
+				s.expectRefusal(s.cutOver(more), "has not read 2")
+				more.SkipUnread = true
+			}
+			s.check(s.cutOver(more))
 			s.check(s.cutOver(toTopics("b"))) // the earlier command changes nothing
 			s.clock.Add(1)
 			s.emit("a3")
@@ -195,6 +253,11 @@ func TestSeveralQueuesMoveTogether(t *testing.T) {
 		s.expectInOrder("peer")
 		s.commitInA(2)
 		s.expectRefusal(s.rollBack(toTopicA), `together with the queues "peer"`)
+		narrow := toTopicA
+		narrow.MayName = func(*topic.Topic) bool { return false }
+		s.expectRefusal(s.rollBack(narrow), "together with a queue that this user may not access")
+		s.declare("third")
+		s.expectRefusal(racetest.ErrorOf(s.find("third").CutOver(s.t.Context(), narrow)), "in place of another queue")
 		s.expectRefusal(s.rollBack(both), `routing key "e"`)
 		both.CopyUnrouted = true
 		s.check(s.rollBack(both))

@@ -33,15 +33,15 @@ type rerouter = func(*topic.Topic, int, *record.Iter) (message.Published, cutove
 
 // loadCutover catches up with the cluster, and returns q and the other queues with their cutovers.
 // It adds to txn the conditions that the queues exist and their cutovers are unchanged.
-func (q *Queue) loadCutover(ctx context.Context, others []*Queue, txn *logstore.Txn) (all cutQueues, _ error) {
-	if len(others) >= cutQueuesMax {
+func (q *Queue) loadCutover(ctx context.Context, request *Cutover, txn *logstore.Txn) (all cutQueues, _ error) {
+	if len(request.With) >= cutQueuesMax {
 		return nil, q.refuseMove(fmt.Sprintf("cannot be moved, because one move takes at most %d queues", cutQueuesMax))
 	}
 	if err := q.v.awaitLatest(ctx); err != nil {
 		return nil, err
 	}
 	q.v.router.Refresh()
-	for _, each := range append([]*Queue{q}, others...) {
+	for _, each := range append([]*Queue{q}, request.With...) {
 		t := each.latestRules().topic
 		state, unchanged, err := cutoverOf(t).Load(q.v.store)
 		switch {
@@ -55,11 +55,11 @@ func (q *Queue) loadCutover(ctx context.Context, others []*Queue, txn *logstore.
 			all, txn.If = append(all, cutQueue{each, t, state}), append(txn.If, unchanged, t.Exists())
 		}
 	}
-	return all, all.checkComplete()
+	return all, all.checkComplete(request)
 }
 
 // checkComplete returns an error unless the list has exactly the queues of their existing cutover.
-func (all cutQueues) checkComplete() error {
+func (all cutQueues) checkComplete(request *Cutover) error {
 	for _, c := range all {
 		if c.state == nil {
 			continue
@@ -69,6 +69,11 @@ func (all cutQueues) checkComplete() error {
 		case len(peers) == 0 && len(all) > 1:
 			return c.q.refuseMove(describeCutover(c.state) + " on its own; move it back before you move it with other queues")
 		case len(peers) != len(all)-1 || slices.ContainsFunc(peers, func(p cutover.Topic) bool { return !all.has(p.ID) }):
+			for _, p := range peers {
+				if t, err := c.q.v.topics.FindID(p.ID); err == nil && !request.mayName(t) {
+					return c.q.refuseMove("is cut over together with a queue that this user may not access; the move needs permissions on all of its queues")
+				}
+			}
 			return c.q.refuseMove(fmt.Sprintf("is cut over together with the queues %.1000q; name exactly the queues of that cutover",
 				strings.Join(listedNames(peers), " ")))
 		}

@@ -23,6 +23,9 @@ import (
 // A rollback reads chunkBytes per transaction, and at most chunkReadBytes per read.
 const chunkBytes, chunkReadBytes = 4 << 20, 256 << 10
 
+// recordFraming is added to the size of each record, so that a chunk of empty ones is bounded too.
+const recordFraming = 64
+
 const (
 	errChunkFull  = waitReason("more records remain to be copied")
 	errQueueFull  = waitReason("it needs more consumers or a higher limit: a rollback fills a queue only to half of its length limit")
@@ -125,6 +128,7 @@ type chunk struct {
 	topics []*topic.Topic
 	txn    logstore.Txn
 	isLast bool
+	marks  map[topic.ID]string // of the last chunk, taken before it reads
 
 	targets  []copyTarget // one for each queue
 	messages publish.Gathering
@@ -154,7 +158,7 @@ func (t *copyTarget) hasRoom(size int) bool {
 func (r *rollback) newChunk(ctx context.Context) (c *chunk, err error) {
 	q, v := r.q, r.q.v
 	c = &chunk{rollback: r, messages: publish.Gathering{Log: v.store, Gate: v, Holds: true}, report: r.reported.clone()}
-	if c.queues, err = q.loadCutover(ctx, r.With, &c.txn); err != nil {
+	if c.queues, err = q.loadCutover(ctx, &r.Cutover, &c.txn); err != nil {
 		return nil, err
 	}
 	state := c.queues[0].state
@@ -193,7 +197,7 @@ func (r *rollback) newChunk(ctx context.Context) (c *chunk, err error) {
 func (r *rollback) newLastChunk(ctx context.Context) (*chunk, error) {
 	c, err := r.newChunk(ctx)
 	if err == nil {
-		c.isLast = true
+		c.isLast, c.marks = true, c.queues.stampedMarks(c.topics)
 	}
 	return c, err
 }
@@ -286,7 +290,7 @@ func (c *chunk) planOffsets(unread []*unreadPartition, committed [][]int64) erro
 			offsets[part], unread = unread[0].next, unread[1:]
 		}
 		if c.isLast || !slices.Equal(offsets, committed[i]) {
-			if err := c.q.v.moves.commitOffsets(c.Group, t, offsets, mark, &c.txn); err != nil {
+			if err := c.q.v.moves.commitOffsets(c.Group, t, offsets, cmp.Or(c.marks[t.ID], mark), &c.txn); err != nil {
 				return err
 			}
 		}
@@ -296,13 +300,12 @@ func (c *chunk) planOffsets(unread []*unreadPartition, committed [][]int64) erro
 
 // add copies p's current record into the chunk, or skips it.
 func (c *chunk) add(p *unreadPartition) (err error) {
-	const framing = 64 // so that a chunk of empty records is bounded too
 	// Each deduplication id is a condition, and so is each partition.
 	if c.bytes >= chunkBytes || c.dedupIDs >= logstore.MaxConditions/4 {
 		return errChunkFull
 	}
 	rec := p.reader.Record()
-	c.bytes += rec.CopyLen() + framing
+	c.bytes += rec.CopyLen() + recordFraming
 	var m message.Published // the same for all queues
 	best := cutover.Unrouted
 	for i := range c.targets {

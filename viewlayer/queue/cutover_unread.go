@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"crypto/subtle"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,7 +9,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
-	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -42,27 +40,15 @@ func (m *moves) commitOffsets(group string, t *topic.Topic, offsets []int64, met
 	return err
 }
 
-const rollbackMarkPrefix = "rollback"
-
-// rollbackMark returns the offset metadata that marks a rollback to these queues. It is valid
-// base64, because Kafka Streams decodes the metadata of its offsets.
-func (all cutQueues) rollbackMark() string {
-	var ids topic.ID
-	for _, c := range all {
-		subtle.XORBytes(ids[:], ids[:], c.topic.ID[:])
-	}
-	return fmt.Sprintf("%s%x", rollbackMarkPrefix, ids[:])
-}
-
 // groupStart says where the group continues in a topic that a cutover adds.
 type groupStart uint8
 
 const (
-	startAtEnd         groupStart = iota
-	startAtEndBySample            // the queues have probably had the unread records
-	startAtCommitted              // or at the first record, in a partition without an offset
-	startUntouched                // the group may be running, so its offsets are not written
-	startUndecided                // the queues may or may not have had the unread records
+	startAtEnd       groupStart = iota
+	startVerified               // after the records that verifyUnread has checked
+	startAtCommitted            // or at the first record, in a partition without an offset
+	startUntouched              // the group may be running, so its offsets are not written
+	startUndecided              // the queues may or may not have had the unread records
 )
 
 // chooseStarts sets c.starts, and requires that the group is stopped wherever it gets new offsets.
@@ -73,15 +59,14 @@ func (c *cutoverRun) chooseStarts(txn *logstore.Txn) error {
 		return err
 	}
 	var stopped []*topic.Topic
-	sample := routeSample{queues: c.queues}
-	c.starts = map[topic.ID]groupStart{}
+	c.starts, c.marks = map[topic.ID]groupStart{}, metadata
 	for _, t := range c.added {
 		committed, unchanged, err := m.groups.Committed(c.Group, t)
 		if err != nil {
 			return err
 		}
 		_, running := m.requireUnsubscribed(c.Group, t)
-		isRolledBack := metadata[t.ID] == c.queues.rollbackMark()
+		isRolledBack := strings.HasPrefix(metadata[t.ID], c.queues.rollbackMark())
 		hasRead := !isRolledBack && slices.Max(committed) >= 0
 		switch {
 		case c.KeepOffsets, extends && running != nil && !c.SkipUnread:
@@ -90,15 +75,10 @@ func (c *cutoverRun) chooseStarts(txn *logstore.Txn) error {
 		case c.SkipUnread:
 		case c.KeepUnread, hasRead && extends:
 			c.starts[t.ID] = startAtCommitted
-		case hasRead:
+		case isRolledBack:
+			c.starts[t.ID] = startVerified
+		case hasRead || extends:
 			c.starts[t.ID] = startUndecided
-		case isRolledBack || extends:
-			c.starts[t.ID] = startAtEndBySample
-			if misses, err := sample.missesQueues(t, committed); err != nil {
-				return err
-			} else if misses {
-				c.starts[t.ID] = startUndecided
-			}
 		}
 		stopped, txn.If = append(stopped, t), append(txn.If, unchanged...)
 	}
@@ -116,6 +96,12 @@ func (c *cutoverRun) reliesOnBacklog() bool {
 // The result is exact only while the fence blocks publishers.
 func (c *cutoverRun) startOffsets(t *topic.Topic) (offsets []int64, _ error) {
 	v, start := c.q.v, c.starts[t.ID]
+	if start == startVerified { // a later record has passed the fence, so it did not go to the queue
+		for _, sh := range t.Shards {
+			offsets = append(offsets, c.verified[sh])
+		}
+		return offsets, nil
+	}
 	ends, err := v.endsOf(t)
 	if err != nil || start == startAtEnd {
 		return ends, err
@@ -132,10 +118,6 @@ func (c *cutoverRun) startOffsets(t *topic.Topic) (offsets []int64, _ error) {
 		}
 		offsets, unread = append(offsets, min(max(p.Offset, first), ends[i])), unread+p.Waiting
 	}
-	if start == startAtEndBySample {
-		c.skipped += unread
-		return ends, nil
-	}
 	if start == startUndecided && unread > 0 && c.queues.haveHadMessages() {
 		return nil, c.q.refuseMove(fmt.Sprintf("is not cut over to topic %q, because group %.255q has not read %d of its records, which the queue may not have had; "+
 			"add -unread keep to leave them to the group, or -unread skip if the queue's consumers have got them", t.Name, c.Group, unread))
@@ -150,56 +132,6 @@ func (all cutQueues) haveHadMessages() bool {
 			return err != nil || end > partition.Skipped(c.q.v.store, sh, 0, end)
 		})
 	})
-}
-
-// routeSample looks for records that the bindings route to none of the queues.
-type routeSample struct {
-	queues    cutQueues
-	rerouters []rerouter
-	reader    partition.Reader
-}
-
-// sampleBytes and sampleNewest bound a sample, because a group can be weeks behind.
-const sampleBytes, sampleNewest = 64 << 10, 16
-
-// missesQueues reports whether an unread record is routed to none of the queues. It only samples
-// the oldest and newest unread records of each partition.
-func (s *routeSample) missesQueues(t *topic.Topic, committed []int64) (bool, error) {
-	v, r := s.queues[0].q.v, &s.reader
-	for _, c := range s.queues[len(s.rerouters):] {
-		s.rerouters = append(s.rerouters, v.router.PartitionRerouter(c.topic))
-	}
-	for part, sh := range t.Shards {
-		first, end, err := v.store.Bounds(sh)
-		if err != nil {
-			return false, err
-		}
-		reaches := func(reroute rerouter) bool {
-			_, match, _ := reroute(t, part, r.Current()) // on error, match is Unrouted
-			return match != cutover.Unrouted
-		}
-		oldest := min(max(committed[part], first), end)
-		if gap, found := partition.GapAt(v.store, sh, end); found { // left by a restore
-			end = gap.From
-		}
-		for _, from := range []int64{oldest, max(oldest, end-sampleNewest)} {
-			if _, err := r.Load(v.store, sh, from, sampleBytes); err != nil {
-				return false, err
-			}
-			for r.NextBatch(true) {
-				for r.Next() {
-					isCaptured := t.Captures() && !message.IsFromKafka(r.Record()) // may belong to another service
-					if !isCaptured && !slices.ContainsFunc(s.rerouters, reaches) {
-						return true, nil
-					}
-				}
-			}
-			if r.Err() != nil {
-				return false, r.Err()
-			}
-		}
-	}
-	return false, nil
 }
 
 // groupWarnings warns if the group's offsets may not show what the service has handled.
@@ -221,7 +153,7 @@ func (c *chunk) groupWarnings() (warnings []string, _ error) {
 	for id, mark := range metadata {
 		t, err := v.topics.FindID(id)
 		if err == nil && !t.IsQueue() && cutover.QueueOf(v.store, id, c.Group) == "" &&
-			!strings.HasPrefix(mark, rollbackMarkPrefix) && (c.MayName == nil || c.MayName(t)) {
+			!strings.HasPrefix(mark, rollbackMarkPrefix) && c.mayName(t) {
 			ignored[t.Name] = true
 		}
 	}

@@ -28,6 +28,8 @@ func (q *Queue) tryTakeOver(ctx context.Context, m Move, p pause, t *topic.Topic
 	switch {
 	case err != nil:
 		return Moved{}, err
+	case slices.Max(committed) < 0 && q.wasRolledBack(m.Group):
+		return Moved{}, q.refuseMove("is not moved to a group, because the rollback has already finished; its AMQP consumers have it")
 	case slices.Max(committed) < 0:
 		return Moved{}, q.refuseMove(fmt.Sprintf("is not moved to a group, and group %.255q has committed no offset in it", m.Group))
 	case !isAhead:

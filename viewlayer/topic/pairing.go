@@ -3,6 +3,7 @@ package topic
 import (
 	"context"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 )
 
@@ -24,6 +25,17 @@ type specHook = func(s *Spec, id ID) (finish func(error))
 // a topic. It is called before the catalog is used.
 func (c *Catalog) AttachPairings(creating, adopting specHook) {
 	c.onCreation, c.onAdoption = creating, adopting
+}
+
+// AttachRerouting lets the router take part in the transactions that change a routed topic's
+// route.exchange or route.key. It is called before the catalog is used.
+func (c *Catalog) AttachRerouting(f func(txn *logstore.Txn, old *Topic)) { c.onRerouting = f }
+
+func (c *Catalog) noteRerouting(txn *logstore.Txn, old *Topic, config map[string]string) {
+	changes := func(name string) bool { return old.Config[name] != config[name] }
+	if c.onRerouting != nil && old.IsRouted() && (changes(ConfigRouteExchange) || changes(ConfigRouteKey)) {
+		c.onRerouting(txn, old)
+	}
 }
 
 func (s *Spec) amend(hook specHook, id ID) (finish func(error)) {

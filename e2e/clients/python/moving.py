@@ -74,7 +74,7 @@ def _():
     shop.publish()
     member = shop.member()
     shop.read(member, shop.rounds * CUSTOMERS - 100)
-    refused = move(shop.queue, "-from-group", shop.group)
+    refused = move(shop.queue, "-from-group", shop.group, "-timeout", "1s")
     true("has members" in refused.communicate()[0], "the move is refused while the group has a member")
     member.close()
     shop.move("-from-group")

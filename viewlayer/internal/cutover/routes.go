@@ -1,5 +1,10 @@
 package cutover
 
+import (
+	"regexp"
+	"strings"
+)
+
 // Match says whether a record of an event topic was routed to the queue too.
 type Match uint8
 
@@ -12,18 +17,26 @@ const (
 
 // Route is a binding or setting that routes messages to the queue.
 type Route struct {
-	Name   string // for the operator; it is compared too, so rewording it changes the route
+	Name   string // for the operator; nodes with revision 8 compare its wording too
 	Digest uint64 // of its definition
+}
+
+var quoted = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+
+// identity drops the wording of the name. It keeps the quoted queues, exchanges and topics, because
+// stored digests do not cover them.
+func (r Route) identity() Route {
+	return Route{strings.Join(quoted.FindAllString(r.Name, -1), ""), r.Digest}
 }
 
 // ChangedRoutes returns the cutover's routes that are not current.
 func (s *State) ChangedRoutes(current []Route) (changed []Route) {
 	exists := map[Route]bool{}
 	for _, r := range current {
-		exists[r] = true
+		exists[r.identity()] = true
 	}
 	for _, r := range s.Routes {
-		if !exists[r] {
+		if !exists[r.identity()] {
 			changed = append(changed, r)
 		}
 	}

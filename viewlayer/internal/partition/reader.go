@@ -40,6 +40,8 @@ type Reader struct {
 	// PassOpen skips the batches of open transactions instead of stopping at them. The caller never
 	// sees those batches, so do not use it for delivery.
 	PassOpen bool
+	// ReadOpen reads the batches of open transactions like committed ones. Do not use it for delivery.
+	ReadOpen bool
 	// Before, if above 0, excludes batches that start at or after this offset.
 	Before int64
 	// PassesBatches must be set to use Batches. A load then removes deleted records from each batch.
@@ -110,7 +112,7 @@ func (r *Reader) start(s *logstore.Store, sh logstore.Shard, chunk logstore.Chun
 	r.deleted, r.current = chunk.Deleted, begunBatch{shard: sh}
 	r.from, r.end, r.hidden = from, max(chunk.Next, from), r.hidden[:0]
 	for _, b := range chunk.Batches {
-		open := b.Transactional() && !b.Control() && isOpen(s, sh, b)
+		open := b.Transactional() && !b.Control() && !r.ReadOpen && isOpen(s, sh, b)
 		if open && !r.PassOpen {
 			r.end = max(b.BaseOffset(), from)
 			return true

@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -71,14 +72,14 @@ func move(p *httpcall.Parameters) queueAction {
 		answer.Queue = t.Name
 		switch {
 		case (cut.Topics != nil || cut.With != nil) && isBack:
-			answer.Moved, err = q.RollBack(c.Ctx, cut)
+			answer.Moved, err = c.awaitingMembers(&cut.Move, func() (queue.Moved, error) { return q.RollBack(c.Ctx, cut) })
 		case cut.Topics != nil:
 			if err := c.checkNotMigrating(q, cut); err != nil {
 				return nil, err
 			}
 			answer.Moved, err = q.CutOver(c.Ctx, cut)
 		case isBack:
-			answer.Moved, err = q.MoveFromGroup(c.Ctx, m)
+			answer.Moved, err = c.awaitingMembers(&m, func() (queue.Moved, error) { return q.MoveFromGroup(c.Ctx, m) })
 		default:
 			answer.Moved, err = q.MoveToGroup(c.Ctx, m)
 		}
@@ -87,6 +88,26 @@ func move(p *httpcall.Parameters) queueAction {
 		}
 		answer.Warnings = append(answer.Warnings, c.routeWarnings(queues, cut.Topics, isBack)...)
 		return answer, err
+	}
+}
+
+// awaitingMembers repeats a rollback while the group has members, and deducts the wait from
+// m.Timeout. A client that stops without leaving stays a member until its session expires.
+func (c *call) awaitingMembers(m *queue.Move, rollBack func() (queue.Moved, error)) (queue.Moved, error) {
+	const pause = 500 * time.Millisecond
+	for ; ; m.Timeout -= pause {
+		done, err := rollBack()
+		if !errors.As(err, new(*group.NonEmptyGroupError)) || done.Copied+done.Skipped > 0 {
+			return done, err
+		}
+		if m.DryRun || m.Timeout <= pause {
+			return done, fmt.Errorf("%w; if they have stopped, roll back with a -timeout above their session timeout", err)
+		}
+		select {
+		case <-time.After(pause):
+		case <-c.Ctx.Done():
+			return done, err
+		}
 	}
 }
 
