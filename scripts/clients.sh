@@ -69,6 +69,7 @@ fi
 
 install_jars clients e2e/clients/spring/pom.xml bin/clients/spring
 install_jars clients e2e/clients/boot/pom.xml bin/clients/boot
+install_jars clients e2e/clients/cloudstream/pom.xml bin/clients/cloudstream
 install_jars clients e2e/clients/jms/pom.xml bin/clients/jms
 install_jars clients e2e/clients/stomp/pom.xml bin/clients/stomp
 install_python e2e/clients/stomp/requirements.txt bin/clients/stomp-python

@@ -4,8 +4,8 @@
 # conda-forge; without micromamba, mamba or conda, Debian's RabbitMQ takes its place. e2e/harness
 # starts them. The arguments name some of rabbitmq, kafka, mosquitto, mochi and perftest, which is
 # RabbitMQ's load driver; the default is these. rabbitmq-debian names Debian's RabbitMQ.
-# Only scripts/suites.sh needs flink, jms, joram, springjms, maven and debezium, which comes with
-# Debian's PostgreSQL. Only `go run ./e2e/page -keycloak` needs keycloak.
+# Only scripts/suites.sh needs flink, jms, joram, springjms, maven, nestjs, faststream and debezium,
+# which comes with Debian's PostgreSQL. Only `go run ./e2e/page -keycloak` needs keycloak.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/install.sh
@@ -50,6 +50,15 @@ suite_jars() {
 
 maven() { have_all javac mvn || apt_install default-jdk-headless maven; }
 
+nestjs() {
+	have_all node npm || apt_install nodejs npm
+	if [ "$(node -p process.features.require_module)" != true ]; then
+		echo 'peers: NestJS needs Node 20.19, or 22.12 and later' >&2
+		exit 1
+	fi
+	install_node peers e2e/suites/nestjs/package-lock.json bin/peers/nestjs
+}
+
 debezium() {
 	if ! compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then debian_service postgresql; fi
 	java_program e2e/suites/debezium/pom.xml bin/peers/debezium
@@ -75,10 +84,11 @@ for peer in "$@"; do
 	case $peer in
 	rabbitmq-debian) debian_service rabbitmq-server ;;
 	mosquitto) debian_service mosquitto ;;
+	faststream) scripts/clients.sh drivers ;;
 	flink | jms | joram | springjms) suite_jars "$peer" ;;
-	rabbitmq | kafka | mochi | perftest | maven | debezium | keycloak) "$peer" ;;
+	rabbitmq | kafka | mochi | perftest | maven | debezium | keycloak | nestjs) "$peer" ;;
 	*)
-		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto, mochi, perftest, flink, jms, joram, springjms, maven, debezium and keycloak are known\n' "$peer" >&2
+		printf 'peers: unknown broker %q; rabbitmq, kafka, mosquitto, mochi, perftest, flink, jms, joram, springjms, maven, nestjs, faststream, debezium and keycloak are known\n' "$peer" >&2
 		exit 2
 		;;
 	esac

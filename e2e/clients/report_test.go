@@ -57,7 +57,7 @@ func TestProgramsExist(t *testing.T) {
 	}
 	named := map[string]bool{}
 	var sources string // a program names the files that it runs in turn, such as node/drain.js
-	for _, p := range slices.Concat(programs, loginPrograms, []program{overRestart, healthy, frameworks}) {
+	for _, p := range slices.Concat(programs, loginPrograms, frameworks, []program{overRestart, healthy}) {
 		file := p.argv[len(p.argv)-1]
 		if p.argv[0] == "go" { // it names a package
 			file += "/main.go"

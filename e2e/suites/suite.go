@@ -192,4 +192,7 @@ var suites = []suite{
 	{name: "jms", protocol: amqpOne, installs: []string{"jms"}, scenario: jmsScenario, known: jmsKnown},
 	{name: "spring-jms", protocol: amqpOne, installs: []string{"springjms"}, scenario: springScenario},
 	{name: "quarkus", protocol: amqpOne, installs: []string{"maven"}, scenario: quarkusScenario},
+	{name: "nestjs", protocol: kafkaProtocol, installs: []string{"nestjs"}, scenario: switchingScenario("nestjs")},
+	{name: "faststream", protocol: kafkaProtocol, installs: []string{"faststream"}, scenario: switchingScenario("faststream")},
+	{name: "watermill", protocol: kafkaProtocol, scenario: switchingScenario("watermill")},
 }
