@@ -16,6 +16,9 @@
 // the check passes must lose nothing. If the check fails and the operator follows its advice, it
 // must pass within a minute.
 //
+// merger_test.go runs both importers at once. It draws bound and paired topics, links that Polylog
+// already has, and user and topic names that collide.
+//
 // Most of these tests use real processes and real time, so they run in `make soak PARTS=import`:
 //
 //	POLYLOG_SOAK=1 go test -v -parallel 10 -run TestPolylogAsKafkaMovesInAsOne ./e2e/imports/oracle

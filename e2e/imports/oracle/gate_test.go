@@ -31,13 +31,18 @@ func TestAServiceThatPassesTheGateLosesNothing(t *testing.T) {
 
 func TestRealRabbitMQMovesInAsOneThroughTheGate(t *testing.T) {
 	seed.Soak(t)
+	old := launchWithLinks(t)
+	deployEach(t, func(d *deployment) { d.fromRabbitMQ(old) })
+}
+
+func launchWithLinks(t *testing.T) *rabbitSide {
 	peer, err := harness.LaunchRabbitMQ("management.tcp.ip = 127.0.0.1", "management.tcp.port = "+harness.OwnPort,
 		"# plugin rabbitmq_shovel", "# plugin rabbitmq_federation")
 	must(t, err)
 	t.Cleanup(func() { must(t, peer.Close()) })
 	old := &rabbitSide{amqp: []string{peer.Address}, http: peer.OwnAddress}
 	must(t, old.awaitAPI("overview", true))
-	deployEach(t, func(d *deployment) { d.fromRabbitMQ(old) })
+	return old
 }
 
 func TestRealKafkaMovesInAsOneThroughTheGate(t *testing.T) {
