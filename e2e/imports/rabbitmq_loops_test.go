@@ -1,6 +1,7 @@
 package imports_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -130,6 +131,37 @@ func TestAOneWayImportStopsForALinkThatReturnsItsMessages(t *testing.T) {
 		j.importSays(mode, 1, refusal)
 	}
 	j.importSays("-queues mail", 0)
+}
+
+func TestADeletedLinksQueueIsRemovedFromBothBrokers(t *testing.T) {
+	j, _ := newLinkedSides(t)
+	uri := "amqp://guest:guest@" + j.source.AMQP + "/shop"
+	awaitNoQueue := func(link string) {
+		j.inShop("link delete "+link, 0)
+		for _, side := range []rabbitSide{j.there, j.here} {
+			awaitTrue(t, "the end of the queue of "+link, func() bool {
+				var queues []struct{ Name string }
+				must(t, side.get("queues/shop", &queues))
+				return !strings.Contains(fmt.Sprint(queues), "shovel."+link)
+			})
+		}
+	}
+	for _, name := range []string{"bound", "kept"} {
+		j.inShop("topic create "+name, 0)
+		j.inShop("link add "+name+" -from exchange:events -to topic:"+name+" -from-uri "+uri, 0)
+	}
+	stop := j.join("")
+	j.inShop("link add out -from exchange:events -to exchange:events -to-uri "+uri, 0)
+	j.inShop("topic bind bound events #", 0, "if the link 'bound' reads from the migration's source, it stops")
+	for _, side := range []rabbitSide{j.there, j.here} {
+		j.mayMove("-queue billing -wait 1m", 0)
+		must(t, publishNumbered(side.channel(), "billing", 0, 3))
+	}
+	awaitNoQueue("bound")
+	awaitNoQueue("out")
+	stop()
+	j.importSays("-finish -definitions=false", 1, "replace it with `polylog topic bind`")
+	awaitNoQueue("kept")
 }
 
 func TestACutoverToTopicsWaitsForTheEndOfAMigration(t *testing.T) {

@@ -164,6 +164,10 @@ func TestARelayOutlastsAnOutageAndItsRisksAreReported(t *testing.T) {
 	stop()
 	time.Sleep(2 * time.Minute) // simulated; a recent report cannot be forgotten
 	j.inShop("import forget", 0, "polylog.to.topic.*")
+	j.there.remove("policies/shop/tidy")
+	j.there.put("queues/shop/"+paidRelay, `{"durable":true}`)
+	must(t, j.there.channel().Publish("", paidRelay, false, false, amqp.Publishing{}))
+	j.importSays("-finish -definitions=false", 1, "an import with -both has declared it")
 }
 
 func TestARelayThatVanishedWhileNoImporterRanIsReported(t *testing.T) {
@@ -181,7 +185,10 @@ func TestATopicFromKafkaGetsRabbitMQsMessagesAfterItsOwn(t *testing.T) {
 	client.CreateTopic(t, j.source, "paid", 1)
 	producer, fromKafka := client.Kafka(t, j.source), "import kafka "+j.source.Kafka+" -acls=false -topics paid"
 	client.Produce(t, producer, client.Record("paid", 0, "0"))
+	const warning = "Polylog REFUSES each publish"
+	j.inShop(fromKafka+" -dry-run", 0, warning)
 	j.inShop(fromKafka, 0)
+	j.inShop("topic bind paid amq.fanout", 0, warning)
 	defer j.join("")()
 	must(t, publishNumbered(j.there.channel(), "billing", 2, 3))
 	j.mayMove("-topic paid -wait 1m", 0, "when its own import is finished")
@@ -190,4 +197,20 @@ func TestATopicFromKafkaGetsRabbitMQsMessagesAfterItsOwn(t *testing.T) {
 	j.inShop(fromKafka+" -finish", 0)
 	j.wantRecords("paid", 3)
 	client.ExpectFetched(t, j.b, "paid", 0, []string{"0", "1", "2"})
+}
+
+func TestATopicDoesNotShareBindingsWithASourceQueueOfItsName(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	ch := j.there.furnish(map[string]amqp.Table{"paid": nil})
+	j.inShop("topic bind paid events paid.#", 0)
+	run := j.there.follow(j.b, "-both")
+	j.mayMove("-topic paid -wait 1m", 0)
+	must(t, ch.QueueUnbind("paid", "paid.#", "events", nil))
+	j.mayMove("-topic paid -wait 1m", 0)
+	must(t, publishNumbered(ch, "billing", 0, 1))
+	must(t, publishNumbered(ch, "paid", 1, 2))
+	j.wantRecords("paid", 2)
+	client.ExpectEmpty(t, ch, "paid")
+	run.cancel()
+	run.ends(t, 1, "its name belongs to a stream, a topic")
 }

@@ -38,3 +38,15 @@ func TestAStoppedLinkWithABufferDoesNotDisturbItsSource(t *testing.T) {
 	awaitWithout(there, "queues?columns=name", "shovel.")
 	admin.LoginSays(t, here.b, line+" -from exchange:amq.direct", 0, "grows without limit", "is a direct exchange")
 }
+
+func TestAShutdownWaitsForADeletedLinkToCleanItsSource(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	here := start(t, there.amqp)
+	admin.LoginSays(t, here.b, "link add trial -from exchange:amq.topic -to queue:seen -from-uri "+there.uri(), 0)
+	here.awaitLinks(running)
+	admin.LoginSays(t, here.b, "link delete trial", 0)
+	must(t, here.b.Stop())
+	awaitWithout(there, "queues?columns=name", "shovel.")
+}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer/kafka"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -98,6 +99,11 @@ func reopenImport(r *apiRequest, vhost, name string) error {
 		}
 		if refused, ok := errors.AsType[*statusError](err); err != nil && (!ok || refused.status != http.StatusPreconditionFailed) {
 			return err
+		}
+		if step == 0 {
+			for _, text := range state.Warnings {
+				fmt.Fprintln(r.Stderr, "warning:", printable.Line(text))
+			}
 		}
 		if state.Done {
 			return printLine(word(name)+" is imported again; start its producers at Kafka")(r.Stdout, nil)

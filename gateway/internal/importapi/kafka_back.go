@@ -58,8 +58,9 @@ type Reopen struct {
 
 // Reopened says whether the import goes on, or else how many offsets must still flow back.
 type Reopened struct {
-	Done    bool  `json:"done"`
-	Waiting int64 `json:"waiting"`
+	Done     bool     `json:"done"`
+	Waiting  int64    `json:"waiting"`
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // KafkaSource begins the source of each topic that comes from a Kafka.

@@ -15,6 +15,9 @@ type Topology struct {
 	Bindings  []Binding  `json:"bindings"` // without those of the default exchange
 	// BoundTopics is nil if the node is too old for Messages.ForTopic.
 	BoundTopics []BoundTopic `json:"bound_topics,omitzero"`
+	// ShovelQueues are the names that the vhost's shovels use for their own queues. An older node
+	// leaves it nil.
+	ShovelQueues []string `json:"shovel_queues,omitzero"`
 	// PolicyExpires says that a policy of the vhost lets queues expire.
 	PolicyExpires bool `json:"policy_expires,omitempty"`
 	// HasTables says that the node tells the Table of a binding, which version 0.6.0 does not.

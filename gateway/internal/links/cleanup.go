@@ -16,6 +16,10 @@ import (
 // cleanUpTime.
 const cleanUpPause, cleanUpTime = 5 * time.Minute, 24 * time.Hour
 
+// cleanUpGrace is how long a shutdown waits for a clean-up, which a restart would not resume. A
+// trial typically ends by deleting its link and stopping the broker.
+const cleanUpGrace = 3 * time.Second
+
 // owns names what a link makes for itself, or returns "". Several links may own one
 // upstream's queue.
 func (l *link) owns() string {
@@ -47,7 +51,13 @@ func (r *run) cleanUp(ctx context.Context, isEdit bool) {
 	if r.owns() == "" || r.keepsUpstream || r.kind == FederatedExchange && (r.IsImported || r.raw == nil) {
 		return
 	}
-	err := r.tryCleanUp(ctx, isEdit)
+	first, abort := context.WithCancel(context.WithoutCancel(ctx))
+	defer abort()
+	defer context.AfterFunc(ctx, func() {
+		tick.Sleep(first, cleanUpGrace)
+		abort()
+	})()
+	err := r.tryCleanUp(first, isEdit)
 	if err == nil || errors.As(err, new(unlistedError)) {
 		return
 	}
@@ -82,6 +92,11 @@ func (r *run) tryCleanUp(ctx context.Context, isEdit bool) error {
 	return (&run{link: &l, meter: r.meter, runner: r.runner, b: r.b}).try(ctx, func(a *attempt, ctx context.Context) error {
 		if a.kind == Bridge {
 			return a.endSessions(ctx)
+		}
+		if a.kind == Shovel && !isEdit && len(owners) == 0 && a.sourceAddress() != "" {
+			if err := a.deleteImportedQueue(ctx); err != nil {
+				return err
+			}
 		}
 		from, err := a.reach(ctx, a.from.uris)
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/moves"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -70,6 +71,44 @@ func (a *attempt) checkBridgeLoop(u uri) error {
 	}
 	return fmt.Errorf("vhost '%s' is being migrated from the remote, so the queues that are bound to amq.topic would get "+
 		"the bridge's messages twice; delete the bridge", a.Vhost)
+}
+
+// ShovelQueues returns the names that a vhost's shovels use for their own queues.
+func ShovelQueues(b *api.Broker, vhost string) []string {
+	names := []string{}
+	for _, l := range shovelsOf(b, vhost) {
+		names = append(names, l.ownQueue())
+	}
+	return names
+}
+
+// RemoteShovelInto returns the name of a shovel that fills a topic from another broker, or "".
+func RemoteShovelInto(b *api.Broker, t *topic.Topic) string {
+	for _, l := range shovelsOf(b, t.Namespace) {
+		if l.to.queue == t.Name && l.sourceAddress() != "" {
+			return l.Name
+		}
+	}
+	return ""
+}
+
+func shovelsOf(b *api.Broker, vhost string) (all []*link) {
+	for _, p := range b.Policies().Parameters(vhost) {
+		if p.Component == Shovel {
+			all = append(all, newLink(b, p))
+		}
+	}
+	return all
+}
+
+// deleteImportedQueue deletes the local copy that an import has made of a remote shovel queue. The
+// name has the shovel's random ID, so no application's queue can have it.
+func (a *attempt) deleteImportedQueue(ctx context.Context) error {
+	vhost := a.from.uris[0].vhost
+	if _, err := a.b.Topics.Find(vhost, a.ownQueue()); err != nil || vhost != a.Vhost {
+		return nil // there is no copy
+	}
+	return second(a.b.Queues.Delete(ctx, vhost, a.ownQueue(), "", false, false))
 }
 
 func (m *meter) notePeer(p *importapi.LinkPeer) {

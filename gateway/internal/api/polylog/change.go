@@ -165,7 +165,7 @@ func bind(p *httpcall.Parameters) topicAction {
 		if err != nil {
 			return nil, err
 		}
-		return append(bindingWarnings(t), c.keyWarnings(t, b)...), nil
+		return slices.Concat(bindingWarnings(t), c.keyWarnings(t, b), c.migrationWarnings(t)), nil
 	})
 }
 

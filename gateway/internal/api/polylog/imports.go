@@ -159,6 +159,9 @@ func (c *call) importTopic() (any, error) {
 		return nil, err
 	}
 	state := c.importState(t)
+	if !state.Finished {
+		warnings = append(warnings, c.closedTopicWarnings(t)...)
+	}
 	state.Abilities, state.Warnings = importAbilities, warnings
 	for i := 0; i < len(t.Shards) && t.Importing && t.Compacts(); i++ {
 		state.Written = append(state.Written, c.lastWritten(t.Shards[i], state.Starts[i], state.Ends[i]))

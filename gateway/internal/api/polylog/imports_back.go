@@ -221,7 +221,7 @@ func (c *call) reopenImport() (any, error) {
 	if err = cmp.Or(err, c.Topics.CanImport(wish.Name)); err != nil {
 		return nil, err
 	}
-	var answer importapi.Reopened
+	answer := importapi.Reopened{Warnings: c.closedTopicWarnings(t)}
 	if answer.Waiting, answer.Done, err = publish.ReopenImport(c.Ctx, c.Topics, t); err == nil && !t.Importing {
 		c.LogChange("began again to import the topic", t.Name)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/gateway/internal/moves"
 	"github.com/polylog-broker/polylog/internal/feed"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -70,6 +71,31 @@ func (c *call) checkNotMigrating(first *queue.Queue, cut queue.Cutover) error {
 		}
 	}
 	return nil
+}
+
+// migrationWarnings describes how a topic's new binding interferes with a migration.
+func (c *call) migrationWarnings(t *topic.Topic) (all []string) {
+	if t.Importing {
+		all = c.closedTopicWarnings(t)
+	}
+	if !moves.IsJoined(c.Store, t.Namespace) {
+		return all
+	}
+	if name := links.RemoteShovelInto(c.Broker, t); name != "" {
+		all = append(all, fmt.Sprintf("if the link '%s' reads from the migration's source, it stops now, and the topic misses a few seconds of messages; "+
+			"delete the link, and bind a new topic if consumers need one without a gap", name))
+	}
+	return all
+}
+
+// closedTopicWarnings describes the effect of a topic's import on the publishers of its exchanges.
+func (c *call) closedTopicWarnings(t *topic.Topic) []string {
+	bindings := c.Router.BindingsTo(t)
+	if len(bindings) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("topic '%s' is bound to '%s', so until its import is finished, Polylog REFUSES each publish that is routed to it, "+
+		"also for the other queues; unbind it if such publishers use Polylog", t.Name, bindings[0].Source)}
 }
 
 func (c *call) showKafkaAccess() (any, error) {
@@ -136,6 +162,7 @@ func (c *call) showTopology() (any, error) {
 		}
 	}
 	all.HasTables, all.BoundTopics = true, c.boundTopics(all.Bindings)
+	all.ShovelQueues = links.ShovelQueues(c.Broker, c.Vhost)
 	var err error
 	all.Queues, err = c.queuesForImport()
 	return all, err

@@ -42,7 +42,7 @@ func (s *session) startPump(q *queue) {
 	if c.from == here {
 		p.To = &sourceQueue{s: s, q: q, noteBlocked: c.noteBlocked}
 	} else {
-		p.To = &nodeQueue{node: s.sides[here], q: q}
+		p.To = &nodeQueue{node: s.sides[here], q: q, isQuorum: c.isQuorum}
 	}
 	c.Pump, q.blocked, q.pump, s.pumping = p, q.pump, c, s.pumping+1
 	s.pumps.Go(func() {

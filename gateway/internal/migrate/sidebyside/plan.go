@@ -33,6 +33,7 @@ type usage struct {
 	// the source still has it, or a client here has used it since the source last had it.
 	hasExpired, isUsed bool
 	lingers            bool // see queue.lingers
+	isOrphan           bool // see queue.isOrphan
 }
 
 // planner compares the sides with what they have agreed on. It does no I/O.
@@ -182,6 +183,12 @@ func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past ma
 // settleQueue decides of a queue that the other side has deleted.
 func (g *planning) settleQueue(c change, u usage) {
 	switch {
+	case u.isOrphan && u.consumers == 0:
+		if u.isKnown && u.exists { // a shovel's backlog is deleted with it, like an auto-delete queue's
+			c.queue = new(*c.queue)
+			c.queue.AutoDelete = true
+			g.deletions = append(g.deletions, c)
+		}
 	case u.consumers > 0, u.hasExpired && u.isUsed:
 		g.createQueue(c)
 		if u.hasExpired {
@@ -216,8 +223,14 @@ func destinationItem(b *importapi.Binding) item { return itemOf(b.DestinationTyp
 // shares the fate of its queue.
 func (g *planning) hasQueueOf(c change) bool {
 	to, name := destinationItem(c.binding), c.binding.Destination
-	return c.binding.DestinationType == "exchange" || g.views[c.on.other()].has(to) || g.created[c.on.other()][to] ||
-		g.views[here].hasStream(name) && g.views[there].hasStream(name)
+	switch other := c.on.other(); {
+	case c.binding.DestinationType == "exchange":
+		return true
+	case g.views[c.on].hasStream(name): // a queue of the same name is unrelated
+		return g.views[other].hasStream(name)
+	default:
+		return g.views[other].has(to) || g.created[other][to]
+	}
 }
 
 // hasDifferingEnd reports whether one side has declared an end of a binding again, differently.

@@ -1,6 +1,7 @@
 package sidebyside
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -238,8 +239,10 @@ func (v *vhost) relayObstacle(q *queue) string {
 	switch n := q.counts[there]; {
 	case slices.Contains(v.onlyHere, q.topic) && time.Since(v.deserted) > importapi.VerdictLife:
 		return "it captures only the messages that are published at Polylog; migrate all publishers"
+	case !q.wasListed && !q.isRetired:
+		return cmp.Or(v.conflicts[v.queueObject(q.name)], "its queue at the source is being declared")
 	case !n.exists:
-		return fmt.Sprintf("the source lacks its relay queue '%s', or cannot reach that queue's node", q.name)
+		return fmt.Sprintf("the source cannot reach its queue '%s'; start that queue's node", q.name)
 	case q.missing != "":
 		return q.missing
 	case v.hindered[q.topic] != "":
@@ -254,7 +257,8 @@ func (v *vhost) relayObstacle(q *queue) string {
 
 // RelayWarning precedes the names of the topics that get relays.
 const RelayWarning = "each bound topic gets a queue " + relayPrefix + "NAME at the source, which grows while Polylog or the importer is down, " +
-	"and affects returns, alternate exchanges and nacks like any queue; -except-queues excludes a topic"
+	"and affects returns, alternate exchanges and nacks like any queue; a message whose own TTL expires there does NOT reach the topic; " +
+	"-except-queues excludes a topic"
 
 // RelayLimitWarning describes a policy of the source that limits relays.
 func RelayLimitWarning(policy string) string {

@@ -79,7 +79,7 @@ func (v *vhost) drainRelay(ctx context.Context, conn *remote.Channel, listed *im
 	case n.ready == 0, v.isTopicDeleted(ctx, listed.Name):
 		return nil
 	}
-	q := &queue{name: listed.Name}
+	q, isQuorum := &queue{name: listed.Name}, listed.Type == "quorum"
 	q.topic, _ = topicOfRelay(q.name)
 	grace, abort := context.WithCancel(ctx)
 	defer abort()
@@ -88,8 +88,8 @@ func (v *vhost) drainRelay(ctx context.Context, conn *remote.Channel, listed *im
 	d := &drainer{conn: conn, left: n.ready, stop: stop, stalled: time.AfterFunc(callTimeout, abort)}
 	defer d.stalled.Stop()
 	p := &pump.Pump{
-		Owner: d, From: pump.Queue{Name: q.name, IsQuorum: listed.Type == "quorum", IsFetched: true},
-		To: &nodeQueue{node: v.sides[here], q: q}, NoteMiss: func() {},
+		Owner: d, From: pump.Queue{Name: q.name, IsQuorum: isQuorum, IsFetched: true},
+		To: &nodeQueue{node: v.sides[here], q: q, isQuorum: isQuorum}, NoteMiss: func() {},
 	}
 	if err := p.Run(running, grace); grace.Err() == nil {
 		return err

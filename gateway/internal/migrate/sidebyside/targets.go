@@ -29,7 +29,9 @@ func isGone(err error) bool {
 type nodeQueue struct {
 	node side
 	q    *queue
-	left *int64 // the room as the node last told it; nil without a limit
+	// isQuorum is the type of the queue at the source.
+	isQuorum bool
+	left     *int64 // the room as the node last told it; nil without a limit
 	// open is a request without an answer. It is repeated with its token, so nothing is stored twice.
 	open []byte
 }
@@ -40,7 +42,7 @@ func (t *nodeQueue) request(messages []*pump.Delivery) []byte {
 	rand.Read(in.Token)
 	for _, m := range messages {
 		restored := withoutTwin(withoutInlet(m.Message), t.q)
-		if in.ForTopic {
+		if in.ForTopic && t.isQuorum {
 			restored = withoutCounters(restored)
 		}
 		in.Messages = append(in.Messages, restored)

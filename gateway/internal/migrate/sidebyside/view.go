@@ -95,6 +95,7 @@ type view struct {
 	forTwins, ofTwins map[item]*importapi.Binding
 	ofRelays          map[item]*importapi.Binding // the bindings that the relays have
 	boundTopics       []importapi.BoundTopic      // nil for the source, and for an older node
+	shovelQueues      []string                    // see importapi.Topology
 	sources           map[string]bool             // the exchanges that have bindings
 	bindings          []importapi.Binding         // as they were listed, or made in this look
 	policyExpires     bool                        // only the node tells
@@ -106,7 +107,7 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 		began: began, queues: make(map[string]*importapi.Queue, len(t.Queues)), classes: make(map[string]class, len(t.Queues)),
 		objects: make(map[item]object, len(t.Queues)+len(t.Bindings)), sources: map[string]bool{}, bindings: t.Bindings,
 		forTwins: map[item]*importapi.Binding{}, ofTwins: map[item]*importapi.Binding{}, policyExpires: t.PolicyExpires,
-		hasTables: t.HasTables, ofRelays: map[item]*importapi.Binding{}, boundTopics: t.BoundTopics,
+		hasTables: t.HasTables, ofRelays: map[item]*importapi.Binding{}, boundTopics: t.BoundTopics, shovelQueues: t.ShovelQueues,
 	}
 	isTransient := map[string]bool{}
 	for i := range t.Exchanges {

@@ -36,6 +36,8 @@ func (r *RabbitMQ) leaveUnread(ctx context.Context) error {
 		switch {
 		case r.defined[key], !r.Vhosts.Matches(f.Vhost), !r.Queues.Matches(f.Name):
 		case r.wasJoined && sidebyside.IsOwn(f.Name): // the last step drains the relays
+		case sidebyside.IsOwn(f.Name) && !f.Exclusive:
+			q.withheld, unread = errOfMigration, append(unread, q)
 		case q.isStream && r.source.Product == polylog: // checkForPolylog names the topics
 		case q.isStream, r.Finish && !f.Exclusive && r.checkAllReady(f) != nil:
 			r.leaveQueue(q, errUndefined)

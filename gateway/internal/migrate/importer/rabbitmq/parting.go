@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
@@ -123,6 +124,10 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 		}
 		var names []string
 		for _, c := range clients {
+			if link, is := strings.CutPrefix(c.Name, "Polylog link "); is {
+				r.WarnOnce("if the link '%s' reads from the source, it gets NOTHING that is published at Polylog from now on; "+
+					"replace it with `polylog topic bind` or a local link", link)
+			}
 			names = append(names, fmt.Sprintf("'%s' of user '%s' at %s", c.Name, c.User, c.Host))
 		}
 		if len(names) > 0 {

@@ -2,10 +2,13 @@ package rabbitmq
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/sidebyside"
 )
+
+var errOfMigration = errors.New("an import with -both has declared it; run that import again and then finish it, or delete the queue")
 
 // limitKeys are the policy keys by which a queue drops or refuses messages. A queue's arguments
 // cannot override them, because the lower value applies.
