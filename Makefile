@@ -111,6 +111,7 @@ conformance: ## install clients in other languages and a browser, and run them a
 	$(if $(ARGS),,go run ./e2e/manual)
 	$(if $(ARGS),,scripts/page.sh browser && go run ./e2e/page)
 	$(if $(ARGS),,go test -count=1 -vet=off ./e2e/groups -all-clients)
+	$(if $(ARGS),,go test -count=1 -vet=off ./e2e/directory -slapd)
 	$(if $(ARGS),,if scripts/buckets.sh garage; then scripts/check-run.sh $(REAL_S3) && E2E_S3=garage go test -count=1 -vet=off $(REAL_S3); else [ $$? = 3 ] && echo 'NOT TESTED: S3'; fi)
 
 peers: ## install RabbitMQ, Apache Kafka and Mosquitto and run the same clients against them

@@ -133,6 +133,17 @@ func TestRandomRightsIgnoreOrderAndNeverGrowByRevoking(t *testing.T) {
 	}
 }
 
+// The service checks only passwords, so the stored user's grants apply.
+func TestRandomRightsHoldForAnExternalUser(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{Env: startAuthService(t).env("user")})
+	admin.CallAPI(t, b.HTTP, "PUT users/ann", `{"password_hash": "", "tags": ""}`)
+	for _, s := range seed.Draw(2) {
+		seed.Tell(t, s)
+		checkRandomRights(t, b, s)
+	}
+}
+
 func checkRandomRights(t *testing.T, b *harness.Broker, s uint64) {
 	r := rand.New(rand.NewPCG(s, 0))
 	steps := drawGrants(r, "ann")

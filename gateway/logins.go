@@ -1,6 +1,12 @@
 package gateway
 
-import "github.com/polylog-broker/polylog/gateway/auth"
+import (
+	"context"
+
+	"github.com/polylog-broker/polylog/gateway/auth"
+	"github.com/polylog-broker/polylog/gateway/internal/authbackend"
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
+)
 
 // openLogins reads the users and their rights. All front-ends share them, and with them the limit
 // on hashes.
@@ -8,11 +14,29 @@ func (g *Gateway) openLogins() (*auth.Logins, error) {
 	if err := g.openTokens(); err != nil {
 		return nil, err
 	}
+	backends, err := authbackend.Open(g.opts.Config)
+	if err != nil {
+		return nil, err
+	}
 	logins, err := auth.Open(auth.Options{
 		Store: g.store, Config: g.opts.Config, Near: g.nearIf(g.plan.guess.guest), Now: g.now, Logger: partLogger(g.log, "access"), Audit: g.audit,
+		Backends: backends,
 	})
 	if err == nil && g.tokens != nil {
 		logins.Tokens = g.tokens
 	}
 	return logins, err
+}
+
+func (g *Gateway) recheckExternalUsers(ctx context.Context) error {
+	g.views.logins.Table().Backends().Run(ctx)
+	return nil
+}
+
+func (g *Gateway) findBackendProblems(l *problemList) {
+	if backends := g.views.logins.Table().Backends(); backends != nil {
+		for _, err := range backends.Failures() {
+			l.report("login-backend", problem.Facts{Detail: err.Error()})
+		}
+	}
 }

@@ -123,6 +123,7 @@ func (g *Gateway) problems() []stats.Problem {
 	g.findMemoryProblems(l)
 	g.findListenerProblems(l)
 	g.findIssuerProblems(l)
+	g.findBackendProblems(l)
 	g.findStaleRevocations(l)
 	g.findBucketProblems(l)
 	if g.node == nil {

@@ -83,6 +83,9 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 	if g.plan.oauth.ClientID != "" {
 		all = append(all, task{"discovering the URLs for single sign-on", everyNode, g.discoverSingleSignOn})
 	}
+	if v.logins.Table().Backends() != nil {
+		all = append(all, task{"rechecking external users", everyNode, every(never, g.recheckExternalUsers)})
+	}
 	if g.mqtt != nil {
 		all = append(all, task{"publishing $SYS", everyNode, g.publishSystem})
 	}

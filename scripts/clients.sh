@@ -13,6 +13,7 @@ if [ "$wanted" != drivers ]; then
 	have_all kcat || missing+=(kcat)
 	have_all amqp-publish amqp-get amqp-consume amqp-declare-queue || missing+=(amqp-tools)
 	have_all mosquitto_pub mosquitto_sub mosquitto_rr || missing+=(mosquitto-clients)
+	PATH=$PATH:/usr/sbin have_all slapd || missing+=(slapd)
 	have_all node || missing+=(nodejs)
 	have_all npm || missing+=(npm)
 	ruby -e 'require "bunny"' 2>/dev/null || missing+=(ruby ruby-bunny)

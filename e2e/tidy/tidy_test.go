@@ -52,7 +52,7 @@ var importRules = []importRule{
 	{"viewlayer/message", []string{"logstore"}},
 	{"viewlayer/selector", []string{"viewlayer/message"}},
 	{"viewlayer/topic", []string{"viewlayer/internal", "viewlayer/message", "logstore"}},
-	{"viewlayer/access", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
+	{"viewlayer/access", []string{"internal/extauth", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/policy", []string{"viewlayer/access", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/dedup", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/publish", []string{"viewlayer/dedup", "viewlayer/message", "viewlayer/topic", "logstore", "viewlayer/internal/cutover", "viewlayer/internal/partition"}},
@@ -130,6 +130,7 @@ var outsideRules = []struct {
 }{
 	{"net/http", []string{"gateway", "e2e", "outbox"}},
 	{"github.com/minio/minio-go", []string{"gateway/internal/s3", "e2e"}},
+	{"github.com/go-ldap", []string{"gateway/internal/authbackend", "e2e"}},
 	{"github.com/nats-io", []string{"cluster", "e2e"}},
 }
 

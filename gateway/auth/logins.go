@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"net"
 	"strings"
 	"sync"
@@ -74,6 +75,9 @@ func hostOf(c access.Client) string {
 // Password implements access.Logins.
 func (l *Logins) Password(name, password string, c access.Client) (access.Identity, error) {
 	u, known := l.table.User(name)
+	if l.table.Backends() != nil && !c.LocalOnly && u.AcceptsTokens() {
+		return l.tokenOrExternal(name, password, c)
+	}
 	if l.Tokens != nil && looksLikeToken(password) {
 		id, err := l.token(password, c)
 		if err == nil || l.checkPassword(name, u, known, password, c) != nil {
@@ -217,7 +221,7 @@ func (l *Logins) Certificate(name string, c access.Client) (access.Identity, err
 			return l.admit(spelled, c)
 		}
 	}
-	return access.Identity{}, l.logged(name, c, errCertificate)
+	return access.Identity{}, l.logged(name, c, fmt.Errorf("%w: %.200q", errCertificate, name))
 }
 
 // findUser looks for a user, also for one that another node has just created.

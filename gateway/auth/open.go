@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/oauth"
 	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/internal/extauth"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -22,6 +24,8 @@ type Options struct {
 	Now    func() time.Time           // default time.Now
 	Logger *logging.Logger
 	Audit  *audit.Log // may be nil
+	// Backends checks the passwords of users who have no local one. It may be nil.
+	Backends *extauth.Service
 }
 
 // guestHash is that of the built-in guest. Its salt is fixed so that all nodes list the same user.
@@ -31,6 +35,7 @@ var guestHash = rabbitHash(sha256.New, []byte("salt"), config.GuestUser)
 func Open(o Options) (*Logins, error) {
 	c := o.Config
 	table := access.Options{Store: o.Store, File: settingsFile(c), Vhosts: c.Vhosts, Now: o.Now, AfterFunc: time.AfterFunc, Logger: o.Logger, Audit: o.Audit}
+	table.Backends, table.RoleGrants = o.Backends, oauth.RoleGrants(c.Roles)
 	if table.Now == nil {
 		table.Now = time.Now
 	}

@@ -34,6 +34,7 @@ func (c *Config) Alike() map[string]string {
 	values["users"] = digestOf(c.Users)
 	roleSum := sha256.Sum256([]byte(roles{&c.Roles}.text()))
 	values["roles"] = fmt.Sprintf("%d with the digest %x", len(c.Roles), roleSum[:4])
+	values["logins"] = c.Logins.summary()
 	return values
 }
 

@@ -283,6 +283,26 @@ func unlike(t *testing.T, s setting) string {
 	return ""
 }
 
+// loginsAround returns a valid value for a key of logins, and the other keys that it needs.
+func loginsAround(key, value string) (_ string, more []Override) {
+	const service = "https://auth.invalid"
+	all := map[string]string{
+		"cert": "a", "key": "b", "http.user": service, "http.vhost": service, "http.resource": service, "http.topic": service,
+		"ldap.urls": "ldaps://dir.invalid", "ldap.base": "c", "ldap.bind_dn": "d", "ldap.bind_password_file": "e", "ldap.user_filter": "f",
+	}
+	if key == "logins.ldap.user_dn" {
+		delete(all, "ldap.user_filter")
+	}
+	for other, its := range all {
+		if "logins."+other == key {
+			value = its
+		} else {
+			more = append(more, Override{"logins." + other, its, "--set"})
+		}
+	}
+	return value, more
+}
+
 func TestEveryKeyCanBeSetEverywhereAndIsPrinted(t *testing.T) {
 	t.Parallel()
 	for _, s := range Default().settings() {
@@ -300,6 +320,9 @@ func TestEveryKeyCanBeSetEverywhereAndIsPrinted(t *testing.T) {
 				want, more = "https://issuer.invalid", more[:2]
 			}
 			more = slices.DeleteFunc(more, func(o Override) bool { return o.Key == s.key })
+		}
+		if strings.HasPrefix(s.key, "logins.") {
+			want, more = loginsAround(s.key, want)
 		}
 		if strings.Contains(s.key, "tls") {
 			for _, file := range []string{"tls.cert", "tls.key", "tls.client_ca", "cluster.tls_ca", "cluster.tls_cert", "cluster.tls_key"} {

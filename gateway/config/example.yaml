@@ -18,7 +18,7 @@ node: polylog
 # Allowed: a file, or "".
 definitions: ""
 
-# The scopes that a group, role or other value in oauth.scope_claim grants.
+# The scopes that an LDAP group's DN, or a value in oauth.scope_claim, grants.
 roles: {}
 
 # The remote brokers that shovels, federation links and bridges may connect to, written as in their URIs. ca
@@ -488,6 +488,65 @@ oauth:
   # Additional parameters of the web UI's authorization request.
   # Allowed: a query such as audience=polylog, or "".
   client_parameters: ""
+
+logins:
+  # The time within which a permission that LDAP or the HTTP service withdraws ends on open connections.
+  # Allowed: 1s to 24h.
+  recheck: 10m
+  # The time limit of each request to LDAP or the HTTP service.
+  # Allowed: 100ms to 1m.
+  timeout: 5s
+  # The CAs trusted for LDAP and the HTTP service, instead of the system's.
+  # Allowed: a PEM file, or "".
+  ca: ""
+  # A client certificate for LDAP and the HTTP service.
+  # Allowed: a PEM file, or "".
+  cert: ""
+  # The private key of logins.cert.
+  # Allowed: a PEM file, or "".
+  key: ""
+  # Allows sending passwords to another machine without TLS.
+  # Allowed: true, false.
+  allow_plaintext: false
+  # The servers of one LDAP directory. If one fails, the next is used.
+  # Allowed: ldaps:// or ldap:// URLs.
+  ldap.urls: ""
+  # Requires StartTLS on ldap:// connections.
+  # Allowed: true, false.
+  ldap.start_tls: false
+  # The account that searches for users and groups.
+  # Allowed: a DN, or "": anonymous.
+  ldap.bind_dn: ""
+  # The password of logins.ldap.bind_dn. It is read for each request.
+  # Allowed: a file.
+  ldap.bind_password_file: ""
+  # The subtree that contains the users and groups.
+  # Allowed: a DN.
+  ldap.base: ""
+  # Finds exactly one user. The first attribute that is compared with ${username} holds the user's name.
+  # Allowed: a filter with ${username}.
+  ldap.user_filter: ""
+  # A user's DN, instead of logins.ldap.user_filter.
+  # Allowed: a DN with ${username}.
+  ldap.user_dn: ""
+  # Finds a user's groups, which roles maps to scopes.
+  # Allowed: a filter with ${dn} or ${username}.
+  ldap.group_filter: ""
+  # Checks passwords, as RabbitMQ's auth_http.user_path does.
+  # Allowed: a URL.
+  http.user: ""
+  # Decides on access to vhosts. Without it, stored permissions apply.
+  # Allowed: a URL.
+  http.vhost: ""
+  # Decides on queues, exchanges, Kafka topics and groups.
+  # Allowed: a URL.
+  http.resource: ""
+  # Decides on the keys of topic exchanges, and on MQTT topics.
+  # Allowed: a URL.
+  http.topic: ""
+  # The method of the requests. With get, passwords are part of the URL.
+  # Allowed: get, post.
+  http.method: get
 
 limits:
   # Maximum connections across all protocols. Additional connections are closed.

@@ -195,6 +195,7 @@ func (l *loader) check() {
 	l.checkListeners()
 	l.checkTLS()
 	l.checkOAuth()
+	l.checkLogins()
 	l.checkDeniedFilters()
 	l.checkAcceptedProblems()
 	if c.Restore.PublishDelay > 0 && c.Restore.ReconnectWindow == 0 {
@@ -204,7 +205,7 @@ func (l *loader) check() {
 		c.AMQP.ListenTLS+c.Kafka.ListenTLS+c.MQTT.ListenTLS+c.WebSocket.ListenTLS == "" {
 		c.Warnings = append(c.Warnings, "amqp.listen, kafka.listen and mqtt.listen are empty: no client can connect")
 	}
-	if c.AMQP.Listen+c.AMQP.ListenTLS != "" && len(c.Users) == 0 {
+	if c.AMQP.Listen+c.AMQP.ListenTLS != "" && len(c.Users) == 0 && len(c.Logins.LDAP.URLs) == 0 && c.Logins.HTTP.User == "" {
 		c.Warnings = append(c.Warnings, "users is empty: nobody can log in with AMQP")
 	}
 }

@@ -28,8 +28,8 @@ func (l *loader) checkOAuth() {
 	c, o := l.c, &l.c.OAuth
 	l.checkSingleSignOn()
 	if o.Issuer+o.Audience+o.JWKSURL+o.Keys == "" && len(c.OAuthIssuers) == 0 {
-		if len(c.Roles) > 0 {
-			c.Warnings = append(c.Warnings, "roles has no effect, because oauth.issuer is not set")
+		if len(c.Roles) > 0 && c.Logins.LDAP.GroupFilter == "" {
+			c.Warnings = append(c.Warnings, "roles has no effect, because oauth.issuer is not set, and neither is logins.ldap.group_filter")
 		}
 		return
 	}

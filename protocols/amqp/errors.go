@@ -89,6 +89,8 @@ func explain(err error) *exception {
 		return &exception{code: wire.SyntaxErrorCode, text: text}
 	case errtype.Is[*wire.FrameError](err):
 		return &exception{code: wire.FrameErrorCode, text: text, desynced: true}
+	case errors.Is(err, access.ErrUndecided):
+		return &exception{code: wire.InternalError, text: text, blameless: true}
 	case amqpconn.IsUnavailable(err):
 		return &exception{code: wire.ConnectionForced, text: "this node cannot write to a majority of the cluster; try again, or connect to another node"}
 	case errtype.Is[*logstore.DiskFullError](err):

@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/protocols/queueinfo"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -46,6 +47,9 @@ func (c *connection) handshake() error {
 	c.vhost = string(open.VirtualHost)
 	if err := c.enter(c.identity); err != nil {
 		c.s.counts.loginsRefused.Add(1)
+		if errors.Is(err, access.ErrUndecided) {
+			return explainIf(err, wire.ConnectionOpenID)
+		}
 		return explainIf(raise(wire.NotAllowed, "%v", err), wire.ConnectionOpenID)
 	}
 	if err := c.register(); err != nil {

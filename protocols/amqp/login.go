@@ -54,7 +54,7 @@ func (c *connection) checkPassword(user, password string, present func() bool) (
 	}
 	err := stream.Login(c.s.o.Auth, user, password, c.sock.RemoteAddr(), present)
 	if err != nil {
-		c.s.o.log.Warnf("connection %s: login of user '%.255s' refused: %v", c.Name, user, err)
+		c.s.o.log.Warnf("connection %s: login refused: %v", c.Name, err) // the name may be a misplaced password
 	}
 	return access.Identity{Name: user}, err
 }

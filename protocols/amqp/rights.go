@@ -1,6 +1,8 @@
 package amqp
 
 import (
+	"errors"
+
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -33,7 +35,7 @@ func (ch *channel) recheckConsumers() error {
 		switch {
 		case err == nil:
 			to.Wake() // it may have been refused credit while the right was gone
-		case !ch.c.can.consumerCancel:
+		case !ch.c.can.consumerCancel, errors.Is(err, access.ErrUndecided):
 			return err
 		default:
 			// Any other error is logged, and Reserve gives the consumer nothing more.

@@ -15,6 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
@@ -142,6 +143,9 @@ func (c *connection) admit(open *wire.Open) error {
 	}
 	if err := c.enter(c.identity); err != nil {
 		c.srv.counts.loginsRefused.Add(1)
+		if errors.Is(err, access.ErrUndecided) {
+			return raise(wire.InternalError, "%v", err)
+		}
 		if isBareProton(open) {
 			return errLogged
 		}

@@ -71,7 +71,9 @@ func (c *connection) authenticate(mechanism string, response []byte) (err error)
 // loginAsGuest admits a client without credentials exactly where the well-known ones would admit
 // it.
 func (c *connection) loginAsGuest() (err error) {
-	c.identity, err = c.srv.o.Logins.Password(access.GuestName, access.GuestName, c.client())
+	client := c.client()
+	client.LocalOnly = true
+	c.identity, err = c.srv.o.Logins.Password(access.GuestName, access.GuestName, client)
 	return err
 }
 
@@ -110,7 +112,9 @@ func (c *connection) renew(secret string) error {
 	case id.Name != c.identity.Name:
 		err = errOtherName
 	default:
-		err = c.enter(id)
+		if err = c.enter(id); errors.Is(err, access.ErrUndecided) {
+			return raise(wire.InternalError, "%v", err)
+		}
 	}
 	if err != nil {
 		return raise(wire.UnauthorizedAccess, "%v", err)

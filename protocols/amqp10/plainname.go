@@ -135,6 +135,18 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 	if n.isSource {
 		right = access.Take
 	}
+	if err := c.Rights().Await(func(p *access.Principal) { // a missing answer must not choose the address
+		if stored == nil {
+			p.May(access.Create|right, access.QueueNamed(name))
+		} else {
+			p.May(right, access.Topic(stored))
+		}
+		if !n.isSource {
+			mayPublishToTopic(p, name)
+		}
+	}); err != nil {
+		return asQueue, err
+	}
 	// A new queue would delete what sessions have yet to read, and lock devices out of its level.
 	// So the name becomes what it would be if a device had published first.
 	if stored == nil && !isTopic && isFirstLevel(name) && names.IsLevelOfFilter(name) &&
@@ -149,7 +161,7 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 
 	// Choosing between the log's topic and the subscribers would lose messages if the choice is wrong.
 	if mayUse && !n.isSource {
-		if !isTopic && !hasOtherReaders(names, stored, n.key) || !c.mayPublishToTopic(name) {
+		if !isTopic && !hasOtherReaders(names, stored, n.key) || !mayPublishToTopic(c.Rights(), name) {
 			return asQueue, nil
 		}
 		asTopic.isBoth, asTopic.isGuess = true, !isTopic
@@ -182,8 +194,7 @@ func hasOtherReaders(names *exchange.Names, t *topic.Topic, key keying) bool {
 	return names.HasBindings(t.Name) || !sessionsRead && names.HasSubscribers(t.Name) || key == groupKey && names.IsExactFilter(t.Name)
 }
 
-func (c *connection) mayPublishToTopic(key string) bool {
-	p := c.Rights()
+func mayPublishToTopic(p *access.Principal, key string) bool {
 	return p.May(access.Publish, access.Exchange(topicExchange)) && p.MayUseKey(access.Publish, topicExchange, key)
 }
 

@@ -48,7 +48,7 @@ func (c *connection) weighAgain(g guess, m *message.Published) bool {
 	names := exchange.Names{Router: o.Router, Namespace: c.vhost}
 	stored := names.Find(string(m.RoutingKey))
 	if stored == nil || o.Queues.IsTaken(stored) || !hasOtherReaders(&names, stored, g.key) ||
-		!c.Rights().May(access.Put, access.Topic(stored)) || !c.mayPublishToTopic(stored.Name) {
+		!c.Rights().May(access.Put, access.Topic(stored)) || !mayPublishToTopic(c.Rights(), stored.Name) {
 		return false
 	}
 	m.Exchange, m.Optional, m.AlsoByName = []byte(topicExchange), true, true

@@ -155,6 +155,7 @@ var errorCodes = []errorCode{
 	onType[*logstore.CorruptError](codeKafkaStorageError),
 	onType[*logstore.BucketError](codeKafkaStorageError),
 	onValue("logstore.ErrClosed", logstore.ErrClosed, codeNotLeaderOrFollower),
+	onValue("access.ErrUndecided", access.ErrUndecided, codeNotLeaderOrFollower),
 	onValue("budget.ErrFull", budget.ErrFull, codePolicyViolation),
 	onValue("logstore.ErrReadOnly", logstore.ErrReadOnly, codePolicyViolation),
 

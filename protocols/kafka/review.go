@@ -81,7 +81,7 @@ func (c *connection) review() {
 // reviewMember tells the group which of its topics a member may not read now, and reports whether
 // the member still has the rights that it needed to join.
 func (c *connection) reviewMember(m membership) bool {
-	if !c.principal().May(access.Read, access.Group(m.group)) {
+	if !c.principal().Assuming().May(access.Read, access.Group(m.group)) {
 		return false
 	}
 	groups := c.server.opts.Groups

@@ -137,6 +137,11 @@ const (
 // operations returns what the client may do with a resource, as bits numbered by the operations'
 // codes (KIP-430). Only the rights in served count.
 func (c *connection) operations(r access.Resource, served access.Right) (bits int32) {
+	_ = c.principal().Await(func(p *access.Principal) { // in an outage, the bits show what is known
+		for _, right := range operationRights {
+			p.May(right&served, r)
+		}
+	})
 	for op, right := range operationRights {
 		if right&served != 0 && c.principal().May(right, r) {
 			bits |= 1 << op

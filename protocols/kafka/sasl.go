@@ -55,7 +55,9 @@ func (c *connection) plain(message []byte) ([]byte, *access.Identity, string, er
 		return nil, nil, "", &malformedError{err}
 	}
 	vhost, user := c.splitLogin(name)
-	id, err := c.server.opts.Logins.Password(user, password, c.client())
+	client := c.client()
+	client.Vhost = vhost
+	id, err := c.server.opts.Logins.Password(user, password, client)
 	return nil, &id, vhost, err
 }
 
@@ -102,7 +104,9 @@ func (c *connection) step(message []byte) (answer []byte, err error) {
 		return answer, nil
 	default:
 		c.login.exchange, c.login.bare, c.login.withSASL = nil, false, true
-		if err = c.enter(*id, vhost); errors.As(err, new(*access.NotFoundError)) {
+		if err = c.enter(*id, vhost); errors.Is(err, access.ErrUndecided) {
+			return nil, access.ErrUndecided
+		} else if errors.As(err, new(*access.NotFoundError)) {
 			err = &access.VhostRefusedError{User: id.Name, Vhost: vhost} // hides which vhosts exist
 		}
 	}

@@ -27,13 +27,13 @@ func (c *connection) connect() error {
 	}
 	c.client, c.bridge = string(p.ClientID), p.Bridge
 	ack := wire.Connack{Properties: c.negotiate(&p)}
-	id, err := c.login(&p, &ack)
-	if err != nil {
-		return err
-	}
 	if c.client == "" && (p.Version == wire.V5 || p.Version == wire.V311 && p.CleanStart) {
 		c.client = "auto-" + rand.Text()
 		ack.Properties = ack.Properties.AddString(wire.AssignedClientIdentifier, c.client)
+	}
+	id, err := c.login(&p, &ack)
+	if err != nil {
+		return err
 	}
 	if len(ack.Append(nil, p.Version)) > c.packetMax {
 		return wire.Errorf(wire.PacketTooLarge, "the maximum packet size leaves no room for CONNACK")

@@ -26,7 +26,7 @@ type loggedError struct{ error }
 func (e loggedError) Unwrap() error { return e.error }
 
 func isLogged(err error) bool {
-	return errors.As(err, new(loggedError)) || errors.As(err, new(*access.RefusedError))
+	return errors.As(err, new(loggedError)) || errors.As(err, new(*access.RefusedError)) || errors.Is(err, access.ErrUndecided)
 }
 
 // codes has the reason code for each refusal of package session.
@@ -37,6 +37,7 @@ var codes = map[error]wire.Code{
 	session.ErrReserved:       wire.NotAuthorized,
 	session.ErrClosed:         wire.NotAuthorized,
 	access.ErrExpired:         wire.NotAuthorized,
+	access.ErrUndecided:       wire.ServerBusy,
 	session.ErrPayloadFormat:  wire.PayloadFormatInvalid,
 	session.ErrFilter:         wire.TopicFilterInvalid,
 	budget.ErrFull:            wire.QuotaExceeded,

@@ -57,7 +57,9 @@ func (c *connection) login(p *wire.Connect, ack *wire.Connack) (id access.Identi
 		}
 		id, err = l.certificate(certified, c.asClient())
 	case name != "" || len(p.Password) > 0:
-		id, err = l.password(c.account.user, string(p.Password), c.asClient())
+		client := c.asClient()
+		client.Vhost, client.ClientID = c.account.vhost, c.client
+		id, err = l.password(c.account.user, string(p.Password), client)
 	case admitted == AnonymousAll || admitted == AnonymousLocal && stream.IsLocalClient(c.conn, c.server.opts.Near):
 		return l.anonymous(c.asClient()), nil
 	default:
@@ -110,6 +112,9 @@ func (tableLogins) refusal(err error) error {
 
 func (l tableLogins) enter(id access.Identity, vhost, clientID string) (*access.Principal, error) {
 	p, err := l.logins.Table().Enter(id, vhost, clientID)
+	if errors.Is(err, access.ErrUndecided) {
+		return nil, l.refusal(err)
+	}
 	if err != nil { // the same answer for a vhost that does not exist
 		return nil, loggedError{wire.Errorf(wire.NotAuthorized, "user %q has no access to vhost %.255q", id.Name, vhost)}
 	}

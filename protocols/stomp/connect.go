@@ -111,7 +111,9 @@ func (c *connection) enter(login, passcode string, heartbeat time.Duration) erro
 		return err
 	}
 	p, err := o.Logins.Table().Enter(id, c.vhost, "")
-	if err != nil {
+	if errors.Is(err, access.ErrUndecided) {
+		return undecided()
+	} else if err != nil {
 		return refuse(badConnect, "Virtual host '%.255s' access denied; the header host names the vhost, and is / if it is left out", c.vhost)
 	}
 	c.Meter = o.Quotas.Meter(id.Name)
@@ -136,7 +138,7 @@ func (c *connection) authenticate(login, passcode string) (id access.Identity, e
 	o := &c.s.o
 	// The frame lies in the read buffer, and nothing of it is needed after the login.
 	peek := func() error { _, err := c.in.peek(); return err }
-	client := access.Client{Protocol: "stomp", Remote: c.sock.RemoteAddr(), Present: func() bool { return c.IsStillConnected(peek) }}
+	client := access.Client{Protocol: "stomp", Vhost: c.vhost, Remote: c.sock.RemoteAddr(), Present: func() bool { return c.IsStillConnected(peek) }}
 	switch certified := access.CertificateName(c.sock); {
 	case certified != "" && passcode == "":
 		login = certified
@@ -144,8 +146,11 @@ func (c *connection) authenticate(login, passcode string) (id access.Identity, e
 	case login != "" || passcode != "":
 		// RabbitMQ decodes escapes in CONNECT, and the specification does not. Clients follow either.
 		user, password := wire.Unescape(login), wire.Unescape(passcode)
+		hasEscapes := user != login || password != passcode
+		client.LocalOnly = hasEscapes // a directory counts failures, so it gets only RabbitMQ's reading
 		id, err = o.Logins.Password(login, passcode, client)
-		if err != nil && !errors.Is(err, access.ErrUndecided) && (user != login || password != passcode) {
+		if err != nil && !errors.Is(err, access.ErrUndecided) && hasEscapes {
+			client.LocalOnly = false
 			id, err = o.Logins.Password(user, password, client)
 		}
 	case o.Anonymous(c.sock):
@@ -154,7 +159,7 @@ func (c *connection) authenticate(login, passcode string) (id access.Identity, e
 		return id, refuse(badConnect, "login and passcode are needed (see the broker's setting stomp.anonymous)")
 	}
 	if errors.Is(err, access.ErrUndecided) {
-		return id, &refusal{summary: "Service unavailable", detail: access.ErrUndecided.Error() + "; try again", isLogged: true}
+		return id, undecided()
 	}
 	if err != nil { // the log has the cause
 		return id, &refusal{summary: badConnect, detail: fmt.Sprintf("Access refused for user '%.255s'", login), isLogged: true}

@@ -121,6 +121,8 @@ func explain(err error) *refusal {
 		code = preconditionFailed
 	case errtype.Is[*message.PropertiesError](err), errtype.Is[*message.TableError](err):
 		return refuse(invalidHeader, "%v", err)
+	case errors.Is(err, access.ErrUndecided):
+		return undecided()
 	case amqpconn.IsUnavailable(err):
 		return refuseAs(connectionForced, "this node cannot write to a majority of the cluster; try again, or connect to another node")
 	case errtype.Is[*logstore.DiskFullError](err), errtype.Is[*logstore.BucketError](err), errors.Is(err, budget.ErrEvicted):
@@ -129,4 +131,9 @@ func explain(err error) *refusal {
 		return r
 	}
 	return refuseAs(code, err.Error())
+}
+
+// undecided tells a client that its login or permission could not be checked.
+func undecided() *refusal {
+	return &refusal{summary: "Service unavailable", detail: access.ErrUndecided.Error() + "; try again", isLogged: true, blameless: true}
 }

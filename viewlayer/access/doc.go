@@ -29,5 +29,6 @@
 //	access/guest                        present once the log has replaced the built-in guest
 //	access/version                      a change counter, on which each change is conditional
 //
-// Start with rights.go and principal.go. grants.go turns rows into decisions.
+// Start with rights.go and principal.go. grants.go turns rows into decisions. external.go and
+// delegation.go add the users of an LDAP directory or an HTTP service.
 package access

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/extauth"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -25,7 +26,7 @@ type fixture struct {
 
 func newFixture(t testing.TB) *fixture { return openFixture(t, logstore.Options{FS: vfs.NewMem()}) }
 
-func openFixture(t testing.TB, o logstore.Options) *fixture {
+func openFixture(t testing.TB, o logstore.Options, backends ...extauth.Backend) *fixture {
 	o.Dir, o.SegmentBytes = "log", 4<<20
 	f := &fixture{t: t, store: must(logstore.Open(o))}
 	f.Table = must(Open(Options{
@@ -36,6 +37,10 @@ func openFixture(t testing.TB, o logstore.Options) *fixture {
 	}))
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
+	if backends != nil {
+		f.opts.Backends, f.opts.RoleGrants = extauth.New(testRecheck, time.Second, backends...), testRoleGrants
+		running.Go(func() { f.Backends().Run(ctx) })
+	}
 	running.Go(func() { f.Run(ctx) })
 	t.Cleanup(func() { stop(); running.Wait(); f.store.Close() })
 	return f

@@ -32,6 +32,6 @@ func (p *Principal) HasKeyRules(exchange string) bool {
 	if !s.limitsKeys {
 		return false
 	}
-	return s.topics[exchange] != nil || s.scopes.limitKeys(exchange) ||
+	return p.features.Keys || s.topics[exchange] != nil || s.scopes.limitKeys(exchange) ||
 		exchange == MQTTExchange && s.hasOwnMQTTRules
 }

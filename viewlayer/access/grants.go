@@ -58,11 +58,16 @@ type keyQuestion struct {
 	exchange, key string
 }
 
-// resolve collects what the rows give to an identity in a vhost.
-func (t *Table) resolve(r *rows, id *Identity, vhost, clientID string) *state {
+// resolve collects what the rows give to the principal.
+func (p *Principal) resolve(r *rows) *state {
+	t, id, vhost := p.table, &p.id, p.vhost
+	granted, err := t.grantsOf(id, p.account)
+	if err != nil {
+		return &state{ended: err}
+	}
 	own, everyone := r.of(id.Name, vhost), r.of(Everyone, vhost)
-	s := &state{topics: own.topics, scopes: id.Token.scopesIn(vhost)}
-	if s.tags, s.ended = t.tags(r, id); s.ended != nil {
+	s := &state{topics: own.topics, scopes: granted.scopesIn(vhost)}
+	if s.tags, s.ended = t.tags(r, id, granted); s.ended != nil {
 		return s
 	}
 	permission := own.permission
@@ -72,8 +77,13 @@ func (t *Table) resolve(r *rows, id *Identity, vhost, clientID string) *state {
 	case !t.hasVhost(r, vhost):
 		s.ended = &NotFoundError{"vhost", vhost}
 		return s
-	case !id.Anonymous && id.Token == nil:
+	case id.Kind() == LocalIdentity:
 		permission = t.permission(r, id.Name, vhost)
+	case p.features.Resources:
+		permission = allPermission
+	}
+	if s.ended = p.checkAdmission(); s.ended != nil {
+		return s
 	}
 	s.hasDenies = own.acls.denies+everyone.acls.denies > 0
 	if permission != nil {
@@ -88,8 +98,8 @@ func (t *Table) resolve(r *rows, id *Identity, vhost, clientID string) *state {
 	s.limitsMQTT = s.topics[MQTTExchange] != nil || s.scopes.limitKeys(MQTTExchange)
 	s.hasMQTTExpressions = s.limitsMQTT
 	s.hasOwnMQTTRules = own.mqtt != nil
-	exempt := len(s.permissions) > 0 || own.exempt
-	if s.mqtt = mqttLimitsOf(own.mqtt, everyone.mqtt, id, clientID, exempt); s.mqtt != nil {
+	exempt := len(s.permissions) > 0 || own.exempt || p.features.Roles // leaving a group gives nothing
+	if s.mqtt = mqttLimitsOf(own.mqtt, everyone.mqtt, id, p.clientID, exempt); s.mqtt != nil || p.features.Keys {
 		s.limitsKeys, s.limitsMQTT = true, true
 	}
 	if len(s.permissions) == 0 && s.mqtt.rights(Exchange(MQTTExchange)) == 0 &&
@@ -100,16 +110,17 @@ func (t *Table) resolve(r *rows, id *Identity, vhost, clientID string) *state {
 }
 
 // tags returns an identity's tags, or the reason why the identity no longer counts.
-func (t *Table) tags(r *rows, id *Identity) ([]string, error) {
-	isUser := !id.Anonymous && id.Token == nil
+func (t *Table) tags(r *rows, id *Identity, granted *Token) ([]string, error) {
 	switch u := t.user(r, id.Name); {
-	case len(r.unreadable) > 0 && !(isUser && u != nil && u.Fixed):
+	case len(r.unreadable) > 0 && !(id.Kind() == LocalIdentity && u != nil && u.Fixed):
 		return nil, errUnreadable
 	case id.Anonymous && r.hasAnonymousDefault():
 		return []string{TagMonitoring}, nil
 	case id.Anonymous:
 		return nil, nil
-	case id.Token != nil:
+	case id.Kind() == ExternalIdentity:
+		return t.tagsOfExternal(id, granted, u)
+	case id.Kind() == TokenIdentity:
 		return tagsOfToken(id, u)
 	case u == nil:
 		return nil, &NotFoundError{"user", id.Name}
@@ -124,7 +135,7 @@ func hasTag(tags []string, wanted string) bool {
 	return slices.ContainsFunc(tags, func(has string) bool { return includes(has, wanted) })
 }
 
-// missing returns those of the wanted rights that the principal lacks on a resource.
+// missing returns those of the wanted rights that the table does not give on a resource.
 func (p *Principal) missing(wanted Right, r Resource) Right {
 	s := p.current()
 	switch {
@@ -219,7 +230,7 @@ func (p *Principal) judgeACLs(s *state, r Resource) (v aclVerdict) {
 // mayUseKey applies the key rules.
 func (p *Principal) mayUseKey(q keyQuestion) bool {
 	s := p.current()
-	if s.ended != nil || !s.limitsKeys {
+	if s.ended != nil || !s.limitsKeys || len(s.topics)+len(s.scopes) == 0 {
 		return s.ended == nil
 	}
 	s.mu.Lock()

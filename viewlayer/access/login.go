@@ -16,16 +16,41 @@ const (
 // Identity is the result of a login. It can be stored as JSON, for an action that outlives its
 // connection. It must not be changed.
 type Identity struct {
-	Name      string `json:"name"`
-	Anonymous bool   `json:"anonymous,omitempty"`
-	Host      string `json:"host,omitempty"` // the client's IP address, for ACLs that name a host
-	Token     *Token `json:"token,omitempty"`
+	Name      string    `json:"name"`
+	Anonymous bool      `json:"anonymous,omitempty"`
+	Host      string    `json:"host,omitempty"` // the client's IP address, for ACLs that name a host
+	Token     *Token    `json:"token,omitempty"`
+	External  *External `json:"external,omitempty"`
 	// Serial is that of the user when it entered its vhost. Table.Enter sets it.
 	Serial uint64 `json:"serial,omitempty"`
 	// LoopbackOnly is set for a user who may log in from the broker's machine only.
 	LoopbackOnly bool `json:"-"`
 	// Protocol is that of the Client that has logged in.
 	Protocol string `json:"-"`
+}
+
+// IdentityKind says how an identity was proved.
+type IdentityKind uint8
+
+// The kinds of identity.
+const (
+	LocalIdentity     IdentityKind = iota // a user of the settings or the log
+	AnonymousIdentity                     // no login
+	TokenIdentity                         // Identity.Token is set
+	ExternalIdentity                      // Identity.External is set
+)
+
+// Kind returns the identity's kind. It is derived, because older releases have stored none.
+func (id Identity) Kind() IdentityKind {
+	switch {
+	case id.Anonymous:
+		return AnonymousIdentity
+	case id.Token != nil:
+		return TokenIdentity
+	case id.External != nil:
+		return ExternalIdentity
+	}
+	return LocalIdentity
 }
 
 // Token holds what a verified token grants.
@@ -60,6 +85,11 @@ type Client struct {
 	SASLprep bool
 	// Protocol names the client's protocol in the audit log.
 	Protocol string
+	// Vhost and ClientID are passed to an HTTP authentication service, if the login names them.
+	Vhost, ClientID string
+	// LocalOnly keeps the password from external backends. It is for a password that the front-end has
+	// guessed, which must not count towards a directory's lockout.
+	LocalOnly bool
 }
 
 // Logins checks proofs of identity. gateway/auth implements it, once for each process. A refusal

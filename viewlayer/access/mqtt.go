@@ -11,12 +11,12 @@ import (
 // An MQTT client is checked as a publisher or a binding of MQTTExchange. The methods of this file
 // take MQTT's topics and filters, and are cheap enough to be called for each message.
 
-// usesMQTT reports whether the principal has the right Publish or Read on MQTTExchange.
+// usesMQTT reports whether the table gives the right Publish or Read on MQTTExchange.
 func (p *Principal) usesMQTT(s *state, right Right) bool {
 	if s.allowsAll || Right(s.mqttRights.Load())&right != 0 {
 		return s.ended == nil
 	}
-	if !p.May(right, Exchange(MQTTExchange)) {
+	if p.missing(right, Exchange(MQTTExchange)) != 0 {
 		return false
 	}
 	s.mqttRights.Or(uint32(right))
@@ -49,7 +49,7 @@ func (p *Principal) AllowMQTTPublish(name []byte) error {
 	for again := false; ; again = true {
 		s := p.current()
 		if p.usesMQTT(s, Publish) && s.mqtt.allows(Publish, name) && p.matchesExpressions(s, Publish, name) {
-			return nil
+			return allowMQTTAtBackend(p, Publish, name)
 		}
 		if again || !p.table.catchUpToRefuse() {
 			return p.refuseMQTT(Publish, string(name))
@@ -57,9 +57,23 @@ func (p *Principal) AllowMQTTPublish(name []byte) error {
 	}
 }
 
+func allowMQTTAtBackend[Text string | []byte](p *Principal, right Right, name Text) error {
+	if allowed, err := backendAllowsMQTT(p, right, name, p.onAllow); allowed || err != nil {
+		return err
+	}
+	return p.refuseMQTT(right, string(name))
+}
+
 // MayMQTTSubscribe reports whether the principal may subscribe to a filter without "$share/NAME/".
 // Unless all is set, each message needs MayMQTTRead.
 func (p *Principal) MayMQTTSubscribe(pattern string) (may, all bool) {
+	if may, all = p.tableAllowsFilter(pattern); may {
+		may, _ = backendAllowsMQTT(p, Read, pattern, p.onMay)
+	}
+	return may, may && all
+}
+
+func (p *Principal) tableAllowsFilter(pattern string) (may, all bool) {
 	s := p.current()
 	if !p.usesMQTT(s, Read) || s.hasMQTTExpressions && !p.matchesExpressions(s, Read, []byte(pattern)) {
 		return false, false
@@ -69,14 +83,14 @@ func (p *Principal) MayMQTTSubscribe(pattern string) (may, all bool) {
 
 // AllowMQTTSubscribe is like MayMQTTSubscribe, but logs a refusal and returns a *RefusedError.
 func (p *Principal) AllowMQTTSubscribe(pattern string) error {
-	may, _ := p.MayMQTTSubscribe(pattern)
+	may, _ := p.tableAllowsFilter(pattern)
 	if !may && p.table.catchUpToRefuse() {
-		may, _ = p.MayMQTTSubscribe(pattern)
+		may, _ = p.tableAllowsFilter(pattern)
 	}
 	if !may {
 		return p.refuseMQTT(Read, pattern)
 	}
-	return nil
+	return allowMQTTAtBackend(p, Read, pattern)
 }
 
 // MayMQTTRead reports whether the principal may get a message that matches one of its
@@ -98,6 +112,8 @@ func (p *Principal) MayUseByMQTT(right Right, t *topic.Topic) bool {
 // AllowUseByMQTT is like MayUseByMQTT, but logs a refusal and returns a *RefusedError.
 func (p *Principal) AllowUseByMQTT(right Right, t *topic.Topic) error {
 	switch {
+	case p.features.Resources && !t.IsMQTT():
+		return p.Allow(right, Topic(t))
 	case p.MayUseByMQTT(right, t), p.table.catchUpToRefuse() && p.MayUseByMQTT(right, t):
 		return nil
 	case t.IsMQTT():

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+
+	"github.com/polylog-broker/polylog/internal/extauth"
 )
 
 // Permission is RabbitMQ's view of a user's rights in a vhost: three unanchored expressions over
@@ -54,30 +56,53 @@ func (p *permissionRow) allowsAll() bool {
 	return matchesAll(p.Configure) && matchesAll(p.Write) && matchesAll(p.Read)
 }
 
+// rightSource says which part of a permission gives some rights.
+type rightSource struct {
+	rights     Right
+	permission string
+	exchange   string // if set, the permission must match this name instead of the resource's
+}
+
+var rightSources = [...]rightSource{
+	{Create | Delete | Alter | AlterConfigs, extauth.Configure, ""},
+	{Read | Take, extauth.Read, ""},
+	{Publish | Bind, extauth.Write, ""},
+	{Put, extauth.Write, ""},
+	{Put, extauth.Write, DefaultExchange},
+}
+
+func (s rightSource) covers(r Resource) bool {
+	if s.exchange != "" {
+		return r.Kind == KindTopic
+	}
+	return s.rights != Put || !r.queue // in RabbitMQ, write on a queue's name allows only bindings
+}
+
+func (p *permissionRow) matcherOf(permission string) matcher {
+	switch permission {
+	case extauth.Configure:
+		return p.configure
+	case extauth.Write:
+		return p.write
+	}
+	return p.read
+}
+
 // rights returns those of the wanted rights that the permission gives on a resource. After an error
 // a right may be missing.
 func (p *permissionRow) rights(wanted Right, r Resource) (given Right, err error) {
-	give := func(rights Right, m matcher, name string) {
-		if wanted&rights&^given != 0 {
-			matches, failure := m(name)
-			err = errors.Join(err, failure)
-			if matches {
-				given |= rights
-			}
-		}
-	}
 	given = Describe | DescribeConfigs
 	if r.Kind == KindCluster {
 		return given, nil
 	}
-	give(Create|Delete|Alter|AlterConfigs, p.configure, r.Name)
-	give(Read|Take, p.read, r.Name)
-	give(Publish|Bind, p.write, r.Name)
-	if !r.queue { // in RabbitMQ, write on a queue's name allows only bindings
-		give(Put, p.write, r.Name)
-	}
-	if r.Kind == KindTopic {
-		give(Put, p.write, DefaultExchange)
+	for _, source := range &rightSources {
+		if wanted&source.rights&^given != 0 && source.covers(r) {
+			matches, failure := p.matcherOf(source.permission)(cmp.Or(source.exchange, r.Name))
+			err = errors.Join(err, failure)
+			if matches {
+				given |= source.rights
+			}
+		}
 	}
 	return given, err
 }

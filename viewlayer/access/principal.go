@@ -20,16 +20,26 @@ type Principal struct {
 	stripe   int
 	exempt   bool // ACLs that deny do not apply
 	state    atomic.Pointer[state]
+
+	delegation
+	assuming atomic.Pointer[Principal]
+}
+
+func (p *Principal) clone() *Principal {
+	return &Principal{
+		table: p.table, id: p.id, vhost: p.vhost, clientID: p.clientID,
+		pinned: p.pinned, stripe: p.stripe, exempt: p.exempt, delegation: p.delegation,
+	}
 }
 
 // Enter returns the principal of an identity in a vhost. The client id is MQTT's, and else empty.
-// The error is a *NotFoundError for the vhost or the user, a *VhostRefusedError, or ErrExpired. A
-// refusal is logged, and in a cluster waits for a round trip through the replicated log.
+// The error is a *NotFoundError for the vhost or the user, a *VhostRefusedError, ErrExpired or
+// ErrUndecided. A refusal is logged, and in a cluster waits for a round trip through the log.
 func (t *Table) Enter(id Identity, vhost, clientID string) (*Principal, error) {
-	p := t.Resume(t.withSerial(id), vhost, clientID)
+	p := t.Resume(t.withSerial(id), vhost, clientID).Confirm()
 	err := p.Err()
-	if err != nil && t.CatchUp(context.Background()) {
-		p = t.Resume(t.withSerial(id), vhost, clientID)
+	if err != nil && err != errNoAnswer && t.CatchUp(context.Background()) {
+		p = t.Resume(t.withSerial(id), vhost, clientID).Confirm()
 		err = p.Err()
 	}
 	if err != nil || id.Protocol != audit.HTTP { // an HTTP request logs in before it names a vhost
@@ -42,11 +52,15 @@ func (t *Table) Enter(id Identity, vhost, clientID string) (*Principal, error) {
 	return p, nil
 }
 
-// Principal is Enter without its check, wait and log line. If Err of the result is not nil, the
-// principal may do nothing.
+// Principal is Enter without its check, round trip and log line. If Err of the result is not nil,
+// the principal may do nothing.
 func (t *Table) Principal(id Identity, vhost, clientID string) *Principal {
+	return t.newPrincipal(id, vhost, clientID).Confirm()
+}
+
+func (t *Table) newPrincipal(id Identity, vhost, clientID string) *Principal {
 	t.Refresh()
-	return &Principal{table: t, id: id, vhost: vhost, clientID: clientID, stripe: stripeOf(id.Name)}
+	return &Principal{table: t, id: id, vhost: vhost, clientID: clientID, stripe: stripeOf(id.Name), delegation: t.delegationOf(&id, vhost, clientID)}
 }
 
 // DespiteDenies returns the principal with only its permissions and the ACLs that allow, if it may
@@ -56,7 +70,9 @@ func (p *Principal) DespiteDenies() *Principal {
 	if p.table == nil || !p.May(Alter, Cluster()) {
 		return p
 	}
-	return &Principal{table: p.table, id: p.id, vhost: p.vhost, clientID: p.clientID, stripe: p.stripe, exempt: true}
+	view := p.clone()
+	view.exempt = true
+	return view
 }
 
 // MayEnter reports whether Enter would succeed with what this node knows now.
@@ -66,7 +82,9 @@ func (t *Table) MayEnter(id Identity, vhost string) bool {
 
 // Tags returns the tags of an identity. It has none if its user no longer exists.
 func (t *Table) Tags(id Identity) (tags []string) {
-	t.read(func(r *rows) { tags, _ = t.tags(r, &id) })
+	if granted, err := t.grantsOf(&id, nil); err == nil {
+		t.read(func(r *rows) { tags, _ = t.tags(r, &id, granted) })
+	}
 	return tags
 }
 
@@ -128,7 +146,11 @@ func (p *Principal) Generation() uint64 {
 	if p.table == nil {
 		return 0
 	}
-	return p.table.shared.Load() + p.table.generations[p.stripe].Load()
+	generation := p.table.shared.Load() + p.table.generations[p.stripe].Load()
+	if p.account != nil {
+		generation += p.account.Generation()
+	}
+	return generation
 }
 
 // current returns the principal's state at the present generation.
@@ -140,7 +162,7 @@ func (p *Principal) current() *state {
 		if p.pinned && p.table.isSucceeded(p.table.rows, &p.id) {
 			s = &state{ended: &NotFoundError{"user", p.id.Name}}
 		} else {
-			s = p.table.resolve(p.table.rows, &p.id, p.vhost, p.clientID)
+			s = p.resolve(p.table.rows)
 		}
 		p.table.mu.RUnlock()
 		s.generation = generation
@@ -161,7 +183,14 @@ func (p *Principal) Err() error {
 // suits lists that leave out what is refused. It does not look at the clock: Watch reports the
 // expiry.
 func (p *Principal) May(rights Right, r Resource) bool {
-	return p.table == nil || p.missing(rights, r) == 0
+	if p.table == nil {
+		return true
+	}
+	missing := p.missing(rights, r)
+	if missing == 0 && p.features.Resources {
+		missing, _ = p.withheld(rights, r, p.onMay)
+	}
+	return missing == 0
 }
 
 // Allow is like May, but logs a refusal and returns a *RefusedError. In a cluster a refusal may
@@ -174,6 +203,12 @@ func (p *Principal) Allow(rights Right, r Resource) error {
 	missing := p.missing(rights, r)
 	if missing != 0 && p.table.catchUpToRefuse() {
 		missing = p.missing(rights, r)
+	}
+	if missing == 0 && p.features.Resources {
+		var err error
+		if missing, err = p.withheld(rights, r, p.onAllow); err != nil {
+			return err
+		}
 	}
 	if missing != 0 {
 		return p.refuse(missing, r)
@@ -195,13 +230,23 @@ func (p *Principal) Denies(rights Right, r Resource) bool {
 // MayUseKey reports whether the key rules of a topic exchange allow a key: a routing key for the
 // right Publish, a binding key for Read. The right on the exchange itself is a question of its own.
 func (p *Principal) MayUseKey(right Right, exchange, key string) bool {
+	allowed := p.tableAllowsKey(right, exchange, key)
+	if allowed {
+		allowed, _ = p.backendAllowsKey(right, exchange, key, p.onMay)
+	}
+	return allowed
+}
+
+func (p *Principal) tableAllowsKey(right Right, exchange, key string) bool {
 	return p.mayUseKey(keyQuestion{right, exchange, key}) && p.current().mqtt.allowsKey(right, exchange, key)
 }
 
 // AllowKey is like MayUseKey, but logs a refusal and returns a *RefusedError.
 func (p *Principal) AllowKey(right Right, exchange, key string) error {
-	if p.MayUseKey(right, exchange, key) || p.table.catchUpToRefuse() && p.MayUseKey(right, exchange, key) {
-		return nil
+	if p.tableAllowsKey(right, exchange, key) || p.table.catchUpToRefuse() && p.tableAllowsKey(right, exchange, key) {
+		if allowed, err := p.backendAllowsKey(right, exchange, key, p.onAllow); allowed || err != nil {
+			return err
+		}
 	}
 	r := Exchange(strings.Clone(exchange))
 	p.table.refusals.log(p.table, "%s is refused %v with the key %s on %v in vhost %s",
@@ -213,7 +258,7 @@ func (p *Principal) AllowKey(right Right, exchange, key string) error {
 // except the broker's own topics. A hot path can then skip its checks.
 func (p *Principal) IsUnrestricted() bool {
 	s := p.current()
-	return s.ended == nil && s.allowsAll && !s.limitsKeys
+	return s.ended == nil && s.allowsAll && !s.limitsKeys && !p.features.Resources
 }
 
 // MayUse is May for a topic. It costs an unrestricted principal next to nothing.
@@ -245,7 +290,7 @@ func (p *Principal) MaySendAs(userID []byte) bool {
 	if string(userID) == p.id.Name || p.HasTag(TagImpersonator) {
 		return true
 	}
-	if p.id.Token == nil || TokenPrefix+string(userID) != p.id.Name {
+	if p.id.Kind() != TokenIdentity || TokenPrefix+string(userID) != p.id.Name {
 		return p.table.catchUpToRefuse() && p.HasTag(TagImpersonator)
 	}
 	p.table.mu.RLock()
@@ -256,5 +301,12 @@ func (p *Principal) MaySendAs(userID []byte) bool {
 // MayEnter reports whether the principal's identity may enter another vhost. A reader of an
 // internal topic gets only the records of such vhosts.
 func (p *Principal) MayEnter(vhost string) bool {
-	return p.table == nil || p.table.MayEnter(p.id, vhost)
+	if p.table == nil {
+		return true
+	}
+	there := p.table.newPrincipal(p.id, vhost, "")
+	if there.Err() == errNoAnswer { // only the first check of a vhost waits for the backend
+		return p.table.MayEnter(p.id, vhost)
+	}
+	return there.Err() == nil
 }

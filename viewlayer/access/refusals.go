@@ -23,6 +23,8 @@ func (p *Principal) advice(missing Right, r Resource) string {
 		return ""
 	case denied != 0:
 		return "an ACL denies the right " + denied.String()
+	case p.backendReason(missing, r) != "":
+		return p.backendReason(missing, r)
 	case missing == Put && r.Kind == KindTopic && r.Name != Everyone && !r.internal && !r.undelivered:
 		if r.mqtt && s.limitsMQTT {
 			return "it needs 'polylog permission allow-write'"
@@ -72,10 +74,10 @@ func (t *Table) LogRefusedLogin(name, host string, reason error) {
 }
 
 // LogRefusedIdentity is LogRefusedLogin for the identity that a client has claimed. It logs the
-// name only if it is a user's or comes from a verified token, because people and programs put
+// name only if it is a user's, a directory's or a verified token's, because people and programs put
 // passwords and tokens there by mistake. The reason must not quote an unverified name either.
 func (t *Table) LogRefusedIdentity(id Identity, reason error) {
-	if _, exists := t.User(id.Name); !exists && !id.Anonymous && id.Token == nil {
+	if _, exists := t.User(id.Name); !exists && id.Kind() == LocalIdentity {
 		id.Name = "(unknown)"
 	}
 	t.auditLogin(id, "", reason)

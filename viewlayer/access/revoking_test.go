@@ -126,11 +126,18 @@ func TestRightsOnSettingsArePairedOnlyInEarlierACLs(t *testing.T) {
 // allowed lists what some principals may do in the vhost "/".
 func (f *fixture) allowed() (list []string) {
 	token := &Token{Expires: time.Now().Add(time.Hour), Scopes: []Scope{{"read", "*", "a*", ""}, {"write", "*", "*", "a.*"}}}
-	for i, id := range []Identity{{Name: "ann"}, {Name: "bob"}, anonymous, {Name: "bob", Token: token}, {Name: TokenPrefix + "ann", Token: token}} {
-		p := f.Principal(id, "/", "7")
+	var all []*Principal
+	for _, id := range []Identity{{Name: "ann"}, {Name: "bob"}, anonymous, {Name: "bob", Token: token}, {Name: TokenPrefix + "ann", Token: token}} {
+		all = append(all, f.Principal(id, "/", "7"))
+	}
+	return allowedTo(all)
+}
+
+func allowedTo(all []*Principal) (list []string) {
+	for i, p := range all {
 		note := func(may bool, what ...any) {
 			if may {
-				list = append(list, fmt.Sprintln(i, id.Name, what))
+				list = append(list, fmt.Sprintln(i, p.Name(), what))
 			}
 		}
 		note(p.Err() == nil, "enter")

@@ -16,10 +16,10 @@ func (e *edit) serialOf(old *User) uint64 {
 	return 0
 }
 
-// userOf returns the user who has an identity's name now. It reports false for anonymous clients
-// and for tokens that stand for no user.
+// userOf returns the user who has an identity's name now. It reports false for anonymous clients,
+// external users, and tokens that stand for no user.
 func (t *Table) userOf(r *rows, id *Identity) (u *User, isUser bool) {
-	if id.Anonymous || id.isOnlyToken() {
+	if id.Anonymous || id.Kind() == ExternalIdentity || id.isOnlyToken() {
 		return nil, false
 	}
 	return t.user(r, id.Name), true
@@ -37,14 +37,18 @@ func (t *Table) withSerial(id Identity) Identity {
 
 // isSucceeded reports whether a later user has taken the name of an identity's user.
 func (t *Table) isSucceeded(r *rows, id *Identity) bool {
+	if id.Kind() == ExternalIdentity {
+		return t.hasPassword(r, id.Name)
+	}
 	u, _ := t.userOf(r, id)
 	return u != nil && u.Serial > id.Serial
 }
 
 // Resume is Principal for the stored identity of a principal that has entered a vhost earlier. The
-// result may do nothing if its user was deleted, even if another user has the name now.
+// result may do nothing if its user was deleted, even if another user has the name now. Resume
+// does not wait for an external backend, so the caller continues with Confirm or Assuming.
 func (t *Table) Resume(id Identity, vhost, clientID string) *Principal {
-	p := t.Principal(id, vhost, clientID)
+	p := t.newPrincipal(id, vhost, clientID)
 	p.pinned = true
 	return p
 }

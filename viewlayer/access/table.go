@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/internal/extauth"
 	"github.com/polylog-broker/polylog/internal/keywatch"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
@@ -25,6 +26,9 @@ type Options struct {
 	Permissions []Permission
 	// Guest, unless nil, is a user with all rights until the log replaces or deletes it.
 	Guest *User
+	// Backends may be nil. RoleGrants returns the scopes and tags that roles give to one of its users.
+	Backends   *extauth.Service
+	RoleGrants func(user string, roles []string) (*Token, error)
 
 	Now       func() time.Time
 	AfterFunc func(time.Duration, func()) *time.Timer
@@ -155,8 +159,8 @@ func (t *Table) read(f func(*rows)) {
 	f(t.rows)
 }
 
-// IsUsed reports whether the log holds a user or a grant.
+// IsUsed reports whether the log holds a user or a grant, or users can come from a backend.
 func (t *Table) IsUsed() (used bool) {
 	t.read(func(r *rows) { used = r.users.Len() > 0 || len(r.byKey) > 0 })
-	return used
+	return used || t.opts.Backends != nil
 }

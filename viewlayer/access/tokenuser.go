@@ -14,7 +14,7 @@ func (u User) AcceptsTokens() bool { return !u.Fixed && u.Hash == "" && len(u.Ve
 
 // isOnlyToken reports whether an identity is a token that stands for no stored user.
 func (id *Identity) isOnlyToken() bool {
-	return id.Token != nil && strings.HasPrefix(id.Name, TokenPrefix)
+	return id.Kind() == TokenIdentity && strings.HasPrefix(id.Name, TokenPrefix)
 }
 
 // tagsOfToken is Table.tags for an identity with a token. u has the identity's name, or is nil.

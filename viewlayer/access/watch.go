@@ -27,6 +27,10 @@ func (p *Principal) Watch(changed func()) (stop func()) {
 	if p.table == nil {
 		return func() {}
 	}
+	leaveAccount := func() {}
+	if p.account != nil {
+		leaveAccount = p.account.Watch(changed)
+	}
 	all, w := &p.table.watches, &watch{changed: changed}
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -34,10 +38,11 @@ func (p *Principal) Watch(changed func()) (stop func()) {
 		all.byStripe[p.stripe] = map[*watch]struct{}{}
 	}
 	all.byStripe[p.stripe][w] = struct{}{}
-	if p.id.Token != nil {
+	if p.id.Kind() == TokenIdentity {
 		p.awaitExpiry(w)
 	}
 	return func() {
+		leaveAccount()
 		all.mu.Lock()
 		defer all.mu.Unlock()
 		w.stopped = true

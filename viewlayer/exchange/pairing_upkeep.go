@@ -19,13 +19,13 @@ func (r *Router) creatorOf(p *pairing) *access.Principal {
 	if p.Creator == nil || r.resume == nil {
 		return access.Unrestricted("", p.namespace)
 	}
-	return r.resume(*p.Creator, p.namespace, "")
+	return r.resume(*p.Creator, p.namespace, "").Assuming()
 }
 
 // expiresWithToken reports whether a user's pairings lose their permissions when its token expires.
 // An administrator's do not, because an administrator could also create a permanent user.
 func expiresWithToken(by *access.Principal) bool {
-	return by.Identity().Token != nil && !by.HasTag(access.TagAdministrator)
+	return by.Identity().Kind() == access.TokenIdentity && !by.HasTag(access.TagAdministrator)
 }
 
 // mayPair is allowPaired without its wait and its line in the log. It takes the exchange's type

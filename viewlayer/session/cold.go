@@ -67,12 +67,17 @@ func (s *Session) holds(topic string) bool {
 	return s.cold != nil && slices.Contains(s.cold.held, topic)
 }
 
-// hold sets a topic's queued flights aside. Only the pump calls it.
-func (s *Session) hold(cold *coldTopicError) {
+// holdCursors keeps a topic's cursors from delivering.
+func (s *Session) holdCursors(cold *coldTopicError) {
 	s.comeBack(cold)
 	if !s.holds(cold.topic) {
 		s.cold.held = append(s.cold.held, cold.topic)
 	}
+}
+
+// hold also sets the topic's queued flights aside. Only the pump calls it.
+func (s *Session) hold(cold *coldTopicError) {
+	s.holdCursors(cold)
 	queued := s.flights.queued.all()
 	s.flights.queued = flightList{}
 	for i := range queued {

@@ -71,6 +71,9 @@ func (v *View) Connect(r Request) (s *Session, present bool, err error) {
 		err = s.load(present)
 	}
 	if err == nil {
+		err = s.awaitResumed()
+	}
+	if err == nil {
 		s.stopWatch = s.principal.Watch(s.rightsChanged)
 		err = s.applyRights(false) // a bridge is about to subscribe
 	}

@@ -136,6 +136,12 @@ func (s *Session) sendQueued() (err error) {
 		if e == nil && f.location != (location{}) {
 			s.lose(loss{f.name, 1, leftTheLog})
 		}
+		if e != nil && !f.checked && !s.mayTransmit(&f, e) {
+			if undecided := s.undecidedHome(&f, e); undecided != nil {
+				s.hold(undecided)
+				return nil
+			}
+		}
 		f = s.flights.queued.remove(0) // keepClaimed may have changed it
 		s.send(&f, e, s.v.now())
 	}

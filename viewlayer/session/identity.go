@@ -25,6 +25,7 @@ func (s *Session) identityOp() logstore.Op {
 }
 
 // principalOf returns the principal of a stored session, or nil if the session has no identity.
+// The will and the subscriptions were allowed once, so they count until a backend denies them.
 func (v *View) principalOf(id sessionID) *access.Principal {
 	raw := v.part(id, identityPart)
 	if raw == nil || v.opts.Access == nil {
@@ -34,7 +35,7 @@ func (v *View) principalOf(id sessionID) *access.Principal {
 	if json.Unmarshal(raw, &identity) != nil {
 		identity = access.Identity{} // no user has an empty name, so it may do nothing
 	}
-	return v.opts.Access.Resume(identity, id.namespace(), id.client())
+	return v.opts.Access.Resume(identity, id.namespace(), id.client()).Assuming()
 }
 
 // rightsOf returns the principal whose rights a stored session has. A session without an identity

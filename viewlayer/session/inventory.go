@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -187,12 +188,13 @@ func (v *View) RetainedTopics(p *access.Principal, filter string) (names []strin
 	prefix := retainedPrefix + scoped(p.Vhost(), "")
 	v.store.Scan(prefix, func(key string, _ []byte) bool {
 		name := key[len(prefix):]
-		if (filter == "" || matchesTopic(filter, []byte(name))) && v.mayReadRetained(p, name) {
+		if filter == "" || matchesTopic(filter, []byte(name)) {
 			names = append(names, name)
 		}
 		return true
 	})
-	return names, nil
+	// A check may wait for an external backend, so it runs after the scan.
+	return slices.DeleteFunc(names, func(name string) bool { return !v.mayReadRetained(p, name) }), nil
 }
 
 // mayReadRetained reports whether a subscription to exactly this topic would get its message.

@@ -55,8 +55,10 @@ func (a *assignment) isAwaited(src source, e *entry) bool {
 			continue
 		}
 		awaited = true
-		// A member of this node wakes the group when it has room. Another node tells nobody.
-		if s, _ := g.v.stored(m.id); s != nil && s.owner != "" && s.owner != g.v.process {
+		// A member of this node wakes the group when it has room. Another node tells nobody, and
+		// neither does the answer of an external backend.
+		isExternal := m.principal.Identity().Kind() == access.ExternalIdentity
+		if s, _ := g.v.stored(m.id); isExternal || s != nil && s.owner != "" && s.owner != g.v.process {
 			a.deferred = true
 			break
 		}

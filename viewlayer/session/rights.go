@@ -50,7 +50,7 @@ func (s *Session) mayRead(t *topic.Topic, name []byte) bool {
 			return false
 		}
 	}
-	return (!r.partial || s.principal.MayMQTTRead(name)) && (!r.revoked || s.mayReadName(name))
+	return (!r.partial || s.principal.MayMQTTRead(name)) && (!r.revoked || s.mayReadName(s.principal, name))
 }
 
 func mayReadTopic(p *access.Principal, t *topic.Topic) bool {
@@ -59,30 +59,31 @@ func mayReadTopic(p *access.Principal, t *topic.Topic) bool {
 
 // mayReadName reports whether the principal may subscribe to an MQTT topic, or has a subscription
 // that gives it the topic. The caller holds s.mu.
-func (s *Session) mayReadName(name []byte) bool {
-	if may, _ := s.principal.MayMQTTSubscribe(string(name)); may {
-		return true
-	}
-	for _, sub := range s.subscriptions {
+func (s *Session) mayReadName(p *access.Principal, name []byte) bool {
+	for _, sub := range s.subscriptions { // first, because an external backend has answered for them
 		if matchesTopic(sub.pattern, name) {
-			if may, _ := s.principal.MayMQTTSubscribe(sub.pattern); may {
-				return s.principal.MayMQTTRead(name)
+			if may, _ := p.MayMQTTSubscribe(sub.pattern); may && p.MayMQTTRead(name) {
+				return true
 			}
 		}
 	}
-	return false
+	may, _ := p.MayMQTTSubscribe(string(name))
+	return may
 }
 
 // mayTransmit checks a flight that may have no subscription any more, such as one that another
 // user's connection left in the session. The caller holds s.mu.
 func (s *Session) mayTransmit(f *flight, e *entry) bool {
-	var t *topic.Topic
+	return mayReadTopic(s.principal, s.topicOfFlight(f, e)) && s.mayReadName(s.principal, e.Topic)
+}
+
+func (s *Session) topicOfFlight(f *flight, e *entry) (t *topic.Topic) {
 	if f.location != (location{}) {
 		t, _ = s.v.topics.Find(s.id.namespace(), f.name)
 	} else if f.name != "" {
 		t = s.v.topicOf(s.id.namespace(), e.Topic)
 	}
-	return mayReadTopic(s.principal, t) && s.mayReadName(e.Topic)
+	return t
 }
 
 // topicOf returns the topic of the log that stores the publishes to an MQTT topic, or nil.
@@ -98,7 +99,7 @@ func (s *Session) allowSubscription(sub *subscription) error {
 	if err := s.principal.AllowMQTTSubscribe(sub.pattern); err != nil {
 		return err
 	}
-	if t := s.forbiddenHome(sub); t != nil {
+	if t := s.forbiddenHome(s.principal, sub); t != nil {
 		return s.principal.AllowUseByMQTT(access.Read, t)
 	}
 	return nil
@@ -106,13 +107,13 @@ func (s *Session) allowSubscription(sub *subscription) error {
 
 // forbiddenHome returns one of the topics of the log that a subscription names, if the principal
 // may read none of them.
-func (s *Session) forbiddenHome(sub *subscription) (forbidden *topic.Topic) {
+func (s *Session) forbiddenHome(p *access.Principal, sub *subscription) (forbidden *topic.Topic) {
 	if sub.home == anyHome {
 		return nil
 	}
 	for _, home := range s.v.lastRules.Load().homes(sub.filter) {
 		t, err := s.v.topics.Find(s.id.namespace(), home)
-		if err != nil || s.principal.MayUseByMQTT(access.Read, t) {
+		if err != nil || p.MayUseByMQTT(access.Read, t) {
 			return nil
 		}
 		forbidden = t
@@ -128,8 +129,9 @@ func (s *Session) haltIfRevoked() bool {
 	if !s.keepsBacklog {
 		return false
 	}
+	p := s.principal.Assuming()
 	for _, sub := range s.subscriptions {
-		if may, _ := s.principal.MayMQTTSubscribe(sub.pattern); !may || s.forbiddenHome(sub) != nil {
+		if may, _ := p.MayMQTTSubscribe(sub.pattern); !may || s.forbiddenHome(p, sub) != nil {
 			s.paused = true
 			s.sink.Disconnect(errRevoked)
 			return true
@@ -218,7 +220,7 @@ func (s *Session) applyRights(failsAtLoss bool) error {
 	defer s.changing.Unlock()
 	var revoked map[string]*subscription
 	for name, sub := range s.subscriptions {
-		if may, _ := s.principal.MayMQTTSubscribe(sub.pattern); !may {
+		if may, _ := s.principal.Assuming().MayMQTTSubscribe(sub.pattern); !may {
 			if revoked == nil {
 				revoked = map[string]*subscription{}
 			}
@@ -232,7 +234,7 @@ func (s *Session) applyRights(failsAtLoss bool) error {
 	err := s.removeSubscriptions(revoked, nil)
 	for _, sub := range revoked {
 		if failsAtLoss && err == nil { // the right may be back already
-			err = cmp.Or(s.principal.AllowMQTTSubscribe(sub.pattern), errRevoked)
+			err = cmp.Or(s.principal.Assuming().AllowMQTTSubscribe(sub.pattern), errRevoked)
 		}
 	}
 	s.mu.Lock()

@@ -1,11 +1,13 @@
 package session
 
 import (
+	"errors"
 	"iter"
 	"math"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -82,6 +84,9 @@ func (sub *subscription) apply(e *entry, f *flight) {
 // Subscribe adds or replaces subscriptions. It holds deliveries back until Resume. After an error
 // the connection must end.
 func (s *Session) Subscribe(wishes []Subscription) ([]Outcome, error) {
+	if err := s.awaitWishes(wishes); err != nil {
+		return nil, err
+	}
 	// Earlier publishes on other nodes must arrive first, or they would pass for new ones.
 	if err := s.v.store.CatchUp(s.v.ctx); err != nil {
 		return nil, err
@@ -95,7 +100,9 @@ func (s *Session) Subscribe(wishes []Subscription) ([]Outcome, error) {
 	for i, wish := range wishes {
 		sub, err := s.admit(wish)
 		outcomes[i].Err = err
-		if err != nil {
+		if errors.Is(err, access.ErrUndecided) { // a client takes a refused filter as final
+			return nil, err
+		} else if err != nil {
 			continue
 		}
 		if outcomes[i].Retained, err = s.subscribe(sub, changed); err != nil {

@@ -114,8 +114,11 @@ func (s *Session) sendRetained() (err error) {
 		f := flight{name: string(e.Topic), retain: true, stamp: e.stamp()}
 		sub.apply(e, &f)
 		f.checked = s.mayRead(s.v.topicOf(s.id.namespace(), e.Topic), e.Topic)
-		switch {
+		switch undecided := s.undecidedHome(&f, e); {
 		case !f.checked && s.haltIfRevoked():
+			return nil
+		case undecided != nil && !s.isLeftOut(w, e):
+			s.putOffWalk(undecided)
 			return nil
 		case !f.checked || s.isLeftOut(w, e) || sub.RetainHandling != SendAllRetained && s.isEcho(sub, e) || s.leaveToCursor(e, false):
 		case !s.fits(f.qos):

@@ -181,7 +181,7 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 		}
 	}
 	wasOpen := rt.Method != http.MethodGet && c.IsKafkaOpen != nil && c.IsKafkaOpen()
-	answer, err := rt.Serve(c)
+	answer, err := c.run(rt)
 	record() // a slow or failed response must not delay or change the event
 	if wasOpen && !c.IsKafkaOpen() {
 		w.Header().Set(WarningHeader, KafkaClosed)
@@ -213,7 +213,16 @@ func (b *Broker) Command(ctx context.Context, caller httpcall.Caller, rt *Route,
 	if err := c.authorize(rt); err != nil {
 		return nil, WithOwnStatus(err)
 	}
-	return rt.Serve(c)
+	return c.run(rt)
+}
+
+// run serves a route. It fails a read that has left out what an external backend could not decide.
+func (c *Call) run(rt *Route) (any, error) {
+	answer, err := rt.Serve(c)
+	if undecided := c.Caller.Identity.External.Undecided(); undecided != nil && rt.Method == http.MethodGet {
+		return nil, WithOwnStatus(undecided)
+	}
+	return answer, err
 }
 
 // findRoute splits the path before it decodes the parts, because names may contain a slash.

@@ -152,7 +152,7 @@ func (a *attempt) enter(vhost string) *access.Principal {
 	if a.Creator == nil {
 		return access.Unrestricted("link "+a.Name, vhost)
 	}
-	p := a.b.Table.Resume(*a.Creator, vhost, "")
+	p := a.b.Table.Resume(*a.Creator, vhost, "").Confirm()
 	a.closers = append(a.closers, p.Watch(func() {
 		a.changes.Add(1)
 		signal(a.changed)

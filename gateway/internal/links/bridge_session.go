@@ -85,7 +85,7 @@ func (a *attempt) runBridge(ctx context.Context) error {
 		s.request.CleanStart, s.request.Expiry = true, 0
 	}
 	if a.Creator != nil {
-		s.request.Principal = a.b.Table.Resume(*a.Creator, a.Vhost, s.request.ClientID)
+		s.request.Principal = a.b.Table.Resume(*a.Creator, a.Vhost, s.request.ClientID).Confirm()
 		if err := a.require(s.request.Principal.Err); err != nil {
 			return err
 		}

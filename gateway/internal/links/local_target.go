@@ -184,7 +184,7 @@ func (t *localTarget) find(p *heldMessage) error {
 		}
 	} else if err := t.Router.Route(t.at.vhost, &p.out, &t.route); errors.As(err, new(*access.RefusedError)) {
 		return refusal{err}
-	} else if isOfExchange(err) && t.a.to.exchange != nil {
+	} else if isOfExchange(err) && t.a.to.exchange != nil || errors.Is(err, access.ErrUndecided) {
 		return err
 	} else if err != nil {
 		return flaw{keptRefused, err}

@@ -100,7 +100,7 @@ var noExpiry = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 // ExpiresWithToken reports whether the caller's links stop when its token expires. An
 // administrator's links do not, because an administrator could also create a permanent user.
 func ExpiresWithToken(c *api.Call) bool {
-	return c.Caller.Identity.Token != nil && !c.Table.HasTag(c.Caller.Identity, access.TagAdministrator)
+	return c.Caller.Identity.Kind() == access.TokenIdentity && !c.Table.HasTag(c.Caller.Identity, access.TagAdministrator)
 }
 
 func creatorOf(c *api.Call) *access.Identity {
@@ -111,7 +111,7 @@ func creatorOf(c *api.Call) *access.Identity {
 	if u, found := c.Table.User(id.Name); found {
 		id.Serial = u.Serial
 	}
-	if id.Token != nil && !ExpiresWithToken(c) {
+	if id.Kind() == access.TokenIdentity && !ExpiresWithToken(c) {
 		id.Token = new(*id.Token)
 		id.Token.Expires = noExpiry
 	}
@@ -202,7 +202,10 @@ func (s *state) hasLostCreator(table *access.Table, vhost string) bool {
 	if s.Creator == nil {
 		return false
 	}
-	p := table.Resume(*s.Creator, vhost, "")
+	p := table.Resume(*s.Creator, vhost, "").Confirm()
+	if s.Creator.Kind() == access.ExternalIdentity {
+		return p.Err() != nil && !errors.Is(p.Err(), access.ErrUndecided)
+	}
 	return p.IsDeleted() || errors.Is(p.Err(), access.ErrExpired)
 }
 

@@ -322,7 +322,7 @@ func (r *Runner) backlog(l *link, census func() (*queue.Census, error)) (n int64
 		return r.bridgeBacklog(l)
 	}
 	u, name := l.from.uris[0], l.from.queue
-	if !r.isLocal(u) || l.Creator != nil && !r.b.Table.MayEnter(*l.Creator, u.vhost) {
+	if !r.isLocal(u) || l.Creator != nil && r.b.Table.Resume(*l.Creator, u.vhost, "").Err() != nil {
 		return 0, false
 	}
 	if l.kind == FederatedExchange {

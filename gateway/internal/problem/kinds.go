@@ -58,6 +58,11 @@ var kinds = []Kind{
 		Step: "Replace the file. The broker reloads it without a restart, and uses the previous lists until then.",
 	},
 	{
+		Name: "login-backend", Manual: "external-users.md#outages-and-rechecks",
+		Says: "External users cannot be checked: {detail}.",
+		Step: "Check the directory or service, and the logins settings. Open connections keep their permissions, and new ones are told to retry.",
+	},
+	{
 		Name: "oauth-keys", Manual: "security.md#tokens",
 		Says: "The signing keys for tokens cannot be loaded: {detail}.",
 		Step: "Check the identity provider and the oauth settings. Known keys stay in use, and clients with other tokens are told to retry.",

@@ -68,6 +68,9 @@ func (c *call) overview() (any, error) {
 	totals["channels"] = nodes.counts["channel_created"] - nodes.counts["channel_closed"]
 	o["listeners"], o["message_stats"], o["churn_rates"] = nodes.listeners, nodes.describe("", messageNames...), nodes.describe("", churnNames...)
 	own["protocols"], own["nodes"] = nodes.describeProtocols(), nodes.summaries
+	if backends := c.Table.Backends(); backends != nil {
+		own["login_backends"] = backends.Authorizes()
+	}
 	own["counted_since_ms"] = stats.LatestStart(reports)
 	own["fullest_node"] = slices.MinFunc(reports, stats.CompareRoom).Name
 	own["time"] = c.Now().UnixMilli() // the page compares it with the browser's

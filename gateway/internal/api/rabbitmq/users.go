@@ -10,7 +10,7 @@ import (
 
 func (c *call) whoami() (any, error) {
 	id := c.Caller.Identity
-	return object{"name": id.Name, "tags": api.OrEmpty(c.Table.Tags(id)), "is_internal_user": id.Token == nil}, nil
+	return object{"name": id.Name, "tags": api.OrEmpty(c.Table.Tags(id)), "is_internal_user": id.Kind() == access.LocalIdentity}, nil
 }
 
 func (c *call) describeUser(u access.User) object {

@@ -1,0 +1,211 @@
+package authbackend
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/go-ldap/ldap/v3"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/internal/extauth"
+)
+
+// directory is an LDAP directory. A login and a recheck search with the same account, so that they
+// see the same users and groups.
+type directory struct {
+	config.LDAPLogins
+	trust         *tls.Config
+	nameAttribute string
+	groups        map[string]*ldap.DN // by the name of the role
+	preferred     atomic.Int64        // the index of the URL to try first
+}
+
+// nameComparison finds the attribute that a filter or DN compares with the user's name.
+var nameComparison = regexp.MustCompile(`([A-Za-z][A-Za-z0-9-]*)(?::[^=(),]*)?=[^=(),]*\$\{username\}`)
+
+func newDirectory(c config.LDAPLogins, roles map[string][]string, trust *tls.Config) (*directory, error) {
+	d := &directory{LDAPLogins: c, trust: trust, groups: map[string]*ldap.DN{}}
+	for role := range roles {
+		if dn, err := ldap.ParseDN(role); err == nil && len(dn.RDNs) > 1 { // other roles are for tokens
+			d.groups[role] = dn
+		}
+	}
+	match := nameComparison.FindStringSubmatch(c.UserFilter + c.UserDN)
+	if match == nil {
+		return nil, errors.New("logins.ldap.user_filter or user_dn must compare an attribute with ${username}, " +
+			"as in (userPrincipalName=${username}@example.com) or uid=${username},dc=example")
+	}
+	d.nameAttribute = match[1]
+	return d, d.checkSettings()
+}
+
+func (d *directory) checkSettings() error {
+	for key, dn := range map[string]string{"base": d.Base, "user_dn": d.dnOf("name")} {
+		if _, err := ldap.ParseDN(dn); err != nil || strings.Contains(dn, "${") {
+			return fmt.Errorf("logins.ldap.%s is not a valid DN", key)
+		}
+	}
+	for key, filter := range map[string]string{"user_filter": d.UserFilter, "group_filter": d.GroupFilter} {
+		filled := fillFilter(filter, "name", "dn")
+		if _, err := ldap.CompileFilter(filled); filter != "" && (err != nil || filled == filter || strings.Contains(filled, "${")) {
+			return fmt.Errorf("logins.ldap.%s must be an LDAP filter in parentheses, with ${username} or ${dn} and no other variable", key)
+		}
+	}
+	if d.GroupFilter != "" && len(d.groups) == 0 {
+		return errors.New(`logins.ldap.group_filter needs roles that are named by a group's full DN, such as "cn=shop,ou=groups,dc=example"`)
+	}
+	_, err := d.bindPassword()
+	return err
+}
+
+func fillFilter(filter, name, dn string) string {
+	return strings.NewReplacer("${username}", ldap.EscapeFilter(name), "${dn}", ldap.EscapeFilter(dn)).Replace(filter)
+}
+
+func (d *directory) dnOf(name string) string {
+	return strings.ReplaceAll(d.UserDN, "${username}", ldap.EscapeDN(name))
+}
+
+func (*directory) Name() string { return "ldap" }
+
+func (d *directory) Features() extauth.Features {
+	return extauth.Features{Admission: d.searches(), Roles: d.GroupFilter != ""}
+}
+
+// searches reports whether entries can be read without a user's password.
+func (d *directory) searches() bool {
+	return d.BindDN != "" || d.UserFilter != "" || d.GroupFilter != ""
+}
+
+func (d *directory) Login(ctx context.Context, c extauth.Credentials) (u extauth.User, err error) {
+	err = d.withConnection(ctx, func(conn *ldap.Conn) (err error) {
+		if !d.searches() {
+			if err = d.bindUser(conn, d.dnOf(c.Name), c.Password); err == nil {
+				u, _, err = d.lookUp(conn, c.Name)
+			}
+			return err
+		}
+		var dn string
+		if u, dn, err = d.lookUp(conn, c.Name); err != nil {
+			return err
+		}
+		return d.bindUser(conn, dn, c.Password)
+	})
+	return u, err
+}
+
+func (d *directory) bindUser(conn *ldap.Conn, dn, password string) error {
+	// LDAP takes an empty password for an anonymous login, and some servers cut one at a zero byte.
+	if password == "" || strings.Contains(password, "\x00") {
+		return &extauth.Refusal{Reason: "the password is empty or has a zero byte", IsFinal: d.searches()}
+	}
+	err := conn.Bind(dn, password)
+	if ldap.IsErrorAnyOf(err, ldap.LDAPResultInvalidCredentials, ldap.LDAPResultInappropriateAuthentication, ldap.LDAPResultNoSuchObject,
+		ldap.LDAPResultInvalidDNSyntax, ldap.LDAPResultInsufficientAccessRights,
+		ldap.LDAPResultConstraintViolation, ldap.LDAPResultUnwillingToPerform) { // locked or disabled
+		return &extauth.Refusal{Reason: explain("binding as the user", err).Error(), IsFinal: d.searches()}
+	}
+	return explain("binding as the user", err)
+}
+
+// Ask reads the user's entry and groups again.
+func (d *directory) Ask(ctx context.Context, s extauth.Subject, _ extauth.Question) (extauth.Answer, error) {
+	var u extauth.User
+	err := d.withConnection(ctx, func(conn *ldap.Conn) (err error) {
+		u, _, err = d.lookUp(conn, cmp.Or(s.Alias, s.Name))
+		return err
+	})
+	if errors.As(err, new(*extauth.Refusal)) || err == nil && u.Name != s.Name {
+		return extauth.Answer{Reason: "the directory no longer has the user"}, nil
+	}
+	return extauth.Answer{Allowed: err == nil, Roles: u.Roles}, err
+}
+
+// lookUp returns the only user that a name finds.
+func (d *directory) lookUp(conn *ldap.Conn, name string) (u extauth.User, dn string, _ error) {
+	request := &ldap.SearchRequest{
+		BaseDN: d.Base, Scope: ldap.ScopeWholeSubtree, Filter: fillFilter(d.UserFilter, name, ""), Attributes: []string{d.nameAttribute}, SizeLimit: 2,
+	}
+	if d.UserDN != "" {
+		request.BaseDN, request.Scope, request.Filter = d.dnOf(name), ldap.ScopeBaseObject, "(objectClass=*)"
+	}
+	found, err := conn.Search(request)
+	switch {
+	case found != nil && len(found.Entries) > 1:
+		return u, "", &extauth.Refusal{Reason: "user_filter finds several entries", IsFinal: true}
+	case err == nil && len(found.Entries) == 0, d.UserDN != "" && ldap.IsErrorAnyOf(err, ldap.LDAPResultNoSuchObject, ldap.LDAPResultInvalidDNSyntax):
+		return u, "", &extauth.Refusal{Reason: "the search finds no such user"}
+	case err != nil:
+		return u, "", explain("searching for the user", err)
+	}
+	entry := found.Entries[0]
+	if u.Name = d.nameOf(entry); u.Name == "" || entry.DN == "" {
+		return u, "", &extauth.Refusal{Reason: "the user's entry needs exactly one readable " + d.nameAttribute, IsFinal: true}
+	}
+	if !strings.EqualFold(name, u.Name) {
+		u.Alias = name
+	}
+	u.Roles, err = d.rolesOf(conn, u.Name, entry.DN)
+	return u, entry.DN, err
+}
+
+// nameOf returns the directory's spelling of a user's name, or "". It must not depend on what the
+// client has sent, or another spelling would evade a deny. Of several values, the DN's counts.
+func (d *directory) nameOf(entry *ldap.Entry) string {
+	if values := entry.GetEqualFoldAttributeValues(d.nameAttribute); len(values) == 1 {
+		return values[0]
+	}
+	if dn, err := ldap.ParseDN(entry.DN); err == nil && len(dn.RDNs) > 0 {
+		for _, a := range dn.RDNs[0].Attributes {
+			if strings.EqualFold(a.Type, d.nameAttribute) {
+				return a.Value
+			}
+		}
+	}
+	return ""
+}
+
+func (d *directory) rolesOf(conn *ldap.Conn, name, dn string) (roles []string, _ error) {
+	if d.GroupFilter == "" {
+		return nil, nil
+	}
+	const noAttributes = "1.1" // RFC 4511, 4.5.1.8
+	found, err := conn.Search(&ldap.SearchRequest{
+		BaseDN: d.Base, Scope: ldap.ScopeWholeSubtree, Filter: fillFilter(d.GroupFilter, name, dn), Attributes: []string{noAttributes},
+	})
+	if err != nil {
+		return nil, explain("searching for groups", err)
+	}
+	for _, entry := range found.Entries {
+		group, err := ldap.ParseDN(entry.DN)
+		if err != nil {
+			return nil, fmt.Errorf("reading a group's DN: %w", err)
+		}
+		for role, wanted := range d.groups {
+			if wanted.EqualFold(group) {
+				roles = append(roles, role)
+			}
+		}
+	}
+	slices.Sort(roles)
+	return slices.Compact(roles), nil
+}
+
+// explain names the step that has failed. It leaves out the server's own text, which can quote what
+// a client has sent.
+func explain(step string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if e, ok := errors.AsType[*ldap.Error](err); ok && e.ResultCode < ldap.ErrorNetwork {
+		return fmt.Errorf("%s: LDAP result %d (%s)", step, e.ResultCode, ldap.LDAPResultCodeMap[e.ResultCode])
+	}
+	return fmt.Errorf("%s: %.300s", step, err)
+}

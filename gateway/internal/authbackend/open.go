@@ -1,0 +1,58 @@
+// Package authbackend talks to an LDAP directory, and to a service for RabbitMQ's HTTP
+// authentication backend. It connects only to the configured addresses, and bounds each response.
+// Package extauth caches and limits the requests.
+package authbackend
+
+import (
+	"crypto/tls"
+	"fmt"
+
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/certs"
+	"github.com/polylog-broker/polylog/internal/extauth"
+)
+
+// Open returns the configured backends, or nil if there are none. It does not connect, so that a
+// broker can start during an outage.
+func Open(c *config.Config) (*extauth.Service, error) {
+	o := &c.Logins
+	if len(o.LDAP.URLs) == 0 && o.HTTP.User == "" {
+		return nil, nil
+	}
+	trust, err := tlsConfig(o)
+	if err != nil {
+		return nil, err
+	}
+	var backends []extauth.Backend
+	if len(o.LDAP.URLs) > 0 {
+		d, err := newDirectory(o.LDAP, c.Roles, trust)
+		if err != nil {
+			return nil, err
+		}
+		backends = append(backends, d)
+	}
+	if o.HTTP.User != "" {
+		backends = append(backends, newHTTPService(o.HTTP, trust, o.Timeout))
+	}
+	return extauth.New(o.Recheck, o.Timeout, backends...), nil
+}
+
+func tlsConfig(o *config.Logins) (c *tls.Config, err error) {
+	c = new(tls.Config)
+	if o.CA != "" {
+		if c.RootCAs, err = certs.ReadAuthorities(certs.File{Setting: "logins.ca", Path: o.CA}); err != nil {
+			return nil, err
+		}
+	}
+	if o.Cert != "" { // each handshake reads the files, so a renewal needs no restart
+		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			pair, err := tls.LoadX509KeyPair(o.Cert, o.Key)
+			if err != nil {
+				return nil, fmt.Errorf("reading logins.cert and logins.key: %w", err)
+			}
+			return &pair, nil
+		}
+		_, err = c.GetClientCertificate(nil)
+	}
+	return c, err
+}

@@ -1,0 +1,72 @@
+// Package extauth holds what a node has learned from external authentication backends, such as an
+// LDAP directory. It caches, limits and repeats the requests. It does no network I/O itself.
+//
+// A failed request never changes what is known: it allows nothing, and withdraws nothing.
+//
+// Service checks passwords. An Account holds the answers about one user's permissions, and package
+// access combines them with the stored grants.
+package extauth
+
+import "context"
+
+// Credentials are what a client has sent. Vhost and ClientID are empty if the protocol's login
+// lacks them.
+type Credentials struct{ Name, Password, Vhost, ClientID string }
+
+// User is the result of a login. Sessions, links and pairings store it as JSON.
+type User struct {
+	Backend string   `json:"backend"`
+	Name    string   `json:"name"`            // in the backend's spelling
+	Alias   string   `json:"alias,omitempty"` // the name that finds the user, if Name does not
+	Roles   []string `json:"roles,omitempty"` // at the time of the login
+	Tags    []string `json:"tags,omitempty"`
+}
+
+// Refusal is a backend's decision against a login. Any other error is an outage.
+type Refusal struct {
+	Reason string
+	// IsFinal means that the backend knows the name, so no other backend gets the password.
+	IsFinal bool
+}
+
+func (r *Refusal) Error() string { return r.Reason }
+
+// Subject is the user that a question is about. The last three fields are set only for a backend
+// that decides on resources.
+type Subject struct{ Name, Alias, Tags, Vhost, ClientID, Host string }
+
+// Question asks for a permission, in RabbitMQ's terms. The zero value asks whether the subject is
+// admitted at all.
+type Question struct{ Permission, Resource, Name, Key string }
+
+// The values of Question.Permission and Question.Resource.
+const (
+	Configure, Write, Read = "configure", "write", "read"
+	Queue, Exchange, Topic = "queue", "exchange", "topic"
+)
+
+// Answer is a backend's decision on a Question.
+type Answer struct {
+	Allowed bool
+	Reason  string   // of a denial; clients see it
+	Roles   []string // sorted; only for the zero Question
+}
+
+// Features says which questions a backend answers.
+type Features struct {
+	Admission bool // the zero Question
+	Roles     bool // the answer to the zero Question has roles
+	Resources bool // vhosts, queues and exchanges
+	Keys      bool // routing keys and binding keys
+	Tokens    bool // passwords may be tokens
+	Clients   bool // logins depend on the vhost and the client ID
+}
+
+// Backend is a directory or an authentication service. Its errors are logged, so they must contain
+// neither a password nor a name that a client has only claimed.
+type Backend interface {
+	Name() string
+	Features() Features
+	Login(ctx context.Context, c Credentials) (User, error)
+	Ask(ctx context.Context, s Subject, q Question) (Answer, error)
+}

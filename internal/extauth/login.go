@@ -1,0 +1,83 @@
+package extauth
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// cachedLogin is a backend's decision on some credentials.
+type cachedLogin struct {
+	user    User
+	refusal *Refusal
+	expires time.Time
+}
+
+// Login checks credentials with each backend in turn. The error is a *Refusal, or else an outage.
+// An outage ends the search, because the name may belong to the backend that has failed.
+func (s *Service) Login(c Credentials, isToken bool) (User, error) {
+	var reasons []string
+	for _, b := range s.backends {
+		if isToken && !b.Features().Tokens {
+			continue
+		}
+		result, err := s.loginAt(b, c)
+		if err != nil || result.refusal == nil {
+			return result.user, err
+		}
+		reasons = append(reasons, "logins."+b.Name()+": "+result.refusal.Reason)
+		if result.refusal.IsFinal {
+			return User{}, &Refusal{Reason: strings.Join(reasons, "; "), IsFinal: true}
+		}
+	}
+	return User{}, &Refusal{Reason: strings.Join(reasons, "; ")}
+}
+
+func (s *Service) loginAt(b *limiter, c Credentials) (cachedLogin, error) {
+	if !b.Features().Clients { // a fleet with an old password then counts once towards a lockout
+		c.Vhost, c.ClientID = "", ""
+	}
+	mac := hmac.New(sha256.New, s.key)
+	fmt.Fprintf(mac, "%s %q", b.Name(), c)
+	digest := string(mac.Sum(nil))
+	result, err, _ := s.checking.Do(digest, func() (any, error) {
+		s.mu.Lock()
+		result := s.logins[digest]
+		s.mu.Unlock()
+		if time.Now().Before(result.expires) {
+			return result, nil
+		}
+		result, err := s.requestLogin(b, c)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if err == nil && len(s.logins) < cachedMax {
+			s.logins[digest] = result
+		}
+		return result, err
+	})
+	return result.(cachedLogin), err
+}
+
+func (s *Service) requestLogin(b *limiter, c Credentials) (result cachedLogin, err error) {
+	var began time.Time
+	err = b.call(context.Background(), "login", func(ctx context.Context) (err error) {
+		began = time.Now()
+		result.user, err = b.Login(ctx, c)
+		return err
+	}, b.logins, b.all)
+	if errors.As(err, &result.refusal) {
+		result.expires = time.Now().Add(s.denyFor())
+		return result, nil
+	} else if err != nil {
+		return cachedLogin{}, err
+	}
+	result.user.Backend, result.expires = b.Name(), began.Add(s.allowFor())
+	if f := b.Features(); f.Admission && !f.Resources { // the login has answered the only question
+		s.Account(&result.user, "", "", "").store(&entry{Answer: Answer{Allowed: true, Roles: result.user.Roles}, at: began})
+	}
+	return result, nil
+}

@@ -1,0 +1,99 @@
+package access
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+	"unicode"
+
+	"github.com/polylog-broker/polylog/internal/extauth"
+	"github.com/polylog-broker/polylog/internal/upgrade"
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
+
+// An external user has its plain name, so ACLs for that name apply. Its permissions come from its
+// roles and from a stored user without a password, or else from the backend (delegation.go).
+
+// External is what an LDAP directory or an HTTP service has said of a user at the login.
+type External struct {
+	extauth.User
+	undecided atomic.Bool
+}
+
+// Undecided returns an ErrUndecided if a check for this login has lacked the backend's answer. A
+// list that was filtered by permissions may then be incomplete. The receiver may be nil.
+func (e *External) Undecided() error {
+	if e != nil && e.undecided.Load() {
+		return errNoAnswer
+	}
+	return nil
+}
+
+var (
+	errNoAnswer  = fmt.Errorf("%w, because the authentication service has not answered; try again", ErrUndecided)
+	errLocalName = errors.New("the name is reserved or invalid, or belongs to a local user with a password")
+)
+
+// Backends returns the node's external backends, or nil.
+func (t *Table) Backends() *extauth.Service { return t.opts.Backends }
+
+// AllowExternal returns an error unless an external user may have this name now.
+func (t *Table) AllowExternal(name string) (err error) {
+	t.read(func(r *rows) {
+		if len(r.unreadable) > 0 { // the row may be that of a local user
+			err = errUnreadable
+		} else if checkName("user", name) != nil || strings.ContainsFunc(name, unicode.IsControl) || isReserved(name) || t.hasPassword(r, name) {
+			err = errLocalName
+		}
+	})
+	// An older node would take the stored identity of a session or link for a local user's.
+	if obstacle := upgrade.Obstacle(t.opts.Store, revision.ExternalUsers); err == nil && obstacle != "" {
+		return fmt.Errorf("%w: external users can log in once %s", ErrUndecided, obstacle)
+	}
+	return err
+}
+
+func (t *Table) hasPassword(r *rows, name string) bool {
+	u := t.user(r, name)
+	return u != nil && !u.AcceptsTokens()
+}
+
+// grantsOf returns the scopes and tags of an identity's token or current roles. It may return nil.
+func (t *Table) grantsOf(id *Identity, account *extauth.Account) (*Token, error) {
+	if id.Kind() != ExternalIdentity {
+		return id.Token, nil
+	}
+	features, configured := t.opts.Backends.Features(&id.External.User)
+	if !configured {
+		return nil, &NotFoundError{"the setting", "logins." + id.External.Backend}
+	}
+	roles := id.External.Roles
+	if features.Admission && !features.Resources {
+		if account == nil {
+			account = t.opts.Backends.Account(&id.External.User, "", "", "")
+		}
+		if latest := account.Known(extauth.Question{}, time.Time{}); latest != nil && !latest.Allowed {
+			return nil, &NotFoundError{"external user", id.Name}
+		} else if latest != nil {
+			roles = latest.Roles
+		}
+	}
+	if !features.Roles {
+		return &Token{Tags: id.External.Tags}, nil
+	}
+	return t.opts.RoleGrants(id.Name, roles)
+}
+
+// tagsOfExternal is Table.tags for an external user. u has the same name, or is nil.
+func (t *Table) tagsOfExternal(id *Identity, granted *Token, u *User) ([]string, error) {
+	switch features, _ := t.opts.Backends.Features(&id.External.User); {
+	case u != nil && !u.AcceptsTokens():
+		return nil, &NotFoundError{"external user", id.Name}
+	case u == nil || features.Resources:
+		return granted.Tags, nil
+	}
+	return slices.Concat(u.Tags, granted.Tags), nil
+}

@@ -1,0 +1,65 @@
+package session
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// An HTTP authentication service is asked about a filter when the client subscribes or resumes its
+// session. A message can still need an answer that is missing, as when a wildcard reaches a new
+// Kafka topic. The session then holds that topic as if it were cold, and serves its other topics.
+
+// awaitWishes fetches the answers about new subscriptions. The caller holds no lock.
+func (s *Session) awaitWishes(wishes []Subscription) error {
+	return s.principal.Await(func(p *access.Principal) {
+		for _, wish := range wishes[:min(len(wishes), s.v.opts.Limits.Subscriptions)] {
+			if sub, err := newSubscription(wish); err == nil {
+				if may, _ := p.MayMQTTSubscribe(sub.pattern); may {
+					s.forbiddenHome(p, sub)
+				}
+			}
+		}
+	})
+}
+
+// awaitResumed fetches the answers about the subscriptions of a session that was just loaded.
+func (s *Session) awaitResumed() error {
+	return s.principal.Await(func(p *access.Principal) {
+		s.mu.Lock()
+		resumed := slices.Collect(maps.Values(s.subscriptions))
+		s.mu.Unlock()
+		for _, sub := range resumed {
+			p.MayMQTTSubscribe(sub.pattern)
+		}
+	})
+}
+
+// isUndecided reports whether only a missing answer has kept the client from reading a message. The
+// caller holds s.mu, as for the other methods below.
+func (s *Session) isUndecided(t *topic.Topic, name []byte) bool {
+	p := s.principal.Assuming()
+	return p != s.principal && (t == nil || mayReadTopic(p, t.Latest())) && p.MayMQTTRead(name) && s.mayReadName(p, name)
+}
+
+// holdIfUndecided holds a cursor's topic if an entry needs a missing answer, and reports that.
+func (s *Session) holdIfUndecided(c *cursor, e *entry) bool {
+	if !s.isUndecided(c.topic, e.Topic) {
+		return false
+	}
+	s.holdCursors(&coldTopicError{c.feed.topic, access.ErrUndecided})
+	return true
+}
+
+// undecidedHome names the topic to hold for a flight that needs a missing answer, or returns nil.
+func (s *Session) undecidedHome(f *flight, e *entry) *coldTopicError {
+	switch {
+	case f.checked || !s.isUndecided(s.topicOfFlight(f, e), e.Topic):
+		return nil
+	case f.location != (location{}):
+		return &coldTopicError{f.name, access.ErrUndecided}
+	}
+	return &coldTopicError{s.homesOf(e.Topic)[0], access.ErrUndecided}
+}
