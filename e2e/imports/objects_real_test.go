@@ -32,7 +32,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 		output, _ := here.run("import", "rabbitmq", there.http, "-both", "-dry-run")
 		for _, words := range []string{
 			fmt.Sprint("the listener stream on port ", ports[0]), "the listener stomp", "the plugin rabbitmq_shovel",
-			"does not ask LDAP", "no such plugin; the source has the plugin rabbitmq_recent_history_exchange",
+			"need the logins.ldap settings", "no such plugin; the source has the plugin rabbitmq_recent_history_exchange",
 		} {
 			if !strings.Contains(output, words) {
 				return fmt.Errorf("it lacks %q: %s", words, output)

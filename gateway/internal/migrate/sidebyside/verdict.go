@@ -32,6 +32,8 @@ type Comparison struct {
 	Shovels     []Shovel
 	Omitted     []importapi.Omission // the vhosts that are not joined, and their queues
 	Lockouts    []Lockout
+	// WhyLockedOut covers the users that no definitions list. It may return "", and may be nil.
+	WhyLockedOut func(user string) string
 	// Upstream lists the exchanges that pass messages to each exchange, also because of a policy.
 	Upstream map[string][]string
 	// LimitOn names a policy of the source that limits a queue, or returns "". It may be nil.
@@ -169,7 +171,7 @@ func (v *vhost) blockMigrations(rows []importapi.Row) {
 	if len(v.compared.Shovels) > 0 {
 		reason = v.compared.Shovels[0].Problem()
 	}
-	for _, l := range v.compared.Lockouts {
+	for _, l := range slices.Concat(v.compared.Lockouts, v.externalLockouts()) {
 		if _, isActive := v.users[l.User]; isActive && reason == "" {
 			reason = fmt.Sprintf("the source has clients of the user '%.255s', who could not log in at Polylog: %s", l.User, l.Reason)
 		}
@@ -180,6 +182,18 @@ func (v *vhost) blockMigrations(rows []importapi.Row) {
 	for i := range rows {
 		rows[i].BlockMigration(reason)
 	}
+}
+
+func (v *vhost) externalLockouts() (all []Lockout) {
+	if v.compared.WhyLockedOut == nil {
+		return nil
+	}
+	for _, user := range slices.Sorted(maps.Keys(v.users)) {
+		if reason := v.compared.WhyLockedOut(user); reason != "" {
+			all = append(all, Lockout{user, reason})
+		}
+	}
+	return all
 }
 
 // noteUsers remembers users for a while, because a deployment may stop its service before the gate.

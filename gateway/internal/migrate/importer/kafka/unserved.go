@@ -135,7 +135,7 @@ func (s brokerSettings) unservedAt(listener, protocol string, hasTLS bool) (all 
 // mechanism's prefix may precede the name.
 var plugins = []struct{ setting, effect string }{
 	{"authorizer.class.name", "only the rights that it shows as ACLs are copied"},
-	{"sasl.server.callback.handler.class", "the logins that it checks, as against LDAP, need users or tokens here"},
+	{"sasl.server.callback.handler.class", "the logins that it checks need logins.ldap, logins.http, users or tokens here"},
 	{"principal.builder.class", "clients may have other names here than in the ACLs"},
 	{"create.topic.policy.class.name", "new topics are not checked here"},
 	{"alter.config.policy.class.name", "changes of settings are not checked here"},

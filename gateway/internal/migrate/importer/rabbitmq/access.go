@@ -25,6 +25,8 @@ type accessFollower struct {
 	last    map[string]*rule // by path, those of the source that this process has dealt with
 	isSaved bool             // the node remembers them
 	warned  map[string]bool  // the differences of the last round
+
+	backendsThere []string // see sourceBackends
 }
 
 // nodeRules is what the node has and remembers.
@@ -169,11 +171,16 @@ func (a *accessFollower) follow(ctx context.Context, file definitions, began tim
 	if err != nil {
 		return err
 	}
+	external, err := a.readExternalUsers(ctx, n)
+	if err != nil {
+		return err
+	}
 	differences, lockouts, upstream := a.compare(n, rules), a.lockouts(n, rules), file.upstream().ofExchanges()
 	omitted, carrier := a.omitted(), a.carrier()
 	for _, vhost := range a.joins.names {
 		c := sidebyside.Comparison{Began: began, Differences: differences[vhost], Lockouts: lockouts[vhost], Upstream: upstream[vhost]}
 		c.Shovels, c.Omitted = a.inventory.shovels[vhost], omissionsFor(omitted, vhost, carrier)
+		c.WhyLockedOut = func(user string) string { return external.whyLockedOut(vhost, user) }
 		c.LimitOn = limitsIn(rules, vhost)
 		a.judgeStreams(&c, rules, vhost)
 		a.bridge.NoteComparison(vhost, c)

@@ -29,6 +29,9 @@ type overview struct {
 	Node            string
 	HasNoStatistics bool `json:"disable_stats"`
 	Listeners       []listener
+	Polylog         struct {
+		Backends loginBackends `json:"login_backends"`
+	}
 }
 
 type listener struct {
@@ -133,7 +136,7 @@ func (r *RabbitMQ) meet(ctx context.Context) error {
 	if here.Product != polylog {
 		return errors.New("the broker at -http is not a Polylog")
 	}
-	r.listenersHere = here.Listeners
+	r.listenersHere, r.backendsHere = here.Listeners, here.Polylog.Backends
 	if err := r.ask(ctx, "overview", &r.source); err != nil {
 		return err
 	}

@@ -41,6 +41,7 @@ type RabbitMQ struct {
 
 	source        overview
 	listenersHere []listener
+	backendsHere  loginBackends
 	addresses     *addresses // nil if the source names its connections
 	queues        []*rabbitQueue
 	unread        []*rabbitQueue     // the chosen queues whose messages stay

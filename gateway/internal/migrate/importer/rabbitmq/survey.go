@@ -70,8 +70,7 @@ var servedBy = map[string]string{
 var pluginEffects = [][2]string{
 	{"stream", noStreamProtocol}, {"stomp", needsSTOMP}, {"web_stomp", needsWebSTOMP}, {"web_amqp", noAMQPWebSocket}, {"web_mqtt", needsWebSocket},
 	{"shovel", pausesLinks}, {"federation", pausesLinks}, {"exchange_federation", pausesLinks}, {"queue_federation", pausesLinks},
-	{"auth_backend_ldap", "Polylog does not ask LDAP, so those users need a password or a token here"},
-	{"auth_backend_http", "Polylog asks no web service at a login, so those users need a password or a token here"},
+	{"auth_backend_ldap", needsBackend["ldap"]}, {"auth_backend_http", needsBackend["http"]},
 	{"auth_backend_oauth2", needsOAuth},
 	{"auth_mechanism_ssl", "logins by certificate need the tls settings here, which no import copies"},
 	{"auth_backend_cache", ""}, {"management", ""}, {"web_dispatch", ""}, {"prometheus", ""}, {"peer_discovery", ""}, {"top", ""},
@@ -79,10 +78,15 @@ var pluginEffects = [][2]string{
 	{"", "Polylog has no such plugin"},
 }
 
+type sourceNode struct {
+	Plugins []string `json:"enabled_plugins"`
+}
+
 // survey names what the source serves, and Polylog does not or only with a setting. The definitions
 // show none of that.
 func (r *RabbitMQ) survey(ctx context.Context) {
 	if r.source.Product == polylog {
+		r.warnOfBackends()
 		return
 	}
 	if r.source.HasNoStatistics {
@@ -92,9 +96,7 @@ func (r *RabbitMQ) survey(ctx context.Context) {
 	if r.source.HasNoStatistics && r.Both {
 		r.WarnOnce("without statistics the source does not show who polls with basic.get; name the queues that workers poll there with -there")
 	}
-	var nodes []struct {
-		Plugins []string `json:"enabled_plugins"`
-	}
+	var nodes []sourceNode
 	var users []struct{ Name string }
 	var connections []struct{ User, Vhost, Protocol string }
 	var logins struct {
@@ -127,14 +129,13 @@ func (r *RabbitMQ) survey(ctx context.Context) {
 	for _, u := range users {
 		isUser[u.Name] = true
 	}
-	const outside = "a login that is not among the source's users is not imported"
 	for _, c := range connections {
 		if !r.Vhosts.Matches(c.Vhost) {
 			continue
 		}
 		client := fmt.Sprintf("a client of user '%s' in vhost '%s'", c.User, c.Vhost)
 		if !isUser[c.User] {
-			found[outside] = append(found[outside], client)
+			found[notImported] = append(found[notImported], client)
 		}
 		for prefix, effect := range map[string]string{"stomp": needsSTOMP, "web stomp": needsWebSTOMP, "stream": noStreamProtocol} {
 			if strings.HasPrefix(strings.ToLower(c.Protocol), prefix) {
@@ -143,6 +144,7 @@ func (r *RabbitMQ) survey(ctx context.Context) {
 		}
 	}
 	delete(found, "")
+	r.backendsHere.revise(found)
 	for _, l := range r.listenersHere {
 		delete(found, servedBy[l.Protocol])
 	}
