@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"testing"
 
+	amqp10 "github.com/Azure/go-amqp"
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -100,8 +101,17 @@ func restoreWithProducersFirst(t *testing.T, nodes ...*harness.Broker) {
 	must(t, errors.Join(ch.Publish("amq.fanout", "", true, false, amqp.Publishing{Body: []byte("returned")}),
 		ch.Publish("amq.fanout", "", false, false, amqp.Publishing{Body: []byte("plain")}), ch.Tx(),
 		ch.Publish("amq.fanout", "", false, false, amqp.Publishing{Body: []byte("committed")}), ch.TxCommit()))
+	must(t, client.DialSTOMP(t, b.STOMP).Send("/exchange/amq.fanout", "stomp"))
+	_, session, err := client.DialAMQP10(t, b.AMQP, nil)
+	must(t, err)
+	for body, mode := range map[string]amqp10.SenderSettleMode{"settled": amqp10.SenderSettleModeSettled, "released": amqp10.SenderSettleModeUnsettled} {
+		sender, err := session.NewSender(t.Context(), "/exchanges/amq.fanout", &amqp10.SenderOptions{SettlementMode: &mode})
+		must(t, err)
+		must(t, errors.Join(sender.Send(t.Context(), amqp10.NewMessage([]byte(body)), nil), sender.Close(t.Context())))
+	}
+	must(t, session.Close(t.Context()))
 	client.Declare(t, ch, "late", nil)
 	must(t, ch.QueueBind("late", "", "amq.fanout", false, nil))
-	admin.CommandSays(t, b, "queue redrive __undelivered", 0, "moved 2")
-	client.ExpectConsumed(t, conn, "late", []string{"plain", "committed"})
+	admin.CommandSays(t, b, "queue redrive __undelivered", 0, "moved 4")
+	client.ExpectConsumed(t, conn, "late", []string{"plain", "committed", "stomp", "settled"})
 }

@@ -66,7 +66,7 @@ func (ch *channel) commitTx(tx *amqpconn.Transaction) error {
 	if err := c.settled(); err != nil {
 		return err
 	}
-	r, err := c.RouteTx(tx, c.s.o.Router, c.s.o.Queues, c.vhost, c.s.o.Now().UnixMilli())
+	r, err := c.publisher.RouteTx(tx.Published.Len(), tx.Published.All)
 	if err != nil {
 		return err
 	}

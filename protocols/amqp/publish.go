@@ -184,13 +184,14 @@ func (ch *channel) published(properties, body []byte) error {
 		if err := c.out.Await(); err != nil { // a client that does not take its returns is not read on
 			return err
 		}
-	case c.s.o.Queues.KeepUnroutable(context.Background(), c.vhost, &m.Published, to):
-	case to.Version == nil:
+	}
+	ch.beforePublish(to)
+	err = ch.handOn(&m, to)
+	if len(to.Queues) == 0 && to.Version == nil && !m.mandatory {
 		c.s.countUnroutable(topic.Dropped, 1)
 		c.s.countUnbound(exchange.ExpectsQueue(&m.Published))
 	}
-	ch.beforePublish(to)
-	return ch.handOn(&m, to)
+	return err
 }
 
 // checkProperties checks user-id and expiration, resolves a direct reply-to, and returns the

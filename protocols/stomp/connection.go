@@ -86,7 +86,7 @@ func newConnection(s *Server, sock net.Conn) *connection {
 	}
 	c.in.socket = (*socketReader)(c)
 	c.parser.BodyMax, c.parser.Reserve = wire.OtherBodyMax, c.reserveBody
-	publishing := amqpconn.PublisherOptions{Router: s.o.Router, Now: s.o.Now, Bytes: l.PublishBytes, KeepsUntold: true}
+	publishing := amqpconn.PublisherOptions{Router: s.o.Router, Queues: s.o.Queues, Now: s.o.Now, Bytes: l.PublishBytes, KeepsUntold: true}
 	settling := amqpconn.SettlerOptions{Counters: &s.counts.SettleCounters, Explain: func(err error) error { return explain(err) }}
 	if s.o.Store.IsFollowing() {
 		publishing.Patience, settling.GatherFor = amqpconn.RefillPatience, amqpconn.GatherAcksFor

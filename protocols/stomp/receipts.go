@@ -196,6 +196,8 @@ func (f *confirmer) Declared(o *outcome) *topic.Topic {
 	return o.From.queue.topic
 }
 
+func (*confirmer) Returns(origin, bool) bool { return false }
+
 // Reroute routes a message by the bindings of now, and declares its /queue if that has gone.
 func (f *confirmer) Reroute(o *outcome, m *message.Published, to *exchange.Route) error {
 	to.Publisher = f.Rights()
@@ -206,7 +208,7 @@ func (f *confirmer) Reroute(o *outcome, m *message.Published, to *exchange.Route
 			err = f.s.o.Router.Route(f.vhost, m, to)
 		}
 	}
-	o.Unroutable = err == nil && len(to.Queues) == 0 && !f.s.o.Queues.KeepUnroutable(context.Background(), f.vhost, m, to)
+	o.Unroutable = err == nil && len(to.Queues) == 0
 	return err
 }
 

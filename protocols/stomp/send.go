@@ -2,7 +2,6 @@ package stomp
 
 import (
 	"bytes"
-	"context"
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
@@ -73,9 +72,6 @@ func (c *connection) send(f *wire.Frame, r receipt) error {
 		}
 		return c.sendIn(tx, m, r)
 	}
-	if len(to.Queues) == 0 && !c.s.o.Queues.KeepUnroutable(context.Background(), c.vhost, m, to) && to.Version == nil {
-		c.s.countUnroutable(1)
-	}
 	if c.requeues.NotePublish(to) && c.settler.AwaitRequeues() {
 		c.requeues.NoteOrdered()
 	}
@@ -84,7 +80,11 @@ func (c *connection) send(f *wire.Frame, r receipt) error {
 		return err
 	}
 	from.queue = c.queueOf(f)
-	return c.publisher.Add(&s.order, m, to, from, r.wanted, c.Arrived)
+	err = c.publisher.Add(&s.order, m, to, from, r.wanted, c.Arrived)
+	if len(to.Queues) == 0 && to.Version == nil {
+		c.s.countUnroutable(1)
+	}
+	return err
 }
 
 // forgetMessage keeps an idle connection from holding on to a large message.

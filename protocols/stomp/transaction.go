@@ -148,7 +148,7 @@ func (c *connection) commit(f *wire.Frame) error {
 		if c.s.o.Store.IsFollowing() {
 			defer c.cutWithoutMajority()()
 		}
-		routed, err := c.RouteTx(&tx.Transaction, c.s.o.Router, c.s.o.Queues, c.vhost, c.s.o.Now().UnixMilli())
+		routed, err := c.publisher.RouteTx(tx.Published.Len(), tx.Published.All)
 		if err == nil {
 			err = c.settler.Commit(c.holder, &tx.Transaction, routed)
 		}

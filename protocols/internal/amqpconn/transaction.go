@@ -2,6 +2,7 @@ package amqpconn
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
@@ -105,26 +106,29 @@ type Routed struct {
 	Dropped int64           // unroutable and not mandatory
 	Unbound int64           // the dropped messages that were meant for a queue
 
-	messages publish.Gathering
+	Messages publish.Gathering
 }
 
-// RouteTx routes a transaction's messages by the current bindings.
-func (c *Conn) RouteTx(tx *Transaction, router *exchange.Router, queues *queue.View, vhost string, nowMillis int64) (*Routed, error) {
+// RouteTx routes a transaction's messages by the current bindings. Each of the count messages comes
+// with its flag mandatory.
+func (p *Publisher[T]) RouteTx(count int, published iter.Seq2[*message.Published, bool]) (*Routed, error) {
+	c, router := p.plain.c, p.plain.o.Router
+	vhost, nowMillis := c.Rights().Vhost(), p.plain.o.Now().UnixMilli()
 	r := &Routed{}
-	r.messages.Log, r.messages.Gate, r.messages.Quota = c.o.Store, router.Gate(), router.Quota(vhost)
-	if tx.Bytes > 0 && c.o.Store.IsFollowing() {
+	r.Messages.Log, r.Messages.Gate, r.Messages.Quota = c.o.Store, router.Gate(), router.Quota(vhost)
+	if count > 0 && c.o.Store.IsFollowing() {
 		if err := router.CatchUp(c.Waits); err != nil {
 			return nil, err
 		}
 	}
 	to := exchange.Route{Publisher: c.Rights()}
-	for m, mandatory := range tx.Published.All {
+	for m, mandatory := range published {
 		err := router.Route(vhost, m, &to)
-		if err == nil && len(to.Queues) == 0 && !mandatory {
-			queues.KeepUnroutable(c.Waits, vhost, m, &to)
+		if err == nil && len(to.Queues) == 0 {
+			p.plain.keepUnroutable(m, &to, mandatory)
 		}
 		if err == nil {
-			err = r.messages.AddCaptured(to.Queues, to.Captures, &to.Message, nowMillis)
+			err = r.Messages.AddCaptured(to.Queues, to.Captures, &to.Message, nowMillis)
 		}
 		switch {
 		case err != nil || len(to.Queues) > 0:
@@ -149,7 +153,7 @@ func (s *Settler) Commit(h *queue.Holder, tx *Transaction, r *Routed) error {
 	c := s.c
 	acks, acknowledged := tx.leases(Acknowledged)
 	rejects, rejected := tx.leases(Rejected)
-	commit := func() error { return h.Commit(c.Waits, acks, rejects, &r.messages) }
+	commit := func() error { return h.Commit(c.Waits, acks, rejects, &r.Messages) }
 	err := c.AwaitBucket(commit)
 	if errtype.Is[*logstore.DiskFullError](err) {
 		c.o.Log.Warnf("connection %s: a transaction is blocked: %v", c.Name, err)
@@ -167,7 +171,7 @@ func (s *Settler) Commit(h *queue.Holder, tx *Transaction, r *Routed) error {
 	if acknowledged+rejected > 0 {
 		s.o.Counters.SettleCommits.Add(1)
 	}
-	if r.messages.Len() > 0 {
+	if r.Messages.Len() > 0 {
 		c.o.Counters.PublishCommits.Add(1)
 	}
 	return nil
