@@ -190,7 +190,7 @@ func (c *call) theseOffsets(asked *kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetF
 					return nil, e
 				}
 				b.Partition = p
-				if _, exists := t.Partition(p); exists && !found {
+				if _, exists := t.Partition(p); exists && !found && c.server.opts.Groups.MayExpectResets() {
 					missing = append(missing, group.TopicPartition{Topic: t.ID, Partition: p})
 				}
 			}
@@ -204,6 +204,9 @@ func (c *call) theseOffsets(asked *kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetF
 				out.Partitions[j].ErrorCode = c.code(err)
 			}
 		}
+	}
+	if len(missing) == 0 {
+		return topics, nil
 	}
 	ctx, cancel := c.commitContext()
 	defer cancel()

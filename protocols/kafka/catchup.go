@@ -31,14 +31,4 @@ const unsurePause = 250 * time.Millisecond
 func (c *call) slowDown() { c.sleep(unsurePause) }
 
 // sleep waits, and reports false if the broker stops or the connection ends first.
-func (c *call) sleep(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-c.server.draining:
-	case <-c.conn.ctx.Done():
-	}
-	return false
-}
+func (c *call) sleep(d time.Duration) bool { return c.conn.pauseReading(d) == nil }

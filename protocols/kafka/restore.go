@@ -15,8 +15,7 @@ import (
 
 // awaitPublishDelay waits until consumers have had time to reconnect after a restore.
 func (c *connection) awaitPublishDelay() error {
-	// The connection has no meter before its first request, and the delay is the same for all users.
-	if delay := c.server.opts.Quotas.Meter("").PublishDelay(); delay > 0 {
+	if delay := c.server.opts.Quotas.PublishDelay(); delay > 0 {
 		return c.pauseReading(delay)
 	}
 	return nil
@@ -34,6 +33,9 @@ func (c *call) catchUpWithResets() {
 
 // resetOf returns the offset reset that the client may be about to make in a partition.
 func (c *call) resetOf(t *topic.Topic, partition int32) group.ExpectedReset {
+	if !c.server.opts.Groups.MayExpectResets() {
+		return group.ExpectedReset{}
+	}
 	return c.server.opts.Groups.ExpectedReset(&c.conn.resets, c.clientID, c.conn.host(), group.TopicPartition{Topic: t.ID, Partition: partition})
 }
 

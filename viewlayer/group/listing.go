@@ -148,14 +148,7 @@ func (c *Coordinator) Delete(namespace, group string) error {
 	if err := c.refuseIfMovedTo(n); err != nil {
 		return err
 	}
-	var ops []logstore.Op
-	c.opts.Store.Scan(n.key(bookmarkPrefix), func(key string, _ []byte) bool {
-		if ops = append(ops, logstore.Remove(key)); len(ops) == opsPerTxn {
-			err = g.write(ops)
-			ops = nil
-		}
-		return err == nil
-	})
+	ops, err := c.removeKeys(n.key(bookmarkPrefix), g.write)
 	if err != nil {
 		return err
 	}
@@ -163,6 +156,18 @@ func (c *Coordinator) Delete(namespace, group string) error {
 		ops = append(ops, c.opts.Shares.RemovingShares(namespace, group)...)
 	}
 	return g.forget(ops)
+}
+
+// removeKeys passes the removals of all keys with a prefix to write, in full transactions. It
+// returns the remaining ones, so that the caller can add to the last transaction.
+func (c *Coordinator) removeKeys(prefix string, write func([]logstore.Op) error) (rest []logstore.Op, err error) {
+	c.opts.Store.Scan(prefix, func(key string, _ []byte) bool {
+		if rest = append(rest, logstore.Remove(key)); len(rest) == opsPerTxn {
+			rest, err = nil, write(rest)
+		}
+		return err == nil
+	})
+	return rest, err
 }
 
 // fence rewrites the head, so that every commit that was checked before is either ordered by now or

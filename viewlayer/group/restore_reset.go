@@ -135,15 +135,13 @@ func (c *Coordinator) sweepResets() error {
 	if c.opts.Restored.Epoch == 0 || c.opts.Restored.IsRecent(c.opts.Now()) {
 		return nil
 	}
-	var ops []logstore.Op
-	c.opts.Store.Scan(resetPrefix, func(key string, _ []byte) bool {
-		ops = append(ops, logstore.Remove(key))
-		return true
-	})
-	for some := range slices.Chunk(ops, opsPerTxn) {
-		if _, err := c.opts.Store.Commit(c.ctx, logstore.Txn{Do: some, Wait: logstore.Relaxed}); err != nil {
-			return err
-		}
+	write := func(ops []logstore.Op) error {
+		_, err := c.opts.Store.Commit(c.ctx, logstore.Txn{Do: ops, Wait: logstore.Relaxed})
+		return err
 	}
-	return nil
+	rest, err := c.removeKeys(resetPrefix, write)
+	if len(rest) == 0 {
+		return err
+	}
+	return write(rest)
 }

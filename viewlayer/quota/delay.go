@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A restore loses recent queues and bindings, and reuses offsets. The broker cannot know what a
-// running consumer expects until it reconnects, so publishers can be made to wait for that.
+// A restore loses recent queues and bindings. The broker cannot know what a running consumer
+// expects until it reconnects, so publishers can be made to wait for that.
 
 // publishDelay blocks all publishers of a node once. It begins with the first publish, because the
 // clients may be redirected long after the node has started.
@@ -17,12 +17,20 @@ type publishDelay struct {
 	until  time.Duration // by Table.now
 }
 
-// PublishDelay returns how long a publish must wait before it is routed and stored.
+// PublishDelay is Table.PublishDelay for the meter's table.
 func (m *Meter) PublishDelay() time.Duration {
-	if m == nil || m.table.opts.PublishDelay == nil || m.table.delay.isOver.Load() {
+	if m == nil {
 		return 0
 	}
-	t, d := m.table, &m.table.delay
+	return m.table.PublishDelay()
+}
+
+// PublishDelay returns how long a publish must wait before it is routed and stored.
+func (t *Table) PublishDelay() time.Duration {
+	if t == nil || t.opts.PublishDelay == nil || t.delay.isOver.Load() {
+		return 0
+	}
+	d := &t.delay
 	d.begin.Do(func() { d.until = t.now() + t.opts.PublishDelay() })
 	if left := d.until - t.now(); left > 0 {
 		return left

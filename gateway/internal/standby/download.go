@@ -34,6 +34,7 @@ func (f *Follower) download(ctx context.Context, s *tier.Snapshot) error {
 		return err
 	}
 	staged, done, total := map[string]bool{}, int64(0), s.Bytes()
+	filled := map[string][]pieces.Piece{}
 	for _, file := range s.Files {
 		all, progress := pieces.File(file).Split(), func(end int64) { f.opts.Progress(done+end, total) }
 		err := errDiffers
@@ -46,6 +47,7 @@ func (f *Follower) download(ctx context.Context, s *tier.Snapshot) error {
 		if err != nil {
 			return err
 		}
+		filled[file.Name] = all
 		done += file.Size
 	}
 	if err := f.dir.removeStaged(func(name string) bool { return staged[name] }); err != nil {
@@ -55,9 +57,7 @@ func (f *Follower) download(ctx context.Context, s *tier.Snapshot) error {
 	if err := f.dir.commit(s); err != nil {
 		return err
 	}
-	for _, file := range s.Files {
-		f.verified[file.Name] = pieces.File(file).Split()
-	}
+	f.verified = filled
 	return nil
 }
 
