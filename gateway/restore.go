@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/gateway/internal/tierops"
 	"github.com/polylog-broker/polylog/internal/upgrade"
@@ -104,6 +105,14 @@ func (g *Gateway) offsetGap(s *logstore.Store) int64 {
 		return 0
 	}
 	return int64(c.OffsetGap)
+}
+
+// findReusedOffsets reports a recent restore that could not leave the configured gap. The broker
+// cannot detect the consumers that skip records as a result.
+func (g *Gateway) findReusedOffsets(l *problemList) {
+	if g.plan.restore.OffsetGap > 0 && !g.store.AllHaveRevision(revision.OffsetGaps) && g.restorePoint().IsRecent(g.now()) {
+		l.report("reused-offsets", problem.Facts{})
+	}
 }
 
 func (g *Gateway) writeRestoreEvent(ctx context.Context, topics *topic.Catalog, gap int64, resubscribe bool) error {

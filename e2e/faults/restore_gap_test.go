@@ -5,16 +5,21 @@ import (
 	"os"
 	"regexp"
 	"testing"
+	"time"
 
 	amqp10 "github.com/Azure/go-amqp"
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // offsetGap is the default of restore.offset_gap.
@@ -23,13 +28,13 @@ const offsetGap = 1 << 24
 func TestConsumersOfANodeMissNothingIfProducersReturnFirst(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
-	restoreWithProducersFirst(t, harness.Start(t, harness.Options{Alone: true, Env: []string{admin.SecretEnv}}))
+	restoreWithProducersFirst(t, harness.Start(t, harness.Options{Alone: true, STOMP: true, Env: []string{admin.SecretEnv}}))
 }
 
 func TestConsumersOfAClusterMissNothingIfProducersReturnFirst(t *testing.T) {
 	t.Parallel()
 	sim.OrSoak(t)
-	restoreWithProducersFirst(t, harness.StartCluster(t, harness.ClusterOptions{Env: []string{admin.SecretEnv}}).Nodes...)
+	restoreWithProducersFirst(t, harness.StartCluster(t, harness.ClusterOptions{STOMP: true, Env: []string{admin.SecretEnv}}).Nodes...)
 }
 
 // countsTheGap matches a metric of missed messages above 0, and one of messages above a million.
@@ -102,16 +107,66 @@ func restoreWithProducersFirst(t *testing.T, nodes ...*harness.Broker) {
 		ch.Publish("amq.fanout", "", false, false, amqp.Publishing{Body: []byte("plain")}), ch.Tx(),
 		ch.Publish("amq.fanout", "", false, false, amqp.Publishing{Body: []byte("committed")}), ch.TxCommit()))
 	must(t, client.DialSTOMP(t, b.STOMP).Send("/exchange/amq.fanout", "stomp"))
-	_, session, err := client.DialAMQP10(t, b.AMQP, nil)
+	_, session, err := client.DialAMQP10(t, "amqp://guest:guest@"+b.AMQP, nil)
 	must(t, err)
-	for body, mode := range map[string]amqp10.SenderSettleMode{"settled": amqp10.SenderSettleModeSettled, "released": amqp10.SenderSettleModeUnsettled} {
+	for _, mode := range []amqp10.SenderSettleMode{amqp10.SenderSettleModeSettled, amqp10.SenderSettleModeUnsettled} { // the latter is released
 		sender, err := session.NewSender(t.Context(), "/exchanges/amq.fanout", &amqp10.SenderOptions{SettlementMode: &mode})
 		must(t, err)
-		must(t, errors.Join(sender.Send(t.Context(), amqp10.NewMessage([]byte(body)), nil), sender.Close(t.Context())))
+		must(t, errors.Join(sender.Send(t.Context(), amqp10.NewMessage([]byte(mode.String())), nil), sender.Close(t.Context())))
 	}
 	must(t, session.Close(t.Context()))
 	client.Declare(t, ch, "late", nil)
 	must(t, ch.QueueBind("late", "", "amq.fanout", false, nil))
 	admin.CommandSays(t, b, "queue redrive __undelivered", 0, "moved 4")
 	client.ExpectConsumed(t, conn, "late", []string{"plain", "committed", "stomp", "settled"})
+}
+
+func TestARestoreWithoutAGapIsReportedAndRefusesLostOffsets(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{"POLYLOG_STORAGE_PINNED_REVISION=8"}})
+	client.CreateTopic(t, b, "events", 1)
+	client.Produce(t, client.Kafka(t, b), client.Record("events", 0, "kept"))
+	restartAsRestored(t, b)
+	c := client.Kafka(t, b, kgo.TransactionalID("worker"))
+	topics, err := kadm.NewClient(c).ListTopics(t.Context(), "events")
+	must(t, err)
+	id, epoch, err := c.ProducerID(t.Context())
+	must(t, err)
+	_, err = (&kmsg.AddOffsetsToTxnRequest{TransactionalID: "worker", ProducerID: id, ProducerEpoch: epoch, Group: "g"}).RequestWith(t.Context(), c)
+	must(t, err)
+	for offset, want := range []error{nil, nil, kerr.IllegalGeneration} {
+		resp, err := (&kmsg.TxnOffsetCommitRequest{
+			TransactionalID: "worker", ProducerID: id, ProducerEpoch: epoch, Group: "g", Generation: -1,
+			Topics: []kmsg.TxnOffsetCommitRequestTopic{{
+				Topic: "events", TopicID: topics["events"].ID,
+				Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: int64(offset), LeaderEpoch: -1}},
+			}},
+		}).RequestWith(t.Context(), c)
+		must(t, err)
+		if err := kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode); !errors.Is(err, want) {
+			t.Errorf("a transaction's commit of the offset %d gets %v, want %v", offset, err, want)
+		}
+	}
+	time.Sleep(10 * time.Second) // incidents are collected periodically
+	admin.LoginSays(t, b, "status", 0, "reused-offsets", "lost-offset")
+}
+
+func TestAGapAfterCompactedRecordsIsNoLag(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{"POLYLOG_RETENTION_INTERVAL=1s", admin.SecretEnv}})
+	c := client.Kafka(t, b)
+	config := map[string]*string{"cleanup.policy": new("compact"), "delete.retention.ms": new("1"), "segment.ms": new("100")}
+	_, err := kadm.NewClient(c).CreateTopic(t.Context(), 1, 1, config, "table")
+	must(t, err)
+	client.Produce(t, c, &kgo.Record{Topic: "table", Key: []byte("kept"), Value: []byte("1")})
+	client.Produce(t, c, &kgo.Record{Topic: "table", Key: []byte("deleted")})
+	admin.CommandSays(t, b, "group reset idle table -to 1", 0)
+	time.Sleep(30 * time.Second) // compaction removes the tombstone
+	restartAsRestored(t, b)
+	offsets, err := kadm.NewClient(client.Kafka(t, b)).FetchOffsets(t.Context(), "idle")
+	if at := offsets["table"][0].At; at != 2+offsetGap {
+		t.Errorf("the group is at %d (%v), want the end of the partition", at, err)
+	}
 }

@@ -58,7 +58,13 @@ func TestARetiredClusterConfirmsNothingAfterItsSnapshot(t *testing.T) {
 	conn := client.DialAMQP(t, c.Nodes[1])
 	client.Declare(t, client.OpenChannel(t, conn), "jobs", nil)
 	client.PublishConfirmed(t, conn, "jobs", "last")
-	admin.LoginSays(t, admin.Leader(t, c), "tier retire", 0, "the bucket has a snapshot")
+	for _, step := range []string{"snapshot", "retire"} {
+		admin.LoginSays(t, admin.Leader(t, c), "tier "+step, 0, "the bucket has a snapshot")
+		out, status := admin.RunCommand(t, harness.Command{Env: env, Args: []string{"tier", "restore", "-follow", "-once", t.TempDir()}})
+		if status != 0 || strings.Contains(out, "was not retired") != (step == "snapshot") {
+			t.Errorf("after tier %s, the standby prints %s", step, out)
+		}
+	}
 	if _, err := conn.Channel(); err == nil {
 		t.Error("a client is still connected")
 	}
@@ -82,6 +88,12 @@ func TestARetiredClusterConfirmsNothingAfterItsSnapshot(t *testing.T) {
 	admin.LoginSays(t, c.Nodes[0], "tier adopt", 0)
 	must(t, c.AwaitReady())
 	client.ExpectConsumed(t, client.DialAMQP(t, c.Nodes[2]), "jobs", []string{"last"})
+
+	admin.LoginSays(t, admin.Leader(t, c), "tier retire", 0)
+	admin.LoginSays(t, other.Nodes[0], "tier adopt", 0)
+	admin.LoginSays(t, c.Nodes[0], "tier adopt", 1, "cannot cancel the switchover")
+	admin.LoginSays(t, c.Nodes[0], "tier adopt -force", 0)
+	must(t, c.AwaitReady())
 }
 
 func TestAReplacedPrimaryStandsDown(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
+	"github.com/polylog-broker/polylog/gateway/internal/tierops"
 	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -22,6 +23,8 @@ import (
 type restoreEffects struct {
 	resubscribe bool
 	config      *config.Config // nil if the command reads no settings
+	// followsCluster is set for a cluster's standby, whose operator may expect a lossless switchover.
+	followsCluster bool
 }
 
 func (r *restoreEffects) addTo(fs *flag.FlagSet) {
@@ -51,7 +54,16 @@ func (r *restoreEffects) print(ctx context.Context, w io.Writer, dir string, tak
 	}
 	printOffsetGap(w, c, whose, time.Since(taken))
 	const listed = 10
-	expired, err := expiredTopics(ctx, dir, c)
+	var expired []string
+	s, err := logstore.Open(logstore.Options{Dir: dir, FS: dryfs.New(), Offline: true, CleanRate: 1})
+	if err == nil {
+		if r.followsCluster && !tierops.IsRetired(s) {
+			fmt.Fprintln(w, "WARNING: the cluster was not retired before this snapshot, so anything that it confirmed later is missing. "+
+				"For a planned switchover, run 'polylog tier retire' on it, and repeat this command.")
+		}
+		expired, err = expiredTopics(ctx, s, c)
+		err = errors.Join(err, s.Close())
+	}
 	if len(expired) > 0 {
 		fmt.Fprintf(w, "WARNING: with %s settings, retention will delete records soon after the start:\n", whose)
 	}
@@ -88,13 +100,8 @@ func dataAge(d time.Duration) string {
 	return max(d, 0).Round(time.Second).String()
 }
 
-// expiredTopics describes the topics whose records are past their retention. It writes nothing.
-func expiredTopics(ctx context.Context, dir string, c *config.Config) (lines []string, err error) {
-	s, err := logstore.Open(logstore.Options{Dir: dir, FS: dryfs.New(), Offline: true, CleanRate: 1})
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, s.Close()) }()
+// expiredTopics describes the topics whose records are past their retention.
+func expiredTopics(ctx context.Context, s *logstore.Store, c *config.Config) (lines []string, err error) {
 	topics := topic.Open(topic.Options{Store: s, Now: time.Now})
 	defaults := topic.Defaults{Retention: cmp.Or(c.Retain.Time, -1), RetentionBytes: cmp.Or(c.Retain.Bytes, -1)}
 	all, err := topics.All()

@@ -52,6 +52,7 @@ func (ff *followFlags) run(ctx context.Context, env Env, o standby.Options, effe
 	}
 	defer func() {
 		if err = errors.Join(err, r.Close()); err == nil && ff.once {
+			effects.followsCluster = r.Current().Clustered
 			effects.print(ctx, env.Stdout, o.Dir, r.Current().Time)
 		}
 	}()

@@ -54,6 +54,9 @@ func (c *call) txnOffsetCommit() {
 			if errors.Is(c.fencingStreams(err), transaction.ErrRestored) && c.version >= 4 { // UNKNOWN_PRODUCER_ID is fatal to Java here
 				*to = codeTransactionAbortable
 			}
+			if errors.Is(err, group.ErrLostOffset) { // clients abort and rewind; OFFSET_OUT_OF_RANGE is fatal to Java
+				*to = codeIllegalGeneration
+			}
 			if err == nil && refused != nil {
 				*to = c.code(refused[i])
 			}

@@ -40,6 +40,8 @@ func (s *Server) skipAcknowledged(t *topic.Topic, b group.Bookmark) group.Bookma
 		next, _ = s.opts.Store.NextLive(sh, b.Offset) // it fails only if the topic was deleted meanwhile
 	} else if gap, found := s.gapAt(sh, b.Offset); found {
 		next = gap.To
+	} else if t.Compacts() {
+		next = s.skipCompactedTail(sh, b.Offset)
 	}
 	if next > b.Offset && b.LeaderEpoch >= 0 { // the old epoch would look like a truncation
 		b.LeaderEpoch = max(b.LeaderEpoch, s.opts.Epochs.Of(sh).At(next-1))

@@ -70,6 +70,18 @@ func (s *Server) gapAt(sh logstore.Shard, offset int64) (_ logstore.Range, found
 	return epoch.GapAt(s.opts.Store, sh, offset)
 }
 
+// skipCompactedTail returns the end of the next gap if compaction has removed all records between
+// an offset and that gap. Otherwise it returns the offset.
+func (s *Server) skipCompactedTail(sh logstore.Shard, offset int64) int64 {
+	next, _ := s.opts.Store.NextLive(sh, offset) // it fails only if the topic was deleted meanwhile
+	if gap, found := s.gapAt(sh, next); found {
+		if first, _, _ := s.opts.Store.Bounds(sh); first <= offset { // retention's losses stay visible
+			return gap.To
+		}
+	}
+	return offset
+}
+
 // offsetsUsed counts the offsets at from <= offset < to that no restore has skipped.
 func (s *Server) offsetsUsed(sh logstore.Shard, from, to int64) int {
 	if s.opts.Epochs.Current() > 0 {

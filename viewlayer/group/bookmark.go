@@ -57,8 +57,10 @@ func (c *Coordinator) Commit(ctx context.Context, r *CommitRequest) (refused []e
 		var refusal error
 		if len(b.Metadata) > c.opts.MetadataMax {
 			refusal = &MetadataTooLargeError{len(b.Metadata), c.opts.MetadataMax}
-		} else if r.Transaction == nil && c.opts.Restored.IsRecent(now) { // a restore aborts transactions
-			refusal = c.checkRestoredEnd(r.Group, b, catchUp)
+		} else if c.opts.Restored.IsRecent(now) {
+			if refusal = c.checkRestoredEnd(r.Group, b, catchUp); refusal != nil && r.Transaction != nil {
+				return nil, refusal // a transaction must not commit some of its offsets
+			}
 		}
 		if refusal != nil {
 			if refused == nil {

@@ -253,6 +253,8 @@ func restore(w *world, hold time.Duration) {
 		}
 		if offset := w.probeOffset(); offset <= lost {
 			w.wrong("forged", "a record gets the offset %d after a restore that has lost the offset %d", offset, lost)
+		} else {
+			w.expectResumed(lost+1, offset)
 		}
 		w.repeat("topic delete "+rewound, "no topic or queue")
 	})
@@ -273,4 +275,22 @@ func (w *world) probeOffset() (offset int64) {
 		})
 	})
 	return offset
+}
+
+// expectResumed checks that a consumer of the topic rewound gets from its position before a restore
+// to a new record, without an offset reset.
+func (w *world) expectResumed(position, offset int64) {
+	stored := kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{rewound: {0: kgo.NewOffset().At(position)}})
+	w.await("stuck", patience, "a consumer resumes after the restore", func() error {
+		return within(resumeLimit, func(ctx context.Context) error {
+			return w.operator(ctx).withKafka(func(c *kgo.Client) error {
+				for {
+					got := c.PollFetches(ctx)
+					if got.Err() != nil || slices.ContainsFunc(got.Records(), func(r *kgo.Record) bool { return r.Offset == offset }) {
+						return got.Err()
+					}
+				}
+			}, stored, kgo.ConsumeResetOffset(kgo.NoResetOffset()))
+		})
+	})
 }

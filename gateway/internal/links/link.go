@@ -84,6 +84,14 @@ func (l *link) id() string {
 
 func (l *link) isActive() bool { return l.raw != nil && !l.Paused && l.kind != Upstream }
 
+// isLocalOnly reports whether both ends have URIs, and none of them names a host.
+func (l *link) isLocalOnly() bool {
+	isLocal := func(e end) bool {
+		return len(e.uris) > 0 && !slices.ContainsFunc(e.uris, func(u uri) bool { return u.address != "" })
+	}
+	return isLocal(l.from) && isLocal(l.to)
+}
+
 func (l *link) String() string {
 	if l.object != "" {
 		return fmt.Sprintf("the %s %q from %q in vhost %q", strings.ReplaceAll(l.kind, "-", " "), l.object, l.Name, l.Vhost)

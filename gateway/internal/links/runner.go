@@ -165,7 +165,7 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 	}
 	r.active.Store(active)
 	wasHeld := r.isHeld
-	r.isHeld = r.hold() != nil // a change restarts the links, which closes their connections
+	r.isHeld = r.hold() != nil // a change restarts remote links, which closes their connections
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if leads && r.owned == nil {
@@ -183,7 +183,7 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 		}
 		old := former[id]
 		delete(former, id)
-		if old != nil && r.isHeld == wasHeld && bytes.Equal(old.raw, l.raw) && bytes.Equal(old.Value, l.Value) {
+		if old != nil && (r.isHeld == wasHeld || l.isLocalOnly()) && bytes.Equal(old.raw, l.raw) && bytes.Equal(old.Value, l.Value) {
 			r.runs[id] = old
 		} else {
 			r.runs[id] = r.start(ctx, l, old)

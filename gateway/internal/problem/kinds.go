@@ -251,6 +251,11 @@ var kinds = []Kind{
 		Step: "Raise the topic's retention.ms or retention.bytes, or reduce consumer lag.",
 	},
 	{
+		Name: "reused-offsets", Acceptable: true, IsLogged: true, Manual: "recovery.md#the-offset-gap",
+		Says: "The restore left no offset gap, because the revision is pinned or an upgrade is unfinished.",
+		Step: "Restart Kafka and stream consumers, and reset any offsets that they store. They may be skipping new records.",
+	},
+	{
 		Name: "lost-offset", Acceptable: true, Manual: "recovery.md#the-offset-gap",
 		Says: "After a restore, the broker has rejected {commits} beyond the end of {name} in vhost {vhost}. One affected group is {detail}.",
 		Step: "Restart the group's consumers, which may be skipping new records.",

@@ -30,6 +30,16 @@ func (n *Node) Retire(ctx context.Context) error {
 	return err
 }
 
+// IsSwitchedOver reports whether the cluster is retired, and another broker has adopted its bucket.
+// It asks the bucket, because the adoption may be only seconds old.
+func (n *Node) IsSwitchedOver(ctx context.Context) bool {
+	if !IsRetired(n.Topics.Store()) {
+		return false
+	}
+	_, _ = n.Owner.Confirm(ctx) // after an error, the last result holds
+	return n.Owner.IsReplaced()
+}
+
 // EndRetirement undoes Retire.
 func EndRetirement(ctx context.Context, store *logstore.Store) (err error) {
 	if IsRetired(store) {

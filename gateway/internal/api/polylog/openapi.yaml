@@ -661,7 +661,7 @@ paths:
       operationId: adoptTier
       summary: Make this broker the owner of the bucket
       parameters:
-        - {name: force, in: query, schema: {type: boolean}, description: Adopt a bucket that lacks objects.}
+        - {name: force, in: query, schema: {type: boolean}, description: Adopt even if objects are missing or a switchover is complete.}
       responses:
         "200":
           description: Done, but the bucket has a snapshot that is newer than this broker's data.

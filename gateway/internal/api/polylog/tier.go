@@ -71,6 +71,10 @@ func (c *call) tierStatus() (any, error) {
 func adopt(p *httpcall.Parameters) action {
 	force := p.Choice("force", "true", "false") == "true"
 	return func(c *call) (any, error) {
+		if !force && c.Stats.Tier.IsSwitchedOver(c.Ctx) {
+			return nil, httpcall.Refuse(http.StatusConflict, "cannot cancel the switchover, because another broker has already adopted the bucket; "+
+				"fail back with a standby, or stop that broker and use -force to continue without its data")
+		}
 		err := c.Stats.Tier.Owner.Adopt(c.Ctx, force)
 		if errors.As(err, new(*tier.IncompleteError)) {
 			return nil, httpcall.Refuse(http.StatusConflict, "%v; check tier.url, or adopt it anyway with -force", err)
