@@ -44,7 +44,7 @@ func TestManualRestoresASingleNode(t *testing.T) {
 	o.Fails(b, "polylog cluster recover /backup/polylog", "there is no directory")
 	o.Follow("Make a backup")
 	o.Fails(b, "polylog backup -http 127.0.0.1:15672 /backup/polylog", "is not empty")
-	o.Fails(b, "polylog cluster recover /backup/polylog", "follows no replicated log")
+	o.Fails(b, "polylog cluster recover /backup/polylog", "does not belong to a cluster")
 	o.Fails(b, "polylog cluster recover /var/lib/polylog", "stop all nodes first")
 	client.PublishConfirmed(t, client.DialAMQP(t, b), "kept", "after the backup")
 	lost := admin.RegisterSchema(t, b, "lost")
