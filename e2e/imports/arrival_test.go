@@ -44,6 +44,7 @@ func TestAnAckPolicyPassesTheGateAndARollbackWarnsOfIt(t *testing.T) {
 	must(t, publishNumbered(j.here.channel(), "billing", 0, 1))
 	j.mayMove("-queue billing -wait 1m", 0)
 	j.mayMove("-queue billing -to source", 0, "Kafka consumers read any backlog twice")
+	j.importSays("-finish -there .* -dry-run", 0, "read the returned backlog twice")
 	j.inShop(`policy set keep .* {"ack-policy":"retain","max-length":5} -apply-to queues`, 0)
 	j.mayMove("-queue billing", 1, "mend the policy 'keep'")
 }
@@ -59,6 +60,13 @@ func TestTheDryRunNamesThePresentClientsThatItAffects(t *testing.T) {
 	for _, mode := range []string{"", "-both"} {
 		j.importSays(mode+" -dry-run", 0, "another user: 'mover'", "need at the source: 'mover' in vhost 'shop'")
 	}
+	run := j.there.follow(j.b, "-both")
+	run.soonSays(t, "both sides are joined")
+	j.here.put("users/app", `{"password":"for-kafka","tags":""}`)
+	j.there.put("users/app", `{"password":"for-amqp","tags":""}`)
+	run.soonSays(t, "new user 'app' REPLACES")
+	run.cancel()
+	run.ends(t, 0)
 }
 
 func TestTheGateWaitsForClientsThatCouldNotLogIn(t *testing.T) {
@@ -91,6 +99,21 @@ func TestTheGateWaitsForAGroupThatCommitsWithoutMembers(t *testing.T) {
 		time.Sleep(8 * time.Second) // simulated
 	}
 	m.gate("-group "+g.name, 1, "its offsets at the source keep advancing")
+	m.gate("-group "+g.name+" -wait 1m", 0)
+}
+
+func TestANewImporterWatchesAGroupBeforeItPassesTheGate(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	m := newGatedMove(t, "orders")
+	m.there.write(10)
+	g := m.newGroup("job")
+	g.commit(m.there, 0)
+	defer m.join("")()
+	for offset := range int64(4) {
+		m.gate("-group "+g.name+" -wait 5s", 1, "must wait")
+		g.commit(m.there, offset+1)
+	}
 	m.gate("-group "+g.name+" -wait 1m", 0)
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -162,6 +163,20 @@ func TestADeletedLinksQueueIsRemovedFromBothBrokers(t *testing.T) {
 	stop()
 	j.importSays("-finish -definitions=false", 1, "replace it with `polylog topic bind`")
 	awaitNoQueue("kept")
+}
+
+func TestABlockedLinkDoesNotReplayTheMigrationAfterItsEnd(t *testing.T) {
+	j, _ := newLinkedSides(t)
+	j.inShop("topic create seen", 0)
+	j.inShop("link add trial -from exchange:events -to topic:seen -from-uri amqp://guest:guest@"+j.source.AMQP+"/shop", 0)
+	stop := j.join("")
+	j.inShop("topic bind seen events #", 0)
+	j.mayMove("-topic seen -wait 1m", 0)
+	must(t, publishNumbered(j.there.channel(), "billing", 0, 3))
+	stop()
+	j.importSays("-finish -there .*", 0, "paused the link 'trial'", "these topics get NOTHING")
+	time.Sleep(time.Minute) // simulated
+	client.AwaitReady(t, j.here.channel(), "seen", 3)
 }
 
 func TestACutoverToTopicsWaitsForTheEndOfAMigration(t *testing.T) {

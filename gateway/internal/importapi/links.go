@@ -37,6 +37,8 @@ type LinkPeer struct {
 	SameQueue string `json:"same_queue,omitempty"`
 	// ClientID is set only for an MQTT bridge, whose remote vhost is unknown.
 	ClientID string `json:"client_id,omitempty"`
+	// IsBlocked means that the link waits because its remote is the source of a migration.
+	IsBlocked bool `json:"blocked,omitempty"`
 }
 
 // IsBridge reports whether the link uses MQTT.

@@ -33,7 +33,6 @@ func (a *attempt) reachEnd(ctx context.Context, e, opposite *end) (side, error) 
 	} else {
 		peer.SameQueue = a.to.queue
 	}
-	a.notePeer(peer)
 	isBound := func(queue string) bool {
 		t, err := a.b.Topics.Find(peer.Vhost, queue)
 		return err == nil && (t.Captures() || len(a.b.Router.BindingsTo(t)) > 0)
@@ -41,16 +40,22 @@ func (a *attempt) reachEnd(ctx context.Context, e, opposite *end) (side, error) 
 	// Unrelated brokers can have the same cluster name, but only the source has the mark. One query
 	// is enough, because the importer declares the mark before it stores the name.
 	hasMark := sync.OnceValues(func() (bool, error) { return s.hasExchange(ctx, importapi.MarkExchange) })
-	return s, a.require(func() error {
+	check := func() error {
 		if !moves.IsJoinedWith(a.b.Store, peer.Vhost, peer.Cluster) || !peer.MayDuplicate(isBound) {
 			return nil
 		}
 		if has, err := hasMark(); !has {
 			return err
 		}
+		a.noteBlockedPeer(*peer)
 		return fmt.Errorf("vhost '%s' is being migrated from %s, so the link could duplicate or loop the messages that the importer forwards; "+
 			"delete the link, or make both its ends local", peer.Vhost, placeOf(s))
-	})
+	}
+	if err := a.require(check); err != nil {
+		return s, err
+	}
+	a.notePeer(peer)
+	return s, nil
 }
 
 // bridgePeer describes the remote of a bridge. A user name of the form VHOST:USER selects a vhost.
@@ -69,6 +74,7 @@ func (a *attempt) checkBridgeLoop(u uri) error {
 		!a.b.Router.HasTopicBindings(a.Vhost, new(exchange.Route)) {
 		return nil
 	}
+	a.noteBlockedPeer(*a.bridgePeer(u))
 	return fmt.Errorf("vhost '%s' is being migrated from the remote, so the queues that are bound to amq.topic would get "+
 		"the bridge's messages twice; delete the bridge", a.Vhost)
 }
@@ -109,6 +115,11 @@ func (a *attempt) deleteImportedQueue(ctx context.Context) error {
 		return nil // there is no copy
 	}
 	return second(a.b.Queues.Delete(ctx, vhost, a.ownQueue(), "", false, false))
+}
+
+func (m *meter) noteBlockedPeer(p importapi.LinkPeer) {
+	p.IsBlocked = true
+	m.notePeer(&p)
 }
 
 func (m *meter) notePeer(p *importapi.LinkPeer) {

@@ -1044,6 +1044,7 @@ components:
             queue: {type: string, description: The target queue if it differs from the source queue.}
             same_queue: {type: string, description: The name that both queues have.}
             client_id: {type: string, description: Set for an MQTT bridge. Its cluster is an address.}
+            blocked: {type: boolean, description: The link waits because its remote is the source of a migration.}
         backlog: {type: integer, format: int64, description: Absent if it is not known.}
         moved: {type: integer, format: int64, description: Since this leader runs it.}
         undelivered: {type: integer, format: int64}

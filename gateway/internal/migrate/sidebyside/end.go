@@ -32,6 +32,9 @@ func (b *Bridge) Dismantle(ctx context.Context, name string) error {
 			return err
 		}
 	}
+	if err := v.pauseBlockedLinks(ctx); err != nil {
+		return err
+	}
 	for _, s := range v.sides {
 		t, err := s.list(ctx)
 		if err != nil {
@@ -89,6 +92,25 @@ func (b *Bridge) Forget(ctx context.Context, name string, isFinished bool) error
 		return err
 	}
 	return source.remove(ctx, source.path("exchanges", markName))
+}
+
+// RollbackEffects returns the queues with a backlog that Kafka consumers could read twice after a
+// rollback, and the topics that would no longer get the source's messages.
+func (b *Bridge) RollbackEffects(ctx context.Context, name string) (retaining, topics []string, err error) {
+	v := b.vhost(name)
+	node, err := v.view(ctx, here)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, q := range node.queues {
+		if q.Retains && q.Ready > 0 && b.IsThere(q.Name) && node.classes[q.Name] == shared {
+			retaining = append(retaining, v.queueObject(q.Name))
+		}
+	}
+	for _, t := range node.boundTopics {
+		topics = append(topics, importapi.Object("topic", t.Name, name))
+	}
+	return retaining, topics, nil
 }
 
 // Drain joins a vhost until the queues that are fixed at the source are empty here. It gives up if

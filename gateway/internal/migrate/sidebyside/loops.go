@@ -31,8 +31,8 @@ func (b *Bridge) recordClusterName() {
 
 // Link is a shovel, federation link or MQTT bridge that Polylog runs.
 type Link struct {
-	Vhost, Name string
-	Peer        *importapi.LinkPeer
+	Vhost, Component, Name string
+	Peer                   *importapi.LinkPeer
 }
 
 // LoopError means that an import must not run next to a link.
@@ -43,11 +43,18 @@ func (e LoopError) Error() string {
 		"run `polylog link delete`, and purge any copies that the link has left in queues", e.Name, e.Vhost)
 }
 
+func (b *Bridge) links(ctx context.Context) (all []Link, err error) {
+	if err := (side{&b.Here, here, ""}).get(ctx, "/api/polylog/links", &all); err != nil && statusOf(err) != http.StatusNotFound {
+		return nil, fmt.Errorf("listing Polylog's links: %w", err)
+	}
+	return all, nil
+}
+
 // LinksToSource returns the links that connect a chosen vhost with the same vhost at the source.
 func (b *Bridge) LinksToSource(ctx context.Context, isChosen func(vhost string) bool) (found []Link, err error) {
-	var links []Link
-	if err := (side{&b.Here, here, ""}).get(ctx, "/api/polylog/links", &links); err != nil && statusOf(err) != http.StatusNotFound {
-		return nil, fmt.Errorf("listing Polylog's links: %w", err)
+	links, err := b.links(ctx)
+	if err != nil {
+		return nil, err
 	}
 	connections := map[string][]connection{}
 	for _, l := range links {
@@ -143,4 +150,22 @@ func (s *session) stopBridges(told *agreed) error {
 		told.add(item(importapi.SourceItem(l.Peer.Cluster)), true)
 	}
 	return told.save(s.ctx)
+}
+
+// pauseBlockedLinks precedes the end of a migration. Such a link would then resume, and its backlog
+// would repeat the messages that the importer has forwarded.
+func (v *vhost) pauseBlockedLinks(ctx context.Context) error {
+	links, err := v.links(ctx)
+	for _, l := range links {
+		if l.Peer == nil || !l.Peer.IsBlocked || l.Peer.Vhost != v.name {
+			continue
+		}
+		node := side{&v.Here, here, l.Vhost}
+		if err := node.ask(ctx, http.MethodPost, node.path("polylog/links", l.Component, l.Name, "pause"), nil, nil); err != nil {
+			return fmt.Errorf("pausing the link '%.255s': %w", l.Name, err)
+		}
+		v.Warn(fmt.Sprintf("paused the link '%.255s' in vhost '%.255s', whose backlog would repeat the migration's messages; "+
+			"that backlog grows until you run `polylog link delete`", l.Name, l.Vhost))
+	}
+	return err
 }

@@ -32,6 +32,11 @@ func (v *vhost) removeRelays(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	v.mu.Lock()
+	for _, q := range v.relays { // for the final summary
+		q.counts[there] = count{}
+	}
+	v.mu.Unlock()
 	return source.removeAll(ctx, "queues", names)
 }
 

@@ -12,6 +12,7 @@ const (
 	// commitIntervalMax is the longest time between two commits that count as one consumer's.
 	commitIntervalMax = 5 * time.Minute
 
+	stillWatched = "the importer has just started, and is checking whether the group commits without members"
 	stillCommits = "it has no members, but its offsets at the source keep advancing; stop the consumers that assign their own partitions"
 )
 
@@ -20,6 +21,9 @@ const (
 type commitWatch struct {
 	advanced  time.Time // when the offsets were last seen to advance
 	busyUntil time.Time // when the consumer will have missed two commits
+	// unsureUntil is set if the group had no members when the importer started. Until then, it has not
+	// been watched for long enough to count as idle.
+	unsureUntil time.Time
 }
 
 // note compares two readings of a group without members.
@@ -35,6 +39,9 @@ func (w *commitWatch) note(before, after kadm.OffsetResponses, now time.Time) {
 	if interval := now.Sub(w.advanced); interval <= commitIntervalMax {
 		w.busyUntil = now.Add(max(commitQuietMin, 2*interval))
 	}
+	if now.Before(w.unsureUntil) && w.advanced.IsZero() {
+		w.unsureUntil = now.Add(commitQuietMin)
+	}
 	w.advanced = now
 }
 
@@ -43,6 +50,8 @@ func (k *Kafka) noteCommits(name string, fetched kadm.OffsetResponses) {
 	// While the group runs at Polylog, a standby importer commits its offsets at the source too.
 	if g, h := k.groups[name], k.groupsHere[name]; g.active || h != nil && h.Members > 0 {
 		g.commits = commitWatch{}
+	} else if k.readAt.IsZero() {
+		g.commits.unsureUntil = time.Now().Add(commitQuietMin)
 	} else {
 		g.commits.note(g.committed, fetched, time.Now())
 	}
@@ -50,8 +59,12 @@ func (k *Kafka) noteCommits(name string, fetched kadm.OffsetResponses) {
 
 // commitObstacle returns why a group without members must wait, or "".
 func (k *Kafka) commitObstacle(name string) string {
-	if g := k.groups[name]; g != nil && k.readAt.Before(g.commits.busyUntil) {
+	switch g := k.groups[name]; {
+	case g == nil:
+	case k.readAt.Before(g.commits.busyUntil):
 		return stillCommits
+	case k.readAt.Before(g.commits.unsureUntil):
+		return stillWatched
 	}
 	return ""
 }

@@ -204,6 +204,11 @@ func (a *accessFollower) copyChanges(ctx context.Context, rules []*rule) error {
 		return nil
 	}
 	news := n.choose(rules, func(r *rule) bool { return r.section != "queues" && isChanged(r) && !n.isOld(r) })
+	for _, r := range news {
+		if mine := n.rules[r.at]; r.user != "" && a.last[r.at] == nil && mine != nil && !mine.isLike(r) {
+			a.WarnOnce("the source's new %v REPLACES Polylog's; give the Polylog clients that used it another user", r)
+		}
+	}
 	if err := a.write(ctx, news); err != nil {
 		return err
 	}

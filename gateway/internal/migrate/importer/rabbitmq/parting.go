@@ -53,7 +53,10 @@ func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 			continue
 		}
 		wasJoined, err := r.bridge.WasJoined(ctx, v.Name)
-		if wasJoined && !r.DryRun && r.There != nil {
+		if wasJoined && r.There != nil {
+			err = r.warnOfRollback(ctx, v.Name)
+		}
+		if wasJoined && !r.DryRun && r.There != nil && err == nil {
 			err = r.bridge.Drain(ctx, v.Name, r.Patience)
 		}
 		if wasJoined && !r.DryRun && err == nil {
@@ -150,6 +153,17 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 		r.Sayf("%s is no longer joined with the source", vhostObject(vhost))
 	}
 	return nil
+}
+
+func (r *RabbitMQ) warnOfRollback(ctx context.Context, vhost string) error {
+	retaining, topics, err := r.bridge.RollbackEffects(ctx, vhost)
+	if len(retaining) > 0 {
+		r.WarnOnce("these queues retain their records, so Kafka consumers read the returned backlog twice if it is migrated again: %s", importer.SomeOf(retaining))
+	}
+	if len(topics) > 0 {
+		r.WarnOnce("after the rollback, these topics get NOTHING that is published at the source: %s", importer.SomeOf(topics))
+	}
+	return err
 }
 
 // giveUp ends a move at the source's side.
