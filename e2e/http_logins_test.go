@@ -20,6 +20,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
@@ -106,7 +107,7 @@ func dialAsAnn(t *testing.T, b *harness.Broker) *amqp.Connection {
 	return conn
 }
 
-// RabbitMQ 4 sends these fields for the same operations. It also asks about the session's queue.
+// RabbitMQ 4 sends these fields for the same operations. It also asks for write on the MQTT queue.
 func TestAnHTTPServiceGetsRabbitMQsFields(t *testing.T) {
 	t.Parallel()
 	s := startAuthService(t)
@@ -133,6 +134,8 @@ func TestAnHTTPServiceGetsRabbitMQsFields(t *testing.T) {
 			"/vhost client_id=cid ip=127.0.0.1" + who + "vhost=/",
 			"/resource client_id=cid name=amq.topic permission=read resource=exchange" + who + "vhost=/",
 			"/topic name=amq.topic permission=read resource=topic routing_key=d.*.x.y.#" + who + "variable_map.client_id=cid " + variables,
+			"/resource client_id=cid name=mqtt-subscription-cidqos1 permission=configure resource=queue" + who + "vhost=/",
+			"/resource client_id=cid name=mqtt-subscription-cidqos1 permission=read resource=queue" + who + "vhost=/",
 			"/resource client_id=cid name=amq.topic permission=write resource=exchange" + who + "vhost=/",
 			"/topic name=amq.topic permission=write resource=topic routing_key=d.1.5" + who + "variable_map.client_id=cid " + variables,
 		}
@@ -177,8 +180,9 @@ func TestEveryProtocolTellsAnOutageFromARefusal(t *testing.T) {
 	refused := map[string]string{"AMQP 1.0": "0x1", "Kafka": "SASL_AUTHENTICATION_FAILED", "MQTT": "bad user", "STOMP": "Access refused", "HTTP": "401"}
 	expect("guest", "wrong", refused)
 	expect("guest", "guest", nil)
+	expect("ann", "", map[string]string{})
 	if lines := s.take(); len(lines) > 0 {
-		t.Errorf("a local user's password was sent: %v", lines)
+		t.Errorf("a local or empty password was sent: %v", lines)
 	}
 	_, err := client.ConnectSTOMP(b.STOMP, "login:ann", `passcode:a\cb`)
 	if lines := s.take(); err == nil || len(lines) != 1 {
@@ -260,6 +264,19 @@ func TestPermissionsOutlastAnOutageAndEndWhenWithdrawn(t *testing.T) {
 	}
 }
 
+func TestAServiceCanForbidSubscriptionsByTheirQueue(t *testing.T) {
+	t.Parallel()
+	s := startAuthService(t)
+	b := harness.Start(t, harness.Options{Env: s.env(authPaths...)})
+	ann := &prober{t: t, mqtt: client.ConnectDevice(t, b, "ann", "device", "news").Client}
+	s.set("deny", "name=mqtt-subscription-device")
+	if ann.subscribes("#") || !ann.publishesByMQTT("other") {
+		t.Error("the device must only be able to publish")
+	}
+	time.Sleep(authRecheck)
+	must(t, client.ExpectText(b.Log(), "may no longer read"))
+}
+
 func TestANewOperationInAnOutageGetsATemporaryError(t *testing.T) {
 	t.Parallel()
 	s := startAuthService(t)
@@ -270,6 +287,9 @@ func TestANewOperationInAnOutageGetsATemporaryError(t *testing.T) {
 	must(t, client.ExpectText(fmt.Sprint(err), "(541)"))
 	if err := kerr.ErrorForCode(ann.produce("events", "").ErrorCode); !kerr.IsRetriable(err) {
 		t.Errorf("Kafka: %v", err)
+	}
+	if code := ann.ask(&kmsg.HeartbeatRequest{Group: "g"}).(*kmsg.HeartbeatResponse).ErrorCode; code != kerr.CoordinatorNotAvailable.Code {
+		t.Errorf("a group's member gets the code %d", code)
 	}
 	device.Send(&paho.Publish{Topic: "a"})
 	client.ExpectFields(t, fmt.Sprint(packets.DisconnectServerBusy), client.Arrival(t, device.Ended).ReasonCode)
@@ -285,7 +305,7 @@ func TestAMissingAnswerHoldsOneTopicAndLosesNothing(t *testing.T) {
 	}
 	local.Send(&paho.Publish{Topic: "state/1", QoS: 1, Retain: true, Payload: []byte("x")})
 	s.set("deny", "name=secret")
-	s.set("fail", "resource=queue")
+	s.set("fail", "name=(events|secret|state)")
 	devices := []*client.Paho{client.ConnectDevice(t, b, "ann", "all", "#"), client.ConnectDevice(t, b, "ann", "member", "$share/g/#")}
 	client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "secret"}, &kgo.Record{Topic: "events"})
 	expect := func(topic string) {
@@ -309,7 +329,7 @@ func TestAMissingAnswerHoldsOneTopicAndLosesNothing(t *testing.T) {
 	expect("events")
 }
 
-// Each device has its own name, and needs four answers to connect and subscribe.
+// Each device has its own name, and needs six answers to connect and subscribe.
 func BenchmarkDevicesConnectThroughASlowService(b *testing.B) {
 	const devices = 5000
 	s := startAuthService(b)

@@ -52,12 +52,15 @@ func TestWaysToReachTheDirectory(t *testing.T) {
 	s := startSlapd(t)
 	closed, err := harness.FreeAddress()
 	must(t, err)
+	cert, key, err := (&harness.TLS{Dir: s.dir}).ClientFiles("broker")
+	must(t, err)
 	const name, template = "lee, (jr)", "LDAP_USER_DN=uid=${username},dc=example"
 	for _, c := range [][]string{
 		{name, "LDAP_URLS=" + s.plain, "LDAP_START_TLS=true"},
 		{name, "LDAP_URLS=ldap://" + closed + "," + s.plain},
 		{name, template, "LDAP_USER_FILTER="},
 		{name, template, "LDAP_USER_FILTER=", "LDAP_GROUP_FILTER=", "LDAP_BIND_DN=", "LDAP_BIND_PASSWORD_FILE="},
+		{name, "CERT=" + cert, "KEY=" + key},
 		{"503", "CA="},
 		{"503", "CA=", "LDAP_URLS=" + s.plain, "LDAP_START_TLS=true"},
 		{"503", "LDAP_BIND_DN=uid=ann,dc=example"},

@@ -37,6 +37,8 @@ moduleload back_mdb
 allow bind_anon_dn
 TLSCertificateFile DIR/server.pem
 TLSCertificateKeyFile DIR/server.key
+TLSCACertificateFile DIR/ca.pem
+TLSVerifyClient try
 database mdb
 dbnosync
 directory DIR

@@ -27,7 +27,7 @@ func TestTheGateWaitsForTheSourcesLoginBackend(t *testing.T) {
 		must(t, b.Restart())
 	}
 	j := newJoinedSides(t, map[string]amqp.Table{"billing": nil})
-	configure(j.source, "USER VHOST RESOURCE")
+	configure(j.source, "USER VHOST RESOURCE TOPIC")
 	defer j.join("")()
 	j.mayMove("-queue billing -wait 1m", 0) // no external user is connected
 
@@ -39,6 +39,6 @@ func TestTheGateWaitsForTheSourcesLoginBackend(t *testing.T) {
 	j.mayMove("-queue billing -to source", 0)
 	configure(j.b, "USER")
 	j.statusShows("checks only passwords")
-	configure(j.b, "VHOST RESOURCE")
+	configure(j.b, "VHOST RESOURCE TOPIC")
 	j.mayMove("-queue billing -wait 1m", 0)
 }

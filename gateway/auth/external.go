@@ -43,7 +43,8 @@ func (l *Logins) external(name, password string, isToken bool, c access.Client) 
 	if err := l.table.AllowExternal(name); err != nil {
 		return id, err
 	}
-	if len(password)+len(c.Vhost)+len(c.ClientID) > credentialBytesMax {
+	// A service may take a missing password for a certificate login, and allow it.
+	if password == "" || len(password)+len(c.Vhost)+len(c.ClientID) > credentialBytesMax {
 		return id, ErrCredentials
 	}
 	credentials := extauth.Credentials{Name: strings.Clone(name), Password: password, Vhost: c.Vhost, ClientID: c.ClientID}

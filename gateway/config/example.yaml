@@ -542,7 +542,7 @@ logins:
   # Allowed: a URL.
   http.resource: ""
   # Decides on the keys of topic exchanges, and on MQTT topics.
-  # Allowed: a URL.
+  # Allowed: a URL, or none: all keys are allowed.
   http.topic: ""
   # The method of the requests. With get, passwords are part of the URL.
   # Allowed: get, post.

@@ -32,7 +32,7 @@ type HTTPLogins struct{ User, Vhost, Resource, Topic, Method string }
 // summary lists the checks that are on. It has no addresses, because each node may have its own.
 func (o *Logins) summary() string {
 	return fmt.Sprintf("ldap=%t groups=%t http=%t resource=%t topic=%t",
-		len(o.LDAP.URLs) > 0, o.LDAP.GroupFilter != "", o.HTTP.User != "", o.HTTP.Resource != "", o.HTTP.Topic != "")
+		len(o.LDAP.URLs) > 0, o.LDAP.GroupFilter != "", o.HTTP.User != "", o.HTTP.Resource != "", o.HTTP.Topic != "" && o.HTTP.Topic != "none")
 }
 
 // loginsNeed lists pairs of keys under logins, of which the first is useless without the second.
@@ -56,7 +56,7 @@ func (l *loader) checkLogins() {
 		}
 	}
 	for _, key := range []string{"http.user", "http.vhost", "http.resource", "http.topic"} {
-		if value(key) != "" {
+		if value(key) != "" && (key != "http.topic" || value(key) != "none") {
 			l.checkBackendURL("logins."+key, value(key), "http", false)
 		}
 	}
@@ -67,7 +67,7 @@ func (l *loader) checkLogins() {
 		l.wrong("%s: set either logins.ldap.user_filter or logins.ldap.user_dn", c.Source("logins.ldap.urls"))
 	}
 	if c.Logins.HTTP.Resource != "" && c.Logins.HTTP.Topic == "" {
-		c.Warnings = append(c.Warnings, "logins.http.topic is not set, so the service limits neither routing keys nor MQTT topics")
+		l.wrong("%s: logins.http.resource also needs logins.http.topic; set that to none to allow all routing keys and MQTT topics", c.Source("logins.http.resource"))
 	}
 	if directory.UserDN != "" && directory.BindDN+directory.GroupFilter == "" {
 		c.Warnings = append(c.Warnings, "logins.ldap.bind_dn is not set, so a user who is removed from the directory stays connected")

@@ -22,6 +22,7 @@ func TestIncompleteSecuritySettingsAreRefused(t *testing.T) {
 		"oauth.client_parameters=a=%":                     "must have the form",
 		"logins.http.user=http://auth.invalid":            "logins.allow_plaintext",
 		"logins.http.user=https://a:b@auth.invalid":       "without a user or password",
+		"logins.http.resource=https://auth.invalid":       "also needs logins.http.topic",
 		"logins.http.vhost=https://auth.invalid":          "also needs logins.http.resource",
 		"logins.ldap.urls=ldap://dir.invalid":             "logins.allow_plaintext",
 		"logins.ldap.urls=ldaps://dir.invalid":            "set either",

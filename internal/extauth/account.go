@@ -2,6 +2,7 @@ package extauth
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -19,11 +20,6 @@ const (
 	retryAfter = time.Second
 	// pendingMax bounds an account's questions that wait for Run.
 	pendingMax = 256
-	// recheckedWritesMax is the number of answers besides reads that a recheck repeats. More of them
-	// come from temporary queues or unique keys, so they are forgotten, and asked again if needed.
-	recheckedWritesMax = 256
-	// recheckFailuresMax ends a recheck. Fewer failures must not keep other permissions alive.
-	recheckFailuresMax = 3
 )
 
 // Account holds a backend's answers about one subject. The subject's connections, sessions and
@@ -46,6 +42,8 @@ type Account struct {
 	isAsking      bool // Run is working on the pending questions
 	failure       failure
 	watchers      map[*func()]bool
+	// hasPolledReaders says that an unused read has no consumer or subscription any more.
+	hasPolledReaders bool
 }
 
 // Generation returns a number that rises whenever an answer changes, or a pending one arrives.
@@ -73,6 +71,9 @@ func (a *Account) find(q Question) *entry {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	e := a.answersFor(q).byQuestion[q]
+	if e != nil {
+		e.isUsed = true
+	}
 	recent.Store(e)
 	return e
 }
@@ -118,6 +119,9 @@ func (a *Account) request(ctx context.Context, q Question) (*Answer, error) {
 			e.Answer, err = a.backend.Ask(ctx, a.subject, q)
 			return err
 		}, a.backend.all)
+		if refusal, ok := errors.AsType[*Refusal](err); ok {
+			e.Answer, err = Answer{Reason: refusal.Reason}, nil
+		}
 		if err == nil {
 			a.store(e)
 		}
@@ -213,28 +217,45 @@ func (a *Account) nextPending(failed bool) (_ Question, found bool) {
 	return Question{}, false
 }
 
-// recheck requests the account's answers again, and reports whether all have arrived.
-func (a *Account) recheck(ctx context.Context) bool {
-	failures := 0
-	if _, err := a.request(ctx, Question{}); err != nil {
-		failures++
+// recheck requests the account's answers again, and returns the pause until the next recheck.
+func (a *Account) recheck(ctx context.Context) time.Duration {
+	pause := a.service.refreshAfter()
+	if !a.repeat(ctx, Question{}) { // an outage, so nothing is forgotten
+		return pause / 10
 	}
 	var questions []Question
 	a.change(func() bool {
-		if failures == 0 && len(a.writes.byQuestion) > recheckedWritesMax {
-			a.writes = answers{}
-		}
+		a.writes.forgetIdle()
+		lostReads := a.hasPolledReaders && a.reads.forgetIdle()
 		questions = slices.AppendSeq(slices.Collect(maps.Keys(a.reads.byQuestion)), maps.Keys(a.writes.byQuestion))
-		return false
+		return lostReads
 	})
-	for _, q := range questions {
-		if q != (Question{}) && failures < recheckFailuresMax {
-			if _, err := a.request(ctx, q); err != nil {
-				failures++
-			}
-		}
+	if !a.repeat(ctx, slices.DeleteFunc(questions, func(q Question) bool { return q == Question{} })...) {
+		pause /= 2
 	}
-	return failures == 0
+	// Watchers check their consumers and subscriptions when they are told, which marks those as used.
+	a.change(func() bool {
+		a.hasPolledReaders = len(a.reads.byQuestion) > idleNamesMax
+		return a.hasPolledReaders
+	})
+	return pause
+}
+
+// repeat requests some answers concurrently, and reports whether all have arrived.
+func (a *Account) repeat(ctx context.Context, questions ...Question) bool {
+	var failed atomic.Bool
+	var running sync.WaitGroup
+	for _, q := range questions {
+		a.backend.rechecks <- struct{}{} // requests end with ctx, and so free their places
+		running.Go(func() {
+			defer func() { <-a.backend.rechecks }()
+			if _, err := a.request(ctx, q); err != nil {
+				failed.Store(true)
+			}
+		})
+	}
+	running.Wait()
+	return !failed.Load()
 }
 
 // Watch calls changed whenever Generation rises, and keeps the account until stop is called.

@@ -7,13 +7,17 @@ const (
 	answerBytesMax = 4 << 20
 	// entryBytes is the memory of an entry without its names.
 	entryBytes = 256
+	// These bound the unused answers of one kind that a recheck repeats. More of them come from unique
+	// keys or temporary queues, so they are forgotten, and asked again if needed.
+	idleKeysMax, idleNamesMax = 32, 256
 )
 
-// entry is an answer and the time at which it was requested. It never changes.
+// entry is an answer and the time at which it was requested. Only isUsed changes.
 type entry struct {
 	Answer
 	question Question
 	at       time.Time
+	isUsed   bool // since it was stored; Account.mu guards it
 }
 
 // answers is a bounded set of entries. The zero value is empty.
@@ -44,4 +48,24 @@ func (s *answers) put(e *entry) (displaced bool) {
 	}
 	s.byQuestion[e.question] = e
 	return displaced
+}
+
+// forgetIdle removes the unused entries of each kind that has too many, and reports whether it has.
+func (s *answers) forgetIdle() (forgot bool) {
+	byKind := map[Question][]Question{}
+	for q, e := range s.byQuestion {
+		if !e.isUsed {
+			kind := Question{Permission: q.Permission, Resource: q.Resource}
+			byKind[kind] = append(byKind[kind], q)
+		}
+	}
+	for kind, idle := range byKind {
+		if len(idle) > idleNamesMax || kind.Resource == Topic && len(idle) > idleKeysMax {
+			for _, q := range idle {
+				delete(s.byQuestion, q)
+				s.bytes, forgot = s.bytes-q.size(), true
+			}
+		}
+	}
+	return forgot
 }

@@ -22,11 +22,13 @@ type User struct {
 	Tags    []string `json:"tags,omitempty"`
 }
 
-// Refusal is a backend's decision against a login. Any other error is an outage.
+// Refusal is a backend's decision against a login or a question. Any other error is an outage.
 type Refusal struct {
 	Reason string
 	// IsFinal means that the backend knows the name, so no other backend gets the password.
 	IsFinal bool
+	// IsSuspect means that a wrong setting is the likely cause, so it is also reported as a failure.
+	IsSuspect bool
 }
 
 func (r *Refusal) Error() string { return r.Reason }

@@ -105,6 +105,9 @@ func (l *limiter) record(kind string, err error) error {
 		l.answered = time.Now()
 		delete(l.failures, kind)
 	}
+	if refusal, ok := errors.AsType[*Refusal](err); ok && refusal.IsSuspect {
+		l.failures[kind] = failure{fmt.Errorf("logins.%s: %w, which counts as a deny", l.Name(), err), l.answered}
+	}
 	return err
 }
 

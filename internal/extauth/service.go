@@ -192,16 +192,8 @@ func (s *Service) sweep() (due []*Account) {
 }
 
 func (s *Service) recheckAccount(ctx context.Context, a *Account) {
-	next := time.Now().Add(s.refreshAfter())
-	select {
-	case a.backend.rechecks <- struct{}{}:
-		defer func() { <-a.backend.rechecks }()
-	case <-ctx.Done():
-		return
-	}
-	if !a.recheck(ctx) {
-		next = time.Now().Add(s.refreshAfter() / 10)
-	}
+	began := time.Now()
+	next := began.Add(a.recheck(ctx))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a.due, a.isRechecking = next, false

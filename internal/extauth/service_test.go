@@ -14,11 +14,11 @@ import (
 
 const timeout = 5 * time.Second
 
-// slowBackend takes 50 ms. It knows the password "right", and allows what is not named "denied".
+// slowBackend takes 50 ms. It knows the password "right", and allows everything.
 type slowBackend struct {
-	name              string
-	hangs, isCrowded  atomic.Bool
-	requests, running atomic.Int64
+	name                         string
+	hangs, failsReads, isCrowded atomic.Bool
+	requests, running            atomic.Int64
 }
 
 func (b *slowBackend) Name() string     { return b.name }
@@ -35,7 +35,10 @@ func (b *slowBackend) Ask(ctx context.Context, _ Subject, q Question) (Answer, e
 		return Answer{Allowed: true}, ctx.Err()
 	}
 	time.Sleep(50 * time.Millisecond)
-	return Answer{Allowed: q.Name != "denied"}, nil
+	if b.failsReads.Load() && q.Permission == Read {
+		return Answer{}, errors.New("failed")
+	}
+	return Answer{Allowed: true}, nil
 }
 
 func (b *slowBackend) Login(ctx context.Context, c Credentials) (User, error) {
@@ -145,6 +148,36 @@ func TestAccountsAreBoundedAndForgotten(t *testing.T) {
 		defer s.mu.Unlock()
 		if len(s.accounts)+len(s.watched)+len(s.logins) > 0 {
 			t.Error("an idle user is remembered")
+		}
+	})
+}
+
+func TestARecheckIsConcurrentAndForgetsWhatNothingUses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const reads, recheck = 400, 10 * time.Second
+		b := new(slowBackend)
+		s := New(recheck, timeout, b)
+		go s.Run(t.Context())
+		a, key := s.Account(&User{}, "/", "", ""), func(i int) Question { return Question{Write, Topic, "x", fmt.Sprint(i)} }
+		inParallel(reads, func(i int) {
+			a.Ask(Question{Read, Queue, fmt.Sprint(i), ""}, time.Time{})
+			a.Ask(key(i), time.Time{})
+		})
+		exchange, consumed := Question{Write, Exchange, "x", ""}, Question{Read, Queue, "0", ""}
+		a.Ask(exchange, time.Time{})
+		defer a.Watch(func() { a.Known(consumed, time.Time{}) })()
+		b.failsReads.Store(true) // which must not keep the writes from being rechecked
+		a.Known(key(0), time.Time{})
+		b.requests.Store(0)
+		time.Sleep(recheck / 2)
+		if n := b.requests.Load(); n != reads+3 {
+			t.Errorf("%d requests, want the reads, the admission, the exchange and the key that is in use", n)
+		}
+		time.Sleep(recheck)
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if reads := a.reads.byQuestion; len(reads) != 2 || reads[consumed] == nil {
+			t.Errorf("%d reads are left, want the admission and the consumer's", len(reads))
 		}
 	})
 }

@@ -368,7 +368,7 @@ func (c *connection) handle(f *frame) error {
 		return err
 	}
 	if err := a.needs(cl); err != nil {
-		cl.respondWith(refusal{code(err), *errorMessage(err)})
+		cl.refuseWith(err)
 	} else {
 		cl.run()
 	}

@@ -128,6 +128,12 @@ func (p *Principal) ask(q extauth.Question, mode ifUnknown) (allowed bool, _ err
 	return mode == allowForNow, nil
 }
 
+// BackendAllows is May for a check that only an HTTP service gets. It is true for other principals.
+func (p *Principal) BackendAllows(rights Right, r Resource) bool {
+	missing, _ := p.withheld(rights, r, p.onMay)
+	return missing == 0
+}
+
 // withheld returns those of the wanted rights that the backend does not give.
 func (p *Principal) withheld(wanted Right, r Resource, mode ifUnknown) (_ Right, err error) {
 	if !p.features.Resources || r.Kind == KindCluster {

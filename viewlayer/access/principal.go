@@ -183,14 +183,7 @@ func (p *Principal) Err() error {
 // suits lists that leave out what is refused. It does not look at the clock: Watch reports the
 // expiry.
 func (p *Principal) May(rights Right, r Resource) bool {
-	if p.table == nil {
-		return true
-	}
-	missing := p.missing(rights, r)
-	if missing == 0 && p.features.Resources {
-		missing, _ = p.withheld(rights, r, p.onMay)
-	}
-	return missing == 0
+	return p.table == nil || p.missing(rights, r) == 0 && (!p.features.Resources || p.BackendAllows(rights, r))
 }
 
 // Allow is like May, but logs a refusal and returns a *RefusedError. In a cluster a refusal may

@@ -49,8 +49,8 @@ func (v *View) rightsOf(id sessionID) *access.Principal {
 
 // resourceOf returns the queue in which RabbitMQ keeps a session, so that permissions written for
 // that queue apply.
-func resourceOf(client string) access.Resource {
-	return access.QueueNamed(fmt.Sprintf("mqtt-subscription-%sqos1", client))
+func resourceOf(client string, qos uint8) access.Resource {
+	return access.QueueNamed(fmt.Sprintf("mqtt-subscription-%sqos%d", client, min(qos, 1)))
 }
 
 // allowTakeover checks that the connection may resume or discard a stored session, which may be
@@ -69,7 +69,7 @@ func (s *Session) allowTakeover(old *stored) (discard bool, _ error) {
 	case owner.Name() == s.principal.Name():
 		return false, nil
 	}
-	if err := s.principal.Allow(access.Delete, resourceOf(s.id.client())); err != nil {
+	if err := s.principal.Allow(access.Delete, resourceOf(s.id.client(), 1)); err != nil {
 		return false, err
 	}
 	s.principal.Audit().Record(audit.Event{

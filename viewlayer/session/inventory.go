@@ -105,7 +105,7 @@ func (v *View) AllowDelete(p *access.Principal, client string) error {
 	if v.UserOf(p.Vhost(), client) == p.Name() {
 		return nil
 	}
-	return p.Allow(access.Delete, resourceOf(client))
+	return p.Allow(access.Delete, resourceOf(client, 1))
 }
 
 // Delete disconnects a session's client and removes the session durably. It publishes no will. The

@@ -99,6 +99,11 @@ func (s *Session) allowSubscription(sub *subscription) error {
 	if err := s.principal.AllowMQTTSubscribe(sub.pattern); err != nil {
 		return err
 	}
+	if needs := access.Create | access.Read; !s.mayUseQueue(s.principal, needs, sub) {
+		if err := s.principal.Allow(needs, resourceOf(s.id.client(), sub.QoS)); err != nil {
+			return err
+		}
+	}
 	if t := s.forbiddenHome(s.principal, sub); t != nil {
 		return s.principal.AllowUseByMQTT(access.Read, t)
 	}
@@ -220,7 +225,7 @@ func (s *Session) applyRights(failsAtLoss bool) error {
 	defer s.changing.Unlock()
 	var revoked map[string]*subscription
 	for name, sub := range s.subscriptions {
-		if may, _ := s.principal.Assuming().MayMQTTSubscribe(sub.pattern); !may {
+		if !s.mayKeep(s.principal.Assuming(), sub) {
 			if revoked == nil {
 				revoked = map[string]*subscription{}
 			}

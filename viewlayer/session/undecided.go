@@ -12,12 +12,23 @@ import (
 // session. A message can still need an answer that is missing, as when a wildcard reaches a new
 // Kafka topic. The session then holds that topic as if it were cold, and serves its other topics.
 
+// mayUseQueue asks the service about the queue that RabbitMQ would declare for a subscription. An
+// existing service may rely on that check to keep a client from subscribing.
+func (s *Session) mayUseQueue(p *access.Principal, rights access.Right, sub *subscription) bool {
+	return s.keepsBacklog || p.Identity().Kind() != access.ExternalIdentity || p.BackendAllows(rights, resourceOf(s.id.client(), sub.QoS))
+}
+
+func (s *Session) mayKeep(p *access.Principal, sub *subscription) bool {
+	may, _ := p.MayMQTTSubscribe(sub.pattern)
+	return may && s.mayUseQueue(p, access.Read, sub)
+}
+
 // awaitWishes fetches the answers about new subscriptions. The caller holds no lock.
 func (s *Session) awaitWishes(wishes []Subscription) error {
 	return s.principal.Await(func(p *access.Principal) {
 		for _, wish := range wishes[:min(len(wishes), s.v.opts.Limits.Subscriptions)] {
 			if sub, err := newSubscription(wish); err == nil {
-				if may, _ := p.MayMQTTSubscribe(sub.pattern); may {
+				if may, _ := p.MayMQTTSubscribe(sub.pattern); may && s.mayUseQueue(p, access.Create|access.Read, sub) {
 					s.forbiddenHome(p, sub)
 				}
 			}
@@ -32,7 +43,7 @@ func (s *Session) awaitResumed() error {
 		resumed := slices.Collect(maps.Values(s.subscriptions))
 		s.mu.Unlock()
 		for _, sub := range resumed {
-			p.MayMQTTSubscribe(sub.pattern)
+			s.mayKeep(p, sub)
 		}
 	})
 }

@@ -44,6 +44,9 @@ func (c *Call) thereIsNo(kind, name string) string {
 	if kind != "vhost" && kind != "user" {
 		text += fmt.Sprintf(" in vhost '%s'", c.Vhost)
 	}
+	if kind == "user" && c.Table.Backends() != nil {
+		text += "; to manage an LDAP or HTTP user here, first run 'polylog user add NAME -no-password'"
+	}
 	return text
 }
 

@@ -46,7 +46,7 @@ func outcome(t *testing.T, c *config.Config) string {
 	case strings.Contains(err.Error(), "sesame"):
 		t.Errorf("the error has the password: %v", err)
 	case errors.As(err, new(*extauth.Refusal)):
-		return "deny"
+		return fmt.Sprint("deny ", s.Failures())
 	}
 	return "outage: " + err.Error()
 }
@@ -60,7 +60,8 @@ func TestOnlyAClearHTTPAnswerDecides(t *testing.T) {
 		{reply("200 OK", "allow"), "allow []"},
 		{reply("201 Created", "\uFEFFAllow  management monitoring\r\n"), "allow [management monitoring]"},
 		{reply("200 OK", "deny sesame is wrong"), "deny"},
-		{reply("403 Forbidden", "allow"), "deny"},
+		{reply("403 Forbidden", "allow"), "deny []"},
+		{reply("404 Not Found", ""), "deny [logins.http"},
 		{reply("408 Timeout", "deny"), "outage"},
 		{reply("429 Busy", "deny"), "outage"},
 		{reply("500 sesame", "allow"), "outage"},
@@ -92,6 +93,10 @@ func TestABrokenDirectoryIsAnOutage(t *testing.T) {
 		{searchDone("\x01", "\x33"), "Busy"},
 		{searchDone("\x07", "\x00"), "outage"},
 		{"", "outage"},
+		{"\x30\x05\x02\x01\x01\x64\x00", "outage"},                         // an empty entry
+		{"\x30\x0a\x02\x01\x01\x64\x05\x02\x01\x01\x30\x00", "outage"},     // a number as the DN
+		{"\x30\x0b\x02\x01\x01\x64\x06\x04\x00\x30\x02\x30\x00", "outage"}, // an empty attribute
+		{"\x30\x05\x02\x01\x01\x65\x00", "outage"},                         // an empty result
 		{"HTTP/1.1 400 Bad Request\r\n\r\n", "outage"},
 		{"\x30\x03\x02\x01\x01", "outage"},
 		{"\x04\x84\x7f\xff\xff\xff" + strings.Repeat("x", 2*responseBytesMax), "more than"},

@@ -42,17 +42,14 @@ func newHTTPService(c config.HTTPLogins, trust *tls.Config, timeout time.Duratio
 func (*httpService) Name() string { return "http" }
 
 func (h *httpService) Features() extauth.Features {
-	return extauth.Features{Admission: h.Vhost != "", Resources: h.Resource != "", Keys: h.Topic != "", Tokens: true, Clients: true}
+	return extauth.Features{Admission: h.Vhost != "", Resources: h.Resource != "", Keys: h.Topic != "" && h.Topic != "none", Tokens: true, Clients: true}
 }
 
 func (h *httpService) Login(ctx context.Context, c extauth.Credentials) (extauth.User, error) {
 	form := url.Values{"username": {c.Name}, "password": {c.Password}}
 	setIfKnown(form, "vhost", c.Vhost)
 	setIfKnown(form, "client_id", c.ClientID)
-	answer, tags, err := h.request(ctx, "user", h.User, form)
-	if err == nil && !answer.Allowed {
-		err = &extauth.Refusal{Reason: answer.Reason}
-	}
+	tags, err := h.request(ctx, "user", h.User, form)
 	return extauth.User{Name: c.Name, Tags: tags}, err
 }
 
@@ -72,8 +69,8 @@ func (h *httpService) Ask(ctx context.Context, s extauth.Subject, q extauth.Ques
 	form.Set("vhost", s.Vhost)
 	form.Set("tags", s.Tags)
 	setIfKnown(form, clientField, s.ClientID)
-	answer, _, err := h.request(ctx, kind, address, form)
-	return answer, err
+	_, err := h.request(ctx, kind, address, form)
+	return extauth.Answer{Allowed: err == nil}, err
 }
 
 func setIfKnown(form url.Values, field, value string) {
@@ -82,27 +79,31 @@ func setIfKnown(form url.Values, field, value string) {
 	}
 }
 
-// request returns the service's decision. No result quotes the response, which may echo a password.
-func (h *httpService) request(ctx context.Context, kind, address string, form url.Values) (_ extauth.Answer, tags []string, _ error) {
+// request returns an *extauth.Refusal for a deny. No error quotes the response, which may echo a
+// password.
+func (h *httpService) request(ctx context.Context, kind, address string, form url.Values) (tags []string, _ error) {
 	status, body, err := h.send(ctx, address, form)
 	words := strings.Fields(strings.ToLower(strings.TrimPrefix(string(body), "\uFEFF")))
 	switch {
 	case err != nil:
 		err = withoutResponseText(err)
 	case status/100 == 4 && status != http.StatusRequestTimeout && status != http.StatusTooManyRequests:
-		return extauth.Answer{Reason: fmt.Sprintf("the authentication service answers with status %d", status)}, nil, nil
+		return nil, &extauth.Refusal{
+			Reason:    fmt.Sprintf("the authentication service answers the %s request with status %d", kind, status),
+			IsSuspect: status == http.StatusNotFound || status == http.StatusMethodNotAllowed,
+		}
 	case status != http.StatusOK && status != http.StatusCreated:
 		err = fmt.Errorf("the response has status %d", status)
 	case len(body) > bodyMax:
 		err = fmt.Errorf("the response has more than %d bytes", bodyMax)
 	case len(words) > 0 && words[0] == "deny":
-		return extauth.Answer{Reason: "the authentication service denies it"}, nil, nil
+		return nil, &extauth.Refusal{Reason: "the authentication service denies it"}
 	case len(words) > 0 && words[0] == "allow" && (kind == "user" || len(words) == 1):
-		return extauth.Answer{Allowed: true}, words[1:], nil
+		return words[1:], nil
 	default:
 		err = errors.New("the response is neither allow nor deny")
 	}
-	return extauth.Answer{}, nil, fmt.Errorf("the %s request has failed: %w", kind, err)
+	return nil, fmt.Errorf("the %s request has failed: %w", kind, err)
 }
 
 // withoutResponseText cuts an error at the quotation with which net/http shows a malformed

@@ -5,7 +5,6 @@ package authbackend
 
 import (
 	"crypto/tls"
-	"fmt"
 
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/certs"
@@ -46,11 +45,7 @@ func tlsConfig(o *config.Logins) (c *tls.Config, err error) {
 	}
 	if o.Cert != "" { // each handshake reads the files, so a renewal needs no restart
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			pair, err := tls.LoadX509KeyPair(o.Cert, o.Key)
-			if err != nil {
-				return nil, fmt.Errorf("reading logins.cert and logins.key: %w", err)
-			}
-			return &pair, nil
+			return certs.ReadPair(certs.File{Setting: "logins.cert", Path: o.Cert}, certs.File{Setting: "logins.key", Path: o.Key})
 		}
 		_, err = c.GetClientCertificate(nil)
 	}

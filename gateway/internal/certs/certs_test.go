@@ -49,6 +49,7 @@ func TestFilesAreReadOrRefusedWithTheCause(t *testing.T) {
 	}{
 		{Pair{both, both}, ""},
 		{Pair{wide, append([]byte("\uFEFF"), good.Key...)}, ""},
+		{Pair{slices.Concat(good.Cert, []byte("\uFEFF"), other.Cert), good.Key}, ""},
 		{Pair{good.Cert, other.Key}, "is not the key of"},
 		{Pair{good.Key, good.Cert}, "holds no certificate"},
 		{Pair{block.Bytes, good.Key}, "not in PEM format"},

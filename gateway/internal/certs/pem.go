@@ -2,6 +2,7 @@ package certs
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -26,7 +27,8 @@ func (f File) read() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.Setting, err)
 	}
-	return text, nil
+	// Concatenated files each bring their own byte order mark.
+	return bytes.ReplaceAll(text, []byte("\uFEFF-----BEGIN "), []byte("-----BEGIN ")), nil
 }
 
 func (f File) errorf(format string, args ...any) error {
@@ -89,6 +91,17 @@ func firstExpiry(all []*x509.Certificate, now time.Time) (first time.Time) {
 		}
 	}
 	return first
+}
+
+// ReadPair returns a certificate that is valid now, with its chain and key.
+func ReadPair(cert, key File) (*tls.Certificate, error) {
+	certText, certErr := cert.read()
+	keyText, keyErr := key.read()
+	if err := cmp.Or(certErr, keyErr); err != nil {
+		return nil, err
+	}
+	pair, _, err := parsePair(cert, key, certText, keyText, time.Now())
+	return pair, err
 }
 
 // parsePair returns a valid certificate with its chain and key, and when the chain ends.
