@@ -138,7 +138,6 @@ func TestADeletedLinksQueueIsRemovedFromBothBrokers(t *testing.T) {
 	j, _ := newLinkedSides(t)
 	uri := "amqp://guest:guest@" + j.source.AMQP + "/shop"
 	awaitNoQueue := func(link string) {
-		j.inShop("link delete "+link, 0)
 		for _, side := range []rabbitSide{j.there, j.here} {
 			awaitTrue(t, "the end of the queue of "+link, func() bool {
 				var queues []struct{ Name string }
@@ -158,10 +157,15 @@ func TestADeletedLinksQueueIsRemovedFromBothBrokers(t *testing.T) {
 		j.mayMove("-queue billing -wait 1m", 0)
 		must(t, publishNumbered(side.channel(), "billing", 0, 3))
 	}
+	j.inShop("link delete bound", 0)
 	awaitNoQueue("bound")
+	stop()
+	j.inShop("link delete out", 0)
+	stop = j.join("")
 	awaitNoQueue("out")
 	stop()
 	j.importSays("-finish -definitions=false", 1, "replace it with `polylog topic bind`")
+	j.inShop("link delete kept", 0)
 	awaitNoQueue("kept")
 }
 

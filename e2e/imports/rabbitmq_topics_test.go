@@ -62,6 +62,7 @@ func TestBoundAndPairedTopicsGetTheSameRecordsFromBothBrokers(t *testing.T) {
 	client.Produce(t, client.Kafka(t, j.b, kgo.AllowAutoTopicCreation()), client.Record("billing.new", 0, "0"))
 	j.mayMove("-vhost shop -topic paid -topic billing.new -queue paid -exchange events -wait 1m", 0)
 	j.mayMove("-vhost shop -exchange events -to source", 0)
+	j.mayMove("-queue paid -to source", 1, "its clients cannot roll back")
 
 	there, here := j.there.channel(), j.here.channel()
 	for i, ch := range []*amqp.Channel{there, here} {

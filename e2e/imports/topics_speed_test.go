@@ -22,7 +22,7 @@ func TestImportSpeedOfPairedTopics(t *testing.T) {
 	seed.Soak(t)
 	_, there := startRabbitMQ(t)
 	b := harness.Start(t, harness.Options{Alone: true})
-	here, topics := side{t, b.AMQP, b.HTTP}, client.Numbered("event.", scaled(150))
+	here, topics := side{t, b.AMQP, b.HTTP}, make([]string, scaled(150))
 	var channels [2]*amqp.Channel
 	for i, s := range []side{here, there} {
 		channels[i], _ = s.channel()
@@ -33,8 +33,9 @@ func TestImportSpeedOfPairedTopics(t *testing.T) {
 			t.Fatal(output)
 		}
 	}
-	for _, name := range topics {
-		client.CreateTopic(t, b, name, 1)
+	for i := range topics {
+		topics[i] = fmt.Sprint("event.", i)
+		client.CreateTopic(t, b, topics[i], 1)
 	}
 	mustRun("exchange", "pair", "events", "-topic-per", "key", "-match", "event.*")
 	joiner := startJoiner(here, there).says(joined)

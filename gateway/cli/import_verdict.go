@@ -53,7 +53,8 @@ func (g *migrationGate) namedExchanges(m importapi.Report) []importapi.Row {
 func (g *migrationGate) concerns(m importapi.Report) bool {
 	return g.only != nil || len(g.names) == 0 ||
 		slices.ContainsFunc(g.names, func(n gateName) bool {
-			return (n.kind == "queue" || n.kind == "exchange") == (m.Kind == importapi.KindRabbitMQ) || n.kind == "topic" && hasBoundTopic(m, n.name)
+			return (n.kind == "queue" || n.kind == "exchange") == (m.Kind == importapi.KindRabbitMQ) ||
+				n.kind == "topic" && !g.isRollback && hasBoundTopic(m, n.name) // a topic rolls back only to Kafka
 		})
 }
 

@@ -42,10 +42,6 @@ type queue struct {
 	lost    []importapi.Loss
 	active  time.Time // when it was new, last had consumers, or was last used here
 
-	// isOfShovel means that a Polylog shovel has declared the queue, and isOrphan that this
-	// shovel was deleted.
-	isOfShovel, isOrphan bool
-
 	lastSpill spill // the last refusal whose dead letter is in doubt
 
 	own             [2]own
@@ -161,10 +157,6 @@ func (s *session) chooseCounts(views [2]*view) (known, asked []*queue) {
 	for name, q := range s.queues {
 		s.noteLostHolds(q)
 		q.noteUse(views)
-		if names := views[here].shovelQueues; names != nil {
-			hasShovel := slices.Contains(names, name)
-			q.isOfShovel, q.isOrphan = q.isOfShovel || hasShovel, q.isOfShovel && !hasShovel
-		}
 		hadConsumers := q.counts[here].consumers > 0
 		q.isFresh[there] = false
 		if listed := views[here].queues[name]; views[here].classes[name] == shared {
@@ -251,7 +243,7 @@ func (s *session) usageOf(w where, name string) usage {
 	defer s.mu.Unlock()
 	q := s.queues[name]
 	return usage{
-		count: q.counts[w], isKnown: q.isFresh[w] && q.pump == nil && !q.own[w].holds, isOrphan: q.isOrphan,
+		count: q.counts[w], isKnown: q.isFresh[w] && q.pump == nil && !q.own[w].holds,
 		hasExpired: q.mayHaveExpired(w.other()), isUsed: w == there || q.used.After(q.listed), lingers: q.lingers(),
 	}
 }

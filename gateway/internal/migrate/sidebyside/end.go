@@ -108,7 +108,9 @@ func (b *Bridge) RollbackEffects(ctx context.Context, name string) (retaining, t
 		}
 	}
 	for _, t := range node.boundTopics {
-		topics = append(topics, importapi.Object("topic", t.Name, name))
+		if b.IsChosen(t.Name) {
+			topics = append(topics, importapi.Object("topic", t.Name, name))
+		}
 	}
 	return retaining, topics, nil
 }

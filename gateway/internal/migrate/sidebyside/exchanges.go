@@ -89,7 +89,8 @@ func (v *vhost) publishObstacles(rows []importapi.Row) (forward, backward map[En
 		if !r.IsClear() && !slices.Contains(v.onlyHere, r.Name) {
 			block(forward, r.Kind, r.Name, r.Reason)
 		}
-		if back := r.ForRollback(); !back.IsClear() {
+		// A bound topic keeps getting the messages of a publisher that rolls back.
+		if back := r.ForRollback(); !back.IsClear() && (back.Reason != lacksTopic || slices.Contains(v.onlyHere, r.Name)) {
 			block(backward, r.Kind, r.Name, back.Reason)
 		}
 	}

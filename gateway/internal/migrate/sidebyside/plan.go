@@ -1,6 +1,8 @@
 package sidebyside
 
 import (
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
@@ -33,7 +35,7 @@ type usage struct {
 	// the source still has it, or a client here has used it since the source last had it.
 	hasExpired, isUsed bool
 	lingers            bool // see queue.lingers
-	isOrphan           bool // see queue.isOrphan
+	isOrphan           bool // it belongs to a Polylog shovel that was deleted
 }
 
 // planner compares the sides with what they have agreed on. It does no I/O.
@@ -77,7 +79,9 @@ func (p *planner) plan(views [2]*view, now time.Time, use func(where, string) us
 		case !p.agreed.has(c.version), p.restored[c.item]:
 			g.createQueue(c)
 		case isGone(c):
-			g.settleQueue(c, use(c.on, c.queue.Name))
+			u, owned := use(c.on, c.queue.Name), views[here].shovelQueues
+			u.isOrphan = p.agreed.has(shovelItem(c.queue.Name)) && owned != nil && !slices.Contains(owned, c.queue.Name)
+			g.settleQueue(c, u)
 		default:
 			p.isUndecided = true
 		}
@@ -172,6 +176,7 @@ func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past ma
 		}
 	}
 	p.missed, p.lastOn, p.madeOn = missed, lastOn, map[item]where{}
+	p.noteShovelQueues(views, stays)
 	for i := range p.agreed.items {
 		if !stays[i] && !isOfDefinitions(i) && !importapi.IsSourceItem(string(i)) {
 			p.agreed.remove(i)
@@ -179,6 +184,23 @@ func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past ma
 	}
 	return lone, past
 }
+
+// noteShovelQueues remembers that a queue belongs to a shovel until neither broker has the queue.
+func (p *planner) noteShovelQueues(views [2]*view, stays map[item]bool) {
+	for _, v := range views {
+		for name := range v.queues {
+			if !strings.HasPrefix(name, "shovel.") {
+				continue
+			}
+			stays[shovelItem(name)] = true
+			if slices.Contains(views[here].shovelQueues, name) {
+				p.agreed.add(shovelItem(name), true)
+			}
+		}
+	}
+}
+
+func shovelItem(queue string) item { return itemOf("shovel", queue) }
 
 // settleQueue decides of a queue that the other side has deleted.
 func (g *planning) settleQueue(c change, u usage) {

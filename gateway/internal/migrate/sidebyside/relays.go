@@ -205,6 +205,8 @@ func (q *queue) relayFlow() flow {
 	return flow{true, there}
 }
 
+const lacksTopic = "RabbitMQ has no such topic, so its clients cannot roll back"
+
 // relayRows is called with vhost.mu held.
 func (v *vhost) relayRows() (rows []importapi.Row) {
 	for _, q := range v.relays {
@@ -223,6 +225,7 @@ func (v *vhost) relayRows() (rows []importapi.Row) {
 		if reason := v.relayObstacle(q); reason != "" {
 			row.Withhold(reason)
 		}
+		row.BlockRollback(lacksTopic)
 		rows = append(rows, row)
 	}
 	return rows
