@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -275,6 +277,27 @@ func TestAServiceCanForbidSubscriptionsByTheirQueue(t *testing.T) {
 	}
 	time.Sleep(authRecheck)
 	must(t, client.ExpectText(b.Log(), "may no longer read"))
+}
+
+func TestNoWillOrPairingOutrunsTheService(t *testing.T) {
+	t.Parallel()
+	s := startAuthService(t)
+	b := harness.Start(t, harness.Options{Env: s.env(authPaths...)})
+	local := client.DialPaho(t, b, "wills/#")
+	for name, delay := range map[string]uint32{"denied": 150, "allowed": 160} {
+		must(t, client.ConnectPaho(t, b, &paho.Connect{
+			ClientID: name, Username: "ann", UsernameFlag: true, Password: []byte("sesame"), PasswordFlag: true,
+			WillMessage: &paho.WillMessage{Topic: "wills/" + name}, WillProperties: &paho.WillProperties{WillDelayInterval: &delay},
+			Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600))},
+		}).Disconnect(&paho.Disconnect{ReasonCode: packets.DisconnectDisconnectWithWillMessage}))
+	}
+	s.set("deny", "routing_key=wills.denied")
+	time.Sleep(160 * time.Second)
+	local.ExpectTopic("wills/allowed")
+
+	password := filepath.Join(t.TempDir(), "password")
+	must(t, os.WriteFile(password, []byte("sesame"), 0o600))
+	admin.LoginSays(t, b, "exchange pair amq.direct -topic-per key -match ^a -user ann -password-file "+password, 1, "future topics")
 }
 
 func TestANewOperationInAnOutageGetsATemporaryError(t *testing.T) {

@@ -128,6 +128,9 @@ func (p *Principal) ask(q extauth.Question, mode ifUnknown) (allowed bool, _ err
 	return mode == allowForNow, nil
 }
 
+// IsDelegated reports whether a backend decides on each resource that the principal uses.
+func (p *Principal) IsDelegated() bool { return p.features.Resources }
+
 // BackendAllows is May for a check that only an HTTP service gets. It is true for other principals.
 func (p *Principal) BackendAllows(rights Right, r Resource) bool {
 	missing, _ := p.withheld(rights, r, p.onMay)

@@ -172,6 +172,10 @@ func (p *pairing) allowPattern(by *access.Principal) error {
 	if by == nil || p.Match == "" {
 		return nil
 	}
+	if by.IsDelegated() { // the transaction that creates a topic cannot wait for the service
+		return &PairingError{p.Exchange, "cannot be paired by a pattern, because the authentication service cannot be asked about future topics; " +
+			"pair it as a local administrator"}
+	}
 	if err := by.AllowTag(access.TagAdministrator); err != nil {
 		return fmt.Errorf("only an administrator can change a pairing with -match: %w", err)
 	}

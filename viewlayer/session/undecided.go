@@ -3,6 +3,7 @@ package session
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -15,7 +16,7 @@ import (
 // mayUseQueue asks the service about the queue that RabbitMQ would declare for a subscription. An
 // existing service may rely on that check to keep a client from subscribing.
 func (s *Session) mayUseQueue(p *access.Principal, rights access.Right, sub *subscription) bool {
-	return s.keepsBacklog || p.Identity().Kind() != access.ExternalIdentity || p.BackendAllows(rights, resourceOf(s.id.client(), sub.QoS))
+	return s.keepsBacklog || !p.IsDelegated() || p.BackendAllows(rights, resourceOf(s.id.client(), sub.QoS))
 }
 
 func (s *Session) mayKeep(p *access.Principal, sub *subscription) bool {
@@ -46,6 +47,20 @@ func (s *Session) awaitResumed() error {
 			s.mayKeep(p, sub)
 		}
 	})
+}
+
+// awaitDelayedWill fetches the answers about a will with a long delay, because no recheck follows a
+// client that is offline. It does not wait for a backend that is failing.
+func (v *View) awaitDelayedWill(s *stored, mqttTopic []byte) {
+	if s.willDue()-s.left < time.Minute.Milliseconds() {
+		return
+	}
+	id := v.rightsOf(s.id).Identity()
+	if table := v.opts.Access; id.Kind() == access.ExternalIdentity && table.Backends() != nil && table.Backends().Failures() == nil {
+		if p := table.Resume(id, s.id.namespace(), s.id.client()).Confirm(); p.Err() == nil {
+			_ = p.AllowMQTTPublish(mqttTopic) // the caller decides with what is known afterwards
+		}
+	}
 }
 
 // isUndecided reports whether only a missing answer has kept the client from reading a message. The

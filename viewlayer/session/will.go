@@ -74,6 +74,7 @@ func (v *View) commitWithWill(s *stored, txn logstore.Txn) error {
 	if v.hasNoLocal(s) {
 		will.Publisher = publisherOf(s.id.client())
 	}
+	v.awaitDelayedWill(s, will.Topic)
 	p := v.rightsOf(s.id)
 	if err = p.Err(); !errors.Is(err, access.ErrExpired) || s.willDue() < p.Identity().Token.Expires.UnixMilli() {
 		err = p.AllowMQTTPublish(will.Topic)
