@@ -61,6 +61,13 @@ func (t *Table) Limit(h Holder, name string) (most int64, isSet bool) {
 	return t.limitAt(h.prefix() + name)
 }
 
+// LimitUnchanged returns the condition that a limit keeps its current value, or stays unset.
+func (t *Table) LimitUnchanged(h Holder, name string) logstore.Condition {
+	key := h.prefix() + name
+	value, _ := t.store.Get(key)
+	return logstore.KeyUnchanged(key, value)
+}
+
 // Enforce gives the quotas their limits. It is called before they are used.
 func (t *Table) Enforce(q *vhostquota.Quotas) {
 	q.Limits.Stamp = t.NextQueue

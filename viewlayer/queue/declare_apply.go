@@ -38,6 +38,9 @@ func (v *View) applyVhostRules(s *topic.Spec, d Declaration, waiting bool) error
 		return err
 	}
 	table := v.router.Policies()
+	if d.ServerNamed { // this node may be behind, see needsNoCatchUp
+		s.With.If = append(s.With.If, table.LimitUnchanged(policy.Holder{Name: d.Namespace}, policy.MaxQueues))
+	}
 	if most, limited := table.Limit(policy.Holder{Name: d.Namespace}, policy.MaxQueues); limited && !topic.IsReplyName(d.Name) {
 		alone, stamp := table.NextQueue(d.Namespace)
 		s.With.If, s.With.Do = append(s.With.If, alone), append(s.With.Do, stamp)
