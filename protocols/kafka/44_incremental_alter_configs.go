@@ -2,6 +2,8 @@ package kafka
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -76,6 +78,7 @@ func (c *connection) alterTopic(name string, changes []topic.Change, how alterat
 	}
 	if how.replace {
 		changes = t.Replacing(changes)
+		c.server.warnOfKeptSettings(t, changes)
 	}
 	if err := c.principal().AllowChanges(c.server.opts.Topics, t, changes); err != nil {
 		return err
@@ -122,4 +125,14 @@ func (c *connection) findManaged(right access.Right, name string) (*topic.Topic,
 		return nil, &readOnlyError{t.Name}
 	}
 	return t, err
+}
+
+// warnOfKeptSettings explains why a tool keeps seeing a setting that it has tried to remove.
+func (s *Server) warnOfKeptSettings(t *topic.Topic, changes []topic.Change) {
+	for _, name := range slices.Sorted(maps.Keys(t.OwnConfig())) {
+		if t.IsExplicit(name) && !slices.ContainsFunc(changes, func(c topic.Change) bool { return c.Name == name }) {
+			s.complain("kafka: AlterConfigs omits %s of topic %q, but never removes Polylog's own settings; "+
+				"use 'polylog topic set -reset' to remove it", name, t.Name)
+		}
+	}
 }

@@ -7,9 +7,13 @@ import "slices"
 // ack.policy must not make a queue delete what it retains.
 func (t *Topic) Replacing(changes []Change) []Change {
 	for _, s := range kafkaSettings {
-		if t.IsExplicit(s.Name) && !slices.ContainsFunc(changes, func(c Change) bool { return c.Name == s.Name }) {
+		if t.IsExplicit(s.Name) && !namesSetting(changes, s.Name) {
 			changes = append(changes, Change{Op: Reset, Name: s.Name})
 		}
 	}
 	return changes
+}
+
+func namesSetting(changes []Change, name string) bool {
+	return slices.ContainsFunc(changes, func(c Change) bool { return c.Name == name })
 }

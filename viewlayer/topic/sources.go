@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
@@ -17,11 +18,14 @@ import (
 //     paired ones), unless a Kafka client has set them.
 //
 // The last rule needs no note, so it covers existing topics and every other way to set a setting.
+// When it stops applying, as when a topic is unpaired, a note keeps the settings inherited.
 
 // source is the note on one setting. The value in force is always in OwnConfig.
 type source struct {
 	// Explicit means that a Kafka client has set the value, or that it overrides an imported default.
 	Explicit bool `json:"explicit,omitempty"`
+	// Inherited means that the value stays inherited although no rule makes it so any longer.
+	Inherited bool `json:"inherited,omitempty"`
 	// Fallback is the inherited value, which every Reset restores. It may be nil.
 	Fallback *string `json:"fallback,omitempty"`
 	// Imported means that Fallback is a default of the broker that the topic was imported from.
@@ -49,9 +53,41 @@ func (t *Topic) IsExplicit(name string) bool {
 	if s, noted := t.notes.Sources[name]; noted {
 		return s.Explicit
 	}
-	mayBeImported := t.hasSource && slices.Contains(retentionSettings, name)
 	// While nothing can be noted, a tool would set an inherited setting again on each of its passes.
-	return !t.recordsSources() || !t.IsDeclared() && !t.IsRouted() && !IsOwnSetting(name) && !mayBeImported
+	return !t.recordsSources() || !t.inheritsByRule(name)
+}
+
+// inheritsByRule reports whether a setting without a note is inherited.
+func (t *Topic) inheritsByRule(name string) bool {
+	mayBeImported := t.hasSource && slices.Contains(retentionSettings, name)
+	return t.IsDeclared() || t.IsRouted() || IsOwnSetting(name) || mayBeImported
+}
+
+// keepInherited prevents a change from making the settings that it does not name explicit.
+func (t *Topic) keepInherited(before *Topic, changes []Change) {
+	for name := range t.OwnConfig() {
+		_, noted := t.notes.Sources[name]
+		if !noted && t.recordsSources() && before.inheritsByRule(name) && !t.inheritsByRule(name) && !namesSetting(changes, name) {
+			t.notes.Sources[name] = source{Inherited: true}
+		}
+	}
+}
+
+// checkKafkaResets protects the retention of queues, streams and imported topics while the cluster
+// cannot record sources. A tool then sees that retention as the topic's own, and would remove it.
+func (c *Catalog) checkKafkaResets(t *Topic, changes []Change) error {
+	if t.recordsSources() || !t.IsDeclared() && !t.hasSource {
+		return nil
+	}
+	for _, change := range changes {
+		_, noted := t.notes.Sources[change.Name]
+		if change.Op == Reset && !noted && t.IsExplicit(change.Name) && slices.Contains(retentionSettings, change.Name) {
+			return &ConfigError{change.Name, t.Config[change.Name], "it may come from an import or a declaration, and removing it " +
+				"could delete records; set a value or use 'polylog topic set -reset'. Removing it through Kafka works once " +
+				upgrade.Obstacle(c.store, revision.SettingSources)}
+		}
+	}
+	return nil
 }
 
 // Inherited returns the value that a setting has without its explicit value. ok is false if the
@@ -80,6 +116,9 @@ func (t *Topic) reset(config map[string]string, name string) {
 
 // AlterByKafka is Alter for a Kafka client. The settings that it sets become explicit.
 func (c *Catalog) AlterByKafka(ctx context.Context, t *Topic, changes []Change) error {
+	if err := c.checkKafkaResets(t, changes); err != nil {
+		return err
+	}
 	return c.alter(ctx, t, changes, true)
 }
 
@@ -100,7 +139,7 @@ func (t *Topic) notesAfter(changes []Change, config map[string]string, byKafka b
 		case c.Op == Reset, !byKafka && wasSet && after != before:
 			s = source{}
 		case byKafka && !s.Explicit && t.recordsSources():
-			s.Explicit = true
+			s.Explicit, s.Inherited = true, false
 			// A client that repeats the value of a command takes the setting over. A queue's value
 			// may be an argument, which its application still declares.
 			if wasSet && (t.IsDeclared() || !t.IsExplicit(c.Name) && after != before) {

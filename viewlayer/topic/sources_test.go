@@ -16,6 +16,7 @@ func TestSourceFollowsWhoChangedTheSetting(t *testing.T) {
 	t.Parallel()
 	const retention, route = ConfigRetentionMillis, ConfigRouteExchange
 	plain, policy := Spec{AckPolicy: Retain}, map[string]string{retention: "9"}
+	paired := Spec{AckPolicy: Retain, Config: map[string]string{route: "a", retention: "9"}}
 	// Each step has an author, a value or - for a reset, and the result. A star marks it as explicit.
 	for _, c := range []struct {
 		spec           Spec
@@ -30,7 +31,10 @@ func TestSourceFollowsWhoChangedTheSetting(t *testing.T) {
 		{Spec{Imposed: &Imposed{Defaults: policy}}, retention, "replace - 9, kafka 1 1*, kafka - 9, kafka - 9"},
 		{plain, retention, "import 9 9, replace - 9, kafka 1 1*, kafka - 9, kafka - 9, kafka 9 9*, replace - 9"},
 		{plain, retention, "import 9 9, import 8 8, command 1 1*, command - 8, command - 8"},
-		{Spec{AckPolicy: Retain, Config: map[string]string{route: "a", retention: "9"}}, retention, "replace - 9, kafka 1 1*, replace - 9"},
+		{paired, retention, "replace - 9, kafka 1 1*, replace - 9"},
+		{paired, retention, "unpair - 9, replace - 9, kafka 1 1*, replace - 9"},
+		{paired, retention, "unpair - 9, kafka - -"},
+		{paired, retention, "kafka 1 1*, unpair - 1*"},
 		{Spec{AckPolicy: Retain, Arguments: make([]byte, 4), Config: policy}, retention, "replace - 9, kafka - -1, kafka - -1"},
 		{plain, retention, "kafka 1 1*, adopt 1 1*"},
 		{plain, retention, "kafka 1 1*, adopt 2 2"},
@@ -54,6 +58,8 @@ func TestSourceFollowsWhoChangedTheSetting(t *testing.T) {
 				err = topics.AlterByKafka(ctx, tp, changes)
 			case "replace":
 				err = topics.AlterByKafka(ctx, tp, tp.Replacing(nil))
+			case "unpair":
+				err = topics.Alter(ctx, tp, []Change{{Op: Reset, Name: route}})
 			case "import":
 				err = cmp.Or(topics.NoteImport(ctx, tp, 2, nil, config), topics.Alter(ctx, tp, changes))
 			case "old-import":
@@ -101,7 +107,7 @@ func TestNotesWaitForTheRevision(t *testing.T) {
 	}
 	defer s.Close()
 	topics, ctx := openCatalog(s, time.Now), t.Context()
-	tp, err := topics.Create(ctx, Spec{Name: "t", Partitions: 1, ReplicationFactor: 1, SetByKafka: []string{ConfigRouteKey}})
+	tp, err := topics.Create(ctx, Spec{Name: "t", Partitions: 1, AckPolicy: Retain, ReplicationFactor: 1, SetByKafka: []string{ConfigRouteKey}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,5 +118,18 @@ func TestNotesWaitForTheRevision(t *testing.T) {
 	tp, _ = topics.Current(tp)
 	if err != nil || tp.notes.encode() != "" || !tp.IsExplicit(ConfigRouteExchange) {
 		t.Errorf("notes %+v, %v", tp.notes, err)
+	}
+
+	err = topics.Alter(ctx, tp, []Change{{Reset, ConfigRouteExchange, ""}, {Set, ConfigRetentionMillis, "9"}})
+	tp, _ = topics.Current(tp)
+	if err = cmp.Or(err, topics.BeginImport(ctx, tp, "source")); err != nil || tp.notes.encode() != "" {
+		t.Fatalf("notes %+v, %v", tp.notes, err)
+	}
+	tp, _ = topics.Current(tp)
+	if err := topics.AlterByKafka(ctx, tp, tp.Replacing(nil)); !strings.Contains(fmt.Sprint(err), "could delete records") {
+		t.Errorf("a tool removed an imported retention: %v", err)
+	}
+	if err := topics.Alter(ctx, tp, tp.Replacing(nil)); err != nil {
+		t.Errorf("a command cannot remove it: %v", err)
 	}
 }
