@@ -30,6 +30,7 @@ import (
 const featureTable = `
 state       declare adopt      count  delete if-empty if-unused expires purge   limit   ack-policy partition priority  move    move-back delete-group expire-group reset-group restart kill    cutover
 plain       3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
+at-quota    3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   (blocked) ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
 adopted     3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
 sorted      3:abcd  3:abcd     3:abcd 3:gone no:d     3:gone    ok:gone 3:d     ok:bd   c:abd      no:abcd   c:abde    no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
 transient   3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   (classic) ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:gone ok:gone ok:d
@@ -76,6 +77,7 @@ var cannotMeet = map[string]string{
 	"(classic)":  "only a quorum queue gains a priority, and it cannot be in this state",
 	"(share)":    "a share group has no offsets that expire",
 	"(traded)":   "the queue has given up its priorities, and its partitions have no order among them",
+	"(blocked)":  "a vhost at its storage quota accepts no message",
 	"(closed)":   "an import takes no queue, and its topic takes no other messages",
 }
 

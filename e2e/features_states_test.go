@@ -137,6 +137,20 @@ var featureStates = map[string]func(*meeting){
 		m.make(true, false, amqp.Table{"x-ack-policy": "until-read"}).sendAll("abc")
 		m.mustRun("group reset Q Q -to earliest")
 	},
+	"at-quota": func(m *meeting) { // the quota is raised for d
+		setQuota := func(size string) {
+			admin.LoginSays(m.t, m.b, "limit set max-storage-bytes "+size, 0)
+			must(m.t, m.b.Settle())
+		}
+		setQuota("1GB")
+		m.make(true, false, nil).sendAll("abc")
+		setQuota("1")
+		send := m.send
+		m.send = func(body string) {
+			setQuota("1GB")
+			send(body)
+		}
+	},
 	"paused": func(m *meeting) {
 		m.make(true, false, nil).sendAll("abc")
 		m.mustRun("queue pause Q")

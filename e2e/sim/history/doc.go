@@ -47,6 +47,7 @@
 //	         promptLimit. A message that keeps failing does not block the others.
 //	closed   No worker gets a message from a cut-over queue, or a new one from a paused queue.
 //	rights   A user cannot write or read without permission.
+//	quota    A vhost exceeds its storage quota by no more than its nodes can accept at once.
 //	stuck    Every node confirms writes within resumeLimit of the last fault. The cluster tolerates
 //	         another fault within wholeLimit, plus the time to build a replica on slow disks. All
 //	         writers and readers then resume, and reconnect only if they got an error. All queues

@@ -110,6 +110,7 @@ func init() {
 
 		"capture": {scene: capturePublishes},
 		"cutover": {most: short, scene: cutOverAndBack},
+		"quota":   {most: short, scene: fillQuota},
 	}
 }
 
