@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/internal/vhostquota"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
 // RabbitMQ stops an import at the first entry that it refuses. These tables say what 4.2 takes.
@@ -27,11 +28,7 @@ var (
 		"x-max-age": "stream", "x-stream-max-segment-size-bytes": "stream", "x-stream-filter-size-bytes": "stream",
 		"x-initial-cluster-size": "stream",
 	}
-	operatorPolicyKeys = strings.Fields(`expires message-ttl max-length max-length-bytes max-in-memory-length max-in-memory-bytes
-		delivery-limit queue-version overflow queue-master-locator target-group-size`)
-	policyKeys = append(strings.Fields(`alternate-exchange consumer-timeout dead-letter-exchange dead-letter-routing-key
-		dead-letter-strategy queue-mode max-age stream-max-segment-size-bytes stream-filter-size-bytes queue-leader-locator
-		initial-cluster-size`), operatorPolicyKeys...)
+	policyKeys, operatorPolicyKeys = exportedKeys(false), exportedKeys(true)
 	// valueChecks are for the arguments and policy keys whose values have no effect here, and so are
 	// not checked here. An argument's name has "x-" before the key.
 	valueChecks = map[string]func(any) bool{
@@ -52,6 +49,13 @@ var (
 		"federation-upstream-set": "rabbitmq_federation", "federation-upstream-pattern": "rabbitmq_federation",
 	}
 )
+
+// exportedKeys omits the policy keys that only earlier or later releases than RabbitMQ 4.2 have.
+func exportedKeys(operator bool) []string {
+	return slices.DeleteFunc(policy.SharedKeys(operator), func(key string) bool {
+		return strings.HasPrefix(key, "ha-") || strings.HasPrefix(key, "delayed-retry-")
+	})
+}
 
 func isOneOf(values ...any) func(any) bool {
 	return func(v any) bool { return slices.Contains(values, v) }

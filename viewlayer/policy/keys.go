@@ -52,7 +52,10 @@ type key struct {
 // AlternateExchange is the only key that has an effect on exchanges alone.
 const AlternateExchange = "alternate-exchange"
 
-var keys = []key{
+var keys = slices.Concat(sharedKeys, ownKeys)
+
+// sharedKeys are the keys that some release of RabbitMQ has too.
+var sharedKeys = []key{
 	{AlternateExchange, argumentWins, 0, false},
 
 	{"message-ttl", lowerWins, Stream, true},
@@ -69,28 +72,6 @@ var keys = []key{
 	{"delayed-retry-min", argumentWins, Stream, false},
 	{"delayed-retry-max", argumentWins, Stream, false},
 	{"max-age", policyWins, classics | Quorum, false},
-
-	// RabbitMQ does not have these.
-	{"undelivered", argumentWins, 0, false},
-	{"ack-policy", argumentWins, Stream, false},
-	{"retention-ms", argumentWins, Stream, false},
-	{"retention-bytes", argumentWins, Stream, false},
-	{"partitions", argumentWins, Stream, false},
-	{"ignore-priorities", argumentWins, Stream, true},
-	{"record-key-from", argumentWins, 0, false},
-	{"remote-storage-enable", argumentWins, 0, false},
-	{"remote-write", argumentWins, 0, false},
-	{"local-retention-ms", argumentWins, 0, false},
-	{"local-retention-bytes", argumentWins, 0, false},
-	{"schema-validation", argumentWins, 0, false},
-	{"schema-subject", argumentWins, 0, false},
-	{"schema-invalid", argumentWins, 0, false},
-	{"schema-stamp", argumentWins, 0, false},
-	{"schema-version", argumentWins, 0, false},
-	{"schema-formats", argumentWins, 0, false},
-
-	{MaxRetentionMillis, ofCaps, 0, true},
-	{MaxRetentionBytes, ofCaps, 0, true},
 
 	// Every node has every queue, and all messages are in the log.
 	{"ha-mode", unserved, Quorum | Stream, true},
@@ -113,6 +94,30 @@ var keys = []key{
 	{"federation-upstream", ofLinks, 0, false},
 	{"federation-upstream-set", ofLinks, 0, false},
 	{"federation-upstream-pattern", ofLinks, 0, false},
+}
+
+// ownKeys are the keys that RabbitMQ does not have.
+var ownKeys = []key{
+	{"undelivered", argumentWins, 0, false},
+	{"ack-policy", argumentWins, Stream, false},
+	{"retention-ms", argumentWins, Stream, false},
+	{"retention-bytes", argumentWins, Stream, false},
+	{"partitions", argumentWins, Stream, false},
+	{"ignore-priorities", argumentWins, Stream, true},
+	{"record-key-from", argumentWins, 0, false},
+	{"remote-storage-enable", argumentWins, 0, false},
+	{"remote-write", argumentWins, 0, false},
+	{"local-retention-ms", argumentWins, 0, false},
+	{"local-retention-bytes", argumentWins, 0, false},
+	{"schema-validation", argumentWins, 0, false},
+	{"schema-subject", argumentWins, 0, false},
+	{"schema-invalid", argumentWins, 0, false},
+	{"schema-stamp", argumentWins, 0, false},
+	{"schema-version", argumentWins, 0, false},
+	{"schema-formats", argumentWins, 0, false},
+
+	{MaxRetentionMillis, ofCaps, 0, true},
+	{MaxRetentionBytes, ofCaps, 0, true},
 }
 
 func (k key) changesObjects() bool {
@@ -142,4 +147,19 @@ func keyNames(operator bool) string {
 func IsQueueKey(name string) bool {
 	k, known := findKey(name)
 	return known && k.changesObjects() && name != AlternateExchange
+}
+
+// IsOwnKey reports whether only Polylog has a key. RabbitMQ refuses such a key.
+func IsOwnKey(name string) bool {
+	return slices.ContainsFunc(ownKeys, func(k key) bool { return k.name == name })
+}
+
+// SharedKeys lists the keys of policies or operator policies that some release of RabbitMQ has too.
+func SharedKeys(operator bool) (names []string) {
+	for _, k := range sharedKeys {
+		if k.operator || !operator {
+			names = append(names, k.name)
+		}
+	}
+	return names
 }

@@ -32,9 +32,19 @@ const (
 	olderIgnore support = -1 // hidden from the first release, which can safely ignore it
 )
 
+// valueKind is the type that an argument's value must have.
+type valueKind uint8
+
+const (
+	textKind valueKind = iota // also for topic settings, which accept any type
+	numberKind
+	flagKind
+)
+
 // queueArgument describes a queue.declare argument that the broker recognizes.
 type queueArgument struct {
 	name    string
+	kind    valueKind
 	support support
 	// read validates the value and stores it in r. It is called only if the argument is present and
 	// not void.
@@ -43,38 +53,38 @@ type queueArgument struct {
 
 // queueArguments are read in this order, so a row may rely on the rules that earlier rows have set.
 var queueArguments = []queueArgument{
-	{argType, allNodes, readType},
-	{argRequeue, allNodes, readRequeue},
-	{argTimeout, allNodes, whole(0, timeoutMax, func(r *rules, ms int64) { r.timeout = millis(ms) })},
-	{argDeliveryLimit, allNodes, whole(-1, 1<<31-1, func(r *rules, n int64) { r.limit, r.hasDefaultLimit = n, false })},
+	{argType, textKind, allNodes, readType},
+	{argRequeue, textKind, allNodes, readRequeue},
+	{argTimeout, numberKind, allNodes, whole(0, timeoutMax, func(r *rules, ms int64) { r.timeout = millis(ms) })},
+	{argDeliveryLimit, numberKind, allNodes, whole(-1, 1<<31-1, func(r *rules, n int64) { r.limit, r.hasDefaultLimit = n, false })},
 	// The mode and the version change nothing, because all messages are in the log.
-	{argMode, allNodes, func(a *arguments, name string, _ *rules) { a.word(name, "default", "lazy") }},
-	{argVersion, allNodes, func(a *arguments, name string, _ *rules) { a.number(name, 1, 2) }},
+	{argMode, textKind, allNodes, func(a *arguments, name string, _ *rules) { a.word(name, "default", "lazy") }},
+	{argVersion, numberKind, allNodes, func(a *arguments, name string, _ *rules) { a.number(name, 1, 2) }},
 
-	{argMessageTTL, olderIgnore, whole(0, message.TTLMax, func(r *rules, ms int64) { r.ttl = ms })},
-	{argExpires, olderIgnore, whole(1, message.TTLMax, func(r *rules, ms int64) { r.expires = millis(ms) })},
+	{argMessageTTL, numberKind, olderIgnore, whole(0, message.TTLMax, func(r *rules, ms int64) { r.ttl = ms })},
+	{argExpires, numberKind, olderIgnore, whole(1, message.TTLMax, func(r *rules, ms int64) { r.expires = millis(ms) })},
 
-	{"x-undelivered", allNodes, readUndelivered}, // takes effect only once all nodes support it
+	{"x-undelivered", textKind, allNodes, readUndelivered}, // takes effect only once all nodes support it
 
-	{"x-dead-letter-exchange", revision.First, readLetterExchange},
-	{"x-dead-letter-routing-key", revision.First, readLetterKey},
-	{"x-dead-letter-strategy", revision.First, readLetterStrategy},
+	{"x-dead-letter-exchange", textKind, revision.First, readLetterExchange},
+	{"x-dead-letter-routing-key", textKind, revision.First, readLetterKey},
+	{"x-dead-letter-strategy", textKind, revision.First, readLetterStrategy},
 
-	{"x-max-length", revision.First, whole(0, never, func(r *rules, n int64) { r.length.most.messages = n })},
-	{argMaxBytes, revision.First, whole(0, never, func(r *rules, n int64) { r.length.most.bytes = n })},
-	{"x-overflow", revision.First, readOverflow},
+	{"x-max-length", numberKind, revision.First, whole(0, never, func(r *rules, n int64) { r.length.most.messages = n })},
+	{argMaxBytes, numberKind, revision.First, whole(0, never, func(r *rules, n int64) { r.length.most.bytes = n })},
+	{"x-overflow", textKind, revision.First, readOverflow},
 
-	{argMaxPriority, revision.First, whole(0, 255, func(r *rules, n int64) { r.priorityMax = uint8(n) })},
-	{"x-single-active-consumer", revision.First, func(a *arguments, name string, r *rules) { r.singleActive = a.flag(name) }},
+	{argMaxPriority, numberKind, revision.First, whole(0, 255, func(r *rules, n int64) { r.priorityMax = uint8(n) })},
+	{"x-single-active-consumer", flagKind, revision.First, func(a *arguments, name string, r *rules) { r.singleActive = a.flag(name) }},
 
-	{argRetryMin, revision.First, readRetryMin},
-	{"x-delayed-retry-max", revision.First, readRetryMax},
-	{"x-delayed-retry-type", revision.First, readRetryType},
+	{argRetryMin, numberKind, revision.First, readRetryMin},
+	{"x-delayed-retry-max", numberKind, revision.First, readRetryMax},
+	{"x-delayed-retry-type", textKind, revision.First, readRetryType},
 
-	{argDedup, revision.First, readDedup},
+	{argDedup, flagKind, revision.First, readDedup},
 
-	{argMaxAge, revision.First, onlyStreams},
-	{argSegmentBytes, revision.First, onlyStreams},
+	{argMaxAge, textKind, revision.First, onlyStreams},
+	{argSegmentBytes, numberKind, revision.First, onlyStreams},
 }
 
 // findArgument looks up a recognized argument by name.
@@ -91,10 +101,24 @@ func findArgument(name string) (queueArgument, bool) {
 		return queueArgument{name: name, support: revision.Stubs}, true
 	case name == argUnranked:
 		return queueArgument{name: name, support: revision.Unranked}, true
-	case ok || name == argPartitions:
+	case name == argPartitions:
+		return queueArgument{name: name, kind: numberKind, support: revision.TopicSettings}, true
+	case ok:
 		return queueArgument{name: name, support: revision.TopicSettings}, true
 	}
 	return queueArgument{}, false
+}
+
+// IsNumberArgument reports whether the value of a queue argument must be a whole number.
+func IsNumberArgument(name string) bool {
+	row, _ := findArgument(name)
+	return row.kind == numberKind
+}
+
+// IsFlagArgument reports whether the value of a queue argument must be a boolean.
+func IsFlagArgument(name string) bool {
+	row, _ := findArgument(name)
+	return row.kind == flagKind
 }
 
 // supportOf returns how older nodes cope with one argument of a declaration.

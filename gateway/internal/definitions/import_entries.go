@@ -98,9 +98,9 @@ func normalizeQueue(f *api.Fields, defaultType string) (kind string) {
 	if arguments == nil {
 		arguments = object{}
 	}
-	readNumbers(arguments, "x-")
-	for _, name := range []string{"x-single-active-consumer", argDeduplication} {
-		if text := arguments[name]; text == "true" || text == "false" {
+	readNumbers(arguments, queue.IsNumberArgument)
+	for name, text := range arguments {
+		if (text == "true" || text == "false") && queue.IsFlagArgument(name) {
 			arguments[name] = text == "true"
 		}
 	}

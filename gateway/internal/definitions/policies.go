@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
 // policyValue returns a policy without its name and vhost, as a parameter holds it.
@@ -24,20 +25,17 @@ func DescribePolicy(p policy.Policy) object {
 	return o
 }
 
-// numericKeys are read as numbers also where a definition has them as texts. With "x-" before them
-// they are the arguments of a queue.
-var numericKeys = []string{
-	"message-ttl", "expires", "max-length", "max-length-bytes", "max-priority", "delivery-limit", "consumer-timeout",
-	"queue-version", "stream-max-segment-size-bytes", "delayed-retry-min", "delayed-retry-max", "partitions",
-	policy.MaxRetentionMillis, policy.MaxRetentionBytes,
+// isNumberKey reports whether the value of a policy key must be a whole number.
+func isNumberKey(key string) bool {
+	return queue.IsNumberArgument("x-"+key) || key == policy.MaxRetentionMillis || key == policy.MaxRetentionBytes
 }
 
-// readNumbers turns the texts of numericKeys into numbers.
-func readNumbers(o object, prefix string) {
-	for _, key := range numericKeys {
-		text, _ := o[prefix+key].(string)
-		if n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64); err == nil {
-			o[prefix+key] = json.Number(strconv.FormatInt(n, 10))
+// readNumbers converts the numbers that a definitions file has written as strings.
+func readNumbers(o object, isNumber func(name string) bool) {
+	for name, value := range o {
+		text, _ := value.(string)
+		if n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64); err == nil && isNumber(name) {
+			o[name] = json.Number(strconv.FormatInt(n, 10))
 		}
 	}
 }
@@ -46,7 +44,7 @@ func ReadPolicy(isOperator bool, vhost, name string, f *api.Fields) (policy.Poli
 	if !f.Has("definition") {
 		f.Refuse("definition", "is missing")
 	}
-	readNumbers(f.Object("definition"), "")
+	readNumbers(f.Object("definition"), isNumberKey)
 	p := policy.Policy{
 		Vhost: vhost, Name: name, Operator: isOperator, Pattern: f.Required("pattern"), ApplyTo: cmp.Or(f.Text("apply-to"), "all"),
 		Priority: f.Number("priority", math.MinInt64, math.MaxInt64, 0), Definition: f.Table("definition"),

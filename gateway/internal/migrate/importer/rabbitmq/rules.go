@@ -115,7 +115,7 @@ func (k *ruleKind) rulesOf(raw json.RawMessage) (all []*rule) {
 		delete(r.fields, "limits")
 		text, _ := json.Marshal(r.fields) // they came from JSON
 		r.value = r.at + string(text)
-		maps.DeleteFunc(r.policy().object("definition"), func(key string, _ any) bool { return isOwnPolicyKey(key) })
+		maps.DeleteFunc(r.policy().object("definition"), func(key string, _ any) bool { return policykeys.IsOwnKey(key) })
 		return []*rule{&r}
 	}
 	limits := r.fields.object(k.limits)
@@ -158,17 +158,6 @@ func (r *rule) isLike(other *rule) bool {
 
 // ignorePriorities is the policy key that makes Polylog behave like an older RabbitMQ.
 const ignorePriorities = "ignore-priorities"
-
-// rabbitQueueKeys are the policy keys that affect queues on both brokers.
-var rabbitQueueKeys = strings.Fields(`message-ttl expires max-length max-length-bytes overflow delivery-limit consumer-timeout max-age
-	dead-letter-exchange dead-letter-routing-key dead-letter-strategy delayed-retry-type delayed-retry-min delayed-retry-max`)
-
-// isOwnPolicyKey reports whether only Polylog has a key. RabbitMQ refuses it, so it must not count
-// as a difference.
-func isOwnPolicyKey(key string) bool {
-	return key == policykeys.MaxRetentionMillis || key == policykeys.MaxRetentionBytes ||
-		policykeys.IsQueueKey(key) && !slices.Contains(rabbitQueueKeys, key)
-}
 
 // affectedQueues is matcher for a policy that only the node has. A policy with only Polylog's own
 // keys matters only where it displaces a policy of the source.
