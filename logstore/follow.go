@@ -107,7 +107,7 @@ func (f *follower) abandon() {
 // waiting out an outage it calls leaveWide, so that other wide transactions (see wide.go) fail
 // instead of queuing behind this one.
 func (f *follower) propose(ctx context.Context, r *request, leaveWide func()) (Result, error) {
-	if r.txn.OnOutage != nil {
+	if r.txn.OnOutage != nil && r.outage == nil {
 		r.outage = make(chan error, 1)
 	}
 	f.mu.Lock()
@@ -184,7 +184,7 @@ func (f *follower) interrupt(err error, all bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for n, r := range f.waiting {
-		if !all && r.outage != nil {
+		if !all && r.txn.OnOutage != nil {
 			select {
 			case r.outage <- err:
 			default: // the committer has been told

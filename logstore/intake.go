@@ -22,7 +22,7 @@ type request struct {
 	delivered func()   // frees a follower slot; nil unless delivered by the Sequencer
 	forceSync bool     // complete only after all earlier entries are synced
 	staging   *staging // set only by Stage
-	// outage tells a committer with Txn.OnOutage that quorum is lost. It is nil for other requests.
+	// outage tells a committer with Txn.OnOutage that quorum is lost. A pooled request keeps it.
 	outage chan error
 
 	res    Result
@@ -42,7 +42,10 @@ func (in *intake) request(t Txn) *request {
 	r := in.pool.Get().(*request)
 	r.txn, r.size, r.seq = t, 0, 0
 	r.forward, r.delivered, r.forceSync, r.staging = nil, nil, false, nil
-	r.res, r.err, r.outage = Result{}, nil, nil
+	r.res, r.err = Result{}, nil
+	if len(r.outage) > 0 { // the last committer got its answer first
+		<-r.outage
+	}
 	r.taken.Store(requestWaiting)
 	return r
 }

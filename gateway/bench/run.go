@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/cputime"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -264,7 +265,7 @@ func (r *round) drive(ctx context.Context, b Broker, logf Logf) (result *Result,
 		}
 	}
 	server := watchServer(b.Addresses()...)
-	serverCPU, driverCPU, written := server.processorTime(), ownProcessorTime(), server.written()
+	serverCPU, driverCPU, written := server.processorTime(), cputime.Used(), server.written()
 	r.begun = time.Now() // after what takes milliseconds: messages are due from now on
 	var producing, consuming sync.WaitGroup
 	for i, cl := range c.clients {
@@ -308,7 +309,7 @@ func (r *round) drive(ctx context.Context, b Broker, logf Logf) (result *Result,
 		Delivered: r.delivered.Load(), Acknowledged: r.acknowledged.Load(),
 		Duplicates: r.duplicates.Load(), Redelivered: r.redelivered.Load(), Unexplained: r.unexplained.Load(),
 		Missing: r.missingIfConsumed(), Consumers: r.load.Consumers, Producers: r.load.Producers,
-		ServerCPUSeconds: server.spentSince(serverCPU), DriverCPUSeconds: (ownProcessorTime() - driverCPU).Seconds(),
+		ServerCPUSeconds: server.spentSince(serverCPU), DriverCPUSeconds: (cputime.Used() - driverCPU).Seconds(),
 		ServerMemory: server.memory(), ServerWritten: max(server.written()-written, 0), Copies: r.load.copies(),
 	}, nil
 }

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/fstest"
 	"time"
+
+	"github.com/polylog-broker/polylog/internal/cputime"
 )
 
 func init() {
@@ -109,7 +111,7 @@ func TestProcessorTimeOfDescendantsCounts(t *testing.T) {
 	if err := syscall.Getrusage(syscall.RUSAGE_CHILDREN, &children); err != nil {
 		t.Fatal(err)
 	}
-	own := ownProcessorTime() + time.Duration(children.Utime.Nano()+children.Stime.Nano())
+	own := cputime.Used() + time.Duration(children.Utime.Nano()+children.Stime.Nano())
 	if spent > own+time.Second || self.memory() < 1<<20 {
 		t.Errorf("this process used %v by the one way and %v by the other", spent, own)
 	}

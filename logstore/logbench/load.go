@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/polylog-broker/polylog/internal/cputime"
 )
 
 // load is a closed-loop workload: each writer starts its next call when the previous one returns.
@@ -78,11 +80,11 @@ func (l load) run(ctx context.Context, f func(w int) error) (r rate, err error) 
 		return n
 	}
 	pause(l.time / 10)
-	before, began, spent := sum(), time.Now(), processorTime()
+	before, began, spent := sum(), time.Now(), cputime.Used()
 	for pause(l.time) && sum()-before < int64(l.writers) {
 	}
 	calls, took := float64(sum()-before), time.Since(began)
-	spent = processorTime() - spent
+	spent = cputime.Used() - spent
 	stop.Store(true)
 	all.Wait()
 	if err == nil {

@@ -1,17 +1,12 @@
 package seed
 
 import (
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/polylog-broker/polylog/internal/cputime"
 )
 
 // CPUTime returns the CPU time of this process, which other processes do not increase. Tests that
 // use it must not be parallel.
-func CPUTime(t testing.TB) time.Duration {
-	var usage syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
-		t.Fatal(err)
-	}
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
-}
+func CPUTime(testing.TB) time.Duration { return cputime.Used() }
