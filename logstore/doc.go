@@ -22,6 +22,7 @@
 //	txn.go                    the operations and conditions
 //	internal/machine          their effect on the state, as a pure function
 //	local.go, writer.go       ordering and writing
+//	writer_sync.go            sharing fsyncs
 //	follow.go, stage.go       following a replicated log
 //	deal.go                   dispatching offsets to consumers with credit
 //	locate.go, read.go        reading

@@ -142,30 +142,31 @@ func TestManagedObjectsAreReadBackAsWritten(t *testing.T) {
 	}
 }
 
+func expectRefusedDeclaration(t *testing.T, b *harness.Broker, arguments string) {
+	t.Helper()
+	body := strings.NewReader(managedQueue("orders", arguments).body)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://guest:guest@"+b.HTTP+"/api/queues/%2F/orders", body)
+	must(t, err)
+	req.Header.Set("Content-Type", "application/json")
+	res, err := http.DefaultClient.Do(req)
+	must(t, err)
+	res.Body.Close()
+	if res.StatusCode != http.StatusBadRequest {
+		t.Errorf("a declaration with %s gets the status %d", arguments, res.StatusCode)
+	}
+}
+
 func TestADeclarationOfATopicIsRefusedIfItCannotBeReadBack(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	b := harness.Start(t, harness.Options{Alone: true})
-	refuses := func(arguments string) {
-		t.Helper()
-		body := strings.NewReader(managedQueue("orders", arguments).body)
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://guest:guest@"+b.HTTP+"/api/queues/%2F/orders", body)
-		must(t, err)
-		req.Header.Set("Content-Type", "application/json")
-		res, err := http.DefaultClient.Do(req)
-		must(t, err)
-		res.Body.Close()
-		if res.StatusCode != http.StatusBadRequest {
-			t.Errorf("a declaration with %s gets the status %d", arguments, res.StatusCode)
-		}
-	}
 	const stream, classic = `"x-queue-type":"stream"`, `"x-queue-type":"classic"`
 	for _, order := range [][2]string{{stream, classic}, {"", stream}, {"", classic}} {
 		client.CreateTopic(t, b, "orders", 1)
-		refuses(`"x-consumer-timeout":1000`)
+		expectRefusedDeclaration(t, b, `"x-consumer-timeout":1000`)
 		first := managedQueue("orders", order[0])
 		applyManaged(t, b.HTTP, first)
-		refuses(order[1])
+		expectRefusedDeclaration(t, b, order[1])
 		expectManaged(t, "after the refusal", b.HTTP, first)
 		admin.CallAPI(t, b.HTTP, "DELETE queues/%2F/orders", ``)
 	}
@@ -181,5 +182,6 @@ func TestAnAdoptionKeepsTheManagedDeclaration(t *testing.T) {
 	admin.LoginSays(t, b, "group reset billing orders -to 0", 0)
 	admin.LoginSays(t, b, "move orders -from-group billing", 0)
 	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders", amqp.Table{"x-queue-type": "quorum"})
+	expectRefusedDeclaration(t, b, `"x-queue-type":"quorum"`)
 	expectManaged(t, "after the adoption", b.HTTP, declared, managed{request: declared.request, fields: `{"type":"quorum"}`})
 }

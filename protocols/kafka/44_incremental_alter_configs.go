@@ -78,17 +78,18 @@ func (c *connection) alterTopic(name string, changes []topic.Change, how alterat
 	}
 	if how.replace {
 		changes = t.Replacing(changes)
-		c.server.warnOfKeptSettings(t, changes)
 	}
 	if err := c.principal().AllowChanges(c.server.opts.Topics, t, changes); err != nil {
 		return err
 	}
 	if how.validateOnly {
-		_, err = c.server.opts.Topics.Validate(t, changes)
-		return err
+		return c.server.opts.Topics.ValidateByKafka(t, changes)
 	}
 	if err := c.server.opts.Topics.AlterByKafka(c.ctx, t, changes); err != nil {
 		return err
+	}
+	if how.replace {
+		c.server.warnOfKeptSettings(t, changes)
 	}
 	for _, change := range changes {
 		if change.Name == minInSyncName && change.Op == topic.Set {

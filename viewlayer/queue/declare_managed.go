@@ -29,17 +29,17 @@ func (v *View) DeclareManaged(ctx context.Context, d Declaration) error {
 		switch {
 		case isUnknown(err): // it has expired, or was deleted, right after the declaration
 			return nil
-		case err != nil || t.Arguments != nil || t.IsReadOnly():
+		case err != nil || t.IsReadOnly():
 			return err
 		}
 		first, stored, err := v.managedArguments(t)
-		if err != nil {
+		switch {
+		case err != nil:
 			return err
-		}
-		if stored && t.IsDeclared() {
-			return nil // as in RabbitMQ, the first declaration of a queue is reported
-		} else if stored {
+		case stored && (!t.IsDeclared() || t.Arguments != nil): // other arguments could not be read back
 			return d.repeats(t, first)
+		case stored || t.Arguments != nil:
+			return nil // as in RabbitMQ, the first declaration of a queue is reported
 		}
 		if name, value, found := ineffectiveArgument(d.Arguments); found {
 			if t.IsDeclared() {

@@ -1,6 +1,7 @@
 package topic
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -120,6 +121,12 @@ func (c *Catalog) AlterByKafka(ctx context.Context, t *Topic, changes []Change) 
 		return err
 	}
 	return c.alter(ctx, t, changes, true)
+}
+
+// ValidateByKafka returns the error that AlterByKafka would return for invalid changes.
+func (c *Catalog) ValidateByKafka(t *Topic, changes []Change) error {
+	_, err := c.Validate(t, changes)
+	return cmp.Or(c.checkKafkaResets(t, changes), err)
 }
 
 // notesAfter returns the topic's notes after changes that result in the settings config.

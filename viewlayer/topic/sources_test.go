@@ -129,6 +129,9 @@ func TestNotesWaitForTheRevision(t *testing.T) {
 	if err := topics.AlterByKafka(ctx, tp, tp.Replacing(nil)); !strings.Contains(fmt.Sprint(err), "could delete records") {
 		t.Errorf("a tool removed an imported retention: %v", err)
 	}
+	if topics.ValidateByKafka(tp, tp.Replacing(nil)) == nil {
+		t.Error("the dry run does not refuse it")
+	}
 	if err := topics.Alter(ctx, tp, tp.Replacing(nil)); err != nil {
 		t.Errorf("a command cannot remove it: %v", err)
 	}
