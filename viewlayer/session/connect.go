@@ -104,9 +104,6 @@ func (v *View) newSession(r *Request) *Session {
 	if s.principal = r.Principal; s.principal == nil {
 		s.principal = access.Unrestricted("", r.Namespace)
 	}
-	if s.persistent && !r.KeepsBacklog && v.opts.Restored.IsRecent(v.opts.Now()) {
-		s.renewsUntil = v.now() + renewalWindow.Milliseconds()
-	}
 	s.owned = logstore.KeyIs(s.id.key(""), encode(&s.header))
 	return s
 }
@@ -158,9 +155,7 @@ func (s *Session) claim(cleanStart bool, will logstore.Op) (present bool, err er
 		discard, err = s.allowTakeover(old)
 		cleanStart = cleanStart || discard
 	}
-	if cleanStart {
-		s.renewsUntil = 0
-	}
+	s.startedClean = s.startedClean || cleanStart // an earlier call may have discarded the session
 	switch {
 	case err != nil:
 		return false, err
@@ -187,7 +182,9 @@ func (s *Session) claim(cleanStart bool, will logstore.Op) (present bool, err er
 		txn.Do = append(txn.Do, old.unfold()...)
 		txn.Do = append(txn.Do, s.resumeRestored(old, present)...)
 	}
-	if !s.mayRenew(old) {
+	if s.mayRenew(old) {
+		s.renewsUntil = v.now() + renewalWindow.Milliseconds()
+	} else {
 		txn.Do = append(txn.Do, s.endRenewals()...)
 	}
 	txn.Do = append(txn.Do, s.identityOp()) // after unfold, which restores the former identity

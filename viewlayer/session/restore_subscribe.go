@@ -18,7 +18,7 @@ const renewalWindow = time.Minute
 // stored session, or nil.
 func (s *Session) mayRenew(old *stored) bool {
 	switch restore := s.v.opts.Restored; {
-	case s.renewsUntil == 0:
+	case !s.persistent || s.keepsBacklog || s.startedClean || !restore.IsRecent(s.v.opts.Now()):
 		return false
 	case old == nil:
 		// After this time a lost session would have expired. Without the limit, a device that sleeps

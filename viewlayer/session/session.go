@@ -61,7 +61,8 @@ type Session struct {
 	hasEchoes bool
 	// renewsUntil is the time in Unix ms until which a new subscription may be one that a restore has
 	// lost, or 0.
-	renewsUntil int64
+	renewsUntil  int64
+	startedClean bool // the connection has not asked to resume a session, or was not allowed to
 
 	changing sync.Mutex // is held to change the subscriptions, and is enough to read them
 	saving   sync.Mutex // keeps saves in the order of their snapshots
