@@ -92,7 +92,7 @@ func apiChangesTopics(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(200, "DELETE topics/%2F/a%2Fb/bindings?exchange=amq.direct&key=k")
 	a.says(400, "DELETE topics/%2F/a%2Fb?topic=other", "already specified in the path")
 	a.says(400, "DELETE topics/%2F/a%2Fb?dry-run=true", "no dry run")
-	a.says(400, "DELETE topics/%2F/a%2Fb?force=true", "no parameter")
+	a.says(400, "DELETE topics/%2F/a%2Fb?force=true", "not a parameter")
 	a.says(404, "GET topics/absent/a%2Fb", "no vhost")
 
 	_, err := client.OpenChannel(t, client.DialAMQP(t, b)).QueueDeclare("mine", false, false, true, false, nil)

@@ -248,7 +248,7 @@ func TestAnotherNodeHasAChangeOfRightsWhenItIsAnswered(t *testing.T) {
 			t.Fatalf("change %d is not followed", i)
 		}
 	}
-	if strings.Contains(c.Nodes[0].Log(), "does not tell which changes") {
+	if strings.Contains(c.Nodes[0].Log(), "too old to confirm changes") {
 		t.Error("the nodes do not answer each other's question")
 	}
 }

@@ -288,7 +288,7 @@ func TestOnlyAnAdministratorsLinkOutlivesTheToken(t *testing.T) {
 		must(t, g.call(t.Context(), p, "PUT /api/parameters/shovel/%2F/"+tag,
 			`{"value": {"src-uri": "amqp://", "src-queue": "`+tag+`", "dest-uri": "amqp://", "dest-queue": "target"}}`))
 	}
-	admin.AwaitAPI(t, g.Broker, "polylog/links", "'oauth:policymaker' may make no links here any more: the token has expired")
+	admin.AwaitAPI(t, g.Broker, "polylog/links", "'oauth:policymaker' no longer has permission to create links: the token has expired")
 	client.PublishConfirmed(t, conn, "administrator", "late")
 	client.AwaitReady(t, ch, "target", 1)
 	admin.LoginSays(t, g.Broker, "link list", 0, "oauth:administrator")

@@ -21,7 +21,7 @@ func TestQueueAPIServesWithTheQueuesAlone(t *testing.T) {
 	appendRecord(t, b.store, q.Shards[0], time.Now())
 	for target, want := range map[string]string{
 		"peek?queue=q": `"body":"x"`, "resume?queue=q": `"paused":false`, "peek?queue=absent": "no topic or queue",
-		"pause?queue=q&dry_run": "no parameter", "../topic/delete?topic=q": "unknown operation; expected one of",
+		"pause?queue=q&dry_run": "not a parameter", "../topic/delete?topic=q": "unknown operation; expected one of",
 	} {
 		w := httptest.NewRecorder()
 		queueapi.Serve(b.views.queues, w, httptest.NewRequest(http.MethodPost, "/queue/"+target, nil))

@@ -143,13 +143,13 @@ func TestALinkHasItsCreatorsRights(t *testing.T) {
 	s.as("guest", 200, "GET definitions", ``, "guest:secret@")
 
 	s.api("PUT users/ann", `{"password":"guest","tags":"management"}`)
-	s.awaitLinks("may make no links", "policymaker")
+	s.awaitLinks("no longer has permission to create links", "policymaker")
 	s.api("DELETE users/ann", ``)
 	s.api("PUT users/ann", `{"password":"guest","tags":"policymaker"}`)
 	grant("%2F", ".*")
 	grant("v", ".*")
 	s.send("in", "three")
-	s.awaitLinks("may make no links", `"moved":2`)
+	s.awaitLinks("no longer has permission to create links", `"moved":2`)
 	admin.LoginSays(t, s.b, "link resume s", 0)
 	s.awaitLinks(running, `"moved":3`, `"creator":"guest"`)
 }

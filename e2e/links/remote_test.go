@@ -552,7 +552,7 @@ func TestAShovelSaysThatItStandsBy(t *testing.T) {
 		<-held
 		here.put("shovel", "s", `"src-uri":%q,"src-queue":"single","dest-uri":"amqp://","dest-queue":"in"`, uri)
 		time.Sleep(time.Minute) // of simulated time
-		here.awaitLinks(`"state":"waiting"`, "its single active one")
+		here.awaitLinks(`"state":"waiting"`, "the queue's single active consumer")
 		must(t, worker.Close())
 		time.Sleep(time.Minute)
 		here.awaitLinks(running, `"moved":2`)

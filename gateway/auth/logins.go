@@ -33,8 +33,8 @@ const (
 )
 
 var (
-	errNoTokens    = errors.New("tokens are not set up (see the setting oauth.issuer)")
-	errCertificate = errors.New("the name in the certificate is that of no user")
+	errNoTokens    = errors.New("token authentication is not configured (see the setting oauth.issuer)")
+	errCertificate = errors.New("the name in the certificate does not match any user")
 )
 
 // Logins admits the users of the settings file and of the log. It implements access.Logins.

@@ -154,7 +154,7 @@ func Run(ctx context.Context, b Broker, l Load, logf Logf) (*Result, error) {
 		removeErr = fmt.Errorf("cleaning up %s: %w", b.Name(), removeErr)
 	}
 	if err = errors.Join(err, removeErr); err != nil {
-		return nil, fmt.Errorf("driving %s: %w", b.Name(), err)
+		return nil, fmt.Errorf("benchmarking %s: %w", b.Name(), err)
 	}
 	result.Left = left
 	return result, nil

@@ -46,7 +46,7 @@ func runCheck(ctx context.Context, env Env, args []string) int {
 		given = append(given, *data)
 	}
 	if len(given) != 1 {
-		return env.Misused("name one directory, got %d", len(given))
+		return env.Misused("expected one directory, got %d", len(given))
 	}
 	c := &logCheck{env: env, dir: given[0], asJSON: *asJSON}
 	err := c.run(ctx, *repair)

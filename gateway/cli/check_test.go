@@ -190,8 +190,8 @@ func TestCheckSaysWhyItCannot(t *testing.T) {
 		{[]string{empty}, ExitFailed, "polylog check: " + empty + " holds no log"},
 		{[]string{"-json", empty}, ExitFailed, "polylog check: " + empty + " holds no log"},
 		{[]string{used}, ExitFailed, "polylog check: " + used + " is in use"},
-		{nil, ExitUsage, "name one directory, got 0"},
-		{[]string{used, empty}, ExitUsage, "name one directory, got 2"},
+		{nil, ExitUsage, "expected one directory, got 0"},
+		{[]string{used, empty}, ExitUsage, "expected one directory, got 2"},
 		{[]string{"-mend", used}, ExitUsage, "flag provided but not defined: -mend"},
 	} {
 		code, stdout, stderr := check(t, c.args...)

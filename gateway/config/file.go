@@ -100,7 +100,7 @@ func (l *loader) readSection(file, prefix string, n *yaml.Node) {
 		}
 		key, where := prefix+name.Value, at(file, name.Line)
 		if line, twice := seen[name.Value]; twice {
-			l.wrong("%s: %s is set a second time, the first time is in line %d", where, key, line)
+			l.wrong("%s: %s is set a second time (first in line %d)", where, key, line)
 			continue
 		}
 		seen[name.Value] = name.Line

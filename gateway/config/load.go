@@ -153,7 +153,7 @@ func (l *loader) readEnv(env map[string]string) {
 			l.wrong("unknown environment variable %s, did you mean %s?", name, EnvPrefix+near)
 			continue
 		}
-		l.c.Warnings = append(l.c.Warnings, fmt.Sprintf("the environment variable %s sets no key and was ignored", name))
+		l.c.Warnings = append(l.c.Warnings, fmt.Sprintf("the environment variable %s matches no setting and was ignored", name))
 	}
 }
 
@@ -182,7 +182,7 @@ func (l *loader) check() {
 	for _, u := range c.Users {
 		for _, v := range u.Vhosts {
 			if v != AnyVhost && !slices.Contains(c.Vhosts, v) {
-				l.wrong("%s: the user %q may open the vhost %q, which is not in vhosts (%s)", c.Source("users"), u.Name, v, c.Source("vhosts"))
+				l.wrong("%s: the user %q has access to the vhost %q, which is not in vhosts (%s)", c.Source("users"), u.Name, v, c.Source("vhosts"))
 			}
 		}
 	}
@@ -230,7 +230,7 @@ func (l *loader) checkCluster() {
 		return
 	}
 	if c.Cluster.Secret == "" {
-		l.wrong("cluster.secret is not set: give all nodes the same (cluster.secret, POLYLOG_CLUSTER_SECRET)")
+		l.wrong("cluster.secret is not set: give all nodes the same secret (cluster.secret, POLYLOG_CLUSTER_SECRET)")
 	}
 	if len(c.Cluster.Seeds) < 2 {
 		l.wrong("cluster.seeds has less than two addresses: a cluster needs two nodes, and three to survive the loss of one; list all initial nodes (cluster.seeds, POLYLOG_CLUSTER_SEEDS, --seeds)")

@@ -72,7 +72,8 @@ func (l *loader) checkSingleSignOn() {
 func (o *OAuth) check() error {
 	switch {
 	case o.JWKSURL != "" && !isTrustedURL(o.JWKSURL):
-		return errors.New("jwks_url must be an https:// URL without a login, or http:// to this machine: whoever can change its answer can log in as anybody")
+		return errors.New("jwks_url must be an https:// URL without credentials, or http:// to this " +
+			"machine: anyone who can alter the response can log in as any user")
 	case o.Issuer == "" || o.Audience == "":
 		return errors.New("tokens need an issuer and an audience")
 	case o.JWKSURL != "" && o.Keys != "":

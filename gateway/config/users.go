@@ -52,7 +52,7 @@ func checkNames(list []string) error {
 		case name == "" || len(name) > 255: // a short string of AMQP, in which vhosts and users travel
 			return fmt.Errorf("%q has %d bytes; the allowed range is 1 to 255", name, len(name))
 		case slices.Contains(list[:i], name):
-			return fmt.Errorf("%q is there twice", name)
+			return fmt.Errorf("%q is listed twice", name)
 		}
 	}
 	return nil

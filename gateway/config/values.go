@@ -229,7 +229,7 @@ func checkHostPort(addr string, lowest int) error {
 		return fmt.Errorf("not a host: %q", host)
 	}
 	if n, err := strconv.Atoi(port); err != nil || n < lowest || n > 65535 {
-		return fmt.Errorf("the port is %q, allowed are %d to 65535", port, lowest)
+		return fmt.Errorf("the port is %q; the allowed range is %d to 65535", port, lowest)
 	}
 	return nil
 }

@@ -82,7 +82,7 @@ func (c *connection) version() error {
 		return errRefused
 	case string(got[:4]) == wire.Header0091[:4]:
 		c.out.Write([]byte(wire.Header0091))
-		return fmt.Errorf("%w: it asked for protocol version %d-%d-%d-%d, 0-9-1 is spoken", errRefused, got[4], got[5], got[6], got[7])
+		return fmt.Errorf("%w: it asked for protocol version %d-%d-%d-%d instead of 0-9-1", errRefused, got[4], got[5], got[6], got[7])
 	}
 	return fmt.Errorf("its first bytes are not an AMQP header: %q", got)
 }
@@ -100,7 +100,7 @@ func (c *connection) await(m wire.Method) error {
 		case f.Type == wire.FrameHeartbeat:
 			continue
 		case f.Type != wire.FrameMethod || f.Channel != 0:
-			return raise(wire.UnexpectedFrame, "a frame of type %d on channel %d where %v was due", f.Type, f.Channel, m.ID())
+			return raise(wire.UnexpectedFrame, "unexpected frame of type %d on channel %d; expected %v", f.Type, f.Channel, m.ID())
 		}
 		id, args, err := wire.SplitMethod(f.Payload)
 		switch {
@@ -109,7 +109,7 @@ func (c *connection) await(m wire.Method) error {
 		case id == wire.ConnectionCloseID:
 			return errClosed
 		case id != m.ID():
-			return explainIf(raise(wire.CommandInvalid, "%v where %v was due", id, m.ID()), id)
+			return explainIf(raise(wire.CommandInvalid, "received %v, expected %v", id, m.ID()), id)
 		}
 		if err := m.Decode(args); err != nil {
 			return explainIf(err, id)
@@ -208,7 +208,7 @@ func (s *Server) properties() []byte {
 	b.Text("information", "This is Polylog, which speaks RabbitMQ's dialect. Licensed under the Apache License 2.0")
 	t, err := b.Table()
 	if err != nil {
-		panic("amqp: the server's properties are no table: " + err.Error()) // names and texts are short and ours
+		panic("amqp: the server's properties are not a valid table: " + err.Error()) // names and texts are short and ours
 	}
 	return t.Bytes()
 }

@@ -10,9 +10,9 @@ import (
 )
 
 // errLogged means that a login was refused, and that the log has the reason already.
-var errLogged = fmt.Errorf("%w at its login", errRefused)
+var errLogged = fmt.Errorf("%w during authentication", errRefused)
 
-var errOtherName = errors.New("it belongs to another user")
+var errOtherName = errors.New("the secret belongs to another user")
 
 // authenticate checks the client's response to a mechanism, and sets the connection's identity.
 func (c *connection) authenticate(mechanism string, response []byte) (err error) {

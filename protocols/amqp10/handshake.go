@@ -100,7 +100,7 @@ func await[P wire.Performative](c *connection, typ uint8, name string) (p P, err
 	}
 	p, ok := f.performative.(P)
 	if !ok {
-		return p, raise(wire.IllegalState, "another frame came where %s was due", name)
+		return p, raise(wire.IllegalState, "unexpected frame; expected %s", name)
 	}
 	return p, nil
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // errLogged means that a login was refused, and that the log has the reason already.
-var errLogged = fmt.Errorf("%w at its login", errRefused)
+var errLogged = fmt.Errorf("%w during authentication", errRefused)
 
 var errOtherName = errors.New("the token belongs to another user")
 

@@ -172,11 +172,11 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 	}
 	if stored == nil || !n.isSource {
 		if !wasKnown {
-			c.srv.o.log.Infof("connection %s: %.*q is taken for a topic, because it has subscribers and no queue", c.Name, nameShown, name)
+			c.srv.o.log.Infof("connection %s: %.*q is treated as a topic, because it has subscribers and no queue", c.Name, nameShown, name)
 		}
 	} else if c.srv.shadowedLog.Due(time.Now(), time.Minute) {
-		c.srv.o.log.Warnf("connection %s: a receiver subscribes to the topic %.*q, and gets nothing that is written only to the "+
-			"queue or Kafka topic of that name; put queue:// or topic:// before the address", c.Name, nameShown, name)
+		c.srv.o.log.Warnf("connection %s: a receiver subscribed to %.*q as a topic, so it will miss messages sent only to "+
+			"the queue or Kafka topic of that name; prefix the address with queue:// or topic://", c.Name, nameShown, name)
 	}
 	return asTopic, nil
 }

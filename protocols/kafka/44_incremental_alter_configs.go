@@ -107,7 +107,7 @@ func changesOf(configs []kmsg.IncrementalAlterConfigsRequestResourceConfig) (cha
 		case seen[rc.Name]:
 			return nil, &wishError{codeInvalidRequest, fmt.Sprintf("the request changes %.100s more than once", rc.Name)}
 		case change.Op < topic.Set || change.Op > topic.Subtract:
-			return nil, &wishError{codeInvalidRequest, fmt.Sprintf("operation %d; set (0), delete (1), append (2) and subtract (3) exist", rc.Op)}
+			return nil, &wishError{codeInvalidRequest, fmt.Sprintf("unknown operation %d; use set (0), delete (1), append (2) or subtract (3)", rc.Op)}
 		case rc.Value != nil:
 			change.Value = *rc.Value
 		case change.Op != topic.Reset:

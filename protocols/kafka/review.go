@@ -70,7 +70,7 @@ func (c *connection) review() {
 	for _, m := range members {
 		if errors.Is(err, errNeedsLogin) || !c.reviewMember(m) {
 			// If this fails, the member's session times out, because its heartbeats are refused.
-			c.server.opts.Groups.Leave(c.namespace, m.group, []group.Leaver{{MemberID: m.memberID, Reason: "its right was taken away"}})
+			c.server.opts.Groups.Leave(c.namespace, m.group, []group.Leaver{{MemberID: m.memberID, Reason: "its permission was revoked"}})
 		}
 	}
 	if len(members) > 0 && p.Generation() != generation { // this review may have overtaken a newer one

@@ -130,7 +130,7 @@ func (c *connection) readBare() error {
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size > loginBytesMax {
-		return requestErrorf("a SASL message of %d bytes; at most %d are allowed", size, loginBytesMax)
+		return requestErrorf("a SASL message has %d bytes; at most %d are allowed", size, loginBytesMax)
 	}
 	message := make([]byte, size)
 	if _, err := io.ReadFull(c.in, message); err != nil {

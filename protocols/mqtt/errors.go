@@ -13,9 +13,9 @@ import (
 )
 
 var (
-	errGone         = errors.New("the client has gone") // so it is told nothing
+	errGone         = errors.New("the client has disconnected") // so it is told nothing
 	errShuttingDown = wire.Errorf(wire.ServerShuttingDown, "the broker is stopping")
-	errSilent       = wire.Errorf(wire.KeepAliveTimeout, "no packet came for one and a half times the keep alive")
+	errSilent       = wire.Errorf(wire.KeepAliveTimeout, "keep alive timeout: no packet received for 1.5 times the interval")
 	errEmptyFilter  = wire.Errorf(wire.MalformedPacket, "a topic filter is empty")
 	errCredentials  = wire.Errorf(wire.BadUserNameOrPassword, "the user name or the password is wrong")
 )

@@ -63,7 +63,7 @@ func (c *connection) login(p *wire.Connect, ack *wire.Connack) (id access.Identi
 	case admitted == AnonymousAll || admitted == AnonymousLocal && stream.IsLocalClient(c.conn, c.server.opts.Near):
 		return l.anonymous(c.asClient()), nil
 	default:
-		return id, wire.Errorf(wire.NotAuthorized, "a user name is needed (see the broker's key mqtt.anonymous)")
+		return id, wire.Errorf(wire.NotAuthorized, "a user name is needed (see the broker's setting mqtt.anonymous)")
 	}
 	if err != nil {
 		return id, l.refusal(err)

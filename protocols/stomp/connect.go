@@ -91,7 +91,7 @@ func agreeOnHeartbeats(f *wire.Frame) (incoming, outgoing time.Duration, err err
 	interval := func(millis string) time.Duration {
 		n, wrong := strconv.ParseUint(strings.TrimSpace(millis), 10, 32)
 		if wrong != nil {
-			err = refuse(badConnect, "heart-beat is %.40q, and must be two numbers of milliseconds, as in 10000,10000", text)
+			err = refuse(badConnect, "heart-beat is %.40q, but must be two numbers of milliseconds, as in 10000,10000", text)
 		}
 		if n == 0 {
 			return 0

@@ -157,7 +157,7 @@ func (p *Principal) missing(wanted Right, r Resource) Right {
 	if open := wanted &^ d.asked; open != 0 {
 		given, err := p.decide(s, open, r)
 		if err != nil { // a busy machine may have caused the timeout, so the answer is not kept
-			p.table.refusals.log(p.table, "an expression of %s took too long on %v, and refuses", quote(p.id.Name), r)
+			p.table.refusals.log(p.table, "access refused: a permission pattern of %s took too long to match %v", quote(p.id.Name), r)
 			return open&^given | wanted&d.asked&^d.given
 		}
 		r.Name = strings.Clone(r.Name) // callers may pass a name that lies in a buffer

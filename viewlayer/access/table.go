@@ -133,7 +133,7 @@ func (t *Table) readChanges() map[int]bool {
 	for _, e := range events {
 		principal, err := t.rows.apply(e)
 		if err != nil {
-			t.log.Errorf("only users of the settings file are admitted, because the key %q is unreadable: %v", e.Key, err)
+			t.log.Errorf("only users from the configuration can log in, because the stored key %q is unreadable: %v", e.Key, err)
 		}
 		t.noteDeletion(e)
 		if principal == Everyone {

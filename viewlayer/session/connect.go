@@ -279,7 +279,7 @@ func (s *Session) finish() {
 	case err == nil:
 		_ = v.advanceIfDue(s.id) // Sweep repeats it, and reports an error that lasts
 	case errtype.Is[*logstore.LimitError](err) && len(s.final) > suspendOpCount:
-		v.opts.log.Warnf("the progress of client %q is too large to save: %v", s.id.client(), err)
+		v.opts.log.Warnf("the delivery state of client %q is too large to save: %v", s.id.client(), err)
 		s.final = s.final[:suspendOpCount]
 		s.finish()
 	case !errors.Is(err, ErrTakenOver):

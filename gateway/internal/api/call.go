@@ -45,7 +45,7 @@ const WarningHeader = "Polylog-Warning"
 const loginHeader = "Polylog-Login"
 
 // KafkaClosed warns that kafka.anonymous=auto now demands a login.
-const KafkaClosed = "Kafka clients on other machines must log in, because users or grants were stored; kafka.anonymous=all admits them without"
+const KafkaClosed = "Kafka clients on other machines must log in, because users or grants were stored; kafka.anonymous=all allows anonymous access"
 
 // longTimeout is how long a route may take whose work follows the size of a vhost or a file.
 const longTimeout = 15 * time.Minute
@@ -201,7 +201,7 @@ func (b *Broker) Command(ctx context.Context, caller httpcall.Caller, rt *Route,
 		return nil, err
 	}
 	if err := p.CheckDryRun(rt.DryRun); errors.Is(err, httpcall.ErrNoDryRun) {
-		return nil, BadRequest("'dry-run' is no parameter of this call")
+		return nil, BadRequest("'dry-run' is not a parameter of this call")
 	} else if err != nil {
 		return nil, err
 	}
@@ -249,7 +249,7 @@ func (c *Call) findRoute(w http.ResponseWriter, routes []Route) (*Route, error) 
 		return nil, ErrNotFound
 	}
 	w.Header().Set("Allow", strings.Join(allowed, ", "))
-	return nil, httpcall.Refuse(http.StatusMethodNotAllowed, "the methods of this path are %s", strings.Join(allowed, ", "))
+	return nil, httpcall.Refuse(http.StatusMethodNotAllowed, "this path supports only the methods %s", strings.Join(allowed, ", "))
 }
 
 // LogChange logs a change of topology or messages. The table of access logs its own changes.

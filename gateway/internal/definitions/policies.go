@@ -108,7 +108,7 @@ func ReadParameter(vhost, component, name string, f *api.Fields) (p policy.Param
 		f.Refuse("value", "is missing")
 	}
 	if text, _ := f.Values["value"].(string); vhost == "" && name == ClusterNameParameter && text == "" {
-		f.Refuse("value", "must be a text that is not empty")
+		f.Refuse("value", "must be a non-empty string")
 	}
 	p.Value, err = json.Marshal(f.Values["value"])
 	return p, cmp.Or(f.Err, err, p.Check())

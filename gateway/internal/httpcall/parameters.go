@@ -123,7 +123,7 @@ func (p *Parameters) Vhost() string { return cmp.Or(p.Text("vhost"), topic.Defau
 // Finish returns an error for the first parameter that was wrong, or that nobody has read.
 func (p *Parameters) Finish() error {
 	for _, name := range slices.Sorted(maps.Keys(p.unread)) {
-		p.Refuse(name, "is no parameter of this call")
+		p.Refuse(name, "is not a parameter of this call")
 	}
 	return p.Err()
 }

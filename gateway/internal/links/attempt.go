@@ -35,7 +35,7 @@ var (
 	// errFinished means that a shovel has moved as many messages as it should.
 	errFinished = errors.New("the shovel has finished")
 	// errAgain ends an attempt for a reason that is no trouble.
-	errAgain = errors.New("the link starts again")
+	errAgain = errors.New("the link is restarting")
 )
 
 // attempt is a link from one start to the next failure. It belongs to the goroutine of its run.
@@ -105,7 +105,7 @@ func (r *run) try(ctx context.Context, do func(*attempt, context.Context) error)
 
 func (a *attempt) start(ctx context.Context) error {
 	if a.err != nil {
-		return fmt.Errorf("the definition is wrong: %w", a.err)
+		return fmt.Errorf("the definition is invalid: %w", a.err)
 	}
 	if err := a.b.Store.CatchUp(ctx); err != nil { // the last attempt may not know its outcome
 		return err
@@ -132,7 +132,7 @@ func (a *attempt) start(ctx context.Context) error {
 	a.enter(a.Vhost)
 	return a.require(func() error {
 		if err := a.checkCreator(a.b.Table, a.Vhost); err != nil {
-			return fmt.Errorf("its creator '%s' may make no links here any more: %w", a.Creator.Name, err)
+			return fmt.Errorf("the link's creator '%s' no longer has permission to create links: %w", a.Creator.Name, err)
 		}
 		return nil
 	})
@@ -348,7 +348,7 @@ func (a *attempt) keep(ctx context.Context, p *heldMessage, f flaw, here *local)
 	}
 	txn, err := a.b.Queues.Keeping(ctx, vhost, m, u)
 	if err != nil {
-		return 0, refusal{fmt.Errorf("a message cannot be delivered (%w), and %w", f, err)}
+		return 0, refusal{fmt.Errorf("cannot deliver a message (%w) or store it in __undelivered: %w", f, err)}
 	}
 	if err := a.commit(ctx, []*heldMessage{p}, new(publish.Gathering), publish.Plan{Txn: txn}); err != nil {
 		return 0, err

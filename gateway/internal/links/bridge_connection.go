@@ -104,7 +104,7 @@ func (c *connection) open(ctx context.Context, a *attempt, p wire.Connect) (err 
 		err = c.awaitConnack()
 	}
 	if ctx.Err() != nil {
-		err = errors.New("it does not answer CONNECT")
+		err = errors.New("no response to CONNECT")
 	}
 	if err != nil {
 		c.socket.Close()
@@ -115,16 +115,16 @@ func (c *connection) open(ctx context.Context, a *attempt, p wire.Connect) (err 
 func (c *connection) awaitConnack() error {
 	f, err := c.next()
 	if err != nil {
-		return unwelcome{fmt.Errorf("it has ended the connection after CONNECT: %w", err), false}
+		return unwelcome{fmt.Errorf("the remote closed the connection after CONNECT: %w", err), false}
 	}
 	var ack wire.Connack
 	if f.Type != wire.CONNACK {
-		return fmt.Errorf("it has answered CONNECT with %v", f.Type)
+		return fmt.Errorf("the remote answered CONNECT with %v", f.Type)
 	}
 	if err := ack.Decode(f); err != nil {
 		return err
 	}
-	if err := fmt.Errorf("it refuses the connection: %s", explainCode(ack.Code, ack.Properties)); ack.Code == wire.UnsupportedProtocolVersion {
+	if err := fmt.Errorf("the remote refuses the connection: %s", explainCode(ack.Code, ack.Properties)); ack.Code == wire.UnsupportedProtocolVersion {
 		return unwelcome{err, true}
 	} else if ack.Code.Failed() {
 		return err
@@ -373,11 +373,11 @@ func (s *bridged) publish(c *connection, some []*outgoing) error {
 		}
 		var f *flaw
 		if !wire.ValidTopic(p.Topic) {
-			f = &flaw{keptRefused, errors.New("the remote's prefix makes no valid topic of it")}
+			f = &flaw{keptRefused, errors.New("its topic is invalid with the remote prefix")}
 		} else if c.decoder.Version == wire.V311 && bytes.Count(p.Topic, []byte("/")) > slashesMax {
 			f = &flaw{keptRefused, errors.New("its topic has too many levels")}
 		} else if size := p.Size(c.decoder.Version); size > c.packetMax {
-			f = &flaw{keptTooLarge, fmt.Errorf("its packet has %d bytes, and the remote takes %d", size, c.packetMax)}
+			f = &flaw{keptTooLarge, fmt.Errorf("its packet has %d bytes, but the remote's limit is %d", size, c.packetMax)}
 		}
 		if f != nil {
 			if err := s.giveUp(o, *f); err != nil {

@@ -41,7 +41,7 @@ func (s *bridged) read(ctx context.Context, c *connection, confirmed chan struct
 				err = s.explainDisconnect(c, f, subscribed >= len(s.a.bridge.in))
 			case wire.PINGRESP:
 			default:
-				err = fmt.Errorf("it has sent %v", f.Type)
+				err = fmt.Errorf("the remote sent an unexpected %v", f.Type)
 			}
 			if err == nil {
 				f, missing, err = c.buffered()
@@ -66,7 +66,7 @@ func (s *bridged) explainDisconnect(c *connection, f wire.Frame, isSubscribed bo
 	if err := p.Decode(f); err != nil {
 		return err
 	}
-	why := fmt.Errorf("it has ended the connection: %s", explainCode(p.Code, p.Properties))
+	why := fmt.Errorf("the remote closed the connection: %s", explainCode(p.Code, p.Properties))
 	c.mu.Lock()
 	sent := slices.Clone(c.sent)
 	c.mu.Unlock()
@@ -104,7 +104,7 @@ func (s *bridged) receive(c *connection, f wire.Frame, packets []session.Incomin
 		return packets, acks, err
 	}
 	if len(p.Topic) == 0 {
-		return packets, acks, errors.New("it has sent a message with a topic alias, for which the bridge has not asked")
+		return packets, acks, errors.New("the remote sent a topic alias, which the bridge has not enabled")
 	}
 	if p.QoS == 2 && !p.Dup { // it is new, even if a remote that has crashed reuses an unreleased id
 		packets = append(packets, session.Incoming{PacketID: p.PacketID, Release: true})
@@ -205,7 +205,7 @@ func (s *bridged) checkSuback(f wire.Frame, before int) (int, error) {
 	rules := s.a.bridge.in
 	for i, code := range ack.Codes {
 		if code.Failed() && before+i < len(rules) {
-			return 0, fmt.Errorf("it refuses the subscription to '%s': %s", rules[before+i].filter, explainCode(code, ack.Properties))
+			return 0, fmt.Errorf("the remote refuses the subscription to '%s': %s", rules[before+i].filter, explainCode(code, ack.Properties))
 		}
 	}
 	if before+len(ack.Codes) >= len(rules) {

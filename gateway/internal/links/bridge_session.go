@@ -177,7 +177,7 @@ func (s *bridged) subscribe(retained session.RetainHandling) error {
 		outcomes, err := s.session.Subscribe(wishes)
 		for i, o := range outcomes {
 			if o.Err != nil {
-				return fmt.Errorf("subscribing to '%s' here: %w", wishes[i].Filter, o.Err)
+				return fmt.Errorf("subscribing to '%s' on the local broker: %w", wishes[i].Filter, o.Err)
 			}
 		}
 		if err != nil {
@@ -229,7 +229,7 @@ func (s *bridged) Send(d session.Delivery) bool {
 
 // Disconnect implements session.Sink.
 func (s *bridged) Disconnect(reason error) {
-	s.a.fail(fmt.Errorf("its session here has ended: %w", reason))
+	s.a.fail(fmt.Errorf("the bridge's local session has ended: %w", reason))
 }
 
 // next takes up to n messages that wait.
@@ -335,14 +335,14 @@ func (s *bridged) keep(kept message.MQTT, f flaw) error {
 	var m message.Published
 	kept.Topic = message.AppendRoutingKey(nil, kept.Topic) // cut to the length that Republish takes
 	if !new(message.Converter).Republish(&kept, &m) {
-		return fmt.Errorf("a message can be neither delivered nor kept: %w", f)
+		return fmt.Errorf("cannot deliver a message or store it in __undelivered: %w", f)
 	}
 	txn, err := a.b.Queues.Keeping(a.grace, a.Vhost, &m, message.Undelivered{Reason: f.reason, From: a.Name})
 	if err == nil {
 		_, err = a.b.Store.Commit(a.grace, txn)
 	}
 	if err != nil {
-		return fmt.Errorf("a message cannot be delivered (%w), and %w", f, err)
+		return fmt.Errorf("cannot deliver a message (%w) or store it in __undelivered: %w", f, err)
 	}
 	a.noteKept(a.Vhost, f)
 	return nil

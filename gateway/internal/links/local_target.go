@@ -41,7 +41,7 @@ func (s *local) target(a *attempt) (target, error) {
 		return nil, err
 	}
 	if t.queue.IsReadOnly() {
-		return nil, fmt.Errorf("only the broker writes to '%s'", t.queue.Name)
+		return nil, fmt.Errorf("cannot publish to the internal topic '%s'", t.queue.Name)
 	}
 	s.Topics.NoteReliance(t.queue, topic.OnTopic)
 	return t, a.require(func() error { return s.principal.Allow(access.Put, access.Topic(t.queue.Latest())) })
@@ -193,7 +193,7 @@ func (t *localTarget) find(p *heldMessage) error {
 		t.route.Captures = nil // the message was captured when it was published
 	}
 	if t.a.source == nil && len(p.out.Body) > t.MessageMax {
-		return flaw{keptTooLarge, fmt.Errorf("it has %d bytes, and amqp.message_max is %d", len(p.out.Body), t.MessageMax)}
+		return flaw{keptTooLarge, fmt.Errorf("the message has %d bytes, but amqp.message_max is %d", len(p.out.Body), t.MessageMax)}
 	}
 	return nil
 }

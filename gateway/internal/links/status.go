@@ -239,7 +239,7 @@ func (l *link) describe() Status {
 	case l.Paused:
 		s.State, s.Reason = Paused, ""
 	case l.err != nil:
-		s.Reason, s.IsStuck = "the definition is wrong: "+l.err.Error(), true
+		s.Reason, s.IsStuck = "the definition is invalid: "+l.err.Error(), true
 	case l.kind == Upstream:
 		s.Reason = "no policy federates a queue or an exchange from it"
 	}
@@ -260,11 +260,11 @@ func (r *run) status() Status {
 	case r.trouble != nil:
 		s.Reason, s.IsStuck = printable.Shorten(r.trouble.Error(), reasonMax), errors.As(r.trouble, new(unlistedError))
 	case !r.busy.IsZero() && time.Since(r.busy) > silentTime:
-		s.Reason, since = "the target does not confirm, as when it is short of memory or disk space", r.busy
+		s.Reason, since = "the target does not confirm messages; it may be short of memory or disk space", r.busy
 	case r.unbound != nil:
 		s.Reason = printable.Shorten(r.unbound.Error(), reasonMax)
 	case !r.standby.IsZero():
-		s.Reason, since = "the queue has another consumer, which is its single active one", r.standby
+		s.Reason, since = "another consumer is the queue's single active consumer", r.standby
 	case r.isReady:
 		s.State, s.Reason = Running, ""
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-var errNoAccessVersion = errors.New("its release does not tell which changes it has")
+var errNoAccessVersion = errors.New("the node's release is too old to confirm changes to users and permissions")
 
 // OtherNodes returns the way by which the table of rights asks the other nodes of a cluster.
 func (st *Stats) OtherNodes() access.OtherNodes {

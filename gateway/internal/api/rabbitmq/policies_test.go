@@ -108,7 +108,7 @@ func TestLimitsAndParameters(t *testing.T) {
 	f.want(400, "PUT parameters/federation-upstream/v/u", `{"value":{"uri":"amqp://","message_ttl":1}}`, "message_ttl", "unknown")
 	f.want(400, "PUT parameters/other/v/s", `{"value":{}}`, "is not supported")
 	f.want(200, "POST definitions/v", `{"parameters":[{"component":"shovel","name":"s","value":{"src-queue":"a"}}]}`, "does NOT run here")
-	f.want(200, "GET shovels", ``, `"state":"terminated"`, "the definition is wrong")
+	f.want(200, "GET shovels", ``, `"state":"terminated"`, "the definition is invalid")
 
 	other := newFixture(t)
 	other.want(200, "POST definitions", f.want(200, "GET definitions", ``))
