@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/polylog-broker/polylog/internal/errtype"
 )
 
 // Creating the replicated log without a node's existing data would exclude that data permanently.
@@ -31,7 +33,7 @@ func (p *Peer) findReplicatedLog(ctx context.Context, at *position) (s *stream, 
 		if err == nil || errors.Is(err, errNoStream) { // the meta group has a leader
 			p.b.release()
 		}
-		if errors.As(err, new(*VersionError)) {
+		if errtype.Is[*VersionError](err) {
 			return &permanentError{err}
 		}
 		if !errors.Is(err, errNoStream) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -114,7 +115,7 @@ var errDamagedMeanwhile = errors.New("damage was found in the log during startup
 // afterFailedOpen returns errDamagedMeanwhile if the log became corrupt during startup and can be
 // replaced. Otherwise it returns err.
 func (n *Node) afterFailedOpen(so logstore.Options, err error) error {
-	if !errors.As(err, new(*logstore.CorruptError)) || n.held == nil && n.p.home.Identity == "" {
+	if !errtype.Is[*logstore.CorruptError](err) || n.held == nil && n.p.home.Identity == "" {
 		return err
 	}
 	n.o.Errorf("%v: %v", errDamagedMeanwhile, err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -100,7 +101,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 	if vfs.IsNoSpace(err) {
 		p.b.fail(err.Error())
 	}
-	if errors.As(err, new(*logstore.CorruptError)) && p.home.Identity != "" {
+	if errtype.Is[*logstore.CorruptError](err) && p.home.Identity != "" {
 		// Other nodes can supply a copy.
 		at.identity, at.damage, err = p.home.Identity, err, nil
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/internal/dryfs"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -123,7 +124,7 @@ func (s *Survivor) readRemaining(visit natsd.Visitor) (reached, highest uint64, 
 	end, _ := s.remains.split(s.at.last)
 	fits := func(sequence uint64, c *roster.Chunk) bool { return sequence != end || s.at.endsWith(c) }
 	reached, highest, err = s.remains.readFrom(s.at.resumesAt(s.remains.numbering), fits, visit)
-	if s.LacksBody = errors.As(err, new(*missingBodyError)); s.LacksBody {
+	if s.LacksBody = errtype.Is[*missingBodyError](err); s.LacksBody {
 		err = nil // treat a missing body as a gap
 	}
 	return reached, highest, err

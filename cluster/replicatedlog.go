@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -146,7 +147,7 @@ func (r *replicatedLog) Follow(ctx context.Context, after uint64, deliver func(u
 		}
 		return err
 	})
-	if errors.As(err, new(*BehindError)) || errors.As(err, new(*VersionError)) || errors.Is(err, errStreamReplaced) {
+	if errtype.Is[*BehindError](err) || errtype.Is[*VersionError](err) || errors.Is(err, errStreamReplaced) {
 		r.lose(err)
 		<-ctx.Done() // retrying would fail in the same way
 	}

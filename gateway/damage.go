@@ -2,10 +2,10 @@ package gateway
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -26,7 +26,7 @@ func (g *Gateway) healthOrDamage() error {
 // cluster first waits until it has healed its log or has decided to replace it, and starts again.
 func (g *Gateway) viewsError(ctx context.Context, err error) error {
 	switch {
-	case !errors.As(err, new(*logstore.CorruptError)):
+	case !errtype.Is[*logstore.CorruptError](err):
 		return fmt.Errorf("loading topics, queues and groups: %w", err)
 	case g.node == nil:
 		return g.openError(g.plan.store.Dir, err)

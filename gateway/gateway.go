@@ -25,6 +25,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/metrics"
 	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -253,7 +254,7 @@ func (g *Gateway) openError(dir string, err error) error {
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
 		return lockedError(dir)
-	case errors.As(err, new(*logstore.CorruptError)):
+	case errtype.Is[*logstore.CorruptError](err):
 		return fmt.Errorf("opening the log in %s: %w; run 'polylog check %s' for details, and add -repair to drop the damaged data", dir, err, dir)
 	}
 	return fmt.Errorf("opening the log in %s: %w", dir, withDirectoryAdvice(dir, err))

@@ -2,11 +2,11 @@ package gateway
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
@@ -54,7 +54,7 @@ func (g *Gateway) watchLog(failed chan<- error) round {
 
 func (g *Gateway) sweepQueues(ctx context.Context) (time.Duration, error) {
 	next, err := g.views.queues.Sweep(ctx)
-	if errors.As(err, new(*logstore.UnavailableError)) {
+	if errtype.Is[*logstore.UnavailableError](err) {
 		err = nil // the cluster has logged it
 	}
 	return min(next, sweepMax), err

@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/gateway/internal/tierops"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -79,7 +80,7 @@ func (g *Gateway) recordRestore(ctx context.Context, s *logstore.Store) error {
 	}
 	gap, resubscribe := g.offsetGap(s), restored.WantsResubscribe(dir)
 	switch err := g.writeRestoreEvent(ctx, topics, gap, resubscribe); {
-	case errors.As(err, new(*logstore.DiskFullError)): // only consumers can make room, so the node must start
+	case errtype.Is[*logstore.DiskFullError](err): // only consumers can make room, so the node must start
 		g.log.Warn(unpreparedAdvice, zap.Error(err))
 		if err := epoch.SkipOffsets(ctx, topics, 0); err != nil { // an unfinished gap would count as messages
 			return fmt.Errorf("recording the restore: %w; free some disk space", err)

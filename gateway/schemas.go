@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/http"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/schema"
 )
@@ -52,7 +52,7 @@ func (g *Gateway) skipLostSchemaIDs(ctx context.Context) error {
 	if err == nil && isElsewhere {
 		_, err = g.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(originKey, []byte(origin))}, MakesRoom: true})
 	}
-	if errors.As(err, new(*logstore.DiskFullError)) { // only consumers can make room, so the node must start
+	if errtype.Is[*logstore.DiskFullError](err) { // only consumers can make room, so the node must start
 		if mayLack {
 			g.log.Warn("cannot advance the schema IDs after the restore, because the disk is "+
 				"full; IDs of lost schemas may be reused until the next start", zap.Error(err))

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -96,7 +97,7 @@ func runNode(ctx context.Context, o Options) (err error) {
 		switch {
 		case err == nil:
 			o.fault = nil
-			if err := g.Run(ctx); !errors.As(err, new(*membershipError)) || ctx.Err() != nil {
+			if err := g.Run(ctx); !errtype.Is[*membershipError](err) || ctx.Err() != nil {
 				return err
 			}
 			continue
@@ -118,8 +119,8 @@ func runNode(ctx context.Context, o Options) (err error) {
 // isTemporary reports whether a start failed because of the other nodes or the network, so that
 // another attempt can succeed.
 func isTemporary(err error) bool {
-	return errors.Is(err, cluster.ErrGone) || errors.As(err, new(*cluster.BehindError)) ||
-		errors.As(err, new(*logstore.UnavailableError)) || errors.As(err, new(*membershipError))
+	return errors.Is(err, cluster.ErrGone) || errtype.Is[*cluster.BehindError](err) ||
+		errtype.Is[*logstore.UnavailableError](err) || errtype.Is[*membershipError](err)
 }
 
 // pauseAfter logs why a node starts again and waits a moment. It returns false if ctx ends.

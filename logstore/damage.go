@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/polylog-broker/polylog/internal/errtype"
 )
 
 // healWait is how long a read waits for a damaged file to be repaired.
@@ -55,7 +57,7 @@ func unreadable(file string, pos int64, err error) error {
 // errors.
 func (s *Store) noteDamage(err error) *damagedFile {
 	cause, is := errors.AsType[*CorruptError](err)
-	if !is || errors.As(err, new(undecodableError)) {
+	if !is || errtype.Is[undecodableError](err) {
 		return nil
 	}
 	d := &s.damaged

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
@@ -44,7 +45,7 @@ func (s *Store) StoredBatch(sh Shard, base int64, since uint64) (batch []byte, s
 	var buf Buffer
 	st, err := s.locateWithRetry(sh, base, 1, false, &buf)
 	switch {
-	case errors.As(err, new(*UnknownShardError)):
+	case errtype.Is[*UnknownShardError](err):
 		err = nil
 	case err != nil:
 	case st.end <= base:

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/polylog-broker/polylog/internal/bucketretry"
 	"github.com/polylog-broker/polylog/internal/direct"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
@@ -304,7 +304,7 @@ func (k *packer) noteOutcome(p *pack) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.probing = k.probing && !p.isProbe
-	if k.failure == nil && errors.As(p.err, new(*BucketError)) && !bucketretry.IsFinal(p.err) && time.Since(k.storedAt) < packSuccessWindow {
+	if k.failure == nil && errtype.Is[*BucketError](p.err) && !bucketretry.IsFinal(p.err) && time.Since(k.storedAt) < packSuccessWindow {
 		return
 	}
 	if p.err != nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
@@ -73,7 +74,7 @@ func (t *thinner) size(f cachedReader, l *segment.Loc, runs []Range, live int64)
 	batch, err := t.read(f, l)
 	if err == nil {
 		batch, err = t.thin(batch, runs, live)
-	} else if !errors.As(err, new(*CorruptError)) {
+	} else if !errtype.Is[*CorruptError](err) {
 		return 0, err
 	}
 	if err != nil {

@@ -81,7 +81,7 @@ var importRules = []importRule{
 	{"internal/vhostquota", []string{"logstore"}},
 	{"internal/upgrade", []string{"logstore"}},
 	{"internal/racetest", []string{"logstore"}},
-	{"logstore", []string{"internal/datadir", "internal/direct", "internal/bucketretry", "internal/tick", stateMachine, "logstore/internal/bitmap", "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
+	{"logstore", []string{"internal/datadir", "internal/errtype", "internal/direct", "internal/bucketretry", "internal/tick", stateMachine, "logstore/internal/bitmap", "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
 	{stateMachine, []string{"logstore/internal/bitmap", "logstore/record", "logstore/segment", "logstore/seed"}},
 	{"logstore/internal/bitmap", []string{"logstore/seed"}},
 	{"logstore/logbench", []string{"internal/cputime", "logstore"}},
@@ -99,6 +99,7 @@ var importRules = []importRule{
 	{"internal/pieces", []string{"logstore/bucket"}},
 	{"internal/cputime", nil},
 	{"internal/datadir", nil},
+	{"internal/errtype", nil},
 	{"internal/tick", nil},
 	{"internal/direct", nil},
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
@@ -112,7 +113,7 @@ func examineError(dir string, err error) error {
 		return fmt.Errorf("%s is in use: stop all nodes first, and name each directory once", dir)
 	case errors.Is(err, cluster.ErrNoOrder):
 		return fmt.Errorf("there is nothing to recover in %s: %w", dir, err)
-	case errors.As(err, new(*logstore.CorruptError)):
+	case errtype.Is[*logstore.CorruptError](err):
 		return fmt.Errorf("%s: %w; leave it out, or run 'polylog check -repair %[1]s' first", dir, err)
 	}
 	return fmt.Errorf("%s cannot be recovered: %w", dir, err)

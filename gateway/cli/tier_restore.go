@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/gateway/internal/standby"
 	"github.com/polylog-broker/polylog/gateway/internal/tierops"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -230,7 +231,7 @@ func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, di
 	}
 	fmt.Fprintf(env.Stdout, "%s has the broker as it was at %s, and is verified.\nNext: %s, and run 'polylog tier adopt'.\n", dir, stamp(s.Time), start)
 	effects.print(ctx, env.Stdout, dir, s.Time)
-	if errors.As(remoteErr, new(*tier.IncompleteError)) {
+	if errtype.Is[*tier.IncompleteError](remoteErr) {
 		fmt.Fprintf(env.Stderr, "warning: %v. Consumers will block at the missing records. Run 'polylog tier "+
 			"check' to list them; 'polylog tier adopt' will need -force.\n", remoteErr)
 	} else if remoteErr != nil {

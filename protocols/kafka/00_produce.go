@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/internal/direct"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/turnstile"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/timing"
@@ -251,7 +252,7 @@ func (p *produced) noteOutcome() {
 	p.preceding, p.begun, p.decision = nil, nil, producer.Decision{}
 	if p.Err != nil {
 		p.fail(p.Err)
-		if errors.As(p.Err, new(*publish.RouteError)) || errors.As(p.Err, new(*publish.TransactionError)) { // many clients show only the error's code
+		if errtype.Is[*publish.RouteError](p.Err) || errtype.Is[*publish.TransactionError](p.Err) { // many clients show only the error's code
 			p.call.server.complain("kafka: refused a batch: %v", p.Err)
 		}
 	} else if p.Stored {

@@ -1,10 +1,9 @@
 package kafka
 
 import (
-	"errors"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -46,7 +45,7 @@ func (c *call) alterSCRAM() {
 				err = c.server.opts.Logins.Table().SetVerifiers(c.conn.ctx, c.conn.account.user, out.User, changes[out.User].verifiers)
 			}
 			out.ErrorCode, out.ErrorMessage = c.code(err), errorMessage(err)
-			if errors.As(err, new(*access.InvalidError)) {
+			if errtype.Is[*access.InvalidError](err) {
 				out.ErrorCode = codeUnacceptableCredential
 			}
 		}

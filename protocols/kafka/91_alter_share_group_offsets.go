@@ -3,10 +3,10 @@ package kafka
 import (
 	"cmp"
 	"context"
-	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -48,8 +48,8 @@ func (c *call) alterShareGroupOffsets() {
 
 // concernsTopic reports whether a reset's error leaves the group's other topics free to be reset.
 func concernsTopic(err error) bool {
-	return errors.As(err, new(*queue.MoveError)) || errors.As(err, new(*queue.InternalError)) ||
-		errors.As(err, new(*queue.LockedError)) || errors.As(err, new(*topic.UnknownIDError))
+	return errtype.Is[*queue.MoveError](err) || errtype.Is[*queue.InternalError](err) ||
+		errtype.Is[*queue.LockedError](err) || errtype.Is[*topic.UnknownIDError](err)
 }
 
 // changeShareGroup runs change beside the connection, once this node has caught up. It responds

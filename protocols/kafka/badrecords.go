@@ -1,10 +1,9 @@
 package kafka
 
 import (
-	"errors"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
@@ -43,5 +42,5 @@ func (s *Server) listBadRecords(p *produced, b record.Batch, now int64, first er
 }
 
 func isBadRecord(err error) bool {
-	return errors.As(err, new(*publish.RecordError)) || errors.As(err, new(*publish.TimestampError))
+	return errtype.Is[*publish.RecordError](err) || errtype.Is[*publish.TimestampError](err)
 }

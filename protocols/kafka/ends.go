@@ -1,8 +1,7 @@
 package kafka
 
 import (
-	"errors"
-
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -10,7 +9,7 @@ import (
 // countRefusal counts the records of a batch that is answered with an error. A batch that was not
 // read counts as one record. Full queues and schemas count their refusals themselves.
 func (p *produced) countRefusal(err error) {
-	if errors.As(err, new(*publish.OverflowError)) || errors.As(err, new(*publish.SchemaError)) {
+	if errtype.Is[*publish.OverflowError](err) || errtype.Is[*publish.SchemaError](err) {
 		return
 	}
 	n := int64(1)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
@@ -92,7 +93,7 @@ func (c *connection) scram(m access.Mechanism) saslExchange {
 func (c *connection) step(message []byte) (answer []byte, err error) {
 	answer, id, vhost, err := c.login.exchange(message)
 	switch logins := c.server.opts.Logins; {
-	case errors.As(err, new(*malformedError)):
+	case errtype.Is[*malformedError](err):
 		unnamed := logins.Anonymous(c.client())
 		unnamed.Name = ""
 		logins.Table().LogRefusedIdentity(unnamed, err)
@@ -106,7 +107,7 @@ func (c *connection) step(message []byte) (answer []byte, err error) {
 		c.login.exchange, c.login.bare, c.login.withSASL = nil, false, true
 		if err = c.enter(*id, vhost); errors.Is(err, access.ErrUndecided) {
 			return nil, access.ErrUndecided
-		} else if errors.As(err, new(*access.NotFoundError)) {
+		} else if errtype.Is[*access.NotFoundError](err) {
 			err = &access.VhostRefusedError{User: id.Name, Vhost: vhost} // hides which vhosts exist
 		}
 	}

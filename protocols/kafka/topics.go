@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -128,7 +129,7 @@ func errorMessage(err error) *string {
 	if errors.As(err, &unknown) {
 		s = "This broker has no such topic or partition."
 	}
-	if refused, ok := errors.AsType[*access.RefusedError](err); ok && !errors.As(err, new(routingRefusal)) {
+	if refused, ok := errors.AsType[*access.RefusedError](err); ok && !errtype.Is[routingRefusal](err) {
 		s = deniedMessage(refused)
 	}
 	// Frameworks recognize these errors by Kafka's phrases, and MassTransit by the end of the text.

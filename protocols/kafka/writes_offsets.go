@@ -1,10 +1,9 @@
 package kafka
 
 import (
-	"errors"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
@@ -58,7 +57,7 @@ func commitOffsets(requests []checkedCommit) {
 	ctx, cancel := c.commitContext()
 	refused, err := c.server.opts.Groups.Commit(ctx, &all)
 	cancel()
-	if half := len(requests) / 2; half > 0 && err != nil && !errors.As(err, new(*group.UnavailableError)) {
+	if half := len(requests) / 2; half > 0 && err != nil && !errtype.Is[*group.UnavailableError](err) {
 		commitOffsets(requests[:half])
 		commitOffsets(requests[half:])
 		return

@@ -3,6 +3,7 @@ package mqtt
 import (
 	"errors"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
@@ -26,7 +27,7 @@ type loggedError struct{ error }
 func (e loggedError) Unwrap() error { return e.error }
 
 func isLogged(err error) bool {
-	return errors.As(err, new(loggedError)) || errors.As(err, new(*access.RefusedError)) || errors.Is(err, access.ErrUndecided)
+	return errtype.Is[loggedError](err) || errtype.Is[*access.RefusedError](err) || errors.Is(err, access.ErrUndecided)
 }
 
 // codes has the reason code for each refusal of package session.
@@ -70,20 +71,20 @@ func explain(err error) (wire.Code, string) {
 		}
 	}
 	switch {
-	case errors.As(err, new(*access.RefusedError)), errors.As(err, new(*access.VhostRefusedError)),
-		errors.As(err, new(*access.NotFoundError)):
+	case errtype.Is[*access.RefusedError](err), errtype.Is[*access.VhostRefusedError](err),
+		errtype.Is[*access.NotFoundError](err):
 		return wire.NotAuthorized, err.Error()
-	case errors.As(err, new(*publish.SchemaError)):
+	case errtype.Is[*publish.SchemaError](err):
 		return wire.PayloadFormatInvalid, err.Error()
-	case errors.As(err, new(*logstore.DiskFullError)):
+	case errtype.Is[*logstore.DiskFullError](err):
 		return wire.QuotaExceeded, "the broker's disk is full"
-	case errors.As(err, new(*logstore.CorruptError)):
+	case errtype.Is[*logstore.CorruptError](err):
 		return wire.UnspecifiedError, "a message cannot be read, because the broker's log is damaged"
-	case errors.As(err, new(*logstore.BucketError)):
+	case errtype.Is[*logstore.BucketError](err):
 		return wire.UnspecifiedError, "a message cannot be read from the broker's bucket; try again"
-	case errors.As(err, new(*logstore.LimitError)):
+	case errtype.Is[*logstore.LimitError](err):
 		return wire.QuotaExceeded, "the session is too large to store"
-	case errors.As(err, new(*logstore.UnavailableError)), errors.As(err, new(*logstore.UnknownOutcomeError)):
+	case errtype.Is[*logstore.UnavailableError](err), errtype.Is[*logstore.UnknownOutcomeError](err):
 		return wire.UseAnotherServer, "this node cannot write to a majority of its cluster"
 	}
 	return wire.UnspecifiedError, "the broker has failed; its log says why"

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -78,7 +79,7 @@ func (d *deletion) deleteIn(ctx context.Context, sh logstore.Shard) error {
 		}
 		err, from = d.deleteOf(ctx, sh, chunk), chunk.Next
 	}
-	if errors.As(err, new(*logstore.UnknownShardError)) {
+	if errtype.Is[*logstore.UnknownShardError](err) {
 		return nil // the envelopes have moved on
 	}
 	return err
@@ -122,5 +123,5 @@ func (d *deletion) chooses(envelope record.Record) bool {
 	if err == nil {
 		_, err = d.opts.Topics.FindID(id)
 	}
-	return errors.As(err, new(*topic.UnknownIDError))
+	return errtype.Is[*topic.UnknownIDError](err)
 }

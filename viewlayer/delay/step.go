@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -59,7 +60,7 @@ func newStep(s *Scheduler, limit int) *step {
 // DeleteNamespace was.
 func (st *step) isOvertaken(err error) bool {
 	c, _ := readClock(st.store)
-	return errors.Is(err, logstore.ErrConflict) || errors.As(err, new(*logstore.OffsetRangeError)) || c.steps != st.clock.steps
+	return errors.Is(err, logstore.ErrConflict) || errtype.Is[*logstore.OffsetRangeError](err) || c.steps != st.clock.steps
 }
 
 func (st *step) run(ctx context.Context, inbox logstore.Shard) error {

@@ -3,6 +3,7 @@ package delay
 import (
 	"errors"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -87,7 +88,7 @@ type lister struct {
 func (l *lister) visitShard(sh logstore.Shard, floor int64) error {
 	for from := int64(0); ; {
 		chunk, more, err := l.topics.Store().ReadFrom(sh, from, readBytes, &l.buffer)
-		if errors.As(err, new(*logstore.UnknownShardError)) {
+		if errtype.Is[*logstore.UnknownShardError](err) {
 			return nil // the bucket has just been emptied
 		} else if err != nil || !more {
 			return err

@@ -3,10 +3,10 @@ package exchange
 import (
 	"cmp"
 	"context"
-	"errors"
 	"strings"
 
 	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -111,7 +111,7 @@ func (r *Router) Unbind(ctx context.Context, b Binding) (err error) {
 	}
 	return r.update(ctx, func() error {
 		_, key, _, err := r.resolve(ctx, &b)
-		if isUnknown(err) || errors.As(err, new(*topic.UnknownError)) {
+		if isUnknown(err) || errtype.Is[*topic.UnknownError](err) {
 			return nil
 		}
 		if err != nil {

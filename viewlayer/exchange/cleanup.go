@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -144,7 +145,7 @@ func (r *Router) deletedEnds() (ids []string) {
 		}
 	})
 	for _, id := range queues {
-		if _, err := r.topics.FindID(topic.ID([]byte(id))); errors.As(err, new(*topic.UnknownIDError)) {
+		if _, err := r.topics.FindID(topic.ID([]byte(id))); errtype.Is[*topic.UnknownIDError](err) {
 			ids = append(ids, id)
 		}
 	}

@@ -3,11 +3,11 @@ package exchange
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -100,7 +100,7 @@ func (r *Router) find(namespace, name string) (*exchange, error) {
 	return nil, &UnknownError{namespace, name}
 }
 
-func isUnknown(err error) bool { return errors.As(err, new(*UnknownError)) }
+func isUnknown(err error) bool { return errtype.Is[*UnknownError](err) }
 
 // laterTypes has the revision that an exchange type waits for.
 var laterTypes = map[Type]int{FederationUpstream: revision.FederationUpstream, LocalRandom: revision.LocalRandom}

@@ -5,10 +5,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -128,7 +128,7 @@ func (s *pairStep) run(ctx context.Context, topics *topic.Catalog) (err error) {
 			s.topic, err = topics.Current(s.topic)
 		}
 	}
-	if errors.As(err, new(*topic.ExistsError)) || errors.As(err, new(*topic.UnknownError)) || err == nil && s.topic.IsDeclared() {
+	if errtype.Is[*topic.ExistsError](err) || errtype.Is[*topic.UnknownError](err) || err == nil && s.topic.IsDeclared() {
 		return logstore.ErrConflict // a client has created, deleted or adopted it since the plan
 	}
 	return err
@@ -207,7 +207,7 @@ func (r *Router) disconnect(ctx context.Context, p *pairing, topics []*topic.Top
 	return logstore.TryInParallel(nil, pairWorkers, len(topics), func(i int) error {
 		t := topics[i]
 		if p.routes(t) {
-			if err := r.topics.Alter(ctx, t, resets); err != nil && !errors.As(err, new(*topic.UnknownError)) {
+			if err := r.topics.Alter(ctx, t, resets); err != nil && !errtype.Is[*topic.UnknownError](err) {
 				return err
 			}
 		}

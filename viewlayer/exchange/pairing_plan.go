@@ -2,11 +2,11 @@ package exchange
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -256,7 +256,7 @@ func (p *pairPlan) planTopic(wanted topic.Spec) error {
 	switch t, err := p.r.topics.Find(p.namespace, wanted.Name); {
 	case err == nil:
 		return p.planChange(t)
-	case !errors.As(err, new(*topic.UnknownError)):
+	case !errtype.Is[*topic.UnknownError](err):
 		return err
 	}
 	config, err := topic.ParseConfig(p.configFor(wanted.Config))

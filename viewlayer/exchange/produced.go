@@ -2,7 +2,6 @@ package exchange
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,6 +9,7 @@ import (
 	"sync"
 	"unicode/utf8"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -158,7 +158,7 @@ func (rr *recordRouter) routeAnswer(r *Router, it *record.Iter, replyTo []byte) 
 	m.RoutingKey = replyTo
 	if err := r.route(rr.topic.Namespace, &m, &rr.route); leadsNowhere(err) {
 		// The right may be on a queue that another node has just declared.
-		rr.route.Queues, rr.route.Missed = rr.route.Queues[:0], errors.As(err, new(*access.RefusedError))
+		rr.route.Queues, rr.route.Missed = rr.route.Queues[:0], errtype.Is[*access.RefusedError](err)
 	} else if err != nil {
 		return rr.explain(err, it.Offset())
 	}
@@ -198,9 +198,9 @@ func (rr *recordRouter) routingKey(rec record.Record) (key []byte, isRecordKey b
 // explain turns an error of Route into one for a producer.
 func (rr *recordRouter) explain(err error, index int64) error {
 	switch {
-	case errors.As(err, new(*UnknownError)), errors.As(err, new(*InternalError)), errors.As(err, new(*InternalTopicError)):
+	case errtype.Is[*UnknownError](err), errtype.Is[*InternalError](err), errtype.Is[*InternalTopicError](err):
 		return &publish.RouteError{Topic: rr.topic.Name, Reason: err.Error()}
-	case errors.As(err, new(*ArgumentError)), errors.As(err, new(*message.PropertiesError)):
+	case errtype.Is[*ArgumentError](err), errtype.Is[*message.PropertiesError](err):
 		return &publish.RecordError{Index: index, Reason: "cannot be routed: " + err.Error()}
 	}
 	return err

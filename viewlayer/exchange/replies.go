@@ -2,8 +2,8 @@ package exchange
 
 import (
 	"bytes"
-	"errors"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -93,6 +93,6 @@ func (r *Router) routeAs(namespace string, exchange, key []byte, m *message.Publ
 // leadsNowhere reports whether an error of Route says that the address is missing, or closed to the
 // publisher. A refusal has been logged.
 func leadsNowhere(err error) bool {
-	return err != nil && (errors.As(err, new(*access.RefusedError)) || errors.As(err, new(*UnknownError)) ||
-		errors.As(err, new(*InternalError)) || errors.As(err, new(*InternalTopicError)))
+	return err != nil && (errtype.Is[*access.RefusedError](err) || errtype.Is[*UnknownError](err) ||
+		errtype.Is[*InternalError](err) || errtype.Is[*InternalTopicError](err))
 }

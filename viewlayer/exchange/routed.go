@@ -1,10 +1,10 @@
 package exchange
 
 import (
-	"errors"
 	"maps"
 	"sync"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -63,7 +63,7 @@ func (rs *topicRoutes) update(topics *topic.Catalog, journal *topic.Journal, nam
 		delete(rs.exchanges, name)
 		if t, err := topics.Find(namespace, name); err == nil {
 			rs.note(t)
-		} else if !errors.As(err, new(*topic.UnknownError)) {
+		} else if !errtype.Is[*topic.UnknownError](err) {
 			return err
 		}
 	}

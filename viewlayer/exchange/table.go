@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -146,7 +147,7 @@ func (m *mirror) addBinding(key string, raw []byte, topics *topic.Catalog) error
 		d = &destination{id: id, name: b.Destination, isExchange: b.ToExchange, bindings: map[string][]byte{}}
 		if !b.ToExchange {
 			d.queue, err = topics.FindID(topic.ID([]byte(id)))
-			if err != nil && !errors.As(err, new(*topic.UnknownIDError)) {
+			if err != nil && !errtype.Is[*topic.UnknownIDError](err) {
 				return err
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -156,7 +157,7 @@ func (c *Coordinator) commit(ctx context.Context, n groupName, check func(*group
 		if _, err = c.opts.Store.Commit(ctx, txn); err == nil {
 			return nil
 		}
-		if errors.As(err, new(*logstore.UnknownOutcomeError)) {
+		if errtype.Is[*logstore.UnknownOutcomeError](err) {
 			c.drawOwner() // from the next commit of the group on, this one has no effect if it had none by then
 		}
 		if !errors.Is(err, logstore.ErrConflict) || ctx.Err() != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
@@ -395,7 +396,7 @@ func (g *group) write(ops []logstore.Op) error {
 		return nil
 	case errors.Is(err, logstore.ErrConflict):
 		return g.lose()
-	case errors.As(err, new(*logstore.LimitError)):
+	case errtype.Is[*logstore.LimitError](err):
 		return err // it is no use to try again
 	}
 	g.c.opts.log.Warnf("group '%s' in '%s' could not be stored: %v", g.name.group, g.name.namespace, err)
@@ -483,7 +484,7 @@ func (c *Coordinator) Heartbeat(namespace, group, memberID, instanceID string, g
 	n := groupName{namespace, group}
 	g, err := c.lockNamed(n)
 	if err != nil {
-		if errors.As(err, new(*UnavailableError)) {
+		if errtype.Is[*UnavailableError](err) {
 			c.noticed(n, memberID, instanceID, generation)
 		}
 		return err

@@ -1,11 +1,11 @@
 package group
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -64,7 +64,7 @@ func (g *group) update(now time.Time, p *pattern) error {
 	}
 	for _, name := range changed {
 		t, err := g.c.opts.Topics.Find(g.name.namespace, name)
-		if err != nil && !errors.As(err, new(*topic.UnknownError)) {
+		if err != nil && !errtype.Is[*topic.UnknownError](err) {
 			return err
 		}
 		p.replace(name, t)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -47,7 +48,7 @@ func hasAllOffsets(topics *topic.Catalog, n groupName, members int) bool {
 	}
 	for name := range names {
 		t, err := topics.FindKafka(n.namespace, name)
-		if errors.As(err, new(*topic.UnknownError)) {
+		if errtype.Is[*topic.UnknownError](err) {
 			continue
 		} else if err != nil {
 			return false

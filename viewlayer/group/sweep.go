@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -52,7 +53,7 @@ func (c *Coordinator) sweep(retention time.Duration) (next time.Duration, err er
 		return true
 	})
 	for _, n := range names {
-		if e := c.sweepGroup(n, retention); e != nil && !errors.As(e, new(*NotCoordinatorError)) { // somebody uses it
+		if e := c.sweepGroup(n, retention); e != nil && !errtype.Is[*NotCoordinatorError](e) { // somebody uses it
 			err = errors.Join(err, e)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/internal/expression"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -108,7 +109,7 @@ func (g *group) resolve(now time.Time) error {
 func (g *group) findTopic(name string) (*topic.Topic, error) {
 	t, err := g.c.opts.Topics.FindKafka(g.name.namespace, name)
 	switch {
-	case errors.As(err, new(*topic.UnknownError)), errors.As(err, new(*topic.NameError)):
+	case errtype.Is[*topic.UnknownError](err), errtype.Is[*topic.NameError](err):
 		return nil, nil
 	case err != nil:
 		return nil, &UnavailableError{g.name.group, err}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
@@ -132,7 +133,7 @@ func (p *Producers) Sweep() (next time.Duration, err error) {
 		}
 		if sh != shard {
 			_, _, e := p.opts.Store.Bounds(sh)
-			shard, gone = sh, errors.As(e, new(*logstore.UnknownShardError))
+			shard, gone = sh, errtype.Is[*logstore.UnknownShardError](e)
 		}
 		if _, open := partition.OpenSince(p.opts.Store, sh, id); gone || s.at <= old && !open {
 			txn.If, txn.Do = append(txn.If, logstore.KeyIs(key, v)), append(txn.Do, logstore.Remove(key))

@@ -3,10 +3,10 @@ package publish
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -156,7 +156,7 @@ func (a *Appender) CommitRoutable(ctx context.Context, txn logstore.Txn, r Routa
 	defer a.Reserve(min(r.Bytes, 4*GatheringMax))()
 	for _, l := range [...]layout{mixed, copied, shared} {
 		err = a.commitWithLayout(ctx, txn, r, l)
-		if !errors.As(err, new(*FullError)) && !errors.As(err, new(*logstore.LimitError)) {
+		if !errtype.Is[*FullError](err) && !errtype.Is[*logstore.LimitError](err) {
 			break
 		}
 	}

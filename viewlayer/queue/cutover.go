@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -139,7 +140,7 @@ func (q *Queue) retryMove(ctx context.Context, m Move, step func() error) (reaso
 		if err = step(); errors.Is(err, logstore.ErrConflict) && q.v.exists(q.t) {
 			err = waitReason("the queue, the topics or the group keep changing")
 		}
-		return !errors.As(err, new(waitReason)) && !errors.Is(err, errPending)
+		return !errtype.Is[waitReason](err) && !errors.Is(err, errPending)
 	})
 	switch {
 	case ended:

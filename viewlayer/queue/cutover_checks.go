@@ -2,10 +2,10 @@ package queue
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
@@ -46,7 +46,7 @@ func (v *View) CutoverLag(t *topic.Topic) (lag int64, _ error) {
 func (v *View) eventTopics(state *cutover.State) (topics []*topic.Topic, deleted []string, _ error) {
 	for _, listed := range state.Topics {
 		switch t, err := v.topics.FindID(listed.ID); {
-		case errors.As(err, new(*topic.UnknownIDError)):
+		case errtype.Is[*topic.UnknownIDError](err):
 			deleted = append(deleted, listed.Name)
 		case err != nil:
 			return nil, nil, err
@@ -123,7 +123,7 @@ const capturedAndReturned = "without the queue, mandatory publishes are captured
 // sweepCutovers removes abandoned fences, and cutovers that raced with the deletion of their queue.
 func (v *View) sweepCutovers(ctx context.Context) error {
 	for _, q := range cutover.All(v.store) {
-		if _, err := v.topics.FindID(q.ID); !errors.As(err, new(*topic.UnknownIDError)) {
+		if _, err := v.topics.FindID(q.ID); !errtype.Is[*topic.UnknownIDError](err) {
 			continue
 		}
 		txn, err := q.Deleting(v.store)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
@@ -71,7 +72,7 @@ func (r *rollback) step(ctx context.Context) error {
 		return err
 	}
 	stopped := c.read(ctx)
-	if stopped != nil && !errors.As(stopped, new(waitReason)) {
+	if stopped != nil && !errtype.Is[waitReason](stopped) {
 		return stopped
 	}
 	if r.DryRun {
@@ -346,7 +347,7 @@ func (c *chunk) addCopies(m *message.Published, best cutover.Match) error {
 		queues = append(queues, t.queue)
 	}
 	err := c.messages.Add(queues, m, c.q.v.now().UnixMilli())
-	if errors.As(err, new(*publish.FullError)) && c.messages.Len() > 0 {
+	if errtype.Is[*publish.FullError](err) && c.messages.Len() > 0 {
 		return errChunkFull
 	}
 	if err == nil && best == cutover.Uncertain {
@@ -360,7 +361,7 @@ func (c *chunk) commit(ctx context.Context) error {
 		return nil
 	}
 	err := c.messages.Store(ctx, c.q.v.store, publish.Plan{Txn: c.txn, OnRefusal: publish.TryLater.Always})
-	if errors.As(err, new(*publish.OverflowError)) {
+	if errtype.Is[*publish.OverflowError](err) {
 		return errQueueFull
 	}
 	if err == nil {

@@ -1,10 +1,10 @@
 package queue
 
 import (
-	"errors"
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -19,7 +19,7 @@ type FailingSink interface {
 	Failed(err error)
 }
 
-func isDamage(err error) bool { return errors.As(err, new(*logstore.CorruptError)) }
+func isDamage(err error) bool { return errtype.Is[*logstore.CorruptError](err) }
 
 // reportDamage notifies the consumers if a dispatch failed on a corrupt record. retries is the
 // number of earlier failed attempts, which are fullRetry apart.

@@ -2,9 +2,9 @@ package queue
 
 import (
 	"context"
-	"errors"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -33,7 +33,7 @@ func (d *deadLetters) keepLetterTargets(ctx context.Context, transient []*topic.
 		return nil, err
 	}
 	for _, t := range targets {
-		if _, err := d.v.topics.MakeLasting(ctx, t); err != nil && !errors.As(err, new(*topic.UnknownError)) {
+		if _, err := d.v.topics.MakeLasting(ctx, t); err != nil && !errtype.Is[*topic.UnknownError](err) {
 			return nil, err
 		}
 	}

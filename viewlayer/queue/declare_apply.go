@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
@@ -166,10 +167,10 @@ func (v *View) planPolicyChange(ctx context.Context, c *policy.Change, t *topic.
 		v.log.Warnf("queue '%s' in vhost '%s' does not get the partitions of its policy: %v", t.Name, t.Namespace, err)
 		return t, im, nil
 	}
-	if err != nil && !isUnknown(err) && !errors.As(err, new(*topic.GrowthError)) {
+	if err != nil && !isUnknown(err) && !errtype.Is[*topic.GrowthError](err) {
 		return nil, im, err
 	}
 	return v.planPolicyChange(ctx, c, t, known)
 }
 
-func isUnknown(err error) bool { return errors.As(err, new(*topic.UnknownError)) }
+func isUnknown(err error) bool { return errtype.Is[*topic.UnknownError](err) }

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -158,7 +159,7 @@ func (q *Queue) sortAdopted(ctx context.Context) error {
 			continue
 		case errors.Is(err, logstore.ErrConflict):
 			why = tooBusy
-		case isDeleted(q.goneOr(err)) || errors.As(err, new(*topic.UnknownError)):
+		case isDeleted(q.goneOr(err)) || errtype.Is[*topic.UnknownError](err):
 			return nil
 		case ctx.Err() != nil || isTransient(err):
 			return err
@@ -172,7 +173,7 @@ func (q *Queue) sortAdopted(ctx context.Context) error {
 }
 
 func isTransient(err error) bool {
-	return errors.As(err, new(*logstore.UnavailableError)) || errors.As(err, new(*logstore.UnknownOutcomeError)) ||
+	return errtype.Is[*logstore.UnavailableError](err) || errtype.Is[*logstore.UnknownOutcomeError](err) ||
 		errors.Is(err, logstore.ErrClosed)
 }
 

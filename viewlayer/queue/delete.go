@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -120,7 +121,7 @@ func (v *View) deleteTopic(ctx context.Context, t *topic.Topic, only ...logstore
 
 func (v *View) deleteTopicWith(ctx context.Context, t *topic.Topic, also logstore.Txn) error {
 	err := v.topics.DeleteWith(ctx, t, also)
-	if errors.As(err, new(*topic.UnknownError)) {
+	if errtype.Is[*topic.UnknownError](err) {
 		return nil
 	}
 	return err

@@ -1,11 +1,11 @@
 package queue
 
 import (
-	"errors"
 	"maps"
 	"slices"
 	"sync"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -29,7 +29,7 @@ func (q *Queue) AfterDeleted(f func()) (stop func()) {
 	}
 	w.waiting[id][&f] = struct{}{}
 	w.mu.Unlock()
-	if _, err := q.v.findID(id); errors.As(err, new(*topic.UnknownIDError)) {
+	if _, err := q.v.findID(id); errtype.Is[*topic.UnknownIDError](err) {
 		w.tell(id)
 	}
 	return func() {

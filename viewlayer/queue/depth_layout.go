@@ -3,10 +3,10 @@ package queue
 import (
 	"cmp"
 	"context"
-	"errors"
 	"iter"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -126,7 +126,7 @@ func (v *View) EachRetry(t *topic.Topic, visit func(Retry) bool) error {
 	defer v.recycle(f)
 	for _, s := range v.retryShards(ofTopic(retryPrefix, t.ID)) {
 		for it, err := range f.between(v.store, s.shard, 0, maxOffset) {
-			if errors.As(err, new(*logstore.UnknownShardError)) {
+			if errtype.Is[*logstore.UnknownShardError](err) {
 				break // its last retry has just ended
 			} else if err != nil {
 				return err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -90,7 +91,7 @@ func (x *expiry) backOff(w *watch, err error) (next int64, _ error) {
 		return nextRound, nil
 	case isDiskFull(err): // the store has logged it, and expiry in other queues makes room
 		return now + recheckSoon, nil
-	case errors.As(err, new(*logstore.UnavailableError)) || errors.As(err, new(*logstore.UnknownOutcomeError)):
+	case errtype.Is[*logstore.UnavailableError](err) || errtype.Is[*logstore.UnknownOutcomeError](err):
 		next = now + recheckSoon // the fault is not the queue's
 	default:
 		next = now + expiryRetry

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
@@ -73,7 +74,7 @@ func (r *reaper) run(ctx context.Context) error {
 	var full error
 	// Claims come before consumers, so that a single active consumer's successor keeps the order.
 	for _, step := range []func(context.Context) error{r.seats, r.bound, r.index, r.stalls, r.consumers, r.unused} {
-		if err := step(ctx); errors.As(err, new(*logstore.DiskFullError)) {
+		if err := step(ctx); errtype.Is[*logstore.DiskFullError](err) {
 			full = err // still remove dead consumers, so that others can free the disk
 		} else if err != nil {
 			return err
@@ -160,7 +161,7 @@ func (r *reaper) bound(ctx context.Context) error {
 		t, err := v.topics.FindID(id)
 		if err == nil && isBound(t) { // a move makes a queue lasting, but leaves the key
 			ts = append(ts, t)
-		} else if err != nil && !errors.As(err, new(*topic.UnknownIDError)) {
+		} else if err != nil && !errtype.Is[*topic.UnknownIDError](err) {
 			return err
 		}
 	}

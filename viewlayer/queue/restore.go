@@ -2,9 +2,9 @@ package queue
 
 import (
 	"context"
-	"errors"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
@@ -42,7 +42,7 @@ func (v *View) flagReturned(ctx context.Context) error {
 			return err
 		}
 		t, err := v.findID(id)
-		if errors.As(err, new(*topic.UnknownIDError)) {
+		if errtype.Is[*topic.UnknownIDError](err) {
 			return nil // Open removes the records of deleted queues
 		} else if err != nil {
 			return err

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -137,7 +137,7 @@ func (v *View) isStray(name []byte) bool {
 	}
 	t, err := v.topics.FindID(topic.ID(name))
 	if err != nil {
-		return errors.As(err, new(*topic.UnknownIDError))
+		return errtype.Is[*topic.UnknownIDError](err)
 	}
 	sh, _ := t.Partition(int32(binary.BigEndian.Uint32(name[idSize:])))
 	offset := int64(binary.BigEndian.Uint64(name[idSize+4:]))

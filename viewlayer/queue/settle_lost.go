@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -58,7 +59,7 @@ func (h *Holder) CheckSettled() error {
 	if len(l.offsets) > 0 && h.v.now().Sub(l.latest) >= lostAckFor {
 		maps.DeleteFunc(l.offsets, func(shard logstore.Shard, r logstore.Range) bool {
 			n, err := h.v.store.LiveBetween(shard, r.From, r.To)
-			return err == nil && n == 0 || errors.As(err, new(*logstore.UnknownShardError))
+			return err == nil && n == 0 || errtype.Is[*logstore.UnknownShardError](err)
 		})
 	}
 	if len(l.offsets) > 0 {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
@@ -126,7 +127,7 @@ func (r *Retrier) tend(ctx context.Context, w *retryWatch, now int64) error {
 	drop := logstore.Txn{Do: []logstore.Op{logstore.DropShard(w.shard), logstore.Remove(w.key)}, Wait: logstore.Relaxed}
 	q, err := r.v.queueByID(w.queueID())
 	switch {
-	case errors.As(err, new(*topic.UnknownIDError)):
+	case errtype.Is[*topic.UnknownIDError](err):
 		_, err = r.v.store.Commit(ctx, drop)
 	case w.empty:
 		drop.If = []logstore.Condition{logstore.NextIs(w.shard, w.first)}
@@ -144,7 +145,7 @@ func (r *Retrier) tend(ctx context.Context, w *retryWatch, now int64) error {
 
 // isOvertaken reports whether err is a conflict, or means that a shard was dropped concurrently.
 func isOvertaken(err error) bool {
-	return errors.Is(err, logstore.ErrConflict) || errors.As(err, new(*logstore.UnknownShardError))
+	return errors.Is(err, logstore.ErrConflict) || errtype.Is[*logstore.UnknownShardError](err)
 }
 
 // retryHead is the first records of a retry shard.

@@ -3,12 +3,12 @@ package queue
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -166,7 +166,7 @@ func (s *SettledSweeper) sweep(ctx context.Context, removals []*removal, withRet
 
 // explain adds the topic's name to err. It returns nil if the topic was only changed or deleted.
 func (r *removal) explain(err error) error {
-	if err == nil || isOvertaken(err) || errors.As(err, new(*topic.UnknownError)) {
+	if err == nil || isOvertaken(err) || errtype.Is[*topic.UnknownError](err) {
 		return nil
 	}
 	return fmt.Errorf("queue '%s' in vhost '%s': %w", r.t.Name, r.t.Namespace, err)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
@@ -124,7 +125,7 @@ func (s *shares) isDeleted(t *topic.Topic) bool {
 	}
 	source, _ := parseShareKey(t.Owner)
 	_, err := s.v.topics.FindID(source)
-	return errors.As(err, new(*topic.UnknownIDError))
+	return errtype.Is[*topic.UnknownIDError](err)
 }
 
 // takenBy returns the topic whose queue a group takes from: t itself or a stand-in. The error is a
@@ -333,7 +334,7 @@ func (s *shares) sweep(ctx context.Context) (err error) {
 	s.v.store.Scan(shareIDPrefix, func(key string, value []byte) bool {
 		var id topic.ID
 		copy(id[:], key[len(shareIDPrefix):])
-		if _, e := s.v.findID(id); errors.As(e, new(*topic.UnknownIDError)) {
+		if _, e := s.v.findID(id); errtype.Is[*topic.UnknownIDError](e) {
 			if e := s.removeKeys(ctx, id, string(value)); !errors.Is(e, logstore.ErrConflict) {
 				err = e
 			}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
@@ -95,7 +96,7 @@ func (c *carry) commit(ctx context.Context, v *View, f func(context.Context) err
 	if c.to == nil {
 		return err
 	}
-	if errors.As(err, new(*logstore.UnknownOutcomeError)) && v.unsure.CompareAndSwap(sure, unsureSince) {
+	if errtype.Is[*logstore.UnknownOutcomeError](err) && v.unsure.CompareAndSwap(sure, unsureSince) {
 		notify(v.grown)
 	}
 	if c.readIndex(v) != nil {
@@ -162,7 +163,7 @@ func (s *shares) adoptWith(ctx context.Context, t *topic.Topic, spec topic.Spec)
 		return s.v.topics.Adopt(ctx, t, spec)
 	}
 	defer func() {
-		if err != nil && !errors.Is(err, logstore.ErrConflict) && !errors.As(err, new(*logstore.UnknownOutcomeError)) {
+		if err != nil && !errors.Is(err, logstore.ErrConflict) && !errtype.Is[*logstore.UnknownOutcomeError](err) {
 			s.reopen(ctx, share)
 		}
 	}()

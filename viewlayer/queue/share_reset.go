@@ -2,8 +2,8 @@ package queue
 
 import (
 	"context"
-	"errors"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -107,7 +107,7 @@ func (s *shares) planReset(ctx context.Context, beginning shareBeginning, t *top
 // progressBeforeReset returns a group's progress in t, and the result of beginningOf.
 func (s *shares) progressBeforeReset(ctx context.Context, beginning shareBeginning, t *topic.Topic, group string) (parts []progress, began []int64, err error) {
 	share, err := s.at(shareKey(t.ID, group))
-	if errors.As(err, new(*topic.UnknownIDError)) {
+	if errtype.Is[*topic.UnknownIDError](err) {
 		began, err = beginning(ctx, group, t)
 		for _, offset := range began {
 			parts = append(parts, progress{cursor: offset})

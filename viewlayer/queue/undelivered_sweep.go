@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -130,7 +131,7 @@ func (k *keeper) remove(ctx context.Context, t *topic.Topic, r redrive) (done Re
 func (k *keeper) dropFromDeleted(ctx context.Context) (err error) {
 	byVhost := map[string]map[topic.ID][]byte{}
 	for id, value := range k.keysByID(keptFromPrefix) {
-		if _, unknown := k.v.topics.FindID(id); errors.As(unknown, new(*topic.UnknownIDError)) {
+		if _, unknown := k.v.topics.FindID(id); errtype.Is[*topic.UnknownIDError](unknown) {
 			namespace := string(value[min(8, len(value)):])
 			if byVhost[namespace] == nil {
 				byVhost[namespace] = map[topic.ID][]byte{}

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -242,7 +243,7 @@ func (r *Registry) Check(vhost string, rule *topic.SchemaRule) topic.SchemaCheck
 	}
 	return func(c topic.Contents, mayStamp bool) (stamp []byte, err error) {
 		if keys != nil && c.Key != nil {
-			if _, err := keys.check(c.Key, c.KeyID, false); errors.As(err, new(*topic.MisfitError)) {
+			if _, err := keys.check(c.Key, c.KeyID, false); errtype.Is[*topic.MisfitError](err) {
 				return nil, &topic.MisfitError{Reason: "the key: " + err.Error()}
 			} else if err != nil {
 				return nil, err

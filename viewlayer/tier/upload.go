@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
@@ -235,5 +236,5 @@ func (u *Uploader) isPressed() bool { return u.opts.Pressed != nil && u.opts.Pre
 // isOvertaken reports whether a change of the topic, the round or the floor has come first. The
 // next survey sees the change.
 func isOvertaken(err error) bool {
-	return errors.Is(err, logstore.ErrConflict) || errors.As(err, new(*logstore.UnknownShardError))
+	return errors.Is(err, logstore.ErrConflict) || errtype.Is[*logstore.UnknownShardError](err)
 }

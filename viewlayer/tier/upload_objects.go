@@ -3,9 +3,9 @@ package tier
 import (
 	"cmp"
 	"context"
-	"errors"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/object"
 )
@@ -54,7 +54,7 @@ func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool,
 		moved = moved || up.moved
 		if up.of.stubs != nil && u.isOfPack(up.err) {
 			u.noteStuck(up.of, up.err)
-		} else if errors.As(up.err, new(*logstore.BucketError)) {
+		} else if errtype.Is[*logstore.BucketError](up.err) {
 			stopped = cmp.Or(stopped, up.of.wrap(up.err))
 		} else if up.err != nil && !isOvertaken(up.err) {
 			failed = cmp.Or(failed, up.of.wrap(up.err))
@@ -134,7 +134,7 @@ func (u *Uploader) finish(up *objectUpload) {
 	u.waiting.Add(-gone)
 
 	switch {
-	case errors.As(up.err, new(*logstore.BucketError)) && !u.isOfPack(up.err):
+	case errtype.Is[*logstore.BucketError](up.err) && !u.isOfPack(up.err):
 		u.opts.Owner.noteWrite(up.err)
 		u.width = 1
 	case up.moved:

@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
 	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/expression"
 )
@@ -94,7 +94,7 @@ func (c *Catalog) currentCaptures() (set *captureSet, err error) {
 
 func (s *captureSet) load(c *Catalog, id ID) error {
 	t, err := c.FindID(id)
-	if errors.As(err, new(*UnknownIDError)) { // deleted during the scan, or by an older release
+	if errtype.Is[*UnknownIDError](err) { // deleted during the scan, or by an older release
 		return nil
 	} else if err != nil || !t.captures {
 		return err

@@ -2,8 +2,8 @@ package topic
 
 import (
 	"context"
-	"errors"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -74,7 +74,7 @@ func (c *Catalog) admitCreation(ctx context.Context, txn *logstore.Txn, t *Topic
 	found, err := c.FindSurely(ctx, t.Namespace, t.Name)
 	if err == nil {
 		return &ExistsError{found}
-	} else if !errors.As(err, new(*UnknownError)) {
+	} else if !errtype.Is[*UnknownError](err) {
 		return err
 	}
 	*txn = unstamped

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
@@ -149,7 +150,7 @@ func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int
 		first, err = c.store.FirstKept(ctx, s.shard, keep)
 	}
 	if err == nil {
-		if err = s.save(ctx, stored); errors.As(err, new(*logstore.DiskFullError)) {
+		if err = s.save(ctx, stored); errtype.Is[*logstore.DiskFullError](err) {
 			err = nil // the caller's deletions make room
 		}
 	}

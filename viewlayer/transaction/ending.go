@@ -2,8 +2,8 @@ package transaction
 
 import (
 	"context"
-	"errors"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -55,7 +55,7 @@ func (n *ending) run(ctx context.Context, members []member, last bool, a *publis
 		n.txn.Do = append(n.txn.Do, n.put(n.e, n.next))
 		err = n.apply(ctx, a)
 	}
-	if errors.As(err, new(*logstore.UnknownShardError)) {
+	if errtype.Is[*logstore.UnknownShardError](err) {
 		return errAgain // a topic was deleted meanwhile
 	}
 	return err
@@ -156,7 +156,7 @@ func (n *ending) deleteBatches(ctx context.Context, w written) error {
 		}
 		return flush()
 	})
-	if errors.As(err, new(*logstore.CorruptError)) { // readers skip the rest by its aborted range
+	if errtype.Is[*logstore.CorruptError](err) { // readers skip the rest by its aborted range
 		n.log.Warnf("cannot delete the aborted records of topic '%s', so message counts still include them: %v", w.Topic.Name, err)
 	} else if err != nil {
 		return err

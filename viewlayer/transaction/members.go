@@ -2,8 +2,8 @@ package transaction
 
 import (
 	"encoding/binary"
-	"errors"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -65,7 +65,7 @@ func (c *Coordinator) decodeMember(key, suffix string, value []byte) (m member, 
 	}
 	m = member{key: key, shard: logstore.Shard(binary.BigEndian.Uint64([]byte(suffix[1:])))}
 	m.Index = int32(binary.BigEndian.Uint32(value[idBytes:]))
-	if m.Topic, err = c.opts.Topics.FindID(topic.ID(value)); errors.As(err, new(*topic.UnknownIDError)) {
+	if m.Topic, err = c.opts.Topics.FindID(topic.ID(value)); errtype.Is[*topic.UnknownIDError](err) {
 		m.Topic, err = nil, nil
 	}
 	return m, err

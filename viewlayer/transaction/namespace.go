@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
@@ -18,7 +19,7 @@ func (c *Coordinator) DeleteNamespace(ctx context.Context, namespace string, onl
 	c.store.Scan(writePrefix+names, func(key string, _ []byte) bool {
 		name := key[len(writePrefix):]
 		err = c.abortIf(ctx, name, only)
-		if errors.As(err, new(*stored.CorruptValueError)) {
+		if errtype.Is[*stored.CorruptValueError](err) {
 			c.log.Warnf("cannot clean up transaction %.128q of the deleted vhost '%s': %v", name[len(names):], namespace, err)
 			err = nil
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -42,7 +43,7 @@ func (c *Call) readBody(w http.ResponseWriter) (release func(), err error) {
 	if c.held.isReserved { // the budget has granted its length
 		all.Grow(int(max(c.Request.ContentLength, 0)) + bytes.MinRead)
 	}
-	if _, err := all.ReadFrom(c.Request.Body); errors.As(err, new(*http.MaxBytesError)) {
+	if _, err := all.ReadFrom(c.Request.Body); errtype.Is[*http.MaxBytesError](err) {
 		return release, tooLarge(limit)
 	} else if err != nil {
 		return release, BadRequest("reading the body: %v", err)

@@ -14,6 +14,7 @@ import (
 	"github.com/go-ldap/ldap/v3"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/extauth"
 )
 
@@ -122,7 +123,7 @@ func (d *directory) Ask(ctx context.Context, s extauth.Subject, _ extauth.Questi
 		u, _, err = d.lookUp(conn, cmp.Or(s.Alias, s.Name))
 		return err
 	})
-	if errors.As(err, new(*extauth.Refusal)) || err == nil && u.Name != s.Name {
+	if errtype.Is[*extauth.Refusal](err) || err == nil && u.Name != s.Name {
 		return extauth.Answer{Reason: "the directory no longer has the user"}, nil
 	}
 	return extauth.Answer{Allowed: err == nil, Roles: u.Roles}, err

@@ -14,6 +14,7 @@ import (
 	"github.com/go-ldap/ldap/v3"
 
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/extauth"
 )
 
@@ -39,7 +40,7 @@ func (d *directory) withConnection(ctx context.Context, use func(*ldap.Conn) err
 			err = use(conn)
 			conn.Close()
 		}
-		if err == nil || errors.As(err, new(*extauth.Refusal)) {
+		if err == nil || errtype.Is[*extauth.Refusal](err) {
 			return err
 		}
 		err = fmt.Errorf("%s: %w", d.URLs[i], err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/moves"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
@@ -135,7 +136,7 @@ func dropLeftDelayed(ctx context.Context, b *api.Broker, name string) error {
 	}
 	// A conflict means that another call has created the vhost. The store reports damage, which must
 	// not stop all new vhosts.
-	if errors.Is(err, logstore.ErrConflict) || errors.As(err, new(*logstore.CorruptError)) {
+	if errors.Is(err, logstore.ErrConflict) || errtype.Is[*logstore.CorruptError](err) {
 		return nil
 	}
 	return err

@@ -2,11 +2,11 @@ package definitions
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -158,7 +158,7 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 	}
 	return func() error {
 		// A client may have created a topic of this name that cannot become the queue.
-		if _, err := im.Queues.Declare(im.Ctx, d); !errors.As(err, new(*queue.InequivalentError)) {
+		if _, err := im.Queues.Declare(im.Ctx, d); !errtype.Is[*queue.InequivalentError](err) {
 			return err
 		}
 		return nil

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -192,7 +193,7 @@ func (a *attempt) reach(ctx context.Context, uris []uri) (s side, err error) {
 		if err == nil {
 			return s, nil
 		}
-		if first == nil || errors.As(first, new(unlistedError)) && !errors.As(err, new(unlistedError)) {
+		if first == nil || errtype.Is[unlistedError](first) && !errtype.Is[unlistedError](err) {
 			first = err
 		}
 	}

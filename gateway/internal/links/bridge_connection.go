@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
@@ -75,7 +76,7 @@ func (a *attempt) dialBridge(ctx context.Context, index int, p wire.Connect) (*c
 	switch err := c.open(ctx, a, p); {
 	case err == nil:
 		return c, nil
-	case errors.As(err, new(unlistedError)):
+	case errtype.Is[unlistedError](err):
 		return nil, err
 	default:
 		return nil, fmt.Errorf("%s: %w", c.at.shown, err)

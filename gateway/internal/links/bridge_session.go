@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/protocols/mqttprops"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/internal/vhostquota"
@@ -325,8 +326,8 @@ func (s *bridged) store(ctx context.Context, packets []session.Incoming) error {
 // mayPass reports whether a refusal is not the fault of its message. One that lasts and concerns
 // only some messages, such as too many retained ones, must not hold up the others.
 func mayPass(err error) bool {
-	return errors.As(err, new(*access.RefusedError)) || errors.Is(err, session.ErrQueueFull) || errors.Is(err, budget.ErrFull) ||
-		errors.As(err, new(*vhostquota.Error))
+	return errtype.Is[*access.RefusedError](err) || errors.Is(err, session.ErrQueueFull) || errors.Is(err, budget.ErrFull) ||
+		errtype.Is[*vhostquota.Error](err)
 }
 
 // keep stores a message in __undelivered, as AMQP's consumers see a message of MQTT.
@@ -361,7 +362,7 @@ func (a *attempt) endSessions(ctx context.Context) error {
 		c, err := a.dialBridge(ctx, i, wire.Connect{CleanStart: true})
 		if err == nil {
 			c.quit()
-		} else if !errors.As(err, new(unlistedError)) {
+		} else if !errtype.Is[unlistedError](err) {
 			first = cmp.Or(first, err)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
@@ -58,7 +59,7 @@ func (r *run) cleanUp(ctx context.Context, isEdit bool) {
 		abort()
 	})()
 	err := r.tryCleanUp(first, isEdit)
-	if err == nil || errors.As(err, new(unlistedError)) {
+	if err == nil || errtype.Is[unlistedError](err) {
 		return
 	}
 	r.b.Log.Warnf("%s was deleted, but its queue or session at the source may remain and keep collecting messages; retrying the cleanup for a day: %q", r.link, err)

@@ -2,9 +2,9 @@ package links
 
 import (
 	"context"
-	"errors"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -28,7 +28,7 @@ func (s *local) hasQueue(ctx context.Context, name string) (bool, error) {
 		return false, err
 	}
 	_, err := s.Topics.Find(s.at.vhost, name)
-	if errors.As(err, new(*topic.UnknownError)) {
+	if errtype.Is[*topic.UnknownError](err) {
 		return false, nil
 	}
 	return err == nil, err
@@ -65,7 +65,7 @@ func (s *local) hasExchange(ctx context.Context, name string) (bool, error) {
 		return false, err
 	}
 	err := s.Router.Check(ctx, s.at.vhost, name)
-	if errors.As(err, new(*exchange.UnknownError)) {
+	if errtype.Is[*exchange.UnknownError](err) {
 		return false, nil
 	}
 	return err == nil, err

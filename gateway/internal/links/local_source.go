@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
@@ -406,7 +407,7 @@ func (in *inbox) storeAll(ctx context.Context, held []*heldMessage, mayGiveBack 
 		if since.IsZero() {
 			since = time.Now()
 		}
-		if !errors.As(err, new(refusal)) || mayGiveBack && time.Since(since) > holdTime {
+		if !errtype.Is[refusal](err) || mayGiveBack && time.Since(since) > holdTime {
 			return err
 		}
 		tick.Sleep(ctx, wait)

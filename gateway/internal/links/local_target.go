@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -99,7 +100,7 @@ func (t *localTarget) store(ctx context.Context, held []*heldMessage) (int, erro
 			t.most = min(2*t.most, t.a.window())
 			return len(held), nil
 		}
-		if errors.As(err, new(*logstore.DiskFullError)) {
+		if errtype.Is[*logstore.DiskFullError](err) {
 			return 0, refusal{err}
 		}
 		if why == nil {
@@ -109,7 +110,7 @@ func (t *localTarget) store(ctx context.Context, held []*heldMessage) (int, erro
 		t.most = taken + 1
 		if taken > 0 {
 			held = held[:taken]
-		} else if errors.As(why, new(*publish.SchemaError)) {
+		} else if errtype.Is[*publish.SchemaError](why) {
 			return t.refuseFirst(ctx, held[0], flaw{keptRefused, why})
 		} else {
 			return 0, refusal{why}
@@ -147,7 +148,7 @@ func (t *localTarget) gather(g *publish.Gathering, txn *logstore.Txn, held []*he
 		}
 		if p.copies > 0 || !p.isDropped && len(t.route.Captures) > 0 {
 			number = g.Len()
-			if err := g.AddCaptured(t.reached(), t.route.Captures, &t.route.Message, now); errors.As(err, new(*topic.ImportError)) {
+			if err := g.AddCaptured(t.reached(), t.route.Captures, &t.route.Message, now); errtype.Is[*topic.ImportError](err) {
 				return numbers, refusal{err}
 			} else if err != nil {
 				return numbers, flaw{keptRefused, err}
@@ -182,7 +183,7 @@ func (t *localTarget) find(p *heldMessage) error {
 		if err := t.Router.FindCaptures(t.at.vhost, &t.route); err != nil {
 			return err
 		}
-	} else if err := t.Router.Route(t.at.vhost, &p.out, &t.route); errors.As(err, new(*access.RefusedError)) {
+	} else if err := t.Router.Route(t.at.vhost, &p.out, &t.route); errtype.Is[*access.RefusedError](err) {
 		return refusal{err}
 	} else if isOfExchange(err) && t.a.to.exchange != nil || errors.Is(err, access.ErrUndecided) {
 		return err
@@ -199,7 +200,7 @@ func (t *localTarget) find(p *heldMessage) error {
 }
 
 func isOfExchange(err error) bool {
-	return errors.As(err, new(*exchange.UnknownError)) || errors.As(err, new(*exchange.InternalError))
+	return errtype.Is[*exchange.UnknownError](err) || errtype.Is[*exchange.InternalError](err)
 }
 
 // refuseFirst keeps a message that has a flaw. Any other error makes it wait.

@@ -2,11 +2,11 @@ package links
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/gateway/internal/pump"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -89,7 +89,7 @@ func (f *funnel) requirePermissions() error {
 // uses a server-named queue, so a user who was set up for it often has only ^amq\.gen.
 func (a *attempt) adviseOnOwnQueue(from side, err error) error {
 	s, isRemote := from.(*remoteVhost)
-	if !isRemote || a.from.queue != "" || errors.As(err, new(refusal)) || errors.As(err, new(pump.Fatal)) {
+	if !isRemote || a.from.queue != "" || errtype.Is[refusal](err) || errtype.Is[pump.Fatal](err) {
 		return err
 	}
 	why := err

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/protocols/queueinfo"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -50,7 +51,7 @@ func (a *attempt) reachRemote(ctx context.Context, u uri) (*remoteVhost, error) 
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	var err error
-	if s.anchor, err = d.Open(dialing, u.vhost); errors.As(err, new(unlistedError)) {
+	if s.anchor, err = d.Open(dialing, u.vhost); errtype.Is[unlistedError](err) {
 		return nil, err
 	} else if err != nil {
 		return nil, s.explain(err)

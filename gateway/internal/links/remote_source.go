@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/pump"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -94,7 +95,7 @@ func (s *remoteVhost) carry(ctx context.Context, a *attempt, name string) error 
 		a.isNoStream = true
 		return errAgain
 	}
-	if errors.As(err, new(pump.Fatal)) || errors.As(err, new(refusal)) {
+	if errtype.Is[pump.Fatal](err) || errtype.Is[refusal](err) {
 		return err
 	}
 	return s.explain(err)
@@ -179,7 +180,7 @@ func (o *pumped) Store(_ context.Context, batch []*pump.Delivery) (isOpen bool, 
 	for i, m := range messages {
 		o.held[m] = held[i]
 	}
-	if err != nil && !errors.As(err, new(refusal)) {
+	if err != nil && !errtype.Is[refusal](err) {
 		err = pump.Fatal{Err: err}
 	}
 	return false, err

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -65,7 +66,7 @@ func (a *attempt) storeOrReopen(held []*heldMessage) (n int, err error) {
 		n, err = a.store(held)
 	}
 	switch {
-	case err == nil, errors.As(err, new(refusal)), errors.Is(err, errFinished), errors.Is(err, errSated):
+	case err == nil, errtype.Is[refusal](err), errors.Is(err, errFinished), errors.Is(err, errSated):
 		o.failure, o.wait = nil, 0
 		return n, err
 	case errors.Is(err, errAgain) && a.isSuperseded(), errors.Is(err, logstore.ErrClosed):

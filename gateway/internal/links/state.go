@@ -15,6 +15,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -125,7 +126,7 @@ func (s *state) checkCreator(table *access.Table, vhost string) error {
 	}
 	p := table.Resume(*s.Creator, vhost, "")
 	switch err := p.Err(); {
-	case errors.As(err, new(*access.VhostRefusedError)) && !p.IsDeleted() && table.HasTag(*s.Creator, access.TagAdministrator):
+	case errtype.Is[*access.VhostRefusedError](err) && !p.IsDeleted() && table.HasTag(*s.Creator, access.TagAdministrator):
 		return nil
 	case err != nil:
 		return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/loglimit"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
@@ -258,7 +259,7 @@ func (r *run) status() Status {
 	since := r.since
 	switch {
 	case r.trouble != nil:
-		s.Reason, s.IsStuck = printable.Shorten(r.trouble.Error(), reasonMax), errors.As(r.trouble, new(unlistedError))
+		s.Reason, s.IsStuck = printable.Shorten(r.trouble.Error(), reasonMax), errtype.Is[unlistedError](r.trouble)
 	case !r.busy.IsZero() && time.Since(r.busy) > silentTime:
 		s.Reason, since = "the target does not confirm messages; it may be short of memory or disk space", r.busy
 	case r.unbound != nil:

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
@@ -41,7 +42,7 @@ func (p *Pump) carryGets(n int) error {
 	err := p.in.Send(slices.Repeat([]wire.Method{&wire.BasicGet{Queue: []byte(p.From.Name)}}, n)...)
 	for err == nil && p.asked > 0 {
 		batch, _, failure := p.gather(n, true)
-		if failure != nil && !errors.As(failure, new(Fatal)) {
+		if failure != nil && !errtype.Is[Fatal](failure) {
 			return failure
 		}
 		if err = errors.Join(p.carry(batch, n), failure); err == nil {

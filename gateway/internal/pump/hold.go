@@ -1,9 +1,9 @@
 package pump
 
 import (
-	"errors"
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -22,7 +22,7 @@ func (p *Pump) carryHolding(batch []*Delivery) error {
 		}
 		batch = p.withoutStored(batch)
 		p.Owner.NoteTrouble(err)
-		if errors.As(err, new(Fatal)) {
+		if errtype.Is[Fatal](err) {
 			return err
 		}
 		if err == nil {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
@@ -271,7 +272,7 @@ func (p *Pump) carryAll(window, prefetch int) error {
 	var stopping, arrived time.Time
 	for hasCancelled := false; ; {
 		batch, isOver, err := p.gather(max(prefetch/2, 1), !stopping.IsZero() || len(p.stored) > 0)
-		if err != nil && !errors.As(err, new(Fatal)) {
+		if err != nil && !errtype.Is[Fatal](err) {
 			return err // the batch cannot be acknowledged, so it will be redelivered
 		}
 		if err := errors.Join(p.carry(batch, prefetch), err); err != nil {
@@ -384,7 +385,7 @@ func (p *Pump) carry(batch []*Delivery, prefetch int) error {
 			p.Owner.NoteTrouble(err)
 		}
 		holdsMany := prefetch > 1 && !p.From.KeepsConsumer && time.Since(since) > refusedTime
-		if p.grace.Err() != nil || errors.As(err, new(Fatal)) || !isOpen && (holdsMany || p.ctx.Err() != nil) {
+		if p.grace.Err() != nil || errtype.Is[Fatal](err) || !isOpen && (holdsMany || p.ctx.Err() != nil) {
 			return err
 		}
 		if err := p.acknowledge(false); err != nil {

@@ -2,10 +2,10 @@ package stats
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
@@ -43,7 +43,7 @@ const catchUpWait = 1500 * time.Millisecond
 // deleteOwnGroup returns nil if another node coordinates the group.
 func (st *Stats) deleteOwnGroup(g *GroupName) *outcome {
 	err := st.Groups.Delete(g.Vhost, g.Name)
-	if errors.As(err, new(*group.NotFoundError)) { // a reset on another node may just have created it
+	if errtype.Is[*group.NotFoundError](err) { // a reset on another node may just have created it
 		ctx, cancel := context.WithTimeout(context.Background(), catchUpWait)
 		defer cancel()
 		if st.Store.CatchUp(ctx) == nil {
@@ -53,7 +53,7 @@ func (st *Stats) deleteOwnGroup(g *GroupName) *outcome {
 	switch {
 	case err == nil:
 		return &outcome{}
-	case errors.As(err, new(*group.NotCoordinatorError)):
+	case errtype.Is[*group.NotCoordinatorError](err):
 		return nil
 	default:
 		status, _ := api.StatusOf(err)

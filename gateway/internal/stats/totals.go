@@ -2,10 +2,10 @@ package stats
 
 import (
 	"context"
-	"errors"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/metrics"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -112,7 +112,7 @@ func (st *Stats) Depths(ctx context.Context) *metrics.Depths {
 func (c *Reader) StoredBytes(t *topic.Topic) (sum int64, err error) {
 	for _, sh := range t.Shards {
 		size, err := c.Topics.Store().Size(c.Ctx, sh)
-		if errors.As(err, new(*logstore.UnknownShardError)) {
+		if errtype.Is[*logstore.UnknownShardError](err) {
 			return 0, &queue.GoneError{Namespace: t.Namespace, Name: t.Name}
 		} else if err != nil {
 			return 0, err

@@ -24,6 +24,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/schema"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -102,7 +103,7 @@ func (c *call) serve(w http.ResponseWriter, caller httpcall.Caller, prefix strin
 			return nil, err
 		}
 	}
-	if c.principal, err = caller.Enter(vhost); errors.As(err, new(*access.NotFoundError)) {
+	if c.principal, err = caller.Enter(vhost); errtype.Is[*access.NotFoundError](err) {
 		return nil, httpcall.Refuse(http.StatusForbidden, "%w", err) // a 404 would stand for a missing subject
 	} else if err != nil {
 		return nil, err
@@ -130,7 +131,7 @@ func (c *call) serve(w http.ResponseWriter, caller httpcall.Caller, prefix strin
 // audit records a request for a change. It leaves the error's text out, which may quote a schema.
 func (c *call) audit(rt *route, err error) {
 	e := audit.Event{Vhost: c.principal.Vhost(), Action: rt.method + " " + rt.path, Object: c.path["subject"], Outcome: audit.Success}
-	if errors.As(err, new(*schema.Error)) {
+	if errtype.Is[*schema.Error](err) {
 		e.Outcome = audit.Failure
 	} else if err != nil {
 		status, _ := api.StatusOf(err)
@@ -171,7 +172,7 @@ func (c *call) matches(path string, parts []string) bool {
 
 func (c *call) readBody(w http.ResponseWriter, limit int64) (err error) {
 	c.body, err = io.ReadAll(http.MaxBytesReader(w, c.request.Body, limit))
-	if errors.As(err, new(*http.MaxBytesError)) {
+	if errtype.Is[*http.MaxBytesError](err) {
 		return schema.Refuse(schema.TooLarge, "the body has more than %d bytes; a schema has at most %d", limit, schema.TextMax)
 	} else if err != nil {
 		return api.BadRequest("reading the body: %v", err)

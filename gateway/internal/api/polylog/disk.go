@@ -2,12 +2,12 @@ package polylog
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -98,7 +98,7 @@ func (c *call) measureTopics(d *Disks) (total int64, err error) {
 func (c *call) localBytes(t *topic.Topic) (sum int64, err error) {
 	for _, sh := range t.Shards {
 		size, err := c.Store.LocalSize(c.Ctx, sh)
-		if err != nil && !errors.As(err, new(*logstore.UnknownShardError)) {
+		if err != nil && !errtype.Is[*logstore.UnknownShardError](err) {
 			return sum, err
 		}
 		sum += size

@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -96,7 +97,7 @@ func (c *call) importOffsets() (any, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		refusals[name] = err.Error()
-		if errors.As(err, new(*group.NonEmptyGroupError)) {
+		if errtype.Is[*group.NonEmptyGroupError](err) {
 			refusals[name] = importapi.HasMembers
 		}
 		return nil

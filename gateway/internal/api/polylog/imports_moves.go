@@ -2,7 +2,6 @@ package polylog
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/gateway/internal/moves"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/feed"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -53,7 +53,7 @@ func (c *call) saveReport() (any, error) {
 func (c *call) forgetMoves() (any, error) {
 	lock, err := c.Topics.Find(c.Vhost, importapi.LockQueue)
 	err = moves.ForgetStopped(c.Ctx, c.Store, c.Vhost, err == nil && lock.Owner != "", c.Now())
-	if errors.As(err, new(moves.WorkingError)) {
+	if errtype.Is[moves.WorkingError](err) {
 		return nil, api.BadRequest("%v", err)
 	}
 	return c.Done(err, "forgot the stopped imports of the vhost", c.Vhost)

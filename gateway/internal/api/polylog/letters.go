@@ -2,11 +2,11 @@ package polylog
 
 import (
 	"cmp"
-	"errors"
 	"maps"
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -98,7 +98,7 @@ func findLetters(p *httpcall.Parameters) action {
 				continue
 			}
 			ready, bytes, err := c.readyIfLetters(t)
-			if err != nil && !errors.As(err, new(*logstore.UnknownShardError)) && !errors.As(err, new(*queue.GoneError)) {
+			if err != nil && !errtype.Is[*logstore.UnknownShardError](err) && !errtype.Is[*queue.GoneError](err) {
 				return nil, err
 			}
 			if ready > 0 {

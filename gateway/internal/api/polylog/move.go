@@ -2,13 +2,13 @@ package polylog
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -83,7 +83,7 @@ func move(p *httpcall.Parameters) queueAction {
 		default:
 			answer.Moved, err = q.MoveToGroup(c.Ctx, m)
 		}
-		if errors.As(err, new(*logstore.UnknownOutcomeError)) {
+		if errtype.Is[*logstore.UnknownOutcomeError](err) {
 			err = fmt.Errorf("%w; the move either completed or had no effect, and can be repeated", err)
 		}
 		answer.Warnings = append(answer.Warnings, c.routeWarnings(queues, cut.Topics, isBack)...)
@@ -97,7 +97,7 @@ func (c *call) awaitingMembers(m *queue.Move, rollBack func() (queue.Moved, erro
 	const pause = 500 * time.Millisecond
 	for ; ; m.Timeout -= pause {
 		done, err := rollBack()
-		if !errors.As(err, new(*group.NonEmptyGroupError)) || done.Copied+done.Skipped > 0 {
+		if !errtype.Is[*group.NonEmptyGroupError](err) || done.Copied+done.Skipped > 0 {
 			return done, err
 		}
 		if m.DryRun || m.Timeout <= pause {

@@ -2,11 +2,11 @@ package polylog
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net/http"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -69,7 +69,7 @@ func (c *call) purge(q *queue.Queue, dryRun bool) (any, error) {
 	}
 	n, err := do(c.Ctx)
 	switch {
-	case errors.As(err, new(*queue.InUseError)):
+	case errtype.Is[*queue.InUseError](err):
 		return nil, httpcall.Refuse(http.StatusConflict, "%v", err)
 	case !dryRun:
 		err = after(n.Waiting+n.Parked+n.Kept, "purged", err)

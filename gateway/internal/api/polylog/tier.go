@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/gateway/internal/tierops"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
@@ -76,7 +77,7 @@ func adopt(p *httpcall.Parameters) action {
 				"fail back with a standby, or stop that broker and use -force to continue without its data")
 		}
 		err := c.Stats.Tier.Owner.Adopt(c.Ctx, force)
-		if errors.As(err, new(*tier.IncompleteError)) {
+		if errtype.Is[*tier.IncompleteError](err) {
 			return nil, httpcall.Refuse(http.StatusConflict, "%v; check tier.url, or adopt it anyway with -force", err)
 		}
 		if errors.Is(err, tier.ErrNotUpgraded) {

@@ -2,7 +2,6 @@ package polylog
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -241,7 +241,7 @@ func (t *tracer) survive(err error, topicName string) bool {
 	switch {
 	case httpcall.IsAny(err, new(*logstore.BucketError), new(*logstore.NoBucketError)):
 		t.leaveOut("bucket", topicName, fmt.Sprintf("records of '%s' in the bucket, which cannot be read now", topicName))
-	case errors.As(err, new(*logstore.CorruptError)):
+	case errtype.Is[*logstore.CorruptError](err):
 		t.leaveOut("damage", topicName, fmt.Sprintf("records of '%s' from a damaged one on", topicName))
 	default:
 		return false
@@ -352,7 +352,7 @@ func (t *tracer) scanWhole(sh logstore.Shard, judge func(*stream.Message) *Trace
 	if err == nil {
 		err = t.scan(sh, logstore.Range{From: first, To: end}, judge, func(*TracedMessage) error { return nil })
 	}
-	if errors.As(err, new(*logstore.CorruptError)) {
+	if errtype.Is[*logstore.CorruptError](err) {
 		t.leaveOut("damage", "", "delayed or parked messages from a damaged one on")
 		return nil
 	}

@@ -2,10 +2,10 @@ package polylog
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/schema"
@@ -26,7 +26,7 @@ func (c *call) summarizeWarning(t *topic.Topic) Topic {
 	if !t.IsRouted() || name == access.DefaultExchange || !c.Principal.May(access.Describe, access.Exchange(name)) {
 		return s
 	}
-	if _, err := c.Router.Exchange(t.Namespace, name); errors.As(err, new(*exchange.UnknownError)) {
+	if _, err := c.Router.Exchange(t.Namespace, name); errtype.Is[*exchange.UnknownError](err) {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("there is no exchange %q (%s), so Kafka producers are refused until it is declared", name, topic.ConfigRouteExchange))
 	}
 	return s

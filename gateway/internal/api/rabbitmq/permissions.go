@@ -5,10 +5,11 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-func isNotInTable(err error) bool { return errors.As(err, new(*access.NotFoundError)) }
+func isNotInTable(err error) bool { return errtype.Is[*access.NotFoundError](err) }
 
 // granted returns the answer to the PUT of a grant. RabbitMQ answers 400 if its user or vhost is
 // absent.

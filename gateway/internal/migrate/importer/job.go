@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -168,7 +169,7 @@ func Lastingf(format string, args ...any) error { return Lasting{fmt.Errorf(form
 // IsLasting reports whether the error is permanent.
 func IsLasting(err error) bool {
 	e, isAnswer := errors.AsType[*StatusError](err)
-	return errors.As(err, new(Lasting)) ||
+	return errtype.Is[Lasting](err) ||
 		isAnswer && !importapi.IsTransient(e.Status) && e.Status != http.StatusPreconditionFailed
 }
 
@@ -186,7 +187,7 @@ func (j *Job) Persist(ctx context.Context, step func() error) error {
 		}
 		if !j.Follow && time.Since(since) >= j.Patience {
 			err = fmt.Errorf("%w; gave up after %v (-patience), and the same command goes on", err, j.Patience)
-			if errors.As(err, new(Local)) {
+			if errtype.Is[Local](err) {
 				return err
 			}
 			return Away{err}

@@ -2,11 +2,12 @@ package importer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/polylog-broker/polylog/internal/errtype"
 )
 
 // The trouble of one queue, topic, group or definition does not end an import. The job leaves that
@@ -48,7 +49,7 @@ func (j *Job) LeaveQuietly(object string, why error) (isNew bool) {
 
 // OrLeave leaves an object if the error of its step is the object's own, and returns other errors.
 func (j *Job) OrLeave(ctx context.Context, object string, err error) error {
-	if err == nil || ctx.Err() != nil || errors.As(err, new(Away)) || !IsLasting(err) && !errors.As(err, new(Local)) {
+	if err == nil || ctx.Err() != nil || errtype.Is[Away](err) || !IsLasting(err) && !errtype.Is[Local](err) {
 		return err
 	}
 	j.Leave(object, err)

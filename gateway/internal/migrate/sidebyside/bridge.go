@@ -27,6 +27,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/pump"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
@@ -232,7 +233,7 @@ func (b *Bridge) Run(ctx context.Context, name string) error {
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case errors.As(err, new(fatal)):
+		case errtype.Is[fatal](err):
 			v.setState(apart)
 			return err
 		case isLocked:

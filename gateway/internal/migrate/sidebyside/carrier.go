@@ -2,7 +2,6 @@ package sidebyside
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/pump"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -55,7 +55,7 @@ func (s *session) startPump(q *queue) {
 			return
 		}
 		q.pump, q.refused = blocked, p.Refused
-		if errors.As(err, new(fatal)) { // another try would only count towards the delivery limit
+		if errtype.Is[fatal](err) { // another try would only count towards the delivery limit
 			q.retryAt = time.Now().Add(24 * time.Hour)
 		} else if err != nil {
 			q.retryAt = time.Now().Add(failedPause)

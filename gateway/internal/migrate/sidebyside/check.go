@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -53,7 +54,7 @@ func (b *Bridge) Check(ctx context.Context, name string, isNew bool) (f Findings
 		if err == nil && w == here && s.planner.agreed.isNew {
 			err = v.checkLinks(ctx, views)
 		}
-		if errors.As(err, new(fatal)) || statusOf(err) == http.StatusForbidden {
+		if errtype.Is[fatal](err) || statusOf(err) == http.StatusForbidden {
 			return Findings{Obstacle: err}, nil
 		}
 		if err != nil {

@@ -2,11 +2,11 @@ package sidebyside
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/internal/errtype"
 )
 
 // The node's agreed state has three more kinds of item, which a prefix tells from the topology's.
@@ -41,7 +41,7 @@ func (b *Bridge) Recall(ctx context.Context, name string) (*Memory, error) {
 	if err == nil {
 		err = s.checkAdmitted(ctx)
 	}
-	if errors.As(err, new(fatal)) || errors.As(err, new(*remote.CloseError)) {
+	if errtype.Is[fatal](err) || errtype.Is[*remote.CloseError](err) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
@@ -219,7 +220,7 @@ func (s *session) lookAgainAndAgain(isDone func(*session) (bool, error)) error {
 		began := time.Now()
 		isWhole, err := s.look(s.ctx, isUrgent)
 		switch {
-		case s.ctx.Err() != nil, errors.As(err, new(fatal)):
+		case s.ctx.Err() != nil, errtype.Is[fatal](err):
 			return err
 		case !s.impersonates && s.Impersonates.Load():
 			return errors.New("reconnecting, because the user now has the tag impersonator")

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/dynamicpb"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
@@ -115,7 +116,7 @@ func compile(own *descriptorpb.FileDescriptorProto, sources []format.Source, isL
 	}
 	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(protocompile.ResolverFunc(find)), MaxParallelism: 1}
 	linked, err := compiler.Compile(context.Background(), ownName)
-	if errors.As(err, new(protocompile.PanicError)) {
+	if errtype.Is[protocompile.PanicError](err) {
 		return nil, 0, errors.New("the descriptor does not describe a valid .proto file")
 	} else if err != nil {
 		return nil, nodes, readable(err)

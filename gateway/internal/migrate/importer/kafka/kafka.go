@@ -25,6 +25,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importmetrics"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
@@ -199,7 +200,7 @@ func (k *Kafka) reachBoth(ctx context.Context) error {
 		return nil
 	}
 	err = fmt.Errorf("connecting to Kafka at %s: %w; check the address, ssl:// and the -source flags", strings.Join(k.Brokers, ","), err)
-	if e, ok := errors.AsType[*kerr.Error](err); ok && !e.Retriable || errors.As(err, new(*tls.CertificateVerificationError)) {
+	if e, ok := errors.AsType[*kerr.Error](err); ok && !e.Retriable || errtype.Is[*tls.CertificateVerificationError](err) {
 		return importer.Lasting{Err: err}
 	}
 	return err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -86,7 +87,7 @@ func (c *retainedCopy) warnOfCleared(ctx context.Context) error {
 	for _, filter := range c.Filters {
 		var here []struct{ Name string }
 		err := c.Get(ctx, "/api/polylog/retained/"+url.PathEscape(c.Vhost)+"?columns=name&filter="+url.QueryEscape(filter), &here)
-		if errors.As(err, new(*importer.StatusError)) {
+		if errtype.Is[*importer.StatusError](err) {
 			c.WarnOnce("the retained messages that were cleared at the source are not known: %v", err)
 		} else if err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -139,7 +140,7 @@ func (c *amqpChannel) close() error { return c.explain(c.Close()) }
 // can overtake its last acknowledgements, and their messages would be imported again.
 func (c *amqpChannel) closeAfterAcks(queue string) error {
 	if c.acknowledged > 0 {
-		if _, err := answerOf[*wire.QueueDeclareOk](c, askLength(queue)); errors.As(err, new(importer.Local)) {
+		if _, err := answerOf[*wire.QueueDeclareOk](c, askLength(queue)); errtype.Is[importer.Local](err) {
 			return nil // the queue is gone, and the source has closed the channel
 		}
 	}

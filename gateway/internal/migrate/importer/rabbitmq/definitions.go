@@ -18,6 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/sidebyside"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -80,7 +81,7 @@ const (
 func (r *RabbitMQ) ask(ctx context.Context, path string, answer any) error {
 	return r.Persist(ctx, func() error {
 		err := r.askOnce(ctx, path, answer)
-		if err != nil && !errors.As(err, new(*importer.StatusError)) {
+		if err != nil && !errtype.Is[*importer.StatusError](err) {
 			return importer.Lasting{Err: err}
 		}
 		return err

@@ -2,13 +2,13 @@ package rabbitmq
 
 import (
 	"context"
-	"errors"
 	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/sidebyside"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -48,7 +48,7 @@ func (r *RabbitMQ) transferUntilLoop(ctx context.Context, file definitions, k *k
 	defer stop(nil)
 	return r.transferAll(ctx, file, k, func(ctx context.Context, file definitions, _ time.Time) error {
 		err := r.checkLinks(ctx, file)
-		if errors.As(err, new(sidebyside.LoopError)) {
+		if errtype.Is[sidebyside.LoopError](err) {
 			stop(err)
 		}
 		return err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	wire10 "github.com/polylog-broker/polylog/protocols/amqp10/wire"
@@ -263,7 +264,7 @@ func (m *bothMove) takeBy10(ctx context.Context, most int) (stored, returned []s
 			m.q.visited = time.Now()
 			stored, returned, err = m.receive10(ctx, most, m.ReadBy == ReadByBoth)
 		}
-		if errors.As(err, new(storeError)) { // the source must still get the outcomes of what is stored
+		if errtype.Is[storeError](err) { // the source must still get the outcomes of what is stored
 			_ = c.detach()
 			m.warnOfReturn()
 		} else if err == nil {
@@ -298,7 +299,7 @@ func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (stored,
 	}
 	for wantsMore := false; ; {
 		id, payload, err := m.c10.receive()
-		if importer.IsLasting(err) && !errors.As(err, new(importer.Local)) && m.c10.isAttached {
+		if importer.IsLasting(err) && !errtype.Is[importer.Local](err) && m.c10.isAttached {
 			d.refused = err
 			return nil, nil, flush()
 		} else if err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
@@ -258,7 +259,7 @@ func (r *RabbitMQ) transfer(ctx context.Context, q *rabbitQueue) error {
 	return r.OrLeave(ctx, q.object(), r.Persist(ctx, func() error {
 		err := r.inTurns(ctx, q, step)
 		q.progress.noteFailure(err)
-		if err != nil && (!importer.IsLasting(err) || errors.As(err, new(importer.Away))) { // the list of what is left has the name
+		if err != nil && (!importer.IsLasting(err) || errtype.Is[importer.Away](err)) { // the list of what is left has the name
 			err = fmt.Errorf("%v: %w", q, err)
 		}
 		return err
@@ -299,7 +300,7 @@ func (r *RabbitMQ) readLengthsOfVhost(ctx context.Context, queues []*rabbitQueue
 	defer c.Drop()
 	for i, q := range queues {
 		length, err := answerOf[*wire.QueueDeclareOk](c, askLength(q.name))
-		if errors.As(err, new(importer.Local)) {
+		if errtype.Is[importer.Local](err) {
 			refused(q, err)
 			return i + 1, nil
 		}

@@ -3,11 +3,11 @@ package rabbitmq
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net/http"
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -95,7 +95,7 @@ func (r *RabbitMQ) leaveMisfits(ctx context.Context, file definitions) error {
 		if _, err := r.checkQueue(ctx, q, true); importer.HasStatus(err, http.StatusBadRequest) {
 			misfits[q.place()] = true
 			r.leaveQueue(q, err)
-		} else if err != nil && !errors.As(err, new(*importer.StatusError)) { // prepare tells of other refusals
+		} else if err != nil && !errtype.Is[*importer.StatusError](err) { // prepare tells of other refusals
 			return err
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
+	"github.com/polylog-broker/polylog/internal/errtype"
 )
 
 // Schemas imports a schema registry with its ids.
@@ -264,7 +264,7 @@ func (s *Schemas) fetch(ctx context.Context, path string, answer any) error {
 			return &importer.StatusError{Status: res.StatusCode, Err: fmt.Errorf("the source answers %s: %.300s", path, cmp.Or(refusal.Message, res.Status))}
 		}
 		err = body.Decode(answer)
-		if errors.As(err, new(*json.SyntaxError)) || errors.As(err, new(*json.UnmarshalTypeError)) {
+		if errtype.Is[*json.SyntaxError](err) || errtype.Is[*json.UnmarshalTypeError](err) {
 			return importer.Lastingf("the source's answer to %s is not that of a schema registry", path)
 		}
 		return err
