@@ -21,6 +21,7 @@ import (
 //	bulk                   many messages are large, so that segments fill and are used again
 //	syncs 10ms             each sync takes that much longer, so more happens before it ends
 //	outside                three nodes use one NATS server on a host of its own, which never fails
+//	external               an unreliable HTTP service checks the password of the user ann
 //	set KEY=VALUE          a setting of all nodes
 //	queue a; topic b       the flows
 //	with a ttl             a feature of a flow
@@ -44,7 +45,7 @@ type step struct {
 // arity is the least and the most number of words that follow a verb other than a fault's.
 var arity = map[string][2]int{
 	"for": {1, 1}, "overtake": {0, 0}, "steady": {0, 0}, "lossy": {0, 0}, "flaky": {0, 0}, "bulk": {0, 0}, "syncs": {1, 1}, "set": {1, 1},
-	"outside": {0, 0}, "queue": {1, 1}, "topic": {1, 1}, "with": {2, 2}, "write": {2, 3}, "read": {2, 3}, "end": {2, 2},
+	"external": {0, 0}, "outside": {0, 0}, "queue": {1, 1}, "topic": {1, 1}, "with": {2, 2}, "write": {2, 3}, "read": {2, 3}, "end": {2, 2},
 }
 
 func (s step) isFault() bool {

@@ -31,7 +31,7 @@ func (w *world) setUp() {
 	}))
 	w.mustCommand("topic", "create", everyFlow, "route.exchange="+everyFlow)
 	if slices.ContainsFunc(w.clients, func(c *client) bool { return c.user == restricted }) || w.script.has("grant") {
-		w.mustCommand("user", "add", restricted)
+		w.mustCommand("user", "add", fmt.Sprint("-no-password=", w.script.has("external")), restricted)
 		w.must(w.setRights())
 	}
 	for _, c := range w.clients {

@@ -191,6 +191,9 @@ func (w *world) startNodes() {
 		}
 		env = append(env, harness.OutsideEnv(w.startNATS())...)
 	}
+	if w.script.has("external") {
+		env = append(env, w.startLoginService()...)
+	}
 	var args []string
 	for _, s := range w.script.all("set") {
 		args = append(args, "--set", s.arg(0))
