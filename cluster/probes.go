@@ -19,7 +19,7 @@ import (
 const (
 	// Broadcast by a writer; the replicated log's leader relays it on the Raft connection.
 	subjectProbe    = "mark"
-	subjectProbeAck = "echo." // + the writer's incarnation: the probe, returned with its path
+	subjectProbeAck = "echo." // + the writer's incarnation; an ack is the probe with its Path filled in
 	// subjectPulse carries a node's name on the Raft connection, so that the node stays visibly alive
 	// while its heartbeats queue behind a large body.
 	subjectPulse = "pulse"

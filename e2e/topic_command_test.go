@@ -51,7 +51,7 @@ func TestTopicAndGroupCommandsRefuseBadInputAndChangeNothing(t *testing.T) {
 		"topic create other ack.policy=sometimes":          "sometimes",
 		"topic create other -partitions 0":                 "'partitions' must be an integer",
 		"topic create other -vhost absent":                 "no vhost 'absent'",
-		"topic set events":                                 "'setting' is missing",
+		"topic set events":                                 "'setting' is required",
 		"topic set events retention":                       "NAME=VALUE",
 		"topic set events retention.ms=1 retention.ms=2":   "twice",
 		"topic set events retention.ms=1 -partitions 1":    "cannot have fewer",

@@ -140,7 +140,7 @@ func TestMembersHealEachOtherAndANewNodeGetsASoundCopy(t *testing.T) {
 	must(t, third.Stop())
 	must(t, os.WriteFile(filepath.Join(third.Dir, "restoring"), nil, 0o600)) // it needs a copy, and keeps its vote
 	must(t, third.Start())
-	if !strings.Contains(third.Log(), "is refused: corrupt data") {
+	if !regexp.MustCompile(`rejected the log copy from node '\w+': corrupt data`).MatchString(third.Log()) {
 		t.Error("the node has not refused a copy")
 	}
 	client.ExpectConsumed(t, client.DialAMQP(t, third), "orders", orders)

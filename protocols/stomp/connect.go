@@ -114,7 +114,7 @@ func (c *connection) enter(login, passcode string, heartbeat time.Duration) erro
 	if errors.Is(err, access.ErrUndecided) {
 		return undecided()
 	} else if err != nil {
-		return refuse(badConnect, "Virtual host '%.255s' access denied; the header host names the vhost, and is / if it is left out", c.vhost)
+		return refuse(badConnect, "Virtual host '%.255s' access denied; the 'host' header selects the vhost (default '/')", c.vhost)
 	}
 	c.Meter = o.Quotas.Meter(id.Name)
 	c.Adopt(p)

@@ -96,7 +96,7 @@ func (t *Table) AllowTag(id Identity, tag string) error {
 	if t.HasTag(id, tag) || t.catchUpToRefuse() && t.HasTag(id, tag) {
 		return nil
 	}
-	t.refusals.log(t, "%s is refused what needs the tag %s", quote(id.Name), tag)
+	t.refusals.log(t, "%s is refused an operation that requires the tag %s", quote(id.Name), tag)
 	t.Audit(id).Add(audit.Event{Action: "access.tag", Object: tag, Outcome: audit.Refused})
 	return &TagError{id.Name, tag}
 }

@@ -21,7 +21,7 @@ import (
 type topicCopy struct {
 	topic     *topic.Topic
 	partition int
-	offset    int64 // notStored, unless a Kafka transaction has appended the record earlier
+	offset    int64 // its offset if a Kafka transaction has already appended it, else notStored
 }
 
 const notStored = math.MaxInt64

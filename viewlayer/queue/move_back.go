@@ -185,9 +185,10 @@ const (
 	moveAbandoned = 3 * moveRenewal
 )
 
-// MoveKeeper makes the cursors of moved queues follow their groups, and resumes the queues whose
-// move has died with its node. It also finishes the sorting after an adoption. One node of a
-// cluster runs it; two at once do no harm. A MoveKeeper belongs to one goroutine.
+// MoveKeeper advances each moved queue's cursors to its group's committed offsets, and resumes the
+// queues whose move was interrupted. It also finishes applying delays and priorities to the records
+// of adopted topics. One node of a cluster runs it; two at once do no harm. A MoveKeeper belongs to
+// one goroutine.
 type MoveKeeper struct {
 	v    *View
 	seen map[string]observedPause // by pause key

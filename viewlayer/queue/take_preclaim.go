@@ -296,8 +296,9 @@ func (p *preclaimer) revoke() {
 	}
 }
 
-// yieldToRequeue revokes the buffered messages after the consumer has requeued one, so that they
-// do not overtake it. If all of them were dealt, dealtClaimsYield decides.
+// yieldToRequeue revokes the buffered messages after the consumer has requeued one, so that they do
+// not overtake it. It keeps them if all were dealt and other nodes have consumers, because the
+// order cannot be restored then.
 func (p *preclaimer) yieldToRequeue() {
 	if p == nil {
 		return

@@ -24,12 +24,14 @@ type race struct {
 	schedule.Race
 }
 
-// isRacing reports whether the current take is small and competes with other nodes without turns.
+// isRacing reports whether the dispatcher is claiming a few messages in competition with other
+// nodes, instead of taking turns.
 func (q *Queue) isRacing(messages int) bool {
 	return q.race.dispatching && q.race.rivals && messages > 0 && messages <= schedule.SmallTake*len(q.taker.grants)
 }
 
-// takeRacing runs the dispatcher's take, and decides on the pause after it.
+// takeRacing calls take. In a cluster, it records whether this node won the messages, which
+// determines the delay before its next attempt.
 func (q *Queue) takeRacing(take func() (int, error)) (int, error) {
 	if !q.v.clustered {
 		return take()

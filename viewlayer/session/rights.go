@@ -126,7 +126,7 @@ func (s *Session) forbiddenHome(p *access.Principal, sub *subscription) (forbidd
 	return forbidden
 }
 
-var errRevoked = errors.New("a subscription has lost its right")
+var errRevoked = errors.New("the read permission for a subscription was revoked")
 
 // haltIfRevoked is for a message that the client may not read. It stops a session that keeps its
 // backlog if a whole subscription has lost its right, and reports that. The caller holds s.mu.

@@ -70,7 +70,7 @@ type Chunk struct {
 	Epoch, Number uint64
 	Incarnation   uint64
 	Body          []byte
-	Named         BodyID         // set for a reference; Kind and Body then describe the body
+	Named         BodyID         // names a batch that was sent separately; Kind and Body are then that batch's
 	Staged        logstore.Place // location of Body, if it is staged in the log
 }
 

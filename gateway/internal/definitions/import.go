@@ -117,7 +117,7 @@ func Import(c *api.Call) (any, error) {
 		return nil, api.BadRequest("leave must be unserved or any")
 	}
 	if how := c.Query.Get("links"); how != "" && how != "paused" {
-		return nil, api.BadRequest("links must be paused")
+		return nil, api.BadRequest("the parameter 'links' must be 'paused' or omitted")
 	}
 	loaded, err := load(c, file, c.Parameters.IsDryRun(), leaves)
 	if errors.Is(err, ErrUnfinished) { // whatever the cause, the file itself is not wrong

@@ -68,7 +68,8 @@ func (w *Workload) Note(length time.Duration) {
 	}
 }
 
-// Allows reports whether steady workers may preclaim from a backlog.
+// Allows reports whether workers may claim messages in advance: no recent job was long, and the
+// backlog is large enough.
 func (w *Workload) Allows(waiting, consumers int64) bool {
 	return w.probation == 0 && waiting >= steadyBacklog*consumers
 }
