@@ -82,7 +82,10 @@ func isAuditedByView(key kmsg.Key, item reflect.Value) bool {
 	case kmsg.CreateTopics, kmsg.CreatePartitions, kmsg.DeleteTopics, kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.AlterUserSCRAMCredentials:
 		return true
 	case kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs:
-		return item.IsValid() && item.FieldByName("ResourceType").Int() == int64(resourceTopic)
+		if item.IsValid() {
+			kind := item.FieldByName("ResourceType") // missing if the item is a request without resources
+			return kind.IsValid() && kind.Int() == int64(resourceTopic)
+		}
 	}
 	return false
 }
