@@ -14,7 +14,7 @@ func (g *Gateway) openLogins() (*auth.Logins, error) {
 	if err := g.openTokens(); err != nil {
 		return nil, err
 	}
-	backends, err := authbackend.Open(g.opts.Config)
+	backends, err := authbackend.Open(&g.plan.logins, g.opts.Config.Roles)
 	if err != nil {
 		return nil, err
 	}

@@ -22,8 +22,9 @@ var elsewhere = map[string]string{
 	"schemas.listen":      "TestRegistryServesFranzGo", "schemas.listen_tls": "TestRegistryServesHTTPS",
 	"problems.accept": "TestAcceptedProblemIsNeitherShownNorAlerted",
 	"roles":           "TestRolesOfTwoIssuersApplyInEveryProtocol", "oauth.issuers": "TestRolesOfTwoIssuersApplyInEveryProtocol",
-	"remotes": "TestOnlyListedRemotesAreDialled",
-	"vhosts":  "TestKafkaClientsLogInAndGetWhatTheirACLsAllow",
+	"logins.ldap.user_dn": "TestWaysToReachTheDirectory", // it excludes user_filter
+	"remotes":             "TestOnlyListedRemotesAreDialled",
+	"vhosts":              "TestKafkaClientsLogInAndGetWhatTheirACLsAllow",
 }
 
 // others are values that are not the defaults.
@@ -59,6 +60,10 @@ var others = settings{
 	"amqp.listen_tls": ":12", "kafka.listen_tls": ":13", "mqtt.listen_tls": ":14", "websocket.listen_tls": ":15", "http.listen_tls": ":16",
 	"tls.cert": "a", "tls.key": "b", "tls.client_ca": "c", "tls.crl": "p", "tls.require_client_cert": "true", "tls.name_from": "uri", "tls.handshake_timeout": "74s",
 	"oauth.issuer": "g", "oauth.audience": "h", "oauth.jwks_url": "https://i.invalid", "oauth.ca": "j", "oauth.name_claim": "k", "oauth.scope_claim": "l",
+	"logins.recheck": "1m", "logins.timeout": "1s", "logins.ca": "a", "logins.cert": "b", "logins.key": "c", "logins.allow_plaintext": "true",
+	"logins.ldap.urls": "ldaps://i.invalid", "logins.ldap.start_tls": "true", "logins.ldap.bind_dn": "d", "logins.ldap.bind_password_file": "e",
+	"logins.ldap.base": "f", "logins.ldap.user_filter": "g", "logins.ldap.group_filter": "h", "logins.http.method": "post",
+	"logins.http.user": "https://i.invalid", "logins.http.vhost": "https://i.invalid", "logins.http.resource": "https://i.invalid", "logins.http.topic": "none",
 	"oauth.client_id": "ui", "oauth.client_scopes": "openid", "oauth.client_parameters": "a=b",
 	"oauth.audience_claim": "m", "oauth.scope_prefix": "n", "oauth.jwks_token_file": "o", "oauth.local_users": "true",
 	"cluster.tls": "true", "cluster.tls_ca": "d", "cluster.tls_cert": "e", "cluster.tls_key": "f", "kafka.advertise_tls": "there:17",
@@ -82,6 +87,12 @@ func TestEveryKeyReachesTheCode(t *testing.T) {
 		needed = append(needed, config.Override{Key: "kafka.listen_tls", Value: ":9093", From: "test"})
 		needed = append(needed, config.Override{Key: "oauth.issuer", Value: "https://issuer.invalid", From: "test"})
 		needed = append(needed, config.Override{Key: "oauth.jwks_url", Value: "https://issuer.invalid", From: "test"})
+		needed = append(needed, config.Override{Key: "logins.ldap.urls", Value: "ldaps://directory.invalid", From: "test"})
+		for _, key := range []string{
+			"cert", "key", "ldap.base", "ldap.user_filter", "ldap.bind_dn", "ldap.bind_password_file", "http.user", "http.vhost", "http.resource", "http.topic",
+		} {
+			needed = append(needed, config.Override{Key: "logins." + key, Value: "https://service.invalid", From: "test"})
+		}
 		c, err := config.Load("", nil, append(needed, overrides...))
 		if err != nil {
 			t.Fatal(err)

@@ -35,7 +35,7 @@ func answering(t *testing.T, response string) string {
 
 // outcome describes the result of a login.
 func outcome(t *testing.T, c *config.Config) string {
-	s, err := Open(c)
+	s, err := Open(&c.Logins, c.Roles)
 	if err != nil {
 		return "setup: " + err.Error()
 	}

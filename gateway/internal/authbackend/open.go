@@ -13,8 +13,7 @@ import (
 
 // Open returns the configured backends, or nil if there are none. It does not connect, so that a
 // broker can start during an outage.
-func Open(c *config.Config) (*extauth.Service, error) {
-	o := &c.Logins
+func Open(o *config.Logins, roles map[string][]string) (*extauth.Service, error) {
 	if len(o.LDAP.URLs) == 0 && o.HTTP.User == "" {
 		return nil, nil
 	}
@@ -24,7 +23,7 @@ func Open(c *config.Config) (*extauth.Service, error) {
 	}
 	var backends []extauth.Backend
 	if len(o.LDAP.URLs) > 0 {
-		d, err := newDirectory(o.LDAP, c.Roles, trust)
+		d, err := newDirectory(o.LDAP, roles, trust)
 		if err != nil {
 			return nil, err
 		}
