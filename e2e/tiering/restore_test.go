@@ -193,7 +193,7 @@ func TestCopiesOfABrokerOnlyReadItsBucket(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "copy")
 	must(t, os.CopyFS(dir, os.DirFS(b.Dir)))
 	copied := harness.Start(t, harness.Options{Alone: true, Dir: dir, Env: env})
-	admin.LoginSays(t, copied, "tier status", 0, "owner not this broker", "is now in the directory", "polylog tier adopt")
+	admin.LoginSays(t, copied, "tier status", 0, "owner not this broker", "has moved from the directory", "polylog tier adopt")
 	admin.LoginSays(t, copied, "tier snapshot", 1, "does not own the bucket")
 	s.expectAll(copied)
 	must(t, client.ExpectText(admin.CallAPI(t, copied.HTTP, "GET overview", ""), "polylog tier adopt"))

@@ -82,7 +82,7 @@ func TestBareBodiesKeepTheirPinnedVersion(t *testing.T) {
 	}
 	_, err = f.DeleteVersion(t.Context(), "s", first.Number, false)
 	f.must(err)
-	f.wantVerdict(pinned, topic.Contents{Value: body}, "has no version 1, which schema.version names")
+	f.wantVerdict(pinned, topic.Contents{Value: body}, "has no version 1, which schema.version requires")
 	f.wantVerdict(pinned, topic.Contents{Value: prefixed(newest.ID, "\x02\x02")}, "")
 }
 
