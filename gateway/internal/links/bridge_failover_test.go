@@ -46,7 +46,7 @@ func TestEachConnectionOfABridgeTriesPrivateFirst(t *testing.T) {
 	}
 	defer store.Close()
 	a := &attempt{run: &run{link: new(link), runner: &Runner{b: new(api.Broker)}}}
-	a.runner.b.Store = store
+	a.b, a.runner.b.Store = a.runner.b, store
 	a.runner.o.Remotes = []config.Remote{{Address: ln.Addr().String()}}
 	if a.plan, _, err = parse(policy.Parameter{Vhost: "/", Component: Bridge, Name: "n", Value: json.RawMessage(value)}); err != nil {
 		t.Fatal(err)
