@@ -61,6 +61,7 @@ var importRules = []importRule{
 	{"viewlayer/queue", []string{"internal/offers", "viewlayer/queue/internal", "viewlayer/access", "viewlayer/policy", "viewlayer/publish", "viewlayer/internal", "viewlayer/dedup", "viewlayer/stream", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
 	{"viewlayer/queue/internal/claims", []string{"viewlayer/topic", "logstore"}},
 	{"viewlayer/queue/internal/dealing", []string{"viewlayer/queue/internal/claims", "logstore"}},
+	{"viewlayer/queue/internal/replies", []string{"logstore"}},
 	{scheduler, nil},
 	{"viewlayer/epoch", []string{"viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/schema", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},

@@ -64,6 +64,8 @@
 // by dealing. An operation that must not miss claimed but undelivered messages, such as a purge,
 // first calls quiesce (take_quiesce.go).
 //
+// Direct replies are the only messages that can bypass the log (reply_send.go, reply_receive.go).
+//
 // A consumer can drain all ready messages (take_drain.go), or browse without consuming
 // (take_browse.go).
 //

@@ -30,6 +30,7 @@ const (
 	takenByShare
 	producedWithoutRoute
 	routedToItself
+	unstoredReplies
 	allEvents
 )
 
@@ -81,6 +82,19 @@ func (t *Topic) OtherCounts() (mqtt, share int64) {
 		}
 	}
 	return 0, 0
+}
+
+// CountUnstoredReply counts a direct reply that has reached its consumer without being appended.
+func (t *Topic) CountUnstoredReply() { t.Count(unstoredReplies, 1) }
+
+// UnstoredReplies returns what CountUnstoredReply has counted for all versions of the topic.
+func (t *Topic) UnstoredReplies() int64 {
+	if t.versions != nil {
+		if c := t.versions.counters.Load(); c != nil {
+			return c[unstoredReplies].Load()
+		}
+	}
+	return 0
 }
 
 // HasBacklog reports whether the topic's messages wait for AMQP consumers. Those of a stream or of

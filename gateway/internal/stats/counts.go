@@ -146,7 +146,7 @@ var EventNames = [topic.Events]string{
 
 // QueueStats returns the message_stats of a queue.
 func QueueStats(r reading) object {
-	o := WithRate(object{}, "publish", r.value(FigureAppended), r.Rate(FigureAppended))
+	o := WithRate(object{}, "publish", r.value(FigureAppended)+r.value(figureUnstored), r.Rate(FigureAppended)+r.Rate(figureUnstored))
 	var out int64
 	var outRate float64
 	for e, name := range EventNames {

@@ -29,7 +29,7 @@ const (
 )
 
 // The figures of a queue. The first come from the log, and are the same on all nodes. They are
-// followed by a node's own topic.Counts, and by the topic's OtherCounts.
+// followed by a node's own topic.Counts, and by the topic's OtherCounts and UnstoredReplies.
 const (
 	FigureAppended = iota
 	figureMessages
@@ -39,6 +39,7 @@ const (
 
 	figureSentByMQTT   = FigureCounts + int(topic.Events)
 	figureTakenByShare = figureSentByMQTT + 1
+	figureUnstored     = figureTakenByShare + 1
 )
 
 func pauseAfter(cost time.Duration) time.Duration {
@@ -75,11 +76,11 @@ func queueFigures(dst []int64, t *topic.Topic, d queue.Depth) []int64 {
 	counts := t.Counts()
 	dst = append(append(dst, d.Appended, d.Messages(), d.Ready, d.Unacknowledged), counts[:]...)
 	mqtt, share := t.OtherCounts()
-	return append(dst, mqtt, share)
+	return append(dst, mqtt, share, t.UnstoredReplies())
 }
 
 func noFigures() *reading {
-	const n = figureTakenByShare + 1
+	const n = figureUnstored + 1
 	return &reading{Values: make([]int64, n), Rates: make([]float64, n)}
 }
 
