@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/syncgate"
 	"github.com/polylog-broker/polylog/logstore/logbench"
@@ -27,26 +29,36 @@ const (
 	mosquitto = "Mosquitto"
 )
 
-// everydayLoad gives one line of the table for each delay.
+// These settings make one node wait for the disk no more than the peers that do not fsync.
+const (
+	syncInterval = "sync.policy=interval"
+	deliverEarly = "sync.deliver_early=all"
+)
+
+// everydayLoad gives one line of the table for each delay and setting.
 type everydayLoad struct {
-	name  string
-	peers []string // that do the job together
-	nodes int      // the only number of nodes that it runs on; 0: any
-	run   func(context.Context, *trial) error
+	name     string
+	peers    []string // that do the job together
+	nodes    int      // the only number of nodes that it runs on; 0: any
+	run      func(context.Context, *trial) error
+	settings []string // a single node is also measured with each of these
 }
 
 var everydayLoads = []everydayLoad{
-	{"librdkafka", []string{kafka}, 0, librdkafka},
-	{"java", []string{kafka}, 0, javaClient},
-	{"classic-1", []string{rabbitMQ}, 1, confirms("classic", 1)},
-	{"classic-12", []string{rabbitMQ}, 1, confirms("classic", 12)},
-	{"quorum-1", []string{rabbitMQ}, 0, confirms("quorum", 1)},
-	{"quorum-12", []string{rabbitMQ}, 0, confirms("quorum", 12)},
-	{"workers", []string{rabbitMQ}, 0, workers(20 * time.Millisecond)},
-	{"workers-50", []string{rabbitMQ}, 0, workers(50 * time.Millisecond)},
-	{"workers-100", []string{rabbitMQ}, 0, workers(100 * time.Millisecond)},
-	{"paho", []string{mosquitto}, 0, paho},
-	{"amqp-to-kafka", []string{rabbitMQ, kafka}, 0, amqpToKafka},
+	{"librdkafka", []string{kafka}, 0, librdkafka, []string{syncInterval}},
+	{"java", []string{kafka}, 0, javaClient, []string{syncInterval}},
+	{"classic-1", []string{rabbitMQ}, 1, confirms("classic", 1), []string{syncInterval, deliverEarly}},
+	{"classic-12", []string{rabbitMQ}, 1, confirms("classic", 12), []string{syncInterval, deliverEarly}},
+	{"quorum-1", []string{rabbitMQ}, 0, confirms("quorum", 1), nil},
+	{"quorum-12", []string{rabbitMQ}, 0, confirms("quorum", 12), nil},
+	{"workers", []string{rabbitMQ}, 0, workers(20*time.Millisecond, steadyJob), nil},
+	{"workers-50", []string{rabbitMQ}, 0, workers(50*time.Millisecond, steadyJob), nil},
+	{"workers-100", []string{rabbitMQ}, 0, workers(100*time.Millisecond, steadyJob), nil},
+	{"workers-random", []string{rabbitMQ}, 0, workers(50*time.Millisecond, randomJob), nil},
+	{"rpc-transient", []string{rabbitMQ}, 1, rpc{"classic", amqp.Transient}.run, nil},
+	{"rpc-persistent", []string{rabbitMQ}, 0, rpc{"quorum", amqp.Persistent}.run, nil},
+	{"paho", []string{mosquitto}, 0, paho, []string{syncInterval, deliverEarly}},
+	{"amqp-to-kafka", []string{rabbitMQ, kafka}, 0, amqpToKafka, nil},
 }
 
 // everyday is what the flags ask for.
@@ -57,6 +69,7 @@ type everyday struct {
 	length, warmup time.Duration
 	rate           int
 	alone          bool
+	defaultsOnly   bool
 }
 
 func parseEveryday(args []string) (e everyday, err error) {
@@ -71,6 +84,7 @@ func parseEveryday(args []string) (e everyday, err error) {
 	warmup := fs.Float64("warmup", 20, "seconds in which Java compiles Kafka; each load also runs a quarter of that unmeasured")
 	fs.IntVar(&e.rate, "rate", 1000, "messages a second, where publishers do not wait for each confirm")
 	fs.BoolVar(&e.alone, "alone", false, "measure Polylog without peers")
+	fs.BoolVar(&e.defaultsOnly, "defaults", false, "leave out the lines for "+syncInterval+" and "+deliverEarly)
 	if err := fs.Parse(args); err != nil {
 		return e, err
 	}
@@ -125,7 +139,8 @@ func compareEveryday(ctx context.Context, serve, more []string) error {
 func (e everyday) compare(ctx context.Context, gate *syncgate.Gate, nodes int, serve []string) (err error) {
 	loads := slices.DeleteFunc(slices.Clone(e.loads), func(l everydayLoad) bool { return l.nodes != 0 && l.nodes != nodes })
 	// Groups form at once on both, as the harness sets it for Kafka.
-	ours, err := polylog(nodes, append([]string{"--set", "group.initial_delay=0s"}, serve...))
+	serve = append([]string{"--set", "group.initial_delay=0s"}, serve...)
+	ours, err := polylog(nodes, serve)
 	if err != nil {
 		return err
 	}
@@ -148,7 +163,10 @@ func (e everyday) compare(ctx context.Context, gate *syncgate.Gate, nodes int, s
 		if ctx.Err() != nil {
 			break
 		}
-		rows, failed := e.compareLoad(ctx, gate, l, ours, together(l.peers, peers))
+		if nodes > 1 || e.defaultsOnly {
+			l.settings = nil
+		}
+		rows, failed := e.compareLoad(ctx, gate, l, serve, ours, together(l.peers, peers))
 		table.Rows, err = append(table.Rows, rows...), errors.Join(err, failed)
 	}
 	fmt.Printf("Nodes: %d\n\n", nodes)
@@ -206,42 +224,67 @@ func together(names []string, peers map[string]*contestant) *contestant {
 	return all
 }
 
-// compareLoad returns a load's lines of the table. theirs may be nil.
-func (e everyday) compareLoad(ctx context.Context, gate *syncgate.Gate, l everydayLoad, ours, theirs *contestant) (rows [][]string, err error) {
-	var results [2][]outcome
-	beside := ""
-	for i, b := range []*contestant{ours, theirs} {
-		if b == nil {
-			continue
-		}
+// compareLoad returns a load's lines of the table. theirs may be nil. For each of the load's
+// settings it starts another node, with the flags in serve.
+func (e everyday) compareLoad(ctx context.Context, gate *syncgate.Gate, l everydayLoad, serve []string, ours, theirs *contestant) (rows [][]string, err error) {
+	measure := func(b *contestant) ([]outcome, error) {
 		began := time.Now()
-		if results[i], err = e.measure(ctx, gate, l, b, b == theirs); err != nil {
+		outcomes, err := e.measure(ctx, gate, l, b, b == theirs)
+		if err != nil {
 			return nil, fmt.Errorf("%s on %s: %w", l.name, b.name, err)
 		}
 		fmt.Fprintf(os.Stderr, "%s on %s: measured in %.0f s\n", l.name, b.name, time.Since(began).Seconds())
-		for k, o := range results[i] {
+		for k, o := range outcomes {
 			if len(o.jobs) > 0 {
 				fmt.Fprintf(os.Stderr, "  +%v: the mean wait is %.1f ms, and the nodes finish %v jobs\n", e.delays[k], 1000*mean(o.deliveries), o.jobs)
 			}
 		}
-		if b == theirs {
-			beside = b.name
-		}
+		return outcomes, nil
 	}
+	own, err := measure(ours)
+	if err != nil {
+		return nil, err
+	}
+	var peer []outcome
+	beside := ""
+	if theirs != nil {
+		if peer, err = measure(theirs); err != nil {
+			return nil, err
+		}
+		beside = theirs.name
+	}
+	rows = e.rows(l.name, beside, own, peer)
+	for _, setting := range l.settings {
+		b, err := polylog(1, slices.Concat(serve, []string{"--set", setting}))
+		if err != nil {
+			return rows, err
+		}
+		b.name += " with " + setting
+		own, err := measure(b)
+		if err := errors.Join(err, b.close()); err != nil {
+			return rows, err
+		}
+		rows = append(rows, e.rows(l.name+", "+setting, beside, own, peer)...)
+	}
+	return rows, nil
+}
+
+// rows returns a line of the table for each delay. theirs may be nil.
+func (e everyday) rows(load, beside string, ours, theirs []outcome) (rows [][]string) {
 	for i, delay := range e.delays {
-		row := []string{l.name, beside, fmt.Sprintf("+%g ms", delay.Seconds()*1000)}
+		row := []string{load, beside, fmt.Sprintf("+%g ms", delay.Seconds()*1000)}
 		for _, c := range everydayColumns {
-			if strings.HasPrefix(c.name, "confirm") && len(results[0][i].confirms) == 0 { // as for workers
+			if strings.HasPrefix(c.name, "confirm") && len(ours[i].confirms) == 0 { // as for workers
 				row = append(row, "")
 			} else if theirs == nil {
-				row = append(row, c.figure(results[0][i]).String())
+				row = append(row, c.figure(ours[i]).String())
 			} else {
-				row = append(row, c.compare(results[0][i], results[1][i]))
+				row = append(row, c.compare(ours[i], theirs[i]))
 			}
 		}
 		rows = append(rows, row)
 	}
-	return rows, nil
+	return rows
 }
 
 type everydayColumn struct {

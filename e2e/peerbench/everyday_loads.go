@@ -243,24 +243,33 @@ func confirms(queueType string, publishers int) func(context.Context, *trial) er
 // A job is due when its worker has acknowledged the last one, so the time of a delivery is the
 // worker's pause. Nothing is published meanwhile.
 //
-// jobTime is the mean. Jobs differ by up to a fifth, so that the workers do not keep in step.
-func workers(jobTime time.Duration) func(context.Context, *trial) error {
-	return func(ctx context.Context, t *trial) error { return t.runWorkers(ctx, jobTime) }
+// jobTime is the mean duration of a job.
+func workers(jobTime time.Duration, draw jobDistribution) func(context.Context, *trial) error {
+	return func(ctx context.Context, t *trial) error { return t.runWorkers(ctx, jobTime, draw) }
 }
 
-func (t *trial) runWorkers(ctx context.Context, jobTime time.Duration) error {
+// jobDistribution draws the duration of a job, as a multiple of the mean.
+type jobDistribution func(*rand.Rand) float64
+
+// steadyJob varies by up to a fifth, so that the workers do not keep in step.
+func steadyJob(r *rand.Rand) float64 { return 0.8 + 0.4*r.Float64() }
+
+// randomJob is exponentially distributed: one job in twenty takes over three times the mean.
+func randomJob(r *rand.Rand) float64 { return r.ExpFloat64() }
+
+func (t *trial) runWorkers(ctx context.Context, jobTime time.Duration, draw jobDistribution) error {
 	t.mu.Lock()
 	t.jobs = make([][]sample, len(t.amqp))
 	t.mu.Unlock()
 	ch, err := t.channel(ctx, 0)
 	if err == nil { // even workers that never pause leave some of these jobs
-		err = t.fillQueue(ch, everydayWorkers*int((t.length+2*time.Second)/jobTime))
+		err = t.fillQueue(ch, everydayWorkers*int((t.length*11/10+2*time.Second)/jobTime))
 	}
 	if err != nil {
 		return err
 	}
 	for node := range everydayWorkers {
-		go func() { t.fail(errors.Join(errors.New("a worker has ended"), t.work(ctx, node, jobTime))) }()
+		go func() { t.fail(errors.Join(errors.New("a worker has ended"), t.work(ctx, node, jobTime, draw))) }()
 	}
 	<-t.sending.Done()
 	if _, err := ch.QueuePurge(t.name, false); err != nil {
@@ -286,7 +295,8 @@ func (t *trial) fillQueue(ch *amqp.Channel, count int) error {
 	return err
 }
 
-func (t *trial) work(ctx context.Context, node int, jobTime time.Duration) error {
+func (t *trial) work(ctx context.Context, node int, jobTime time.Duration, draw jobDistribution) error {
+	random := rand.New(rand.NewPCG(uint64(node), 0)) // every broker gets the same jobs
 	var acked time.Time
 	return t.consumeQueue(ctx, node, 1, func(d amqp.Delivery) {
 		if !acked.IsZero() {
@@ -294,7 +304,7 @@ func (t *trial) work(ctx context.Context, node int, jobTime time.Duration) error
 			t.note(&t.deliveries, wait)
 			t.note(&t.jobs[node%len(t.jobs)], wait)
 		}
-		time.Sleep(jobTime*4/5 + rand.N(jobTime*2/5))
+		time.Sleep(time.Duration(draw(random) * float64(jobTime)))
 		acked = time.Now()
 		d.Ack(false) // an error ends the deliveries too
 	})
