@@ -242,6 +242,7 @@ type inbox struct {
 	mu        sync.Mutex
 	converter message.Converter
 	held      []*heldMessage
+	arena     *arena // has the bytes of held; nil before a batch's first delivery
 	bytes     int    // of the messages
 	reserved  int    // credit that a take has
 	window    int    // the most messages; it is 0 until the link's turn, and grows as the target takes them
@@ -271,7 +272,7 @@ func (in *inbox) Release(n int) {
 	in.reserved -= n
 }
 
-// Deliver implements queue.Sink. It copies the messages into one block.
+// Deliver implements queue.Sink. It copies the messages into the batch's arena.
 func (in *inbox) Deliver(ds []queue.Delivery) int {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -280,14 +281,11 @@ func (in *inbox) Deliver(ds []queue.Delivery) int {
 	for i := range ds {
 		size += ds[i].Record.CopyLen() + overhead
 	}
-	block, held := make([]byte, 0, size), make([]heldMessage, len(ds))
-	own := func(b []byte) []byte {
-		if b == nil {
-			return nil
-		}
-		block = append(block, b...)
-		return slices.Clip(block[len(block)-len(b):])
+	if in.arena == nil {
+		in.arena = newArena(in.a.share() / 2)
 	}
+	in.arena.reserve(size)
+	own, held := in.arena.clone, make([]heldMessage, len(ds))
 	for i := range ds {
 		d, p := &ds[i], &held[i]
 		origin := d.Origin(in.origin)
@@ -330,21 +328,23 @@ func (in *inbox) fail(why error) {
 	signal(in.arrived)
 }
 
-// take empties the inbox, and lets it fill up to a window.
-func (in *inbox) take(window int) (held []*heldMessage, err error) {
+// take empties the inbox, and lets it fill up to a window. The messages are valid until their
+// arena is released.
+func (in *inbox) take(window int) (held []*heldMessage, memory *arena, err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.err != nil {
-		return nil, in.err
+		return nil, nil, in.err
 	}
 	held, in.held, in.bytes, in.window = in.held, nil, 0, window
-	return held, nil
+	memory, in.arena = in.arena, nil
+	return held, memory, nil
 }
 
 func (in *inbox) serve(ctx context.Context, q *queue.Queue, c *queue.Consumer) error {
 	a := in.a
 	for window, isDrained := 0, false; ctx.Err() == nil; { // no second message comes before the first is stored
-		held, err := in.take(window)
+		held, memory, err := in.take(window)
 		if err != nil {
 			return err
 		}
@@ -354,6 +354,7 @@ func (in *inbox) serve(ctx context.Context, q *queue.Queue, c *queue.Consumer) e
 				return err
 			}
 			window, isDrained = in.nextWindow(window, held), false
+			memory.release()
 			continue
 		}
 		if ready, _ := q.Ready(); isDrained && (a.isStream || ready == 0) {
