@@ -2,7 +2,9 @@ package gateway
 
 import (
 	"context"
+	"os"
 	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"time"
 
@@ -41,6 +43,7 @@ func (g *Gateway) measureState() round {
 	var refusals int64
 	var rested time.Time
 	var refusalLog loglimit.Limiter
+	tuneGC := newGCTuner(g.node != nil, os.Getenv, debug.SetGCPercent)
 	measure := func(context.Context) (time.Duration, error) {
 		f := memory.Figures()
 		// A broker that refuses allocates little, and would not notice for minutes that state is gone.
@@ -52,6 +55,7 @@ func (g *Gateway) measureState() round {
 		metrics.Read(samples)
 		if samples[0].Value.Uint64() != cycles {
 			cycles, live = samples[0].Value.Uint64(), int64(samples[1].Value.Uint64()+samples[2].Value.Uint64())
+			tuneGC(live)
 		}
 		memory.Measure(live, limit)
 		if f.StateRefusals > refusals && refusalLog.Due(time.Now(), time.Minute) {
