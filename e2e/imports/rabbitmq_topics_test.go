@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -179,6 +180,35 @@ func TestARelayThatVanishedWhileNoImporterRanIsReported(t *testing.T) {
 	j.there.remove("queues/shop/" + paidRelay)
 	defer j.join("")()
 	j.statusShows("may have LOST messages")
+}
+
+func TestARelayThatLostABindingIsReported(t *testing.T) {
+	const loss = "may have LOST messages"
+	j := withBoundTopic(t, nil, "")
+	rejoin := func(wantsLoss bool) {
+		t.Helper()
+		defer j.join("")()
+		j.mayMove("-topic paid -wait 1m", 0)
+		var reports any
+		if must(t, j.here.get("polylog/moves", &reports)); strings.Contains(fmt.Sprint(reports), loss) != wantsLoss {
+			t.Errorf("want a loss: %t, but the report is %v", wantsLoss, reports)
+		}
+	}
+	recreate := func() {
+		j.there.remove("exchanges/shop/events")
+		j.there.put("exchanges/shop/events", `{"type":"topic","durable":true}`)
+	}
+	rejoin(false)
+	for _, verb := range []string{"bind", "unbind", "bind"} {
+		j.inShop("topic "+verb+" paid events mail.#", 0)
+		rejoin(false)
+	}
+	recreate()
+	rejoin(true)
+	rejoin(true)
+	recreate()
+	j.there.remove("connections/username/mover")
+	j.importSays("-finish -definitions=false", 0, "topic 'paid' "+loss)
 }
 
 func TestATopicFromKafkaGetsRabbitMQsMessagesAfterItsOwn(t *testing.T) {

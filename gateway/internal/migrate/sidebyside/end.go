@@ -32,7 +32,7 @@ func (b *Bridge) Dismantle(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	if err := v.pauseBlockedLinks(ctx); err != nil {
+	if err := cmp.Or(v.pauseBlockedLinks(ctx), v.checkRelayBindings(ctx)); err != nil {
 		return err
 	}
 	for _, s := range v.sides {

@@ -104,7 +104,10 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	s.noteMissingBindings(relays)
 	var declared []string
 	step(relays.queues, s.createForRelay, func(c change) { declared = append(declared, c.queue.Name) })
-	step(relays.bindings, s.createForRelay, func(change) {})
+	var rebound []change
+	step(relays.bindings, s.createForRelay, func(c change) { rebound = append(rebound, c) })
+	s.noteLostBindings(rebound, views[there])
+	s.planner.agreed.rememberRelayBindings(views[there], relays)
 	step(relays.unbinds, s.delete, func(change) {})
 	s.noteDeclaredRelays(declared)
 	deletions, err := s.withoutDownQueues(s.withoutHeldQueues(ctx, p.deletions))

@@ -178,7 +178,7 @@ func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past ma
 	p.missed, p.lastOn, p.madeOn = missed, lastOn, map[item]where{}
 	p.noteShovelQueues(views, stays)
 	for i := range p.agreed.items {
-		if !stays[i] && !isOfDefinitions(i) && !importapi.IsSourceItem(string(i)) {
+		if !stays[i] && !isOfDefinitions(i) && !isOfRelay(i) && !importapi.IsSourceItem(string(i)) {
 			p.agreed.remove(i)
 		}
 	}

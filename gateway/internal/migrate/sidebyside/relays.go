@@ -15,7 +15,7 @@ import (
 
 // A topic that is bound to an exchange exists only in Polylog. Its relay is a durable queue at the
 // source with the same bindings, which is always forwarded to the topic. Bindings are copied only
-// from the topic to the relay, so relays are not part of the agreed state.
+// from the topic to the relay, so the agreed state serves only to detect losses (relays_lost.go).
 
 // relayState is the part of a queue that only a relay uses.
 type relayState struct {
@@ -27,7 +27,7 @@ type relayState struct {
 	missing     string    // why the relay lacks one of the topic's bindings
 }
 
-var relayLoss = []importapi.Loss{{What: "its relay queue at the source expired or was deleted, so it may have LOST messages"}}
+var relayLoss = []importapi.Loss{{What: "its relay queue at the source expired, was deleted or lost a binding, so it may have LOST messages"}}
 
 func (q *queue) isRelay() bool { return q.topic != "" }
 
@@ -80,7 +80,10 @@ func (s *session) trackRelays(views [2]*view) {
 }
 
 // relayPlan lists the changes to the source's relays.
-type relayPlan struct{ queues, bindings, unbinds []change }
+type relayPlan struct {
+	queues, bindings, unbinds []change
+	wanted                    map[item]bool // all bindings that the relays should have; nil for an older node
+}
 
 // planRelays is given the exchanges that this scan creates. It does not restore an exchange that
 // was deleted at the source, because its owner may be about to declare it with another type.
@@ -88,7 +91,8 @@ func (b *Bridge) planRelays(views [2]*view, created []change) (p relayPlan) {
 	if views[here].boundTopics == nil {
 		return p
 	}
-	source, wanted, kept := views[there], b.wantedRelays(views), map[item]bool{}
+	source, wanted := views[there], b.wantedRelays(views)
+	p.wanted = map[item]bool{}
 	var arguments json.RawMessage
 	for name := range wanted {
 		if source.classes[name] != absent {
@@ -106,14 +110,14 @@ func (b *Bridge) planRelays(views [2]*view, created []change) (p relayPlan) {
 			continue
 		}
 		i := bindingItem(&copied)
-		kept[i] = true
+		p.wanted[i] = true
 		isSource := func(c change) bool { return c.exchange.Name == copied.Source }
 		if source.ofRelays[i] == nil && (source.hasExchange(copied.Source) || slices.ContainsFunc(created, isSource)) {
 			p.bindings = append(p.bindings, change{there, i, object{binding: &copied}})
 		}
 	}
 	for i, present := range source.ofRelays {
-		if !kept[i] {
+		if !p.wanted[i] {
 			p.unbinds = append(p.unbinds, change{there, i, object{binding: present}})
 		}
 	}

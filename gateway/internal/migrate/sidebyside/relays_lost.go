@@ -1,0 +1,75 @@
+package sidebyside
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// An application that recreates an exchange at the source binds its own queues again, but not the
+// relays. The agreed state records the bindings that the relays have had, so that any importer can
+// tell a lost binding from a new one.
+
+// relayBound precedes the item of such a binding.
+const relayBound = ">"
+
+func isOfRelay(i item) bool { return strings.HasPrefix(string(i), relayBound) }
+
+// rememberRelayBindings keeps a binding from when the source lists it until its topic is unbound.
+func (a *agreed) rememberRelayBindings(source *view, p relayPlan) {
+	if p.wanted == nil {
+		return
+	}
+	for i := range a.items {
+		if isOfRelay(i) && !p.wanted[i[len(relayBound):]] {
+			a.remove(i)
+		}
+	}
+	for i := range p.wanted {
+		if source.ofRelays[i] != nil {
+			a.add(relayBound+i, true)
+		}
+	}
+}
+
+// lostAmong returns the missing bindings that a relay had before. An exchange that is missing too
+// accepts no messages, so its bindings do not count.
+func (a *agreed) lostAmong(missing []change, source *view) []change {
+	return slices.DeleteFunc(missing, func(c change) bool { return !a.has(relayBound+c.item) || !source.hasExchange(c.binding.Source) })
+}
+
+// noteLostBindings is given the relays' bindings that this scan has created.
+func (s *session) noteLostBindings(created []change, source *view) {
+	lost := s.planner.agreed.lostAmong(created, source)
+	s.mu.Lock()
+	for _, c := range lost {
+		s.relays[c.binding.Destination].lost = relayLoss
+	}
+	s.mu.Unlock()
+	s.warnOfLostBindings(lost)
+}
+
+// checkRelayBindings warns of the bindings that were lost after the last importer stopped.
+func (v *vhost) checkRelayBindings(ctx context.Context) error {
+	m, err := v.Recall(ctx, v.name)
+	if m == nil {
+		return err
+	}
+	var views [2]*view
+	for _, w := range bothSides {
+		if views[w], err = v.view(ctx, w); err != nil {
+			return err
+		}
+	}
+	v.warnOfLostBindings(m.stored.lostAmong(v.planRelays(views, nil).bindings, views[there]))
+	return nil
+}
+
+func (v *vhost) warnOfLostBindings(lost []change) {
+	for _, c := range lost {
+		topic, _ := topicOfRelay(c.binding.Destination)
+		v.Warn(fmt.Sprintf("topic '%s' may have LOST messages, because the source lost the %s; "+
+			"do not recreate exchanges during a migration", topic, c.name(v.name)))
+	}
+}
