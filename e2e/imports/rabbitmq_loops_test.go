@@ -183,6 +183,44 @@ func TestABlockedLinkDoesNotReplayTheMigrationAfterItsEnd(t *testing.T) {
 	client.AwaitReady(t, j.here.channel(), "seen", 3)
 }
 
+func TestALinkThatOutlastsAMigrationResumesOnlyByForce(t *testing.T) {
+	const warning = "the link 'paused' in vhost 'shop' is paused or not connected"
+	for name, end := range map[string]func(joinedSides){
+		"abandoned": func(j joinedSides) { j.importSays("-finish -there .*", 0, warning) },
+		"forgotten": func(j joinedSides) { j.inShop("import forget", 0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			j, _ := newLinkedSides(t)
+			from := " -from exchange:events -from-uri amqp://guest:guest@" + j.source.AMQP + "/shop"
+			j.inShop("topic create seen", 0)
+			for _, link := range [][2]string{{"paused", "exchange:events"}, {"harmless", "topic:seen"}} {
+				j.inShop("link add "+link[0]+" -to "+link[1]+from, 0)
+				j.awaitLink(link[0], "running")
+				j.inShop("link pause "+link[0], 0)
+			}
+			stop := j.join("")
+			j.inShop("link add blocked -to exchange:events"+from, 0)
+			j.awaitLink("blocked", "is being migrated")
+			must(t, publishNumbered(j.there.channel(), "billing", 0, 3))
+			stop()
+			time.Sleep(time.Second) // simulated; the importer's lock is released
+			end(j)
+			must(t, j.b.Kill())
+			must(t, j.b.Start())
+			j.inShop("link resume harmless", 0)
+			for _, link := range []string{"paused", "blocked"} {
+				j.awaitLink(link, "stopped during a migration")
+				j.inShop("link pause "+link, 0)
+				j.inShop("link resume "+link, 1, "its backlog repeats messages")
+			}
+			client.ExpectEmpty(t, j.here.channel(), "billing")
+			j.inShop("link resume paused -force", 0)
+			client.AwaitReady(t, j.here.channel(), "billing", 3)
+			j.inShop("link resume paused", 0)
+		})
+	}
+}
+
 func TestACutoverToTopicsWaitsForTheEndOfAMigration(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)

@@ -174,6 +174,10 @@ func changeLink(method, verb, done string) func(*flag.FlagSet) apiAction {
 	return func(fs *flag.FlagSet) apiAction {
 		vhost := vhostFlag(fs)
 		component := fs.String("component", "", "the `COMPONENT`, if the name is ambiguous: shovel, federation-upstream or bridge")
+		query := url.Values{}
+		if verb == "resume" {
+			passOn(fs, query, "force", "resume even if the link's backlog may repeat the messages of a migration")
+		}
 		return func(r *apiRequest) error {
 			name := r.arguments[0]
 			switch found, err := r.findLinks(*vhost); {
@@ -189,6 +193,8 @@ func changeLink(method, verb, done string) func(*flag.FlagSet) apiAction {
 			path := apiPath("polylog", "links", *vhost, *component, name, verb)
 			if verb == "" {
 				path = apiPath("parameters", *component, *vhost, name)
+			} else if len(query) > 0 {
+				path += "?" + query.Encode()
 			}
 			return r.change(method, path, nil, done+" the link "+word(name))
 		}

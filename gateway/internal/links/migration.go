@@ -24,24 +24,16 @@ func (a *attempt) reachEnd(ctx context.Context, e, opposite *end) (side, error) 
 	if err != nil || s.isLocal() {
 		return s, err
 	}
-	peer := &importapi.LinkPeer{Cluster: s.clusterName(), Vhost: s.uri().vhost}
-	if !slices.ContainsFunc(opposite.uris, func(u uri) bool { return u.vhost == peer.Vhost && a.runner.isLocal(u) }) {
+	peer := a.runner.peerAt(&a.plan, s.uri(), opposite)
+	if peer == nil {
 		return s, nil
 	}
-	if a.to.queue != a.from.queue {
-		peer.Queue = a.to.queue
-	} else {
-		peer.SameQueue = a.to.queue
-	}
-	isBound := func(queue string) bool {
-		t, err := a.b.Topics.Find(peer.Vhost, queue)
-		return err == nil && (t.Captures() || len(a.b.Router.BindingsTo(t)) > 0)
-	}
+	peer.Cluster = s.clusterName()
 	// Unrelated brokers can have the same cluster name, but only the source has the mark. One query
 	// is enough, because the importer declares the mark before it stores the name.
 	hasMark := sync.OnceValues(func() (bool, error) { return s.hasExchange(ctx, importapi.MarkExchange) })
 	check := func() error {
-		if !moves.IsJoinedWith(a.b.Store, peer.Vhost, peer.Cluster) || !peer.MayDuplicate(isBound) {
+		if !moves.IsJoinedWith(a.b.Store, peer.Vhost, peer.Cluster) || !a.runner.mayDuplicate(peer) {
 			return nil
 		}
 		if has, err := hasMark(); !has {
@@ -56,6 +48,25 @@ func (a *attempt) reachEnd(ctx context.Context, e, opposite *end) (side, error) 
 	}
 	a.notePeer(peer)
 	return s, nil
+}
+
+// peerAt describes a remote end, without its cluster name. It returns nil unless the opposite end
+// is the local vhost of the same name.
+func (r *Runner) peerAt(p *plan, remote uri, opposite *end) *importapi.LinkPeer {
+	switch {
+	case !slices.ContainsFunc(opposite.uris, func(u uri) bool { return u.vhost == remote.vhost && r.isLocal(u) }):
+		return nil
+	case p.to.queue == p.from.queue:
+		return &importapi.LinkPeer{Vhost: remote.vhost, SameQueue: p.to.queue}
+	}
+	return &importapi.LinkPeer{Vhost: remote.vhost, Queue: p.to.queue}
+}
+
+func (r *Runner) mayDuplicate(peer *importapi.LinkPeer) bool {
+	return peer.MayDuplicate(func(queue string) bool {
+		t, err := r.b.Topics.Find(peer.Vhost, queue)
+		return err == nil && (t.Captures() || len(r.b.Router.BindingsTo(t)) > 0)
+	})
 }
 
 // bridgePeer describes the remote of a bridge. A user name of the form VHOST:USER selects a vhost.

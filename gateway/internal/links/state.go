@@ -50,6 +50,8 @@ type state struct {
 	// IsImported says that the pause is an import's, whose source runs the link until the move ends.
 	IsImported bool  `json:"imported,omitempty"`
 	Changed    int64 `json:"changed"` // Unix ms
+	// MayReplay is set by PreventReplays, and ends with the pause.
+	MayReplay bool `json:"may_replay,omitempty"`
 }
 
 func sized(name string) string { return string([]byte{byte(len(name))}) + name }
@@ -193,7 +195,7 @@ func SetPaused(c *api.Call, p policy.Parameter, paused bool) error {
 	if isInert || !paused && s.hasLostCreator(c.Table, p.Vhost) {
 		s.Creator = creatorOf(c)
 	}
-	s.Paused, s.IsImported = paused, false
+	s.Paused, s.IsImported, s.MayReplay = paused, false, s.MayReplay && paused
 	// A link may be what fills the disk, or what makes room.
 	_, err := c.Store.Commit(c.Ctx, logstore.Txn{Do: storing(c, p, s), MakesRoom: true})
 	return err

@@ -66,6 +66,8 @@ type Status struct {
 
 	// Peer is set once the link has connected, if the remote vhost may have the local one's name.
 	Peer *importapi.LinkPeer `json:"peer,omitempty"`
+	// Migrating is the vhost whose migration the link would duplicate if its remote were the source.
+	Migrating string `json:"migrating,omitempty"`
 
 	Source Place `json:"-"`
 	Target Place `json:"-"`
@@ -237,6 +239,8 @@ func (l *link) describe() Status {
 		s.State, s.Reason = Paused, "it was stored without being started; 'polylog link resume' starts it"
 	case l.Paused && l.IsImported:
 		s.State, s.Reason = Paused, Imported
+	case l.MayReplay:
+		s.State, s.Reason = Paused, replayReason
 	case l.Paused:
 		s.State, s.Reason = Paused, ""
 	case l.err != nil:
@@ -299,6 +303,7 @@ func (r *Runner) List(vhost string, live []Status, census func() (*queue.Census,
 	}
 	for _, l := range linksOf(r.b, vhost) {
 		s := l.describe()
+		s.Migrating = r.migratingVhost(l)
 		if t, is := told[name(&s)]; is {
 			s.Node, s.Moved, s.Undelivered, s.Rate, s.Backlog = t.Node, t.Moved, t.Undelivered, t.Rate, t.Backlog
 			if s.State != Paused && t.State != Paused {

@@ -47,12 +47,23 @@ func (c *call) saveReport() (any, error) {
 	if err := c.decodeBody(&r); err != nil {
 		return nil, err
 	}
+	if r.Ended && r.Kind == importapi.KindRabbitMQ {
+		if err := c.preventReplays(); err != nil {
+			return nil, err
+		}
+	}
 	return api.NoContent, moves.SaveReport(c.Ctx, c.Store, c.Vhost, r, c.Now())
 }
 
 func (c *call) forgetMoves() (any, error) {
 	lock, err := c.Topics.Find(c.Vhost, importapi.LockQueue)
-	err = moves.ForgetStopped(c.Ctx, c.Store, c.Vhost, err == nil && lock.Owner != "", c.Now())
+	isLocked := err == nil && lock.Owner != ""
+	if !isLocked {
+		if err := c.preventReplays(); err != nil {
+			return nil, err
+		}
+	}
+	err = moves.ForgetStopped(c.Ctx, c.Store, c.Vhost, isLocked, c.Now())
 	if errtype.Is[moves.WorkingError](err) {
 		return nil, api.BadRequest("%v", err)
 	}

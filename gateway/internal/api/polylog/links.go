@@ -2,6 +2,7 @@ package polylog
 
 import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/gateway/metrics"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -14,8 +15,8 @@ func linkRoutes(with binder) []api.Route {
 	return []api.Route{
 		{Method: get, Path: "polylog/links", Tag: anyUser, Serve: with(strict(plain((*call).listLinks)))},
 		{Method: get, Path: "polylog/links/{vhost}", Tag: anyUser, Serve: with(strict(plain((*call).listLinks)))},
-		{Method: post, Path: linkPath + "/pause", Tag: access.TagPolicymaker, Serve: with(strict(plain(pauseLink(true))))},
-		{Method: post, Path: linkPath + "/resume", Tag: access.TagPolicymaker, Serve: with(strict(plain(pauseLink(false))))},
+		{Method: post, Path: linkPath + "/pause", Tag: access.TagPolicymaker, Serve: with(strict(plain(pauseLink(true, false))))},
+		{Method: post, Path: linkPath + "/resume", Tag: access.TagPolicymaker, Serve: with(strict(resumeLink))},
 	}
 }
 
@@ -28,15 +29,30 @@ func (c *call) listLinks() (any, error) {
 	return api.OrEmpty(c.ListLinks()), nil
 }
 
-func pauseLink(paused bool) action {
+func resumeLink(p *httpcall.Parameters) action {
+	return pauseLink(false, p.Choice("force", "true", "false") == "true")
+}
+
+func pauseLink(paused, force bool) action {
 	return func(c *call) (any, error) {
 		if c.Caller.Table != nil && !c.Table.HasTag(c.Caller.Identity, admin) {
 			if _, err := c.Caller.Enter(c.Vhost); err != nil {
 				return nil, err
 			}
 		}
-		return api.NoContent, links.SetPaused(c.Call, policy.Parameter{Vhost: c.Vhost, Component: c.Path["component"], Name: c.Path["link"]}, paused)
+		p := policy.Parameter{Vhost: c.Vhost, Component: c.Path["component"], Name: c.Path["link"]}
+		if err := links.CheckReplay(c.Store, p); err != nil && !paused && !force {
+			return nil, err
+		}
+		return api.NoContent, links.SetPaused(c.Call, p, paused)
 	}
+}
+
+// preventReplays covers the links of all vhosts, because each can name the call's vhost in a URI.
+func (c *call) preventReplays() error {
+	everywhere := *c.Call
+	everywhere.Vhost = ""
+	return links.PreventReplays(c.Call, c.Stats.Reader(&everywhere).ListLinks())
 }
 
 func (c *call) addLinks(o *metrics.Objects) {

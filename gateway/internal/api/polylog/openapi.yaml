@@ -749,6 +749,8 @@ paths:
     post:
       operationId: resumeLink
       summary: Start the links of a parameter, or try them again
+      parameters:
+        - {name: force, in: query, schema: {type: boolean}, description: Resume even if the backlog may repeat a migration's messages.}
       responses:
         "204": {description: Done.}
         default: {$ref: "#/components/responses/Error"}
@@ -1034,6 +1036,7 @@ components:
         since_ms: {type: integer, format: int64}
         node: {type: string}
         stuck: {type: boolean, description: The wait is a problem.}
+        migrating: {type: string, description: The vhost whose migration the link would duplicate if its remote were the source.}
         peer:
           type: object
           description: Set if the link connects a vhost with the vhost of that name at another broker.

@@ -114,6 +114,9 @@ func (c *call) restartShovel() (any, error) {
 		return nil, err
 	}
 	p := policy.Parameter{Vhost: c.Vhost, Component: links.Shovel, Name: c.Path["name"]}
+	if err := links.CheckReplay(c.Store, p); err != nil {
+		return nil, err
+	}
 	return c.Done(links.SetPaused(c.Call, p, false), "restarted the shovel", p.Name)
 }
 

@@ -33,6 +33,7 @@ func (b *Bridge) recordClusterName() {
 type Link struct {
 	Vhost, Component, Name string
 	Peer                   *importapi.LinkPeer
+	Migrating              string // see links.Status
 }
 
 // LoopError means that an import must not run next to a link.
@@ -153,10 +154,15 @@ func (s *session) stopBridges(told *agreed) error {
 }
 
 // pauseBlockedLinks precedes the end of a migration. Such a link would then resume, and its backlog
-// would repeat the messages that the importer has forwarded.
+// would repeat the messages that the importer has forwarded. A link without a connection may lead
+// to another broker, so it gets only a warning.
 func (v *vhost) pauseBlockedLinks(ctx context.Context) error {
 	links, err := v.links(ctx)
 	for _, l := range links {
+		if l.Peer == nil && l.Migrating == v.name {
+			v.Warn(fmt.Sprintf("the link '%.255s' in vhost '%.255s' is paused or not connected; if it leads to the source, "+
+				"its backlog would repeat the migration's messages, and grows until you run `polylog link delete`", l.Name, l.Vhost))
+		}
 		if l.Peer == nil || !l.Peer.IsBlocked || l.Peer.Vhost != v.name {
 			continue
 		}
