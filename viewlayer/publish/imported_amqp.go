@@ -52,7 +52,8 @@ func ImportToQueue(ctx context.Context, s *logstore.Store, gate Gate, queue *top
 	if queue.IsQueue() {
 		g.schemas.skips = true // the source has accepted the messages
 	} else {
-		// An import from Kafka stores a topic's end offset under the plain key.
+		// An import from Kafka stores a topic's end offset under the plain key. This one needs no
+		// revision: older nodes never read it, and delete it with the topic by its prefix.
 		key, g.Holds = key+"t", true
 		g.turn = binary.BigEndian.Uint32(token[:]) // so that small calls do not all fill one partition
 	}

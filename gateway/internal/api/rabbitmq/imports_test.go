@@ -90,6 +90,26 @@ func TestImportedRecordsKeepTheirOffsets(t *testing.T) {
 	}
 }
 
+// Older nodes read only the source's and the partitions' keys, and delete all keys by that prefix.
+func TestATopicsImportTokenIsInvisibleToOlderNodes(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.want(201, "PUT queues/%2F/t", `{"durable":true,"arguments":{"x-queue-type":"stream"}}`)
+	in := importapi.Messages{Queue: "t", Token: make([]byte, 16), ForTopic: true, Messages: []importapi.Message{{Properties: []byte{0, 0}}}}
+	for range 2 {
+		f.want(200, imports+"messages", string(in.Encode()), `"messages":1`)
+	}
+	topic, err := f.Topics.Find("/", "t")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, hasOffset := f.Store.Get(topic.ImportKey(0))
+	next, _ := f.Store.Next(topic.Shards[0])
+	if n := f.Store.Count("import/" + string(topic.ID[:])); n != 1 || next != 1 || hasOffset || f.Topics.ImportSource(topic) != "" {
+		t.Errorf("the topic has %d import keys and %d records, or looks as if it were imported from Kafka", n, next)
+	}
+}
+
 // The transactions are what a crash between an import's two steps leaves, and what a stranger
 // writes.
 func TestImportRecoversHolesAndNoticesOtherWriters(t *testing.T) {

@@ -24,10 +24,14 @@ type relayState struct {
 	declared    time.Time // when this importer last declared the relay
 	isRetired   bool      // the topic no longer needs the relay, which is drained and then deleted
 	isImporting bool      // see importapi.BoundTopic
+	isOnOldNode bool      // the node's release cannot forward to topics
 	missing     string    // why the relay lacks one of the topic's bindings
 }
 
 var relayLoss = []importapi.Loss{{What: "its relay queue at the source expired, was deleted or lost a binding, so it may have LOST messages"}}
+
+// errOldForRelays replaces such a node's own refusal, which advises deleting the topic.
+var errOldForRelays = errors.New("the node of -http is too old to forward messages to topics, so they wait at the source; upgrade it")
 
 func (q *queue) isRelay() bool { return q.topic != "" }
 
@@ -61,7 +65,7 @@ func (s *session) trackRelays(views [2]*view) {
 		track(name)
 	}
 	for name, q := range s.relays {
-		if views[here].boundTopics != nil { // an older node's response must not retire a relay
+		if q.isOnOldNode = views[here].boundTopics == nil; !q.isOnOldNode { // an older node's response must not retire a relay
 			t, isWanted := wanted[name]
 			q.isRetired, q.isImporting = !isWanted, t.IsImporting
 		}
@@ -203,7 +207,7 @@ func (v *vhost) isTopicDeleted(ctx context.Context, relay string) bool {
 
 // relayFlow stops the pump of a retired relay once it is empty, so that it can be deleted.
 func (q *queue) relayFlow() flow {
-	if n := q.counts[there]; !n.exists || q.isRetired && n.ready == 0 {
+	if n := q.counts[there]; !n.exists || q.isOnOldNode || q.isRetired && n.ready == 0 {
 		return flow{}
 	}
 	return flow{true, there}
@@ -244,6 +248,8 @@ func (v *vhost) limitOn(q *queue) (policy string) {
 
 func (v *vhost) relayObstacle(q *queue) string {
 	switch n := q.counts[there]; {
+	case q.isOnOldNode:
+		return errOldForRelays.Error()
 	case slices.Contains(v.onlyHere, q.topic) && time.Since(v.deserted) > importapi.VerdictLife:
 		return "it captures only the messages that are published at Polylog; migrate all publishers"
 	case !q.wasListed && !q.isRetired:
