@@ -112,7 +112,7 @@ func (g *Gateway) offsetGap(s *logstore.Store) int64 {
 // cannot detect the consumers that skip records as a result.
 func (g *Gateway) findReusedOffsets(l *problemList) {
 	if g.plan.restore.OffsetGap > 0 && !g.store.AllHaveRevision(revision.OffsetGaps) && g.restorePoint().IsRecent(g.now()) {
-		l.report("reused-offsets", problem.Facts{})
+		l.report("reused-offsets", problem.Facts{Detail: "it left no gap, because the revision is pinned or an upgrade is unfinished"})
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -150,6 +151,45 @@ func TestARestoreWithoutAGapIsReportedAndRefusesLostOffsets(t *testing.T) {
 	}
 	time.Sleep(10 * time.Second) // incidents are collected periodically
 	admin.LoginSays(t, b, "status", 0, "reused-offsets", "lost-offset")
+}
+
+func TestConsumersRevealASecondRestoreOfTheSameBackup(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
+	time.Sleep(time.Until(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC))) // simulated; epochs need a plausible clock
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{admin.SecretEnv}})
+	o := admin.NewOperator(t, b)
+	client.CreateTopic(t, b, "events", 1)
+	publish := func(bodies ...string) { client.PublishConfirmed(t, client.DialAMQP(t, b), "events", bodies...) }
+	restore := func(bodies ...string) {
+		must(t, errors.Join(b.Kill(), os.RemoveAll(b.Dir)))
+		o.Run(b, "polylog restore -data /var/lib/polylog /backup/polylog")
+		must(t, b.Start())
+		publish(bodies...)
+	}
+	consumer := func(at int64) *kgo.Client {
+		return client.Kafka(t, b, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"events": {0: kgo.NewOffset().At(at)}}))
+	}
+	publish("kept")
+	o.Follow("Make a backup")
+	publish("lost")
+	running := consumer(0)
+	expectPolled(t, running, "kept lost ")
+	restore("a", "b")
+	expectPolled(t, running, "(truncated at 1) a b ")
+	time.Sleep(10 * time.Second) // incidents are collected periodically
+	if overview := admin.CallAPI(t, b.HTTP, "GET overview", ``); strings.Contains(overview, "reused-offsets") {
+		t.Errorf("the first restore is reported: %s", overview)
+	}
+
+	restore("c", "d", "e")
+	expectPolled(t, running, "(truncated at 1) c d e ")
+	admin.AwaitAPI(t, b, "overview", "reused-offsets", "has read from an earlier restore")
+	running.Close()
+
+	restore("f")
+	consumer(4 + offsetGap)
+	admin.AwaitAPI(t, b, "overview", "reused-offsets", "is beyond its partition")
 }
 
 func TestAGapAfterCompactedRecordsIsNoLag(t *testing.T) {

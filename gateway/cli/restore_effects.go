@@ -88,7 +88,8 @@ func printOffsetGap(w io.Writer, c *config.Config, whose string, age time.Durati
 	if gap := c.Restore.OffsetGap; gap == 0 || c.Restore.ReconnectWindow == 0 || isPinned {
 		fmt.Fprintf(w, "With %s settings, restore.offset_gap is off, so the offsets of lost records are reused.\n", whose)
 	} else {
-		fmt.Fprintf(w, "With %s settings, restore.offset_gap covers %.0f lost records per second and partition.\n", whose, float64(gap)/max(age.Seconds(), 1))
+		fmt.Fprintf(w, "With %s settings, restore.offset_gap covers %.0f lost records per second and partition. "+
+			"Double it if clients have used an earlier restore of this data.\n", whose, float64(gap)/max(age.Seconds(), 1))
 	}
 }
 

@@ -65,6 +65,9 @@ func (c *call) fillEpochEnd(name string, rp *kmsg.OffsetForLeaderEpochRequestTop
 		return
 	}
 	epochs := c.server.opts.Epochs
+	if epochs.IsOfOtherRestore(rp.LeaderEpoch) {
+		c.server.noteReusedOffsets(t, "has read from an earlier restore, which only a raised restore.offset_gap covers")
+	}
 	if asked := rp.LeaderEpoch; asked >= 0 && (asked <= epochs.Current() || c.server.isClustered()) {
 		out.LeaderEpoch, out.EndOffset = min(asked, epochs.Current()), epochs.Of(sh).EndOf(asked, b.next)
 	}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -60,6 +61,16 @@ func (c *call) fencingStreams(err error) error {
 		return transaction.ErrFenced
 	}
 	return err
+}
+
+// noteReusedOffsets reports that the gap of a recent restore is too small. The client that reveals
+// this resets its position, but others can skip records without any error.
+func (s *Server) noteReusedOffsets(t *topic.Topic, evidence string) {
+	if s.opts.Epochs.Current() > 0 && s.opts.Groups.MayExpectResets() && !t.Importing && !t.Internal {
+		s.opts.Topics.NoteIncident(topic.IncidentReusedOffsets, t.Namespace, "", 1, func() string {
+			return fmt.Sprintf("a consumer of %q in vhost %q %s", t.Name, t.Namespace, evidence)
+		})
+	}
 }
 
 // gapAt is epoch.GapAt. It spares each fetch the lookup if the log was never restored.

@@ -10,6 +10,7 @@
 //
 //	epoch/current        the epoch of new records; absent while it is 0
 //	epoch/restored       the first epoch after the last restore
+//	epoch/backup         the epoch of the data that was last restored
 //	epoch/unsynced       present while the running process confirms before fsync
 //	epoch/s/<shard u64>  the partition's History
 package epoch
@@ -29,6 +30,7 @@ import (
 const (
 	currentKey    = "epoch/current"
 	restoredKey   = "epoch/restored"
+	backupKey     = "epoch/backup"
 	unsyncedKey   = "epoch/unsynced"
 	historyPrefix = "epoch/s/"
 	valueVersion  = 1

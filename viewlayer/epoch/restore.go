@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -54,8 +55,24 @@ func NoteRestore(ctx context.Context, topics *topic.Catalog, now time.Time) erro
 		return err
 	}
 	value := binary.AppendUvarint([]byte{valueVersion}, uint64(afterRestore(e.current, now)))
-	_, err = e.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(currentKey, value), logstore.Put(restoredKey, value)}})
+	ops := []logstore.Op{logstore.Put(currentKey, value), logstore.Put(restoredKey, value)}
+	if e.store.AllHaveRevision(revision.OffsetGaps) {
+		ops = append(ops, logstore.Put(backupKey, binary.AppendUvarint([]byte{valueVersion}, uint64(e.current))))
+	}
+	_, err = e.store.Commit(ctx, logstore.Txn{Do: ops})
 	return err
+}
+
+// IsOfOtherRestore reports whether a client's epoch comes from a restore between the backup and
+// this restore. The log knows nothing of that one, so both have continued after the same gap. A
+// restore within restoreStep seconds of the backup's own last restore is not recognized.
+func (e *Epochs) IsOfOtherRestore(epoch int32) bool {
+	if e == nil || epoch < restoreStep || epoch >= e.restored {
+		return false
+	}
+	_, isKnown := e.store.Get(backupKey)
+	backup, err := read(e.store, backupKey)
+	return isKnown && err == nil && epoch-backup >= restoreStep
 }
 
 // afterRestore returns an epoch above all that clients may have seen, because they ignore metadata

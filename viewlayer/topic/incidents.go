@@ -17,6 +17,7 @@ const (
 	IncidentMissed         IncidentKind = "missed"
 	IncidentOvertaken      IncidentKind = "overtaken"
 	IncidentLostOffset     IncidentKind = "lost-offset"
+	IncidentReusedOffsets  IncidentKind = "reused-offsets" // has no name
 	IncidentSlowSubscriber IncidentKind = "slow-subscriber"
 	IncidentPacketSize     IncidentKind = "packet-size"  // names an MQTT client
 	IncidentUnsubscribed   IncidentKind = "unsubscribed" // names an MQTT client

@@ -251,8 +251,8 @@ var kinds = []Kind{
 		Step: "Raise the topic's retention.ms or retention.bytes, or reduce consumer lag.",
 	},
 	{
-		Name: "reused-offsets", Acceptable: true, IsLogged: true, Manual: "recovery.md#the-offset-gap",
-		Says: "The restore left no offset gap, because the revision is pinned or an upgrade is unfinished.",
+		Name: "reused-offsets", Acceptable: true, Manual: "recovery.md#the-offset-gap",
+		Says: "After a restore, new records may reuse the offsets of lost ones: {detail}.",
 		Step: "Restart Kafka and stream consumers, and reset any offsets that they store. They may be skipping new records.",
 	},
 	{
