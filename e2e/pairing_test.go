@@ -85,6 +85,8 @@ func TestPairingKeepsToItsCreatorsPermissions(t *testing.T) {
 	}
 	grant("order", both, both)
 	admin.LoginSays(t, b, pair+" -match order", 1, "only an administrator")
+	must(t, ch.ExchangeDeclare("private", "topic", true, false, false, false, nil))
+	admin.LoginSays(t, b, pair+" private", 1, "refused")
 	admin.LoginSays(t, b, pair, 0, "created order.paid")
 	redeployEvents(t, ch)
 	admin.AwaitAPI(t, b, "polylog/exchanges/%2F/events/pairing", `"bound":true`)
@@ -142,6 +144,28 @@ func TestPairingBeyondAQuotaChangesNothing(t *testing.T) {
 	admin.LoginSays(t, b, "exchange unpair events", 1, "is not paired")
 	admin.LoginSays(t, b, "exchange pair events -topic-per key -partitions 2", 0, "created order.new", "created order.paid")
 	admin.LoginSays(t, b, "exchange pair events", 0)
+}
+
+func TestAnInvalidRequestPairsNoneOfSeveralExchanges(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b, ch := startEvents(t)
+	must(t, ch.QueueBind("billing", "invoice", "amq.direct", false, nil))
+	const pair = "exchange pair amq.direct events -topic-per key "
+	refuses := func(more string, words ...string) {
+		t.Helper()
+		admin.LoginSays(t, b, pair+more+" -dry-run", 1, words...)
+		admin.LoginSays(t, b, pair+more, 1, words...)
+		admin.LoginSays(t, b, "exchange unpair amq.direct", 1, "is not paired")
+		admin.LoginSays(t, b, "topic show invoice", 1)
+	}
+	admin.LoginSays(t, b, "limit set max-partitions 4", 0)
+	refuses("-partitions 3", "2 new topics with 6 partitions", "max-partitions")
+	refuses("missing", "missing")
+	must(t, ch.QueueBind("billing", "__undelivered", "amq.topic", false, nil))
+	refuses("amq.topic", "__undelivered")
+	admin.LoginSays(t, b, pair+"-partitions 2", 0, "created invoice", "created order.paid")
+	admin.LoginSays(t, b, pair, 0)
 }
 
 func TestOmittedMoveIsReported(t *testing.T) {

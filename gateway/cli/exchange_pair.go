@@ -79,8 +79,11 @@ func (c *pairingCall) run(r *apiRequest, exchanges []string) error {
 			return err
 		}
 	}
-	for _, name := range exchanges {
+	for i, name := range exchanges {
 		answer, err := c.send(r, name, c.query)
+		if err != nil && i > 0 {
+			return fmt.Errorf("stopped at exchange %q, after %d of %d; repeat the command for the rest: %w", name, i, len(exchanges), err)
+		}
 		if err == nil && c.asJSON {
 			_, err = fmt.Fprintln(r.Stdout, strings.TrimSpace(string(answer)))
 		} else if err == nil {
@@ -96,22 +99,14 @@ func (c *pairingCall) run(r *apiRequest, exchanges []string) error {
 
 // checkAll makes dry runs, so that a mistake in the last exchange leaves the first one unchanged.
 func (c *pairingCall) checkAll(r *apiRequest, exchanges []string) error {
-	query, owners := maps.Clone(c.query), map[string]string{}
+	query := maps.Clone(c.query)
 	query.Set("dry-run", "true")
+	if c.method == http.MethodPut { // pairings share topic names and quotas, so one request checks all
+		exchanges, query["next"] = exchanges[:1], exchanges[1:]
+	}
 	for _, name := range exchanges {
-		var planned exchange.Paired
-		answer, err := c.send(r, name, query)
-		if err == nil {
-			err = decode(answer, &planned)
-		}
-		if err != nil {
+		if _, err := c.send(r, name, query); err != nil {
 			return err
-		}
-		for _, t := range slices.Concat(planned.Created, planned.Changed) {
-			if other := owners[t]; other != "" {
-				return fmt.Errorf("the exchanges %q and %q both need the topic %q; pair only one of them", other, name, t)
-			}
-			owners[t] = name
 		}
 	}
 	return nil

@@ -35,6 +35,9 @@ type PairRequest struct {
 	// Topics, unless nil, replace those that bindings and Match would give. Only their Name,
 	// Partitions and Config are used.
 	Topics []topic.Spec
+	// Next names the exchanges that the caller will pair next, with the same options. The request
+	// fails unless all of them can be paired too.
+	Next   []string
 	DryRun bool
 }
 
@@ -55,13 +58,7 @@ func (r *Router) Pair(ctx context.Context, request PairRequest) (done Paired, er
 		if obstacle := upgrade.Obstacle(r.store, revision.Pairings); obstacle != "" {
 			return &PairingError{request.Exchange, "can be paired once " + obstacle}
 		}
-		x, err := r.find(request.Namespace, request.Exchange)
-		if request.Exchange == "" {
-			x = defaultExchange
-		} else if err != nil {
-			return err
-		}
-		plan, err := r.planPairing(&request, x, r.currentPairings())
+		plan, err := r.planFirst(ctx, request)
 		if err == nil && !request.DryRun {
 			plan, err = plan.apply(ctx, &request)
 		}
@@ -71,6 +68,33 @@ func (r *Router) Pair(ctx context.Context, request PairRequest) (done Paired, er
 		return err
 	})
 	return done, err
+}
+
+// planFirst checks a request's exchange together with the next ones, and returns its own plan.
+func (r *Router) planFirst(ctx context.Context, request PairRequest) (first *pairPlan, _ error) {
+	var totals pairTotals
+	existing, seen := r.currentPairings(), map[string]bool{}
+	for _, name := range append([]string{request.Exchange}, request.Next...) {
+		if seen[name] {
+			continue
+		}
+		seen[name], request.Exchange = true, name
+		x, err := r.find(request.Namespace, name)
+		if name == "" {
+			x = defaultExchange
+		} else if err != nil {
+			return nil, err
+		}
+		plan, err := r.planPairing(&request, x, existing)
+		if err == nil {
+			err = cmp.Or(totals.admit(plan), ctx.Err())
+		}
+		if err != nil {
+			return nil, err
+		}
+		first = cmp.Or(first, plan)
+	}
+	return first, nil
 }
 
 // CheckPairing returns the error with which Pair would refuse a request once the exchange exists.

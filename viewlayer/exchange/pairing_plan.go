@@ -78,11 +78,7 @@ func (r *Router) planPairing(request *PairRequest, x *exchange, existing *pairin
 			return nil, err
 		}
 	}
-	isFull := p.earlier() == nil && len(p.existing.in[p.namespace]) >= pairedMax
-	if isFull || p.added > 0 && p.added+r.store.Count(namespaced(pairedPrefix, p.namespace)) > pairedMax {
-		return nil, p.refuse("a vhost can have at most %d pairings and as many paired topics", pairedMax)
-	}
-	if err := p.checkQuotas(); err != nil {
+	if err := new(pairTotals).admit(p); err != nil {
 		return nil, err
 	}
 	if request.Topics == nil && p.TopicPer == perExchange {
@@ -91,15 +87,40 @@ func (r *Router) planPairing(request *PairRequest, x *exchange, existing *pairin
 	return p, nil
 }
 
-func (p *pairPlan) checkQuotas() error {
-	var topics, partitions int64
+// pairTotals sums up what the plans for one or more exchanges need.
+type pairTotals struct {
+	plans, pairings, paired int
+	topics, partitions      int64
+	exchanges               map[string]string // by topic
+}
+
+// admit adds a plan, and checks that it can be applied after the earlier ones.
+func (t *pairTotals) admit(p *pairPlan) error {
+	needs := "it needs"
+	if t.plans++; t.plans == 1 {
+		t.exchanges = map[string]string{}
+	} else {
+		needs = "together with the other exchanges it needs"
+	}
 	for _, s := range p.steps {
+		if other, is := t.exchanges[s.spec.Name]; is && other != p.Exchange {
+			return p.refuse("it and exchange %q both need the topic %q; pair only one of them", other, s.spec.Name)
+		}
+		t.exchanges[s.spec.Name] = p.Exchange
 		if s.topic == nil {
-			topics, partitions = topics+1, partitions+int64(s.spec.Partitions)
+			t.topics, t.partitions = t.topics+1, t.partitions+int64(s.spec.Partitions)
 		}
 	}
-	if err := p.r.Quota(p.namespace).AdmitTopics(new(logstore.Txn), topics, partitions); err != nil {
-		return fmt.Errorf("exchange %q cannot be paired, because it needs %d new topics with %d partitions: %w", p.Exchange, topics, partitions, err)
+	t.paired += p.added
+	if p.earlier() == nil {
+		t.pairings++
+	}
+	isFull := t.pairings > 0 && t.pairings+len(p.existing.in[p.namespace]) > pairedMax
+	if isFull || t.paired > 0 && t.paired+p.r.store.Count(namespaced(pairedPrefix, p.namespace)) > pairedMax {
+		return p.refuse("a vhost can have at most %d pairings and as many paired topics", pairedMax)
+	}
+	if err := p.r.Quota(p.namespace).AdmitTopics(new(logstore.Txn), t.topics, t.partitions); err != nil {
+		return fmt.Errorf("exchange %q cannot be paired, because %s %d new topics with %d partitions: %w", p.Exchange, needs, t.topics, t.partitions, err)
 	}
 	return nil
 }
@@ -259,16 +280,12 @@ func (p *pairPlan) planTopic(wanted topic.Spec) error {
 	case !errtype.Is[*topic.UnknownError](err):
 		return err
 	}
-	config, err := topic.ParseConfig(p.configFor(wanted.Config))
 	s := topic.Spec{
 		Namespace: p.namespace, Name: wanted.Name, Partitions: cmp.Or(wanted.Partitions, p.Partitions, 1),
-		AckPolicy: topic.Retain, Durable: true, Config: config,
+		AckPolicy: topic.Retain, Durable: true, Config: p.configFor(wanted.Config),
 	}
-	if err := cmp.Or(err, topic.CheckAMQPName(s.Name)); err != nil {
+	if err := cmp.Or(topic.CheckAMQPName(s.Name), p.r.topics.CheckSpec(&s)); err != nil {
 		return err
-	}
-	if s.Partitions < 1 || s.Partitions > topic.PartitionsMax {
-		return &topic.PartitionsError{Got: s.Partitions}
 	}
 	p.steps, p.result.Created = append(p.steps, pairStep{spec: s}), append(p.result.Created, s.Name)
 	p.added++

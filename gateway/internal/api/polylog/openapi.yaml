@@ -565,6 +565,7 @@ paths:
       parameters:
         - {name: topic-per, in: query, schema: {type: string, enum: [key, exchange]}, description: Required for a new pairing.}
         - {name: match, in: query, schema: {type: string}, description: A regular expression for the names of further topics.}
+        - {name: next, in: query, schema: {type: array, items: {type: string}}, description: Fail unless these exchanges can then be paired with the same options.}
         - {name: partitions, in: query, schema: {type: integer}}
         - {name: setting, in: query, schema: {type: array, items: {type: string}}, description: NAME=VALUE}
         - $ref: "#/components/parameters/dry-run"

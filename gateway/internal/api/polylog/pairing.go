@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -12,7 +13,7 @@ import (
 const pairingPath = "polylog/exchanges/{vhost}/{exchange}/pairing"
 
 func pairExchange(p *httpcall.Parameters) action {
-	request := exchange.PairRequest{DryRun: p.IsDryRun(), Pairing: exchange.Pairing{
+	request := exchange.PairRequest{DryRun: p.IsDryRun(), Next: p.List("next"), Pairing: exchange.Pairing{
 		TopicPer: p.Text("topic-per"), Match: p.Text("match"),
 		Partitions: int(p.Number("partitions", 1, topic.PartitionsMax, 0)), Settings: map[string]string{},
 	}}
@@ -21,6 +22,11 @@ func pairExchange(p *httpcall.Parameters) action {
 	}
 	return func(c *call) (any, error) {
 		request.Namespace, request.Exchange, request.By = c.Vhost, c.ExchangeName("exchange"), c.Principal
+		for _, name := range request.Next { // the route checks only the exchange in its path
+			if err := c.Principal.Allow(access.Read|access.Publish, access.Exchange(name)); err != nil {
+				return nil, err
+			}
+		}
 		return c.Router.Pair(c.Ctx, request)
 	}
 }
