@@ -239,17 +239,14 @@ func confirms(queueType string, publishers int) func(context.Context, *trial) er
 	}
 }
 
-// workers is consumers with a prefetch of 1 on all nodes, which work on a quorum queue's backlog.
+// workers is consumers on all nodes, which work on a quorum queue's backlog.
 // A job is due when its worker has acknowledged the last one, so the time of a delivery is the
 // worker's pause. Nothing is published meanwhile.
-//
-// jobTime is the mean duration of a job.
-func workers(jobTime time.Duration, draw jobDistribution) func(context.Context, *trial) error {
-	return func(ctx context.Context, t *trial) error { return t.runWorkers(ctx, jobTime, draw) }
+type workers struct {
+	meanJob  time.Duration
+	draw     func(*rand.Rand) float64 // returns a job's duration as a multiple of meanJob
+	prefetch int
 }
-
-// jobDistribution draws the duration of a job, as a multiple of the mean.
-type jobDistribution func(*rand.Rand) float64
 
 // steadyJob varies by up to a fifth, so that the workers do not keep in step.
 func steadyJob(r *rand.Rand) float64 { return 0.8 + 0.4*r.Float64() }
@@ -257,19 +254,19 @@ func steadyJob(r *rand.Rand) float64 { return 0.8 + 0.4*r.Float64() }
 // randomJob is exponentially distributed: one job in twenty takes over three times the mean.
 func randomJob(r *rand.Rand) float64 { return r.ExpFloat64() }
 
-func (t *trial) runWorkers(ctx context.Context, jobTime time.Duration, draw jobDistribution) error {
+func (w workers) run(ctx context.Context, t *trial) error {
 	t.mu.Lock()
 	t.jobs = make([][]sample, len(t.amqp))
 	t.mu.Unlock()
 	ch, err := t.channel(ctx, 0)
 	if err == nil { // even workers that never pause leave some of these jobs
-		err = t.fillQueue(ch, everydayWorkers*int((t.length*11/10+2*time.Second)/jobTime))
+		err = t.fillQueue(ch, everydayWorkers*int((t.length*11/10+2*time.Second)/w.meanJob))
 	}
 	if err != nil {
 		return err
 	}
 	for node := range everydayWorkers {
-		go func() { t.fail(errors.Join(errors.New("a worker has ended"), t.work(ctx, node, jobTime, draw))) }()
+		go func() { t.fail(errors.Join(errors.New("a worker has ended"), w.work(ctx, t, node))) }()
 	}
 	<-t.sending.Done()
 	if _, err := ch.QueuePurge(t.name, false); err != nil {
@@ -295,16 +292,16 @@ func (t *trial) fillQueue(ch *amqp.Channel, count int) error {
 	return err
 }
 
-func (t *trial) work(ctx context.Context, node int, jobTime time.Duration, draw jobDistribution) error {
+func (w workers) work(ctx context.Context, t *trial, node int) error {
 	random := rand.New(rand.NewPCG(uint64(node), 0)) // every broker gets the same jobs
 	var acked time.Time
-	return t.consumeQueue(ctx, node, 1, func(d amqp.Delivery) {
+	return t.consumeQueue(ctx, node, w.prefetch, func(d amqp.Delivery) {
 		if !acked.IsZero() {
 			wait := sample{acked.UnixMicro(), time.Now().UnixMicro()}
 			t.note(&t.deliveries, wait)
 			t.note(&t.jobs[node%len(t.jobs)], wait)
 		}
-		time.Sleep(time.Duration(draw(random) * float64(jobTime)))
+		time.Sleep(time.Duration(w.draw(random) * float64(w.meanJob)))
 		acked = time.Now()
 		d.Ack(false) // an error ends the deliveries too
 	})
