@@ -29,7 +29,8 @@ var elsewhere = map[string]string{
 
 // others are values that are not the defaults.
 var others = settings{
-	"data": "/elsewhere", "node": "other", "sync.policy": "os", "sync.interval": "1s", "storage.segment_bytes": "1MiB", "storage.checkpoint_bytes": "2MiB",
+	"data": "/elsewhere", "node": "other", "sync.policy": "os", "sync.interval": "1s", "sync.deliver_early": "all",
+	"storage.segment_bytes": "1MiB", "storage.checkpoint_bytes": "2MiB",
 	"storage.disk_timeout": "78s", "storage.clean_rate": "0", "storage.open_files": "17", "storage.downgradable": "true", "storage.free_min": "3MiB", "storage.scrub_rate": "0", "storage.erase_after": "79h",
 	"amqp.listen": ":1", "amqp.connections": "11", "amqp.frame_max": "8KiB", "amqp.channel_max": "12", "amqp.heartbeat": "0s", "amqp.message_max": "3MiB",
 	"amqp.publish_buffer": "65KiB", "amqp.delivery_buffer": "66KiB", "amqp.unacked_max": "13", "amqp.handshake_timeout": "2s", "amqp.write_timeout": "3s", "amqp.close_timeout": "4s",

@@ -19,9 +19,10 @@ type request struct {
 	// forward is the local request that is waiting for this delivered proposal. It is nil for
 	// another node's proposal.
 	forward   *request
-	delivered func()   // frees a follower slot; nil unless delivered by the Sequencer
-	forceSync bool     // complete only after all earlier entries are synced
-	staging   *staging // set only by Stage
+	delivered func()      // frees a follower slot; nil unless delivered by the Sequencer
+	forceSync bool        // complete only after all earlier entries are synced
+	staging   *staging    // set only by Stage
+	report    func(error) // receives the result if no committer waits; see waiterFor
 	// outage tells a committer with Txn.OnOutage that quorum is lost. A pooled request keeps it.
 	outage chan error
 
@@ -53,12 +54,17 @@ func (in *intake) request(t Txn) *request {
 // free returns a completed request to the pool. Requests whose committer stopped waiting are never
 // reused.
 func (r *request) free() {
-	r.txn, r.forward, r.delivered, r.staging = Txn{}, nil, nil, nil
+	r.txn, r.forward, r.delivered, r.staging, r.report = Txn{}, nil, nil, nil, nil
 	r.pool.Put(r)
 }
 
 // finish passes the result to the waiting committer, if any.
 func (r *request) finish() {
+	if r.report != nil {
+		r.report(r.err)
+		r.free()
+		return
+	}
 	if r.delivered == nil {
 		r.answer <- struct{}{}
 		return

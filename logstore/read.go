@@ -30,7 +30,8 @@ type Buffer struct {
 	// Memory, if set, limits the memory that Read uses. Read returns budget.ErrShort if no batch
 	// fits.
 	Memory *budget.Reservation
-	// Unsynced lets Read return the records of Lazy transactions, which a power loss may undo.
+	// Unsynced lets Read return the records of Lazy and Early transactions before their fsync. A
+	// power loss may undo them.
 	Unsynced bool
 	// NoWait makes Read return a *NotYetError instead of waiting for the bucket.
 	NoWait bool

@@ -111,6 +111,10 @@ sync:
   # The time between fsyncs when sync.policy is interval.
   # Allowed: 1ms to 1m.
   interval: 100ms
+  # Which messages a single node may deliver before their fsync. transient: non-persistent messages to classic
+  # queues. all: also persistent messages and MQTT QoS 1. Confirms and Kafka consumers always wait.
+  # Allowed: transient, all, none.
+  deliver_early: transient
 
 storage:
   # The size of a segment file.

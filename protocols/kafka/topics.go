@@ -49,6 +49,7 @@ func (c *connection) admit(right access.Right, t *topic.Topic) (*topic.Topic, er
 	}
 	if right == access.Read {
 		c.server.opts.Topics.NoteReliance(t, topic.OnExchanges)
+		t.NoteKafkaReader()
 	}
 	return t, nil
 }

@@ -168,7 +168,7 @@ func (q *Queue) purgeFresh(ctx context.Context, part int) (int64, error) {
 	if err := q.load(part); err != nil {
 		return 0, err
 	}
-	next, err := partition.End(s, p.shard)
+	_, next, err := q.takeBounds(p.shard)
 	if err != nil {
 		return 0, err
 	}

@@ -51,6 +51,8 @@
 // letters wait for space (deadletter_stalled.go). A message that would otherwise be dropped
 // silently is kept (undelivered.go).
 //
+// A single node delivers transient messages before their fsync (take_early.go).
+//
 // No lock is held while a take downloads messages from the bucket (take_cold.go).
 //
 // Before a queue is deleted, its users (delete_users.go) and outstanding messages (depth_owed.go)

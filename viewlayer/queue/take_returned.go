@@ -127,6 +127,7 @@ func (q *Queue) readSpans(sh logstore.Shard, spans []claims.Span) (cut int64, er
 		})
 	} else {
 		r.NoWait, r.Before = true, end
+		r.ReadUnsynced(true) // see take_early.go
 		more, err := r.Load(q.v.store, sh, spans[0].First, r.Memory.Restart(readBytes))
 		if err != nil {
 			return 0, fmt.Errorf("reading queue '%s': %w", q.t.Name, err)

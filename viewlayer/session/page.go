@@ -104,8 +104,8 @@ func (v *View) readWithin(r *budget.Reservation, src source, from int64, p *page
 	d := decoders.Get().(*decoder)
 	defer d.giveBack()
 	d.reader.Memory, d.reader.NoWait = r, true
-	d.reader.ReadUnsynced() // QoS 0 waits for no sync
-	clear(p.entries)        // they may hold large payloads
+	d.reader.ReadUnsynced(true) // QoS 0 waits for no sync
+	clear(p.entries)            // they may hold large payloads
 	p.from, p.entries, p.foreign, p.trimmed = from, p.entries[:0], p.foreign[:0], false
 	d.reader.Before = min(blockEnd(from), src.pageEnd(from))
 	err := d.load(v.store, src, p, r.Restart(pageBytes))

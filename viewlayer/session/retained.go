@@ -101,7 +101,7 @@ func (v *View) retainedWriter(name string, raw []byte) int64 {
 		return 0
 	}
 	var r partition.Reader
-	r.ReadUnsynced()
+	r.ReadUnsynced(true)
 	if _, err := r.Load(v.store, sh, 0, 1); err != nil {
 		return 0
 	}

@@ -10,6 +10,8 @@ type versions struct {
 	ends     atomic.Pointer[endTally]     // see ends.go
 	returns  atomic.Pointer[returnTally]  // see returns.go
 	written  atomic.Pointer[writtenTally] // see written.go
+
+	kafkaRead atomic.Int64 // Unix seconds; see kafka_readers.go
 }
 
 // Latest returns the newest version of the topic that this node has read, at the cost of one atomic

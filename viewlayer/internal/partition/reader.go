@@ -68,8 +68,8 @@ type begunBatch struct {
 	passed  int64 // an offset that Next has not reached yet
 }
 
-// ReadUnsynced makes the reader return lazy records before they are on the disk; see logstore.Lazy.
-func (r *Reader) ReadUnsynced() { r.buffer.Unsynced = true }
+// ReadUnsynced sets logstore.Buffer.Unsynced for the following loads.
+func (r *Reader) ReadUnsynced(on bool) { r.buffer.Unsynced = on }
 
 // Load reads roughly the given number of bytes, and at least one batch, starting at offset from. It
 // skips trimmed offsets. more is false at the end of the partition, and at an open transaction
