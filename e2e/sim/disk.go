@@ -18,6 +18,7 @@ type disk struct {
 	cured  signal
 	opened signal // a file, for writing
 	dirty  []*dirtyFile
+	synced time.Time // the latest start of a completed sync
 }
 
 // DiskFault is what is wrong with a disk. The zero value is a sound disk.
@@ -43,6 +44,14 @@ func (h *Host) NextFile() <-chan struct{} {
 	mu.Lock()
 	defer mu.Unlock()
 	return h.opened.next()
+}
+
+// HasSyncedSince reports whether the host has completed a sync that started at or after t. If not,
+// nothing that the host has written since t is durable.
+func (h *Host) HasSyncedSince(t time.Time) bool {
+	mu.Lock()
+	defer mu.Unlock()
+	return !h.synced.Before(t)
 }
 
 // wait lets an operation take its time. The caller has mu, which is released meanwhile.
@@ -205,7 +214,11 @@ func syncFile(fd int) (done []int) {
 	if f != nil {
 		covered = f.synced + len(f.changes)
 	}
+	began := time.Now()
 	h.wait(syncTime())
+	if began.After(h.synced) {
+		h.synced = began
+	}
 	if f != nil && covered > f.synced {
 		f.changes, f.synced = f.changes[covered-f.synced:], covered
 	}

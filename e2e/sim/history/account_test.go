@@ -21,6 +21,9 @@ type message struct {
 	delay    time.Duration
 	priority uint8 // 0 stands for none
 
+	transient  bool
+	transacted bool
+
 	confirmed   bool
 	confirmedAt time.Time // zero if its writer was never told
 	seen        bool
@@ -138,6 +141,7 @@ func (v *visit) compose() *message {
 	if v.kind.delays {
 		m.delay = between(v.rand, time.Millisecond, pick(v.rand, 50*time.Millisecond, longestDelay)).Truncate(time.Millisecond)
 	}
+	m.transient = v.kind.hasModes && v.drawsTransient()
 	v.messages = append(v.messages, m)
 	v.cue(cueWrite, v.node)
 	return m
@@ -153,6 +157,9 @@ func (v *visit) confirm(ms ...*message) {
 			v.wrong("forged", "%s was confirmed %d, which does not fit the schema", v.name, m.number)
 		}
 		v.checkRight(m.by, m, "wrote")
+		if m.hidden == nil { // a message that no queue takes needs no fsync
+			v.checkSynced(m, "a confirm")
+		}
 		m.confirmed, m.confirmedAt, v.served = true, time.Now(), time.Now()
 	}
 	v.cue(cueConfirm, v.node)
@@ -212,6 +219,7 @@ func (v *visit) see(body []byte) *message {
 	}
 	v.checkRight(m.by, m, "wrote")
 	v.checkRight(v, m, "read")
+	v.checkSyncedDelivery(m)
 	v.noteSight(m)
 	if m.seen = true; v.reader.since.IsZero() && v.kind.startsLate {
 		v.reader.since = time.Now()
@@ -236,6 +244,7 @@ func (v *visit) settle(ms ...*message) {
 		if v.judged(checkSettled); !r.settled.IsZero() {
 			v.wrong("twice", "%s has settled %d, which was settled before", v.name, m.number)
 		}
+		v.checkSynced(m, "a confirmed acknowledgement")
 		r.settled = time.Now()
 	}
 }
@@ -326,6 +335,9 @@ func (v *visit) commitWhole(ms []*message) {
 	v.hide(nil, ms...)
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	for _, m := range ms {
+		m.transacted = true
+	}
 	v.commits = append(v.commits, ms)
 	v.cue(cueCommit, v.node)
 }

@@ -37,7 +37,7 @@ func send(v *visit) error {
 	for err == nil && v.goesOn() {
 		m := v.compose()
 		out := amqp10.NewMessage(m.body())
-		out.Header = &amqp10.MessageHeader{Durable: true, Priority: m.priority}
+		out.Header = &amqp10.MessageHeader{Durable: !m.transient, Priority: m.priority}
 		var receipt amqp10.SendReceipt
 		if receipt, err = link.SendWithReceipt(v.ctx, out, nil); err != nil {
 			return err

@@ -67,7 +67,7 @@ func (v *visit) publishConfirmed(queue, body string) error {
 
 // post publishes a message, with an id unless that is "".
 func (v *visit) post(ch *amqp.Channel, m *message, id string) (*amqp.DeferredConfirmation, error) {
-	p := amqp.Publishing{DeliveryMode: amqp.Persistent, Priority: m.priority, MessageId: id, Body: m.body()}
+	p := amqp.Publishing{DeliveryMode: deliveryMode(m.transient), Priority: m.priority, MessageId: id, Body: m.body()}
 	exchange := ""
 	if m.delay > 0 {
 		exchange, p.Headers = delayedExchange, amqp.Table{"x-delay": m.delay.Milliseconds()}

@@ -83,7 +83,7 @@ func publishEachWay(v *visit, burst int, ways []publishWay) (confirmed []string,
 	}
 	var answers []*amqp.DeferredConfirmation
 	for i, way := range ways {
-		m := amqp.Publishing{DeliveryMode: amqp.Persistent, Headers: way.headers, Body: fmt.Append(nil, burst, "/", i)}
+		m := amqp.Publishing{DeliveryMode: deliveryMode(v.drawsTransient()), Headers: way.headers, Body: fmt.Append(nil, burst, "/", i)}
 		if way.missesQueue {
 			m.Body = append(m.Body, missesSuffix...)
 		}

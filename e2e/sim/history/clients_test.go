@@ -35,6 +35,7 @@ type clientKind struct {
 	leaves     bool // it ends consumers, and keeps its connection
 	noAck      bool // a delivery ends its message; see noack_test.go
 	isExact    bool // it subscribes with QoS 2
+	hasModes   bool // it marks each message as persistent or transient
 	delays     bool
 	resends    bool
 	isBound    bool // its messages reach the queue through amq.topic
@@ -51,13 +52,13 @@ func isTopic(f *flow) bool { return !f.isQueue }
 func takesTransactions(f *flow) bool { return !f.has("drop-head", "reject") }
 
 var writers = map[string]clientKind{
-	"amqp":        {visit: publish, fits: anyFlow, logsIn: true},
-	"amqp-tx":     {visit: publishInTransactions, fits: anyFlow},
-	"amqp-delay":  {visit: publish, fits: anyFlow, delays: true},
-	"amqp-ttl":    {visit: publishToDelayQueues, fits: takesLetters, delays: true},
-	"amqp-ids":    {visit: publishWithIDs, fits: func(f *flow) bool { return f.has("dedup", "brief-dedup") }, resends: true},
-	"amqp10":      {visit: send, fits: anyFlow, logsIn: true},
-	"stomp":       {visit: sendSTOMP, fits: anyFlow, logsIn: true},
+	"amqp":        {visit: publish, fits: anyFlow, logsIn: true, hasModes: true},
+	"amqp-tx":     {visit: publishInTransactions, fits: anyFlow, hasModes: true},
+	"amqp-delay":  {visit: publish, fits: anyFlow, delays: true, hasModes: true},
+	"amqp-ttl":    {visit: publishToDelayQueues, fits: takesLetters, delays: true, hasModes: true},
+	"amqp-ids":    {visit: publishWithIDs, fits: func(f *flow) bool { return f.has("dedup", "brief-dedup") }, resends: true, hasModes: true},
+	"amqp10":      {visit: send, fits: anyFlow, logsIn: true, hasModes: true},
+	"stomp":       {visit: sendSTOMP, fits: anyFlow, logsIn: true, hasModes: true},
 	"mqtt":        {visit: publishMQTT, fits: oneFlow, logsIn: true},
 	"mqtt-qos2":   {visit: publishMQTT, fits: oneFlow, prepare: keepSession, resends: true},
 	"mqtt-bound":  {visit: publishMQTT, fits: isQueue, prepare: keepSession, resends: true, isBound: true},

@@ -37,7 +37,7 @@ func (v *visit) delayByQueue(ch *amqp.Channel, ttl time.Duration) error {
 	v.mu.Lock()
 	m.delay = ttl - time.Millisecond // a timestamp is rounded down
 	v.mu.Unlock()
-	answer, err := ch.PublishWithDeferredConfirm("", name, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: m.body()})
+	answer, err := ch.PublishWithDeferredConfirm("", name, false, false, amqp.Publishing{DeliveryMode: deliveryMode(m.transient), Body: m.body()})
 	if err != nil {
 		return err
 	}

@@ -71,6 +71,9 @@ func (v *visit) noteAnswer(m *message, verdict verdict) {
 		v.answers = map[*message]answer{}
 	}
 	v.answers[m] = answer{verdict, time.Now()}
+	if v.isUnsynced(m) {
+		v.note("early answers", "%s: answers %d before its fsync", v.name, m.number)
+	}
 	if (verdict == giveBack || verdict == fail) && v.overtaker == nil {
 		v.givenBack = m
 	}
@@ -187,6 +190,9 @@ func (v *visit) hear(body []byte, qos byte) {
 	r, isCopied := v.reader.receipt(m), v.flow.has("tail") // a requeue stores the message again
 	if qos == 2 && v.judges(checkQoS2, isCopied) && r.handled {
 		v.wrong("twice", "%s got %d twice with QoS 2", v.name, m.number)
+	}
+	if qos == 2 {
+		v.checkSynced(m, "a QoS 2 delivery")
 	}
 	if !r.handled && v.session != nil && v.kind.company == 0 {
 		v.checkSequence(&v.reader.latest, m, isCopied)

@@ -43,6 +43,8 @@
 //	early    No delayed message or retry is delivered early. Every dead letter has a plausible
 //	         reason, so nothing expires before its TTL. A message that keeps failing in a link's
 //	         queue is retried with increasing backoff.
+//	unsynced A single node confirms nothing before its fsync, and delivers before the fsync only
+//	         what sync.deliver_early allows.
 //	late     On a node that accepts writes, a waiting consumer receives a ready message within
 //	         promptLimit. A message that keeps failing does not block the others.
 //	closed   No worker gets a message from a cut-over queue, or a new one from a paused queue.

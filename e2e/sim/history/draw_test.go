@@ -104,6 +104,7 @@ func draw(seed uint64, nodes int) script {
 	d.addScenes()
 	d.addImports()
 	d.addNoAck()
+	d.addEarlyDelivery(length)
 	d.addExternal()
 	return d.script
 }

@@ -21,7 +21,7 @@ import (
 // equation therefore covers only the time from a rest of all clients on.
 
 // forgetting are the faults after which a single node's counts may be off.
-var forgetting = []string{"kill", "stop", "power", "surge", "relapse", "remount", "adopt", "restore", "revive"}
+var forgetting = []string{"kill", "stop", "power", "surge", "unsynced-crash", "relapse", "remount", "adopt", "restore", "revive"}
 
 // lastBytes is longer than anything that a client has sent stays on its way.
 const lastBytes = 10 * time.Second

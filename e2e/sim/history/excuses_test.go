@@ -42,6 +42,7 @@ const (
 	checkRetry     check = "early/retry"
 	checkPaused    check = "early/pause"
 	checkDeath     check = "early/death"
+	checkFsync     check = "unsynced/waited"
 	checkClosed    check = "closed/queue"
 	checkEpoch     check = "fenced/epoch"
 	checkRival     check = "fenced/producer"
@@ -62,7 +63,7 @@ var checks = []check{
 	checkCommit, checkProducer, checkDelay, checkRetry, checkDeath, checkClosed, checkEpoch, checkRival, checkGranted, checkWaiting,
 	checkWoken, checkResumed, checkGone, checkSound, checkRouted, checkRequeued, checkNamed, checkPaused, checkPassed,
 	checkCrossed, checkSkipped, checkCarried, checkBack, checkPacking, checkCollected, checkLeft, checkHeap, checkRetained, checkPipelined,
-	checkGoneOn, checkNoAck, checkCalled,
+	checkGoneOn, checkNoAck, checkCalled, checkFsync,
 }
 
 // tally says how often each check has judged, and how often it was excused, so that a check that

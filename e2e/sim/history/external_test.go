@@ -18,6 +18,7 @@ import (
 func (d *drawer) addExternal() {
 	if slices.ContainsFunc(d.script, func(s step) bool { return s.arg(2) == restricted }) && d.IntN(2) == 0 {
 		d.add("external")
+		d.sort()
 	}
 }
 

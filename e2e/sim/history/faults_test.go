@@ -52,6 +52,9 @@ func init() {
 
 		"remount": {most: 8 * time.Second, onNode: remount},
 
+		"unsynced":       {most: 4 * time.Second, onAll: delaySyncs},
+		"unsynced-crash": {most: 4 * time.Second, onAll: crashBeforeSync},
+
 		"unplug":  {family: "slowness", most: long, onNode: cut(theClients, true, true), mild: true},
 		"isolate": {family: "cut", most: long, onNode: cut(otherNodes, true, true), needsCluster: true},
 		"mute":    {family: "cut", most: long, onNode: cut(otherNodes, true, false), needsCluster: true},

@@ -120,7 +120,7 @@ func (d departure) play(v *visit, queue string, count int) error {
 	_, errDead := ch.QueueDeclare(queue+"-dead", true, false, false, false, nil)
 	_, err = ch.QueueDeclare(queue, !d.exclusive, d.autoDelete, d.exclusive, false, lettersTo(queue+"-dead"))
 	for range count {
-		err = errors.Join(err, ch.Publish("", queue, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent}))
+		err = errors.Join(err, ch.Publish("", queue, false, false, amqp.Publishing{DeliveryMode: deliveryMode(v.drawsTransient())}))
 	}
 	deliveries, errConsume := ch.Consume(queue, queue, false, false, false, false, nil)
 	if err = errors.Join(errDead, err, errConsume); err != nil {

@@ -20,6 +20,7 @@ import (
 //	flaky                  beside a direct flow, many uploads to the bucket fail
 //	bulk                   many messages are large, so that segments fill and are used again
 //	syncs 10ms             each sync takes that much longer, so more happens before it ends
+//	transient              most AMQP and STOMP messages are transient; see unsynced_test.go
 //	outside                three nodes use one NATS server on a host of its own, which never fails
 //	external               an unreliable HTTP service checks the password of the user ann
 //	set KEY=VALUE          a setting of all nodes
@@ -46,6 +47,7 @@ type step struct {
 var arity = map[string][2]int{
 	"for": {1, 1}, "overtake": {0, 0}, "steady": {0, 0}, "lossy": {0, 0}, "flaky": {0, 0}, "bulk": {0, 0}, "syncs": {1, 1}, "set": {1, 1},
 	"external": {0, 0}, "outside": {0, 0}, "queue": {1, 1}, "topic": {1, 1}, "with": {2, 2}, "write": {2, 3}, "read": {2, 3}, "end": {2, 2},
+	"transient": {0, 0},
 }
 
 func (s step) isFault() bool {

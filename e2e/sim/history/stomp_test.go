@@ -37,7 +37,7 @@ func sendSTOMP(v *visit) error {
 	}
 	c, err := v.connectSTOMP()
 	for err == nil && v.goesOn() {
-		ms, headers := v.burst(), []string{destination, "persistent:true"}
+		ms, headers := v.burst(), []string{destination}
 		// A message that a full queue refuses is kept unless it has a receipt of its own.
 		send, last, isTransacted := c.Write, c.Call, v.rand.IntN(4) == 0
 		if isTransacted {
@@ -50,7 +50,7 @@ func sendSTOMP(v *visit) error {
 			if i == len(ms)-1 {
 				send = last
 			}
-			err = send("SEND", string(ms[i].body()), append(headers, fmt.Sprint("priority:", ms[i].priority))...)
+			err = send("SEND", string(ms[i].body()), append(headers, fmt.Sprint("persistent:", !ms[i].transient), fmt.Sprint("priority:", ms[i].priority))...)
 		}
 		if isTransacted && err == nil {
 			v.commitWhole(ms)
