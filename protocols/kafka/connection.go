@@ -256,6 +256,9 @@ func (c *connection) readFrame() (*frame, error) {
 		if c.isDraining() {
 			return nil, errDrain
 		}
+		if c.ctx.Err() != nil { // the deadline stays in the past, so another attempt would spin
+			return nil, context.Cause(c.ctx)
+		}
 		idle := len(head) == 0
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded) && idle && c.busy():
