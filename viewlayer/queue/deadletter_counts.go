@@ -168,7 +168,7 @@ func (s *localStates) prune() {
 // countDeaths counts and logs messages that have died.
 func (q *Queue) countDeaths(reason message.Reason, f fate, n int64) {
 	v, t, why := q.v, q.Topic(), deathReasons[reason]
-	if why == topic.EndMaxLength && t.Overflow == topic.RejectPublish {
+	if why == topic.EndMaxLength && q.rules().length.refuses {
 		why = topic.EndFull // a reject-publish queue never stored the message
 	}
 	q.end(why, fateOutcomes[f], n)
