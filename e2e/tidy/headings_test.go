@@ -2,35 +2,27 @@ package tidy
 
 import (
 	"cmp"
+	"flag"
 	"maps"
+	"os"
 	"path"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/fstest"
 )
 
-// releasedLinks are the places below docs/ to which the problems of released brokers point. The
-// tests of gateway/metrics check the links of the alerts.
-const releasedLinks = `
-	amqp.md#deduplication cluster.md#clocks cluster.md#operate cluster.md#the-next-failure
-	concepts.md#what-a-confirm-means configuration.md data-tools.md#reading-a-queue
-	dead-letters.md#undeliverable-dead-letters groups.md#share-groups kafka.md#logins
-	kafka.md#producing memory.md mqtt-access.md#topics-of-the-log
-	mqtt-access.md#what-a-client-needs mqtt.md#slow-and-offline-subscribers
-	policies.md#which-policy-applies recovery.md#recover-from-a-lost-majority
-	schemas.md#holding-a-topic-to-a-schema schemas.md#in-a-cluster schemas.md#limits
-	schemas.md#messages-that-do-not-fit security.md#rights tiered-storage.md tls.md
-	tls.md#behind-a-proxy tls.md#between-nodes topics.md#implicit-topics topics.md#retention
-	topics.md#what-a-queue-keeps trace.md#messages-that-keep-coming-back
-	troubleshooting.md#polylogdiskfull troubleshooting.md#polyloglogdamaged
-	troubleshooting.md#polylognodedown undelivered.md undelivered.md#limits upgrading.md
-	upgrading.md#from-030 from-kafka.md#steps from-rabbitmq.md#run-it-as-a-service
-	reference/configuration.md reference/upgrading-older.md#from-030
-	sizing.md#split-vhosts-over-clusters troubleshooting.md#polyloglinkwaits`
+// releasedLinks names the last release in its first line. The other lines are the pages and anchors
+// that releases have had, to which users, released brokers and alert rules link.
+const releasedLinks = "testdata/released-links.txt"
+
+var update = flag.Bool("update", false, "add the manual's pages and anchors to "+releasedLinks)
 
 var (
 	pageHeading = regexp.MustCompile(`(?m)^#+ (.*)`)
+	codeBlock   = regexp.MustCompile("(?ms)^ *```.*?^ *```")
 	notInAnchor = regexp.MustCompile(`[^\w -]`)
 	// explicitAnchor keeps the links to a renamed heading working.
 	explicitAnchor = regexp.MustCompile(`(?m)^<a id="([\w-]+)"></a>$`)
@@ -44,11 +36,17 @@ func linkTargets(s *source) map[string]bool {
 			continue
 		}
 		targets[page.name] = true
-		for _, m := range pageHeading.FindAllStringSubmatch(string(page.text), -1) {
+		text := codeBlock.ReplaceAllString(string(page.text), "")
+		for _, m := range pageHeading.FindAllStringSubmatch(text, -1) {
 			words := notInAnchor.ReplaceAllString(strings.ToLower(m[1]), "")
-			targets[page.name+"#"+strings.ReplaceAll(words, " ", "-")] = true
+			first := page.name + "#" + strings.ReplaceAll(words, " ", "-")
+			target := first
+			for n := 1; targets[target]; n++ { // GitHub numbers a repeated heading
+				target = first + "-" + strconv.Itoa(n)
+			}
+			targets[target] = true
 		}
-		for _, m := range explicitAnchor.FindAllStringSubmatch(string(page.text), -1) {
+		for _, m := range explicitAnchor.FindAllStringSubmatch(text, -1) {
 			targets[page.name+"#"+m[1]] = true
 		}
 	}
@@ -74,23 +72,43 @@ func TestLinksLeadToHeadings(t *testing.T) {
 	})
 }
 
-func TestLinksOfReleasedProblemsKeepWorking(t *testing.T) {
-	checkTree(t, func(s *source) (found []string) {
-		targets := linkTargets(s)
-		for link := range strings.FieldsSeq(releasedLinks) {
-			if !targets["docs/"+link] {
-				found = append(found, "a release links to docs/"+link+", which is gone")
+func TestReleasedLinksKeepWorking(t *testing.T) {
+	s, err := project()
+	must(t, err)
+	targets := linkTargets(s)
+	list := readWords(t, releasedLinks)
+	for _, link := range list[1:] {
+		if !targets[link] {
+			t.Errorf("the released link %s is broken: keep the page, or add an explicit anchor", link)
+		}
+	}
+	release := readWords(t, "../../scripts/release.txt")[0]
+	switch {
+	case *update && !t.Failed():
+		list = []string{release}
+		for _, link := range slices.Sorted(maps.Keys(targets)) {
+			if strings.HasPrefix(link, "docs/") || strings.HasPrefix(link, "README.md") {
+				list = append(list, link)
 			}
 		}
-		return found
-	})
+		must(t, os.WriteFile(releasedLinks, []byte(strings.Join(list, "\n")+"\n"), 0o644))
+	case list[0] != release:
+		t.Errorf("%s lacks the links of release %s: run this test with -update", releasedLinks, release)
+	}
+}
+
+func readWords(t *testing.T, name string) []string {
+	text, err := os.ReadFile(name)
+	must(t, err)
+	return strings.Fields(string(text))
 }
 
 func TestARenamedHeadingKeepsItsAnchor(t *testing.T) {
-	page := "<a id=\"old\"></a>\n\n## New title\n\nWrite `<a id=\"quoted\"></a>` above it.\n"
+	page := "<a id=\"old\"></a>\n\n## New title\n\nWrite `<a id=\"quoted\"></a>` above it.\n" +
+		"```sh\n# comment\n```\n\n## New title\n"
 	s, err := readSource(fstest.MapFS{"a.md": {Data: []byte(page)}})
 	must(t, err)
-	want := map[string]bool{"a.md": true, "a.md#old": true, "a.md#new-title": true}
+	want := map[string]bool{"a.md": true, "a.md#old": true, "a.md#new-title": true, "a.md#new-title-1": true}
 	if got := linkTargets(s); !maps.Equal(got, want) {
 		t.Errorf("the targets are %v, want %v", got, want)
 	}
