@@ -45,7 +45,7 @@ func (w *writer) afterSync() {
 	w.busy = false
 	if y := w.current; y.seg != nil && w.s.policy() == SyncAlways {
 		w.syncTime = y.took
-		w.regroup.begin(y.took, y.committers)
+		w.regroup.begin(y)
 	}
 	select {
 	case g, ok := <-w.s.groups:

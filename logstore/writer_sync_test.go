@@ -131,19 +131,43 @@ func TestIntervalPolicyConfirmsDuringASync(t *testing.T) {
 	})
 }
 
+// expectSharedSyncs runs two steady committers. After some rounds, each must wait for one fsync.
+func (l *slowSyncLog) expectSharedSyncs(after int) {
+	var committers sync.WaitGroup
+	for i := range 2 {
+		committers.Go(func() {
+			for round := range after + 9 {
+				time.Sleep(time.Duration(i+1) * fsyncTime / 100)
+				if took := l.add(l.a, Durable); round >= after && took > fsyncTime+fsyncTime/regroupDivisor {
+					l.t.Errorf("commit %d took %v", round, took)
+				}
+			}
+		})
+	}
+	committers.Wait()
+}
+
 func TestSteadyCommittersShareEachSync(t *testing.T) {
+	withSlowSyncs(t, SyncAlways, func(t *testing.T, l *slowSyncLog) { l.expectSharedSyncs(1) })
+}
+
+func TestSyncsStopWaitingForCommittersThatDoNotReturn(t *testing.T) {
 	withSlowSyncs(t, SyncAlways, func(t *testing.T, l *slowSyncLog) {
+		const commits = 1000
+		var delayed atomic.Int64
 		var committers sync.WaitGroup
-		for i := range 2 {
+		for range commits {
+			time.Sleep(fsyncTime/5 + time.Microsecond)
 			committers.Go(func() {
-				for round := range 10 {
-					time.Sleep(time.Duration(i+1) * fsyncTime / 100)
-					if took := l.add(l.a, Durable); round > 0 && took > fsyncTime+fsyncTime/regroupDivisor {
-						t.Errorf("commit %d took %v", round, took)
-					}
+				if l.add(l.a, Durable) > 2*fsyncTime {
+					delayed.Add(1)
 				}
 			})
 		}
 		committers.Wait()
+		if n := delayed.Load(); n > commits/100 {
+			t.Errorf("%d of %d commits waited for more than two fsyncs", n, commits)
+		}
+		l.expectSharedSyncs(regroupMemory)
 	})
 }
