@@ -15,7 +15,7 @@ func (s *Store) NextLive(sh Shard, from int64) (int64, error) {
 	if p == nil {
 		return 0, &UnknownShardError{Shard: sh}
 	}
-	end := s.visibleNext(sh, p)
+	end := s.readableNext(sh, p, false)
 	if from >= end {
 		return from, nil
 	}
