@@ -37,7 +37,7 @@ func propertiesOf(f *wire.Frame, p *message.Properties, headers *message.TableBu
 			return refuse(invalidHeader, "'message-id' is not allowed on SEND; amqp-message-id sets the message's own id")
 		case "persistent":
 			if parseFlag(h.Value, false) {
-				p.Flags, p.DeliveryMode = p.Flags|message.FlagDeliveryMode, persistentMode
+				p.Flags, p.DeliveryMode = p.Flags|message.FlagDeliveryMode, message.Persistent
 			}
 		case "priority":
 			n, err = numberOf(h, 8)
@@ -64,9 +64,6 @@ func propertiesOf(f *wire.Frame, p *message.Properties, headers *message.TableBu
 	}
 	return err
 }
-
-// persistentMode is the delivery mode of a persistent message.
-const persistentMode = 2
 
 // parseFlag reads a boolean in any case, because Python clients write True and False. As in
 // RabbitMQ, any other value means the default.
@@ -125,7 +122,7 @@ func (r *renderer) appendProperties(b []byte, v wire.Version, isStreamed, toCall
 		}
 	}
 	if p.Has(message.FlagDeliveryMode) {
-		b = wire.AppendHeader(b, v, "persistent", strconv.FormatBool(p.DeliveryMode == persistentMode))
+		b = wire.AppendHeader(b, v, "persistent", strconv.FormatBool(p.DeliveryMode == message.Persistent))
 	}
 	if p.Has(message.FlagPriority) {
 		b = append(strconv.AppendUint(append(b, "priority:"...), uint64(p.Priority), 10), '\n')

@@ -168,7 +168,7 @@ func beginSection(dst []byte, code uint64) (out []byte, mark int) {
 func appendHeader(dst []byte, p *Properties, o *Origin, seen *headersSeen) []byte {
 	dst, mark := beginSection(dst, sectionHeader)
 	// A record from Kafka has a time and no delivery mode, and is durable.
-	dst = amqptype.AppendBool(dst, p.DeliveryMode == 2 || !p.Has(FlagDeliveryMode) && !seen.time.IsZero())
+	dst = amqptype.AppendBool(dst, p.DeliveryMode == Persistent || !p.Has(FlagDeliveryMode) && !seen.time.IsZero())
 	if p.Has(FlagPriority) {
 		dst = amqptype.AppendUbyte(dst, p.Priority)
 	} else {

@@ -101,7 +101,7 @@ func (c *AMQP10) readHeader(s *Sections) {
 	props := &c.properties
 	props.Flags, props.DeliveryMode = FlagDeliveryMode, 1
 	if s.Durable {
-		props.DeliveryMode = 2
+		props.DeliveryMode = Persistent
 	}
 	if priority, ok := s.priority.Uint(); ok {
 		props.Flags, props.Priority = props.Flags|FlagPriority, uint8(priority)

@@ -28,6 +28,9 @@ const (
 	flagContinued
 )
 
+// Persistent is the delivery mode of a message that must survive a restart.
+const Persistent = 2
+
 // shortStringMax is the longest short string in bytes (4.2.5.3).
 const shortStringMax = 255
 
@@ -55,7 +58,7 @@ type Properties struct {
 	ContentType     []byte
 	ContentEncoding []byte
 	Headers         Table
-	DeliveryMode    uint8 // 1 transient, 2 persistent; nobody checks it
+	DeliveryMode    uint8 // any value other than Persistent means transient
 	Priority        uint8
 	CorrelationID   []byte
 	ReplyTo         []byte

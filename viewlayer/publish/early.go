@@ -47,7 +47,6 @@ func isTransient(to []*topic.Topic, m *message.Published) bool {
 		}
 		allExclusive = allExclusive && t.Owner != ""
 	}
-	const persistent = 2
 	var p message.Properties
-	return allExclusive || len(m.Properties) == 0 || p.Parse(m.Properties) == nil && p.DeliveryMode != persistent
+	return allExclusive || len(m.Properties) == 0 || p.Parse(m.Properties) == nil && p.DeliveryMode != message.Persistent
 }
