@@ -26,6 +26,8 @@ type apiCall struct {
 	name           string // as typed after polylog, such as "user add"
 	arguments      string // their names; the last may be optional, as [USER], or repeated, as [SETTING=VALUE]...
 	summary, about string
+	// shownArguments replaces arguments in errors, if an alias has its own names for them.
+	shownArguments string
 	// dashedPaths says that an argument may begin with a dash if it has a slash, as an object's name.
 	dashedPaths bool
 	// define adds the command's own flags, and returns what the command does.
@@ -95,7 +97,7 @@ func (c apiCall) run(ctx context.Context, env Env, args []string) int {
 	// The arguments are not quoted, because one too many may be a password.
 	tooMany := len(given) > len(names) && !strings.HasSuffix(c.arguments, "...")
 	if tooMany || len(given) < len(names)-strings.Count(c.arguments, "[") {
-		return env.Misused("takes %s", cmp.Or(c.arguments, "no arguments"))
+		return env.Misused("takes %s", cmp.Or(c.shownArguments, c.arguments, "no arguments"))
 	}
 	r.arguments = append(r.arguments, given[copy(r.arguments, given):]...)
 	if c.define == nil {

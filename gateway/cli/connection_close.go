@@ -1,14 +1,24 @@
 package cli
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
+	"unicode"
 )
 
 func closeConnection(fs *flag.FlagSet) apiAction {
-	reason := fs.String("reason", "", "the `TEXT` that the client is told, if its protocol can carry one")
+	var reason string
+	fs.Func("reason", "the `TEXT` that the client is told, if its protocol can carry one", func(text string) error {
+		if strings.ContainsFunc(text, unicode.IsControl) { // it is sent as an HTTP header
+			return errors.New("expected one line without control characters")
+		}
+		reason = text
+		return nil
+	})
 	return func(r *apiRequest) error {
 		var all []listedConnection
 		answer, err := r.send(http.MethodGet, apiPath("connections")+columnsOf[listedConnection](), nil)
@@ -27,8 +37,8 @@ func closeConnection(fs *flag.FlagSet) apiAction {
 		case len(found) > 1:
 			return fmt.Errorf("%d connections come from %q; pass a full name, such as %q", len(found), wanted, found[0].Name)
 		}
-		if *reason != "" {
-			r.header.Set("X-Reason", *reason)
+		if reason != "" {
+			r.header.Set("X-Reason", reason)
 		}
 		return r.change(http.MethodDelete, apiPath("connections", found[0].Name), nil, "closed the connection "+word(found[0].Name))
 	}

@@ -5,14 +5,19 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/spelling"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
 // asQueueCommand offers a topic command under "polylog queue".
 func asQueueCommand(c apiCall, summary string) Command {
+	c.shownArguments = "QUEUE"
 	command := c.command()
 	command.Summary = summary
 	command.Usage = "polylog queue " + command.Name + " [flags] QUEUE\n\nThe same as 'polylog " + c.name + "'. " + c.about
@@ -29,6 +34,9 @@ func createQueue(fs *flag.FlagSet) apiAction {
 		name, value, found := strings.Cut(pair, "=")
 		if !found || !strings.HasPrefix(name, "x-") { // the broker would ignore a policy key or a setting
 			return errors.New("expected NAME=VALUE with a name that begins with x-, such as x-max-length=100")
+		}
+		if meant := misspeltArgument(name); meant != "" { // a queue's arguments cannot be corrected later
+			return fmt.Errorf("the broker would ignore %s; did you mean %s?", name, meant)
 		}
 		arguments[name] = argumentValue(value)
 		return nil
@@ -52,6 +60,19 @@ func createQueue(fs *flag.FlagSet) apiAction {
 		}
 		return printLine("declared "+headline(&t))(r.Stdout, nil)
 	}
+}
+
+// misspeltArgument returns the argument that an unknown name resembles, or "". Other unknown names
+// are allowed, because applications can have their own arguments.
+func misspeltArgument(name string) string {
+	key, keys := strings.TrimPrefix(name, "x-"), append(policy.SharedKeys(false), "queue-type")
+	if slices.Contains(keys, key) || policy.IsOwnKey(key) || queue.IsNumberArgument(name) || queue.IsFlagArgument(name) {
+		return ""
+	}
+	if meant := spelling.Nearest(key, keys); meant != "" {
+		return "x-" + meant
+	}
+	return ""
 }
 
 // argumentValue reads an integer or a boolean. Any other value, or one in double quotes, is text.
