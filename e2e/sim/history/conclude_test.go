@@ -63,9 +63,13 @@ func (w *world) heal() {
 			v := w.operator(context.Background())
 			probing.Go(func() {
 				w.await("stuck", resumeLimit, b.Name+" confirms a write by "+protocol, func() error {
-					return within(2*time.Second, func(ctx context.Context) error {
+					err := within(2*time.Second, func(ctx context.Context) error {
 						return probes[protocol](&visit{client: v.client, ctx: ctx, node: b})
 					})
+					if err != nil {
+						w.liftLateQuota()
+					}
+					return err
 				})
 			})
 		}

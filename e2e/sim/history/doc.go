@@ -49,7 +49,8 @@
 //	         promptLimit. A message that keeps failing does not block the others.
 //	closed   No worker gets a message from a cut-over queue, or a new one from a paused queue.
 //	rights   A user cannot write or read without permission.
-//	quota    A vhost exceeds its storage quota by no more than its nodes can accept at once.
+//	quota    A vhost exceeds its storage quota by no more than its nodes can accept at once. The
+//	         other rules hold while an operator sets and lifts a quota on the vhost of the flows.
 //	stuck    Every node confirms writes within resumeLimit of the last fault. The cluster tolerates
 //	         another fault within wholeLimit, plus the time to build a replica on slow disks. All
 //	         writers and readers then resume, and reconnect only if they got an error. All queues

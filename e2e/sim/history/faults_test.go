@@ -114,6 +114,7 @@ func init() {
 		"capture": {scene: capturePublishes},
 		"cutover": {most: short, scene: cutOverAndBack},
 		"quota":   {most: short, scene: fillQuota},
+		"ration":  {most: long, scene: rationStorage, every: 6},
 	}
 }
 

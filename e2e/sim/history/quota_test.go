@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -60,6 +61,28 @@ func fillQuota(s scene, hold time.Duration) {
 	s.lastChecks = append(s.lastChecks, func() { s.repeat("vhost delete " + s.name) })
 }
 
+// rationStorage gives the vhost of the flows a storage quota for a while, so that all rules apply
+// to blocked publishers. A small quota blocks them throughout, and a larger one whenever the
+// readers fall behind.
+func rationStorage(s scene, hold time.Duration) {
+	defer s.during(&s.unhealed, resumeLimit+wholeLimit)()
+	_, err := s.command("limit", "set", "max-storage-bytes", fmt.Sprint(1<<rand.IntN(15)))
+	if err != nil {
+		s.mayBeRationed.Store(true)
+	}
+	time.Sleep(hold)
+	s.repeat(liftQuota, "not found")
+}
+
+const liftQuota = "limit clear max-storage-bytes"
+
+// liftLateQuota lifts a quota whose command has failed, and may have taken effect afterwards.
+func (w *world) liftLateQuota() {
+	if w.mayBeRationed.Load() {
+		_, _ = w.command(strings.Fields(liftQuota)...) // the caller tries again while writes fail
+	}
+}
+
 // drain acknowledges all ready messages of a queue, and removes them from unread. It fails unless
 // unread is then empty.
 func (v *visit) drain(queue string, unread map[string]bool) error {
@@ -90,6 +113,18 @@ func TestQuotaBlocksOneVhostAndLosesNothingInAKill(t *testing.T) {
 	steps := mustParse(t, "for 7s; queue a; write a amqp; read a amqp; 0s+3s quota; 4s+1s kill n1")
 	for _, nodes := range []int{1, 3} {
 		if o := (history{1, nodes, steps}).run(t.Context()); o.rule != "" || !strings.Contains(o.log, "the publisher resumes: <nil>") {
+			t.Error(o)
+		}
+	}
+}
+
+func TestFlowsLoseNothingWhileTheirVhostIsAtItsQuota(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	steps := mustParse(t, "for 9s; queue a; with a retain; write a amqp; write a amqp10; write a mqtt-qos2; write a kafka; read a amqp; "+
+		"0s+800ms rush a; 1s+7s ration; 4s+1s kill n1")
+	for _, nodes := range []int{1, 3} {
+		if o := (history{1, nodes, steps}).run(t.Context()); o.rule != "" || !strings.Contains(o.log, "would exceed its limit max-storage-bytes") {
 			t.Error(o)
 		}
 	}

@@ -53,6 +53,8 @@ type world struct {
 	faulty  atomic.Bool                     // the faults are being played
 	isHeavy atomic.Bool                     // most messages are large for a moment
 
+	mayBeRationed atomic.Bool // a command that sets a storage quota has failed
+
 	writing, reading         context.Context
 	stopWriting, stopReading context.CancelFunc
 	writers, readers         sync.WaitGroup
