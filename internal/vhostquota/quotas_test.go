@@ -76,7 +76,7 @@ func TestBytesAreExactWhileRecordsComeAndGo(t *testing.T) {
 			t.Fatalf("step %d: measured %d bytes, want %d", step, got, want)
 		}
 	}
-	if n := len(f.account().storage.shards[f.shard].spans); n > 2*len(sizes)/spanBatches+1 {
+	if n := len(f.account().storage.shards[f.shard].spans); n > 2*len(sizes)/spanCost+1 {
 		t.Errorf("%d batches have %d spans", len(sizes), n)
 	}
 }
@@ -115,5 +115,29 @@ func TestDeletedRecordsOfALiveBatchDoNotCount(t *testing.T) {
 	f.commit(logstore.TrimBefore(f.shard, 50), logstore.Delete(f.shard, logstore.Range{From: 55, To: 95}))
 	if got, want := f.Measure(t.Context(), Bytes), int64(batch.Len()/10); got != want {
 		t.Errorf("measured %d bytes, want %d", got, want)
+	}
+}
+
+func TestUnevenBatchesCountTheirLiveBytes(t *testing.T) {
+	const batches, large = 40, 1 << 20 // more than one measurement weighs
+	f, b := newFixture(t, 1), record.NewBuilder()
+	b.Append(0, nil, make([]byte, large), nil)
+	b.Append(0, nil, make([]byte, 100), nil)
+	batch, _ := b.Build()
+	for range batches {
+		f.commit(logstore.AppendBatch(f.shard, batch))
+	}
+	f.Measure(t.Context(), Bytes)
+	for i := range int64(batches) {
+		f.commit(logstore.Delete(f.shard, logstore.Range{From: 2 * i, To: 2*i + 1}))
+	}
+	var measured []int64
+	for range 4 {
+		f.now = f.now.Add(thinnedAfter)
+		measured = append(measured, f.Measure(t.Context(), Bytes))
+	}
+	// A batch that the cleaner has rewritten meanwhile counts with its whole header.
+	if last := measured[3]; last < batches*100 || last > batches*(120+record.HeaderSize) {
+		t.Errorf("%d records of 100 bytes are measured as %v", batches, measured)
 	}
 }

@@ -14,19 +14,24 @@ import (
 // spans that have gained or lost records are measured again.
 
 const (
-	// spanBatches bounds the index entries that are read again when a span has changed.
-	spanBatches = 4096
+	// spanCost bounds the work of measuring a span again; see Store.LocalSpan.
+	spanCost = 4096
+	// weighingCost bounds the work that one measurement spends on reading partly deleted batches,
+	// because a publisher may wait for it. Further spans are estimated, and weighed in later rounds.
+	weighingCost = 4 * spanCost
 	// thinnedAfter is the age at which a span with deleted records is measured again, because the
-	// cleaner shrinks partly deleted batches without changing any offset.
+	// cleaner shrinks partly deleted batches without changing any offset. With a quota, deleted
+	// records do not count in the first place.
 	thinnedAfter = 5 * time.Minute
 )
 
 // storage measures the bytes of a vhost. Only one goroutine calls measure at a time.
 type storage struct {
-	shards   map[logstore.Shard]*shardSize // without the empty shards
-	round    int
-	hasQuota bool
-	byTopic  atomic.Pointer[map[string]int64]
+	shards    map[logstore.Shard]*shardSize // without the empty shards
+	round     int
+	hasQuota  bool
+	allowance int // what is left of weighingCost in this round
+	byTopic   atomic.Pointer[map[string]int64]
 }
 
 func (s *storage) measure(ctx context.Context, v Vhost) (sum int64) {
@@ -42,13 +47,14 @@ func (s *storage) measure(ctx context.Context, v Vhost) (sum int64) {
 	}
 	s.round++
 	byTopic, now := map[string]int64{}, v.q.now()
+	s.allowance = weighingCost
 	v.q.EachShard(v.name, func(topic string, sh logstore.Shard) {
 		if live, _ := v.q.store.Live(sh); live == 0 { // a deleted shard has no records
 			return
 		}
 		size := s.shards[sh]
 		if size == nil {
-			size = &shardSize{store: v.q.store, shard: sh, prorates: hasQuota}
+			size = &shardSize{of: s, store: v.q.store, shard: sh}
 			s.shards[sh] = size
 		}
 		size.round = s.round
@@ -65,19 +71,20 @@ func (s *storage) measure(ctx context.Context, v Vhost) (sum int64) {
 
 // shardSize has the spans of one shard, in ascending order. They cover all live records below end.
 type shardSize struct {
-	store    *logstore.Store
-	shard    logstore.Shard
-	prorates bool // see LocalSpan
-	spans    []span
-	end      int64
-	round    int // of storage, when the shard was last seen
+	store *logstore.Store
+	shard logstore.Shard
+	of    *storage
+	spans []span
+	end   int64
+	round int // of storage, when the shard was last seen
 }
 
 // span is a range of whole batches.
 type span struct {
 	logstore.Range
 	live, bytes int64
-	batches     int
+	cost        int
+	isEstimate  bool // a partly deleted batch may have been counted by its number of records
 	at          time.Time
 }
 
@@ -85,35 +92,63 @@ type span struct {
 // because damage must not block a vhost. The store reports the damage.
 func (s *shardSize) measure(ctx context.Context, now time.Time) (bytes int64) {
 	old, floor := s.spans, s.store.Floor(s.shard)
-	s.spans = old[:0]
+	s.spans = nil
 	for _, p := range old {
 		live := s.liveIn(p.Range, floor)
-		isCurrent := live == p.live && (live == p.To-p.From || now.Sub(p.at) < thinnedAfter)
-		if live > 0 && !isCurrent {
-			if size, _, batches, err := s.store.LocalSpan(ctx, s.shard, p.Range, spanBatches, s.prorates); err == nil {
-				p = span{p.Range, live, size, batches, now}
+		if live == 0 {
+			continue
+		}
+		parts := []span{p}
+		if live != p.live || s.isStale(p, now) {
+			if measured, err := s.divide(ctx, p.Range, floor, now); err == nil {
+				parts = measured
 			}
 		}
-		if live > 0 {
-			s.add(p)
-		}
+		s.add(parts)
 	}
-	for _, next, _ := s.store.Bounds(s.shard); s.end < next; {
-		r := logstore.Range{From: s.end, To: next}
-		before := s.liveIn(r, floor)
-		size, end, batches, err := s.store.LocalSpan(ctx, s.shard, r, spanBatches, s.prorates)
-		if err != nil {
-			break
-		}
-		// A deletion during the walk makes this count too high, so the span is measured again.
-		live := before - s.liveIn(logstore.Range{From: end, To: next}, floor)
-		s.add(span{logstore.Range{From: s.end, To: end}, live, size, batches, now})
-		s.end = end
+	_, next, _ := s.store.Bounds(s.shard)
+	if added, _ := s.divide(ctx, logstore.Range{From: s.end, To: next}, floor, now); len(added) > 0 {
+		s.add(added)
+		s.end = added[len(added)-1].To
 	}
 	for _, p := range s.spans {
 		bytes += p.bytes
 	}
 	return bytes
+}
+
+// isStale reports whether a span should be measured again although it has lost no records.
+func (s *shardSize) isStale(p span, now time.Time) bool {
+	if s.of.hasQuota {
+		return p.isEstimate && s.of.allowance > 0
+	}
+	return p.live != p.To-p.From && now.Sub(p.at) >= thinnedAfter
+}
+
+// divide measures a range of whole batches. After an error, the spans cover only its beginning.
+func (s *shardSize) divide(ctx context.Context, r logstore.Range, floor int64, now time.Time) (spans []span, _ error) {
+	for r.From < r.To {
+		how := logstore.CountWhole
+		if s.of.hasQuota && s.of.allowance > 0 {
+			how = logstore.ProrateBySize
+		} else if s.of.hasQuota {
+			how = logstore.ProrateByCount
+		}
+		before := s.liveIn(r, floor)
+		size, end, cost, err := s.store.LocalSpan(ctx, s.shard, r, spanCost, how)
+		if err != nil {
+			return spans, err
+		}
+		// A deletion during the walk makes this count too high, so the span is measured again.
+		live := before - s.liveIn(logstore.Range{From: end, To: r.To}, floor)
+		hasHoles := live != end-r.From
+		if hasHoles {
+			s.of.allowance -= cost
+		}
+		spans = append(spans, span{logstore.Range{From: r.From, To: end}, live, size, cost, hasHoles && how == logstore.ProrateByCount, now})
+		r.From = end
+	}
+	return spans, nil
 }
 
 // liveIn counts the live records of a range that are not in the bucket.
@@ -124,13 +159,16 @@ func (s *shardSize) liveIn(r logstore.Range, floor int64) (live int64) {
 	return live
 }
 
-// add appends a span. It merges small ones, so that their number follows the live batches.
-func (s *shardSize) add(p span) {
-	if n := len(s.spans); n > 0 && s.spans[n-1].batches+p.batches <= spanBatches {
+// add appends spans. It merges small ones, so that their number follows the live batches. An
+// estimate has an unknown cost, so it stays apart from the spans that have been weighed.
+func (s *shardSize) add(spans []span) {
+	for _, p := range spans {
+		n := len(s.spans)
+		if n == 0 || s.spans[n-1].cost+p.cost > spanCost || s.spans[n-1].isEstimate != p.isEstimate {
+			s.spans = append(s.spans, p)
+			continue
+		}
 		last := &s.spans[n-1]
-		last.To, last.live, last.bytes = p.To, last.live+p.live, last.bytes+p.bytes
-		last.batches += p.batches
-		return
+		last.To, last.live, last.bytes, last.cost = p.To, last.live+p.live, last.bytes+p.bytes, last.cost+p.cost
 	}
-	s.spans = append(s.spans, p)
 }
