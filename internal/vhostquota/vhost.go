@@ -2,6 +2,7 @@ package vhostquota
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -74,6 +75,20 @@ func (v Vhost) Limit(r Resource) (most int64, isSet bool) {
 // even if less is left, so that a message larger than the quota does not wait forever.
 func (v Vhost) Admit(r Resource, n int) error {
 	if most, isSet := v.Limit(r); isSet && n > 0 && !v.account().gauges[r].admit(int64(n), most) {
+		return &Error{v.name, r, most}
+	}
+	return nil
+}
+
+// The least margins of AdmitWithMargin, so that a small quota has a useful one.
+var leastMargins = [resources]int64{Bytes: 1 << 20, Producers: 10}
+
+// AdmitWithMargin is Admit for a request that must not fail as soon as a quota is reached. It lets
+// the usage exceed the quota by a tenth.
+func (v Vhost) AdmitWithMargin(r Resource, n int) error {
+	most, isSet := v.Limit(r)
+	margin := min(max(most/10, leastMargins[r]), math.MaxInt64-most)
+	if isSet && n > 0 && !v.account().gauges[r].admit(int64(n), most+margin) {
 		return &Error{v.name, r, most}
 	}
 	return nil

@@ -336,7 +336,23 @@ func (c *call) judge(p *produced, txn *logstore.Txn) (d producer.Decision, err e
 	if (d.Unknown || isGap(err)) && p.awaitsRetry() {
 		return d, errOvertakes
 	}
+	if d.Unknown && !b.Transactional() {
+		err = c.admitProducer(b.ProducerID())
+	}
 	return d, err
+}
+
+// admitProducer asks the quota once for all partitions that a connection's producer writes to.
+func (c *call) admitProducer(id int64) error {
+	transactions := c.server.opts.Transactions
+	if last := c.conn.admitted.Load(); transactions == nil || last != nil && *last == id {
+		return nil
+	}
+	err := transactions.AdmitProducer(c.conn.namespace, id)
+	if err == nil {
+		c.conn.admitted.Store(new(id))
+	}
+	return err
 }
 
 // precedingIn returns the decision on the producer's last batch for the partition in txn, if any.

@@ -41,7 +41,7 @@ func (c *call) initProducerID() {
 func (c *call) initSession(req *kmsg.InitProducerIDRequest) (s transaction.Session, errorCode int16) {
 	var err error
 	if req.TransactionalID == nil {
-		if c.version < 3 || req.ProducerID < 0 { // a running producer may replace its id after an error
+		if c.version < 3 || req.ProducerID < 0 { // a replaced id is checked at its first batch
 			err = c.server.opts.Topics.Quotas().Of(c.conn.namespace).Admit(vhostquota.Producers, 1)
 		}
 		if err == nil {

@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -49,7 +50,8 @@ type connection struct {
 	running  running
 	throttle throttle
 	accounts accounts
-	effort   turnstile.Effort // of the reading goroutine's present turn
+	effort   turnstile.Effort      // of the reading goroutine's present turn
+	admitted atomic.Pointer[int64] // the last producer id that max-producers has admitted
 
 	in       *bufio.Reader
 	deadline time.Time // of reading, as it was last set

@@ -25,3 +25,9 @@ func (p *Producers) List(sh logstore.Shard) (all []Producer, err error) {
 	})
 	return all, err
 }
+
+// Knows reports whether a shard remembers a producer.
+func (p *Producers) Knows(sh logstore.Shard, id int64) bool {
+	_, exists := p.opts.Store.Get(producerKey(sh, id))
+	return exists
+}

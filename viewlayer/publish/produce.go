@@ -37,6 +37,7 @@ type Produced struct {
 	copiedHeaders copiedHeaders
 	schemaCheck   topic.SchemaCheck // nil unless the topic has a schema
 	misfitsFrom   int64             // schema violations below this index are already counted
+	hasValue      bool              // a record is no tombstone; set only if rules apply
 	delayed       bool              // a record has asked for a delay
 	misplaced     bool              // a record belongs in another partition by its priority
 	parts         []logstore.Op     // the appends of a split batch
@@ -111,7 +112,7 @@ func (a *Appender) AppendFrom(ctx context.Context, from *direct.Producer, batche
 	return seq
 }
 
-// withinQuota returns a connection's batches, or refuses them all at its vhost's storage quota. One
+// withinQuota returns a connection's batches, or refuses them at its vhost's storage quota. One
 // decision for all of them keeps a later batch from overtaking a refused one.
 func withinQuota(batches []*Produced) []*Produced {
 	if len(batches) == 0 || batches[0].Topic.Catalog() == nil {
@@ -121,12 +122,27 @@ func withinQuota(batches []*Produced) []*Produced {
 	for _, p := range batches {
 		bytes += p.Batch.Len()
 	}
-	if err := t.Catalog().Quotas().Of(t.Namespace).Admit(vhostquota.Bytes, bytes); err != nil {
-		finish(batches, nil, err)
-		return nil
+	quota := t.Catalog().Quotas().Of(t.Namespace)
+	if err := quota.Admit(vhostquota.Bytes, bytes); err != nil {
+		return admitTombstones(quota, batches, err)
 	}
 	return batches
 }
+
+// admitTombstones refuses all batches except those that free space, and returns the latter.
+func admitTombstones(quota vhostquota.Vhost, batches []*Produced, refusal error) []*Produced {
+	refused := map[logstore.Shard]bool{}
+	for _, p := range batches {
+		if refused[p.Shard] || !p.onlyDeletes() || quota.AdmitWithMargin(vhostquota.Bytes, p.Batch.Len()) != nil {
+			refused[p.Shard] = true
+			finish([]*Produced{p}, nil, refusal)
+		}
+	}
+	return pendingBatches(batches)
+}
+
+// onlyDeletes reports whether the batch has only tombstones that compaction will act on.
+func (p *Produced) onlyDeletes() bool { return p.rules.needsKey && !p.hasValue && !p.delayed }
 
 func (p *Produced) isSplit() bool { return p.delayed || p.misplaced }
 

@@ -59,6 +59,7 @@ func (p *Produced) Checker(nowMillis int64) func(index, timestamp int64, rec rec
 
 func (p *Produced) check(index, timestamp int64, rec record.Record) error {
 	r := &p.rules
+	p.hasValue = p.hasValue || rec.Value != nil
 	p.delayed = p.delayed || r.delays && message.DelayOf(rec) > 0
 	p.misplaced = p.misplaced || r.prioritized && ShardOfRecord(p.Topic, p.Shard, rec) != p.Shard
 	outside := func(which string, bound int64, setting string) error {

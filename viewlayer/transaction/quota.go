@@ -1,5 +1,26 @@
 package transaction
 
+import "github.com/polylog-broker/polylog/internal/vhostquota"
+
+// AdmitProducer applies max-producers to an idempotent producer's first batch in a partition. The
+// check of InitProducerID is not enough, because a client can reuse or invent an id. The margin is
+// for running producers, which may resume after a long pause or replace their id after an error.
+func (c *Coordinator) AdmitProducer(namespace string, id int64) error {
+	quota := c.opts.Topics.Quotas().Of(namespace)
+	if _, isSet := quota.Limit(vhostquota.Producers); !isSet {
+		return nil
+	}
+	topics, _ := c.opts.Topics.List(namespace) // see countProducers
+	for _, t := range topics {
+		for _, sh := range t.Shards {
+			if c.opts.Producers.Knows(sh, id) {
+				return nil
+			}
+		}
+	}
+	return quota.AdmitWithMargin(vhostquota.Producers, 1)
+}
+
 // countProducers counts the producers that take memory for a namespace: its transactional ids, and
 // the idempotent producers that its partitions remember. It skips damaged keys, which the requests
 // that need them report.
