@@ -22,7 +22,7 @@ var removals = map[string]removal{
 	"viewlayer/queue/settle.go plan":                 {countedIn: "done"},
 	"viewlayer/queue/take.go commitTake":             {countedIn: "deliverTake"},
 	"viewlayer/queue/expiry_ttl.go proposeTake":      {countedIn: "proposeTake"},
-	"viewlayer/queue/delete_withdraw.go withdraw":    {countedIn: "step tryDrop"},
+	"viewlayer/queue/delete_withdraw.go withdraw":    {countedIn: "step tryDrop expireSome"},
 	"viewlayer/queue/delete_purge.go purgeFresh":     {countedIn: "purge"},
 	"viewlayer/queue/delete_purge.go purgeRecords":   {countedIn: "purge"},
 	"viewlayer/queue/settle_retrier.go purgeRetries": {countedIn: "purge"},

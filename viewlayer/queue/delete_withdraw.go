@@ -63,6 +63,9 @@ func (q *Queue) readySpans(part int, within logstore.Range) (ready []readySpan, 
 	records := slices.Clone(q.returned[part].heap)
 	q.mu.Unlock()
 	for _, r := range records {
+		if r.spans[0].First >= within.To || r.spans[len(r.spans)-1].End <= within.From {
+			continue
+		}
 		for _, sp := range r.spans {
 			add(sp, r)
 		}

@@ -44,7 +44,8 @@
 //
 // A take removes any expired messages that it encounters (expiry_ttl.go). The Expirer handles idle
 // queues (expiry_expirer.go, expiry_visit.go, timetable.go). It also deletes unused queues
-// (expiry_unused.go) once they have no pending dead letters (expiry_order.go).
+// (expiry_unused.go) once they have no pending dead letters (expiry_order.go). With a deadline
+// for erasure, expired messages behind the head are removed too (expiry_buried.go).
 //
 // Messages removed without an ack are dead-lettered (deadletter.go). A length limit drops the
 // oldest messages (limit_drop_head.go) or refuses new ones (limit_reject.go). On a full disk, dead
