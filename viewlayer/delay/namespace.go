@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -19,19 +20,60 @@ const deletedAtOnce = 1024
 // DeleteNamespace removes the delayed messages of a namespace whose topics are deleted. Each step
 // has the condition only, and the error is logstore.ErrConflict if that fails. After an error it
 // may be called again.
+func DeleteNamespace(ctx context.Context, topics *topic.Catalog, namespace string, only logstore.Condition) error {
+	// A Kafka record names no namespace, so the records of all deleted topics go.
+	_, err := deleteAll(ctx, topics, topic.EndDeleted, func(envelope record.Record) bool {
+		if publish.IsRecordEnvelope(envelope) {
+			return isOrphan(topics, envelope)
+		}
+		e, err := publish.OpenEnvelope(envelope)
+		return err == nil && string(e.Namespace) == namespace
+	}, only)
+	return err
+}
+
+// PurgeExchange removes the delayed messages of a deleted exchange, and returns their number. The
+// error is logstore.ErrConflict if the exchange exists, or is declared meanwhile.
+func PurgeExchange(ctx context.Context, topics *topic.Catalog, router *exchange.Router, namespace, name string) (int64, error) {
+	deleted, err := router.RequireDeleted(ctx, namespace, name)
+	if err != nil {
+		return 0, err
+	}
+	return deleteAll(ctx, topics, topic.EndPurged, func(envelope record.Record) bool {
+		if publish.IsRecordEnvelope(envelope) {
+			return false
+		}
+		e, err := publish.OpenEnvelope(envelope)
+		return err == nil && string(e.Namespace) == namespace && string(e.Exchange) == name
+	}, deleted)
+}
+
+// isOrphan reports whether an envelope has a Kafka record for a deleted topic.
+func isOrphan(topics *topic.Catalog, envelope record.Record) bool {
+	if !publish.IsRecordEnvelope(envelope) {
+		return false
+	}
+	id, _, err := publish.ParseTarget(envelope.AppendHeaders(nil)[0])
+	if err == nil {
+		_, err = topics.FindID(id)
+	}
+	return errtype.Is[*topic.UnknownIDError](err)
+}
+
+// deleteAll removes the chosen envelopes, to which no publisher may add any more.
 //
 // A scheduler may store the copy of an envelope that it had read before the deletion. So the
-// function reads all delayed messages again until it finds none of the namespace.
-func DeleteNamespace(ctx context.Context, topics *topic.Catalog, namespace string, only logstore.Condition) error {
+// function reads all delayed messages again until it finds none.
+func deleteAll(ctx context.Context, topics *topic.Catalog, why topic.Reason, chooses func(record.Record) bool, only ...logstore.Condition) (n int64, err error) {
 	s := topics.Store()
 	inbox, exists := publish.FindInbox(s)
 	if !exists {
-		return nil
+		return 0, nil
 	}
 	for {
-		d := deletion{Scheduler: NewScheduler(Options{Topics: topics}), namespace: namespace, only: only}
+		d := deletion{Scheduler: NewScheduler(Options{Topics: topics}), chooses: chooses, why: why, only: only}
 		if err := fenceSteps(ctx, s); err != nil {
-			return err
+			return n, err
 		}
 		// Envelopes travel from the inbox to ever later buckets, so this order misses none. The
 		// scheduler itself drops the records that it has held for a deleted topic.
@@ -42,8 +84,8 @@ func DeleteNamespace(ctx context.Context, topics *topic.Catalog, namespace strin
 			}
 			err = d.deleteIn(ctx, b.shard)
 		}
-		if err != nil || !d.found {
-			return err
+		if n += d.deleted; err != nil || d.deleted == 0 {
+			return n, err
 		}
 	}
 }
@@ -61,12 +103,13 @@ func fenceSteps(ctx context.Context, s *logstore.Store) error {
 	return err
 }
 
-// deletion is one pass of DeleteNamespace.
+// deletion is one pass of deleteAll.
 type deletion struct {
 	*Scheduler
-	namespace string
-	only      logstore.Condition
-	found     bool
+	chooses func(envelope record.Record) bool
+	why     topic.Reason
+	only    []logstore.Condition
+	deleted int64
 }
 
 func (d *deletion) deleteIn(ctx context.Context, sh logstore.Shard) error {
@@ -100,28 +143,14 @@ func (d *deletion) deleteOf(ctx context.Context, sh logstore.Shard, chunk logsto
 		}
 	}
 	for some := range slices.Chunk(chosen, deletedAtOnce) {
-		d.found = true
 		_, err := d.store.Commit(ctx, logstore.Txn{
-			If: []logstore.Condition{d.only}, Do: []logstore.Op{logstore.Delete(sh, some...)}, Wait: logstore.Relaxed, MakesRoom: true,
+			If: d.only, Do: []logstore.Op{logstore.Delete(sh, some...)}, Wait: logstore.Relaxed, MakesRoom: true,
 		})
 		if err != nil {
 			return err
 		}
-		d.opts.Topics.End(topic.EndDeleted, topic.Dropped, int64(len(some)))
+		d.deleted += int64(len(some))
+		d.opts.Topics.End(d.why, topic.Dropped, int64(len(some)))
 	}
 	return nil
-}
-
-// chooses reports whether an envelope is to go. A Kafka record names no namespace, so the records
-// of all deleted topics go.
-func (d *deletion) chooses(envelope record.Record) bool {
-	if !publish.IsRecordEnvelope(envelope) {
-		e, err := publish.OpenEnvelope(envelope)
-		return err == nil && string(e.Namespace) == d.namespace
-	}
-	id, _, err := publish.ParseTarget(envelope.AppendHeaders(nil)[0])
-	if err == nil {
-		_, err = d.opts.Topics.FindID(id)
-	}
-	return errtype.Is[*topic.UnknownIDError](err)
 }

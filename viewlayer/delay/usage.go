@@ -3,8 +3,12 @@ package delay
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -14,6 +18,8 @@ import (
 type Usage struct {
 	Topics *topic.Catalog
 
+	hasOrphans atomic.Bool // Bytes has found records for a deleted topic
+
 	mu     sync.Mutex
 	pieces map[logstore.Shard][]piece
 }
@@ -22,7 +28,8 @@ type Usage struct {
 type piece struct {
 	logstore.Range
 	records, bytes int64
-	byNamespace    map[string]int64
+	byNamespace    map[string]int64   // AMQP messages
+	byTopic        map[topic.ID]int64 // Kafka records, whose topic may be deleted after they were read
 }
 
 // Bytes returns the size of a namespace's envelopes. It leaves out those that cannot be read, which
@@ -36,10 +43,27 @@ func (u *Usage) Bytes(ctx context.Context, namespace string) (sum int64) {
 		current[sh] = l.updatePieces(ctx, sh, u.pieces[sh])
 		for _, p := range current[sh] {
 			sum += p.byNamespace[namespace]
+			for id, bytes := range p.byTopic {
+				if t, err := u.Topics.FindID(id); errtype.Is[*topic.UnknownIDError](err) {
+					u.hasOrphans.Store(true)
+				} else if err == nil && t.Namespace == namespace {
+					sum += bytes
+				}
+			}
 		}
 	}
 	u.pieces = current
 	return sum
+}
+
+// DeleteOrphans removes the records for deleted topics, if Bytes has found any. They would be
+// dropped when they are due, and until then they would fill the disk outside of any quota.
+func (u *Usage) DeleteOrphans(ctx context.Context) error {
+	if !u.hasOrphans.Swap(false) {
+		return nil
+	}
+	_, err := deleteAll(ctx, u.Topics, topic.EndDeleted, func(envelope record.Record) bool { return isOrphan(u.Topics, envelope) })
+	return err
 }
 
 // updatePieces keeps the pieces that are unchanged, and reads all other offsets of the shard.
@@ -62,7 +86,7 @@ func (l *lister) appendPieces(ctx context.Context, pieces []piece, sh logstore.S
 			break
 		}
 		if n := len(pieces); n == 0 || pieces[n-1].bytes >= stepBytes {
-			pieces = append(pieces, piece{Range: logstore.Range{From: from}, byNamespace: map[string]int64{}})
+			pieces = append(pieces, piece{Range: logstore.Range{From: from}, byNamespace: map[string]int64{}, byTopic: map[topic.ID]int64{}})
 		}
 		p := &pieces[len(pieces)-1]
 		for _, batch := range chunk.Batches {
@@ -84,5 +108,9 @@ func (p *piece) add(w *Waiting) {
 		bytes += int64(len(it.Header().Key) + len(it.Header().Value))
 	}
 	p.records, p.bytes = p.records+1, p.bytes+bytes
-	p.byNamespace[w.Namespace] += bytes
+	if w.target != (topic.ID{}) {
+		p.byTopic[w.target] += bytes
+	} else if e, err := publish.OpenEnvelope(w.envelope); err == nil {
+		p.byNamespace[string(e.Namespace)] += bytes
+	}
 }

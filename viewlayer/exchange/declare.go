@@ -100,6 +100,19 @@ func (r *Router) find(namespace, name string) (*exchange, error) {
 	return nil, &UnknownError{namespace, name}
 }
 
+// RequireDeleted returns the condition that an exchange does not exist. The error is
+// logstore.ErrConflict if it exists now.
+func (r *Router) RequireDeleted(ctx context.Context, namespace, name string) (logstore.Condition, error) {
+	err := r.CatchUp(ctx)
+	if err == nil {
+		_, err = r.find(namespace, name)
+	}
+	if isUnknown(err) {
+		return logstore.KeyAbsent(exchangeKey(namespace, name)), nil
+	}
+	return logstore.Condition{}, cmp.Or(err, logstore.ErrConflict)
+}
+
 func isUnknown(err error) bool { return errtype.Is[*UnknownError](err) }
 
 // laterTypes has the revision that an exchange type waits for.

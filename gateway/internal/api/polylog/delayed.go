@@ -2,10 +2,13 @@ package polylog
 
 import (
 	"cmp"
+	"errors"
 	"math"
 	"slices"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -58,6 +61,17 @@ func listDelayed(p *httpcall.Parameters) action {
 		})
 		return l.DelayedList, cmp.Or(err, undescribed)
 	}
+}
+
+// purgeDelayed frees the storage of a deleted exchange. Its messages otherwise wait until they are
+// due, because the exchange may be declared again.
+func (c *call) purgeDelayed() (any, error) {
+	name := c.ExchangeName("exchange")
+	n, err := delay.PurgeExchange(c.Ctx, c.Topics, c.Router, c.Vhost, name)
+	if errors.Is(err, logstore.ErrConflict) {
+		err = api.BadRequest("cannot purge the delayed messages of exchange '%s' while it exists; delete it first", name)
+	}
+	return map[string]int64{"dropped": n}, after(n, "dropped", err)
 }
 
 // mayRead asks for the rights with which the caller could get the message when it is due.

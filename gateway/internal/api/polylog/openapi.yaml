@@ -536,6 +536,16 @@ paths:
       responses:
         "204": {description: Done.}
         default: {$ref: "#/components/responses/Error"}
+  /exchanges/{vhost}/{exchange}/delayed:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/exchangeInPath"
+    delete:
+      operationId: purgeDelayed
+      summary: Drop the delayed messages of a deleted exchange
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Dropped"}}}}
+        default: {$ref: "#/components/responses/Error"}
   /exchanges/{vhost}/{exchange}/route:
     parameters:
       - $ref: "#/components/parameters/vhostInPath"

@@ -47,6 +47,7 @@ func Routes(s *stats.Stats) []api.Route {
 
 		{Method: get, Path: "polylog/trace/{vhost}", Tag: anyUser, Serve: with(strict(trace)), Enters: true},
 		{Method: get, Path: "polylog/delayed/{vhost}", Tag: anyUser, Serve: with(strict(listDelayed)), Enters: true},
+		{Method: del, Path: "polylog/exchanges/{vhost}/{exchange}/delayed", Tag: anyUser, Needs: api.On("exchange", access.Delete), Serve: with(strict(plain((*call).purgeDelayed))), Long: true},
 		{Method: get, Path: "polylog/dead-letters/{vhost}", Tag: anyUser, Serve: with(strict(findLetters)), Enters: true},
 		{Method: get, Path: topicPath + "/dead-letters", Tag: anyUser, Needs: api.On("topic", access.Read), Serve: with(onMessages(countLetters))},
 		{Method: del, Path: topicPath + "/dead-letters", Tag: anyUser, Needs: api.On("topic", access.Consume), Serve: with(onQueue(dropLetters)), Long: true},
