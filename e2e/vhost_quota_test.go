@@ -18,12 +18,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
+	"github.com/polylog-broker/polylog/logstore/record"
 )
 
 // tenant is the clients of one vhost on one node.
@@ -256,4 +258,85 @@ func TestAFanoutStopsAtTheQuotaAndDoesNotDelayAShutdown(t *testing.T) {
 	if took, isConfirmed := time.Since(began), second.Wait(); took > 10*time.Second || isConfirmed {
 		t.Errorf("the shutdown took %v, and the blocked message is confirmed: %v", took, isConfirmed)
 	}
+}
+
+func TestTombstonesFreeSpaceAtTheQuotaWithinAMargin(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b := harness.Start(t, harness.Options{Alone: true, Args: []string{"--set", "retention.interval=1s"}})
+	admin.LoginSays(t, b, "topic create table cleanup.policy=compact max.compaction.lag.ms=5000", 0)
+	client.CreateTopic(t, b, "events", 1)
+	admin.LoginSays(t, b, "limit set max-storage-bytes 100kB", 0)
+	produce := func(topic, key string, value []byte) error {
+		c := client.Kafka(t, b, kgo.DisableIdempotentWrite(), kgo.RecordRetries(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		return c.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Key: []byte(key), Value: value}).FirstErr()
+	}
+	must(t, produce("table", "large", make([]byte, 200_000)))
+	if produce("table", "empty", []byte{}) == nil || produce("events", "large", nil) == nil {
+		t.Fatal("a record that frees nothing is accepted at the quota")
+	}
+	must(t, produce("table", "large", nil))
+	await(t, "compaction to make room", func() error { return produce("table", "small", []byte("value")) })
+
+	for i := 0; produce("table", fmt.Sprintf("%0100000d", i), nil) == nil; i++ {
+		if i == 12 {
+			t.Fatal("tombstones exceed the quota by more than 1 MiB and one request")
+		}
+	}
+}
+
+func TestInventedProducerIDsStopAtTheMarginOfTheQuota(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b := harness.Start(t, harness.Options{Alone: true})
+	client.CreateTopic(t, b, "events", 2)
+	admin.LoginSays(t, b, "limit set max-producers 2", 0)
+	c := client.Kafka(t, b, kgo.MaxVersions(kversion.V3_9_0()))
+	produce := func(id int64, partition int32) error {
+		builder := record.NewBuilder()
+		builder.SetProducer(id, 0, 0)
+		builder.Append(time.Now().UnixMilli(), nil, []byte("event"), nil)
+		batch, err := builder.Build()
+		must(t, err)
+		res, err := (&kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 10_000, Topics: []kmsg.ProduceRequestTopic{
+			{Topic: "events", Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch.Bytes()}}},
+		}}).RequestWith(t.Context(), c.SeedBrokers()[0])
+		must(t, err)
+		return kerr.ErrorForCode(res.Topics[0].Partitions[0].ErrorCode)
+	}
+	for id := range int64(12) {
+		must(t, produce(id, 0))
+	}
+	expectPolicyViolations(t, produce(12, 0))
+	must(t, produce(0, 1))
+}
+
+func TestTheDelayedMessagesOfDeletedObjectsDoNotKeepAQuotaFull(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b := harness.Start(t, harness.Options{Alone: true})
+	admin.LoginSays(t, b, "limit set max-storage-bytes 100kB", 0)
+	shows := func(state string, waiting int) {
+		t.Helper()
+		await(t, "the quota to be "+state, func() error {
+			_, metrics := admin.Get(&harness.Broker{HTTP: "guest:guest@" + b.HTTP}, "/metrics")
+			return errors.Join(admin.CheckLogin(t, b, "status", 0, "97.7 KiB "+state), client.ExpectText(metrics, fmt.Sprintf("\npolylog_delayed_messages %d\n", waiting)))
+		})
+	}
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	for i, name := range []string{"other", "later"} {
+		must(t, ch.ExchangeDeclare(name, "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "fanout"}))
+		must(t, ch.Publish(name, "", false, false, amqp.Publishing{Headers: amqp.Table{"x-delay": 86_400_000}, Body: make([]byte, i*200_000)}))
+	}
+	shows("reached", 2)
+	admin.LoginSays(t, b, "exchange purge later", 1, "while it exists")
+	must(t, errors.Join(ch.ExchangeDelete("other", false, false), ch.ExchangeDelete("later", false, false)))
+	admin.LoginSays(t, b, "exchange purge later", 0, "deleted: 1")
+	shows("ok", 1)
+
+	admin.LoginSays(t, b, "topic create mail delay.enable=true", 0)
+	client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "mail", Value: make([]byte, 200_000), Headers: []kgo.RecordHeader{{Key: "x-delay", Value: []byte("86400000")}}})
+	shows("reached", 2)
+	admin.LoginSays(t, b, "topic delete mail", 0)
+	shows("ok", 1)
 }

@@ -1,10 +1,14 @@
 package gateway
 
-import "github.com/polylog-broker/polylog/gateway/internal/problem"
+import (
+	"cmp"
+
+	"github.com/polylog-broker/polylog/gateway/internal/problem"
+)
 
 // findOverdueErasure reports that this node has missed the deadline of storage.erase_after.
 func (g *Gateway) findOverdueErasure(l *problemList) {
-	err := g.store.ErasureOverdue()
+	err := cmp.Or(g.store.ErasureOverdue(), g.views.buried.Overdue())
 	if err == nil && g.node != nil {
 		err = g.node.ErasureOverdue()
 	}

@@ -67,11 +67,11 @@ func (g *Gateway) largestPart(vhost string, bytes int64) string {
 		bytes -= size
 	}
 	if bytes > most {
-		return ". Delayed or retained messages take the most"
+		return ". Delayed or retained messages take the most; 'polylog exchange purge' removes those of a deleted exchange"
 	}
 	text := fmt.Sprintf(". Its largest queue or topic is %q", name)
 	if t, err := g.views.topics.Find(vhost, name); err == nil && t.Compacts() {
-		text += ", which a lower max.compaction.lag.ms may shrink"
+		text += ", which tombstones and a lower max.compaction.lag.ms may shrink"
 	}
 	return text
 }

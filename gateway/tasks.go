@@ -55,6 +55,7 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 		{"moved queues", theLeader, v.queues.NewMoveKeeper().Round},
 		{"limiting undelivered messages", theLeader, v.queues.SweepUndelivered},
 		{"releasing delayed messages", theLeader, g.releaseDelayed},
+		{"removing the delayed records of deleted topics", theLeader, every(problemStep, v.delayed.DeleteOrphans)},
 		{"expiring deduplication ids", theLeader, v.queues.NewIDSweeper().Round},
 		{"following the queue changes of other nodes", clusterNodes, every(0, v.queues.Follow)},
 		{"withdrawing the requests of unresponsive nodes", clusterNodes, every(suspendEvery, g.suspendSilent)},
@@ -71,6 +72,9 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 		{"expiring committed offsets", theLeader, g.sweepGroups()},
 		{"expiring producers", theLeader, withoutContext(v.producers.Sweep)},
 		{"sweeping MQTT sessions", theLeader, withoutContext(v.sessions.Sweep)},
+	}
+	if g.plan.store.EraseAfter > 0 {
+		all = append(all, task{"expiring messages for erasure", everyNode, g.ifLeading(v.buried.Round, v.buried.Reset)})
 	}
 	if g.kafka != nil {
 		all = append(all,
