@@ -246,3 +246,27 @@ func TestDryRunsRecommendProtectingQueues(t *testing.T) {
 		expectAdvice(!protects)
 	}
 }
+
+func TestRetentionSurvivesAnAdoptionAndAnUnpairing(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b := harness.Start(t, harness.Options{Alone: true})
+	k, ch := newTopicTool(t, b.Kafka, map[string]managedTopic{}), client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Produce(t, client.Kafka(t, b, kgo.AllowAutoTopicCreation()), client.Record("events", 0, "m"))
+	k.topics["events"] = managedTopic{1, 1, nil}
+	k.replace("events", map[string]string{retentionMillis: ninetyDays})
+	for range 2 {
+		client.Declare(t, ch, "events", amqp.Table{"x-queue-type": "stream", "x-max-age": "1h"})
+		must(t, k.plan())
+	}
+	must(t, client.ExpectText(b.Log(), "keeps its topic's retention.ms="+ninetyDays))
+	k.replace("events", nil)
+	k.awaitValue("events", retentionMillis, "3600000", inheritedSource)
+
+	admin.LoginSays(t, b, "exchange pair amq.topic -topic-per key -match ^paired retention.ms="+ninetyDays, 0)
+	k.create("paired", managedTopic{1, 1, nil})
+	admin.LoginSays(t, b, "exchange unpair amq.topic", 0)
+	must(t, k.plan())
+	k.replace("paired", nil)
+	k.awaitValue("paired", retentionMillis, ninetyDays, inheritedSource)
+}

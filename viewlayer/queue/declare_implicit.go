@@ -58,8 +58,18 @@ func (v *View) adopt(ctx context.Context, t *topic.Topic, d Declaration) (*topic
 		v.logf("queue '%s' in vhost '%s' has adopted the topic that a client of %s created implicitly; its %s is %v",
 			t.Name, t.Namespace, t.Implicit, topic.ConfigAckPolicy, adopted.AckPolicy)
 		v.noteUnsorted(t, unsorted)
+		v.warnOfKeptLimits(adopted, s.Config)
 	}
 	return adopted, err
+}
+
+func (v *View) warnOfKeptLimits(adopted *topic.Topic, declared map[string]string) {
+	for _, name := range []string{topic.ConfigRetentionMillis, topic.ConfigRetentionBytes} {
+		if wanted, isSet := declared[name]; isSet && wanted != adopted.OwnConfig()[name] {
+			v.log.Warnf("queue '%s' in vhost '%s' keeps its topic's %s=%s, although its declaration asks for %s; "+
+				"change it with 'polylog topic set'", adopted.Name, adopted.Namespace, name, adopted.OwnConfig()[name], wanted)
+		}
+	}
 }
 
 // prefersPartitions reports whether a quorum queue should disable priorities to keep the partitions

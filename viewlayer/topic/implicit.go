@@ -35,12 +35,17 @@ func (i Implicit) String() string {
 func parseImplicit(name string) Implicit { return Implicit(max(slices.Index(implicitNames, name), 0)) }
 
 // Adopt turns an implicit topic into what the spec describes, durably. The topic keeps its id, its
-// records, its partitions, and the settings that the spec lacks. The error matches
-// logstore.ErrConflict if the topic has changed since it was looked up.
+// records, its partitions, and the settings that the spec lacks. Its explicit retention limits also
+// override those of a declaration. The error matches logstore.ErrConflict if the topic has changed
+// since it was looked up.
 func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	config := map[string]string{}
 	maps.Copy(config, t.Config)
 	maps.Copy(config, s.Config)
+	overridden := t.overriddenLimits(&s)
+	for name := range overridden {
+		config[name] = t.Config[name]
+	}
 	s.Config = config
 	finish := s.amend(c.onAdoption, t.ID)
 	if s.Priorities != nil {
@@ -53,7 +58,7 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	}
 	c.omitNotes(&s)
 	adopted := s.topic()
-	adopted.keepNotes(t)
+	adopted.keepNotes(t, overridden)
 	adopted.ID, adopted.Created, adopted.Adopted = t.ID, t.Created, true
 	if !t.LogAppendTime() {
 		adopted.arrivals, adopted.AdoptedAt = c.arrivalsUntilNow(t)
@@ -86,6 +91,22 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	c.spreadCapture(ctx, res.Seq, adopted)
 	c.noteDeviceMessages(t, adopted)
 	return c.Current(t)
+}
+
+// overriddenLimits returns the retention limits of a declaration that the topic has set explicitly.
+// Replacing them could delete records, and a Kafka tool would set them again.
+func (t *Topic) overriddenLimits(s *Spec) map[string]string {
+	limits := map[string]string{}
+	for _, name := range []string{ConfigRetentionMillis, ConfigRetentionBytes} {
+		value, isSet := s.Config[name]
+		if value == "-1" && t.hasSource && !t.recordsSources() {
+			continue // the limit may be only a default of the import's source
+		}
+		if isSet && s.Arguments != nil && t.IsExplicit(name) {
+			limits[name] = value
+		}
+	}
+	return limits
 }
 
 // laidOver returns the priorities of a topic that has partitions already. Those partitions get the

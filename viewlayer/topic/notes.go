@@ -107,10 +107,16 @@ func (c *Catalog) omitNotes(s *Spec) {
 }
 
 // keepNotes gives an adopted topic the notes on everything that the adoption has not changed.
-func (t *Topic) keepNotes(before *Topic) {
+// A Reset then restores the declaration's overridden value.
+func (t *Topic) keepNotes(before *Topic, overridden map[string]string) {
 	n := before.notes.clone()
 	maps.DeleteFunc(n.Sources, func(name string, _ source) bool { return t.OwnConfig()[name] != before.OwnConfig()[name] })
 	maps.Copy(n.Sources, t.notes.Sources)
+	for name, value := range overridden {
+		if n.Sources[name].Explicit {
+			n.Sources[name] = source{Explicit: true, Fallback: &value}
+		}
+	}
 	if t.notes.Factor != 0 {
 		n.Factor = t.notes.Factor
 	}

@@ -38,6 +38,11 @@ func TestSourceFollowsWhoChangedTheSetting(t *testing.T) {
 		{Spec{AckPolicy: Retain, Arguments: make([]byte, 4), Config: policy}, retention, "replace - 9, kafka - -1, kafka - -1"},
 		{plain, retention, "kafka 1 1*, adopt 1 1*"},
 		{plain, retention, "kafka 1 1*, adopt 2 2"},
+		{plain, retention, "kafka 9 9*, stream 1 9*, kafka 9 9*, replace - 1, replace - 1"},
+		{plain, retention, "kafka 9 9*, stream -1 9*, replace - -1"},
+		{plain, retention, "command 9 9*, stream 1 9, replace - 9"},
+		{plain, retention, "import 9 9, stream -1 -1"},
+		{plain, retention, "import 9 9, kafka 8 8*, stream 1 8*, replace - 1"},
 	} {
 		topics, ctx := openCatalog(openStore(t), time.Now), t.Context()
 		c.spec.Name, c.spec.Partitions, c.spec.ReplicationFactor = "t", 1, 2
@@ -66,6 +71,8 @@ func TestSourceFollowsWhoChangedTheSetting(t *testing.T) {
 				err = topics.BeginImport(ctx, tp, "source")
 			case "adopt":
 				_, err = topics.Adopt(ctx, tp, Spec{Name: "t", Config: config})
+			case "stream":
+				_, err = topics.Adopt(ctx, tp, Spec{Name: "t", AckPolicy: Retain, Arguments: make([]byte, 4), Config: config})
 			}
 			tp, _ = topics.Current(tp)
 			got := cmp.Or(tp.Config[c.setting], "-")
@@ -134,5 +141,12 @@ func TestNotesWaitForTheRevision(t *testing.T) {
 	}
 	if err := topics.Alter(ctx, tp, tp.Replacing(nil)); err != nil {
 		t.Errorf("a command cannot remove it: %v", err)
+	}
+	tp, _ = topics.Current(tp)
+	err = topics.Alter(ctx, tp, []Change{{Set, ConfigRetentionMillis, "9"}})
+	tp, _ = topics.Current(tp)
+	stream := Spec{Name: "t", AckPolicy: Retain, Arguments: make([]byte, 4), Config: map[string]string{ConfigRetentionMillis: "-1"}}
+	if adopted, failure := topics.Adopt(ctx, tp, stream); cmp.Or(err, failure) != nil || adopted.Config[ConfigRetentionMillis] != "-1" {
+		t.Errorf("a stream without a limit has an imported retention: %v, %v", err, failure)
 	}
 }
