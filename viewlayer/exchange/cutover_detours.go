@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -21,6 +22,14 @@ type DeadLetterRule struct {
 	Queue      *topic.Topic
 	Exchange   string
 	RoutingKey []byte // nil: they keep their own
+	Anonymous  bool   // an error must not name the queue
+}
+
+func (r DeadLetterRule) label() string {
+	if r.Anonymous {
+		return "another queue"
+	}
+	return "queue " + strconv.Quote(r.Queue.Name)
 }
 
 // detourStepsMax limits a search to well under a second.
@@ -61,7 +70,7 @@ func (r *Router) CheckDetours(queue *topic.Topic, topics []*topic.Topic, rules [
 				// A queue that gets both the publish and its dead letter has always had two messages.
 				covers := func(e entrance) bool { return !s.step() || e.exchange == d.exchange && e.keys.covers(keys) }
 				if !slices.ContainsFunc(certain, covers) {
-					return fmt.Errorf("topic %q stores publishes to exchange %q with key %q, which queue %q can dead-letter into this queue, "+
+					return fmt.Errorf("topic %q stores publishes to exchange %q with key %q, which %s can dead-letter into this queue, "+
 						"so they would be handled twice; narrow the topic's capture patterns, bindings or route.key",
 						topics[i].Name, cmp.Or(d.exchange.Name, access.DefaultExchange), keys, via[d])
 				}
@@ -101,9 +110,9 @@ func (s *detourSearch) entrances(t *topic.Topic, rules []DeadLetterRule) (all []
 		follow(s.intoExchange(e.exchange), e, via[e])
 		for _, rule := range byExchange[e.exchange.Name] {
 			if rule.RoutingKey == nil {
-				follow(s.intoTopic(rule.Queue), entrance{keys: e.keys, isDetour: true}, rule.Queue.Name)
+				follow(s.intoTopic(rule.Queue), entrance{keys: e.keys, isDetour: true}, rule.label())
 			} else if s.step() && e.keys.overlaps(keyPattern(rule.RoutingKey)) {
-				follow(s.intoTopic(rule.Queue), entrance{keys: anyKey, isDetour: true}, rule.Queue.Name)
+				follow(s.intoTopic(rule.Queue), entrance{keys: anyKey, isDetour: true}, rule.label())
 			}
 		}
 	}

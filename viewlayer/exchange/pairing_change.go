@@ -218,8 +218,12 @@ func (r *Router) checkUnpairing(by *access.Principal, p *pairing, topics []*topi
 		if err := cmp.Or(by.Allow(access.AlterConfigs, access.Topic(t)), r.allowPaired(by, p, t)); err != nil {
 			return err
 		}
-		if queue := cutover.AnyQueueOf(r.store, t.ID); queue != "" {
-			reason := fmt.Sprintf("cannot be unpaired, because queue %q is cut over to topic %q; move the queue back or delete it first", queue, t.Name)
+		if name := cutover.AnyQueueOf(r.store, t.ID); name != "" {
+			queue := "a queue"
+			if found, err := r.topics.Find(p.namespace, name); err == nil && by.May(access.Describe, access.Topic(found)) {
+				queue = fmt.Sprintf("queue %q", name)
+			}
+			reason := fmt.Sprintf("cannot be unpaired, because %s is cut over to topic %q; move the queue back or delete it first", queue, t.Name)
 			return &PairingError{p.Exchange, reason}
 		}
 	}

@@ -231,7 +231,7 @@ func (c *cutoverRun) check(ctx context.Context, txn *logstore.Txn) error {
 		if err := c.checkQueue(ctx, each.q, each.topic, txn); err != nil {
 			return err
 		}
-		if obstacle := v.obstacleToCutover(each.topic, c.topics); obstacle != "" {
+		if obstacle := v.obstacleToCutover(each.topic, c.topics, &c.Cutover); obstacle != "" {
 			return each.q.refuseMove("cannot be cut over, because " + obstacle)
 		}
 	}

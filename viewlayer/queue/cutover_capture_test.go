@@ -50,6 +50,9 @@ func TestCutoverToACaptureOfADelayQueueIsRefused(t *testing.T) {
 		s.declare("delay", "x-dead-letter-exchange", "amq.direct")
 		s.bindKeys("amq.topic", "delay", "b")
 		s.expectRefusal(s.cutOver(toTopicA), `queue "delay" can dead-letter`)
+		restricted := toTopicA
+		restricted.MayName = func(*topic.Topic) bool { return false }
+		s.expectRefusal(s.cutOver(restricted), "which another queue can dead-letter")
 		narrow := []topic.Change{{Op: topic.Set, Name: topic.ConfigCaptureExchanges, Value: "direct|default"}}
 		s.check(s.topics.Alter(s.t.Context(), s.topicNamed("a"), narrow))
 		s.check(s.cutOver(toTopicA))

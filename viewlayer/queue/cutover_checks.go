@@ -138,7 +138,7 @@ func (v *View) sweepCutovers(ctx context.Context) error {
 }
 
 // obstacleToCutover says why the topics cannot replace the queue, or returns "".
-func (v *View) obstacleToCutover(queue *topic.Topic, topics []*topic.Topic) string {
+func (v *View) obstacleToCutover(queue *topic.Topic, topics []*topic.Topic, request *Cutover) string {
 	for _, t := range topics {
 		if why := t.WhyNoEventTopic(); why != "" {
 			return fmt.Sprintf("topic %q %s", t.Name, why)
@@ -150,7 +150,7 @@ func (v *View) obstacleToCutover(queue *topic.Topic, topics []*topic.Topic) stri
 	if name := v.router.DelayedApart(queue, topics); name != "" {
 		return fmt.Sprintf("the delayed exchange %q routes to the queue or to its topics but not to both, so a delayed message would be processed twice", name)
 	}
-	if err := v.checkDetours(queue, topics); err != nil {
+	if err := v.checkDetours(queue, topics, request); err != nil {
 		return err.Error()
 	}
 	return ""
@@ -158,7 +158,7 @@ func (v *View) obstacleToCutover(queue *topic.Topic, topics []*topic.Topic) stri
 
 // checkDetours returns an error if a message stored in one of the topics could later reach the
 // queue as a dead letter, and so be processed twice.
-func (v *View) checkDetours(queue *topic.Topic, topics []*topic.Topic) error {
+func (v *View) checkDetours(queue *topic.Topic, topics []*topic.Topic, request *Cutover) error {
 	others, err := v.topics.List(queue.Namespace)
 	if err != nil {
 		return err
@@ -169,7 +169,9 @@ func (v *View) checkDetours(queue *topic.Topic, topics []*topic.Topic) error {
 			continue
 		}
 		if r, err := rulesOf(other, v.requeue); err == nil && r.letters.exchange != nil {
-			all = append(all, exchange.DeadLetterRule{Queue: other, Exchange: string(r.letters.exchange), RoutingKey: r.letters.routingKey})
+			all = append(all, exchange.DeadLetterRule{
+				Queue: other, Exchange: string(r.letters.exchange), RoutingKey: r.letters.routingKey, Anonymous: !request.mayName(other),
+			})
 		}
 	}
 	return v.router.CheckDetours(queue, topics, all)
@@ -240,7 +242,7 @@ func (v *View) MoveProblems(ctx context.Context, t *topic.Topic, d topic.Default
 	for _, name := range deleted {
 		problems = append(problems, fmt.Sprintf("its topic %q was deleted", name))
 	}
-	if obstacle := v.obstacleToCutover(t, topics); obstacle != "" {
+	if obstacle := v.obstacleToCutover(t, topics, &Cutover{}); obstacle != "" {
 		problems = append(problems, obstacle)
 	}
 	problems = append(problems, v.routeProblems(t, state, topics)...)
