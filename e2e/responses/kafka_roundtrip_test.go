@@ -212,6 +212,9 @@ func TestKafkaToolsLeaveTheSettingsOfOtherProtocols(t *testing.T) {
 		}
 	}
 	expectInherited(k)
+	k.replace("declared", map[string]string{retentionMillis: "-1"})
+	k.awaitValue("declared", "route.exchange", "amq.direct", inheritedSource)
+	must(t, client.ExpectText(b.Log(), "AlterConfigs omits route.exchange"))
 
 	next := harness.Start(t, harness.Options{Alone: true})
 	admin.LoginSays(t, next, "import kafka "+b.Kafka+" -acls=false", 1, "left: the queue of topic 'expiring'")

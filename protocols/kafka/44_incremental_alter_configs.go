@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -76,8 +77,10 @@ func (c *connection) alterTopic(name string, changes []topic.Change, how alterat
 	if err != nil {
 		return err
 	}
+	var kept []string
 	if how.replace {
 		changes = t.Replacing(changes)
+		kept = omittedSettings(t, changes)
 	}
 	if err := c.principal().AllowChanges(c.server.opts.Topics, t, changes); err != nil {
 		return err
@@ -85,11 +88,12 @@ func (c *connection) alterTopic(name string, changes []topic.Change, how alterat
 	if how.validateOnly {
 		return c.server.opts.Topics.ValidateByKafka(t, changes)
 	}
-	if err := c.server.opts.Topics.AlterByKafka(c.ctx, t, changes); err != nil {
+	if err := c.server.opts.Topics.AlterByKafka(c.ctx, t, changes, kept...); err != nil {
 		return err
 	}
-	if how.replace {
-		c.server.warnOfKeptSettings(t, changes)
+	if len(kept) > 0 {
+		c.server.complain("kafka: AlterConfigs omits %s of topic %q, but never removes Polylog's own settings; "+
+			"use 'polylog topic set -reset' to remove them", strings.Join(kept, ", "), t.Name)
 	}
 	for _, change := range changes {
 		if change.Name == minInSyncName && change.Op == topic.Set {
@@ -128,12 +132,9 @@ func (c *connection) findManaged(right access.Right, name string) (*topic.Topic,
 	return t, err
 }
 
-// warnOfKeptSettings explains why a tool keeps seeing a setting that it has tried to remove.
-func (s *Server) warnOfKeptSettings(t *topic.Topic, changes []topic.Change) {
-	for _, name := range slices.Sorted(maps.Keys(t.OwnConfig())) {
-		if t.IsExplicit(name) && !slices.ContainsFunc(changes, func(c topic.Change) bool { return c.Name == name }) {
-			s.complain("kafka: AlterConfigs omits %s of topic %q, but never removes Polylog's own settings; "+
-				"use 'polylog topic set -reset' to remove it", name, t.Name)
-		}
-	}
+// omittedSettings returns the topic's explicit settings that the changes do not name.
+func omittedSettings(t *topic.Topic, changes []topic.Change) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.OwnConfig())), func(name string) bool {
+		return !t.IsExplicit(name) || slices.ContainsFunc(changes, func(c topic.Change) bool { return c.Name == name })
+	})
 }

@@ -115,12 +115,13 @@ func (t *Topic) reset(config map[string]string, name string) {
 	}
 }
 
-// AlterByKafka is Alter for a Kafka client. The settings that it sets become explicit.
-func (c *Catalog) AlterByKafka(ctx context.Context, t *Topic, changes []Change) error {
+// AlterByKafka is Alter for a Kafka client. The settings that it sets become explicit. The
+// omitted ones keep their values but become inherited, so that the client finds no difference.
+func (c *Catalog) AlterByKafka(ctx context.Context, t *Topic, changes []Change, omitted ...string) error {
 	if err := c.checkKafkaResets(t, changes); err != nil {
 		return err
 	}
-	return c.alter(ctx, t, changes, true)
+	return c.alter(ctx, t, changes, true, omitted)
 }
 
 // ValidateByKafka returns the error that AlterByKafka would return for invalid changes.
@@ -130,8 +131,13 @@ func (c *Catalog) ValidateByKafka(t *Topic, changes []Change) error {
 }
 
 // notesAfter returns the topic's notes after changes that result in the settings config.
-func (t *Topic) notesAfter(changes []Change, config map[string]string, byKafka bool) notes {
+func (t *Topic) notesAfter(changes []Change, config map[string]string, byKafka bool, omitted []string) notes {
 	n := t.notes.clone()
+	for _, name := range omitted {
+		s := n.Sources[name]
+		s.Explicit = false
+		n.Sources[name] = s
+	}
 	for _, c := range changes {
 		s := t.notes.Sources[c.Name]
 		before, wasSet := t.OwnConfig()[c.Name]
