@@ -1,8 +1,10 @@
 package kafka
 
 import (
+	"encoding/binary"
 	"slices"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -66,7 +68,10 @@ func (c *call) reassign(nodes *placement, name string, parts []reassignment, may
 	if err != nil || len(parts) == 0 {
 		return results
 	}
-	factor, resized := len(parts[0].Replicas), map[int32]bool{}
+	factor, resized, assignment := len(parts[0].Replicas), map[int32]bool{}, hashAssignment(parts)
+	if assignment == t.Assignment() { // the replicas may differ, so a retry would look like a move
+		return results
+	}
 	for i, part := range parts {
 		results[i] = nodes.checkReassignment(t, part, mayResize)
 		if results[i] == errPartialFactor && len(part.Replicas) == factor {
@@ -76,10 +81,23 @@ func (c *call) reassign(nodes *placement, name string, parts []reassignment, may
 	if len(resized) != len(t.Shards) || len(parts) != len(t.Shards) {
 		return results
 	}
-	if err = c.server.opts.Topics.SetReplicationFactor(c.conn.ctx, t, factor); err == nil {
+	if err = c.server.opts.Topics.SetReplicationFactor(c.conn.ctx, t, factor, assignment); err == nil {
 		c.server.warnOfFactor(nodes.replication, name, factor)
 	}
 	return slices.Repeat([]error{err}, len(parts))
+}
+
+// hashAssignment does not depend on the order of the partitions, which clients take from maps.
+func hashAssignment(parts []reassignment) (sum uint64) {
+	var b []byte
+	for _, part := range parts {
+		b = binary.BigEndian.AppendUint32(b[:0], uint32(part.Partition))
+		for _, id := range part.Replicas {
+			b = binary.BigEndian.AppendUint32(b, uint32(id))
+		}
+		sum += xxhash.Sum64(b)
+	}
+	return sum | 1 // 0 stands for no assignment
 }
 
 // checkReassignment returns the result of one reassignment on its own. That is errPartialFactor for

@@ -79,6 +79,10 @@ func TestReassignmentChangesOnlyTheFactor(t *testing.T) {
 		{"forbidden", 1, []reassignment{to(0, 0), to(1, 1)}, codeInvalidReplicationFactor, 3},
 		{"fewer", 0, []reassignment{to(0, 0), to(1, 1)}, codeNone, 1},
 		{"more", 0, []reassignment{to(1, 0, 2), to(0, 1, 2)}, codeNone, 2},
+		{"retried", 0, []reassignment{to(0, 1, 2), to(1, 0, 2)}, codeNone, 2},
+		{"the same lists", 0, []reassignment{to(0, 0), to(1, 0)}, codeNone, 1},
+		{"retried again", 0, []reassignment{to(0, 0), to(1, 0)}, codeNone, 1},
+		{"moved afterwards", 0, []reassignment{to(0, now[1])}, codeInvalidReplicaAssignment, 1},
 	} {
 		req := &kmsg.AlterPartitionAssignmentsRequest{Version: step.version}
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t", Partitions: step.parts}}

@@ -21,6 +21,8 @@ import (
 type notes struct {
 	Factor  int               `json:"factor,omitempty"`
 	Sources map[string]source `json:"sources,omitempty"` // by setting; shared between versions
+	// Assignment identifies the reassignment that has set Factor, or is 0.
+	Assignment uint64 `json:"assignment,omitempty"`
 }
 
 // encode returns the value of the notes' mark, or "" if there are no notes.
@@ -46,12 +48,16 @@ func (t *Topic) readNotes(value string) bool {
 // only reported: every node stores every topic.
 func (t *Topic) ReplicationFactor() int { return t.notes.Factor }
 
-// SetReplicationFactor changes the requested factor, durably. The errors are those of Alter.
-func (c *Catalog) SetReplicationFactor(ctx context.Context, t *Topic, factor int) error {
+// Assignment returns the value that SetReplicationFactor has stored last, or 0.
+func (t *Topic) Assignment() uint64 { return t.notes.Assignment }
+
+// SetReplicationFactor changes the requested factor, durably. assignment identifies the request,
+// so that a retry can be recognized. The errors are those of Alter.
+func (c *Catalog) SetReplicationFactor(ctx context.Context, t *Topic, factor int, assignment uint64) error {
 	if !c.store.AllHaveRevision(revision.ReplicationFactors) {
 		return &ConfigError{"replication.factor", decimal(int64(factor)), c.needsUpgrade(revision.ReplicationFactors)}
 	}
-	return c.changeNotes(ctx, t, func(n *notes) { n.Factor = factor })
+	return c.changeNotes(ctx, t, func(n *notes) { n.Factor, n.Assignment = factor, assignment })
 }
 
 // changeNotes stores the notes as change leaves them, unless they are the same as before.
@@ -81,7 +87,8 @@ func (c *Catalog) changeNotes(ctx context.Context, t *Topic, change func(*notes)
 func (n notes) clone() notes {
 	sources := map[string]source{}
 	maps.Copy(sources, n.Sources)
-	return notes{n.Factor, sources}
+	n.Sources = sources
+	return n
 }
 
 // notes returns the notes of the topic that the spec describes.
@@ -118,7 +125,7 @@ func (t *Topic) keepNotes(before *Topic, overridden map[string]string) {
 		}
 	}
 	if t.notes.Factor != 0 {
-		n.Factor = t.notes.Factor
+		n.Factor, n.Assignment = t.notes.Factor, 0
 	}
 	t.notes = n
 }

@@ -173,7 +173,7 @@ func (c *Catalog) NoteImport(ctx context.Context, t *Topic, factor int, explicit
 		return &ImportError{t.Name, "cannot record its source's defaults during an upgrade"}
 	}
 	return c.changeNotes(ctx, t, func(n *notes) {
-		n.Factor = factor
+		n.Factor, n.Assignment = factor, 0
 		maps.DeleteFunc(n.Sources, func(_ string, s source) bool { return s.Imported })
 		for _, name := range explicit {
 			n.Sources[name] = source{Explicit: true}

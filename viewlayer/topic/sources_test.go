@@ -118,7 +118,7 @@ func TestNotesWaitForTheRevision(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := topics.SetReplicationFactor(ctx, tp, 2); !strings.Contains(fmt.Sprint(err), "storage.pinned_revision") {
+	if err := topics.SetReplicationFactor(ctx, tp, 2, 1); !strings.Contains(fmt.Sprint(err), "storage.pinned_revision") {
 		t.Errorf("changing the factor: %v", err)
 	}
 	err = topics.AlterByKafka(ctx, tp, []Change{{Set, ConfigRouteExchange, "a"}})
