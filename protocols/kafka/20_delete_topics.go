@@ -5,7 +5,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -109,5 +111,26 @@ func (c *call) toDelete(rt *kmsg.DeleteTopicsRequestTopic, n int) (t *topic.Topi
 	if err == nil && t.Internal {
 		return nil, &readOnlyError{t.Name}
 	}
+	if err == nil {
+		err = c.checkNoReplacement()
+	}
 	return t, err
+}
+
+// terraformClient is the client ID of Terraform's Kafka provider.
+const terraformClient = "terraform-provider-kafka"
+
+// checkNoReplacement refuses a deletion that an older node may have caused. Such a node reports
+// fewer replicas while a member is down, and cannot change a factor, so Terraform replaces every
+// topic. A pinned member cannot be told from an older one.
+func (c *call) checkNoReplacement() error {
+	obstacle := upgrade.Obstacle(c.server.opts.Store, revision.ReplicationFactors)
+	if c.clientID != terraformClient || obstacle == "" {
+		return nil
+	}
+	if live := c.server.brokers(c.conn.net); len(live) == len(c.server.replicationOf(live).members) {
+		return nil
+	}
+	return &wishError{codePolicyViolation, "a node is down, and an older release then makes Terraform replace unchanged topics; " +
+		"plan again once all nodes are up, or once " + obstacle}
 }
