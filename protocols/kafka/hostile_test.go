@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -317,4 +318,31 @@ func TestDrainEndsInTime(t *testing.T) {
 	if n := b.server.Figures().Connections; n != 0 {
 		t.Errorf("%d connections are left", n)
 	}
+}
+
+// expiredConn has a deadline in the past. Its reads end eventually, so that a spinning reader does.
+type expiredConn struct {
+	net.Conn
+	reads int
+}
+
+func (c *expiredConn) Read([]byte) (int, error) {
+	if c.reads++; c.reads > 100 {
+		return 0, net.ErrClosed
+	}
+	return 0, os.ErrDeadlineExceeded
+}
+
+func TestAFailedConnectionIsNotReadWhileARequestWaits(t *testing.T) {
+	t.Parallel()
+	inBubble(t, nil, func(t *testing.T, b *broker) {
+		pipe, _ := net.Pipe()
+		conn := &expiredConn{Conn: pipe}
+		c := newConnection(b.server, conn)
+		c.queue = []*call{{}}
+		c.fail(errEnd)
+		if _, err := c.readFrame(); err != errEnd || conn.reads > 1 {
+			t.Errorf("reading ends with %v after %d attempts", err, conn.reads)
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -62,4 +63,17 @@ func TestTheGroupOfAMovedQueueAcknowledgesByCommitting(t *testing.T) {
 	s.commitOffset(4)
 	s.moveBack()
 	s.expectEnds(s.find("q").Topic().Ends(), "4 acknowledged handled")
+}
+
+func TestARefusalThatAMoveOvertakesCountsAsFull(t *testing.T) {
+	t.Parallel()
+	s, ctx := withGroups(newStand(t)), t.Context()
+	s.declare("q", "x-max-length", 0, "x-overflow", "reject-publish")
+	limited := s.find("q").Topic()
+	admission, err := s.v.Admit(ctx, nil) // without the queue's lock, which the move may need
+	s.check(err)
+	s.moveAt(0)
+	admission.Refuse(ctx, limited.Latest(), record.Record{}, 0)
+	admission.End(ctx)
+	s.expectEnds(s.find("q").Topic().Ends(), "1 full told")
 }
