@@ -6,6 +6,7 @@ import (
 	"math"
 	"strconv"
 	"time"
+	"unicode/utf8"
 )
 
 // On Kafka, Spring lists the Java class of each header in one more header, and gives applications
@@ -25,6 +26,15 @@ var javaClasses = [256]string{
 	TypeInt32: "java.lang.Integer", TypeUint16: "java.lang.Integer",
 	TypeInt64: "java.lang.Long", TypeInt64Spec: "java.lang.Long", TypeUint32: "java.lang.Long",
 	TypeFloat: "java.lang.Float", TypeDouble: "java.lang.Double", TypeTimestamp: "java.util.Date",
+	TypeDecimal: "java.math.BigDecimal", TypeArray: "java.util.ArrayList",
+}
+
+// otherClasses has further classes that Spring AMQP sends with one of these types.
+var otherClasses = map[string]FieldType{
+	"java.util.UUID": TypeText, "java.util.LinkedList": TypeArray, "java.util.Arrays$ArrayList": TypeArray,
+	"java.util.Collections$EmptyList": TypeArray, "java.util.Collections$SingletonList": TypeArray,
+	"java.util.Collections$UnmodifiableRandomAccessList": TypeArray,
+	"java.util.ImmutableCollections$List12": TypeArray, "java.util.ImmutableCollections$ListN": TypeArray,
 }
 
 // springTypes caches the last parsed list, because a producer sends the same one in most records.
@@ -50,10 +60,10 @@ func (s *springTypes) of(headers Table) map[string]FieldType {
 	}
 	s.source, s.byName = append(s.source[:0], list...), map[string]FieldType{}
 	for name, class := range classes {
-		if class == "java.util.UUID" { // Spring AMQP sends it as a string
-			s.byName[name] = TypeText
-		}
-		for _, t := range [...]FieldType{TypeText, TypeBool, TypeInt8, TypeInt16, TypeInt32, TypeInt64, TypeFloat, TypeDouble, TypeTimestamp} {
+		s.byName[name] = otherClasses[class]
+		for _, t := range [...]FieldType{
+			TypeText, TypeBool, TypeInt8, TypeInt16, TypeInt32, TypeInt64, TypeFloat, TypeDouble, TypeTimestamp, TypeDecimal, TypeArray,
+		} {
 			if javaClasses[t] == class {
 				s.byName[name] = t
 			}
@@ -82,10 +92,72 @@ func (a *adapter) typed(f Field, types map[string]FieldType) Value {
 	if t == TypeTimestamp {
 		text = dateSeconds(text)
 	}
-	if a.value, ok = parseText(a.value[:0], t, text); !ok {
+	if t == TypeArray {
+		a.value, ok = parseJSONList(a.value[:0], text)
+	} else {
+		a.value, ok = parseText(a.value[:0], t, text)
+	}
+	if !ok {
 		return f.Value
 	}
 	return Value{a.value}
+}
+
+// parseJSONList appends a JSON array of scalars, with the types that Jackson gives its elements.
+func parseJSONList(dst, text []byte) (out []byte, ok bool) {
+	var items []json.RawMessage
+	if len(text) > springTypesMax || json.Unmarshal(text, &items) != nil || items == nil {
+		return dst, false
+	}
+	out = beginSized(dst, TypeArray)
+	for _, item := range items {
+		t := TypeInt64
+		switch _, err := strconv.ParseInt(string(item), 10, 32); {
+		case item[0] == 'n':
+			out = append(out, byte(TypeVoid))
+			continue
+		case isQuoted(item):
+			var s string
+			_ = json.Unmarshal(item, &s) // the whole array is valid
+			t, item = TypeText, []byte(s)
+		case item[0] == 't', item[0] == 'f':
+			t = TypeBool
+		case bytes.ContainsAny(item, ".eE"):
+			t = TypeDouble
+		case err == nil:
+			t = TypeInt32
+		}
+		if out, ok = parseText(out, t, item); !ok { // also for an array or an object
+			return dst, false
+		}
+	}
+	return endSized(out, len(dst)), true
+}
+
+// fitsJSON reports whether Jackson reads a value's text as it would that of a Kafka producer.
+func fitsJSON(v Value) bool {
+	list, isList := v.Array()
+	if !isList {
+		f, _ := v.Float()
+		return !math.IsNaN(f) && !math.IsInf(f, 0)
+	}
+	for it := list.Values(); it.Next(); {
+		_, fits := it.value.Int()
+		switch it.value.Type() {
+		case TypeBool, TypeVoid:
+			fits = true
+		case TypeText:
+			text, _ := it.value.Text()
+			fits = utf8.Valid(text)
+		case TypeFloat, TypeDouble: // a whole number is written without its point
+			f, _ := it.value.Float()
+			fits = fitsJSON(it.value) && f != math.Trunc(f)
+		}
+		if !fits {
+			return false
+		}
+	}
+	return true
 }
 
 // dateSeconds converts a Java Date to AMQP's seconds, or returns nil. Jackson 2 writes a Date as
@@ -138,8 +210,7 @@ func (a *adapter) addListed(name []byte, v Value) {
 	} else {
 		a.add(name, v)
 	}
-	f, _ := v.Float()
-	if class := javaClasses[v.Type()]; class != "" && !math.IsNaN(f) && !math.IsInf(f, 0) {
+	if class := javaClasses[v.Type()]; class != "" && fitsJSON(v) {
 		list := appendQuoted(append(a.spring.written, ','), name)
 		a.spring.written = append(append(append(list, ':', '"'), class...), '"')
 	}

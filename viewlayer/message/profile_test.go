@@ -57,6 +57,15 @@ func TestProfilesAdaptKafkaRecords(t *testing.T) {
 			"spring", `a=5000 b="1970-01-01T00:00:05.123Z" c=-1 ` + springTypesName + `={"a":"java.util.Date","b":"java.util.Date","c":"java.util.Date"}`,
 			`(|) x-partition=l0 a=T1970-01-01T00:00:05Z b=T1970-01-01T00:00:05Z c=S-1`,
 		},
+		{
+			"spring", `a=12.50 b=1E+3 c=99999999999 ` + springTypesName + `={"a":"java.math.BigDecimal","b":"java.math.BigDecimal","c":"java.math.BigDecimal"}`,
+			`(|) x-partition=l0 a=D12.50 b=S1E+3 c=S99999999999`,
+		},
+		{
+			"spring", `a=["x",1,5000000000,1.5,true,null] b=[] c=[{"e":1}] d=null ` + springTypesName +
+				`={"a":"java.util.ArrayList","b":"java.util.ImmutableCollections$ListN","c":"java.util.ArrayList","d":"java.util.ArrayList"}`,
+			`(|) x-partition=l0 a=A["x",1,5000000000,1.5,true,null] b=A[] c=S[{"e":1}] d=Snull`,
+		},
 		{"spring", "n=3 " + springTypesName + "={", "(|) x-partition=l0 n=S3 " + springTypesName + "=S{"},
 		{"faststream", "correlation_id=c", "(|c) x-partition=l0 correlation_id=Sc"},
 		{"faststream", "correlation_id=c reply_to=r", "(|urn:faststream:Yw) x-partition=l0 correlation_id=Sc reply_to=Sr"},
@@ -65,6 +74,31 @@ func TestProfilesAdaptKafkaRecords(t *testing.T) {
 		if got := profiledText(t, producedWith(c[1]), Origin{Profile: profileNamed(c[0])}); got != c[2] {
 			t.Errorf("%s makes %s of %s, want %s", c[0], got, c[1], c[2])
 		}
+	}
+}
+
+func TestSpringListsOnlyHeadersThatJSONPreserves(t *testing.T) {
+	var b TableBuilder
+	b.Value("price", Value{[]byte{byte(TypeDecimal), 2, 0, 0, 4, 226}})
+	for name, fill := range map[string]func(){
+		"plain": func() { b.Text("", "x"); b.Int32("", 1); b.Double("", 1.5) },
+		"whole": func() { b.Double("", 2) },
+		"bytes": func() { b.Bytes("", []byte("x")) },
+		"dates": func() { b.Timestamp("", 5) },
+	} {
+		b.OpenArray(name)
+		fill()
+		b.Close()
+	}
+	p := Properties{Flags: FlagHeaders}
+	p.Headers, _ = b.Table()
+	var m Published
+	m.Properties, _ = p.AppendTo(nil)
+	new(Converter).ApplyProfile(profileNamed("spring"), &m, false)
+	err := p.Parse(m.Properties)
+	list, _ := p.Headers.Get(springTypesName)
+	if text, _ := list.Text(); string(text) != `{"price":"java.math.BigDecimal","plain":"java.util.ArrayList"}` {
+		t.Errorf("the list is %s (%v)", text, err)
 	}
 }
 
