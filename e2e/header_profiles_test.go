@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -71,5 +73,24 @@ func TestHeaderProfileChangesOnlyItsOwnTopic(t *testing.T) {
 	}
 	if d, _, err := ch.Get("billing", true); len(d.Headers) != 2 || d.Headers["x-record-key"] != "copied" {
 		t.Errorf("the queue has the headers %v (%v)", d.Headers, err)
+	}
+}
+
+func TestARedeliveryLoopNamesAMissingWatermillProfile(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	sim.Test(t)
+	b, _, ch := startBilling(t)
+	r := client.Record("paid", 0, "{}")
+	r.Headers = []kgo.RecordHeader{{Key: "_watermill_message_uuid", Value: []byte("1")}}
+	client.Produce(t, client.Kafka(t, b), r)
+	for range 20 {
+		must(t, client.Get(t, ch, "billing").Nack(false, true))
+		time.Sleep(10 * time.Second) // of simulated time
+	}
+	admin.AwaitAPI(t, b, "overview", "set header.profile=watermill")
+	must(t, trySettings(t, b, "billing", "header.profile=watermill"))
+	if overview := admin.CallAPI(t, b.HTTP, "GET overview", ``); !strings.Contains(overview, "redelivery loop") || strings.Contains(overview, "Watermill") {
+		t.Errorf("with the profile, the overview is %s", overview)
 	}
 }

@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 // The log counts a message's requeues, but not when they began. To detect redelivery loops, each
@@ -75,4 +78,28 @@ func (v *View) Loops() (all []Loop) {
 	}
 	slices.SortFunc(all, func(a, b Loop) int { return cmp.Or(cmp.Compare(b.Returns, a.Returns), cmp.Compare(a.Queue, b.Queue)) })
 	return all
+}
+
+// NeedsWatermillProfile reports whether a loop's message comes from Watermill and has a header that
+// header.profile=watermill would turn into a string. Watermill requeues such a message forever.
+func (v *View) NeedsWatermillProfile(l Loop) bool {
+	t, err := v.topics.Find(l.Namespace, l.Queue)
+	if err != nil || l.Partition >= len(t.Shards) {
+		return false
+	}
+	reader := partition.Reader{NoWait: true, NoDownload: true}
+	if _, err := reader.Load(v.store, t.Shards[l.Partition], l.Offset, 1); err != nil || !reader.NextBatch(true) || !reader.Next() || reader.Offset() != l.Offset {
+		return false
+	}
+	headersWith := func(profile message.Profile) message.Table {
+		var m message.Delivered
+		var p message.Properties
+		if new(message.Converter).ToAMQP(reader.Record(), reader.Timestamp(), message.Origin{Profile: profile}, &m) != nil || p.Parse(m.Properties) != nil {
+			return message.Table{}
+		}
+		return p.Headers
+	}
+	headers := headersWith(t.HeaderProfile())
+	_, isWatermill := headers.Get("_watermill_message_uuid")
+	return isWatermill && !headers.Equal(headersWith(message.Profile(slices.Index(message.ProfileNames(), "watermill"))))
 }
