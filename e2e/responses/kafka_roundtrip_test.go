@@ -286,7 +286,7 @@ func TestPinnedClusterGivesTerraformNoReasonToReplaceATopic(t *testing.T) {
 	must(t, c.Nodes[2].Stop())
 	k.awaitHealth("orders", 1)
 
-	versions, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, k.node)
+	versions, err := (&kmsg.ApiVersionsRequest{ClientSoftwareName: "tool", ClientSoftwareVersion: "1"}).RequestWith(ctx, k.node)
 	must(t, err)
 	for _, key := range []kmsg.Key{kmsg.AlterPartitionAssignments, kmsg.ListPartitionReassignments} {
 		if !slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() }) {

@@ -114,7 +114,10 @@ func (c *call) toDelete(rt *kmsg.DeleteTopicsRequestTopic, n int) (t *topic.Topi
 	if err == nil {
 		err = c.checkNoReplacement()
 	}
-	return t, err
+	if err != nil {
+		return nil, err
+	}
+	return t, nil
 }
 
 // terraformClient is the client ID of Terraform's Kafka provider.
