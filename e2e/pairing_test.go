@@ -7,7 +7,9 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
@@ -89,6 +91,11 @@ func TestPairingKeepsToItsCreatorsPermissions(t *testing.T) {
 	admin.LoginSays(t, b, pair+" private", 1, "refused")
 	admin.LoginSays(t, b, pair, 0, "created order.paid")
 	admin.LoginSays(t, b, "move billing -to-group billing -topics auto", 0)
+	guest := kadm.NewClient(client.Kafka(t, b, kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())))
+	hidden := kadm.NewACLs().Deny("User:ann").DenyHosts("*").Topics("billing").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpAll)
+	created, err := guest.CreateACLs(t.Context(), hidden)
+	must(t, err)
+	must(t, created[0].Err)
 	admin.LoginSays(t, b, "exchange unpair events -user ann -password-file -", 1, "because a queue is cut over")
 	admin.LoginSays(t, b, "move billing -from-group billing", 0)
 	redeployEvents(t, ch)
