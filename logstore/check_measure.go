@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/segment"
 )
 
@@ -26,7 +27,9 @@ func (c *checker) measure() error {
 		var uses batchUses
 		err := walkLive(c.files, g, c.st, floors, func(l segment.Loc, live int64, runs []Range) {
 			uses.add(l, runs)
-			r.DeadRecords += int64(l.Span) - live
+			if l.Size != record.HeaderSize { // an empty batch only skips offsets
+				r.DeadRecords += int64(l.Span) - live
+			}
 		})
 		c.indexUnreadable(err)
 		uses.sort()

@@ -243,3 +243,26 @@ func TestCheckOfAKilledStoreIsGoodAndSeesWhatOpenSees(t *testing.T) {
 		}
 	}
 }
+
+func TestSkippedOffsetsAreNoDeadRecords(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewMem()
+	s := openMem(t, disk)
+	commit := func(op Op) Result {
+		res, err := s.Commit(t.Context(), Txn{Do: []Op{op}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return res
+	}
+	created := commit(CreateShard("a"))
+	sh := created.Shard(0)
+	commit(AppendBatch(sh, record.Empty(0, 999, -1, nil)))
+	commit(Delete(sh, Range{From: 0, To: 1000}))
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if r := mustCheck(t, disk); r.Batches != 1 || r.DeadRecords != 0 {
+		t.Errorf("%d batches have %d dead records", r.Batches, r.DeadRecords)
+	}
+}

@@ -210,3 +210,16 @@ func TestAGapAfterCompactedRecordsIsNoLag(t *testing.T) {
 		t.Errorf("the group is at %d (%v), want the end of the partition", at, err)
 	}
 }
+
+func TestTailCountsNoGapAsMissedMessages(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{admin.SecretEnv}})
+	client.CreateTopic(t, b, "events", 1)
+	client.PublishConfirmed(t, client.DialAMQP(t, b), "events", "before")
+	restartAsRestored(t, b)
+	client.PublishConfirmed(t, client.DialAMQP(t, b), "events", "after")
+	if out, status := admin.RunAtNode(t.Context(), b, "topic tail events -from earliest -count 2"); status != 0 || strings.Contains(out, "unseen") {
+		t.Errorf("tail prints %s", out)
+	}
+}

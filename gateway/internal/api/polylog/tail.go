@@ -137,13 +137,13 @@ func (tl *tailing) add(c *call, messages []stream.Message) error {
 		}
 		// The offsets that the reader has passed and that are still in the log were no messages: they
 		// hold the markers and aborted records of transactions.
-		from := tl.offsets[m.Partition]
-		hidden, err := c.Store.LiveBetween(tl.topic.Shards[m.Partition], from, m.Offset)
+		from, sh := tl.offsets[m.Partition], tl.topic.Shards[m.Partition]
+		hidden, err := c.Store.LiveBetween(sh, from, m.Offset)
 		if err != nil {
 			return err
 		}
 		tl.Messages = append(tl.Messages, shown)
-		tl.Removed += m.Offset - from - hidden
+		tl.Removed += m.Offset - from - hidden - epoch.Skipped(c.Store, sh, from, m.Offset)
 		tl.offsets[m.Partition] = m.Offset + 1
 	}
 	return nil
