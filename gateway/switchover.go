@@ -25,9 +25,9 @@ var (
 	errResuming = errors.New("the cluster is no longer retired")
 )
 
-// owesFinalSnapshot reports whether a clean stop uploads a snapshot.
-func (g *Gateway) owesFinalSnapshot() bool {
-	return g.node == nil && g.tier != nil && g.plan.tier.SnapshotInterval > 0 && !g.tier.owner.Status().NotOwner
+// takesFinalSnapshots reports whether a clean stop uploads a snapshot, if the bucket is its own.
+func (g *Gateway) takesFinalSnapshots() bool {
+	return g.node == nil && g.tier != nil && g.plan.tier.SnapshotInterval > 0
 }
 
 // takeFinalSnapshot follows the end of all client connections. It stops the links first.

@@ -47,6 +47,17 @@ func TestACleanStopUploadsASnapshotThatAnAdoptionKeeps(t *testing.T) {
 	must(t, b.Stop())
 	client.ExpectConsumed(t, client.DialAMQP(t, promote(t, env)), "jobs", []string{"last"})
 	admin.LoginSays(t, behind, "tier adopt", 0, "is newer than", "tier restore -snapshot")
+
+	dir := t.TempDir()
+	out, status := admin.RunCommand(t, harness.Command{Env: env, Args: []string{"tier", "restore", dir}})
+	if status != 0 || !strings.Contains(out, "do not adopt the bucket") {
+		t.Fatalf("restoring the newer snapshot prints %s", out)
+	}
+	rescue := harness.Start(t, harness.Options{Alone: true, Dir: dir, Env: env})
+	client.ExpectConsumed(t, client.DialAMQP(t, rescue), "jobs", []string{"last"})
+	admin.LoginSays(t, rescue, "tier snapshot", 1, "an earlier owner's snapshot") // that holds its links too
+	must(t, rescue.Stop())
+	must(t, client.ExpectText(rescue.Log(), "no final snapshot is uploaded"))
 }
 
 func TestARetiredClusterConfirmsNothingAfterItsSnapshot(t *testing.T) {
@@ -88,6 +99,8 @@ func TestARetiredClusterConfirmsNothingAfterItsSnapshot(t *testing.T) {
 	admin.LoginSays(t, c.Nodes[0], "tier adopt", 0)
 	must(t, c.AwaitReady())
 	client.ExpectConsumed(t, client.DialAMQP(t, c.Nodes[2]), "jobs", []string{"last"})
+	out, _ := admin.RunCommand(t, harness.Command{Env: env, Args: []string{"tier", "restore", "-follow", "-once", t.TempDir()}})
+	must(t, client.ExpectText(out, "was run after this snapshot")) // the snapshot still says "retired"
 
 	admin.LoginSays(t, admin.Leader(t, c), "tier retire", 0)
 	admin.LoginSays(t, other.Nodes[0], "tier adopt", 0)

@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
+	"github.com/polylog-broker/polylog/gateway/internal/standby"
 	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
@@ -107,7 +108,7 @@ func restoreBackup(ctx context.Context, env Env, backup, dir string, effects *re
 			"and for a cluster then 'polylog cluster recover -apply %[1]s'", dir)
 	}
 	start := startRestoredCluster
-	if err := beginOrder(ctx, dir); errors.Is(err, cluster.ErrNoOrder) {
+	if err := standby.LeaveCluster(ctx, dir); errors.Is(err, cluster.ErrNoOrder) {
 		start = "start the broker"
 	} else if err != nil {
 		return fmt.Errorf("%w; empty %s, and run the command again", err, dir)

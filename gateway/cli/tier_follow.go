@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/gateway/internal/standby"
 	"github.com/polylog-broker/polylog/internal/pieces"
+	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
 
 const (
@@ -69,10 +70,18 @@ func (ff *followFlags) run(ctx context.Context, env Env, o standby.Options, effe
 		defer server.Close()
 		go server.Serve(ln) // it ends with Close
 	}
-	if ff.once {
-		return r.update(ctx)
+	if !ff.once {
+		return r.follow(ctx)
 	}
-	return r.follow(ctx)
+	if err := r.update(ctx); err != nil {
+		return err
+	}
+	isSuperseded, err := tier.IsSuperseded(ctx, o.Bucket, r.Current())
+	if isSuperseded {
+		fmt.Fprintln(env.Stdout, "WARNING: 'polylog tier adopt' was run after this snapshot, so anything that its broker has confirmed since is missing. "+
+			"If that broker still exists, take a snapshot there (for a cluster, with 'polylog tier retire'), and repeat this command.")
+	}
+	return err
 }
 
 // standbyRun is a follower that reports to the operator.

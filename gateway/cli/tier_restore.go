@@ -202,8 +202,12 @@ func explainRestore(err error, dir string, bytes int64) error {
 }
 
 func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, dir string, effects *restoreEffects) error {
+	isSuperseded, err := tier.IsSuperseded(ctx, b, s)
+	if err != nil {
+		return explainRestore(err, dir, s.Bytes())
+	}
 	p := env.progress("downloading the snapshot")
-	err := tier.Restore(ctx, b, s, dir, p.show)
+	err = tier.Restore(ctx, b, s, dir, p.show)
 	p.end()
 	if err != nil {
 		return explainRestore(err, dir, s.Bytes())
@@ -222,14 +226,15 @@ func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, di
 		return fmt.Errorf("the log in %s was damaged before its snapshot was taken: %s, or choose another snapshot with -snapshot", dir, next)
 	}
 	remoteErr := tier.CheckRestored(ctx, b, s, dir)
-	start := "start the broker on it"
-	if s.Clustered {
-		if err := beginOrder(ctx, dir); err != nil {
-			return fmt.Errorf("%w; delete %s, and run the command again", err, dir)
-		}
-		start = startRestoredCluster
+	if isSuperseded {
+		err = standby.RequireAdoption(ctx, logstore.Options{Dir: dir})
+	} else if s.Clustered {
+		err = standby.LeaveCluster(ctx, dir)
 	}
-	fmt.Fprintf(env.Stdout, "%s has the broker as it was at %s, and is verified.\nNext: %s, and run 'polylog tier adopt'.\n", dir, stamp(s.Time), start)
+	if err != nil {
+		return fmt.Errorf("%w; delete %s, and run the command again", err, dir)
+	}
+	fmt.Fprintf(env.Stdout, "%s has the broker as it was at %s, and is verified.\n%s\n", dir, stamp(s.Time), stepAfterRestore(s, isSuperseded))
 	effects.print(ctx, env.Stdout, dir, s.Time)
 	if errtype.Is[*tier.IncompleteError](remoteErr) {
 		fmt.Fprintf(env.Stderr, "warning: %v. Consumers will block at the missing records. Run 'polylog tier "+
@@ -240,12 +245,16 @@ func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, di
 	return nil
 }
 
-// beginOrder does what `polylog cluster recover -apply` does.
-func beginOrder(ctx context.Context, dir string) error {
-	survivor, err := cluster.Examine(dir)
-	if err != nil {
-		return err
+func stepAfterRestore(s *tier.Snapshot, isSuperseded bool) string {
+	start := "start the broker on it"
+	if s.Clustered {
+		start = startRestoredCluster
 	}
-	_, err = survivor.Recover(ctx)
-	return errors.Join(err, survivor.Close())
+	next := start + ", and run 'polylog tier adopt'."
+	if !isSuperseded {
+		return "Next: " + next
+	}
+	return "WARNING: a broker has adopted the bucket since this snapshot. To rescue messages, start a single node on the\n" +
+		"directory with other ports, and do not adopt the bucket. Its remote links stay disconnected.\n" +
+		"Only to replace that broker and discard its data: " + next
 }

@@ -56,6 +56,10 @@ func roundInName(cluster, name string) uint64 {
 	return packRound(cluster, name)
 }
 
+// adoptionGap is how many rounds a new owner skips. If the bucket is a replica, the former owner's
+// last snapshots can still arrive, and must not outrank the new ones. The gap covers days of them.
+const adoptionGap = 1_000_000
+
 // Adopt makes this copy of the log the owner of the bucket. The former owner notices that before it
 // next deletes, and uploads for confirmedFor at most. Objects that only the former owner needs are
 // deleted after Keep, as are snapshots that are newer than this log (Status.Spared).
@@ -100,13 +104,17 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 			return round{}, err
 		}
 		r, err := o.loadRound()
-		if err == nil {
-			err = o.spareNewer(ctx, &r)
-		}
 		if err != nil {
 			return r, err
 		}
-		r.Number = max(r.Number, m.Number, highest)
+		// A replica's mark can be so old that a copy knows it.
+		isCopy := AwaitsAdoption(o.store) || r.Home != o.opts.Home || r.Time.Before(o.opts.Restored)
+		if isCopy || !r.knows(m) || highest > r.Number {
+			r.Number = max(r.Number, m.Number, highest) + adoptionGap
+			if err := o.spareNewer(ctx, &r); err != nil {
+				return r, err
+			}
+		}
 		r.Home, r.Seen, r.Adopted, r.AdoptedAt = o.opts.Home, true, r.Number+1, o.opts.Now()
 		if r, err = o.commitNext(ctx, r, true); err != nil {
 			return r, err

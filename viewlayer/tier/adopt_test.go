@@ -1,6 +1,8 @@
 package tier
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -22,7 +24,7 @@ func TestAnAdoptionKeepsNewerSnapshotsRestorable(t *testing.T) {
 			behind.sweepAfter(testKeep / 7)
 		}
 	}
-	if all := s.snapshots(); len(all) != 3 || all[2].Number != newest.Number || behind.Status().Spared != newest.Number {
+	if all := s.snapshots(); len(all) != 3 || all[2].Number != newest.Number || !strings.HasPrefix(behind.Status().Spared, fmt.Sprint("snapshot ", newest.Number, " ")) {
 		t.Fatalf("the bucket has %+v, and the status is %+v", all, behind.Status())
 	}
 	if _, records := s.restore(newest); records != 22 {
@@ -31,8 +33,61 @@ func TestAnAdoptionKeepsNewerSnapshotsRestorable(t *testing.T) {
 	s.pass(testKeep / 2)
 	current, _ := s.restore(behind.snapshot())
 	s.must(current.Adopt(t.Context(), false))
-	if all := s.snapshots(); len(all) != 2 || current.Status().Spared != 0 {
+	if all := s.snapshots(); len(all) != 2 || current.Status().Spared != "" {
 		t.Errorf("after tier.keep, the bucket has %+v, and an up-to-date broker the status %+v", all, current.Status())
+	}
+}
+
+func TestSnapshotsThatReachAReplicaLateAreKeptAndOutranked(t *testing.T) {
+	s := newSite(t)
+	primary := s.newLogWithSnapshots()
+	behind, _ := s.restore(primary.snapshot())
+	s.must(RequireAdoption(t.Context(), behind.store))
+	mark := s.read(markOf("id"))
+	var last *Snapshot
+	for range 10 {
+		primary.write(1)
+		last = primary.snapshot()
+	}
+	late := map[string][]byte{}
+	for _, folder := range []string{"pieces/", "snapshots/"} {
+		for name := range s.contents(folder) {
+			late[name] = s.read(name)
+			s.must(s.bucket.Delete(t.Context(), name))
+		}
+	}
+	s.must(s.bucket.Put(t.Context(), markOf("id"), mark))
+	s.must(behind.Adopt(t.Context(), false))
+	own := behind.snapshot()
+	for name, data := range late {
+		s.must(s.bucket.Put(t.Context(), name, data))
+	}
+	if newest := s.snapshots()[0]; newest.Number != own.Number {
+		t.Errorf("a standby would follow snapshot %d, and not the owner's %d", newest.Number, own.Number)
+	}
+	for range 3 {
+		own = behind.snapshot()
+	}
+	if _, records := s.restore(last); records != 10 {
+		t.Errorf("the former owner's last snapshot has %d records, want 10", records)
+	}
+	for snapshot, want := range map[*Snapshot]bool{last: true, own: false} {
+		if is, err := IsSuperseded(t.Context(), s.bucket, snapshot); is != want || err != nil {
+			t.Errorf("snapshot %d is superseded: %v, %v", snapshot.Number, is, err)
+		}
+	}
+}
+
+func TestASwitchoverDoesNotRepeatTheWarningOfAFailover(t *testing.T) {
+	s := newSite(t)
+	primary := s.newLogWithSnapshots()
+	behind, _ := s.restore(primary.snapshot())
+	primary.snapshot()
+	s.must(behind.Adopt(t.Context(), false))
+	current, _ := s.restore(behind.snapshot())
+	s.must(current.Adopt(t.Context(), false))
+	if behind.Status().Spared == "" || current.Status().Spared != "" {
+		t.Errorf("the warnings are %q and %q", behind.Status().Spared, current.Status().Spared)
 	}
 }
 

@@ -83,6 +83,16 @@ func SnapshotsAfter(ctx context.Context, b bucket.Bucket, cluster string, number
 	return all, err
 }
 
+// IsSuperseded reports whether a broker has adopted the bucket since the snapshot. That broker may
+// still run, so a log that is restored from the snapshot must not act in its place.
+func IsSuperseded(ctx context.Context, b bucket.Bucket, s *Snapshot) (bool, error) {
+	m, err := readMark(ctx, b, s.Cluster)
+	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, pieces.ErrCorrupt) {
+		return false, nil // a restore must remain possible
+	}
+	return m.Adopted > s.Number, err
+}
+
 // Restore makes a directory the log of a snapshot. It only reads the bucket. After an error the
 // directory cannot be opened, and another Restore may fill it.
 func Restore(ctx context.Context, b bucket.Bucket, s *Snapshot, dir string, progress Progress) error {

@@ -127,11 +127,15 @@ func (o *Owner) commitNext(ctx context.Context, r round, sweep bool) (round, err
 }
 
 // readMark returns the bucket's round. The error matches bucket.ErrNotFound if there is none.
-func (o *Owner) readMark(ctx context.Context) (m mark, err error) {
+func (o *Owner) readMark(ctx context.Context) (mark, error) {
+	return readMark(ctx, o.bucket, o.opts.Cluster)
+}
+
+func readMark(ctx context.Context, b bucket.Bucket, cluster string) (m mark, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestLimit)
 	defer cancel()
-	name, p := markOf(o.opts.Cluster), make([]byte, markMax)
-	n, err := o.bucket.Get(ctx, name, 0, p)
+	name, p := markOf(cluster), make([]byte, markMax)
+	n, err := b.Get(ctx, name, 0, p)
 	if err != nil {
 		return m, err
 	}

@@ -3,6 +3,7 @@ package tier
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -21,19 +22,28 @@ const (
 	sparingsMax = 16
 )
 
-// sparing protects the snapshots that one adoption found to be newer than the log.
+// sparing protects the snapshots that were newer than the log at one adoption.
 type sparing struct {
-	Numbers []uint64  `json:"numbers"` // the newest first
-	Until   time.Time `json:"until"`
+	Numbers []uint64 `json:"numbers"` // found by the adoption, the newest first
+	// A replica of a bucket can receive more of them later, with After < number <= UpTo.
+	After uint64    `json:"after"`
+	UpTo  uint64    `json:"up_to"`
+	Until time.Time `json:"until"`
+}
+
+// newestIn returns the snapshots that s protects, out of lists that begin with the newest.
+func (s sparing) newestIn(lists []listEntry) (spared []listEntry) {
+	for _, e := range lists {
+		if slices.Contains(s.Numbers, e.number) || len(spared) < sparedMax && s.After < e.number && e.number <= s.UpTo {
+			spared = append(spared, e)
+		}
+	}
+	return spared
 }
 
 // activeSparings returns the round's sparings that have not expired, the oldest first.
 func (r *round) activeSparings(now time.Time) []sparing {
-	return slices.DeleteFunc(slices.Clone(r.Sparings), func(s sparing) bool { return len(s.Numbers) == 0 || !now.Before(s.Until) })
-}
-
-func (r *round) spares(number uint64, now time.Time) bool {
-	return slices.ContainsFunc(r.Sparings, func(s sparing) bool { return now.Before(s.Until) && slices.Contains(s.Numbers, number) })
+	return slices.DeleteFunc(slices.Clone(r.Sparings), func(s sparing) bool { return !now.Before(s.Until) })
 }
 
 // spareNewer adds to r the snapshots that began after the last one that this log knows.
@@ -44,11 +54,9 @@ func (o *Owner) spareNewer(ctx context.Context, r *round) error {
 	}
 	lists, err := snapshotsIn(ctx, o.bucket, o.opts.Cluster)
 	now := o.opts.Now()
-	added := sparing{Until: now.Add(o.opts.Keep)}
-	for _, e := range lists[:min(len(lists), sparedMax)] {
-		if e.number > state.Round && !r.spares(e.number, now) {
-			added.Numbers = append(added.Numbers, e.number)
-		}
+	added := sparing{After: state.Round, UpTo: r.Number, Until: now.Add(o.opts.Keep)}
+	for _, e := range added.newestIn(lists) {
+		added.Numbers = append(added.Numbers, e.number)
 	}
 	r.Sparings = append(r.Sparings, added)
 	active := r.activeSparings(now)
@@ -64,18 +72,26 @@ func (a *attempt) sparedSnapshots(ctx context.Context) (map[uint64]*Snapshot, er
 	if err != nil {
 		return nil, err
 	}
-	for _, e := range a.lists {
-		if !r.spares(e.number, o.opts.Now()) {
-			continue
-		}
-		if spared[e.number] = o.spared[e.number]; spared[e.number] != nil {
-			continue
-		}
-		spared[e.number], err = readSnapshot(ctx, o.bucket, e.Entry)
-		if err != nil && !errors.Is(err, pieces.ErrCorrupt) && !errors.Is(err, bucket.ErrNotFound) {
-			return nil, err
+	for _, s := range r.activeSparings(o.opts.Now()) {
+		for _, e := range s.newestIn(a.lists) {
+			known, isKnown := o.spared[e.number]
+			if spared[e.number] = known; known != nil {
+				continue
+			}
+			spared[e.number], err = readSnapshot(ctx, o.bucket, e.Entry)
+			if err != nil && !errors.Is(err, pieces.ErrCorrupt) && !errors.Is(err, bucket.ErrNotFound) {
+				return nil, err
+			}
+			if !isKnown && !slices.Contains(s.Numbers, e.number) {
+				o.log.Warnf("%s", sparedWarning(e.number, s.Until))
+			}
 		}
 	}
 	o.spared = spared
 	return spared, nil
+}
+
+func sparedWarning(number uint64, until time.Time) string {
+	return fmt.Sprintf("snapshot %d in the bucket is newer than the data that this broker started from. It is kept until %s; "+
+		"to rescue its messages, run 'polylog tier restore -snapshot %[1]d DIR'", number, until.UTC().Format(time.RFC3339))
 }

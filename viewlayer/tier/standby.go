@@ -7,11 +7,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// unadoptedKey exists from the first start on a standby's directory until Adopt. It is in the log,
-// so that it also holds on the nodes that copy the log.
+// unadoptedKey exists in the log of a standby or of a superseded snapshot until Adopt. It is in the
+// log, so that it also holds on the nodes that copy the log.
 const unadoptedKey = "tier/unadopted"
 
-var errUnadopted = fmt.Errorf("%w: it was started from a standby", ErrNotOwner)
+var errUnadopted = fmt.Errorf("%w: it was started from a standby or an earlier owner's snapshot", ErrNotOwner)
 
 // RequireAdoption keeps a log from owning any bucket until Owner.Adopt has succeeded.
 func RequireAdoption(ctx context.Context, store *logstore.Store) error {

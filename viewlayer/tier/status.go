@@ -19,10 +19,8 @@ type Status struct {
 	SnapshotTime  time.Time // of the newest snapshot; zero: there is none
 	SnapshotBytes int64
 
-	// Spared is the latest snapshot that was newer than this log at an adoption, or 0. It stays in the
-	// bucket until SparedUntil.
-	Spared      uint64
-	SparedUntil time.Time
+	// Spared is a warning if the last adoption has found a newer snapshot that is still kept.
+	Spared string
 }
 
 // Status reads a few keys, and makes no request.
@@ -34,8 +32,10 @@ func (o *Owner) Status() Status {
 	_, _ = o.load(snapshotKey, &state)
 	_, _ = o.load(missingKey, &s.Missing)
 	s.Round, s.SnapshotTime, s.SnapshotBytes = r.Number, state.Time, state.Bytes
-	for _, active := range r.activeSparings(o.opts.Now()) {
-		s.Spared, s.SparedUntil = active.Numbers[0], active.Until
+	if active := r.activeSparings(o.opts.Now()); len(active) > 0 {
+		if last := active[len(active)-1]; len(last.Numbers) > 0 {
+			s.Spared = sparedWarning(last.Numbers[0], last.Until)
+		}
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

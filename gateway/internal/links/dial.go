@@ -21,7 +21,7 @@ import (
 const dialTimeout = 15 * time.Second
 
 // errUnadopted keeps a rehearsal from taking the primary's messages, or sending them again.
-var errUnadopted = errors.New("the broker was started from a standby, and does not connect to remote brokers until you run 'polylog tier adopt'")
+var errUnadopted = errors.New("the broker was started from a standby or an earlier owner's snapshot, and does not connect to remote brokers until you run 'polylog tier adopt'")
 
 // unlistedError is the address of a remote that the broker may not dial.
 type unlistedError string

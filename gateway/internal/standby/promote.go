@@ -23,22 +23,28 @@ func Promote(ctx context.Context, o logstore.Options) (*tier.Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := RequireAdoption(ctx, o); err != nil {
+		return nil, err
+	}
+	return s, d.remove(markName)
+}
+
+// RequireAdoption lets a restored log start without its former cluster, and keeps it from using
+// the bucket and remote brokers until it has adopted the bucket.
+func RequireAdoption(ctx context.Context, o logstore.Options) error {
 	o.Offline, o.CleanRate = true, 1 // the rate keeps the cleaner from beginning anything
 	store, err := logstore.Open(o)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	wasClustered, err := cluster.Detach(ctx, store, o.Dir)
 	if err == nil {
 		err = tier.RequireAdoption(ctx, store)
 	}
 	if err = errors.Join(err, store.Close()); err == nil && wasClustered {
-		err = leaveCluster(ctx, o.Dir)
+		err = LeaveCluster(ctx, o.Dir)
 	}
-	if err != nil {
-		return nil, err
-	}
-	return s, d.remove(markName)
+	return err
 }
 
 // release leaves the files of one complete snapshot, and ends all further updates.
@@ -63,8 +69,9 @@ func (d directory) release() (_ *tier.Snapshot, err error) {
 	return s, d.remove(currentList)
 }
 
-// leaveCluster lets the log found a new cluster, or be served by a single node.
-func leaveCluster(ctx context.Context, dir string) error {
+// LeaveCluster lets the log found a new cluster, or be served by a single node. It does what
+// `polylog cluster recover -apply` does.
+func LeaveCluster(ctx context.Context, dir string) error {
 	survivor, err := cluster.Examine(dir)
 	if err != nil {
 		return err

@@ -3,7 +3,6 @@ package polylog
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -86,9 +85,7 @@ func adopt(p *httpcall.Parameters) action {
 		if err == nil {
 			err = tierops.EndRetirement(c.Ctx, c.Store)
 		}
-		if s := c.Stats.Tier.Owner.Status(); err == nil && s.Spared > 0 {
-			warning := fmt.Sprintf("snapshot %d in the bucket is newer than the data that this broker started from. It is kept until %s; "+
-				"to rescue its messages, run 'polylog tier restore -snapshot %[1]d DIR'", s.Spared, s.SparedUntil.UTC().Format(time.RFC3339))
+		if warning := c.Stats.Tier.Owner.Status().Spared; err == nil && warning != "" {
 			c.Log.Warnf("%s", warning)
 			return tierops.Adopted{Warning: warning}, nil
 		}
