@@ -34,7 +34,7 @@ var otherClasses = map[string]FieldType{
 	"java.util.UUID": TypeText, "java.util.LinkedList": TypeArray, "java.util.Arrays$ArrayList": TypeArray,
 	"java.util.Collections$EmptyList": TypeArray, "java.util.Collections$SingletonList": TypeArray,
 	"java.util.Collections$UnmodifiableRandomAccessList": TypeArray,
-	"java.util.ImmutableCollections$List12": TypeArray, "java.util.ImmutableCollections$ListN": TypeArray,
+	"java.util.ImmutableCollections$List12":              TypeArray, "java.util.ImmutableCollections$ListN": TypeArray,
 }
 
 // springTypes caches the last parsed list, because a producer sends the same one in most records.
