@@ -101,7 +101,8 @@ func (s *Store) weighRecords(f cachedReader, l *segment.Loc, runs []Range) (live
 		for len(runs) > 0 && runs[0].To <= offset {
 			runs = runs[1:]
 		}
-		if all += size; len(runs) > 0 && runs[0].From <= offset {
+		all += size
+		if len(runs) > 0 && runs[0].From <= offset {
 			live += size
 		}
 	}

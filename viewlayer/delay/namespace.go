@@ -84,7 +84,8 @@ func deleteAll(ctx context.Context, topics *topic.Catalog, why topic.Reason, cho
 			}
 			err = d.deleteIn(ctx, b.shard)
 		}
-		if n += d.deleted; err != nil || d.deleted == 0 {
+		n += d.deleted
+		if err != nil || d.deleted == 0 {
 			return n, err
 		}
 	}

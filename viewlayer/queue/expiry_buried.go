@@ -124,7 +124,8 @@ func (e *BuriedExpirer) expireIn(ctx context.Context, t *topic.Topic, part int, 
 	if s.To = max(s.To, from, v.store.Floor(sh)); err == nil && s.To < end {
 		err = e.extend(ctx, &s, part, end, cutoff)
 	}
-	if s.From = from; err == nil {
+	s.From = from
+	if err == nil {
 		e.scans[sh] = s
 	}
 	return err
@@ -212,7 +213,8 @@ func (q *Queue) expireSome(ctx context.Context, part int, offsets []int64) (n in
 		if it == nil || q.rules().deadline(part, it) > now {
 			continue
 		}
-		if it.countFrom(q, &ready[0].Span); q.isInGrace(part, it, graceAll, now) {
+		it.countFrom(q, &ready[0].Span)
+		if q.isInGrace(part, it, graceAll, now) {
 			continue
 		}
 		if err := d.add(ctx, q, part, it, message.Expired); errors.Is(err, errNoRoom) {

@@ -75,7 +75,8 @@ func (a *attempt) sparedSnapshots(ctx context.Context) (map[uint64]*Snapshot, er
 	for _, s := range r.activeSparings(o.opts.Now()) {
 		for _, e := range s.newestIn(a.lists) {
 			known, isKnown := o.spared[e.number]
-			if spared[e.number] = known; known != nil {
+			spared[e.number] = known
+			if known != nil {
 				continue
 			}
 			spared[e.number], err = readSnapshot(ctx, o.bucket, e.Entry)
