@@ -291,7 +291,7 @@ var kinds = []Kind{
 		Step: "Open the message in the web UI to find the failing consumer, and fix it. Alternatively, have it reject such messages, and set a delivery limit and a dead-letter exchange.",
 	},
 	{
-		Name: "moved-queue", Acceptable: true, Manual: "cutover.md#problems",
+		Name: "moved-queue", Acceptable: true, Manual: "reference/cutover.md#problems",
 		Says: "The queue {name} in vhost {vhost} was cut over to a Kafka group, but {detail}.",
 		Step: "Fix the cause, or roll back with 'polylog move -from-group'. If the group reads one topic per event, repeat the cutover with -topics.",
 	},
