@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -243,5 +244,37 @@ func bridge(prefix string) endpoint {
 		remote := n.remote()
 		n.must(n.command(fmt.Sprintf("link add Q -from mqtt:%[1]sQ/# -to mqtt://%[2]s/%[1]sQ/#", prefix, remote.broker.MQTT)))
 		return subscriber(1, prefix)(remote)
+	}
+}
+
+// Acks delete the records, so the Kafka consumer must get them as soon as the worker does.
+func TestAWaitingKafkaConsumerKeepsUpWithAWorker(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, seed.Of(t))
+	n := node{T: t, broker: startBroker(t, "transient"), queue: "q"}
+	n.declare(nil)
+	var fetched atomic.Int64
+	consumer := client.Kafka(t, n.broker, kgo.ConsumeTopics(n.queue))
+	go func() {
+		for t.Context().Err() == nil {
+			fetched.Add(int64(consumer.PollFetches(t.Context()).NumRecords()))
+		}
+	}()
+	deliveries, ch := n.consume(n.channel(), n.queue), n.confirmingChannel()
+	go func() {
+		for d := range deliveries {
+			time.Sleep(100 * time.Microsecond) // simulated work
+			d.Ack(false)
+		}
+	}()
+	time.Sleep(settleTime)
+	const messages = 200
+	for i := range messages {
+		n.must(ch.Publish("", n.queue, false, false, amqp.Publishing{}))
+		time.Sleep(time.Duration(i%5) * 700 * time.Microsecond)
+	}
+	time.Sleep(settleTime)
+	if got := fetched.Load(); got != messages {
+		t.Errorf("the Kafka consumer got %d of %d messages", got, messages)
 	}
 }
