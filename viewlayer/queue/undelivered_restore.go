@@ -58,8 +58,17 @@ func (v *View) KeepUnroutable(ctx context.Context, namespace string, m *message.
 func (k *keeper) admitUnroutable(m *message.Published) bool {
 	now := k.v.now().UnixMilli()
 	k.restored.began.CompareAndSwap(0, now)
-	total := k.restored.bytes.Add(int64(len(m.Body) + len(m.Properties) + unroutableOverhead))
-	return now-k.restored.began.Load() < unroutableFor.Milliseconds() && (k.Bytes == 0 || total <= k.Bytes/unroutableParts)
+	if now-k.restored.began.Load() >= unroutableFor.Milliseconds() {
+		return false
+	}
+	size, limit := int64(len(m.Body)+len(m.Properties)+unroutableOverhead), k.Bytes/unroutableParts
+	total := k.restored.bytes.Add(size)
+	fits := k.Bytes == 0 || total <= limit
+	if !fits && total-size <= limit {
+		k.v.log.Warnf("dropping further unroutable messages, because those kept since the restore have reached their limit of "+
+			"%d bytes on this node; declare and bind the missing queues", limit)
+	}
+	return fits
 }
 
 // evictUnroutable removes the messages of KeepUnroutable, and reports whether there were any.

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,7 +24,14 @@ func (s *stand) publishUnroutable(body string) {
 
 func TestUnroutableMessagesAfterARestoreAreBoundedAndEvictedFirst(t *testing.T) {
 	t.Parallel()
-	s := newStand(t, keepingAnHour)
+	var warnings atomic.Int64
+	s := newStand(t, keepingAnHour, func(o *Options) {
+		o.Logf = func(format string, _ ...any) {
+			if strings.Contains(format, "dropping further unroutable") {
+				warnings.Add(1)
+			}
+		}
+	})
 	k := &s.v.keeping
 	s.declare("q", "x-dead-letter-exchange", "dlx")
 	s.publish("q", "older")
@@ -33,8 +41,12 @@ func TestUnroutableMessagesAfterARestoreAreBoundedAndEvictedFirst(t *testing.T) 
 	s.publishUnroutable("disabled")
 	k.Time = time.Hour
 	large := strings.Repeat("x", 6000)
-	s.publishUnroutable(large)
-	s.publishUnroutable(large)
+	for range 3 {
+		s.publishUnroutable(large)
+	}
+	if n := warnings.Load(); n != 1 {
+		t.Errorf("the limit was reported %d times", n)
+	}
 	s.expectKept("older unroutable q>dlx", large+" after_restore events>events")
 	k.Bytes = 5000
 	s.sweepUndelivered()
