@@ -11,7 +11,7 @@ func (c *call) addOffsetsToTxn() {
 	req := c.req.(*kmsg.AddOffsetsToTxnRequest)
 	resp := req.ResponseKind().(*kmsg.AddOffsetsToTxnResponse)
 	c.addToTransaction(c.producer(req.TransactionalID, req.ProducerID, req.ProducerEpoch), nil, func(code int16) {
-		resp.ErrorCode = code
+		resp.ErrorCode = c.deferringRestore(code, 3)
 		c.respond(resp)
 	})
 }

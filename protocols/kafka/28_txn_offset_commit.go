@@ -50,7 +50,7 @@ func (c *call) txnOffsetCommit() {
 	var refused []error
 	answer := func(err error) {
 		for i, to := range codes {
-			*to = c.coordinatorCode(err, math.MaxInt16)
+			*to = c.deferringRestore(c.coordinatorCode(err, math.MaxInt16), 4)
 			if errors.Is(c.fencingStreams(err), transaction.ErrRestored) && c.version >= 4 { // UNKNOWN_PRODUCER_ID is fatal to Java here
 				*to = codeTransactionAbortable
 			}

@@ -63,6 +63,16 @@ func (c *call) fencingStreams(err error) error {
 	return err
 }
 
+// deferringRestore hides the code of transaction.ErrRestored from the requests that add offsets,
+// below a version. librdkafka renews its producer ID only after that error from another request, so
+// it would abort and retry forever. The offsets are not stored, and the commit gets the error.
+func (c *call) deferringRestore(code, below int16) int16 {
+	if code == codeUnknownProducerID && c.version < below {
+		return codeNone
+	}
+	return code
+}
+
 // noteReusedOffsets reports that the gap of a recent restore is too small. The client that reveals
 // this resets its position, but others can skip records without any error.
 func (s *Server) noteReusedOffsets(t *topic.Topic, evidence string) {
