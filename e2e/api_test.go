@@ -247,6 +247,8 @@ func apiListsDelayed(t *testing.T, a apiClient, b *harness.Broker) {
 	a.soonSays("GET delayed/%2F", `"topic":"reminders"`, `"more":false`)
 	from := strconv.FormatInt(time.Now().Add(100*time.Hour+30*time.Minute).UnixMilli(), 10)
 	await(t, "only the last message", func() error { return client.ExpectText("["+a.collect("GET delayed/%2F?from_ms="+from)+"]", "[fourth]") })
+	a.says(400, "DELETE exchanges/%2F/later/delayed", "while it exists")
+	a.says(200, "DELETE exchanges/%2F/absent/delayed", `"dropped":0`)
 }
 
 func apiTriesRoutes(t *testing.T, a apiClient, b *harness.Broker) {
