@@ -345,10 +345,11 @@ func (r *reaper) record(offset int64, value []byte) error {
 // flush requeues the collected claims and deletes the obsolete records. It skips claims that
 // another node has already removed.
 func (r *reaper) flush(ctx context.Context) error {
-	for _, c := range r.back {
+	for k, c := range r.back {
 		for i, s := range c.spans {
 			c.spans[i].Acquired, c.spans[i].Failed = c.why().counters(s.Acquired, s.Failed|c.q.interruption(c.why()))
 		}
+		r.back[k].spans = r.v.withoutGaps(c.q.Topic().Shards[c.part], c.spans) // a claim can cross one
 	}
 	for len(r.gone) > 0 || len(r.back) > 0 {
 		var txn logstore.Txn

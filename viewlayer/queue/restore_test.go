@@ -48,3 +48,20 @@ func TestDroppingAMessageBehindAGapLeavesTheDepthExact(t *testing.T) {
 		t.Errorf("the depth is %+v", d)
 	}
 }
+
+func TestRequeuingAClaimAcrossAGapLeavesTheDepthExact(t *testing.T) {
+	t.Parallel()
+	s, ctx := newStand(t), t.Context()
+	s.declare("q", "x-ack-policy", "retain")
+	s.publish("q", "old")
+	s.check(partition.BeginGaps(ctx, s.store, s.find("q").Topic().Shards, 1<<24))
+	s.check(partition.FinishGaps(ctx, s.store))
+	s.publish("q", "new")
+	s.takeSome("q", s.holder("h"), 2)
+	s.topics, s.v = s.open("n1") // as after a crash
+	census, err := s.v.Census(ctx)
+	s.check(err)
+	if d, requeued := census.Of(s.find("q").Topic()), s.v.counts.returned.Load(); d.Ready != 2 || requeued != 2 {
+		t.Errorf("the depth is %+v after %d requeues", d, requeued)
+	}
+}
