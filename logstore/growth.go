@@ -16,13 +16,24 @@ type growth struct {
 type growthWait struct {
 	shard Shard
 	ready chan<- struct{}
+	early bool // see NotifyEarlyGrowth
 }
 
 // NotifyGrowth does a non-blocking send on ready whenever the shard has new readable records, until
 // cancel is called. Spurious notifications are possible. To miss no records, give ready a buffer of
 // one and call Bounds after registering.
 func (s *Store) NotifyGrowth(sh Shard, ready chan<- struct{}) (cancel func()) {
-	g, w := &s.growth, &growthWait{sh, ready}
+	return s.addGrowthWait(&growthWait{shard: sh, ready: ready})
+}
+
+// NotifyEarlyGrowth is like NotifyGrowth, but also sends when an Early transaction's records are
+// written. Only an Unsynced read can see them at that time.
+func (s *Store) NotifyEarlyGrowth(sh Shard, ready chan<- struct{}) (cancel func()) {
+	return s.addGrowthWait(&growthWait{shard: sh, ready: ready, early: true})
+}
+
+func (s *Store) addGrowthWait(w *growthWait) (cancel func()) {
+	g, sh := &s.growth, w.shard
 	g.mu.Lock()
 	if g.shards == nil {
 		g.shards = map[Shard][]*growthWait{}
@@ -54,7 +65,13 @@ func (g *growth) cancel(w *growthWait) {
 }
 
 // notify wakes the readers that wait for these shards. Call it once their new records may be read.
-func (g *growth) notify(shards []Shard) {
+func (g *growth) notify(shards []Shard) { g.wake(shards, false) }
+
+// notifyEarly wakes only the readers that can use unsynced records. A Kafka fetch that finds nothing
+// pauses, and would get the records later than without the notification.
+func (g *growth) notifyEarly(shards []Shard) { g.wake(shards, true) }
+
+func (g *growth) wake(shards []Shard, onlyEarly bool) {
 	if len(shards) == 0 || g.waiting.Load() == 0 {
 		return
 	}
@@ -67,6 +84,9 @@ func (g *growth) notify(shards []Shard) {
 		}
 		last = sh
 		for _, w := range g.shards[sh] {
+			if onlyEarly && !w.early {
+				continue
+			}
 			select {
 			case w.ready <- struct{}{}:
 			default:

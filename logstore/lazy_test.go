@@ -63,3 +63,36 @@ func TestLazyRecordsWaitForASyncUnlessAReaderWaitsForThem(t *testing.T) {
 		<-grown
 	})
 }
+
+func TestEarlyRecordsWakeOrdinaryReadersOnlyAfterTheFsync(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var holds atomic.Bool
+		release := make(chan error)
+		disk := vfs.NewFault(vfs.NewMem(), func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync && holds.Swap(false) {
+				return <-release
+			}
+			return nil
+		})
+		s, err := Open(Options{Dir: "log", FS: disk, SegmentBytes: 1 << 20})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		created, err := s.Commit(t.Context(), Txn{Do: []Op{CreateShard("a")}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		sh, ordinary, early := created.Shard(0), make(chan struct{}, 1), make(chan struct{}, 1)
+		defer s.NotifyGrowth(sh, ordinary)()
+		defer s.NotifyEarlyGrowth(sh, early)()
+		holds.Store(true)
+		_, err = s.Commit(t.Context(), Txn{Do: []Op{AppendBatch(sh, batchOf(0, "x"))}, Early: true, OnDurable: func(error) {}})
+		if synctest.Wait(); err != nil || len(early) != 1 || len(ordinary) != 0 {
+			t.Errorf("during the fsync, %d early and %d ordinary readers are woken: %v", len(early), len(ordinary), err)
+		}
+		close(release)
+		<-ordinary
+	})
+}

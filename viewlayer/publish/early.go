@@ -1,8 +1,6 @@
 package publish
 
 import (
-	"slices"
-
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -15,9 +13,6 @@ import (
 type earliness struct {
 	scope     logstore.EarlyDelivery
 	transient int // the number of leading messages that qualify under EarlyTransient
-	// A queue with a Kafka reader delivers nothing early. Early records would only wake its fetch for
-	// nothing, and the fetch would then pause while a worker acknowledges them.
-	hasKafkaReader bool
 }
 
 func earlinessOf(log any) (e earliness) {
@@ -31,17 +26,12 @@ func earlinessOf(log any) (e earliness) {
 // needs admission never qualifies. A power loss would forget its deduplication ID, and length
 // limits measure only synced records.
 func (g *Gathering) MayDeliverEarly() bool {
-	e := &g.early
-	return g.messages > 0 && !g.limits.needAdmission() && !e.hasKafkaReader && (e.scope == logstore.EarlyAll || e.transient == g.messages)
+	return g.messages > 0 && !g.limits.needAdmission() && (g.early.scope == logstore.EarlyAll || g.early.transient == g.messages)
 }
 
 // noteEarly checks the message that was just added.
 func (g *Gathering) noteEarly(to []*topic.Topic, m *message.Published) {
 	e := &g.early
-	if e.scope == logstore.EarlyNone || e.hasKafkaReader {
-		return
-	}
-	e.hasKafkaReader = slices.ContainsFunc(to, (*topic.Topic).HasKafkaReader)
 	if e.scope == logstore.EarlyTransient && e.transient == g.messages-1 && len(g.capturing.topics) == 0 && isTransient(to, m) {
 		e.transient++
 	}
