@@ -78,6 +78,47 @@ func TestSnapshotsThatReachAReplicaLateAreKeptAndOutranked(t *testing.T) {
 	}
 }
 
+func TestAReplicaKeepsPiecesWhoseListIsLate(t *testing.T) {
+	s := newSite(t)
+	primary := s.newLogWithSnapshots()
+	primary.write(1)
+	behind, _ := s.restore(primary.snapshot())
+	primary.write(1)
+	last := primary.snapshot()
+	name := snapshotName("id", last.Number)
+	list := s.read(name)
+	s.must(s.bucket.Delete(t.Context(), name))
+	s.must(behind.Adopt(t.Context(), false))
+	var sizes []int
+	for range 5 {
+		behind.write(1)
+		behind.snapshot()
+		sizes = append(sizes, len(s.contents("pieces/")))
+	}
+	if sizes[4] != sizes[3] {
+		t.Errorf("the new owner's pieces accumulate: %v", sizes)
+	}
+	s.must(s.bucket.Put(t.Context(), name, list))
+	if _, records := s.restore(last); records != 2 {
+		t.Errorf("the former owner's last snapshot has %d records, want 2", records)
+	}
+}
+
+func TestRepeatedAdoptionsKeepASparedSnapshot(t *testing.T) {
+	s := newSite(t)
+	primary := s.newLogWithSnapshots()
+	current, _ := s.restore(primary.snapshot())
+	primary.write(1)
+	newest := primary.snapshot()
+	for range sparingsMax + 1 {
+		s.must(current.Adopt(t.Context(), false))
+		current, _ = s.restore(current.snapshot())
+	}
+	if _, records := s.restore(newest); records != 1 {
+		t.Errorf("the spared snapshot has %d records, want 1", records)
+	}
+}
+
 func TestASwitchoverDoesNotRepeatTheWarningOfAFailover(t *testing.T) {
 	s := newSite(t)
 	primary := s.newLogWithSnapshots()

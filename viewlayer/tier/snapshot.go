@@ -308,7 +308,7 @@ func (a *attempt) uploadPiece(ctx context.Context, local *logstore.Snapshot, fil
 		_ = remove(ctx, o.bucket, name) // an older list may name it, and would vouch for it next time
 		return "", err
 	}
-	o.pieces.verified[sum], a.listed[name] = true, int64(len(p))
+	o.pieces.verified[sum], o.uploaded[name], a.listed[name] = true, true, int64(len(p))
 	return sum, nil
 }
 
@@ -346,7 +346,12 @@ func (a *attempt) publish(ctx context.Context, s *Snapshot) error {
 // adoption has spared them. Lists go first, so that no list outlasts its pieces. The keys of
 // damaged pieces go last.
 func (a *attempt) prune(ctx context.Context, s *Snapshot) error {
-	spared, err := a.sparedSnapshots(ctx)
+	r, err := a.o.loadRound()
+	if err != nil {
+		return err
+	}
+	sparings := r.activeSparings(a.o.opts.Now())
+	spared, err := a.sparedSnapshots(ctx, sparings)
 	if err != nil {
 		return err
 	}
@@ -362,7 +367,12 @@ func (a *attempt) prune(ctx context.Context, s *Snapshot) error {
 			names = append(names, e.Name)
 		}
 	}
-	for _, group := range [][]string{names, a.expiredPieces(s, kept)} {
+	expired := a.expiredPieces(s, kept)
+	if s != nil && len(sparings) > 0 {
+		expired = a.o.withoutForeign(expired)
+	}
+	maps.DeleteFunc(a.o.uploaded, func(name string, _ bool) bool { return a.listed[name] == 0 })
+	for _, group := range [][]string{names, expired} {
 		for batch := range slices.Chunk(group, sweepBatch) {
 			if err := a.stillMine(ctx); errors.Is(err, errOvertaken) {
 				return nil // the next snapshot deletes the rest

@@ -20,6 +20,9 @@ const (
 	sparedMax = 8
 	// sparingsMax bounds the adoptions whose snapshots are spared at the same time.
 	sparingsMax = 16
+	// foreignPiecesMax bounds the pieces that wait for their list. Every snapshot lists all pieces,
+	// and a replica that copies no deletions can have millions.
+	foreignPiecesMax = 10_000
 )
 
 // sparing protects the snapshots that were newer than the log at one adoption.
@@ -58,21 +61,20 @@ func (o *Owner) spareNewer(ctx context.Context, r *round) error {
 	for _, e := range added.newestIn(lists) {
 		added.Numbers = append(added.Numbers, e.number)
 	}
+	r.Sparings = r.activeSparings(now)
+	if len(r.Sparings) >= sparingsMax { // drop the oldest, but first one that has found no snapshot
+		i := max(slices.IndexFunc(r.Sparings, func(s sparing) bool { return len(s.Numbers) == 0 }), 0)
+		r.Sparings = slices.Delete(r.Sparings, i, i+1)
+	}
 	r.Sparings = append(r.Sparings, added)
-	active := r.activeSparings(now)
-	r.Sparings = active[max(len(active)-sparingsMax, 0):]
 	return err
 }
 
 // sparedSnapshots returns the bucket's snapshots that an adoption protects, by number. Lists never
 // change, so each is downloaded once.
-func (a *attempt) sparedSnapshots(ctx context.Context) (map[uint64]*Snapshot, error) {
+func (a *attempt) sparedSnapshots(ctx context.Context, sparings []sparing) (_ map[uint64]*Snapshot, err error) {
 	o, spared := a.o, map[uint64]*Snapshot{}
-	r, err := o.loadRound()
-	if err != nil {
-		return nil, err
-	}
-	for _, s := range r.activeSparings(o.opts.Now()) {
+	for _, s := range sparings {
 		for _, e := range s.newestIn(a.lists) {
 			known, isKnown := o.spared[e.number]
 			spared[e.number] = known
@@ -84,12 +86,35 @@ func (a *attempt) sparedSnapshots(ctx context.Context) (map[uint64]*Snapshot, er
 				return nil, err
 			}
 			if !isKnown && !slices.Contains(s.Numbers, e.number) {
-				o.log.Warnf("%s", sparedWarning(e.number, s.Until))
+				a.reportLate(e.number, spared[e.number], s.Until)
 			}
 		}
 	}
 	o.spared = spared
 	return spared, nil
+}
+
+// reportLate warns of a snapshot that has arrived after the adoption. s is nil if it is unreadable.
+func (a *attempt) reportLate(number uint64, s *Snapshot, until time.Time) {
+	warning := sparedWarning(number, until)
+	isListed := func(sum string) bool { return a.listed[pieces.Folder(a.o.opts.Cluster)+sum] > 0 }
+	for sum := range s.digests() {
+		if !isListed(sum) {
+			warning += ". It is incomplete now; if it stays so, restore it from the bucket that this one replicates"
+			break
+		}
+	}
+	a.o.log.Warnf("%s", warning)
+}
+
+// withoutForeign returns the pieces that this process has uploaded. The others may belong to a
+// former owner's snapshot whose list has not yet reached this replica.
+func (o *Owner) withoutForeign(names []string) []string {
+	own := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !o.uploaded[name] })
+	if len(names)-len(own) > foreignPiecesMax {
+		return names
+	}
+	return own
 }
 
 func sparedWarning(number uint64, until time.Time) string {
