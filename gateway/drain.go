@@ -30,7 +30,8 @@ func (g *Gateway) drain(ctx context.Context, failed bool) error {
 	for _, l := range g.listeners {
 		l.stop()
 	}
-	limit, owesSnapshot := g.plan.drain, !failed && g.takesFinalSnapshots() && !g.tier.owner.Status().NotOwner
+	limit, wantsSnapshot := g.plan.drain, !failed && g.takesFinalSnapshots()
+	owesSnapshot := wantsSnapshot && !g.tier.owner.Status().NotOwner
 	if failed {
 		limit = min(limit, drainAfterFailure)
 	} else if owesSnapshot {
@@ -58,9 +59,9 @@ func (g *Gateway) drain(ctx context.Context, failed bool) error {
 	wg.Wait()
 	if owesSnapshot {
 		g.takeFinalSnapshot(context.WithoutCancel(ctx), g.plan.drain-g.now().Sub(began))
-	} else if g.takesFinalSnapshots() && !failed {
+	} else if wantsSnapshot {
 		g.log.Warn("no final snapshot is uploaded, because this broker does not own the bucket, so a standby lacks its data; " +
-			"before a switchover, start it again and run 'polylog tier adopt'")
+			"only if no other broker uses the bucket, start this one again and run 'polylog tier adopt'")
 	}
 	err := g.Close()
 	g.log.Info("stopped", zap.Int64("connections", connections), zap.Duration("took", g.now().Sub(began)), zap.Error(err))

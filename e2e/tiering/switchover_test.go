@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -58,6 +59,27 @@ func TestACleanStopUploadsASnapshotThatAnAdoptionKeeps(t *testing.T) {
 	admin.LoginSays(t, rescue, "tier snapshot", 1, "an earlier owner's snapshot") // that holds its links too
 	must(t, rescue.Stop())
 	must(t, client.ExpectText(rescue.Log(), "no final snapshot is uploaded"))
+}
+
+func TestARestoreOnlyWarnsIfTheRoundIsUnreadable(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	bucket := t.TempDir()
+	env := []string{"POLYLOG_TIER_URL=" + bucket}
+	b := harness.Start(t, harness.Options{Alone: true, Env: env})
+	admin.LoginSays(t, b, "tier snapshot", 0)
+	must(t, b.Stop())
+	rounds, _ := filepath.Glob(filepath.Join(bucket, "*", "round"))
+	if len(rounds) != 1 {
+		t.Fatalf("the bucket has the rounds %q", rounds)
+	}
+	must(t, errors.Join(os.Remove(rounds[0]), os.Mkdir(rounds[0], 0o700)))
+	for _, command := range []string{"tier restore", "tier restore -follow -once"} {
+		out, status := admin.RunCommand(t, harness.Command{Env: env, Args: append(strings.Fields(command), t.TempDir())})
+		if status != 0 || !strings.Contains(out, "cannot check whether another broker") {
+			t.Errorf("%s has the status %d, and prints %s", command, status, out)
+		}
+	}
 }
 
 func TestARetiredClusterConfirmsNothingAfterItsSnapshot(t *testing.T) {

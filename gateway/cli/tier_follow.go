@@ -14,7 +14,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/gateway/internal/standby"
 	"github.com/polylog-broker/polylog/internal/pieces"
-	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
 
 const (
@@ -76,12 +75,11 @@ func (ff *followFlags) run(ctx context.Context, env Env, o standby.Options, effe
 	if err := r.update(ctx); err != nil {
 		return err
 	}
-	isSuperseded, err := tier.IsSuperseded(ctx, o.Bucket, r.Current())
-	if isSuperseded {
+	if checkSuperseded(ctx, env, o.Bucket, r.Current()) {
 		fmt.Fprintln(env.Stdout, "WARNING: 'polylog tier adopt' was run after this snapshot, so anything that its broker has confirmed since is missing. "+
 			"If that broker still exists, take a snapshot there (for a cluster, with 'polylog tier retire'), and repeat this command.")
 	}
-	return err
+	return nil
 }
 
 // standbyRun is a follower that reports to the operator.

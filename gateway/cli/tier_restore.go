@@ -201,13 +201,19 @@ func explainRestore(err error, dir string, bytes int64) error {
 	return fmt.Errorf("%w; %s holds no log. Run the command again, or choose another snapshot with -list and -snapshot", err, dir)
 }
 
-func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, dir string, effects *restoreEffects) error {
-	isSuperseded, err := tier.IsSuperseded(ctx, b, s)
+// checkSuperseded only warns of an error, because a restore needs nothing but the snapshot.
+func checkSuperseded(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot) bool {
+	is, err := tier.IsSuperseded(ctx, b, s)
 	if err != nil {
-		return explainRestore(err, dir, s.Bytes())
+		fmt.Fprintf(env.Stderr, "warning: cannot check whether another broker has adopted the bucket since this snapshot: %s\n", printable.Line(err.Error()))
 	}
+	return is
+}
+
+func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, dir string, effects *restoreEffects) error {
+	isSuperseded := checkSuperseded(ctx, env, b, s)
 	p := env.progress("downloading the snapshot")
-	err = tier.Restore(ctx, b, s, dir, p.show)
+	err := tier.Restore(ctx, b, s, dir, p.show)
 	p.end()
 	if err != nil {
 		return explainRestore(err, dir, s.Bytes())
@@ -222,6 +228,9 @@ func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, di
 		next := "repair it with 'polylog check -repair'"
 		if s.Clustered {
 			next += " and run 'polylog cluster recover -apply' on it"
+		}
+		if isSuperseded {
+			next += " and start it without remotes, because another broker has adopted the bucket"
 		}
 		return fmt.Errorf("the log in %s was damaged before its snapshot was taken: %s, or choose another snapshot with -snapshot", dir, next)
 	}
