@@ -257,6 +257,7 @@ func restore(w *world, hold time.Duration) {
 			w.expectResumed(lost+1, offset)
 		}
 		w.repeat("topic delete "+rewound, "no topic or queue")
+		w.expectUnroutableKept()
 	})
 }
 

@@ -73,6 +73,36 @@ func redrive(w *world, f *flow, _ time.Duration) {
 	_, _ = w.command("queue", "redrive", topic.UndeliveredName, "-origin", f.name) // it may fail
 }
 
+// expectUnroutableKept publishes to a queue that does not exist, as a producer does whose consumer
+// has not yet reconnected after a restore. The message stays until the end of the history.
+func (w *world) expectUnroutableKept() {
+	w.insist("an unroutable message is kept after the restore", func(ctx context.Context) error {
+		w.dropUnroutable()
+		ch, err := w.operator(ctx).confirmingChannel()
+		if err != nil {
+			return err
+		}
+		confirm, err := ch.PublishWithDeferredConfirm("", "missing", false, false, amqp.Publishing{})
+		if err != nil {
+			return err
+		}
+		if ok, err := confirm.WaitContext(ctx); !ok {
+			return errors.Join(errors.New("the message is not confirmed"), err)
+		}
+		out, _ := w.command("queue", "redrive", topic.UndeliveredName, "-reason", "after_restore")
+		if !strings.Contains(out, " 1 because it is gone") {
+			return fmt.Errorf("a redrive prints: %s", out)
+		}
+		return nil
+	})
+}
+
+// dropUnroutable drops the messages that were kept only because of a restore, such as those for a
+// delay queue that had expired. If a reader is owed one, that reader's check fails.
+func (w *world) dropUnroutable() {
+	_, _ = w.command("queue", "drop-letters", topic.UndeliveredName, "-reason", "after_restore") // there may be no such queue
+}
+
 // sendKeptOn redrives until the readers stop, because a delayed message may find its queue full
 // at any time. A full queue takes only a few messages from each redrive.
 func (w *world) sendKeptOn() {
@@ -91,6 +121,7 @@ func (w *world) sendKeptOn() {
 }
 
 func (w *world) checkNothingKept() error {
+	w.dropUnroutable()
 	out, err := w.command("topic", "show", topic.UndeliveredName)
 	if text := strings.Join(strings.Fields(out), " "); strings.Contains(text, "log 0 records") || strings.Contains(text, "no topic or queue") {
 		return nil
