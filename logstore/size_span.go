@@ -16,7 +16,8 @@ const (
 	CountWhole Proration = iota
 	// ProrateByCount counts the fraction of live records, and reads the batch's header.
 	ProrateByCount
-	// ProrateBySize counts the live records' fraction of the uncompressed size, and reads the batch.
+	// ProrateBySize reads the batch, and counts the live records' uncompressed size, up to the size of
+	// the batch. They may compress much worse than the deleted ones.
 	ProrateBySize
 )
 
@@ -80,7 +81,7 @@ func (s *Store) liveShare(f cachedReader, l *segment.Loc, runs []Range, how Pror
 	if all == 0 {
 		return whole, int(l.Size), false
 	}
-	return whole * live / all, int(max(all, whole)), true
+	return max(whole*live/all, min(live, whole)), int(max(all, whole)), true
 }
 
 // weighRecords returns the uncompressed size of a batch's live records and of all its records, or
