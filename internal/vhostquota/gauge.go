@@ -25,6 +25,7 @@ type gauge struct {
 	mu       sync.Mutex
 	measured int64
 	admitted int64 // since the last measurement began
+	excess   int64 // admitted beyond the limit, less what has been freed since
 	at       time.Time
 	lasts    time.Duration
 }
@@ -50,7 +51,19 @@ func (g *gauge) admit(n, most int64) bool {
 	if g.measured >= most {
 		return false
 	}
-	g.admitted += n
+	g.admitted, g.excess = g.admitted+n, 0
+	return true
+}
+
+// admitExcess counts n although the limit is reached, until a margin is used up. The margin begins
+// at the present usage, which can be far above a limit that was lowered or overshot.
+func (g *gauge) admitExcess(n, margin int64) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.excess >= margin {
+		return false
+	}
+	g.admitted, g.excess = g.admitted+n, g.excess+n
 	return true
 }
 
@@ -83,6 +96,8 @@ func (g *gauge) update(ctx context.Context) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	freed := max(g.measured-measured, 0)
+	g.excess = max(g.excess-freed, 0)
 	g.measured, g.admitted, g.at = measured, g.admitted-covered, g.now()
 	g.lasts = min(max(g.maxAge, ageFactor*g.at.Sub(began)), ageLimit)
 }

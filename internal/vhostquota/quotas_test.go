@@ -141,3 +141,38 @@ func TestUnevenBatchesCountTheirLiveBytes(t *testing.T) {
 		t.Errorf("%d records of 100 bytes are measured as %v", batches, measured)
 	}
 }
+
+func TestIncompressibleRecordsOfACompressedBatchCountInFull(t *testing.T) {
+	f, b := newFixture(t, 1), record.NewBuilder()
+	noise := make([]byte, 10_000)
+	rand.NewChaCha8([32]byte{}).Read(noise)
+	b.SetCodec(record.Zstd)
+	b.Append(0, nil, make([]byte, 1<<20), nil)
+	b.Append(0, nil, noise, nil)
+	batch, _ := b.Build()
+	f.commit(logstore.AppendBatch(f.shard, batch))
+	f.commit(logstore.TrimBefore(f.shard, 1))
+	if got := f.Measure(t.Context(), Bytes); got < int64(len(noise)) || got > int64(batch.Len()) {
+		t.Errorf("%d random bytes in a batch of %d are measured as %d", len(noise), batch.Len(), got)
+	}
+}
+
+func TestTheMarginBeginsAtTheUsageAndFollowsDeletions(t *testing.T) {
+	const write = 256 << 10 // a quarter of the margin
+	f := newFixture(t, 1000)
+	f.append(20, write)
+	useMargin := func() (writes int) {
+		for f.now = f.now.Add(storageMaxAge); writes < 10 && f.AdmitWithMargin(Bytes, write) == nil; writes++ {
+			f.append(1, write)
+			f.now = f.now.Add(storageMaxAge)
+		}
+		return writes
+	}
+	if writes := useMargin(); writes != 4 {
+		t.Errorf("far above the quota, %d writes are admitted, want 4", writes)
+	}
+	f.commit(logstore.TrimBefore(f.shard, 10))
+	if writes := useMargin(); writes != 4 {
+		t.Errorf("after a deletion, %d writes are admitted, want 4", writes)
+	}
+}

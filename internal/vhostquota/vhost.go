@@ -2,7 +2,6 @@ package vhostquota
 
 import (
 	"context"
-	"math"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -83,15 +82,14 @@ func (v Vhost) Admit(r Resource, n int) error {
 // The least margins of AdmitWithMargin, so that a small quota has a useful one.
 var leastMargins = [resources]int64{Bytes: 1 << 20, Producers: 10}
 
-// AdmitWithMargin is Admit for a request that must not fail as soon as a quota is reached. It lets
-// the usage exceed the quota by a tenth.
+// AdmitWithMargin is Admit for a request that must not fail as soon as a quota is reached. Such
+// requests may add another tenth of the quota on this node.
 func (v Vhost) AdmitWithMargin(r Resource, n int) error {
-	most, isSet := v.Limit(r)
-	margin := min(max(most/10, leastMargins[r]), math.MaxInt64-most)
-	if isSet && n > 0 && !v.account().gauges[r].admit(int64(n), most+margin) {
-		return &Error{v.name, r, most}
+	err := v.Admit(r, n)
+	if most, _ := v.Limit(r); err != nil && v.account().gauges[r].admitExcess(int64(n), max(most/10, leastMargins[r])) {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // AdmitTopics is Admit for a transaction that adds topics or partitions. One request can add
