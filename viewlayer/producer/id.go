@@ -149,5 +149,5 @@ func (p *Producers) Sweep() (next time.Duration, err error) {
 		return time.Second, err
 	}
 	p.swept = ""
-	return sweepInterval, err
+	return min(sweepInterval, p.opts.Expiry/4), err // expired producers count towards max-producers
 }

@@ -307,6 +307,15 @@ func TestCrashForgetsNoSequence(t *testing.T) {
 	}
 }
 
+func TestSweepsKeepUpWithAShortRetention(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	s.p.opts.Expiry = time.Minute
+	if next, err := s.p.Sweep(); err != nil || next != 15*time.Second {
+		t.Errorf("the next sweep is in %v: %v", next, err)
+	}
+}
+
 func TestIdleProducersAreForgotten(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
