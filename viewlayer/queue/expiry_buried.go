@@ -39,6 +39,7 @@ type BuriedExpirer struct {
 
 	failingSince time.Time // zero if the last pass succeeded
 	overdue      atomic.Pointer[error]
+	passBegan    atomic.Pointer[time.Time] // nil between passes
 }
 
 // scan remembers a range of a partition that has been read, so that a backlog is read again only
@@ -60,8 +61,11 @@ func (e *BuriedExpirer) Reset() {
 	e.overdue.Store(nil)
 }
 
-// Overdue returns the cause if passes have failed for so long that the deadline may be missed.
+// Overdue returns the cause if passes have failed or run for so long that the deadline may be missed.
 func (e *BuriedExpirer) Overdue() error {
+	if began := e.passBegan.Load(); began != nil && e.v.now().Sub(*began) >= e.deadline/2 {
+		return errors.New("removing the expired messages of queues takes more than half of that time")
+	}
 	if err := e.overdue.Load(); err != nil {
 		return *err
 	}
@@ -71,6 +75,8 @@ func (e *BuriedExpirer) Overdue() error {
 // Round makes one pass over all queues, and returns the pause before the next.
 func (e *BuriedExpirer) Round(ctx context.Context) (time.Duration, error) {
 	began, period := e.v.now(), e.deadline/buriedPasses
+	e.passBegan.Store(&began)
+	defer e.passBegan.Store(nil)
 	err := e.pass(ctx, began.Add(-period).UnixMilli())
 	if err == nil {
 		e.failingSince = time.Time{}

@@ -111,3 +111,26 @@ func TestABacklogIsReadOnceAndAFailingPassIsReported(t *testing.T) {
 	s.check(e.Overdue())
 	s.expectStored("q", 1)
 }
+
+func TestASlowPassIsReportedWhileItRuns(t *testing.T) {
+	t.Parallel()
+	var onRead atomic.Pointer[func()]
+	s := newStandOn(t, logstore.Options{FS: vfs.NewFault(vfs.NewMem(), func(op vfs.Op) error {
+		if f := onRead.Load(); f != nil && op.Kind == vfs.OpRead {
+			(*f)()
+		}
+		return nil
+	})})
+	s.declare("q")
+	s.publishExpiring("q", 0, "head", "buried/600000")
+	e := s.v.NewBuriedExpirer(time.Minute)
+	var isReported atomic.Bool
+	onRead.Store(new(func() {
+		s.clock.Add(30_000)
+		isReported.Store(e.Overdue() != nil)
+	}))
+	s.buriedAfter(e, 0)
+	if !isReported.Load() || e.Overdue() != nil {
+		t.Errorf("a slow pass is reported: %v, and afterwards: %v", isReported.Load(), e.Overdue())
+	}
+}
