@@ -147,6 +147,7 @@ func TestPairingBeyondAQuotaChangesNothing(t *testing.T) {
 	sim.Test(t)
 	b, ch := startEvents(t)
 	must(t, ch.QueueBind("billing", "order.new", "events", false, nil))
+	admin.LoginSays(t, b, "limit set max-partitions -1", 0) // no limit, as in RabbitMQ
 	admin.LoginSays(t, b, "limit set max-partitions 4", 0)
 	for _, flag := range []string{" -dry-run", ""} {
 		admin.LoginSays(t, b, "exchange pair events -topic-per key -partitions 3"+flag, 1, "2 new topics with 6 partitions", "max-partitions")

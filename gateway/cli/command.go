@@ -8,6 +8,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway"
@@ -157,7 +158,7 @@ func (env Env) Parse(fs *flag.FlagSet, args []string) (code int, ok bool) {
 }
 
 // parseMixed is Parse for commands whose flags may also follow their arguments, which it returns.
-// All that follows "--" is an argument.
+// All that follows "--" is an argument, and so is a negative number after another argument.
 func (env Env) parseMixed(fs *flag.FlagSet, args []string) (arguments []string, code int, ok bool) {
 	for {
 		end := len(args)
@@ -173,7 +174,15 @@ func (env Env) parseMixed(fs *flag.FlagSet, args []string) (arguments []string, 
 			return append(arguments, rest...), ExitOK, true
 		}
 		arguments, args = append(arguments, rest[0]), rest[1:]
+		if len(args) > 0 && isInteger(args[0]) {
+			arguments, args = append(arguments, args[0]), args[1:]
+		}
 	}
+}
+
+func isInteger(word string) bool {
+	_, err := strconv.ParseInt(word, 10, 64)
+	return err == nil
 }
 
 // firstPath returns the index of the first word that begins like a flag and has a slash in its
