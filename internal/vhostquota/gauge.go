@@ -25,9 +25,11 @@ type gauge struct {
 	mu       sync.Mutex
 	measured int64
 	admitted int64 // since the last measurement began
-	excess   int64 // admitted beyond the limit, less what has been freed since
 	at       time.Time
 	lasts    time.Duration
+	// The margin of admitBeyond begins at base, the lowest usage since its first call at baseLimit.
+	// That can be far above a limit that was lowered or overshot. It is 0 below the limit.
+	base, baseLimit int64
 }
 
 func (g *gauge) last() int64 {
@@ -51,20 +53,19 @@ func (g *gauge) admit(n, most int64) bool {
 	if g.measured >= most {
 		return false
 	}
-	g.admitted, g.excess = g.admitted+n, 0
+	g.admitted += n
 	return true
 }
 
-// admitExcess counts n although the limit is reached, until a margin is used up. The margin begins
-// at the present usage, which can be far above a limit that was lowered or overshot.
-func (g *gauge) admitExcess(n, margin int64) bool {
+// admitBeyond is admit for a limit that has been reached, and lets the usage grow by a margin.
+func (g *gauge) admitBeyond(n, most, margin int64) bool {
 	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.excess >= margin {
-		return false
+	if g.base == 0 || g.baseLimit != most {
+		g.base, g.baseLimit = g.measured, most
 	}
-	g.admitted, g.excess = g.admitted+n, g.excess+n
-	return true
+	base := max(g.base, most)
+	g.mu.Unlock()
+	return g.admit(n, base+margin)
 }
 
 // mayHaveReached reports whether only a new measurement can tell if the usage is below a limit.
@@ -96,8 +97,10 @@ func (g *gauge) update(ctx context.Context) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	freed := max(g.measured-measured, 0)
-	g.excess = max(g.excess-freed, 0)
+	g.base = min(g.base, measured)
+	if measured < g.baseLimit {
+		g.base = 0
+	}
 	g.measured, g.admitted, g.at = measured, g.admitted-covered, g.now()
 	g.lasts = min(max(g.maxAge, ageFactor*g.at.Sub(began)), ageLimit)
 }

@@ -157,6 +157,18 @@ func TestIncompressibleRecordsOfACompressedBatchCountInFull(t *testing.T) {
 	}
 }
 
+func TestWeighedSpansAreMeasuredAgainAfterTheEstimates(t *testing.T) {
+	now, of := time.Unix(1e9, 0), &storage{hasQuota: true, allowance: 1, round: 5, estimated: 4}
+	s, thinned := shardSize{of: of}, span{Range: logstore.Range{To: 10}, live: 1, at: now.Add(-thinnedAfter)}
+	if s.isStale(thinned, now) {
+		t.Error("a weighed span takes the allowance of the estimates")
+	}
+	of.round++
+	if !s.isStale(thinned, now) {
+		t.Error("a span that the cleaner may have shrunk is never measured again")
+	}
+}
+
 func TestTheMarginBeginsAtTheUsageAndFollowsDeletions(t *testing.T) {
 	const write = 256 << 10 // a quarter of the margin
 	f := newFixture(t, 1000)
@@ -174,5 +186,12 @@ func TestTheMarginBeginsAtTheUsageAndFollowsDeletions(t *testing.T) {
 	f.commit(logstore.TrimBefore(f.shard, 10))
 	if writes := useMargin(); writes != 4 {
 		t.Errorf("after a deletion, %d writes are admitted, want 4", writes)
+	}
+	f.commit(logstore.TrimBefore(f.shard, 20))
+	f.now = f.now.Add(storageMaxAge)
+	f.Measure(t.Context(), Bytes)
+	f.append(3, write) // as other nodes do
+	if writes := useMargin(); writes != 1 {
+		t.Errorf("after other nodes have used the margin, %d writes are admitted, want 1", writes)
 	}
 }

@@ -20,8 +20,7 @@ const (
 	// because a publisher may wait for it. Further spans are estimated, and weighed in later rounds.
 	weighingCost = 4 * spanCost
 	// thinnedAfter is the age at which a span with deleted records is measured again, because the
-	// cleaner shrinks partly deleted batches without changing any offset. With a quota, deleted
-	// records do not count in the first place.
+	// cleaner shrinks partly deleted batches without changing any offset.
 	thinnedAfter = 5 * time.Minute
 )
 
@@ -31,6 +30,7 @@ type storage struct {
 	round     int
 	hasQuota  bool
 	allowance int // what is left of weighingCost in this round
+	estimated int // the last round that has left an estimate
 	byTopic   atomic.Pointer[map[string]int64]
 }
 
@@ -113,16 +113,20 @@ func (s *shardSize) measure(ctx context.Context, now time.Time) (bytes int64) {
 	}
 	for _, p := range s.spans {
 		bytes += p.bytes
+		if p.isEstimate {
+			s.of.estimated = s.of.round
+		}
 	}
 	return bytes
 }
 
 // isStale reports whether a span should be measured again although it has lost no records.
 func (s *shardSize) isStale(p span, now time.Time) bool {
-	if s.of.hasQuota {
-		return p.isEstimate && s.of.allowance > 0
+	// Estimates get the allowance first.
+	if s.of.hasQuota && (s.of.allowance <= 0 || !p.isEstimate && s.of.estimated >= s.of.round-1) {
+		return false
 	}
-	return p.live != p.To-p.From && now.Sub(p.at) >= thinnedAfter
+	return p.isEstimate || p.live != p.To-p.From && now.Sub(p.at) >= thinnedAfter
 }
 
 // divide measures a range of whole batches. After an error, the spans cover only its beginning.

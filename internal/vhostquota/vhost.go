@@ -83,10 +83,10 @@ func (v Vhost) Admit(r Resource, n int) error {
 var leastMargins = [resources]int64{Bytes: 1 << 20, Producers: 10}
 
 // AdmitWithMargin is Admit for a request that must not fail as soon as a quota is reached. Such
-// requests may add another tenth of the quota on this node.
+// requests may add another tenth of the quota.
 func (v Vhost) AdmitWithMargin(r Resource, n int) error {
 	err := v.Admit(r, n)
-	if most, _ := v.Limit(r); err != nil && v.account().gauges[r].admitExcess(int64(n), max(most/10, leastMargins[r])) {
+	if most, _ := v.Limit(r); err != nil && v.account().gauges[r].admitBeyond(int64(n), most, max(most/10, leastMargins[r])) {
 		return nil
 	}
 	return err
