@@ -73,13 +73,18 @@ func TestARestoreOnlyWarnsIfTheRoundIsUnreadable(t *testing.T) {
 	if len(rounds) != 1 {
 		t.Fatalf("the bucket has the rounds %q", rounds)
 	}
-	must(t, errors.Join(os.Remove(rounds[0]), os.Mkdir(rounds[0], 0o700)))
+	must(t, errors.Join(os.Rename(rounds[0], rounds[0]+".old"), os.Mkdir(rounds[0], 0o700)))
+	var dirs []string
 	for _, command := range []string{"tier restore", "tier restore -follow -once"} {
-		out, status := admin.RunCommand(t, harness.Command{Env: env, Args: append(strings.Fields(command), t.TempDir())})
+		dirs = append(dirs, t.TempDir())
+		out, status := admin.RunCommand(t, harness.Command{Env: env, Args: append(strings.Fields(command), dirs[len(dirs)-1])})
 		if status != 0 || !strings.Contains(out, "cannot check whether another broker") {
 			t.Errorf("%s has the status %d, and prints %s", command, status, out)
 		}
 	}
+	must(t, errors.Join(os.Remove(rounds[0]), os.Rename(rounds[0]+".old", rounds[0])))
+	restored := harness.Start(t, harness.Options{Alone: true, Dir: dirs[0], Env: env})
+	admin.LoginSays(t, restored, "tier snapshot", 1, "an earlier owner's snapshot") // that holds its links too
 }
 
 func TestARetiredClusterConfirmsNothingAfterItsSnapshot(t *testing.T) {

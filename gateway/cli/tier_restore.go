@@ -202,16 +202,17 @@ func explainRestore(err error, dir string, bytes int64) error {
 }
 
 // checkSuperseded only warns of an error, because a restore needs nothing but the snapshot.
-func checkSuperseded(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot) bool {
+func checkSuperseded(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot) (is, mayBe bool) {
 	is, err := tier.IsSuperseded(ctx, b, s)
 	if err != nil {
-		fmt.Fprintf(env.Stderr, "warning: cannot check whether another broker has adopted the bucket since this snapshot: %s\n", printable.Line(err.Error()))
+		fmt.Fprintf(env.Stderr, "warning: cannot check whether another broker has adopted the bucket since this snapshot: %s. "+
+			"If one has, adopting it again discards that broker's data.\n", printable.Line(err.Error()))
 	}
-	return is
+	return is, is || err != nil
 }
 
 func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, dir string, effects *restoreEffects) error {
-	isSuperseded := checkSuperseded(ctx, env, b, s)
+	isSuperseded, mayBeSuperseded := checkSuperseded(ctx, env, b, s)
 	p := env.progress("downloading the snapshot")
 	err := tier.Restore(ctx, b, s, dir, p.show)
 	p.end()
@@ -235,7 +236,7 @@ func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, di
 		return fmt.Errorf("the log in %s was damaged before its snapshot was taken: %s, or choose another snapshot with -snapshot", dir, next)
 	}
 	remoteErr := tier.CheckRestored(ctx, b, s, dir)
-	if isSuperseded {
+	if mayBeSuperseded {
 		err = standby.RequireAdoption(ctx, logstore.Options{Dir: dir})
 	} else if s.Clustered {
 		err = standby.LeaveCluster(ctx, dir)
