@@ -71,7 +71,7 @@ type Owner struct {
 	taking   waitlock.Lock // is held while snapshots are made or deleted, and guards the fields below it
 	pieces   pieceCache
 	unused   map[string]time.Time // when this process first saw a piece that no snapshot uses
-	uploaded map[string]bool      // the names of the bucket's pieces that this process has written
+	uploaded map[string]bool      // the names of the bucket's pieces that this process has created
 	spared   map[uint64]*Snapshot // see sparedSnapshots; a damaged list is nil
 	failed   string               // the token of this process's last snapshot that failed
 	failedAt time.Time

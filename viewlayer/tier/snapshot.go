@@ -308,7 +308,10 @@ func (a *attempt) uploadPiece(ctx context.Context, local *logstore.Snapshot, fil
 		_ = remove(ctx, o.bucket, name) // an older list may name it, and would vouch for it next time
 		return "", err
 	}
-	o.pieces.verified[sum], o.uploaded[name], a.listed[name] = true, true, int64(len(p))
+	if a.listed[name] == 0 {
+		o.uploaded[name] = true
+	}
+	o.pieces.verified[sum], a.listed[name] = true, int64(len(p))
 	return sum, nil
 }
 
