@@ -174,7 +174,7 @@ func (env Env) parseMixed(fs *flag.FlagSet, args []string) (arguments []string, 
 			return append(arguments, rest...), ExitOK, true
 		}
 		arguments, args = append(arguments, rest[0]), rest[1:]
-		if len(args) > 0 && isInteger(args[0]) {
+		for len(args) > 0 && isInteger(args[0]) {
 			arguments, args = append(arguments, args[0]), args[1:]
 		}
 	}
