@@ -67,8 +67,8 @@ func (g *growth) cancel(w *growthWait) {
 // notify wakes the readers that wait for these shards. Call it once their new records may be read.
 func (g *growth) notify(shards []Shard) { g.wake(shards, false) }
 
-// notifyEarly wakes only the readers that can use unsynced records. A Kafka fetch that finds nothing
-// pauses, and would get the records later than without the notification.
+// notifyEarly wakes only the readers that can use unsynced records. A Kafka fetch that finds
+// nothing pauses, and would get the records later than without the notification.
 func (g *growth) notifyEarly(shards []Shard) { g.wake(shards, true) }
 
 func (g *growth) wake(shards []Shard, onlyEarly bool) {

@@ -61,7 +61,7 @@ func (e *BuriedExpirer) Reset() {
 	e.overdue.Store(nil)
 }
 
-// Overdue returns the cause if passes have failed or run for so long that the deadline may be missed.
+// Overdue returns the cause if failing or slow passes put the deadline at risk.
 func (e *BuriedExpirer) Overdue() error {
 	if began := e.passBegan.Load(); began != nil && e.v.now().Sub(*began) >= e.deadline/2 {
 		return errors.New("removing the expired messages of queues takes more than half of that time")

@@ -349,7 +349,8 @@ func (r *reaper) flush(ctx context.Context) error {
 		for i, s := range c.spans {
 			c.spans[i].Acquired, c.spans[i].Failed = c.why().counters(s.Acquired, s.Failed|c.q.interruption(c.why()))
 		}
-		r.back[k].spans = r.v.withoutGaps(c.q.Topic().Shards[c.part], c.spans) // a claim can cross one
+		// A claim can cross a restore's gap.
+		r.back[k].spans = r.v.withoutGaps(c.q.latestRules().topic.Shards[c.part], c.spans)
 	}
 	for len(r.gone) > 0 || len(r.back) > 0 {
 		var txn logstore.Txn
