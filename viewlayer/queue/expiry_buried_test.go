@@ -75,6 +75,7 @@ func TestAnotherNodeDoesNotDeliverABuriedMessageThatItHasReadAhead(t *testing.T)
 	a.publishExpiring("q", 0, "first", "head", "buried/1000", "last")
 	c.passed(b)
 	b.body("q", b.holder("h"), "first")
+	c.ends["n2"]() // it sees the moved cursor before it has read the index
 	c.passed(a)
 	a.buriedAfter(a.v.NewBuriedExpirer(time.Minute), 11*time.Second)
 	a.clock.Add(-11_000) // the other node's clock is behind
