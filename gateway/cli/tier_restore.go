@@ -230,8 +230,8 @@ func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, di
 		if s.Clustered {
 			next += " and run 'polylog cluster recover -apply' on it"
 		}
-		if isSuperseded {
-			next += " and start it without remotes, because another broker has adopted the bucket"
+		if mayBeSuperseded {
+			next += " and start it without remotes, because another broker may have adopted the bucket"
 		}
 		return fmt.Errorf("the log in %s was damaged before its snapshot was taken: %s, or choose another snapshot with -snapshot", dir, next)
 	}
