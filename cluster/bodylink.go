@@ -14,8 +14,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// reclaimEvery is how often a node frees bodies and decides whether it sends them.
-const reclaimEvery = time.Second
+const (
+	// reclaimEvery is how often a node frees bodies and decides whether it sends them.
+	reclaimEvery = time.Second
+	// replicasEvery is how often an idle node asks for the stream's replicas, if they seem unchanged.
+	replicasEvery = 10 * time.Second
+)
 
 // bodyLink connects a node's bodies to the other nodes. It uses its own NATS connection, because
 // NATS disconnects slow consumers and that must not interrupt the replicated log.
@@ -109,17 +113,26 @@ func (n *Node) bodyBytes() int64 {
 // watchBodies frees bodies, and tells the sender whether to send them and which servers must store
 // them.
 func (n *Node) watchBodies() {
+	var known *replicaState // the local replica when the servers were last set, or nil
+	var asked time.Time
 	n.every(reclaimEvery, func() {
-		sends := n.sendsBodies()
+		sends, replica := n.sendsBodies(), n.p.replica.Load()
 		if !sends {
 			n.replicated.out.setReplicas(nil)
 		}
+		// The query would be a large part of an idle node's work.
+		if !sends || !replica.isUnchangedSince(known) || time.Since(asked) >= replicasEvery {
+			known = nil
+		}
 		var first uint64
-		if sends || n.bodyBytes() > 0 {
+		if sends && known == nil || n.bodyBytes() > 0 {
 			if info, err := n.s.info(n.ctx); err == nil {
 				first = info.State.FirstSeq
-				if sends {
-					n.replicated.out.setReplicas(replicaServers(info))
+				if servers := replicaServers(info); sends {
+					n.replicated.out.setReplicas(servers)
+					if known = nil; servers != nil {
+						known, asked = replica, time.Now()
+					}
 				}
 			}
 		}

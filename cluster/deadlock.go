@@ -40,9 +40,18 @@ type replicaState struct {
 	// to date. Damage in the leader's copy prolongs that until the stream is trimmed.
 	Fetching   bool `json:"fetching,omitempty"`
 	Leaderless bool `json:"leaderless,omitempty"`
+
+	index uint64    // the end of the Raft log, which also records each change of the replicas
+	read  time.Time // a hung disk can block the next reading
 }
 
 func (r *replicaState) isFetching() bool { return r != nil && r.Fetching }
+
+// isUnchangedSince reports whether the group is known to have the same replicas as in an earlier
+// state. Either state may be nil.
+func (r *replicaState) isUnchangedSince(old *replicaState) bool {
+	return r != nil && old != nil && !r.Fetching && !r.Leaderless && r.index == old.index && time.Since(r.read) < 2*beatEvery
+}
 
 // watchReplica keeps Peer.replica and Peer.deadlocked up to date. It runs from the start, because a
 // node cannot join without a leader.
@@ -78,7 +87,8 @@ func (b *natsServer) stateIn(group server.RaftNode) *replicaState {
 	if group == nil {
 		return nil
 	}
-	own := &replicaState{Fetching: natsd.IsPaused(group), Leaderless: group.Leaderless()}
+	own := &replicaState{Fetching: natsd.IsPaused(group), Leaderless: group.Leaderless(), read: time.Now()}
+	own.index, _, _ = group.Progress()
 	if own.Fetching && !own.Leaderless {
 		// A fetching replica never campaigns, so it keeps a stale leader.
 		connected, err := b.connected()

@@ -19,5 +19,8 @@ func (g *Gateway) expiry() round {
 // retries returns the round that requeues the messages whose delayed retry is due.
 func (g *Gateway) retries() round {
 	retrier := g.views.queues.NewRetrier()
-	return func(ctx context.Context) (time.Duration, error) { return retrier.StartRound(ctx, g.loops.Go) }
+	return func(ctx context.Context) (time.Duration, error) {
+		pause, err := retrier.StartRound(ctx, g.loops.Go)
+		return retrier.Rest(ctx, pause), err
+	}
 }

@@ -41,12 +41,17 @@ func (g *Gateway) maintain(ctx context.Context) <-chan error {
 }
 
 func (g *Gateway) watchLog(failed chan<- error) round {
-	return func(context.Context) (time.Duration, error) {
+	return func(ctx context.Context) (time.Duration, error) {
+		changed := g.store.Changed()
 		if err := g.store.Failure(); err != nil {
 			select {
 			case failed <- err:
 			default:
 			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
 		}
 		return failureStep, nil
 	}

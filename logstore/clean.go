@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// cleanInterval is how often the cleaner checks for new deletions.
+	// cleanInterval is how often the cleaner checks for new deletions while the log is written.
 	cleanInterval = 100 * time.Millisecond
 	// failurePause is how long an otherwise idle cleaner waits before retrying after a failure.
 	failurePause = time.Second
@@ -72,7 +72,7 @@ func (c *cleaner) wake() {
 
 func (c *cleaner) run() {
 	defer c.s.tasks.Done()
-	t := tick.New(cleanInterval)
+	t := tick.NewPoller(cleanInterval, &c.s.changes)
 	outcomes := retryLog{s: c.s, task: "cleaning", meanwhile: "continuing with other segments"}
 	c.wake()
 	for {
@@ -80,6 +80,9 @@ func (c *cleaner) run() {
 		select {
 		case <-c.s.stopTasks:
 			return
+		case <-t.Raised:
+			t.Hurry()
+			continue
 		case <-c.kick:
 			kicked = true
 		case now := <-t.C:
@@ -106,6 +109,7 @@ func (c *cleaner) run() {
 		if !kicked && !c.hasWork() {
 			continue
 		}
+		t.Hurry() // the round may leave work for the next one
 		err := c.round()
 		if vfs.IsNoSpace(err) {
 			c.nextResort = time.Now().Add(noRoomPause)

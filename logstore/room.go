@@ -14,7 +14,7 @@ import (
 // is for writes that free space (acknowledgements, checkpoints, cleaning), and for other programs
 // on the same disk.
 
-// roomInterval is how often the free space is measured.
+// roomInterval is how often the free space is measured while the log is written.
 const roomInterval = 50 * time.Millisecond
 
 // The alarm clears once free space exceeds its limit by 1/alarmSlack.
@@ -100,11 +100,13 @@ func (s *Store) admit(ctx context.Context, r *request) error {
 
 func (s *Store) watchRoom() {
 	defer s.tasks.Done()
-	t := tick.New(roomInterval)
+	t := tick.NewPoller(roomInterval, &s.changes)
 	for {
 		select {
 		case <-s.stopTasks:
 			return
+		case <-t.Raised:
+			t.Hurry()
 		case <-t.C:
 			t.Next()
 			s.measureRoom()

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -87,4 +90,30 @@ func TestAStartOnAFullDiskFindsWhatExistsAndTakesDeletions(t *testing.T) {
 		mustCommit(t, s, TrimBefore(sh, i+1))
 	}
 	s.Close()
+}
+
+func TestAnIdleStoreMeasuresItsDiskRarelyUntilItIsWritten(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := vfs.NewMem()
+		s := openMem(t, m, func(o *Options) { o.FreeMin = 1 << 20 })
+		defer mustClose(t, s)
+		capacity := int64(1 << 40)
+		isNoticedAfter := func(d time.Duration) bool {
+			capacity -= 1 << 30
+			m.SetCapacity(capacity)
+			time.Sleep(d)
+			synctest.Wait()
+			return s.Room().Free == capacity-m.Used()
+		}
+		time.Sleep(10 * tick.Idle)
+		synctest.Wait()
+		if isNoticedAfter(2*roomInterval) || !isNoticedAfter(tick.Idle-2*roomInterval) {
+			t.Errorf("an idle store does not measure every %v", tick.Idle)
+		}
+		newShard(t, s, "q")
+		if !isNoticedAfter(roomInterval) {
+			t.Error("a write does not bring the next measurement forward")
+		}
+	})
 }

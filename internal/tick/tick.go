@@ -5,17 +5,26 @@ package tick
 
 import "time"
 
-// grain is the distance between the moments at which periodic work begins.
-const grain = 50 * time.Millisecond
+const (
+	// grain is the distance between the moments at which periodic work begins.
+	grain = 50 * time.Millisecond
+	// Idle is the period of a cluster's heartbeats, for which even an idle node must wake. Work
+	// whose period is a multiple of it begins together with them.
+	Idle = 5 * grain
+)
 
-// Pause returns how long work with this period should wait now. That is the period, less the time
-// since the last shared moment. A duration that is no multiple of 50 ms is taken for a deadline,
-// and is returned unchanged. So is one of over a second, because rare work costs few wake-ups.
+// Pause returns how long work with this period should wait now. That is the period, shortened by up
+// to 50 ms to reach a shared moment. A duration that is no multiple of 50 ms is taken for a
+// deadline, and returned unchanged. So is one of over a second, because rare work costs little.
 func Pause(period time.Duration) time.Duration {
 	if period <= 0 || period > time.Second || period%grain != 0 {
 		return period
 	}
-	return period - time.Duration(time.Now().UnixNano())%grain
+	now := time.Duration(time.Now().UnixNano())
+	if period%Idle == 0 {
+		return period - min(now%Idle, grain)
+	}
+	return period - now%grain
 }
 
 // Ticker sends on C once for each call of Next. It needs no stopping.

@@ -27,3 +27,52 @@ func TestPeriodsEndTogetherAndDeadlinesStay(t *testing.T) {
 		}
 	})
 }
+
+func TestLongPeriodsMoveToTheHeartbeats(t *testing.T) {
+	for late := time.Duration(0); late < Idle; late += 7 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(late)
+			for range Idle / grain {
+				pause := Pause(2 * Idle)
+				if pause > 2*Idle || pause < 2*Idle-grain {
+					t.Errorf("a period of %v lasts %v", 2*Idle, pause)
+				}
+				time.Sleep(pause)
+			}
+			if off := time.Duration(time.Now().UnixNano()) % Idle; off != 0 {
+				t.Errorf("work that began %v late is still %v late", late, off)
+			}
+		})
+	}
+}
+
+func TestAPollerSlowsDownUntilItsSignalIsRaised(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s Signal
+		p := NewPoller(grain, &s)
+		period := func() time.Duration {
+			for began := time.Now(); ; {
+				select {
+				case <-p.Raised:
+					p.Hurry()
+				case <-p.C:
+					p.Next()
+					return time.Since(began)
+				}
+			}
+		}
+		expect := func(what string, want time.Duration) {
+			if got := period(); got != want {
+				t.Errorf("%s lasts %v, want %v", what, got, want)
+			}
+		}
+		expect("the first period", grain)
+		expect("the period that joins the heartbeats", Idle-grain)
+		expect("an idle period", Idle)
+		s.Raise()
+		s.Raise()
+		expect("a period after changes", grain)
+		time.AfterFunc(grain+grain/2, s.Raise)
+		expect("a period with a change", 2*grain)
+	})
+}

@@ -46,12 +46,24 @@ const (
 
 // Await returns when Release may have work, or when ctx ends.
 func (s *Scheduler) Await(ctx context.Context) {
-	wait, grown := awaitInbox, make(chan struct{}, 1)
-	if inbox, ok := s.opts.Router.DelayInbox(); ok {
-		defer s.store.NotifyGrowth(inbox, grown)()
-		if wait = s.idleFor(inbox); wait <= 0 {
-			return
+	changed := s.store.Changed()
+	inbox, ok := s.opts.Router.DelayInbox()
+	if !ok { // only a transaction can create it
+		select {
+		case <-ctx.Done():
+		case <-changed:
 		}
+		select {
+		case <-ctx.Done():
+		case <-s.opts.After(awaitInbox):
+		}
+		return
+	}
+	grown := make(chan struct{}, 1)
+	defer s.store.NotifyGrowth(inbox, grown)()
+	wait := s.idleFor(inbox)
+	if wait <= 0 {
+		return
 	}
 	select {
 	case <-ctx.Done():

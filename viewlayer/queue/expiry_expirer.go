@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// expiryPause is the maximum time between rounds, and so the longest delay in noticing a queue's
-	// change. A known earlier deadline shortens it.
+	// expiryPause is the longest delay in noticing a queue's change. A known earlier deadline shortens
+	// the pause between rounds.
 	expiryPause    = 100 * time.Millisecond
 	expiryPauseMin = 10 * time.Millisecond
 	// shortTTL is the TTL in ms below which a delay of expiryPause would be too inaccurate.
@@ -83,6 +83,7 @@ func (e *Expirer) start(ctx context.Context, spawn func(func())) error {
 	if e.expiry == nil {
 		e.expiry = newExpiry(e.v, e.delays)
 	}
+	e.expiry.changed = e.v.store.Changed()
 	e.expiry.markChanged()
 	e.expiry.times.start(ctx, spawn, e.v.now().UnixMilli())
 	if !e.tidied {
@@ -102,13 +103,16 @@ func (e *Expirer) outcome(err error) (time.Duration, error) {
 	return max(times.pause(e.v.now().UnixMilli(), expiryPause), expiryPauseMin), cmp.Or(times.takeFailure(), err)
 }
 
-// Rest sleeps for most of pause, or until an earlier deadline appears. It returns the minimum time
-// that the caller must still wait.
+// Rest sleeps for most of pause, or until an earlier deadline appears. It sleeps longer while
+// nothing is due and the log does not change. It returns the time that the caller must still wait.
 func (e *Expirer) Rest(ctx context.Context, pause time.Duration) time.Duration {
 	select {
 	case <-ctx.Done():
 	case <-e.v.expiries.wake:
 	case <-e.v.after(pause - expiryPauseMin):
+		if x := e.expiry; x != nil {
+			x.times.rest(ctx, e.v, x.changed)
+		}
 	}
 	return min(pause, expiryPauseMin)
 }
@@ -121,6 +125,7 @@ type expiry struct {
 	times  *timetable[topic.ID, watch]
 	stalls stallClock
 
+	changed    <-chan struct{} // closed if the log has changed since the last round began
 	topics     *topic.Changes
 	keys       [len(expiryKeys)]*prefix.Feed
 	stopGrowth func()

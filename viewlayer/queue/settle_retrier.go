@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// retryPause is the maximum time between rounds, and so the longest delay in noticing a new retry.
+	// retryPause is the longest delay in noticing a new retry.
 	retryPause = 50 * time.Millisecond
 	// retrySteps bounds the transactions of one shard in a round, so that it cannot starve other
 	// shards.
@@ -37,7 +37,8 @@ type Retrier struct {
 	v         *View
 	times     *timetable[retryShard, retryWatch] // nil before the first round
 	shards    *prefix.Feed
-	deletions *prefix.Feed // watches latestPrefix, whose keys are removed only with their queues
+	deletions *prefix.Feed    // watches latestPrefix, whose keys are removed only with their queues
+	changed   <-chan struct{} // closed if the log has changed since the last round began
 }
 
 // retryWatch is the Retrier's state for one retry shard.
@@ -72,11 +73,22 @@ func (r *Retrier) StartRound(ctx context.Context, spawn func(func())) (pause tim
 	return max(r.times.pause(r.v.now().UnixMilli(), retryPause), expiryPauseMin), r.times.takeFailure()
 }
 
+// Rest is like Expirer.Rest. Call it after a round.
+func (r *Retrier) Rest(ctx context.Context, pause time.Duration) time.Duration {
+	select {
+	case <-ctx.Done():
+	case <-r.v.after(pause - expiryPauseMin):
+		r.times.rest(ctx, r.v, r.changed)
+	}
+	return min(pause, expiryPauseMin)
+}
+
 func (r *Retrier) start(ctx context.Context, spawn func(func())) {
 	if r.times == nil {
 		r.times = newTimetable(nil, r.visit)
 		r.v.store.FollowGrowth(r.times.grew)
 	}
+	r.changed = r.v.store.Changed()
 	r.deletions.Poll(r.shards.Stop, func(e logstore.Event) {
 		if e.Removed {
 			for _, s := range r.v.retryShards(retryPrefix + e.Key[len(latestPrefix):]) {

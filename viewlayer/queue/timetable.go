@@ -25,6 +25,9 @@ const (
 	// recheckIdle is the longest time in milliseconds between two visits of a queue that has messages.
 	// It covers the deletions of records, which the store does not announce.
 	recheckIdle = 60_000
+	// restMax bounds the sleep of an idle timetable, so that a change of the clock or of the leader is
+	// noticed. It must stay well below stallMin.
+	restMax = 500 * time.Millisecond
 )
 
 // timetable visits keys when their deadlines have come or their shards have grown. Its cost is
@@ -36,6 +39,7 @@ type timetable[K comparable, S any] struct {
 	// visit returns the time of the key's next visit in Unix ms. With never, the state is dropped.
 	visit   func(context.Context, K, *S) (next int64, err error)
 	wake    chan<- struct{} // is signalled if a round is needed before the pause is over; may be nil
+	marks   chan struct{}   // is signalled when a key is marked
 	workers sync.WaitGroup
 
 	mu      sync.Mutex // the log's writer takes mu, so never call the store while holding it
@@ -69,7 +73,7 @@ type slot[K comparable, S any] struct {
 
 func newTimetable[K comparable, S any](wake chan<- struct{}, visit func(context.Context, K, *S) (int64, error)) *timetable[K, S] {
 	return &timetable[K, S]{
-		visit: visit, wake: wake,
+		visit: visit, wake: wake, marks: make(chan struct{}, 1),
 		shards: map[logstore.Shard]shardOwner[K]{}, slots: map[K]*slot[K, S]{}, running: map[*slot[K, S]]int64{},
 	}
 }
@@ -129,6 +133,7 @@ func (t *timetable[K, S]) mark(key K) {
 }
 
 func (t *timetable[K, S]) markLocked(key K) {
+	notify(t.marks)
 	switch s := t.slots[key]; {
 	case s == nil:
 		s = &slot[K, S]{key: key, index: -1}
@@ -232,6 +237,31 @@ func (t *timetable[K, S]) pause(now int64, most time.Duration) time.Duration {
 		}
 	}
 	return millis(max(t.planned-now, 0))
+}
+
+// rest sleeps while there is nothing to visit: until a key is marked, changed is closed, or the next
+// deadline is expiryPauseMin away.
+func (t *timetable[K, S]) rest(ctx context.Context, v *View, changed <-chan struct{}) {
+	select {
+	case <-t.marks:
+	default:
+	}
+	wait := restMax
+	t.mu.Lock()
+	if len(t.marked)+len(t.ready)+len(t.running) > 0 {
+		wait = 0
+	} else if len(t.timed) > 0 {
+		wait = millis(min(t.timed[0].due-v.now().UnixMilli(), restMax.Milliseconds()))
+	}
+	t.mu.Unlock()
+	if wait > expiryPauseMin {
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-t.marks:
+		case <-v.after(wait - expiryPauseMin):
+		}
+	}
 }
 
 // takeFailure returns the first error of the visits that have ended since the last call.
