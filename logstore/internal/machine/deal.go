@@ -50,7 +50,7 @@ func (st *State) Deal(ops []Op, shards []Shard, now int64, out *Outcome) []Op {
 
 // share holds a consumer's credit, and the offsets assigned to it in this transaction.
 type share struct {
-	name            string
+	seat, request   string // the consumer's keys
 	template        []byte
 	limit, given, n int64
 }
@@ -63,7 +63,7 @@ func (st *State) planDeal(ops []Op, sh Shard, now int64, room *int) []Op {
 	}
 	run := st.waitingRun(sh, d.Cursor)
 	left := *room - deskCost - len(d.Cursor)
-	shares, isCut := st.nextRequests(sh, run.To-run.From, len(d.ReceiptKey), &left)
+	shares, isCut := st.nextRequests(d, run.To-run.From, &left)
 	if len(shares) == 0 {
 		return ops
 	}
@@ -73,12 +73,13 @@ func (st *State) planDeal(ops []Op, sh Shard, now int64, room *int) []Op {
 	last, before := divide(shares, run.To-run.From), len(ops)
 	ops = slices.Grow(ops, 2*len(shares)+3)
 	receipts := record.NewBuilder()
+	receipt := make([]byte, 0, 512) // on the stack
 	for _, s := range shares {
-		receipts.Append(now, d.ReceiptKey, fill(s.template, run.From, s.n, now), nil)
+		receipts.Append(now, d.ReceiptKey, fill(receipt, s.template, run.From, s.n, now), nil)
 		run.From += s.n
-		ops = append(ops, Change{Kind: OpPut, Key: DealKey(SeatPrefix, sh, s.name), Value: Count(s.given + s.n)}.Op())
+		ops = append(ops, Change{Kind: OpPut, Key: s.seat, Value: Count(s.given + s.n)}.Op())
 		if s.given+s.n == s.limit {
-			ops = append(ops, Change{Kind: OpRemove, Key: DealKey(RequestPrefix, sh, s.name)}.Op())
+			ops = append(ops, Change{Kind: OpRemove, Key: s.request}.Op())
 		}
 	}
 	batch, err := receipts.Build()
@@ -87,7 +88,7 @@ func (st *State) planDeal(ops []Op, sh Shard, now int64, room *int) []Op {
 	}
 	*room = left
 	return append(ops,
-		Change{Kind: OpPut, Key: DealKey(TurnPrefix, sh, ""), Value: []byte(last)}.Op(),
+		Change{Kind: OpPut, Key: d.turnKey, Value: []byte(last[len(d.seatPrefix):])}.Op(),
 		moveCursor(d.Cursor, run.From),
 		Change{Kind: OpAppend, Shard: d.Receipts, Batch: batch}.Op())
 }
@@ -124,15 +125,13 @@ func (st *State) waitingRun(id Shard, cursor string) Range {
 // nextRequests returns the consumers with credit in round-robin order, limited by most and by the
 // entry space in room. Unusable requests also consume room, which bounds the work. isCut reports
 // whether room ran out.
-func (st *State) nextRequests(sh Shard, most int64, keyBytes int, room *int) (shares []share, isCut bool) {
-	prefix := DealKey(RequestPrefix, sh, "")
-	last, _ := st.KV.Get(DealKey(TurnPrefix, sh, ""))
-	pivot := prefix + string(last) + "\x00"
+func (st *State) nextRequests(d *cachedDesk, most int64, room *int) (shares []share, isCut bool) {
+	prefix := d.requestPrefix
 	add := func(key string, v []byte) bool {
 		if isCut || !strings.HasPrefix(key, prefix) || int64(len(shares)) == most {
 			return false
 		}
-		cost := requestCost + 3*len(key) + keyBytes + len(v) + 3*fieldBytes
+		cost := requestCost + 3*len(key) + len(d.ReceiptKey) + len(v) + 3*fieldBytes
 		if cost > requestCostMax { // skip an oversized request, which would block later ones
 			cost, v = requestCost, nil
 		}
@@ -141,8 +140,8 @@ func (st *State) nextRequests(sh Shard, most int64, keyBytes int, room *int) (sh
 			return false
 		}
 		*room -= cost
-		s := share{name: key[len(prefix):]}
-		seat, _ := st.KV.Get(DealKey(SeatPrefix, sh, s.name))
+		s := share{seat: d.seatPrefix + key[len(prefix):], request: key}
+		seat, _ := st.KV.Get(s.seat)
 		given, isSeated := ParseCount(seat)
 		if limit, template, ok := parseRequest(v); ok && isSeated && limit > given {
 			s.template, s.limit, s.given = template, limit, given
@@ -150,12 +149,27 @@ func (st *State) nextRequests(sh Shard, most int64, keyBytes int, room *int) (sh
 		}
 		return true
 	}
-	st.KV.Map.Ascend(pivot, add)
-	st.KV.Map.Ascend(prefix, func(key string, v []byte) bool { return key < pivot && add(key, v) })
+	// Most desks have one request at most. They need no turn, which saves two lookups.
+	var key string
+	var value []byte
+	requests := 0
+	st.KV.Scan(prefix, func(k string, v []byte) bool {
+		key, value, requests = k, v, requests+1
+		return requests < 2
+	})
+	if requests < 2 {
+		add(key, value)
+		return shares, isCut
+	}
+	last, _ := st.KV.Get(d.turnKey)
+	pivot := prefix + string(last) + "\x00"
+	if st.KV.Map.Ascend(pivot, add); int64(len(shares)) < most {
+		st.KV.Map.Ascend(prefix, func(key string, v []byte) bool { return key < pivot && add(key, v) })
+	}
 	return shares, isCut
 }
 
-// divide distributes offsets as evenly as credit allows, and returns the consumer that got the last
+// divide distributes offsets as evenly as credit allows, and returns the seat that got the last
 // one. There must be at least one offset per consumer.
 func divide(shares []share, waiting int64) (last string) {
 	for open := int64(len(shares)); waiting > 0 && open > 0; {
@@ -163,7 +177,7 @@ func divide(shares []share, waiting int64) (last string) {
 		for i := range shares {
 			s := &shares[i]
 			if n := min(each, waiting, s.limit-s.given-s.n); n > 0 {
-				s.n, waiting, last = s.n+n, waiting-n, s.name
+				s.n, waiting, last = s.n+n, waiting-n, s.seat
 				if s.given+s.n == s.limit {
 					open--
 				}
@@ -173,15 +187,14 @@ func divide(shares []share, waiting int64) (last string) {
 	return last
 }
 
-// fill returns template with its first three placeholders replaced by numbers.
-func fill(template []byte, numbers ...int64) []byte {
-	b, filled := make([]byte, 0, len(template)+3*fieldBytes), 0
-	for _, c := range template {
+// fill appends template to b, with its first three placeholders replaced by numbers.
+func fill(b, template []byte, numbers ...int64) []byte {
+	from, filled := 0, 0
+	for i, c := range template {
 		if c >= FieldFirst[0] && c <= FieldTime[0] && filled < 3 {
-			b, filled = strconv.AppendInt(b, numbers[c-1], 10), filled+1
-		} else {
-			b = append(b, c)
+			b = strconv.AppendInt(append(b, template[from:i]...), numbers[c-1], 10)
+			from, filled = i+1, filled+1
 		}
 	}
-	return b
+	return append(b, template[from:]...)
 }

@@ -1,6 +1,6 @@
 package machine
 
-import "bytes"
+import "strings"
 
 // Checking a desk's guards takes a lookup for each, which is half of the cost of dealing a message.
 // The state therefore remembers the desks that it has found open, until a key changes that could be
@@ -8,7 +8,10 @@ import "bytes"
 
 // keyGroups counts the changes of keys, grouped by the first two bytes of the key. The keys that
 // change with every message begin differently from the keys of guards.
-type keyGroups [1 << 14]uint64
+type keyGroups [deskGroup + 1]uint64
+
+// deskGroup is an extra group for the desks' own keys, which begin like the keys of seats.
+const deskGroup = 1 << 14
 
 // groupOf returns the group of a key. A shorter key or prefix than two bytes has none.
 func groupOf(key string) (group uint16, ok bool) {
@@ -21,6 +24,9 @@ func groupOf(key string) (group uint16, ok bool) {
 func (g *keyGroups) note(key string) {
 	if group, ok := groupOf(key); ok && g != nil {
 		g[group]++
+		if strings.HasPrefix(key, DeskPrefix) {
+			g[deskGroup]++
+		}
 	}
 }
 
@@ -34,29 +40,36 @@ func (g *keyGroups) sum(groups []uint16) (changes uint64) {
 // cachedDesk is a desk whose guards held when the groups of their keys had this many changes.
 type cachedDesk struct {
 	Desk
-	value   []byte
 	groups  []uint16
 	changes uint64
+
+	turnKey, seatPrefix, requestPrefix string
 }
 
 // openDeskCached is like OpenDesk, but changes the cache, so it must not run beside readers.
-func (st *State) openDeskCached(sh Shard) (*Desk, bool) {
-	value, _ := st.KV.Get(DealKey(DeskPrefix, sh, ""))
-	if c := st.desks[sh]; c != nil && c.changes == st.KV.changes.sum(c.groups) && bytes.Equal(c.value, value) {
-		return &c.Desk, st.hasShards(sh, c.Receipts)
+func (st *State) openDeskCached(sh Shard) (*cachedDesk, bool) {
+	if c := st.desks[sh]; c != nil && c.changes == st.KV.changes.sum(c.groups) {
+		return c, st.hasShards(sh, c.Receipts)
 	}
 	delete(st.desks, sh)
-	c, isCacheable := &cachedDesk{value: value}, true
-	var isOpen bool
-	c.Desk, isOpen = st.checkDesk(value, func(key string) {
+	value, _ := st.KV.Get(DealKey(DeskPrefix, sh, ""))
+	groups, isCacheable := []uint16{deskGroup}, true
+	d, isOpen := st.checkDesk(value, func(key string) {
 		group, ok := groupOf(key)
-		c.groups, isCacheable = append(c.groups, group), isCacheable && ok
+		groups, isCacheable = append(groups, group), isCacheable && ok
 	})
-	if isOpen = isOpen && st.hasShards(sh, c.Receipts); isOpen && isCacheable {
+	if !isOpen || !st.hasShards(sh, d.Receipts) {
+		return nil, false
+	}
+	c := &cachedDesk{
+		Desk: d, groups: groups,
+		turnKey: DealKey(TurnPrefix, sh, ""), seatPrefix: DealKey(SeatPrefix, sh, ""), requestPrefix: DealKey(RequestPrefix, sh, ""),
+	}
+	if isCacheable {
 		if st.desks == nil {
 			st.desks, st.KV.changes = map[Shard]*cachedDesk{}, new(keyGroups)
 		}
-		st.desks[sh], c.changes = c, st.KV.changes.sum(c.groups)
+		st.desks[sh], c.changes = c, st.KV.changes.sum(groups)
 	}
-	return &c.Desk, isOpen
+	return c, true
 }
