@@ -127,12 +127,18 @@ func (w *workers) awaitWaiting(nodes ...string) {
 // awaitMembers waits until every node counts so many nodes in the rotation.
 func (w *workers) awaitMembers(n int) {
 	w.t.Helper()
+	w.awaitRotation(fmt.Sprint(n, " nodes in the rotation"), func(members int) bool { return members == n })
+}
+
+// awaitRotation waits until every node's count of the rotation's members is as wanted.
+func (w *workers) awaitRotation(what string, isWanted func(members int) bool) {
+	w.t.Helper()
 	for _, s := range w.nodes {
-		seed.Await(w.t, fmt.Sprint(n, " nodes in the rotation"), func() bool {
+		seed.Await(w.t, what, func() bool {
 			q, err := s.find("q").lock(w.t.Context())
 			s.check(err)
 			defer q.taking.unlock()
-			return len(q.ring(0).Members) == n
+			return isWanted(len(q.ring(0).Members))
 		})
 	}
 }
