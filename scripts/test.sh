@@ -11,6 +11,9 @@ slow='SecondReaderReadsWhatRandomLives|HundredsWorkSideBySide|ACopyIsTheStoreAtO
 packages() { run 'unit tests' "$(broker_packages)" -short -skip "$slow" -timeout 20m "${overlap[@]}"; }
 end_to_end() { run 'the real binary: protocols, shutdown and kills' ./e2e -run "$main_job" -timeout 20m; }
 
+# The tag leaves out a few tests whose imports take long to compile. test-full.sh runs them.
+GOFLAGS+=' -tags=quick'
+
 link_broker -ldflags '-s -w' # debug information would slow down the link
 together packages end_to_end
 sum_up

@@ -1,3 +1,5 @@
+//go:build !quick
+
 package topic_test
 
 import (
