@@ -113,26 +113,29 @@ func (n *Node) bodyBytes() int64 {
 // watchBodies frees bodies, and tells the sender whether to send them and which servers must store
 // them.
 func (n *Node) watchBodies() {
-	var known *replicaState // the local replica when the servers were last set, or nil
-	var asked time.Time
+	var before *replicaState // the local replica in the last round
+	var trusted time.Time    // until when the servers need no query, unless the replica changes
 	n.every(reclaimEvery, func() {
 		sends, replica := n.sendsBodies(), n.p.replica.Load()
 		if !sends {
 			n.replicated.out.setReplicas(nil)
 		}
-		// The query would be a large part of an idle node's work.
-		if !sends || !replica.isUnchangedSince(known) || time.Since(asked) >= replicasEvery {
-			known = nil
+		// The query would be a large part of an idle node's work. An answer that comes right after a
+		// change may not show it yet, so only a later one is trusted.
+		isSteady := sends && replica.isUnchangedSince(before)
+		if before = replica; !isSteady {
+			trusted = time.Time{}
 		}
 		var first uint64
-		if sends && known == nil || n.bodyBytes() > 0 {
+		if sends && time.Now().After(trusted) || n.bodyBytes() > 0 {
 			if info, err := n.s.info(n.ctx); err == nil {
-				first = info.State.FirstSeq
-				if servers := replicaServers(info); sends {
+				first, trusted = info.State.FirstSeq, time.Time{}
+				servers := replicaServers(info)
+				if sends {
 					n.replicated.out.setReplicas(servers)
-					if known = nil; servers != nil {
-						known, asked = replica, time.Now()
-					}
+				}
+				if isSteady && servers != nil {
+					trusted = time.Now().Add(replicasEvery)
 				}
 			}
 		}

@@ -93,3 +93,30 @@ func TestIdleNodesMeasureTheirLinksRarely(t *testing.T) {
 		return probes.Load() > sample/2
 	})
 }
+
+func TestIdleNodesAskForTheReplicasRarely(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	c := newTrio(t)
+	c.bodies = true
+	c.start()
+	n := c.nodes[0].n
+	var queries atomic.Int64
+	_, err := n.p.b.nc.Subscribe("$JS.API.STREAM.INFO."+n.o.streamName(), func(*nats.Msg) { queries.Add(1) })
+	must(t, err)
+	const seconds = 20
+	count := func(each func()) int64 {
+		before := queries.Load()
+		for range seconds {
+			each()
+			time.Sleep(reclaimEvery)
+		}
+		return queries.Load() - before
+	}
+	busy := count(func() { writeBytes(t, n, smallBytes) })
+	count(func() {})
+	idle := count(func() {})
+	if busy-idle < 2*seconds { // trimming makes queries too
+		t.Errorf("in %d s, the nodes made %d queries under load and %d while idle", seconds, busy, idle)
+	}
+}
