@@ -109,7 +109,9 @@ func (s *Store) watchRoom() {
 			t.Hurry()
 		case <-t.C:
 			t.Next()
-			s.measureRoom()
+			if s.measureRoom(); s.alarmed() {
+				t.Hurry() // the log is idle only because publishers wait
+			}
 		}
 	}
 }

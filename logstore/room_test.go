@@ -106,7 +106,7 @@ func TestAnIdleStoreMeasuresItsDiskRarelyUntilItIsWritten(t *testing.T) {
 			synctest.Wait()
 			return s.Room().Free == capacity-m.Used()
 		}
-		time.Sleep(10 * tick.Idle)
+		time.Sleep(40 * tick.Idle)
 		synctest.Wait()
 		if isNoticedAfter(2*roomInterval) || !isNoticedAfter(tick.Idle-2*roomInterval) {
 			t.Errorf("an idle store does not measure every %v", tick.Idle)

@@ -13,16 +13,17 @@ const (
 	Idle = 5 * grain
 )
 
-// Pause returns how long work with this period should wait now. That is the period, shortened by up
-// to 50 ms to reach a shared moment. A duration that is no multiple of 50 ms is taken for a
+// Pause returns how long work with this period should wait now. That is the period, shortened a
+// little to reach a shared moment. A duration that is no multiple of 50 ms is taken for a
 // deadline, and returned unchanged. So is one of over a second, because rare work costs little.
 func Pause(period time.Duration) time.Duration {
 	if period <= 0 || period > time.Second || period%grain != 0 {
 		return period
 	}
 	now := time.Duration(time.Now().UnixNano())
-	if period%Idle == 0 {
-		return period - min(now%Idle, grain)
+	// Move towards the heartbeats only now and then, because some callers count ticks to tell time.
+	if period%Idle == 0 && now%Idle >= grain && now/Idle%5 == 0 {
+		period -= grain
 	}
 	return period - now%grain
 }

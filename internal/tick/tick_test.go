@@ -28,21 +28,23 @@ func TestPeriodsEndTogetherAndDeadlinesStay(t *testing.T) {
 	})
 }
 
-func TestLongPeriodsMoveToTheHeartbeats(t *testing.T) {
-	for late := time.Duration(0); late < Idle; late += 7 * time.Millisecond {
-		synctest.Test(t, func(t *testing.T) {
-			time.Sleep(late)
-			for range Idle / grain {
-				pause := Pause(2 * Idle)
-				if pause > 2*Idle || pause < 2*Idle-grain {
-					t.Errorf("a period of %v lasts %v", 2*Idle, pause)
+func TestLongPeriodsMoveSlowlyToTheHeartbeats(t *testing.T) {
+	for period := Idle; period <= time.Second; period += Idle {
+		for late := time.Duration(0); late < Idle; late += 7 * time.Millisecond {
+			synctest.Test(t, func(t *testing.T) {
+				time.Sleep(late)
+				began := time.Now()
+				for ticks := range time.Duration(25) {
+					if ahead := ticks*period - time.Since(began); ahead < 0 || ahead > (2+ticks/4)*grain {
+						t.Errorf("%d ticks of %v are %v ahead", ticks, period, ahead)
+					}
+					time.Sleep(Pause(period))
 				}
-				time.Sleep(pause)
-			}
-			if off := time.Duration(time.Now().UnixNano()) % Idle; off != 0 {
-				t.Errorf("work that began %v late is still %v late", late, off)
-			}
-		})
+				if off := time.Duration(time.Now().UnixNano()) % Idle; off != 0 {
+					t.Errorf("work that began %v late is still %v late", late, off)
+				}
+			})
+		}
 	}
 }
 
@@ -67,7 +69,9 @@ func TestAPollerSlowsDownUntilItsSignalIsRaised(t *testing.T) {
 			}
 		}
 		expect("the first period", grain)
-		expect("the period that joins the heartbeats", Idle-grain)
+		for range 10 { // they move to the heartbeats
+			period()
+		}
 		expect("an idle period", Idle)
 		s.Raise()
 		s.Raise()
