@@ -17,11 +17,15 @@ func (c *call) addDepthSamples(o object, t *topic.Topic, depth queue.Depth) {
 	}
 	past := c.Stats.DepthSamples(t, depth, age, max(c.querySeconds("lengths_incr"), time.Second))
 	add := func(field string, value func(stats.DepthSample) int64) {
-		samples := make([]object, len(past))
+		details, samples, sum := o[field].(object), make([]object, len(past)), int64(0)
 		for i, s := range past {
-			samples[i] = object{"sample": value(s), "timestamp": s.At.UnixMilli()}
+			samples[i], sum = object{"sample": value(s), "timestamp": s.At.UnixMilli()}, sum+value(s)
 		}
-		o[field].(object)["samples"] = samples
+		details["samples"] = samples
+		if n := len(past); n > 1 && past[0].At.After(past[n-1].At) {
+			details["avg"] = float64(sum) / float64(n)
+			details["avg_rate"] = float64(value(past[0])-value(past[n-1])) / past[0].At.Sub(past[n-1].At).Seconds()
+		}
 	}
 	add("messages_details", func(s stats.DepthSample) int64 { return s.Messages })
 	add("messages_ready_details", func(s stats.DepthSample) int64 { return s.Ready })
