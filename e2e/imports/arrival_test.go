@@ -31,7 +31,7 @@ func TestAPublishersGateCoversAllThatItsExchangeFeeds(t *testing.T) {
 	j.mayMove("-vhost shop -exchange plan", 1, "no import reports the exchange plan")
 	j.mayMove("-exchange plain", 1, "-exchange needs -vhost")
 	stop()
-	j.mayMove("-vhost shop -exchange plain", 1, "exchange plain must wait: the sides are apart")
+	j.mayMove("-vhost shop -exchange plain", 1, "exchange plain must wait: the brokers are not joined")
 }
 
 func TestAnAckPolicyPassesTheGateAndARollbackWarnsOfIt(t *testing.T) {
@@ -46,7 +46,7 @@ func TestAnAckPolicyPassesTheGateAndARollbackWarnsOfIt(t *testing.T) {
 	j.mayMove("-queue billing -to source", 0, "Kafka consumers read any backlog twice")
 	j.importSays("-finish -there .* -dry-run", 0, "read the returned backlog twice")
 	j.inShop(`policy set keep .* {"ack-policy":"retain","max-length":5} -apply-to queues`, 0)
-	j.mayMove("-queue billing", 1, "mend the policy 'keep'")
+	j.mayMove("-queue billing", 1, "fix the policy 'keep'")
 }
 
 func TestTheDryRunNamesThePresentClientsThatItAffects(t *testing.T) {

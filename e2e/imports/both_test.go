@@ -46,7 +46,7 @@ func TestAVhostThatWasCreatedAgainDeletesNothingHere(t *testing.T) {
 	startJoiner(here, there).says(joined)
 	here.awaitReady("orders", 0)
 	there.awaitReady("orders", 0)
-	if output, status := here.run("import", "forget"); status != 1 || !strings.Contains(output, "stop all its copies") {
+	if output, status := here.run("import", "forget"); status != 1 || !strings.Contains(output, "stop it and any standby") {
 		t.Errorf("beside a running copy, import forget ends with %d: %s", status, output)
 	}
 }
@@ -112,7 +112,7 @@ func routedOnce(t *testing.T, here, there side) {
 		t.Errorf("the routing key is %q", d.RoutingKey)
 	}
 	moved, _ := here.consume("orders")
-	j.says("queue 'orders' in vhost '/' flows no more")
+	j.says("queue 'orders' in vhost '/' is no longer forwarded")
 	leave()
 	j.says("queue 'orders' in vhost '/' flows here")
 	there.publish("amq.topic", "order.sent", "2")
@@ -137,7 +137,7 @@ func refusedWaits(t *testing.T, here, there side) {
 	held := next(t, worker, "1")
 	there.publish("", "narrow", "2")
 	first := startJoiner(here, there).says(joined)
-	reserve := startJoiner(here, there).says("waits in reserve")
+	reserve := startJoiner(here, there).says("is on standby")
 	here.publish("", "narrow", "3")
 	first.says("the messages of queue 'narrow' in vhost '/' wait").kill()
 	reserve.says(joined)
@@ -224,5 +224,5 @@ func callersAndEnd(t *testing.T, here, there side) {
 	if output, status := here.run("import", "rabbitmq", there.http, "-finish", "-definitions=false"); status != 0 {
 		t.Fatalf("-finish ends with %d: %s", status, output)
 	}
-	here.awaitStatus("no import runs")
+	here.awaitStatus("no migration is in progress")
 }

@@ -77,7 +77,7 @@ func aLargeRecordWithoutAPublisherIsNamed(m *move) {
 		last = client.Get(m.t, ch, jobs)
 	}
 	must(m.t, last.Nack(true, false))
-	m.awaitRow(m.topic, "The record at offset 1 in Polylog holds up all behind it")
+	m.awaitRow(m.topic, "The record at offset 1 in Polylog blocks all later records")
 	m.awaitRow(m.topic, "delete the partition's records before offset 2 in Polylog")
 	m.there.awaitEnd(1)
 	var before kadm.Offsets

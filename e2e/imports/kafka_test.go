@@ -213,7 +213,7 @@ func refusedRecordsWait(m *move) {
 	must(m.t, err)
 	m.here.write(10)
 	follower.says("has 2 partitions here and 1 at the source")
-	m.importWith("-back -dry-run").ends(1, "left: the way back of topic 'refused'", "copied back")
+	m.importWith("-back -dry-run").ends(1, "left: the reverse replication of topic 'refused'", "copied back")
 	_, err = m.there.UpdatePartitions(m.t.Context(), 2, m.topic)
 	must(m.t, err)
 	m.wantSame()
@@ -271,7 +271,7 @@ func aNewCopyTellsOfAnUndoneReset(m *move) {
 	g.commit(m.there, 10)
 	m.follow().says(g.readyLine()).stop()
 	g.commit(m.there, 2)
-	m.follow().says("goes on at the source at offset 10 of partition 0 of topic 'replayed' instead of 2")
+	m.follow().says("resumes at the source at offset 10 of partition 0 of topic 'replayed' instead of 2")
 }
 
 func aLeftTopicStaysInSight(m *move) {
@@ -295,7 +295,7 @@ func removedTombstonesAreNamed(m *move) {
 		}
 		return nil
 	})
-	m.follow().says("keys that were deleted there may live on").signal(os.Interrupt).ends(1, "left: the way back of partition 0")
+	m.follow().says("keys that were deleted there may still exist").signal(os.Interrupt).ends(1, "left: the reverse replication of partition 0")
 }
 
 // The node gets a record that the old broker lacks, as if that had lost it.
@@ -334,7 +334,7 @@ func aResetAtTheOldBrokerStays(m *move) {
 	follower := m.follow()
 	g.readAndStop(m.there, 10, follower)
 	g.commit(m.there, 2)
-	follower.says("it is further here than at the source")
+	follower.says("its offsets are higher here than at the source")
 	offsets, err := m.there.FetchOffsets(m.t.Context(), g.name)
 	if o, _ := offsets.Lookup(m.topic, 0); err != nil || o.At != 2 {
 		m.t.Fatalf("the group is at offset %d (%v)", o.At, err)

@@ -101,7 +101,7 @@ func aDeploymentWaitsForTheVerdict(m *move) {
 	mayMove(m.topic+"|"+g.name).ends(0, "topic deployed has moved", "group deployed-g may move")
 
 	g.commit(m.here, 2) // the last report is recent, and no longer true
-	mayMove(g.name).ends(1, "must wait: it was set back here")
+	mayMove(g.name).ends(1, "must wait: its offsets were rewound here")
 	g.awaitOffset(m.here, 2)
 	g.commit(m.there, 2)
 	m.awaitRow(g.name, "may move")
@@ -172,9 +172,9 @@ func missedDeletionsAreNamed(m *move) {
 	m.importWith("").ends(0)
 	m.there.set("delete.retention.ms", "100")
 	compactAway(&kgo.Record{Key: []byte("deleted")})
-	follower := m.follow().says("keys that were deleted at the source may live on here")
-	m.awaitRow(m.topic, "must wait: keys that were deleted at the source may live on here")
-	m.importWith("-finish").ends(1, "left:", "may live on here")
+	follower := m.follow().says("keys that were deleted at the source may still exist here")
+	m.awaitRow(m.topic, "must wait: keys that were deleted at the source may still exist here")
+	m.importWith("-finish").ends(1, "left:", "may still exist here")
 	m.start("topic set "+m.topic+" cleanup.policy=delete ack.policy=delete").ends(1, "is being imported")
 
 	m.there.set("delete.retention.ms", "86400000")

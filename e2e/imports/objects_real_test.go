@@ -74,7 +74,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 			next(t, worker, way+kind)
 		}
 	}
-	here.awaitStatus("queue narrow must wait: the sides may route other messages to it")
+	here.awaitStatus("queue narrow must wait: the brokers may route different messages to it")
 	here.awaitStatus("queue theirs.narrow must wait")
 	here.awaitStatus("queue theirs.time must wait")
 	if output, status := here.run("import", "status", "-may-move", "-only", "(old|new).*"); status != 0 {
@@ -105,7 +105,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 	here.consume("quorum")
 	here.awaitStatus("queue quorum has moved")
 	must(t, b.Kill())
-	j.says("are apart")
+	j.says("is not joined, so")
 	there.publish("", "quorum", "waits")
 	time.Sleep(2*expiry + 5*time.Second) // the queue must outlast this
 	must(t, b.Start())

@@ -172,7 +172,7 @@ func TestJoiningAgainBringsNoOldStateBack(t *testing.T) {
 	for _, isLast := range []bool{false, true} {
 		run := j.there.follow(j.b, "-both")
 		j.statusShows("queue fresh may move", "queue wanted may move", "queue retired must wait: only the source has it",
-			"mend the binding of 'events' to 'kept'", "user 'app': it is not the same", "user 'former': only the source has it")
+			"fix the binding of 'events' to 'kept'", "user 'app': it is not the same", "user 'former': only the source has it")
 		conn, err := amqp.Dial("amqp://app:new@" + j.here.amqp + "/shop")
 		must(t, err)
 		must(t, conn.Close())
@@ -207,10 +207,10 @@ func TestTheLockOutlastsAPolicyThatLetsAllQueuesExpire(t *testing.T) {
 	first := j.there.follow(j.b, "-both")
 	first.soonSays(t, joined)
 	second := j.there.follow(j.b, "-both")
-	second.soonSays(t, "waits in reserve")
+	second.soonSays(t, "is on standby")
 	must(t, j.there.channel().Publish("", "polylog.lock", false, false, amqp.Publishing{}))
 	forPeriods(2, func() {})
-	if second.says(joined) == nil || first.says("are apart") == nil {
+	if second.says(joined) == nil || first.says("is not joined, so") == nil {
 		t.Fatalf("the first copy has lost its lock: %v", first.says("(its output)"))
 	}
 	second.cancel()

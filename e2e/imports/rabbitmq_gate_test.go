@@ -209,7 +209,7 @@ func TestIgnoringPrioritiesBlocksTheGateOnlyIfItDisplacesAPolicy(t *testing.T) {
 	j.there.put("operator-policies/shop/cap", `{"pattern":"capped","apply-to":"queues","definition":{"max-length":9}}`)
 	defer j.join("")()
 	startInProcess(t, j.b, "policy set -vhost shop -operator -apply-to quorum_queues -priority 1 fifo .* ignore-priorities=true").ends(t, 0)
-	j.mayMove("-queue jobs -wait 1m", 0, "queue capped must wait: the sides treat its messages differently")
+	j.mayMove("-queue jobs -wait 1m", 0, "queue capped must wait: the brokers treat its messages differently")
 	ch := j.here.channel()
 	for i, body := range []string{"first", "second"} {
 		must(t, ch.Publish("", "jobs", false, false, amqp.Publishing{Priority: uint8(1 + 8*i), Body: []byte(body)}))

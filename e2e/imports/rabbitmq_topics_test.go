@@ -105,7 +105,7 @@ func TestForwardedRecordsWithoutKeysUseAllPartitions(t *testing.T) {
 func TestARelayIsDrainedAndRemovedWhenItsTopicNoLongerNeedsIt(t *testing.T) {
 	for name, end := range map[string]func(joinedSides){
 		"finished":  joinedSides.finish,
-		"abandoned": func(j joinedSides) { j.importSays("-finish -there .*", 0, "given up") },
+		"abandoned": func(j joinedSides) { j.importSays("-finish -there .*", 0, "is rolled back") },
 		"unbound": func(j joinedSides) {
 			j.inShop("topic unbind paid events billing.#", 0)
 			defer j.join("")()

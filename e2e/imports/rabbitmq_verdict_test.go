@@ -52,16 +52,16 @@ func TestTheVerdictOnAQueueRestsOnBothSides(t *testing.T) {
 
 	// The verdict that the node has is too old for a command that starts after a change.
 	j.here.put("policies/shop/cap", `{"pattern": "^staying$", "definition": {"max-length": 1}}`)
-	j.mayMove("-only staying", 1, "mend the policy 'cap'")
+	j.mayMove("-only staying", 1, "fix the policy 'cap'")
 	j.there.put("policies/shop/cap", `{"pattern": "^staying$", "definition": {"max-length": 1}}`)
 	j.statusShows("queue staying may move")
 	j.mayMove("-only staying", 0)
 	j.here.put("policies/shop/cap", `{"pattern": "^staying$", "definition": {"max-length": 2}}`)
-	j.mayMove("-only staying", 1, "mend the policy 'cap' in vhost 'shop'")
+	j.mayMove("-only staying", 1, "fix the policy 'cap' in vhost 'shop'")
 	j.mayMove("-only moved", 0)
 
 	must(t, j.source.Kill())
-	j.mayMove("-only moved", 1, "queue moved must wait: the sides are apart")
+	j.mayMove("-only moved", 1, "queue moved must wait: the brokers are not joined")
 	must(t, j.source.Start())
 	j.statusShows("queue moved has moved")
 	stop()
@@ -81,7 +81,7 @@ func TestAQueueWaitsWhileItsMessagesCannotCross(t *testing.T) {
 	must(t, publishNumbered(ch, "narrow", 1, 2))
 	defer j.join("")()
 	must(t, publishNumbered(j.here.channel(), "narrow", 2, 3))
-	j.statusShows("queue narrow must wait: its messages do not cross")
+	j.statusShows("queue narrow must wait: its messages are not forwarded")
 	must(t, held.Ack(false))
 	must(t, client.Next(t, worker).Ack(false))
 	j.statusShows("queue narrow may move")
@@ -100,7 +100,7 @@ func TestAConflictHoldsUpTheQueuesBehindIt(t *testing.T) {
 	must(t, ch.ExchangeBind("events", "", "front", false, nil))
 	must(t, j.here.channel().ExchangeDeclare("front", "direct", true, false, false, false, nil))
 	defer j.join("")()
-	j.statusShows("queue bound must wait: the sides may route other messages to it; mend the exchange 'front'", "queue rest must wait", "queue apart may move")
+	j.statusShows("queue bound must wait: the brokers may route different messages to it; fix the exchange 'front'", "queue rest must wait", "queue apart may move")
 	j.mayMove("-only apart", 0)
 	must(t, j.here.channel().ExchangeDelete("front", false, false))
 	j.statusShows("queue bound may move")
@@ -116,10 +116,10 @@ func TestAPolicyThatDiffersHoldsUpTheQueuesThatItFeeds(t *testing.T) {
 	defer j.join("")()
 	j.statusShows("queue bound may move")
 	j.here.remove("policies/shop/rest")
-	j.mayMove("-only bound", 1, "the sides may route other messages to it; mend the policy 'rest'")
+	j.mayMove("-only bound", 1, "the brokers may route different messages to it; fix the policy 'rest'")
 	j.mayMove("-only apart", 0)
 	j.here.put("policies/shop/dead", `{"pattern": "^jobs$", "definition": {"dead-letter-exchange": "", "dead-letter-routing-key": "apart"}}`)
-	j.mayMove("-only apart", 1, "mend the policy 'dead'")
+	j.mayMove("-only apart", 1, "fix the policy 'dead'")
 	j.there.remove("policies/shop/rest")
 	j.statusShows("queue bound may move")
 }
@@ -141,7 +141,7 @@ func TestAQueueThatSpillsWhatItRefusesIsNamed(t *testing.T) {
 	j := newJoinedSides(t, map[string]amqp.Table{"declared": {"x-overflow": "reject-publish-dlx"}, "ruled": nil})
 	j.there.put("policies/shop/full", `{"pattern":"^ruled$","definition":{"overflow":"reject-publish-dlx"}}`)
 	defer j.join("")()
-	j.statusShows("queue declared may move: a message that finds it full", "queue ruled may move: a message that finds it full")
+	j.statusShows("queue declared may move: if it is full", "queue ruled may move: if it is full")
 }
 
 // The APIs list a decimal in another form than the one by which the command compares it.
@@ -176,7 +176,7 @@ func TestABindingCrossesWithItsTypesOrIsNamed(t *testing.T) {
 		must(t, ch.QueueBind(queue, "", "amq.headers", false, amqp.Table{"x-match": "any", "a": values[queue]}))
 	}
 	defer j.join("")()
-	j.statusShows("queue narrow must wait", "an argument at the source is of a type", "queue decimal may move", "queue time must wait")
+	j.statusShows("queue narrow must wait", "an argument at the source has a type", "queue decimal may move", "queue time must wait")
 	for _, queue := range []string{"narrow", "time"} {
 		must(t, ch.QueueUnbind(queue, "", "amq.headers", amqp.Table{"x-match": "any", "a": values[queue]}))
 	}
@@ -228,7 +228,7 @@ func TestTheWayBackWaitsForAMessageThatAClientHolds(t *testing.T) {
 	// A conflict ends with the move, and a second run could not give that up again.
 	j.here.put("exchanges/shop/odd", `{"type": "direct", "durable": true}`)
 	j.there.put("exchanges/shop/odd", `{"type": "fanout", "durable": true}`)
-	importSays(t, j.b, line, 0, "is given up", "exchange 'odd'")
+	importSays(t, j.b, line, 0, "is rolled back", "exchange 'odd'")
 	client.Get(t, j.there.channel(), "jobs")
 }
 
@@ -303,7 +303,7 @@ func TestAStreamMayMoveWhenItIsQuietAndIsNamedOnTheWayBack(t *testing.T) {
 	j.finish()
 
 	run := j.there.follow(j.b, "-both")
-	run.soonSays(t, "NOTHING crosses for streams that are finished")
+	run.soonSays(t, "NOTHING is forwarded for finished streams")
 	j.statusShows("stream log has moved")
 	must(t, publishNumbered(j.there.channel(), "log", 15, 16))
 	j.statusShows("stream log must wait: its readers here miss", "stream log: it was written at the source after its import was finished")
@@ -344,7 +344,7 @@ func TestAStreamThatWasDeclaredAgainIsNamed(t *testing.T) {
 	run.soonSays(t, "the publishers of these exchanges last: 'events'")
 	j.statusShows("stream beats must wait: the source has deleted")
 	j.statusShows("stream same may move", "stream shorter: the source lacks its last copied message",
-		"stream longer: the source has other messages", "stream longer must wait: the source has deleted", "stream shorter must wait: the source has deleted")
+		"stream longer: the source has different messages", "stream longer must wait: the source has deleted", "stream shorter must wait: the source has deleted")
 	j.here.wantNumbered("same", 0, 4, amqp.Table{"x-stream-offset": "first"})
 	j.here.remove("queues/shop/same")
 	j.statusShows("stream same must wait: it does not exist here")

@@ -90,7 +90,7 @@ func TestRealKafkaMovesInOverTLSAfterItWasAway(t *testing.T) {
 	killSourceMidway(t, b, peer, line, func() bool {
 		_, text := admin.Get(&harness.Broker{HTTP: "guest:guest@" + b.HTTP}, "/api/polylog/imports/%2F")
 		return strings.Contains(text, "orders") && !strings.Contains(text, `"records":0`)
-	}).ends(t, 1, "at the source", "the same command goes on", "orders 1 2,000")
+	}).ends(t, 1, "at the source", "run the same command again", "orders 1 2,000")
 	must(t, peer.Begin())
 	must(t, harness.Await(4*patience, "Kafka", func() error { return there.client().Ping(t.Context()) }))
 	importSays(t, b, line+" -finish", 0, "orders 1 2,000 2,000", "2,000 finished")
@@ -124,7 +124,7 @@ func TestRealRabbitMQMovesInOverTLSAfterItWasAway(t *testing.T) {
 	killSourceMidway(t, b, peer, address+secure, func() bool {
 		status, text := admin.Get(&harness.Broker{HTTP: "guest:guest@" + b.HTTP}, "/api/queues/shop/jobs?columns=messages")
 		return status == 200 && !strings.Contains(text, ":0")
-	}).ends(t, 1, "'jobs' in vhost 'shop'", "the same command goes on", "shop jobs 50,000 ?")
+	}).ends(t, 1, "'jobs' in vhost 'shop'", "run the same command again", "shop jobs 50,000 ?")
 	must(t, peer.Begin())
 	there.put("vhosts/shop", "{}") // waits for the source
 	await(t, "the source's HTTPS port", func() error {

@@ -158,7 +158,7 @@ func (f *importFlags) run(r *apiRequest, unit string, run func(context.Context) 
 	switch interrupted := r.ctx.Err() != nil && errors.Is(err, context.Cause(r.ctx)) || errors.Is(err, context.Canceled); {
 	case interrupted && job.Follow:
 	case interrupted:
-		return errors.New("interrupted; the same command goes on")
+		return errors.New("interrupted; run the same command again to resume")
 	case err == nil && job.DryRun:
 		job.Say("nothing has changed")
 	case err != nil: // a line break in a name of the source's must not begin a line

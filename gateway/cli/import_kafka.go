@@ -116,7 +116,7 @@ func reopenImport(r *apiRequest, vhost, name string) error {
 		select {
 		case <-time.After(reopenPause):
 		case <-r.ctx.Done():
-			return errors.New("interrupted; the same command goes on, and `polylog import end` opens the topic again")
+			return errors.New("interrupted; run the same command again to resume, or `polylog import end` to make the topic writable again")
 		}
 	}
 }

@@ -162,7 +162,7 @@ func (g *migrationGate) print(w io.Writer, reports []importapi.Report, asJSON bo
 		return json.NewEncoder(w).Encode(reports)
 	}
 	if len(reports) == 0 {
-		return printRows(w, [][]any{{"no import runs beside an old broker"}})
+		return printRows(w, [][]any{{"no migration is in progress"}})
 	}
 	var rows [][]any
 	for _, m := range reports {
@@ -177,7 +177,7 @@ func moveRows(m importapi.Report, isRollback bool) [][]any {
 		heading += "; STOPPED"
 	}
 	if m.LookMillis > 1000 {
-		heading += fmt.Sprintf("; idle queues are looked at every %v", time.Duration(m.LookMillis)*time.Millisecond)
+		heading += fmt.Sprintf("; idle queues are checked every %v", time.Duration(m.LookMillis)*time.Millisecond)
 	}
 	rows := [][]any{{heading}, {""}, {"KIND", "NAME", "CONSUMERS HERE", "THERE", "FLOWS", "WAITING", "CROSSED HERE", "THERE"}}
 	var notes [][]any
@@ -205,7 +205,7 @@ func moveRows(m importapi.Report, isRollback bool) [][]any {
 	}
 	rows = append(append(rows, verdictRows(m, isRollback)...), []any{""})
 	if len(m.Clients) == 0 {
-		return append(rows, []any{"the old broker tells of no client"})
+		return append(rows, []any{"the source reports no clients"})
 	}
 	rows = append(rows, []any{"STILL THERE", "USER", "HOST", "CONNECTIONS"})
 	for _, c := range m.Clients {

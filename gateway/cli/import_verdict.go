@@ -114,7 +114,7 @@ func (g *migrationGate) check(reports []importapi.Report) (age time.Duration, er
 		return 0, fmt.Errorf("no import reports the %s %s; check the name, and that the importer runs and has permission to see it",
 			g.names[missing].kind, word(g.names[missing].name))
 	case len(found) == 0:
-		return 0, errors.New("no import reports a queue, stream, topic or group to judge")
+		return 0, errors.New("no import reports a queue, stream, topic or group to check")
 	}
 	return age, nil
 }
@@ -123,7 +123,7 @@ func (g *migrationGate) check(reports []importapi.Report) (age time.Duration, er
 func (g *migrationGate) checkRows(m importapi.Report, found map[gateName]bool) (isSelected bool, err error) {
 	tells := m.Kind == importapi.KindKafka || m.ReadMillis > 0
 	if !tells && !g.hasSelector() {
-		return false, fmt.Errorf("an import %s does not tell what may move; upgrade it and the nodes", word(m.Kind))
+		return false, fmt.Errorf("an import %s reports no verdicts; upgrade it and the nodes", word(m.Kind))
 	}
 	// The rows that must wait come first, so those that were cut off are as clear as the last.
 	if m.MoreRows > 0 && tells && (len(m.Rows) == 0 || !m.Rows[len(m.Rows)-1].IsClear()) {
@@ -178,7 +178,7 @@ func (g *migrationGate) checkOmissions(m importapi.Report, isVhostReported, hasO
 		}
 		err := fmt.Errorf("%s %s must wait: %s", word(o.Kind), word(o.Name), printable.Line(o.Reason))
 		if g.vhost == "" && o.Vhost != m.Vhost {
-			err = fmt.Errorf("%w; to judge only another vhost, use -vhost", err)
+			err = fmt.Errorf("%w; to check only another vhost, use -vhost", err)
 		}
 		return err
 	}

@@ -36,7 +36,7 @@ func TestOnlyVerdictsLetADeploymentGoOn(t *testing.T) {
 		{"billing", "must wait than a report can hold", []importapi.Report{judged(5, free, held)}},
 		{"misspelt", "no import reports", []importapi.Report{kafka(0, free)}},
 		{"", "no import reports", nil},
-		{"", "does not tell", []importapi.Report{kafka(0, free), {Kind: importapi.KindRabbitMQ}}},
+		{"", "reports no verdicts", []importapi.Report{kafka(0, free), {Kind: importapi.KindRabbitMQ}}},
 		{"jobs", "has no verdict", []importapi.Report{rabbit}},
 		{"", "has no verdict", []importapi.Report{kafka(0, importapi.Row{Kind: "topic", Name: "orders"})}},
 	} {

@@ -178,7 +178,7 @@ const outagePattern = "outage"
 func outage(tm *team) (prepare, work func()) {
 	const away = founding + 2
 	kinds := []string{"classic", "quorum"}
-	tm.caveat = caveat{queue: tm.prefix + "quorum", words: "it can expire there with its messages while Polylog is away"}
+	tm.caveat = caveat{queue: tm.prefix + "quorum", words: "it can expire there with its messages while Polylog is unreachable"}
 	var worker *service
 	setUp := func(s *service) {
 		for _, kind := range kinds {

@@ -174,7 +174,7 @@ func limits(tm *team) (prepare, work func()) {
 	var undertaker, worker *service
 	var release chan struct{}
 	if overflow == "reject-publish-dlx" && tm.policy["overflow"] != nil { // the dead-letter queue may refuse
-		tm.caveat = caveat{queue: queue, words: "can be a dead letter and arrive too"}
+		tm.caveat = caveat{queue: queue, words: "can be both dead-lettered and delivered"}
 		tm.mayRepeat = func() excuse { return tm.caveat.excuse(true) }
 	}
 	end := func(how, id string) {

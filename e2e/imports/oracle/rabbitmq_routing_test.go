@@ -62,7 +62,7 @@ func routing(tm *team) (prepare, work func()) {
 		tm.tell("%s is bound by %v", all[i].name, all[i].bindings[0])
 	}
 	tm.risk = func() excuse { // the move was ended against the status, which is silent now
-		wasNamed := strings.Contains(tm.lastObjection, "cannot cross") || strings.Contains(tm.lastObjection, "mend the binding")
+		wasNamed := strings.Contains(tm.lastObjection, "cannot be copied") || strings.Contains(tm.lastObjection, "fix the binding")
 		if wasNamed && slices.ContainsFunc(all, func(sub *subscriber) bool { return slices.ContainsFunc(sub.bindings, binding.isOdd) }) {
 			return namedQueue
 		}

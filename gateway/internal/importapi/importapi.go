@@ -123,7 +123,7 @@ type Refusals map[string]string
 // These refusals are what a group meets that has moved already.
 const (
 	HasMembers = "it has members here"
-	IsFurther  = "it is further here than at the source, and was NOT set back; if it should be, use `polylog group reset`"
+	IsFurther  = "its offsets are higher here than at the source, and were NOT rewound; to rewind them, use `polylog group reset`"
 )
 
 // ACLsCompared is the response of the route acls. It describes the node after the request.

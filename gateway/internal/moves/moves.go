@@ -158,7 +158,7 @@ func (s Stamp) Report(isBrief bool) (r importapi.Report, err error) {
 	r.Vhost, r.Kind, r.AgeMillis, r.IsLate = s.Vhost, s.Kind, s.Age.Milliseconds(), s.IsLate()
 	r.Rows, r.Clients = append([]importapi.Row{}, r.Rows...), append([]importapi.Client{}, r.Clients...) // never null
 	if r.IsStale() {
-		r.Withhold("the report is stale; see whether the import runs")
+		r.Withhold("the report is stale; check that the importer runs")
 	}
 	return r, err
 }
@@ -240,13 +240,13 @@ func ForgetStopped(ctx context.Context, s *logstore.Store, vhost string, isLocke
 		case stamp.Kind == importapi.KindRabbitMQ && (isLocked || len(stamps) > 1 && !stamp.IsLate()):
 			isJoined = true
 		case stamp.Kind == importapi.KindKafka && !stamp.IsLate():
-			working = WorkingError("an import from Kafka has just reported; stop all its copies, and wait for a minute")
+			working = WorkingError("an import from Kafka has just reported; stop all its importers, and wait for a minute")
 		default:
 			stopped = append(stopped, logstore.Remove(stamp.key))
 		}
 	}
 	if isJoined {
-		working = WorkingError("an import from RabbitMQ joins the vhost now; stop all its copies first")
+		working = WorkingError("an importer has joined the vhost with RabbitMQ; stop it and any standby first")
 	} else if agreed := inVhost(agreedPrefix, vhost); s.Count(agreed) > 0 {
 		if err := remove(ctx, s, nil, agreed); err != nil || len(stopped) == 0 {
 			return err

@@ -186,7 +186,7 @@ func (j *Job) Persist(ctx context.Context, step func() error) error {
 			done, since = now, time.Now()
 		}
 		if !j.Follow && time.Since(since) >= j.Patience {
-			err = fmt.Errorf("%w; gave up after %v (-patience), and the same command goes on", err, j.Patience)
+			err = fmt.Errorf("%w; gave up after %v (-patience); run the same command again to resume", err, j.Patience)
 			if errtype.Is[Local](err) {
 				return err
 			}

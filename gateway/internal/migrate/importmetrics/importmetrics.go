@@ -14,7 +14,7 @@ func Handler(fill func(*Page), isReady func() bool) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		if !isReady() {
-			http.Error(w, "the sides are apart", http.StatusServiceUnavailable)
+			http.Error(w, "the brokers are not joined", http.StatusServiceUnavailable)
 			return
 		}
 		fmt.Fprintln(w, "ready")

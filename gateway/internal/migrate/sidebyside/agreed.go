@@ -26,7 +26,7 @@ const Unidentified = "unidentified"
 var errTooOld = errors.New("the node at -http is too old for -both, or has no such vhost")
 
 func resetError(vhost string) error {
-	return fatalf("it was joined with another broker, or the source was reset, so all that the source lacks would be deleted here; "+
+	return fatalf("it was joined with another broker, or the source was reset, so every object that the source lacks would be deleted here; "+
 		"to start afresh and delete nothing, run `polylog import forget -vhost %s`", vhost)
 }
 

@@ -249,11 +249,11 @@ func (b *Bridge) Run(ctx context.Context, name string) error {
 			return err
 		case isLocked:
 			if v.setState(inReserve) != inReserve {
-				b.Say(fmt.Sprintf("another importer has locked vhost '%s' %v; this one waits in reserve", name, locked.on))
+				b.Say(fmt.Sprintf("another importer has locked vhost '%s' %v; this one is on standby", name, locked.on))
 			}
 		case v.setState(apart) != apart || time.Since(warned) > warnEvery:
 			warned = time.Now()
-			b.Warn(fmt.Sprintf("the sides of vhost '%s' are apart, and its messages wait; trying again: %v", name, err))
+			b.Warn(fmt.Sprintf("vhost '%s' is not joined, so no messages are forwarded; trying again: %v", name, err))
 		}
 		if tick.Sleep(ctx, retryPause) != nil {
 			return nil

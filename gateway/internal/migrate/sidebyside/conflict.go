@@ -16,13 +16,13 @@ type conflict struct {
 	reason string
 }
 
-const inexactReason = "an argument here is of a type that cannot cross, such as a timestamp; bind by a text or a plain number"
+const inexactReason = "an argument here has a type that cannot be copied, such as a timestamp; use a string or a plain number"
 
-const hiddenReason = "an argument at the source is of a type that cannot cross, such as a timestamp; " +
-	"bind by texts or a few plain numbers"
+const hiddenReason = "an argument at the source has a type that cannot be copied, such as a timestamp; " +
+	"use strings, or a few plain numbers"
 
-const twinReason = "an exclusive queue is bound to this exchange by a type that cannot cross, such as a timestamp, so it may miss " +
-	"the other side's messages; bind by a text or a plain number"
+const twinReason = "an exclusive queue is bound to this exchange with an argument that cannot be copied, such as a timestamp, so it may miss " +
+	"the other broker's messages; use a string or a plain number"
 
 const staleReason = "only the source has it, and already had it at -finish, so it may have been deleted here since; " +
 	"declare it here, or delete it there"
@@ -49,7 +49,7 @@ func differences(views [2]*view) (all []conflict) {
 		for name, c := range views[w].classes {
 			if opposite := views[w.other()].classes[name]; c == shared && opposite != shared && opposite != absent {
 				all = append(all, conflict{object{queue: views[w].queues[name]},
-					fmt.Sprintf("%v its name belongs to a stream, a topic or an exclusive queue, so its messages do not cross", w.other())})
+					fmt.Sprintf("%v its name belongs to a stream, a topic or an exclusive queue, so its messages are not forwarded", w.other())})
 			}
 		}
 	}

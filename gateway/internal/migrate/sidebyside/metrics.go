@@ -25,16 +25,16 @@ func (b *Bridge) isReady() bool {
 
 func (b *Bridge) fillMetrics(p *importmetrics.Page) {
 	var (
-		isJoined  = p.Define("joined", "gauge", "1 if this copy joins the vhost, and 0 if it waits in reserve or for a side.")
-		lookAge   = p.Define("look_age_seconds", "gauge", "The time since this copy last compared the sides.")
-		conflicts = p.Define("conflicts", "gauge", "Objects whose declarations differ between the sides.")
+		isJoined  = p.Define("joined", "gauge", "1 if this importer has joined the vhost, and 0 if it is on standby or waits for a broker.")
+		lookAge   = p.Define("look_age_seconds", "gauge", "The time since this importer last compared the brokers.")
+		conflicts = p.Define("conflicts", "gauge", "Objects whose declarations differ between the brokers.")
 		dropped   = p.Define("dropped_total", "counter", "Messages for temporary queues whose clients had left.")
-		waiting   = p.Define("waiting_messages", "gauge", "Messages that have yet to cross. Only a queue that flows has it, with its direction.")
-		crossed   = p.Define("crossed_total", "counter", "Messages that have crossed. The empty queue stands for all temporary ones.")
-		refusals  = p.Define("refusals_total", "counter", "Tries to store messages that the other side has refused or not answered.")
-		stranded  = p.Define("stranded_messages", "gauge", "Messages that no consumer takes and that do not cross. Only a queue with some has it.")
+		waiting   = p.Define("waiting_messages", "gauge", "Messages waiting to be forwarded, by direction. Only forwarded queues have this metric.")
+		crossed   = p.Define("crossed_total", "counter", "Forwarded messages. The empty queue label covers all temporary queues.")
+		refusals  = p.Define("refusals_total", "counter", "Attempts to store messages that the other broker has refused or not answered.")
+		stranded  = p.Define("stranded_messages", "gauge", "Messages that are neither consumed nor forwarded. Queues without any are omitted.")
 		verdicts  = p.Define("verdicts", "gauge", "Queues, streams and bound topics that may move, have moved or must wait.")
-		losses    = p.Define("losses", "gauge", "Queues and streams of which a side has removed something before it crossed.")
+		losses    = p.Define("losses", "gauge", "Queues and streams from which a broker has removed messages before they were forwarded.")
 	)
 	for _, v := range b.allVhosts() {
 		vhost := importmetrics.Label("vhost", v.name)

@@ -119,7 +119,7 @@ func (s *session) steer(counted []*queue) {
 func (s *session) describeFlow(q *queue) string {
 	object := importapi.Object("queue", q.name, s.name)
 	if !q.flow.isOn {
-		return object + " flows no more"
+		return object + " is no longer forwarded"
 	}
 	return object + [...]string{" flows to the source", " flows here"}[q.flow.from]
 }

@@ -20,8 +20,8 @@ import (
 const stalledTime = 10 * time.Second
 
 const (
-	areApart  = "the sides are apart; see whether the import runs, and what it says"
-	misrouted = "the sides may route other messages to it; mend the "
+	areApart  = "the brokers are not joined; check that the importer runs, and read its log"
+	misrouted = "the brokers may route different messages to it; fix the "
 )
 
 // Comparison is what the caller has found of the things that it copies itself.
@@ -79,7 +79,7 @@ func (v *vhost) doubt() string {
 	case v.state != joined:
 		return areApart
 	case v.isBehind, time.Since(v.heard) > unheardTime:
-		return "a side does not answer; see what the import says"
+		return "a broker does not respond; read the importer's log"
 	case time.Since(v.compared.Began) > importapi.ReportLate:
 		return "the users and policies have yet to be compared"
 	}
@@ -135,11 +135,11 @@ func (v *vhost) obstacle(q *queue) string {
 func (q *queue) forwardingObstacle() string {
 	switch from := q.flow.from; {
 	case q.trouble != "":
-		return "its messages do not cross: " + q.trouble
+		return "its messages are not forwarded: " + q.trouble
 	case time.Since(q.read) > importapi.VerdictLife:
-		return "it has not been counted of late"
+		return "its depth and consumers have not been checked recently"
 	case q.isStalled():
-		return fmt.Sprintf("%s stranded %v, and none crosses", messagesAre(q.counts[from].ready), from)
+		return fmt.Sprintf("%s stranded %v, and forwarding has stalled", messagesAre(q.counts[from].ready), from)
 	}
 	return ""
 }
@@ -227,7 +227,7 @@ func (s Shovel) Problem() string {
 func (v *vhost) policyObstacle(queue string) string {
 	for _, d := range v.compared.Differences {
 		if d.Concerns != nil && d.Concerns(queue) {
-			return cmp.Or(d.Obstacle, "the sides treat its messages differently; mend the "+d.Object)
+			return cmp.Or(d.Obstacle, "the brokers treat its messages differently; fix the "+d.Object)
 		}
 	}
 	if policy := v.fedBy[queue]; policy != "" {
@@ -303,14 +303,14 @@ func (v *vhost) caveats(q *queue) (all []string) {
 		all = append(all, "it does not expire now, because the import must ask the source for its consumers")
 	}
 	if q.isQuorum && q.expires > 0 && v.holders[there] == nil {
-		all = append(all, "RabbitMQ 3 cannot renew it, so it can expire there with its messages while Polylog is away")
+		all = append(all, "RabbitMQ 3 cannot renew it, so it can expire there with its messages while Polylog is unreachable")
 	}
 	if at := q.traffic.published; q.flow == (flow{true, there}) && time.Since(at) < publisherTime {
 		all = append(all, "last published at the source at "+at.UTC().Format(time.RFC3339))
 	}
 	if q.spillsRefused {
-		all = append(all, "a message that finds it full at the source can be a dead letter and arrive too, "+
-			"if the dead-letter queue may refuse, or is not chosen by the key")
+		all = append(all, "if it is full at the source, a message can be both dead-lettered and delivered, "+
+			"provided that the dead-letter queue can refuse messages or is not selected by routing key")
 	}
 	return all
 }
@@ -370,7 +370,7 @@ func (v *vhost) streamRows() (rows []importapi.Row) {
 		rows, has[row.Name] = append(rows, row), true
 	}
 	for _, name := range v.onlyHere {
-		row := importapi.Row{Kind: "stream", Name: name, Verdict: importapi.HasMoved, Reason: "only this side has it, so its clients cannot go back"}
+		row := importapi.Row{Kind: "stream", Name: name, Verdict: importapi.HasMoved, Reason: "only Polylog has it, so its clients cannot roll back"}
 		if time.Since(v.deserted) > importapi.VerdictLife {
 			row.Withhold("only this side has it, so it gets NOTHING that is published at the source; move all clients here")
 		}

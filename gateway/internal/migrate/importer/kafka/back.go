@@ -234,7 +234,7 @@ func (k *Kafka) stepBack(ctx context.Context, led []*kafkaPartition, wait time.D
 		}
 		if piece.Purged > 0 {
 			k.loseOnTheWayBack(p, fmt.Errorf("the offsets %d to %d have waited for longer than delete.retention.ms, "+
-				"so keys that were deleted there may live on at the source", from, from+piece.Purged-1))
+				"so keys that were deleted there may still exist at the source", from, from+piece.Purged-1))
 		}
 		switch batch, err := p.back.nextBatch(piece.Batches, p.topic); {
 		case err != nil:
@@ -379,7 +379,7 @@ func (k *Kafka) produce(ctx context.Context, led []*kafkaPartition, batches map[
 func (p *kafkaPartition) withAdvice(err error, batch []byte) error {
 	switch {
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		return fmt.Errorf("%w The user needs the right Write", err)
+		return fmt.Errorf("%w The user needs the Write permission", err)
 	case errors.Is(err, kerr.MessageTooLarge):
 		return fmt.Errorf("%w. %s", err, p.adviceOnSize(batch))
 	case errors.Is(err, kerr.InvalidTimestamp):
@@ -395,11 +395,11 @@ func (p *kafkaPartition) adviceOnSize(batch []byte) string {
 	if b, _, err := record.Parse(batch); err != nil || b.Count() > 1 { // the next survey finds the lower limit
 		return raise
 	}
-	advice := fmt.Sprintf("The record at offset %d in Polylog holds up all behind it. %s", p.back.first, raise)
+	advice := fmt.Sprintf("The record at offset %d in Polylog blocks all later records. %s", p.back.first, raise)
 	if p.topic.isCompacted { // it refuses DeleteRecords
 		return advice
 	}
-	return fmt.Sprintf("%s. Or let Kafka miss it: when Polylog's readers have passed it, "+
+	return fmt.Sprintf("%s. Or skip it: when Polylog's consumers have read it, "+
 		"delete the partition's records before offset %d in Polylog", advice, p.back.first+1)
 }
 
@@ -421,6 +421,6 @@ func (k *Kafka) hold(ctx context.Context, p *kafkaPartition, why error) {
 // warnOfWait warns once a minute for each topic.
 func (k *Kafka) warnOfWait(t *kafkaTopic, why error) {
 	if t.waitWarnings.Due(time.Now(), time.Minute) {
-		k.Warn(fmt.Sprintf("the way back of topic '%s' waits, and is tried again: %v", t.name, why))
+		k.Warn(fmt.Sprintf("the reverse replication of topic '%s' waits, and is tried again: %v", t.name, why))
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-func backObject(object string) string { return "the way back of " + object }
+func backObject(object string) string { return "the reverse replication of " + object }
 
 // checkBack names the rights that the way back lacks on either side, also for the topics that are
 // not finished yet. It changes nothing.
@@ -51,7 +51,7 @@ func (k *Kafka) checkBack(ctx context.Context) error {
 	}
 	for _, t := range k.sortedTopics() {
 		if t.forbids(kmsg.ACLOperationWrite) {
-			tell(topicObject(t.name), errors.New("the source's user lacks the right Write on it"))
+			tell(topicObject(t.name), errors.New("the source's user lacks the Write permission on it"))
 		}
 	}
 	if err := cmp.Or(k.readGroups(ctx), k.readGroupsHere(ctx)); err != nil {
@@ -59,7 +59,7 @@ func (k *Kafka) checkBack(ctx context.Context) error {
 	}
 	return importer.Each(ctx, importer.Calls, k.groupsOfTopics(), func(ctx context.Context, name string) error {
 		if k.isGroupForbidden(ctx, name) {
-			tell(groupObject(name), errors.New("the source's user lacks the right Read on it"))
+			tell(groupObject(name), errors.New("the source's user lacks the Read permission on it"))
 		}
 		return nil
 	})

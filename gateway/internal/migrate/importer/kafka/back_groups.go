@@ -179,8 +179,8 @@ func (k *Kafka) sendGroups(ctx context.Context) error {
 		if err := k.commitThere(ctx, g, h.Name, offsets); err != nil {
 			h.isAhead, h.obstacle = true, cmp.Or(h.obstacle, onTheirWay)
 			if importer.IsLasting(err) && !errors.Is(err, kerr.UnknownMemberID) { // that is the answer for a group with members
-				h.refusal, h.obstacle = err.Error(), "its offsets do not go back: "+err.Error()
-				k.WarnOnce("the offsets of group %q do not go back: %v", h.Name, err)
+				h.refusal, h.obstacle = err.Error(), "its offsets are not copied back: "+err.Error()
+				k.WarnOnce("the offsets of group %q are not copied back: %v", h.Name, err)
 			}
 			return nil
 		}
@@ -228,7 +228,7 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 				continue
 			}
 			if settled, isKnown := h.settled[p.key()]; isKnown && o.Offset <= settled {
-				h.obstacle = cmp.Or(h.obstacle, "it is further here than at the source; reset it here too, or let it read on")
+				h.obstacle = cmp.Or(h.obstacle, "its offsets are higher here than at the source; reset them here too, or let it continue consuming")
 				continue
 			}
 			goal := o.Offset
@@ -237,8 +237,8 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 			}
 			pair, err := k.offsetThere(ctx, p, goal, h.Members == 0 || k.searchesAll)
 			if errors.Is(err, errRemovedThere) {
-				h.obstacle = fmt.Sprintf("the source has removed the records of topic '%s' that it is to read next; let it read on here", name)
-				k.WarnOnce("the offsets of group %q in topic '%s' do not go back: %v", h.Name, p.topic.name, err)
+				h.obstacle = fmt.Sprintf("the source has removed the records of topic '%s' that it would read next; let it continue consuming here", name)
+				k.WarnOnce("the offsets of group %q in topic '%s' are not copied back: %v", h.Name, p.topic.name, err)
 			} else if err != nil && ctx.Err() == nil {
 				k.warnOfWait(p.topic, err)
 			}
@@ -250,7 +250,7 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 				pairs[p.key()] = pair
 				// The offset here may be one that an earlier process has copied before a reset.
 				if _, isKnown := h.settled[p.key()]; found && !isKnown && !h.hasRun {
-					k.WarnOnce("group %q is further here, and goes on at the source at offset %d of %v instead of %d; "+
+					k.WarnOnce("group %q has higher offsets here, and resumes at the source at offset %d of %v instead of %d; "+
 						"to repeat a replay, reset it on both sides, here first", h.Name, pair.there, p, at)
 				}
 			}
@@ -311,7 +311,7 @@ func (k *Kafka) commitThere(ctx context.Context, g *kafkaGroup, name string, off
 	}
 	answers, err := k.admin.CommitOffsets(ctx, name, offsets)
 	if err = cmp.Or(err, answers.Error()); err != nil {
-		return fromKafka(err, "committing them, which needs the right Read on the group,")
+		return fromKafka(err, "committing them, which needs the Read permission on the group,")
 	}
 	if g != nil {
 		g.committed = committed

@@ -174,7 +174,7 @@ func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, obstacle strin
 			k.WarnOnce("group %q also reads topic '%s', which %s", group, name, importer.WrittenLate)
 		}
 		if k.keepsDeletedKeys(t) {
-			obstacle = fmt.Sprintf("it reads topic '%s', in which deleted keys may live on here", name)
+			obstacle = fmt.Sprintf("it reads topic '%s', in which deleted keys may still exist here", name)
 		}
 		for _, o := range committed {
 			if o.Err != nil || t.state.Source == "" || o.At > 0 && int(o.Partition) >= len(t.state.Ends) {
@@ -254,7 +254,7 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 				case isMissing:
 					changed = append(changed, in)
 				case isLower: // writing it again would undo the first half of a reset
-					g.obstacle = cmp.Or(g.obstacle, "it was set back here; reset it at the source too")
+					g.obstacle = cmp.Or(g.obstacle, "its offsets were rewound here; reset them at the source too")
 				}
 			}
 		}

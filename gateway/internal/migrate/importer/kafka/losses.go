@@ -138,7 +138,7 @@ func (k *Kafka) isPurged(ctx context.Context, p *kafkaPartition) (bool, error) {
 
 func (k *Kafka) loseOnTheWayBack(p *kafkaPartition, what error) {
 	k.histories.lose(p.topic.state, importapi.Loss{What: fmt.Sprintf("partition %d: %v", p.index, what)})
-	k.Leave(fmt.Sprintf("the way back of %v", p), what)
+	k.Leave(fmt.Sprintf("the reverse replication of %v", p), what)
 }
 
 // isPurgedHere is isPurged for an application that runs at Polylog. end is the first offset that
@@ -163,7 +163,7 @@ func (k *Kafka) isPurgedHere(ctx context.Context, p *kafkaPartition, end int64) 
 }
 
 var missedDeletions = importapi.Loss{
-	What:      "keys that were deleted at the source may live on here, because the importer has lagged for longer than delete.retention.ms",
+	What:      "keys that were deleted at the source may still exist here, because the importer has lagged for longer than delete.retention.ms",
 	KeepsKeys: true,
 }
 

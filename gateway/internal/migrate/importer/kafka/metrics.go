@@ -42,13 +42,13 @@ func (k *Kafka) isReady() bool { return k.lastFigures().isJoined() }
 
 func (k *Kafka) fillMetrics(p *importmetrics.Page) {
 	var (
-		isJoined  = p.Define("joined", "gauge", "1 if the last round has reached both sides, and 0 if it has failed or is overdue.")
-		lookAge   = p.Define("look_age_seconds", "gauge", "The time since this copy last compared the sides.")
-		conflicts = p.Define("conflicts", "gauge", "Topics and groups that have a trouble, which `polylog import status` or a warning names.")
-		waiting   = p.Define("waiting_messages", "gauge", "Offsets of a topic that have yet to cross, with its direction.")
-		crossed   = p.Define("crossed_total", "counter", "Records that have crossed.")
+		isJoined  = p.Define("joined", "gauge", "1 if the last comparison has reached both brokers, and 0 if it has failed or is overdue.")
+		lookAge   = p.Define("look_age_seconds", "gauge", "The time since this importer last compared the brokers.")
+		conflicts = p.Define("conflicts", "gauge", "Topics and groups with an error, which `polylog import status` or a warning names.")
+		waiting   = p.Define("waiting_messages", "gauge", "Offsets of a topic that are waiting to be copied, by direction.")
+		crossed   = p.Define("crossed_total", "counter", "Copied records.")
 		verdicts  = p.Define("verdicts", "gauge", "Topics and groups that may move, have moved or must wait.")
-		losses    = p.Define("losses", "gauge", "Topics of which a side has removed something before it crossed.")
+		losses    = p.Define("losses", "gauge", "Topics from which a broker has removed messages before they were forwarded.")
 	)
 	f, vhost, troubles := k.lastFigures(), importmetrics.Label("vhost", k.Vhost), 0
 	isJoined.Add(vhost, f.isJoined())
@@ -59,7 +59,7 @@ func (k *Kafka) fillMetrics(p *importmetrics.Page) {
 	judged, lost := map[[2]string]int{}, 0
 	for _, row := range f.rows {
 		if time.Since(f.succeeded) > importapi.VerdictLife {
-			row.Withhold("the last round is too old")
+			row.Withhold("the brokers have not been compared recently")
 		}
 		judged[[2]string{row.Kind, row.Verdict}]++
 		lost += min(len(row.Lost), 1)

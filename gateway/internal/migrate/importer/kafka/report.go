@@ -134,7 +134,7 @@ func (k *Kafka) newReport(failure error) importapi.Report {
 		if row := &r.Rows[i]; row.Verdict == "" { // it is left, rests or is gone
 			row.Verdict, row.Reason = importapi.MustWait, row.Trouble
 		} else if failure != nil {
-			row.Withhold("the sides could not be compared: " + failure.Error())
+			row.Withhold("the brokers could not be compared: " + failure.Error())
 		}
 	}
 	if len(r.Rows) > importapi.RowsMax { // no row that must wait is cut off behind a clear one

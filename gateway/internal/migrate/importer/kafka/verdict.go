@@ -17,7 +17,7 @@ import (
 const stillTime = 5 * time.Second
 
 const (
-	onTheirWay      = "its offsets or records are still on their way"
+	onTheirWay      = "its offsets or records are still being copied"
 	hasMembersThere = "it has members at the source; stop them all"
 )
 

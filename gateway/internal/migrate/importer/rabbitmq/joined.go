@@ -207,7 +207,7 @@ func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (importer.
 				quorum = append(quorum, identity{Vhost: e.Vhost, Name: e.Name}.String())
 			}
 		}
-		warn(quorum, "RabbitMQ 3 cannot renew quorum queues, so these can expire there with their messages while Polylog is away")
+		warn(quorum, "RabbitMQ 3 cannot renew quorum queues, so these can expire there with their messages while Polylog is unreachable")
 	}
 	return plan, nil
 }

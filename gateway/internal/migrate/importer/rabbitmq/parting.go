@@ -186,7 +186,7 @@ func (r *RabbitMQ) giveUp(ctx context.Context) (importer.Summary, error) {
 		if err := r.bridge.Forget(ctx, vhost, false); err != nil {
 			return nil, err
 		}
-		r.Sayf("the move of %s is given up", vhostObject(vhost))
+		r.Sayf("the migration of %s is rolled back", vhostObject(vhost))
 	}
 	return r.crossings(), nil
 }

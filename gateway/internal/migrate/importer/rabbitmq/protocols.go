@@ -349,7 +349,7 @@ func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (stored,
 
 // leaveAtLimit names a queue of which a message had to be stored as its only reading showed it.
 func (m *bothMove) leaveAtLimit(protocol, omitted string) {
-	m.Leave("a part of a message of "+m.q.object(), fmt.Errorf("the message has reached its delivery limit, so a return "+
+	m.Leave("a part of a message of "+m.q.object(), fmt.Errorf("the message has reached its delivery limit, so a requeue "+
 		"would have dropped it; it is here as AMQP %s shows it, which omits %s", protocol, omitted))
 }
 
@@ -375,7 +375,7 @@ func (m *bothMove) takeBy091(ctx context.Context, seen []sighting) (isAsSeen boo
 				m.q.noteReturn(s)
 				continue
 			} else {
-				m.leaveAtLimit("0-9-1", "what only 1.0 can say")
+				m.leaveAtLimit("0-9-1", "the fields that only AMQP 1.0 has")
 			}
 			if m.q.isQuorum {
 				if taken.Properties, err = editHeaders(taken.Properties, returnCounts, nil); err != nil {

@@ -84,7 +84,7 @@ func (r *RabbitMQ) readSeam(ctx context.Context, q *rabbitQueue, end int64) erro
 func (q *rabbitQueue) passSeam(d *deliveries) error {
 	m := d.messages[0]
 	if m.Offset < q.seam.end-1 || m.Offset == q.seam.end-1 && q.seam.isKnown && seamOf(m) != q.seam {
-		return importer.Lastingf("the source has other messages at its offsets: %w", errDeleted)
+		return importer.Lastingf("the source has different messages at its offsets: %w", errDeleted)
 	}
 	if m.Offset < q.seam.end {
 		d.messages = d.messages[1:]

@@ -143,6 +143,6 @@ func (r *RabbitMQ) warnOfStreams(sources upstream) {
 			importer.SomeOf(exchanges))
 	}
 	if finished := names[true]; len(finished) > 0 {
-		r.WarnOnce("NOTHING crosses for streams that are finished, so their publishers and readers move together: %s", importer.SomeOf(finished))
+		r.WarnOnce("NOTHING is forwarded for finished streams, so migrate their publishers and consumers together: %s", importer.SomeOf(finished))
 	}
 }
