@@ -40,6 +40,7 @@ type mockState struct {
 	isTenant      bool              // the user has only the tag policymaker
 	queues        map[string]object // fields that replace those of the listed queues
 	unbound       string            // a queue whose bindings are not listed
+	crashed       string            // a quorum queue with one live replica, which only its status shows
 	silent        string            // a queue whose passive declaration blocks its channel
 }
 
@@ -90,6 +91,10 @@ func (m *mockCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.isTenant && (slices.Contains([]string{"nodes", "definitions", "users", "permissions"}, path[0]) ||
 		path[0] == "vhosts" && len(path) > 1 && !slices.Contains(path, "connections")) {
 		w.WriteHeader(http.StatusUnauthorized)
+		return
+	}
+	if len(path) == 5 && path[1] == "quorum" && path[3] == s.crashed {
+		fmt.Fprint(w, `[{"Raft State":"noproc"},{"Raft State":"pre_vote"},{"Raft State":"noproc"}]`)
 		return
 	}
 	out := r.Clone(r.Context())

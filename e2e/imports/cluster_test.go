@@ -58,6 +58,19 @@ func TestSourceClusterOutageDeletesNothing(t *testing.T) {
 	here.awaitAPI("exchanges/%2F/amq.topic/bindings/source", "[]")
 }
 
+func TestSourceClusterQueueWithCrashedReplicasIsNotDeleted(t *testing.T) {
+	m, here := startMockCluster(t), startPolylog(t)
+	m.declare("jobs", quorumType)
+	m.join(here)
+	time.Sleep(20 * time.Second) // a new session postpones all deletions
+	m.set(mockState{crashed: "jobs"})
+	here.delete("jobs")
+	time.Sleep(time.Minute)
+	m.awaitReady("jobs", 0)
+	m.set(mockState{})
+	m.awaitReady("jobs", -1)
+}
+
 func TestSourceClusterHiddenBindingsHoldBackPublishers(t *testing.T) {
 	m, here := startMockCluster(t), startPolylog(t)
 	m.declare("billing", nil, "#")
@@ -77,6 +90,7 @@ func TestSourceClusterOutageFailsTheGateAndFinish(t *testing.T) {
 		reason string
 	}{
 		{leaderless, "no leader"},
+		{mockState{crashed: "jobs"}, "no leader"},
 		{mockState{queues: map[string]object{"jobs": {"online": mockNodes[:1]}}}, "no majority"},
 		{mockState{isPartitioned: true}, "network partition"},
 	} {
@@ -204,7 +218,8 @@ func TestSourceClusterTenantMigratesItsVhost(t *testing.T) {
 
 	m.set(mockState{isTenant: true})
 	m.says("policy set -operator cap ^jobs max-length=99", 0)
-	m.importTo(here, "-both -dry-run").ends(0, "permissions are NOT copied", "other users' connections", "plugins")
+	m.declare("retried", quorumType)
+	m.importTo(here, "-both -dry-run").ends(0, "permissions are NOT copied", "other users' connections", "plugins", "have no delivery limit")
 	importer = m.join(here)
 	here.gateSays("", 0)
 	importer.stop()

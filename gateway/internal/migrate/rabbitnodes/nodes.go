@@ -57,7 +57,7 @@ func (c *Cluster) Read(ctx context.Context) (nodes Nodes, err error) {
 }
 
 // readFromVhosts serves a user without the tag monitoring. The vhosts show no partitions, and
-// RabbitMQ 3.10 omits stopped nodes from them, so a node that has vanished counts as stopped.
+// RabbitMQ may omit stopped nodes from them, so a node that has vanished counts as stopped.
 func (c *Cluster) readFromVhosts(ctx context.Context) (nodes Nodes, err error) {
 	var vhosts []struct {
 		States map[string]string `json:"cluster_state"`

@@ -36,7 +36,7 @@ func (ns Nodes) Outage(queueType string, p Placement) string {
 	case queueType == "quorum":
 		hasNoLeader := string(p.Leader) == "null" || string(p.Leader) == `""`
 		if isStopped || hasNoLeader || len(p.Members) > 0 && 2*ns.onlineMembers(p) <= len(p.Members) {
-			return "the queue has no leader or no majority at the source; start its nodes"
+			return "the queue has no leader or no majority at the source; start its nodes or replicas"
 		}
 	case !ns.IsCluster() && (p.Node == "" || p.Node == ns[0].Name): // AMQP reports this failure
 	case isStopped, queueType != "stream" && ns.IsDown(p.Node):

@@ -105,6 +105,9 @@ func (s *session) confirmDeletions(ctx context.Context, planned []change) ([]cha
 	if err != nil || len(deletions) == 0 || !s.stability.nodes.IsCluster() {
 		return deletions, err
 	}
+	for _, c := range deletions {
+		delete(s.leaders, c.queueName())
+	}
 	again, err := s.viewSource(ctx)
 	if err != nil {
 		return nil, err
@@ -121,6 +124,7 @@ func (s *session) viewSource(ctx context.Context) (*view, error) {
 	if problem := source.nodes.Problem(); problem != "" && s.stability.nodes.Problem() == "" {
 		s.Warn(problem)
 	}
+	s.checkLeaders(ctx, source)
 	s.stability.note(source)
 	s.counter.isImpatient = source.nodes.IsCluster()
 	s.mu.Lock()

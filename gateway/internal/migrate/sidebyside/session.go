@@ -52,6 +52,7 @@ type session struct {
 	thisLook     chan struct{} // is closed when a whole look has succeeded
 
 	stability        stability
+	leaders          map[string]leaderCheck // by quorum queue
 	warnedOfReplicas time.Time
 
 	// vhost.mu guards these.

@@ -75,6 +75,7 @@ func (r *RabbitMQ) exportDefinitions(ctx context.Context) (file definitions, err
 		delete(q, "exclusive")
 	}
 	file = definitions{}
+	file["rabbitmq_version"], _ = json.Marshal(r.source.Version) // the node warns of version differences
 	for section, entries := range sections {
 		file[section], _ = json.Marshal(entries) // they are valid JSON
 	}

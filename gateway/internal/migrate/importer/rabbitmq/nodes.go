@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/rabbitnodes"
 )
@@ -86,14 +87,38 @@ func (r *RabbitMQ) readOutages(ctx context.Context) (rabbitnodes.Nodes, map[*rab
 	if err != nil {
 		return nil, nil, err
 	}
-	nodes, err := r.readNodes(ctx)
-	outages := map[*rabbitQueue]string{}
+	var chosen []*queueFacts
 	for _, f := range listed {
-		if why := nodes.Outage(f.Type, f.Placement); why != "" && !f.Exclusive && r.Vhosts.Matches(f.Vhost) && r.Queues.Matches(f.Name) {
+		if !f.Exclusive && r.Vhosts.Matches(f.Vhost) && r.Queues.Matches(f.Name) {
+			chosen = append(chosen, &f)
+		}
+	}
+	nodes, err := r.readNodes(ctx)
+	if err == nil {
+		asked := slices.DeleteFunc(slices.Clone(chosen), func(f *queueFacts) bool { return !nodes.CanAskReplicas(f.Type, f.Placement) })
+		err = importer.Each(ctx, importer.Calls, asked, r.checkLeader)
+	}
+	outages := map[*rabbitQueue]string{}
+	for _, f := range chosen {
+		if why := nodes.Outage(f.Type, f.Placement); why != "" {
 			outages[&rabbitQueue{vhost: f.Vhost, name: f.Name, isStream: f.Type == "stream", isQuorum: f.Type == "quorum"}] = why
 		}
 	}
 	return nodes, outages, err
+}
+
+// checkLeader corrects the placement of a quorum queue whose replicas have crashed.
+func (r *RabbitMQ) checkLeader(ctx context.Context, f *queueFacts) error {
+	return r.Persist(ctx, func() error {
+		has, err := r.cluster.HasLeader(ctx, f.Vhost, f.Name)
+		if err != nil {
+			return fmt.Errorf("checking the replicas of %s: %w", importapi.Object("queue", f.Name, f.Vhost), err)
+		}
+		if !has {
+			f.Placement = f.WithoutLeader()
+		}
+		return nil
+	})
 }
 
 // leaveUnavailable skips the queues that would seem empty. Follow waits for a quorum queue instead.
