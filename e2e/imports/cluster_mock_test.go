@@ -41,6 +41,7 @@ type mockState struct {
 	queues        map[string]object // fields that replace those of the listed queues
 	unbound       string            // a queue whose bindings are not listed
 	crashed       string            // a quorum queue with one live replica, which only its status shows
+	hidesPolicyIf string            // a queue's policy is omitted if the query contains this
 	silent        string            // a queue whose passive declaration blocks its channel
 }
 
@@ -113,6 +114,9 @@ func (m *mockCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if res.StatusCode == http.StatusOK {
 		answer = s.rewrite(path[0], answer)
+	}
+	if o, is := answer.(object); is && s.hidesPolicyIf != "" && strings.Contains("?"+r.URL.RawQuery, s.hidesPolicyIf) {
+		delete(o, "effective_policy_definition")
 	}
 	_ = json.NewEncoder(w).Encode(answer) // the importer reports a broken response
 }

@@ -194,6 +194,28 @@ func TestSourceClusterEffectivePoliciesAreCompared(t *testing.T) {
 	here.gateSays("-queue orders", 0)
 }
 
+// RabbitMQ 3.13 shows a queue's policy only with its statistics, which may be off.
+func TestSourceClusterFullQueueDeadLettersOnce(t *testing.T) {
+	for name, query := range map[string]string{"statistics": "disable_stats", "no statistics": "?"} {
+		t.Run(name, func(t *testing.T) {
+			m, here := startMockCluster(t), startPolylog(t)
+			m.set(mockState{hidesPolicyIf: query})
+			m.declare("dead", nil)
+			m.declare("jobs", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+			m.publish("", "jobs", "backlog")
+			m.importTo(here, "-follow -both -there jobs").says(joined)
+			here.publish("", "jobs", "refused")
+			time.Sleep(20 * time.Second)
+			if n := m.ready("dead"); n != 1 {
+				t.Errorf("the message has made %d dead letters", n)
+			}
+			if name == "statistics" { // the dead letter is certain, so the message does not wait
+				here.gateSays("-queue jobs -to source", 0)
+			}
+		})
+	}
+}
+
 func TestSourceClusterOldClassicQueueKeepsItsType(t *testing.T) {
 	m, both, oneWay := startMockCluster(t), startPolylog(t), startPolylog(t)
 	m.declare("old", nil)

@@ -73,7 +73,11 @@ func (t *sourceQueue) readSettings(ctx context.Context, name string) (s settings
 		Policy    json.RawMessage `json:"effective_policy_definition"`
 	}
 	source := t.s.sides[there]
-	if source.get(ctx, source.path("queues", name)+"?disable_stats=true", &q) != nil || q.Policy == nil {
+	err := source.get(ctx, source.path("queues", name)+"?disable_stats=true", &q)
+	if err == nil && q.Policy == nil { // RabbitMQ 3.13 shows the policy only with the statistics
+		err = source.get(ctx, source.path("queues", name), &q)
+	}
+	if err != nil || q.Policy == nil {
 		return s, false
 	}
 	s.kind = q.Type
@@ -103,7 +107,15 @@ func (t *sourceQueue) noteSpilled(ctx context.Context, refused []*pump.Delivery)
 	if t.q.original != "" {
 		return false
 	}
-	own, _ := t.readSettings(ctx, t.q.name)
+	own, isRead := t.readSettings(ctx, t.q.name)
+	t.s.mu.Lock()
+	v, maySpill := t.s.views[there], t.q.spillsRefused || t.q.isUnread
+	t.s.mu.Unlock()
+	if !isRead && maySpill {
+		ready, _ := t.count() // the next publish reports a failure
+		t.awaitRoom(ready)
+		return false
+	}
 	setting := own.get
 	exchange, hasExchange := setting("dead-letter-exchange").(string)
 	if own.kind != "classic" || setting("overflow") != "reject-publish-dlx" || !hasExchange {
@@ -115,9 +127,6 @@ func (t *sourceQueue) noteSpilled(ctx context.Context, refused []*pump.Delivery)
 	if err != nil || !(hasLimit && 2*float64(ready) >= limit || setting("max-length-bytes") != nil && ready > 0) {
 		return false
 	}
-	t.s.mu.Lock()
-	v := t.s.views[there]
-	t.s.mu.Unlock()
 	areAll = true
 	takes := map[string]bool{t.q.name: false}
 	for _, m := range refused {
@@ -133,12 +142,19 @@ func (t *sourceQueue) noteSpilled(ctx context.Context, refused []*pump.Delivery)
 		})
 		areAll = areAll && m.IsStored
 	}
-	if !areAll && ready > 0 {
-		t.s.mu.Lock()
-		t.q.lastSpill = spill{time.Now(), ready}
-		t.s.mu.Unlock()
+	if !areAll {
+		t.awaitRoom(ready)
 	}
 	return areAll
+}
+
+// awaitRoom makes checkRoom refuse messages until the queue is shorter.
+func (t *sourceQueue) awaitRoom(ready uint32) {
+	if ready > 0 {
+		t.s.mu.Lock()
+		defer t.s.mu.Unlock()
+		t.q.lastSpill = spill{time.Now(), ready}
+	}
 }
 
 // route returns queues that surely get a message. It knows only the types that route by the key.

@@ -310,7 +310,7 @@ func (v *vhost) caveats(q *queue) (all []string) {
 	}
 	if q.spillsRefused {
 		all = append(all, "if it is full at the source, a message can be both dead-lettered and delivered, "+
-			"provided that the dead-letter queue can refuse messages or is not selected by routing key")
+			"provided that the dead-letter queue can refuse messages or is not selected by routing key, or the source hides its policy")
 	}
 	return all
 }
