@@ -78,7 +78,7 @@ func TestBarrierHoldsAcksAndTheirCreditWhileAPublishIsBlocked(t *testing.T) {
 	})
 }
 
-func TestBarrierRequeuesAcksUntilTheClientKnowsOfAFailedPublish(t *testing.T) {
+func TestBarrierCountsOneFailedDeliveryForAFailedPublish(t *testing.T) {
 	t.Parallel()
 	withTimedQueue(t, lettersTo("dead", client.Table{"x-delivery-limit": 0}), func(q timedQueue) {
 		q.declareWith("dead", nil)
@@ -90,8 +90,8 @@ func TestBarrierRequeuesAcksUntilTheClientKnowsOfAFailedPublish(t *testing.T) {
 		r.ackAndWait(2)
 		r.send(0, &wire.ConnectionClose{})
 		expect[wire.ConnectionCloseOk](r, 0)
-		q.takeAll("q")
-		q.takeAll("dead", "job") // the requeue has counted as a failure
+		q.takeAll("q", "job")
+		q.takeAll("dead", "job")
 	})
 }
 
@@ -102,7 +102,7 @@ func TestBarrierRequeuesTheJobOfAFailedPublishAfterTheClose(t *testing.T) {
 		prepare func(jobs, results *client.Channel) error
 		left    []string
 	}{
-		"plain":                 {func(_, _ *client.Channel) error { return nil }, []string{"current"}},
+		"plain":                 {func(_, _ *client.Channel) error { return nil }, []string{"current", "prefetched"}},
 		"results are confirmed": {func(_, results *client.Channel) error { return results.Confirm(false) }, nil},
 		"acks are committed":    {func(jobs, _ *client.Channel) error { return jobs.Tx() }, []string{"current", "prefetched"}},
 	} {
@@ -128,6 +128,48 @@ func TestBarrierRequeuesTheJobOfAFailedPublishAfterTheClose(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A worker holds three jobs in each round, and acknowledges them after some publishes have failed.
+func TestBarrierRequeuesConcurrentJobsWithoutStallingTheQueue(t *testing.T) {
+	t.Parallel()
+	withTimedQueue(t, nil, func(q timedQueue) {
+		conn := q.b.dial()
+		jobs, err := conn.Channel()
+		q.check(err)
+		for _, round := range []struct {
+			pause    time.Duration
+			failures int
+			left     []string
+		}{
+			{0, 1, []string{"a", "b", "c"}},
+			{0, 0, nil},
+			{0, 1, []string{"c"}},
+			{0, 2, []string{"a", "c"}},
+			{0, 5, []string{"a", "b", "c"}},
+			{0, 1, []string{"c"}},
+			{2 * time.Minute, 1, []string{"a", "b", "c"}},
+		} {
+			time.Sleep(round.pause)
+			put(q.t, q.Channel, "q", "a", "b", "c")
+			q.expectCount(3)
+			var held []client.Delivery
+			for range 3 {
+				d, _, err := jobs.Get("q", false)
+				q.check(err)
+				held = append(held, d)
+			}
+			for range round.failures {
+				results, err := conn.Channel()
+				q.check(err)
+				q.check(results.Publish("missing", "", false, false, client.Publishing{}))
+			}
+			time.Sleep(time.Second)
+			q.check(errors.Join(held[2].Ack(false), held[0].Ack(false), held[1].Ack(false)))
+			time.Sleep(time.Second)
+			q.takeAll("q", round.left...)
+		}
+	})
 }
 
 func TestBarrierClosesAClientThatIgnoresAFailedPublish(t *testing.T) {

@@ -86,11 +86,12 @@ func (ch *channel) settle(tag uint64, multiple bool, how amqpconn.Settlement) er
 	if c.taken, ok = ch.ledger.Take(tag, multiple, c.taken[:0]); !ok {
 		return raise(wire.PreconditionFailed, "unknown delivery tag %d", tag)
 	}
-	if ch.ledger.ClearSuspicion(c.taken) && !how.GoesBack() {
-		if loss := c.settler.Barrier.LateLoss(); loss != nil && ch.tx != nil {
+	if len(c.taken) > 0 && !how.GoesBack() {
+		verdict := ch.ledger.Judge(c.taken[0])
+		if loss := c.settler.Barrier.LateLoss(verdict); loss != nil && ch.tx != nil {
 			return rolledBackAfter(loss)
 		} else if loss != nil {
-			how = amqpconn.Refused
+			how = verdict.Apply(how)
 		}
 	}
 	if ch.tx != nil {

@@ -30,7 +30,7 @@ func (p *peer) acceptUnsettled(id uint32) {
 func TestBarrierReleasesJobsUntilTheClientKnowsOfAFailedSend(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
-	p := b.workerWithJobs(2)
+	p := b.workerWithJobs(1)
 	p.transfer(wire.Transfer{Settled: true}, []byte("no message"))
 	p.told(expect[*wire.Detach](p).Error, wire.DecodeError)
 	p.acceptUnsettled(0)
@@ -38,11 +38,13 @@ func TestBarrierReleasesJobsUntilTheClientKnowsOfAFailedSend(t *testing.T) {
 		t.Errorf("before the client's detach, the outcome is %v", got)
 	}
 	p.send(&wire.Detach{Closed: true})
+	p.send(&wire.Flow{IncomingWindow: 1 << 20, Handle: wire.Some(1), DeliveryCount: wire.Some(1), LinkCredit: wire.Some(1)})
+	expect[*wire.Transfer](p)
 	p.acceptUnsettled(1)
 	if got := expect[*wire.Disposition](p).State.Kind; got != wire.Accepted {
-		t.Errorf("after the client's detach, the outcome is %v", got)
+		t.Errorf("the outcome of a later delivery is %v", got)
 	}
-	b.ready("work", 1)
+	b.ready("work", 0)
 }
 
 // The library answers the detach before the application accepts its job.
@@ -53,15 +55,29 @@ func TestBarrierRequeuesTheJobOfAFailedSendAfterTheDetach(t *testing.T) {
 	p.transfer(wire.Transfer{Settled: true}, []byte("no message"))
 	expect[*wire.Detach](p)
 	p.send(&wire.Detach{Closed: true})
-	p.acceptUnsettled(0)
-	if got := expect[*wire.Disposition](p).State.Kind; got != wire.Modified {
-		t.Errorf("the outcome of the current job is %v", got)
+	for i, id := range []uint32{1, 0} {
+		p.acceptUnsettled(id)
+		if got := expect[*wire.Disposition](p).State; got.Kind != wire.Modified || got.DeliveryFailed != (i == 0) {
+			t.Errorf("the outcome of delivery %d is %+v", id, got)
+		}
 	}
-	p.acceptUnsettled(1)
-	if got := expect[*wire.Disposition](p).State.Kind; got != wire.Accepted {
-		t.Errorf("the outcome of the prefetched job is %v", got)
+	b.ready("work", 2)
+}
+
+func TestBarrierFailsACommitAfterAFailedSend(t *testing.T) {
+	t.Parallel()
+	w := startWorker(t, nil)
+	id := w.declareTxn()
+	w.receive(fromIn, "in", 1)
+	expect[*wire.Transfer](w.peer)
+	w.transfer(wire.Transfer{Handle: toOut, Settled: true}, []byte("no message"))
+	expect[*wire.Detach](w.peer)
+	w.send(&wire.Detach{Handle: toOut, Closed: true})
+	w.send(&wire.Disposition{Role: wire.Receiver, Settled: true, State: wire.State{Kind: wire.Accepted, TxnID: id}})
+	if s := w.discharge(id, false); s.Kind != wire.Rejected {
+		t.Errorf("the state of the commit is %+v", s)
 	}
-	b.ready("work", 1)
+	w.isUndone()
 }
 
 func TestBarrierFailsAnEndBehindAFailedSend(t *testing.T) {

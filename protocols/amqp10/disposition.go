@@ -45,8 +45,8 @@ func (s *session) disposition(d *wire.Disposition) error {
 	case !d.Settled && (d.State.Kind == wire.NoState || d.State.Kind == wire.Received):
 		return nil
 	}
-	if s.clearSuspicion(d) && outcomeOf(&d.State).kind != requeued && s.barrier.LateLoss() != nil {
-		d.State = wire.State{Kind: wire.Modified, DeliveryFailed: true}
+	if verdict := s.judge(d); s.barrier.LateLoss(verdict) != nil {
+		d.State = wire.State{Kind: wire.Modified, DeliveryFailed: verdict == amqpconn.RequeueAsFailed}
 	}
 	how := outcomeOf(&d.State)
 	if how.kind == requeued {
@@ -100,24 +100,21 @@ func (s *session) dropPublish(l *link, cause error, isSettled bool) {
 	}
 }
 
-// suspectDeliveries and clearSuspicion follow amqpconn.Ledger's Suspect and ClearSuspicion.
 func (s *session) suspectDeliveries() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.suspectBelow = s.outgoing.ledger.sent
+	g := &s.outgoing.ledger
+	s.suspects.NoteDrop(uint64(g.sent), len(g.entries)-g.taken)
 }
 
-func (s *session) clearSuspicion(d *wire.Disposition) bool {
-	if s.suspectBelow == 0 {
-		return false
+// judge decides whether an outcome must become a requeue, because of an earlier dropped message.
+func (s *session) judge(d *wire.Disposition) amqpconn.Verdict {
+	if s.suspects == (amqpconn.Suspects{}) || outcomeOf(&d.State).kind == requeued {
+		return amqpconn.Proceed
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.outgoing.ledger.numbersOf(d.First, d.Last).from >= s.suspectBelow {
-		return false
-	}
-	s.suspectBelow = 0
-	return true
+	return s.suspects.Judge(uint64(max(s.outgoing.ledger.numbersOf(d.First, d.Last).from, 0)))
 }
 
 // makeRoomForAnnotations waits for earlier outcomes, so that the settler and the barrier each keep

@@ -30,9 +30,8 @@ type session struct {
 	requeues  amqpconn.Requeues
 	order     amqpconn.Order // of its publishes
 	barrier   amqpconn.Barrier
-	putOff    *putOff // nil unless a request waits for uploads
-	// suspectBelow is the number of deliveries when a pre-settled message was dropped, or 0.
-	suspectBelow int64
+	putOff    *putOff           // nil unless a request waits for uploads
+	suspects  amqpconn.Suspects // of pre-settled messages that were dropped
 
 	nextIncomingID atomic.Uint32 // the transfer-id of the client's next frame
 	sinceWindow    int           // transfer frames since the reader renewed the window

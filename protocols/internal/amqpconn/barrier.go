@@ -105,15 +105,19 @@ func (b *Barrier) warn(cause error) {
 	b.c.o.Log.Warnf("connection %s: requeuing acknowledged messages, because an earlier publish failed: %q", b.c.Name, cause.Error())
 }
 
-// LateLoss is for the ack of a job that the client held when a publish was dropped. A library
-// answers the close by itself, so the application may not know. LateLoss returns why the caller
-// must requeue the job as failed, or nil if the close is unanswered and Hold will do so.
-func (b *Barrier) LateLoss() error {
+// LateLoss is for a settlement that Suspects has turned into a requeue with the given verdict. It
+// returns the cause, or nil if the close is unanswered and Hold will requeue the messages.
+func (b *Barrier) LateLoss(v Verdict) error {
+	if v == Proceed {
+		return nil
+	}
 	defer b.lock().mu.Unlock()
 	if b.loss() != nil {
 		return nil
 	}
-	b.warn(b.lastDrop)
+	if v == RequeueAsFailed {
+		b.warn(b.lastDrop)
+	}
 	return b.lastDrop
 }
 

@@ -18,8 +18,8 @@ import (
 type Ledger struct {
 	// Holder has the leases of the entries. It belongs to the reader.
 	Holder *queue.Holder
-	// suspectBelow is the first tag after a call of Suspect, or 0. It belongs to the reader.
-	suspectBelow uint64
+	// suspects belongs to the reader too.
+	suspects Suspects
 
 	mu      sync.Mutex
 	nextTag uint64 // 1 at first
@@ -237,18 +237,11 @@ func (l *Ledger) Unsettled() int {
 func (l *Ledger) Suspect() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.suspectBelow = l.nextTag
+	l.suspects.NoteDrop(l.nextTag, l.live)
 }
 
-// ClearSuspicion reports whether the entries are the first suspect ones that the client settles. A
-// worker settles the job that it was working on first, and the others were only prefetched.
-func (l *Ledger) ClearSuspicion(taken []Entry) bool {
-	if len(taken) == 0 || taken[0].tag >= l.suspectBelow {
-		return false
-	}
-	l.suspectBelow = 0
-	return true
-}
+// Judge decides on an ack or a final reject that begins with an entry. Only the reader calls it.
+func (l *Ledger) Judge(first Entry) Verdict { return l.suspects.Judge(first.tag) }
 
 // HasIssued reports whether a delivery has had the tag.
 func (l *Ledger) HasIssued(tag uint64) bool {

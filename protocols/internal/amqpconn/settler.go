@@ -76,6 +76,17 @@ type batch struct {
 // GoesBack reports whether the messages are available again.
 func (s Settlement) GoesBack() bool { return s >= Nacked }
 
+// Apply returns what a settlement becomes under the verdict.
+func (v Verdict) Apply(how Settlement) Settlement {
+	switch v {
+	case Requeue:
+		return Nacked
+	case RequeueAsFailed:
+		return Refused
+	}
+	return how
+}
+
 // Free gives the credit of the messages back. The slice is scratch.
 func (b *batch) free(woken []*Consumer) []*Consumer {
 	woken = b.ledger.Free(b.entries, woken[:0])
@@ -143,17 +154,11 @@ func (s *Settler) hold(l *Ledger, how Settlement, es []Entry, followsRequeue boo
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.held -= len(es)
-		switch v {
-		case Proceed:
-			// The ack has waited for a round trip. Now it can share the next one with later publishes.
-			gathers := isFree && how == Acknowledged && s.o.GatherFor > 0
-			s.gathered.due = s.gathered.due || gathers
-			s.schedule(l, how, es, gathers)
-		case Requeue:
-			s.schedule(l, Nacked, es, false)
-		case RequeueAsFailed:
-			s.schedule(l, Refused, es, false)
-		}
+		// An ack has waited for a round trip. Now it can share the next one with later publishes.
+		how := v.Apply(how)
+		gathers := isFree && how == Acknowledged && s.o.GatherFor > 0
+		s.gathered.due = s.gathered.due || gathers
+		s.schedule(l, how, es, gathers)
 	})
 }
 
