@@ -69,6 +69,9 @@ func (g *Gateway) openManagement(ctx context.Context) {
 func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 	if !g.opened.Load() {
 		text := "the broker is starting"
+		if err := g.fault(); err != nil {
+			text += ": " + err.Error()
+		}
 		if p := g.opts.peer; p != nil && p.Waiting() != "" { // the page shows this at its login
 			text += ": " + p.Waiting()
 		}

@@ -13,9 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/internal/traffic"
+	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -95,6 +97,26 @@ func TestAClusterThatStartsOnFullDisksServesConsumers(t *testing.T) {
 	}
 	must(t, w.Start())
 	w.Drain(w.Nodes[1])
+}
+
+// Another program has taken the space of the node's released reserve.
+func TestACrashedNodeOnAFullDiskWaitsForRoom(t *testing.T) {
+	t.Parallel()
+	w := traffic.StartBacklog(t, "--set", "cluster.gone_after=3s")
+	full := w.Nodes[2]
+	w.Publish(full, 2)
+	worker := client.DialToDrop(t, full)
+	defer worker.Drop()
+	client.Get(t, client.OpenChannel(t, worker.Connection), "backlog")
+	must(t, full.Kill())
+	must(t, os.RemoveAll(filepath.Join(cluster.OrderDir(full.Dir), datadir.Reserve)))
+	free := traffic.Occupy(t, full, traffic.BacklogDisk)
+	must(t, full.Begin())
+	await(t, "the node to say why it waits", func() error { return admin.CheckLogin(t, full, "status", 1, "its disk is full") })
+	w.Drain(w.Nodes[0])
+	free()
+	must(t, admin.AwaitTolerance(1, w.Nodes...))
+	w.AwaitPublisher(full)
 }
 
 func TestASingleNodeThatStartsOnAFullDiskServesConsumers(t *testing.T) {

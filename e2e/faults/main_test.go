@@ -27,6 +27,7 @@ var realTime = sim.RealTime{
 	"TestNothingIsLostWhenTheProcessIsKilled":          crash,
 
 	"TestAClusterThatStartsOnFullDisksServesConsumers":    fullDisk,
+	"TestACrashedNodeOnAFullDiskWaitsForRoom":             fullDisk,
 	"TestANodeThatLeftGivesUpItsReplicaAndReturns":        fullDisk,
 	"TestASingleNodeThatStartsOnAFullDiskServesConsumers": fullDisk,
 	"TestAThirdNodeCountsAlsoAfterItsDiskWasFull":         fullDisk,
