@@ -159,7 +159,11 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 		}
 	case timeEarliest:
 		c.resetOf(t, rp.Partition).NoteEarliest()
-		out.Offset, err = c.server.earliest(t, rp.Partition, b)
+		if isChangelog(t) && restoresStreamsState(c.clientID) {
+			out.Offset = b.first // a rebuild must not start where a gap begins; see resumesAfterAbortedTail
+		} else {
+			out.Offset, err = c.server.earliest(t, rp.Partition, b)
+		}
 	case timeEarliestLocal, timeLatestTiered, timeEarliestPending:
 		out.Offset, found, err = c.server.tieredOffset(t, rp.Partition, b, rp.Timestamp)
 	default:

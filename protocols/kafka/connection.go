@@ -61,8 +61,11 @@ type connection struct {
 	// passed holds, by partition, the offset that was last answered with an empty batch. Only the
 	// running fetch uses it.
 	passed map[fetchKey]int64
-	missed watermarks[logstore.Shard]
-	resets group.ResetHistory
+	// changelogs holds the partitions that Kafka Streams has fetched since a restore. Only the
+	// running fetch uses it.
+	changelogs map[logstore.Shard]bool
+	missed     watermarks[logstore.Shard]
+	resets     group.ResetHistory
 	// queues belongs to the reading goroutine; see groupless.go.
 	queues map[topic.ID]queueReading
 	// positions belongs to the running fetch; see newreaders.go.

@@ -113,8 +113,7 @@ func (s *Server) reportedEnd(sh logstore.Shard, next int64) int64 {
 // with its admin client. The changelogs of its joins are not compacted.
 func (s *Server) endFor(clientID string, t *topic.Topic, sh logstore.Shard, next int64) int64 {
 	end := s.reportedEnd(sh, next)
-	if end < next && strings.HasSuffix(t.Name, "-changelog") &&
-		(strings.HasSuffix(clientID, "-admin") || restoresStreamsState(clientID)) {
+	if end < next && isChangelog(t) && (strings.HasSuffix(clientID, "-admin") || restoresStreamsState(clientID)) {
 		return next
 	}
 	return end
@@ -126,6 +125,9 @@ func (s *Server) endFor(clientID string, t *topic.Topic, sh logstore.Shard, next
 func (r *fetchReader) checkLostState(offset int64, res *fetchResult) (code int16) {
 	s, t := r.conn.server, res.topic
 	gap, found := s.gapAt(res.shard, offset)
+	if r.resumesAfterAbortedTail(offset, found && offset == gap.From, res) {
+		return codeOffsetOutOfRange
+	}
 	if !found || offset == gap.From || offset == gap.To {
 		return codeNone
 	}
@@ -146,6 +148,33 @@ func (r *fetchReader) checkLostState(offset int64, res *fetchResult) (code int16
 	}
 	return codeNone
 }
+
+// resumesAfterAbortedTail reports whether Kafka Streams has state from a transaction that was open
+// at the backup, and that the restore has aborted. Such state can end exactly where the gap begins.
+// A rebuild can pass that offset too, but only after an earlier fetch of the partition.
+func (r *fetchReader) resumesAfterAbortedTail(offset int64, beginsGap bool, res *fetchResult) bool {
+	c, store := r.conn, r.conn.server.opts.Store
+	if c.server.opts.Epochs.Current() == 0 || !isChangelog(res.topic) || !restoresStreamsState(r.clientID) || c.changelogs[res.shard] {
+		return false
+	}
+	// Valid exactly-once state ends before a marker, so any abort is evidence enough. The questions
+	// follow an aborted record's life: open, aborted, removed.
+	if beginsGap && offset > 0 {
+		if transaction.Stable(store, res.shard, res.first, offset) < offset || transaction.HasAborted(store, res.shard) {
+			return true
+		}
+		if live, _ := store.NextLive(res.shard, offset-1); live >= offset {
+			return true
+		}
+	}
+	if c.changelogs == nil || len(c.changelogs) >= mostPassed {
+		c.changelogs = map[logstore.Shard]bool{}
+	}
+	c.changelogs[res.shard] = true
+	return false
+}
+
+func isChangelog(t *topic.Topic) bool { return strings.HasSuffix(t.Name, "-changelog") }
 
 // restoresStreamsState reports whether Kafka Streams loads its state stores with this client.
 func restoresStreamsState(clientID string) bool {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -34,11 +35,65 @@ func (b *broker) listenAfterRestores(n int) {
 	b.listen()
 }
 
-func (b *broker) fetchAs(clientID string, tp *topic.Topic, offset int64) kmsg.FetchResponseTopicPartition {
+// fetchAs fetches each offset on one new connection, and returns the last result.
+func (b *broker) fetchAs(clientID string, tp *topic.Topic, offsets ...int64) (last kmsg.FetchResponseTopicPartition) {
 	r, req := b.dial(), fetchRequest(12, tp, 0)
 	r.f = kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID))
-	req.MaxWaitMillis, req.Topics[0].Partitions[0].FetchOffset = 0, offset
-	return r.ask(req).(*kmsg.FetchResponse).Topics[0].Partitions[0]
+	for _, offset := range offsets {
+		req.MaxWaitMillis, req.Topics[0].Partitions[0].FetchOffset = 0, offset
+		last = r.ask(req).(*kmsg.FetchResponse).Topics[0].Partitions[0]
+	}
+	return last
+}
+
+func TestStreamsRebuildsStateFromATransactionThatWasOpenAtTheBackup(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, nil)
+	ctx, open, plain := t.Context(), b.topic("open-changelog", withCompaction), b.topic("plain-changelog", nil)
+	committed := b.topic("committed-changelog", withCompaction)
+	b.dial().mustProduce(plain, "1", "2")
+	streams := b.client(kgo.TransactionalID("billing"))
+	write := func(tp *topic.Topic) error {
+		return errors.Join(streams.BeginTransaction(), streams.ProduceSync(ctx,
+			&kgo.Record{Topic: tp.Name, Key: []byte("a")}, &kgo.Record{Topic: tp.Name, Key: []byte("b")}).FirstErr())
+	}
+	must := func(errs ...error) {
+		t.Helper()
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	must(write(committed), streams.EndTransaction(ctx, kgo.TryCommit), write(open))
+	b.stop()
+	must(b.opts.Transactions.NoteRestore(ctx))
+	b.listenAfterRestores(1)
+
+	const end = 2 // of the records, and so of the local state
+	check := func(when string) {
+		starts, err := kadm.NewClient(b.client(kgo.ClientID(restoreConsumer))).ListStartOffsets(ctx, open.Name)
+		must(err)
+		start := starts[open.Name][0].Offset
+		for what, c := range map[string]struct{ got, want int16 }{
+			"Streams resumes":         {b.fetchAs(restoreConsumer, open, end).ErrorCode, codeOffsetOutOfRange},
+			"Streams asks again":      {b.fetchAs(restoreConsumer, open, end, end).ErrorCode, codeOffsetOutOfRange},
+			"a rebuild begins":        {b.fetchAs(restoreConsumer, open, start).ErrorCode, codeNone},
+			"a rebuild continues":     {b.fetchAs(restoreConsumer, open, start, end).ErrorCode, codeNone},
+			"another client resumes":  {b.fetchAs("loader", open, end).ErrorCode, codeNone},
+			"the state was committed": {b.fetchAs(restoreConsumer, committed, end).ErrorCode, codeNone},
+			"it had no transactions":  {b.fetchAs(restoreConsumer, plain, end).ErrorCode, codeNone},
+		} {
+			if c.got != c.want {
+				t.Errorf("%s, %s: error %d, want %d", when, what, c.got, c.want)
+			}
+		}
+	}
+	check("before the abort")
+	_, err := b.opts.Transactions.AbortOverdue(ctx)
+	must(err)
+	check("after the abort")
+	_, err = b.opts.Store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Delete(open.Shards[0], logstore.Range{To: end})}})
+	must(err)
+	check("after compaction")
 }
 
 func TestLostStateIsNotReportedBetweenTwoGaps(t *testing.T) {

@@ -12,7 +12,7 @@ import org.apache.kafka.streams.state.Stores;
  * Writes a bill for each order, and counts the orders of each key, exactly once. Streams copies an
  * order's headers to both results, as it does by default.
  *
- * <p>Arguments: the broker's address, and a folder for the state.
+ * <p>Arguments: the broker's address, a folder for the state, and more settings as NAME=VALUE.
  */
 public class Billing {
     public static void main(String[] args) throws Exception {
@@ -27,6 +27,10 @@ public class Billing {
             // The next process then takes over soon after a kill.
             "session.timeout.ms", "6000",
             "heartbeat.interval.ms", "500"));
+        for (int i = 2; i < args.length; i++) {
+            String[] setting = args[i].split("=", 2);
+            settings.put(setting[0], setting[1]);
+        }
 
         StreamsBuilder topology = new StreamsBuilder();
         KStream<String, String> orders = topology.stream("orders");
