@@ -51,6 +51,7 @@ func TestRealRabbitMQClusterBehindHAProxy(t *testing.T) {
 						t.Logf("a %s of node %d, with HAProxy's algorithm %s", f.kind, victim, algorithm)
 						f.play(s, all)
 					})
+					t.Parallel() // the companies mostly wait, so they run together after the last fault
 					t.Run("company", func(t *testing.T) { compareRabbitMQ(t, s, at, all) })
 				})
 			}
