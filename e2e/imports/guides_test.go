@@ -101,7 +101,7 @@ func TestRealRabbitMQMovesInAndBackByTheGuide(t *testing.T) {
 	follower.cancel()
 	follower.ends(t, 0)
 	g.start().ends(t, 1, "still at the source") // the test's own connection is, so the move is not over
-	g.run("the move of vhost 'shop' is given up")
+	g.run("the migration of vhost 'shop' is rolled back")
 }
 
 func addToMosquitto(t *testing.T, peer *harness.Peer, lines ...string) {
