@@ -28,16 +28,23 @@ const (
 
 // withConnection calls use once, with a new connection to the first server that accepts one. A
 // second call could count a wrong password twice. The context must have a deadline.
-func (d *directory) withConnection(ctx context.Context, use func(*ldap.Conn) error) (err error) {
+func (d *directory) withConnection(ctx context.Context, use func(*ldap.Conn) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the sockets
 	deadline, _ := ctx.Deadline()
+	secret, err := d.bindPassword()
+	if err != nil {
+		return err
+	}
 	first := int(d.preferred.Load())
 	for tried := range d.URLs {
+		if _, err := d.binds.state(secret); err != nil {
+			return err // without a URL, because another server may have rejected the password
+		}
 		i := (first + tried) % len(d.URLs)
 		var conn *ldap.Conn
 		// A server that hangs must leave time for the others.
-		if conn, err = d.connect(ctx, d.URLs[i], time.Until(deadline)/time.Duration(len(d.URLs)-tried)); err == nil {
+		if conn, err = d.connect(ctx, d.URLs[i], secret, time.Until(deadline)/time.Duration(len(d.URLs)-tried)); err == nil {
 			err = use(conn)
 			conn.Close()
 		}
@@ -54,14 +61,7 @@ func (d *directory) withConnection(ctx context.Context, use func(*ldap.Conn) err
 }
 
 // connect returns a connection that is ready for searches, and ends with ctx.
-func (d *directory) connect(ctx context.Context, address string, limit time.Duration) (*ldap.Conn, error) {
-	secret, err := d.bindPassword()
-	if err == nil {
-		_, err = d.binds.state(secret)
-	}
-	if err != nil {
-		return nil, err
-	}
+func (d *directory) connect(ctx context.Context, address string, secret bindSecret, limit time.Duration) (*ldap.Conn, error) {
 	u, err := url.Parse(address)
 	if err != nil {
 		return nil, err

@@ -52,6 +52,14 @@ func TestBindsBackOffAfterARejection(t *testing.T) {
 	}
 }
 
+func TestAPauseAfterARejectedBindBlamesNoServer(t *testing.T) {
+	d := &directory{LDAPLogins: config.LDAPLogins{URLs: []string{"ldap://127.0.0.1:1", "ldap://127.0.0.1:2"}}}
+	rejection := d.binds.record(bindSecret{}, ldap.NewError(ldap.LDAPResultInvalidCredentials, io.EOF))
+	if err := d.withConnection(t.Context(), nil); err != rejection {
+		t.Errorf("got %v, want %v", err, rejection)
+	}
+}
+
 func TestDirectoryNamesComeFromTheEntry(t *testing.T) {
 	t.Parallel()
 	entry := ldap.NewEntry("cn=x", map[string][]string{"sAMAccountName": {"JSmith"}, "userPrincipalName": {"Jo@Shop.example"}, "objectGUID": {"\x01"}})
