@@ -25,8 +25,8 @@ type RefusedError struct {
 	Right       Right // the rights that are missing
 	Resource    Resource
 	Key         *string // the routing key or binding key, if a key rule refused
-	// Advice names what is missing where RabbitMQ's words would mislead, or is empty. It tells nothing
-	// of the resource, not even whether it is a queue.
+	// Advice names what is missing where RabbitMQ's words would mislead, or is empty. It does not
+	// tell whether the resource is a queue.
 	Advice string
 }
 

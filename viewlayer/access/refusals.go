@@ -25,6 +25,8 @@ func (p *Principal) advice(missing Right, r Resource) string {
 		return "an ACL denies the right " + denied.String()
 	case p.backendReason(missing, r) != "":
 		return p.backendReason(missing, r)
+	case missing&Create != 0 && r.mqtt && s.limitsMQTT && p.mayCreateUnused(r.Name):
+		return "the name holds MQTT messages, and the user's MQTT topics are limited; use another name, or declare it as an administrator"
 	case missing == Put && r.Kind == KindTopic && r.Name != Everyone && !r.internal && !r.undelivered:
 		if r.mqtt && s.limitsMQTT {
 			return "it needs 'polylog permission allow-write'"
@@ -34,6 +36,15 @@ func (p *Principal) advice(missing Right, r Resource) string {
 		return "it lacks the right " + missing.String()
 	}
 	return ""
+}
+
+// mayCreateUnused reports whether the principal could create a queue if nothing had its name.
+func (p *Principal) mayCreateUnused(name string) bool {
+	missing := p.missing(Create, QueueNamed(name))
+	if missing == 0 && p.features.Resources {
+		missing, _ = p.withheld(Create, QueueNamed(name), p.onAllow) // in an outage, it stays missing
+	}
+	return missing == 0
 }
 
 // refusalsPerSecond bounds the lines that refused clients can put into the log.
