@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -124,6 +125,22 @@ func TestHTTPServiceGetsNamesWithColons(t *testing.T) {
 	}
 }
 
+func TestHTTPServiceUserWithASlashGetsNoOtherUsersTopics(t *testing.T) {
+	t.Parallel()
+	s := startAuthService(t)
+	b := harness.Start(t, harness.Options{Env: s.env(authPaths...)})
+	s.set("deny", `routing_key=own\.a\.b\.`) // how the service sees the MQTT topics own/a.b/#
+	conn, err := amqp.Dial("amqp://a%2Fb:sesame@" + b.AMQP)
+	must(t, err)
+	defer conn.Close()
+	ch := client.OpenChannel(t, conn)
+	client.Declare(t, ch, "q", nil)
+	must(t, ch.ExchangeDeclare("other", "topic", false, false, false, false, nil))
+	must(t, ch.QueueBind("q", "own.a/b.#", "other", false, nil))
+	must(t, ch.QueueBind("q", "shared.a/b.#", "amq.topic", false, nil))
+	must(t, client.ExpectText(fmt.Sprint(ch.QueueBind("q", "own.a/b.#", "amq.topic", false, nil)), "403"))
+}
+
 func TestHTTPServiceUsersQueueLocksNoDeviceOut(t *testing.T) {
 	t.Parallel()
 	s := startAuthService(t)
@@ -194,8 +211,16 @@ func TestHTTPServiceReadersCannotPublishThroughAQueue(t *testing.T) {
 	valve.ExpectTopic("commands/all")
 	pump.ExpectTopic("commands/all")
 	pump.Send(&paho.Publish{Topic: "orders/early", QoS: 1})
-	if _, err := ch.QueueDeclare("orders", true, false, false, false, nil); err == nil {
-		t.Error("a user adopts a topic that it may not publish to")
+	_, err := ch.QueueDeclare("orders", true, false, false, false, nil)
+	must(t, client.ExpectText(fmt.Sprint(err), "403", "the name holds MQTT messages", "declare it as an administrator"))
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders", nil)
+	ch = client.OpenChannel(t, dialAsAnn(t, b))
+	client.Declare(t, ch, "orders", nil)
+	client.Get(t, ch, "orders")
+	pump.Send(&paho.Publish{Topic: "hidden/early", QoS: 1})
+	s.set("deny", "name=hidden |routing_key=hidden")
+	if _, err = ch.QueueDeclare("hidden", true, false, false, false, nil); err == nil || strings.Contains(err.Error(), "MQTT") {
+		t.Errorf("a user that may not create the queue gets %v", err)
 	}
 }
 

@@ -3,6 +3,7 @@ package access
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -195,7 +196,13 @@ func (p *Principal) backendAllowsKey(right Right, exchange, key string, mode ifU
 	if right == Publish {
 		q.Permission = extauth.Write
 	}
-	return p.ask(q, mode)
+	allowed, err := p.ask(q, mode)
+	// A service that lets "a/b" use its name in a key would give it the MQTT topics of "a.b".
+	if allowed && exchange == MQTTExchange && strings.Contains(p.id.Name, "/") && strings.Contains(key, p.id.Name) {
+		q.Key = strings.ReplaceAll(key, "/", ".")
+		return p.ask(q, mode)
+	}
+	return allowed, err
 }
 
 // backendAllowsMQTT asks about an MQTT topic or filter. The key is RabbitMQ's, in which a dot stays

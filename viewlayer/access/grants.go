@@ -296,6 +296,8 @@ func (p *Principal) decideKey(s *state, q keyQuestion) (bool, error) {
 	scopes := s.scopes
 	if q.isMQTT && s.mqttScopes != nil {
 		scopes = s.mqttScopes
+	} else if q.exchange == MQTTExchange && s.mqttScopes != nil {
+		scopes = scopes.withoutSlashedNames(s.mqttScopes)
 	}
 	if s.scopes.limitKeys(q.exchange) && !scopes.allowKey(permission, q.exchange, q.key) {
 		return false, nil

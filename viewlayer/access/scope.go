@@ -34,6 +34,19 @@ func (t *Token) forMQTT() *Token {
 	return &Token{Scopes: list}
 }
 
+// withoutSlashedNames returns the scopes for AMQP keys on MQTTExchange, given the same scopes for
+// MQTT. A variable that MQTT leaves unfilled stays unfilled here too, because the name "a/b" in a
+// key is the MQTT level of the user "a.b". A value's own braces are escaped.
+func (list scopes) withoutSlashedNames(forMQTT scopes) scopes {
+	list = slices.Clone(list)
+	for i, s := range forMQTT {
+		if strings.Count(s.Key, "{") > strings.Count(list[i].Key, "{") {
+			list[i] = s
+		}
+	}
+	return list
+}
+
 var scopeEscapes = strings.NewReplacer("%", "%25", "*", "%2A")
 
 // fillVhost replaces {vhost} in a part of a scope with literal text.

@@ -59,6 +59,10 @@ func TestRandomNamesGetOnlyTheirOwnMQTTTopics(t *testing.T) {
 					if publishes := p.AllowMQTTPublish([]byte(prefix+"/x")) == nil; publishes != (level == name) || subscribes != publishes {
 						t.Errorf("%s under %s: publishes %v, subscribes %v", name, prefix, publishes, subscribes)
 					}
+					if key := "u." + MQTTLevel(other) + ".x"; other != name && strings.Contains(name, "/") &&
+						(p.MayUseKey(Publish, MQTTExchange, key) || p.MayUseKey(Read, MQTTExchange, key)) {
+						t.Errorf("%s reaches the topics of %s with the key %s", name, other, key)
+					}
 				}
 			}
 		})

@@ -11,17 +11,23 @@ func (p *Principal) fillVariables(rule *TopicPermission, q keyQuestion) string {
 	}
 	if q.isMQTT {
 		user, clientID = MQTTLevel(user), MQTTLevel(clientID)
+	} else if q.exchange == MQTTExchange {
+		user, clientID = withoutSlash(user), withoutSlash(clientID)
 	}
 	return substitute(pattern, asText("{username}", user, q.right), asText("{vhost}", p.vhost, q.right), asText("{client_id}", clientID, q.right))
 }
 
 // MQTTLevel returns the word that a routing key has for a name in one level of an MQTT topic. It
 // returns "" for a name with a slash, because "a/b" would reach into the topics of the user "a".
-func MQTTLevel(name string) string {
+func MQTTLevel(name string) string { return strings.ReplaceAll(withoutSlash(name), ".", "/") }
+
+// withoutSlash returns "" for a name with a slash. In a key of MQTTExchange, "a/b" is the MQTT
+// level of the user "a.b".
+func withoutSlash(name string) string {
 	if strings.Contains(name, "/") {
 		return ""
 	}
-	return strings.ReplaceAll(name, ".", "/")
+	return name
 }
 
 // asText returns the value of a variable, or else the variable's own name if the value would stand

@@ -30,6 +30,7 @@ func TestNameVariablesMatchOneMQTTLevel(t *testing.T) {
 		must(table.SetTopicPermission(t.Context(), "", access.TopicPermission{
 			User: name, Vhost: "/", Exchange: access.MQTTExchange, Write: `^d\.{username}\.`, Read: `^d\.{client_id}\.`,
 		}))
+		must(table.SetTopicPermission(t.Context(), "", access.TopicPermission{User: name, Vhost: "/", Exchange: "other", Write: `^d\.{username}\.`}))
 		token, err := RoleGrants(map[string][]string{"role": {"write:*/*/d.{username}.*", "read:*/*/d.{sub}.*"}})(name, []string{"role"})
 		must(nil, err)
 		for _, id := range []access.Identity{{Name: name}, {Name: access.TokenPrefix + name, Token: token}} {
@@ -41,7 +42,14 @@ func TestNameVariablesMatchOneMQTTLevel(t *testing.T) {
 					t.Errorf("%s under d/%s: publishes %v, subscribes %v", id.Name, other, publishes, subscribes)
 				}
 			}
-			must(nil, p.AllowKey(access.Publish, access.MQTTExchange, "d."+name+".x")) // AMQP keeps RabbitMQ's form
+			// AMQP keeps RabbitMQ's form, unless that is the MQTT level of a name with a dot.
+			if got := p.MayUseKey(access.Publish, access.MQTTExchange, "d."+name+".x"); got == strings.Contains(name, "/") {
+				t.Errorf("%s under its name on %s: publishes %v", id.Name, access.MQTTExchange, got)
+			}
+			if name != "pump.north" && p.MayUseKey(access.Read, access.MQTTExchange, "d.pump/north.#") {
+				t.Errorf("%s can bind to the MQTT topics of pump.north", id.Name)
+			}
+			must(nil, p.AllowKey(access.Publish, "other", "d."+name+".x"))
 		}
 	}
 }
