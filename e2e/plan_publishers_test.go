@@ -123,7 +123,7 @@ func TestPlanShowsPublishersToThoseWhoMayRead(t *testing.T) {
 	must(t, ch.QueueBind("shipping", "user.*", "events", false, nil))
 	publishJSON(t, b, "events>order.paid", "events>user.carl", ">billing")
 	admin.LoginSays(t, b, "plan", 0, "user guest, content type application/json, behind 'user.*', switch to topic events.user.any",
-		"move billing -to-group billing rollback:", "amq.default, billing: topic billing")
+		"move billing -to-group billing -http", "amq.default, billing: topic billing")
 	admin.AwaitAPI(t, b, "polylog/plan/%2F?commands=lines", `"switch":[["polylog move billing -to-group billing"]]`)
 
 	admin.CallAPI(t, b.HTTP, "POST definitions", `{

@@ -5,11 +5,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -193,6 +196,20 @@ func (f *planFollower) readGroups() {
 	}
 }
 
+// expectNoRoutingProblem lets the nodes compare the records with the remembered publishes. Any
+// report would be false, because no queue misses a message.
+func (f *planFollower) expectNoRoutingProblem() {
+	if sim.Running() {
+		time.Sleep(time.Minute)
+	}
+	overview := admin.CallAPI(f.t, f.nodes[0].HTTP, "GET overview", ``)
+	for _, kind := range []string{"misrouted", "half-connected", "content-type", "wrong-vhost", "still-published"} {
+		if strings.Contains(overview, `"`+kind+`"`) {
+			f.t.Errorf("%s is reported: %s", kind, overview)
+		}
+	}
+}
+
 func followRandomPlan(t *testing.T, nodes ...*harness.Broker) {
 	file, b := randomDefinitions(t), nodes[0]
 	admin.CallAPI(t, b.HTTP, "POST definitions/%2F", file)
@@ -215,6 +232,7 @@ func followRandomPlan(t *testing.T, nodes ...*harness.Broker) {
 	f.run(nil, f.publish)
 	f.run(first.Setup[:len(first.Setup)/2], f.publish)
 	f.run(askForPlan(t, "", "-http", b.HTTP).Setup, f.publish)
+	f.run(first.Setup, f.publish) // a script that is run again
 	f.run(half, f.publish, f.produce)
 	f.run(back, f.publish, f.produce)
 
@@ -228,8 +246,10 @@ func followRandomPlan(t *testing.T, nodes ...*harness.Broker) {
 		}
 	}
 	f.run(rest, f.publish, f.produce)
+	f.expectNoRoutingProblem()
 	f.run(f.plan.Finish, f.produce)
 	f.run(nil, f.produce)
+	f.expectNoRoutingProblem()
 	if last := askForPlan(t, "", "-http", b.HTTP); len(last.Setup)+len(last.Finish) > 0 {
 		t.Errorf("steps remain: %v %v", last.Setup, last.Finish)
 	}
@@ -319,4 +339,43 @@ func TestPlanKeepsWaitingMessages(t *testing.T) {
 	_, err = ch.QueuePurge("billing", false)
 	must(t, err)
 	admin.LoginSays(t, b, finish, 0, "deleted queue billing")
+}
+
+func TestRepeatedSetupAcceptsOnlyTheSameTopic(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b, _ := startEvents(t)
+	const create = "topic create to.events route.exchange=events ack.policy=retain"
+	admin.LoginSays(t, b, create+" -if-not-exists", 0, "created")
+	admin.LoginSays(t, b, create+" -if-not-exists -partitions 1", 0, "found topic to.events")
+	admin.LoginSays(t, b, create, 1, "exists")
+	for _, other := range []string{"-partitions 2", "route.key=topic", "route.exchange=amq.topic", "ack.policy=delete"} {
+		admin.LoginSays(t, b, create+" -if-not-exists "+other, 1, "exists with other settings")
+	}
+}
+
+func TestPrintedCommandsReachThePlannedBroker(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b := harness.Start(t, harness.Options{Alone: true})
+	declareBindings(t, b, "-x -q -k", "x q k")
+	out, _ := runWithInput(t, "", "plan", "-http", b.HTTP)
+	for line := range strings.Lines(out) {
+		if _, command, found := strings.Cut(line, " polylog "); found && !strings.Contains(line, "rollback") {
+			if said, status := runWithInput(t, "", strings.Fields(command)...); status != 0 {
+				t.Errorf("%s: %s", command, said)
+			}
+		}
+	}
+	admin.LoginSays(t, b, "plan", 0, "there are no queues to switch")
+}
+
+func TestPlanExplainsABrokerThatCannotPlan(t *testing.T) {
+	t.Parallel()
+	rabbit := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, `{"error":"Object Not Found","reason":"Not Found"}`, http.StatusNotFound)
+	}))
+	defer rabbit.Close()
+	out, _ := runWithInput(t, "", "plan", "-http", rabbit.URL)
+	must(t, client.ExpectText(out, "polylog plan FILE"))
 }

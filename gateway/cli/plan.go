@@ -2,8 +2,10 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
 	"flag"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
@@ -16,7 +18,7 @@ func planCommand() Command {
 		about: `Prints the setup, each queue's switch and rollback, the producers' topics and the finishing steps.
 It changes nothing. FILE is a RabbitMQ definitions file (- for standard input), and needs no broker.
 Without FILE, it reads a running broker, shows what is done, and plans the rest.
-The printed commands omit -http and the login flags, so add those that you need.
+The printed commands repeat your -http and login flags. Those of -json lack them: add them before any --.
 
 ` + needsLogin,
 	}.command()
@@ -32,6 +34,13 @@ func definePlan(fs *flag.FlagSet) apiAction {
 		case *asJSON:
 			return json.NewEncoder(r.Stdout).Encode(p)
 		}
+		var connection []string
+		fs.Visit(func(f *flag.Flag) {
+			if slices.Contains([]string{"http", "ca", "user", "password-file"}, f.Name) {
+				connection = append(connection, "-"+f.Name, f.Value.String())
+			}
+		})
+		p.AddFlags(connection)
 		return p.Print(r.Stdout)
 	}
 }
@@ -41,6 +50,8 @@ func loadPlan(r *apiRequest, vhost string) (p plan.Plan, _ error) {
 		answer, err := r.send(http.MethodGet, strings.TrimSuffix(apiPath("polylog", "plan", vhost), "/"), nil)
 		if err == nil {
 			err = decode(answer, &p)
+		} else if s, ok := errors.AsType[*statusError](err); ok && s.Error() == http.StatusText(http.StatusNotFound) {
+			err = errors.New("this broker cannot plan, because it is RabbitMQ or an older Polylog; export its definitions, and run 'polylog plan FILE'")
 		}
 		return p, err
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
@@ -50,7 +51,11 @@ func topicCommands() []Command {
 		apiCall{
 			name: "topic create", arguments: "TOPIC [SETTING=VALUE]...", summary: "create a topic",
 			about: "Creates a topic as a Kafka client would. The default ack.policy is retain.",
-			flags: map[string]string{"partitions": "the `NUMBER` of partitions (default 1)"}, print: printChanged("created"),
+			print: printChanged("created"), perform: createTopic,
+			flags: map[string]string{
+				"partitions": "the `NUMBER` of partitions (default 1)",
+				ifNotExists:  "accept an existing topic with these settings",
+			},
 		}.command(),
 		apiCall{
 			name: "topic set", arguments: "TOPIC [SETTING=VALUE]...", summary: "change settings or add partitions",
@@ -74,6 +79,39 @@ func topicCommands() []Command {
 		deleteTopicCall.command(),
 		tailCall.command(),
 	}
+}
+
+const ifNotExists = "if-not-exists"
+
+// createTopic handles -if-not-exists itself, so that the flag also works with older brokers.
+func createTopic(r *apiRequest) error {
+	mayExist := r.query.Get(ifNotExists) == "true"
+	r.query.Del(ifNotExists)
+	if !mayExist {
+		return askAndPrint(r)
+	}
+	show := *r
+	show.call, show.query = &showTopicCall, maps.Clone(r.query)
+	maps.DeleteFunc(show.query, func(name string, _ []string) bool { return name != "vhost" && name != "topic" })
+	var t polylog.Topic
+	if answer, err := show.ask(); err != nil || decode(answer, &t) != nil {
+		return askAndPrint(r) // it creates the topic, or fails for the same reason
+	}
+	differs := func(setting string) bool {
+		name, value, _ := strings.Cut(setting, "=")
+		if name == "ack.policy" {
+			return t.AckPolicy != value
+		}
+		return t.Settings[name] != value
+	}
+	if n := r.query.Get("partitions"); n != "" && n != strconv.Itoa(t.Partitions) || slices.ContainsFunc(r.query["setting"], differs) {
+		return fmt.Errorf("it exists with other settings: %s", headline(&t))
+	}
+	if r.asJSON {
+		return json.NewEncoder(r.Stdout).Encode(t)
+	}
+	_, err := fmt.Fprintln(r.Stdout, "found", headline(&t))
+	return err
 }
 
 func printTopics(w io.Writer, list *polylog.Topics) error {

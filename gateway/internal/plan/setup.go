@@ -250,6 +250,6 @@ func (p *planner) addEntry(x *Exchange) {
 		name = usual + "-" + strconv.Itoa(n)
 	}
 	p.created[name], p.needed[x.Name] = true, true
-	p.setUp("topic create", []string{name, "route.exchange=" + x.Name, entryRetention})
+	p.setUp("topic create", []string{name, "route.exchange=" + x.Name, entryRetention}, "-if-not-exists")
 	p.serve(all, name, fromKey)
 }

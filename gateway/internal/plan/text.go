@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -47,17 +48,31 @@ func (c Command) String() string {
 
 // JoinCommands replaces the arguments of each command with one element, its line for a shell.
 func (p *Plan) JoinCommands() {
-	join := func(lists ...[]Command) {
+	p.rewrite(func(c Command) Command { return Command{c.String()} })
+}
+
+// AddFlags adds flags to each command. They come first in one with "--", which ends the flags.
+func (p *Plan) AddFlags(flags []string) {
+	p.rewrite(func(c Command) Command {
+		if !slices.Contains(c, "--") {
+			return slices.Concat(c, flags)
+		}
+		return slices.Insert(c, slices.IndexFunc(c, func(word string) bool { return strings.HasPrefix(word, "-") }), flags...)
+	})
+}
+
+func (p *Plan) rewrite(change func(Command) Command) {
+	each := func(lists ...[]Command) {
 		for _, commands := range lists {
 			for i, c := range commands {
-				commands[i] = Command{c.String()}
+				commands[i] = change(c)
 			}
 		}
 	}
 	for _, v := range p.Vhosts {
-		join(v.Setup, v.Finish)
+		each(v.Setup, v.Finish)
 		for _, s := range v.Queues {
-			join(s.Scale, s.Switch, s.Rollback)
+			each(s.Scale, s.Switch, s.Rollback)
 		}
 	}
 }
