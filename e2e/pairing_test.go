@@ -68,7 +68,7 @@ func TestPairingCoversLaterTopicsAndIsExported(t *testing.T) {
 	admin.LoginSays(t, b, "move billing -from-group billing -topics auto", 0)
 	admin.AwaitAPI(t, b, "polylog/exchanges/%2F/events/pairing", `"services":[{"queues":["billing"],"ready":0},`)
 	admin.LoginSays(t, b, "exchange unpair events -dry-run", 0, "would be unpaired")
-	admin.LoginSays(t, b, "exchange unpair events", 0, "from 2 topics", `warning: without the pairing, group "billing"`)
+	admin.LoginSays(t, b, "exchange unpair events", 0, "from 2 topics", `warning: without the pairing, group "billing"`, "remaining queues do not get")
 	client.ExpectFetched(t, b, "order.new", 0, []string{"1"})
 }
 

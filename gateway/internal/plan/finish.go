@@ -2,9 +2,9 @@ package plan
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 // planFinish deletes the queues that event topics replace, and the exchanges left without work.
@@ -23,26 +23,13 @@ func (p *planner) planFinish() {
 			p.needed[x], p.needed[q.Route.Exchange] = true, true
 		}
 	}
-	var unused []string
-	var remaining keySet
-	for _, name := range sorted(p.Exchanges) {
-		if p.isUnused(p.Exchanges[name]) {
-			unused = append(unused, name)
+	for _, x := range sorted(p.Exchanges) {
+		if p.MixedReleases || !p.isUnused(p.Exchanges[x]) {
 			continue
 		}
-		remaining.add(name)
-		for _, b := range p.from[name] {
-			if strings.Trim(b.Key, "#*.") != "" {
-				remaining.add(b.Key)
-			}
-		}
-	}
-	for _, x := range unused {
-		for _, name := range p.paired[x] {
-			// Without its route, a topic named like another exchange's key would count as half-connected.
-			if t := p.Topics[name]; remaining.mayMatch(name) && (t == nil || !t.Quiet) {
-				finish("topic set", name, "route.warn=false")
-			}
+		if x == message.TopicExchange { // the broker does not remember MQTT publishes
+			p.note("Exchange %s stays paired, because MQTT clients publish through it.", x)
+			continue
 		}
 		finish("exchange unpair", x)
 		if !exchange.IsPredeclared(x) && !p.Exchanges[x].AutoDelete {

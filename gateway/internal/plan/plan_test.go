@@ -36,6 +36,7 @@ func TestPlanAdaptsToWhatExists(t *testing.T) {
 	for want, change := range map[string]func(*Topology){
 		"-topics paid,x.refund.any\n":                     func(*Topology) {},
 		"unpair x\n  polylog exchange delete x\n":         func(*Topology) {},
+		"queue delete q -if-empty\nNotes":                 func(v *Topology) { v.MixedReleases = true },
 		"topic set paid record.key=none -partitions 7":    func(v *Topology) { v.Queues["q"].Consumers = 7 },
 		"also connect the existing topic paid":            func(v *Topology) { v.Topics["paid"] = &Topic{} },
 		"Queue q has switched: group g reads q\n":         func(v *Topology) { v.Queues["q"].Group = "g" },
@@ -94,5 +95,13 @@ func TestPlanKeepsQueuesThatUnknownPublishersMayAddress(t *testing.T) {
 	p := For([]*Topology{v}).Vhosts[0]
 	if got := fmt.Sprint(p.Queues[0].Done, p.Queues[1].Switch, p.Finish); got != "true [polylog move waiting -to-group waiting] [polylog queue delete moved -if-empty]" {
 		t.Errorf("the steps are %s", got)
+	}
+}
+
+func TestPlanKeepsTheWayOfMQTTPublishers(t *testing.T) {
+	t.Parallel()
+	p := For([]*Topology{topologyOf("amq.topic q sensor.*", "amq.direct q k")}).Vhosts[0]
+	if got := fmt.Sprint(p.Finish); got != "[polylog queue delete q -if-empty polylog exchange unpair amq.direct]" {
+		t.Errorf("the last steps are %s", got)
 	}
 }

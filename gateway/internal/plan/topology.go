@@ -21,6 +21,8 @@ type Topology struct {
 
 	Publishers []Publisher // those that the user may see
 	Incomplete []string    // exchanges with more routing keys than are remembered
+	// MixedReleases says that the broker could not report a publisher that outlasts its pairing.
+	MixedReleases bool
 }
 
 // NewTopology returns an empty vhost.
@@ -45,7 +47,6 @@ type Topic struct {
 	PairedWith string
 	Unpairable bool // pairing skips its name
 	NoCutover  bool // move -topics refuses it
-	Quiet      bool // route.warn is false
 }
 
 // Queue is a queue or stream.

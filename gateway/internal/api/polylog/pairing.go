@@ -56,8 +56,11 @@ func unpairExchange(p *httpcall.Parameters) action {
 		}
 		for _, g := range groups {
 			if slices.ContainsFunc(c.topicsOf(&g), func(id topic.ID) bool { return unpaired[id] }) {
-				done.Warnings = append(done.Warnings, fmt.Sprintf("without the pairing, group %q does not get the messages of AMQP publishers", g.Name))
+				done.Warnings = append(done.Warnings, fmt.Sprintf("without the pairing, group %q does not get what is published to the exchange", g.Name))
 			}
+		}
+		if len(c.Router.FindBypasses(topics)) > 0 {
+			done.Warnings = append(done.Warnings, "without the pairing, the exchange's remaining queues do not get the records of Kafka producers")
 		}
 		return done, err
 	}

@@ -84,7 +84,9 @@ func (c *call) addPublishers(v *plan.Topology, publishes []exchange.RecentPublis
 		v.Notes = append(v.Notes, "Some AMQP publishers are not listed, because you may not read their messages.")
 	}
 	if !c.Store.AllHaveRevision(revision.RecentPublishes) {
-		v.Notes = append(v.Notes, "Until all nodes are upgraded, AMQP publishers can be missing, and a restart forgets them.")
+		v.MixedReleases = true
+		v.Notes = append(v.Notes, "Until all nodes are upgraded, AMQP publishers can be missing, and a restart forgets them. "+
+			"The exchanges therefore stay paired until then.")
 	}
 }
 
@@ -110,7 +112,7 @@ func (c *call) addPlannedTopics(v *plan.Topology, p *access.Principal) error {
 			}
 		default:
 			v.Topics[t.Name] = &plan.Topic{
-				Route: route, Partitions: len(t.Shards), Quiet: !t.WarnsOfRoutes(), NoCutover: t.WhyNoEventTopic() != "",
+				Route: route, Partitions: len(t.Shards), NoCutover: t.WhyNoEventTopic() != "",
 				Unpairable: t.IsMQTT() || t.Compacts() || t.Captures(), PairedWith: c.Router.PairedWith(t),
 			}
 		}
