@@ -79,6 +79,35 @@ func TestSwitchedProducersAreCheckedAfterARestart(t *testing.T) {
 	}
 	produceTo(t, b, "created", "deleted", "jobs")
 	awaitOverviewWithout(t, b, "half-connected", `\"jobs\"`, `\"created\"`)
+
+	admin.AwaitAPI(t, b, "overview", "misrouted")
+	admin.LoginSays(t, b, "topic bind tracker depot sent", 0)
+	awaitOverviewWithout(t, b, "misrouted")
+}
+
+func TestPublisherThatOutlastsAPairingIsReported(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
+	b := harness.Start(t, harness.Options{Alone: true})
+	declareBindings(t, b, "events billing paid", "events billing refund.*", "events billing sent", "events audit unread")
+	const pair = "exchange pair events -topic-per key -wildcards"
+	admin.LoginSays(t, b, pair, 0)
+	admin.LoginSays(t, b, "move billing -to-group billing -topics auto", 0)
+	publishJSON(t, b, "events>sent")
+	admin.LoginSays(t, b, "queue delete billing -if-empty", 0)
+	admin.LoginSays(t, b, "exchange unpair events", 0)
+	var overview string
+	await(t, "the reports", func() error {
+		publishJSON(t, b, "events>unread", "events>paid", "events>refund.eu")
+		overview = admin.CallAPI(t, b.HTTP, "GET overview", ``)
+		return client.ExpectText(overview, `topic \"paid\" in vhost \"/\" miss AMQP messages to the unpaired exchange \"events\"`, "events.refund.any")
+	})
+	if strings.Contains(overview, `\"sent\"`) || strings.Contains(overview, `\"unread\"`) {
+		t.Errorf("a topic without a publisher or a group is reported: %s", overview)
+	}
+	admin.LoginSays(t, b, "topic bind paid events paid", 0)
+	admin.LoginSays(t, b, "topic set events.refund.any route.warn=false", 0)
+	awaitOverviewWithout(t, b, "still-published")
 }
 
 func TestProducerInTheWrongVhostIsReported(t *testing.T) {
@@ -137,4 +166,15 @@ func TestPlanShowsPublishersToThoseWhoMayRead(t *testing.T) {
 			t.Errorf("%s sees %s", user, out)
 		}
 	}
+}
+
+func TestPlanListsShovelsAndHTTPPublishers(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b, ch := startEvents(t)
+	client.Declare(t, ch, "inbox", nil)
+	admin.CallAPI(t, b.HTTP, "PUT parameters/shovel/%2F/s",
+		`{"value":{"src-uri":"amqp://","src-queue":"inbox","dest-uri":"amqp://","dest-exchange":"events","dest-exchange-key":"order.paid"}}`)
+	admin.CallAPI(t, b.HTTP, "POST exchanges/%2F/amq.default/publish", `{"properties":{},"routing_key":"inbox","payload":"x","payload_encoding":"string"}`)
+	admin.AwaitAPI(t, b, "polylog/plan", `"exchange":"","key":"inbox","user":"guest"`, `"exchange":"events","key":"order.paid","user"`)
 }

@@ -27,6 +27,7 @@ func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
 	g.findLocalLogins(l)
 	g.findForwardedGuest(l)
 	g.findGroupless(l)
+	g.findUnpairedPublishers(l)
 	if g.leads() {
 		l.node = "" // topics are the cluster's
 		g.surveyTopics(ctx, l)

@@ -3,7 +3,9 @@ package gateway
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -21,7 +23,8 @@ import (
 // producerCheckMax keeps a report within a minute, however long the search takes.
 const producerCheckMax = 40 * time.Second
 
-// checkProducers records incidents for what this node's Kafka producers have lately written.
+// checkProducers records incidents for what this node's Kafka producers have lately written, and
+// drops those about routes that have been corrected.
 func (g *Gateway) checkProducers() round {
 	var cost tick.Cost
 	return func(context.Context) (time.Duration, error) {
@@ -31,6 +34,14 @@ func (g *Gateway) checkProducers() round {
 			vhosts = append(vhosts, vhost.Name)
 		}
 		v.router.CheckProducers(vhosts, v.withoutGroups)
+		misroutes := v.router.MisroutingCheck() // too costly for isResolved, which has no pacing
+		g.incidents.dropResolved(func(kind topic.IncidentKind, vhost, name string) bool {
+			if kind != topic.IncidentMisrouted {
+				return false
+			}
+			t, err := v.topics.Find(vhost, name)
+			return err == nil && !misroutes(t)
+		})
 		return min(max(surveyRest*cost.After(time.Since(began)), problemStep), producerCheckMax), nil
 	}
 }
@@ -89,6 +100,18 @@ func (v *views) isHarmlessUnbinding(in topic.Incident) bool {
 	}
 	t, err := v.topics.Find(in.Namespace, in.Name)
 	return err != nil || len(v.withoutGroups([]*topic.Topic{t})) > 0
+}
+
+// findUnpairedPublishers finds the groups that miss the messages of this node's AMQP publishers,
+// because an exchange was unpaired too early.
+func (g *Gateway) findUnpairedPublishers(l *problemList) {
+	missing := g.views.router.MissingSinceUnpaired(g.now().Add(-incidentLife))
+	for _, t := range g.views.withoutGroups(slices.Collect(maps.Keys(missing))) {
+		delete(missing, t)
+	}
+	for t, exchange := range missing {
+		l.report("still-published", problem.Facts{Vhost: t.Namespace, Name: t.Name, Detail: strconv.Quote(exchange)})
+	}
 }
 
 func (g *Gateway) findBrokenPairings(l *problemList) {

@@ -79,7 +79,7 @@ func (r *Router) CompareBindings(queue *topic.Topic, topics []*topic.Topic) (war
 // CompareBindingsOfAll is CompareBindings for queues that are cut over together.
 func (r *Router) CompareBindingsOfAll(queues, topics []*topic.Topic) (warnings []string) {
 	namespace := queues[0].Namespace
-	to := &Route{FromMQTT: true, Publisher: access.Unrestricted("", namespace)}
+	to := &Route{isProbe: true, Publisher: access.Unrestricted("", namespace)}
 	var ofQueues []Binding
 	for _, queue := range queues {
 		ofQueues = append(ofQueues, r.BindingsTo(queue)...)

@@ -19,8 +19,7 @@ type Explanation struct {
 // Explain routes a message as Route does, and stores nothing. The errors are those of Route.
 func (r *Router) Explain(namespace string, m *message.Published) (e Explanation, err error) {
 	r.Refresh()
-	// Looking for MQTT's subscribers could create their topic.
-	to := &Route{FromMQTT: true, Publisher: access.Unrestricted("", namespace)}
+	to := &Route{isProbe: true, Publisher: access.Unrestricted("", namespace)}
 	if err := r.Route(namespace, m, to); err != nil {
 		return e, err
 	}

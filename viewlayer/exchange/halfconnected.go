@@ -109,8 +109,8 @@ func (s *bypassSearch) standsFor(t *topic.Topic, sources []string) (all []entran
 	for _, b := range bindings {
 		add(b.Source, keyPattern(b.Key))
 	}
-	if former, has := s.r.store.Get(unpairedKey(t)); has {
-		sources = append(slices.Clip(sources), string(former))
+	if former, has := s.r.formerPairing(t); has {
+		sources = append(slices.Clip(sources), former.exchange)
 	}
 	if len(sources) == 0 || slices.Contains(sources, t.Name) {
 		add(t.Name, anyKey)

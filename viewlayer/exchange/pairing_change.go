@@ -259,16 +259,10 @@ func (r *Router) disconnect(ctx context.Context, p *pairing, topics []*topic.Top
 		}
 		ops := r.removePaired(p, t.Name, t.ID)
 		if r.store.AllHaveRevision(revision.RecentPublishes) {
-			ops = append(ops, logstore.Put(unpairedKey(t), []byte(p.Exchange)))
+			ops = append(ops, r.markUnpaired(p, t))
 		}
 		return r.commit(ctx, logstore.Txn{Do: ops, MakesRoom: true})
 	})
-}
-
-// unpairedKey holds the exchange from which a topic was unpaired. The topic's name then says
-// nothing about other exchanges.
-func unpairedKey(t *topic.Topic) string {
-	return namespaced(unpairedPrefix, t.Namespace) + idText(t.ID)
 }
 
 // removePaired returns the operations that remove a paired topic's mark and binding.

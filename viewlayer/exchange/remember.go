@@ -26,17 +26,25 @@ func (r *Router) SavePublishes(ctx context.Context, hasVhost, replaces func(name
 
 // AddRouted counts a client's message that has been routed, and remembers its routing key.
 func (t *Tally) AddRouted(r *Router, namespace string, m *message.Published, to *Route) {
-	e := t.add(r, namespace, m.Exchange, len(to.Queues))
+	r.remember(&t.add(r, namespace, m.Exchange, len(to.Queues)).recent, namespace, m, to)
+}
+
+// Remember notes the routing key of a routed message, for a publisher that has no Tally.
+func (r *Router) Remember(namespace string, m *message.Published, to *Route) {
+	r.remember(&recent.Batch{}, namespace, m, to)
+}
+
+func (r *Router) remember(batch *recent.Batch, namespace string, m *message.Published, to *Route) {
 	if isReply(m, to) {
 		return
 	}
-	if e.recent.IsZero() { // these two conditions depend only on the exchange
+	if batch.IsZero() { // these two conditions depend only on the exchange
 		if !ExpectsQueue(m) || string(to.Message.Exchange) != string(m.Exchange) {
 			return
 		}
-		e.recent = r.publishes.Begin(namespace, m.Exchange)
+		*batch = r.publishes.Begin(namespace, m.Exchange)
 	}
-	e.recent.Note(m.RoutingKey, to.properties.ContentType, to.userName)
+	batch.Note(m.RoutingKey, to.properties.ContentType, to.userName)
 }
 
 // isReply reports whether the routing key is a caller's address. Those would soon fill the memory.

@@ -37,7 +37,7 @@ func (r *Router) SubscribersChanged() []logstore.Op {
 }
 
 func (r *Router) routeToSubscribers(namespace string, to *Route) error {
-	if r.subscribers == nil || to.FromMQTT || string(to.Message.Exchange) != message.TopicExchange {
+	if r.subscribers == nil || to.FromMQTT || to.isProbe || string(to.Message.Exchange) != message.TopicExchange {
 		return nil
 	}
 	home, err := r.subscribers(namespace, to.Message.RoutingKey)

@@ -17,18 +17,19 @@ import (
 // call. The write path only counts them, because judging them takes a search of the bindings.
 // withoutGroups removes the topics that a consumer group reads.
 func (r *Router) CheckProducers(vhosts []string, withoutGroups func([]*topic.Topic) []*topic.Topic) {
-	c := &producerCheck{r: r, search: r.newBypassSearch(nil), index: sync.OnceValue(r.indexPublishes), entries: map[string]map[string][]*topic.Topic{}}
-	counts := map[*topic.Topic]topic.Produced{}
+	c, counts := r.newProducerCheck(), map[*topic.Topic]topic.Produced{}
 	var toItself, strays []*topic.Topic
-	r.Refresh()
 	r.topics.TakeProduced(func(t *topic.Topic, n topic.Produced) {
 		counts[t] = n
 		if t.IsReadOnly() || t.SilencesRoutes() {
 			return
 		}
 		c.checkContentType(t, n.Untyped)
-		switch isKnown, isReported := c.checkQueues(t, n.All); {
-		case isReported:
+		switch missed, isKnown := c.checkQueues(t); {
+		case missed != nil && t.IsRouted():
+			missed.note(topic.IncidentMisrouted, n.All)
+		case missed != nil:
+			missed.note(topic.IncidentHalfConnected, n.All)
 		case n.ToItself > 0:
 			toItself = append(toItself, t)
 		case !isKnown && !t.IsRouted() && t.WarnsOfRoutes() && !t.IsMQTT() && !r.topics.HasBeenFetched(t):
@@ -45,19 +46,38 @@ func (r *Router) CheckProducers(vhosts []string, withoutGroups func([]*topic.Top
 	}
 }
 
+// MisroutingCheck returns a function that reports whether CheckProducers would still find a queue
+// that misses a topic's records. The function caches the routes, so use it only briefly.
+func (r *Router) MisroutingCheck() func(*topic.Topic) bool {
+	c := sync.OnceValue(r.newProducerCheck)
+	return func(t *topic.Topic) bool {
+		missed, _ := c().checkQueues(t)
+		return missed != nil
+	}
+}
+
 func (b Bypass) note(kind topic.IncidentKind, records int64) {
 	b.Topic.Catalog().NoteIncident(kind, b.Topic.Namespace, b.Topic.Name, records, func() string {
 		return fmt.Sprintf("%q of exchange %q", b.Queue.Name, b.Exchange)
 	})
 }
 
-// producerCheck holds the caches of one call of CheckProducers.
+// producerCheck holds the caches of one round of checks.
 type producerCheck struct {
 	r       *Router
 	search  *bypassSearch
 	index   func() map[[2]string][]RecentPublish
 	entries map[string]map[string][]*topic.Topic // routed topics, by vhost and route.exchange
+	routes  map[[3]string][]*topic.Topic         // by vhost, exchange and routing key
 	route   Route
+}
+
+func (r *Router) newProducerCheck() *producerCheck {
+	r.Refresh()
+	return &producerCheck{
+		r: r, search: r.newBypassSearch(nil), index: sync.OnceValue(r.indexPublishes), route: Route{isProbe: true},
+		entries: map[string]map[string][]*topic.Topic{}, routes: map[[3]string][]*topic.Topic{},
+	}
 }
 
 // indexPublishes lists each publish under its vhost with its key, and with its exchange.
@@ -85,11 +105,14 @@ func (c *producerCheck) destinations(vhost, exchange string, key []byte) []*topi
 		}
 		return nil
 	}
-	c.route.FromMQTT = true // looking for MQTT's subscribers could create their topic
-	if c.r.route(vhost, &message.Published{Exchange: []byte(exchange), RoutingKey: key}, &c.route) != nil {
-		return nil // the exchange is gone
+	at := [3]string{vhost, exchange, string(key)}
+	queues, known := c.routes[at]
+	// Routing fails if the exchange is gone.
+	if !known && c.r.route(vhost, &message.Published{Exchange: []byte(exchange), RoutingKey: key}, &c.route) == nil {
+		queues = slices.Clone(c.route.Queues)
+		c.routes[at] = queues
 	}
-	return slices.Clone(c.route.Queues)
+	return queues
 }
 
 // missedQueue returns a queue that a publish reaches, but that gets no record of a producer that
@@ -138,13 +161,10 @@ func (c *producerCheck) hasOtherTopic(t *topic.Topic, p RecentPublish) bool {
 	return slices.ContainsFunc(c.entries[t.Namespace][p.Exchange], func(other *topic.Topic) bool { return other.ID != t.ID })
 }
 
-// checkQueues reports a queue that misses t's records. isKnown says that a remembered publish or a
-// former pairing explains the topic's name.
-func (c *producerCheck) checkQueues(t *topic.Topic, records int64) (isKnown, isReported bool) {
-	kind, publishes := topic.IncidentHalfConnected, c.named(t.Namespace, t.Name)
-	if t.IsRouted() {
-		kind = topic.IncidentMisrouted
-	}
+// checkQueues returns a queue that misses t's records, or nil. isKnown says that a remembered
+// publish or a former pairing explains the topic's name.
+func (c *producerCheck) checkQueues(t *topic.Topic) (_ *Bypass, isKnown bool) {
+	publishes := c.named(t.Namespace, t.Name)
 	missed := make([]*topic.Topic, len(publishes))
 	for i, p := range publishes {
 		missed[i] = c.missedQueue(t, p)
@@ -159,18 +179,16 @@ func (c *producerCheck) checkQueues(t *topic.Topic, records int64) (isKnown, isR
 		case missed[i] == nil:
 			sources = append(sources, p.Exchange)
 		default:
-			Bypass{t, missed[i], p.Exchange}.note(kind, records)
-			return true, true
+			return &Bypass{t, missed[i], p.Exchange}, true
 		}
 	}
 	// The names still matter for what is not remembered: headers, and keys that nobody has published.
 	if !t.IsRouted() {
 		if b, found := c.search.bypassOf(t, sources); found {
-			b.note(kind, records)
-			return true, true
+			return &b, true
 		}
 	}
-	return wasPaired || len(publishes) > 0, false
+	return nil, wasPaired || len(publishes) > 0
 }
 
 // checkContentType reports records without a content type, if AMQP consumers used to get one.

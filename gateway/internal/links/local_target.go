@@ -189,6 +189,8 @@ func (t *localTarget) find(p *heldMessage) error {
 		return err
 	} else if err != nil {
 		return flaw{keptRefused, err}
+	} else {
+		t.Router.Remember(t.at.vhost, &p.out, &t.route)
 	}
 	if t.a.source != nil && t.a.source.Namespace == t.at.vhost {
 		t.route.Captures = nil // the message was captured when it was published

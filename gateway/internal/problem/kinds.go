@@ -204,6 +204,11 @@ var kinds = []Kind{
 		Step: "Log the producer in as VHOST:USER, or set route.warn=false.",
 	},
 	{
+		Name: "still-published", Acceptable: true, Manual: "switching.md#checks",
+		Says: "Groups of the topic {name} in vhost {vhost} miss AMQP messages to the unpaired exchange {detail}.",
+		Step: "Bind the topic again until the publishers have switched, or set route.warn=false.",
+	},
+	{
 		Name: "unbound", Acceptable: true, Manual: "pairing.md#problems",
 		Says: "The topic {name} in vhost {vhost}, which a consumer group reads, lost its binding when the exchange {detail} was deleted.",
 		Step: "Bind the topic again. With 'polylog exchange pair', the broker does so whenever the exchange is declared.",
