@@ -123,7 +123,8 @@ func (n *Node) watchBodies() {
 		// The query would be a large part of an idle node's work. An answer that comes right after a
 		// change may not show it yet, so only a later one is trusted.
 		isSteady := sends && replica.isUnchangedSince(before)
-		if before = replica; !isSteady {
+		before = replica
+		if !isSteady {
 			trusted = time.Time{}
 		}
 		var first uint64

@@ -109,7 +109,8 @@ func (s *Store) watchRoom() {
 			t.Hurry()
 		case <-t.C:
 			t.Next()
-			if s.measureRoom(); s.alarmed() {
+			s.measureRoom()
+			if s.alarmed() {
 				t.Hurry() // the log is idle only because publishers wait
 			}
 		}

@@ -239,8 +239,8 @@ func (t *timetable[K, S]) pause(now int64, most time.Duration) time.Duration {
 	return millis(max(t.planned-now, 0))
 }
 
-// rest sleeps while there is nothing to visit: until a key is marked, changed is closed, or the next
-// deadline is expiryPauseMin away.
+// rest sleeps while there is nothing to visit: until a key is marked, changed is closed, or the
+// next deadline is expiryPauseMin away.
 func (t *timetable[K, S]) rest(ctx context.Context, v *View, changed <-chan struct{}) {
 	select {
 	case <-t.marks:

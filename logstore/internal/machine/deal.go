@@ -163,7 +163,8 @@ func (st *State) nextRequests(d *cachedDesk, most int64, room *int) (shares []sh
 	}
 	last, _ := st.KV.Get(d.turnKey)
 	pivot := prefix + string(last) + "\x00"
-	if st.KV.Map.Ascend(pivot, add); int64(len(shares)) < most {
+	st.KV.Map.Ascend(pivot, add)
+	if int64(len(shares)) < most {
 		st.KV.Map.Ascend(prefix, func(key string, v []byte) bool { return key < pivot && add(key, v) })
 	}
 	return shares, isCut
