@@ -89,7 +89,8 @@ func TestRealRabbitMQMovesInAndBackByTheGuide(t *testing.T) {
 	there, _ := startSourceRabbitMQ(t)
 	b := harness.Start(t, harness.Options{})
 	here, ch := rabbitSide{t, b.AMQP, b.HTTP}, there.furnish(map[string]amqp.Table{"jobs": nil})
-	g := openGuide(t, b, "from-rabbitmq.md", "admin@old:15672", "mover@"+there.http)
+	g := openGuide(t, b, "from-rabbitmq.md", "admin@old:15672", "mover@"+there.http,
+		"create orders", "create orders -vhost shop", "bind orders", "bind -vhost shop orders")
 	must(t, publishNumbered(ch, "jobs", 0, 100))
 	must(t, ch.Close())
 
@@ -98,6 +99,10 @@ func TestRealRabbitMQMovesInAndBackByTheGuide(t *testing.T) {
 	await(t, "the join", func() error { return follower.says("both sides are joined in vhost 'shop'") })
 	here.wantNumbered("jobs", 0, 100, nil)
 	g.run()
+	g.blocks[0], g.blocks[1] = g.blocks[1], g.blocks[0] // Kafka consumers start before the last step
+	g.run("created topic")
+	g.run("bound")
+	g.run("the messages of both brokers")
 	follower.cancel()
 	follower.ends(t, 0)
 	g.start().ends(t, 1, "still at the source") // the test's own connection is, so the move is not over
