@@ -71,7 +71,7 @@ func missingRightsAreNamed(m *move) {
 	follower.says("The user needs the Write permission")
 	allow(kadm.NewACLs().Topics(m.topic), kadm.OpWrite)
 	m.wantSame()
-	follower.says(`the offsets of group "rights-g" do not go back`)
+	follower.says(`the offsets of group "rights-g" are not copied back`)
 	allow(kadm.NewACLs().Groups(g.name), kadm.OpRead)
 	follower.says("can start on either side")
 	g.readRest(m.there)
