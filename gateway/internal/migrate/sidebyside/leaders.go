@@ -54,7 +54,8 @@ func (s *session) checkLeaders(ctx context.Context, source *view) {
 		}
 	})
 	for i, name := range names {
-		if checks[name] = results[i]; results[i].isFailed {
+		checks[name] = results[i]
+		if results[i].isFailed {
 			source.placements[name] = source.placements[name].WithoutLeader()
 		}
 	}
