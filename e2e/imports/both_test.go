@@ -224,5 +224,5 @@ func callersAndEnd(t *testing.T, here, there side) {
 	if output, status := here.run("import", "rabbitmq", there.http, "-finish", "-definitions=false"); status != 0 {
 		t.Fatalf("-finish ends with %d: %s", status, output)
 	}
-	here.awaitStatus("no migration is in progress")
+	here.awaitStatus("no import runs beside an old broker")
 }

@@ -334,7 +334,7 @@ func aResetAtTheOldBrokerStays(m *move) {
 	follower := m.follow()
 	g.readAndStop(m.there, 10, follower)
 	g.commit(m.there, 2)
-	follower.says("its offsets are higher here than at the source")
+	follower.says("it is further here than at the source")
 	offsets, err := m.there.FetchOffsets(m.t.Context(), g.name)
 	if o, _ := offsets.Lookup(m.topic, 0); err != nil || o.At != 2 {
 		m.t.Fatalf("the group is at offset %d (%v)", o.At, err)

@@ -172,9 +172,9 @@ func missedDeletionsAreNamed(m *move) {
 	m.importWith("").ends(0)
 	m.there.set("delete.retention.ms", "100")
 	compactAway(&kgo.Record{Key: []byte("deleted")})
-	follower := m.follow().says("keys that were deleted at the source may still exist here")
-	m.awaitRow(m.topic, "must wait: keys that were deleted at the source may still exist here")
-	m.importWith("-finish").ends(1, "left:", "may still exist here")
+	follower := m.follow().says("keys that were deleted at the source may live on here")
+	m.awaitRow(m.topic, "must wait: keys that were deleted at the source may live on here")
+	m.importWith("-finish").ends(1, "left:", "may live on here")
 	m.start("topic set "+m.topic+" cleanup.policy=delete ack.policy=delete").ends(1, "is being imported")
 
 	m.there.set("delete.retention.ms", "86400000")

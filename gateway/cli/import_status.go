@@ -162,7 +162,7 @@ func (g *migrationGate) print(w io.Writer, reports []importapi.Report, asJSON bo
 		return json.NewEncoder(w).Encode(reports)
 	}
 	if len(reports) == 0 {
-		return printRows(w, [][]any{{"no migration is in progress"}})
+		return printRows(w, [][]any{{"no import runs beside an old broker"}})
 	}
 	var rows [][]any
 	for _, m := range reports {

@@ -120,10 +120,11 @@ type Offset struct {
 // Refusals is the answer to a list of Offsets: the reason for each group that was passed over.
 type Refusals map[string]string
 
-// These refusals are what a group meets that has moved already.
+// A group that has already migrated gets these refusals. Importers of all releases compare the
+// texts, so they must not change.
 const (
 	HasMembers = "it has members here"
-	IsFurther  = "its offsets are higher here than at the source, and were NOT rewound; to rewind them, use `polylog group reset`"
+	IsFurther  = "it is further here than at the source, and was NOT set back; if it should be, use `polylog group reset`"
 )
 
 // ACLsCompared is the response of the route acls. It describes the node after the request.

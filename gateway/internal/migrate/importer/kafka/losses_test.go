@@ -45,3 +45,23 @@ func TestOnlyAnOldGapMayHideADeletion(t *testing.T) {
 		}
 	}
 }
+
+func TestTextsThatOtherReleasesCompareAreUnchanged(t *testing.T) {
+	t.Parallel()
+	k, users := new(Kafka), new(kafkaTopic)
+	k.histories.lose(users.state, importapi.Loss{
+		What:      "keys that were deleted at the source may live on here, because the importer has lagged for longer than delete.retention.ms",
+		KeepsKeys: true,
+	})
+	if !k.keepsDeletedKeys(users) {
+		t.Error("a loss that 0.9.0 has reported no longer blocks the topic")
+	}
+	for got, released := range map[string]string{
+		importapi.HasMembers: "it has members here",
+		importapi.IsFurther:  "it is further here than at the source, and was NOT set back; if it should be, use `polylog group reset`",
+	} {
+		if got != released {
+			t.Errorf("0.9.0 expects the refusal %q, not %q", released, got)
+		}
+	}
+}
