@@ -64,6 +64,24 @@ func TestBarrierRequeuesTheJobOfAFailedSendAfterTheDetach(t *testing.T) {
 	b.ready("work", 2)
 }
 
+func TestBarrierIgnoresSettledDeliveriesInARange(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	p := b.workerWithJobs(1)
+	p.transfer(wire.Transfer{Settled: true}, []byte("no message"))
+	expect[*wire.Detach](p)
+	p.send(&wire.Detach{Closed: true})
+	p.acceptUnsettled(0)
+	expect[*wire.Disposition](p)
+	p.send(&wire.Flow{IncomingWindow: 1 << 20, Handle: wire.Some(1), DeliveryCount: wire.Some(1), LinkCredit: wire.Some(1)})
+	expect[*wire.Transfer](p)
+	p.send(&wire.Disposition{Role: wire.Receiver, First: 0, Last: 1, State: wire.State{Kind: wire.Accepted}})
+	if got := expect[*wire.Disposition](p).State.Kind; got != wire.Accepted {
+		t.Errorf("the outcome of a later delivery is %v", got)
+	}
+	b.ready("work", 0)
+}
+
 func TestBarrierFailsACommitAfterAFailedSend(t *testing.T) {
 	t.Parallel()
 	w := startWorker(t, nil)

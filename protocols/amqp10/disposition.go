@@ -114,7 +114,11 @@ func (s *session) judge(d *wire.Disposition) amqpconn.Verdict {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.suspects.Judge(uint64(max(s.outgoing.ledger.numbersOf(d.First, d.Last).from, 0)))
+	g := &s.outgoing.ledger
+	for i := range g.within(d.First, d.Last) { // the range may begin with settled deliveries
+		return s.suspects.Judge(uint64(g.entries[i].number))
+	}
+	return amqpconn.Proceed
 }
 
 // makeRoomForAnnotations waits for earlier outcomes, so that the settler and the barrier each keep

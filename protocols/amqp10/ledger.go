@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 	"sync/atomic"
 
@@ -69,14 +70,23 @@ func (g *ledger) numbersOf(first, last uint32) numbers {
 	return numbers{from, from + int64(last-first)}
 }
 
+// within yields the indexes of the unsettled deliveries with the ids from first to last.
+func (g *ledger) within(first, last uint32) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		wanted := g.numbersOf(first, last)
+		i, _ := slices.BinarySearchFunc(g.entries, wanted.from, func(e unsettled, n int64) int { return cmp.Compare(e.number, n) })
+		for ; i < len(g.entries) && g.entries[i].number <= wanted.to; i++ {
+			if g.entries[i].consumer != nil && !yield(i) {
+				return
+			}
+		}
+	}
+}
+
 // take removes the deliveries with the ids from first to last, and appends them to dst.
 func (g *ledger) take(dst []unsettled, first, last uint32) []unsettled {
-	wanted := g.numbersOf(first, last)
-	i, _ := slices.BinarySearchFunc(g.entries, wanted.from, func(e unsettled, n int64) int { return cmp.Compare(e.number, n) })
-	for ; i < len(g.entries) && g.entries[i].number <= wanted.to; i++ {
-		if g.entries[i].consumer != nil {
-			dst = append(dst, g.remove(i))
-		}
+	for i := range g.within(first, last) {
+		dst = append(dst, g.remove(i))
 	}
 	g.compact()
 	return dst
