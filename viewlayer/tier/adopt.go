@@ -108,8 +108,7 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 			return r, err
 		}
 		// A replica's mark can be so old that a copy knows it.
-		isCopy := AwaitsAdoption(o.store) || r.Home != o.opts.Home || r.Time.Before(o.opts.Restored)
-		if isCopy || !r.knows(m) || highest > r.Number {
+		if AwaitsAdoption(o.store) || o.isCopied(r) || !r.knows(m) || highest > r.Number {
 			r.Number = max(r.Number, m.Number, highest) + adoptionGap
 			if err := o.spareNewer(ctx, &r); err != nil {
 				return r, err

@@ -38,7 +38,12 @@ func (o *Owner) Recheck(ctx context.Context) {
 // the bucket to. A copy that takes over by accident keeps the number of the last adoption. A log
 // that was moved or restored since its last round is itself a copy.
 func (o *Owner) isReplacedBy(r round, m mark) bool {
-	return m.Adopted > r.Adopted && r.stored != nil && r.Home == o.opts.Home && !r.Time.Before(o.opts.Restored)
+	return m.Adopted > r.Adopted && r.stored != nil && !o.isCopied(r)
+}
+
+// isCopied reports whether the round was stored by another broker, or before a restore.
+func (o *Owner) isCopied(r round) bool {
+	return r.Home != o.opts.Home || r.Time.Before(o.opts.Restored)
 }
 
 // storeReplaced records the result of comparing r with the bucket, unless the round has changed.
