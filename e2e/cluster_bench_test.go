@@ -56,6 +56,8 @@ func BenchmarkIdleClusterBesideRelease(b *testing.B) {
 // needs for a small message, with 200 queues and one unconfirmed message for each. More cores do not
 // shorten that time, so it limits the cluster's throughput.
 func BenchmarkSerialStageBesideRelease(b *testing.B) {
+	// The go command compiles pprof on first use, which can take longer than the load runs.
+	must(b, exec.Command("go", "tool", "-n", "pprof").Run())
 	clusters := clustersBesideRelease(b)
 	var seconds, messages [2]float64
 	for round := 0; b.Loop(); round++ {
