@@ -193,7 +193,7 @@ func TestImportFromKafkaLeavesOddTopicsAndTellsOfOddGroups(t *testing.T) {
 	admin.CommandSays(t, b, "topic set orders ack.policy=delete", 1, "is being imported")
 	admin.CommandSays(t, b, "move orders -to-group g", 1, "being imported")
 	there.commit("billing", "orders", 10)
-	await(t, "the follower", func() error { return follower.says(`group "billing" are not copied: its offsets are higher here`) })
+	await(t, "the follower", func() error { return follower.says(`group "billing" are not copied: it is further here`) })
 	follower.cancel()
 	follower.ends(t, 1, "left: topic 'amq.events'")
 	if n := strings.Count(follower.out.String(), "its offsets are here"); n != 1 {

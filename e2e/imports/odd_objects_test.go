@@ -130,10 +130,10 @@ func TestRealKafkaMovesIntoAClusterWithOddObjects(t *testing.T) {
 		return follower.says(`group "billing" has no members at the source`, `group "shipping" has no members at the source`)
 	}))
 	there.commit("shipping", "orders", 10)
-	await(t, "the group that was set back", func() error { return follower.says(`group "shipping" are not copied: its offsets are higher here`) })
+	await(t, "the group that was set back", func() error { return follower.says(`group "shipping" are not copied: it is further here`) })
 	follower.cancel()
 	follower.ends(t, 1, foreseen...)
-	importSays(t, b, line+" -finish", 1, append(foreseen, "has left 3 objects", "NOT rewound",
+	importSays(t, b, line+" -finish", 1, append(foreseen, "has left 3 objects", "NOT set back",
 		"huge 1 101 101 0 101 finished", "orders 1 100 100 0 100 finished")...)
 	there.wantSame(here, "orders", 100)
 	here.wantCommitted("shipping", "orders", 80)
