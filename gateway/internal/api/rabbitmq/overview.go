@@ -48,7 +48,7 @@ func (c *call) overview() (any, error) {
 		"rates_mode": "basic", "statistics_db_event_queue": 0, "exchange_types": types, "object_totals": totals,
 		"message_stats": object{}, "queue_totals": sum.WithDepths(object{}), "polylog": own,
 		"disable_stats": false, "enable_queue_totals": false, "is_op_policy_updating_enabled": true, "default_queue_type": "classic",
-		"cluster_tags": object{}, "node_tags": object{},
+		"cluster_tags": c.clusterTags(), "node_tags": object{},
 	}
 	var quotas []vhostquota.Use
 	for _, p := range vhosts {

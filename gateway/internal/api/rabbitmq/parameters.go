@@ -109,6 +109,15 @@ func (c *call) deleteParameter() (any, error) {
 // noClusterTags stands in for the parameter cluster_tags until a user sets it.
 var noClusterTags = policy.Parameter{Name: "cluster_tags", Value: []byte("[]")}
 
+// clusterTags returns no tags unless the parameter is an object.
+func (c *call) clusterTags() object {
+	var tags object
+	if json.Unmarshal(c.Policies().Parameter(policy.Parameter{Name: noClusterTags.Name}), &tags) != nil || tags == nil {
+		return object{}
+	}
+	return tags
+}
+
 // listGlobalParameters includes the two parameters that RabbitMQ sets by itself. They are not
 // stored, so exports omit them.
 func (c *call) listGlobalParameters() (any, error) {

@@ -157,6 +157,8 @@ func TestGlobalParametersListTheClusterIDAndTags(t *testing.T) {
 	f.want(200, "GET global-parameters/cluster_tags", ``, `"value":[]`)
 	f.want(404, "GET global-parameters/internal_cluster_id", ``) // importers rely on this
 	f.want(200, "GET definitions", ``, `"global_parameters":[]`)
+	f.want(200, "GET overview", ``, `"cluster_tags":{}`)
 	f.want(201, "PUT global-parameters/cluster_tags", `{"value":{"zone":"a"}}`)
+	f.want(200, "GET overview", ``, `"cluster_tags":{"zone":"a"}`)
 	f.want(200, "GET global-parameters?page=1", ``, `{"name":"cluster_tags","value":{"zone":"a"}}`, id, `"total_count":2`)
 }

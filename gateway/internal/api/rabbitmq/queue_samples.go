@@ -21,10 +21,9 @@ func (c *call) addDepthSamples(o object, t *topic.Topic, depth queue.Depth) {
 		for i, s := range past {
 			samples[i], sum = object{"sample": value(s), "timestamp": s.At.UnixMilli()}, sum+value(s)
 		}
-		details["samples"] = samples
-		if n := len(past); n > 1 && past[0].At.After(past[n-1].At) {
-			details["avg"] = float64(sum) / float64(n)
-			details["avg_rate"] = float64(value(past[0])-value(past[n-1])) / past[0].At.Sub(past[n-1].At).Seconds()
+		details["samples"], details["avg"], details["avg_rate"] = samples, float64(sum)/float64(len(past)), 0.0
+		if newest, oldest := past[0], past[len(past)-1]; newest.At.After(oldest.At) {
+			details["avg_rate"] = float64(value(newest)-value(oldest)) / newest.At.Sub(oldest.At).Seconds()
 		}
 	}
 	add("messages_details", func(s stats.DepthSample) int64 { return s.Messages })
