@@ -223,6 +223,17 @@ func dropCoveredOmissions(reports []importapi.Report) {
 // omissionsShown bounds the table, because a selection can exclude thousands of objects.
 const omissionsShown = 50
 
+// withoutQueuesOfExcludedVhosts drops the rows that would only repeat the row of their vhost.
+func withoutQueuesOfExcludedVhosts(all []importapi.Omission) []importapi.Omission {
+	isExcluded := map[string]bool{}
+	for _, o := range all {
+		if o.Kind == "vhost" {
+			isExcluded[o.Vhost] = o.IsExcluded
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(o importapi.Omission) bool { return o.Kind == "queue" && isExcluded[o.Vhost] })
+}
+
 // verdictRows returns nothing for a report without verdicts.
 func verdictRows(m importapi.Report, isRollback bool) (rows [][]any) {
 	for _, r := range m.Rows {
@@ -237,14 +248,15 @@ func verdictRows(m importapi.Report, isRollback bool) (rows [][]any) {
 			rows = append(rows, []any{word(r.Kind), word(r.Name), printable.Line(verdict)})
 		}
 	}
-	for _, o := range m.Omitted[:min(len(m.Omitted), omissionsShown)] {
+	omitted := withoutQueuesOfExcludedVhosts(m.Omitted)
+	for _, o := range omitted[:min(len(omitted), omissionsShown)] {
 		verdict := importapi.MustWait
 		if o.IsExcluded {
 			verdict = "excluded"
 		}
 		rows = append(rows, []any{word(o.Kind), word(o.Name), printable.Line(verdict + ": " + o.Reason)})
 	}
-	if more := len(m.Omitted) + m.MoreOmitted - omissionsShown; more > 0 {
+	if more := max(len(omitted)-omissionsShown, 0) + m.MoreOmitted; more > 0 {
 		rows = append(rows, []any{"and " + counted(more, "more object") + " outside the migration; see -json"})
 	}
 	if len(rows) == 0 {

@@ -132,3 +132,16 @@ func TestOnlyACurrentReportOfTheSameSourceCoversAnOmission(t *testing.T) {
 		}
 	}
 }
+
+func TestAnExcludedVhostTakesOneRow(t *testing.T) {
+	t.Parallel()
+	m := importapi.Report{Vhost: "/", Omitted: []importapi.Omission{
+		{Kind: "vhost", Vhost: "crm", Name: "crm", IsExcluded: true, Reason: "by vhost"},
+		{Kind: "queue", Vhost: "/", Name: "mail", IsExcluded: true, Reason: "by name"},
+		{Kind: "queue", Vhost: "crm", Name: "leads", IsExcluded: true, Reason: "by vhost"},
+	}}
+	const want = "[[vhost crm excluded: by vhost] [queue mail excluded: by name]]"
+	if got := fmt.Sprint(verdictRows(m, false)[2:]); got != want {
+		t.Errorf("the rows are %s, not %s", got, want)
+	}
+}
