@@ -247,7 +247,7 @@ func progressLine(done, total int64, perSecond float64) string {
 	if total > done {
 		line += fmt.Sprintf(" of %s (%d %%)", thousands(total), percent(done, total))
 	}
-	line += ", " + thousands(int64(perSecond)) + " a second"
+	line += ", " + thousands(int64(perSecond)) + " per second"
 	if total > done && perSecond >= 1 {
 		const shownMax = 1000 * 3600 // seconds
 		line += fmt.Sprintf(", %v left", time.Duration(min(float64(total-done)/perSecond+1, shownMax))*time.Second)

@@ -100,7 +100,7 @@ func (c *Coordinator) Unsubscribed(group string, t *topic.Topic) (logstore.Condi
 	if more := len(names) - membersNamed; more > 0 {
 		names = append(names[:membersNamed], fmt.Sprintf("and %d more", more))
 	}
-	return unchanged, fmt.Errorf("%w (only these, which subscribe to '%s': %s)", &NonEmptyGroupError{group}, t.Name, strings.Join(names, ", "))
+	return unchanged, fmt.Errorf("%w (the members that subscribe to '%s': %s)", &NonEmptyGroupError{group}, t.Name, strings.Join(names, ", "))
 }
 
 func (c *Coordinator) headIsStill(n groupName, h head) bool {

@@ -109,7 +109,7 @@ func (r *RabbitMQ) askOnce(ctx context.Context, path string, answer any) error {
 	req.SetBasicAuth(r.User, r.Password)
 	res, err := sourceClient(&http.Transport{TLSClientConfig: r.TLS, DisableKeepAlives: true}).Do(req)
 	if err != nil {
-		return fmt.Errorf("%w; the URL is that of RabbitMQ's management API, such as http://HOST:15672", err)
+		return fmt.Errorf("%w; the URL must be that of RabbitMQ's management API, such as http://HOST:15672", err)
 	}
 	defer res.Body.Close() // it was only read
 	switch {
