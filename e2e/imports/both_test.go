@@ -94,6 +94,25 @@ func TestConflictsAndMissingRightsAreNamedBeforeAMove(t *testing.T) {
 	startJoiner(here, there).ends(1, lacking)
 }
 
+func TestImportersWarnOfDeadLettersWithCC(t *testing.T) {
+	t.Parallel()
+	here, there := startPolylog(t), startPolylog(t)
+	there.declare("dead", nil)
+	there.declare("work", amqp.Table{"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	must(t, there.do(func(ch *amqp.Channel) error {
+		return ch.Publish("", "work", false, false, amqp.Publishing{Headers: amqp.Table{"CC": []any{"audit"}}, Body: []byte("job")})
+	}))
+	const warning = "has dead letters with a CC header"
+	there.awaitReady("dead", 1)
+	startCommand(t, "import rabbitmq "+there.http+" -http "+here.http).ends(0, warning)
+
+	j := startJoiner(here, there).says(joined)
+	deliveries, leave := there.consume("dead")
+	defer leave()
+	next(t, deliveries, "job")
+	j.says(warning)
+}
+
 func TestRealRabbitMQMovesInSideBySide(t *testing.T) {
 	seed.Soak(t)
 	_, there := startRabbitMQ(t)

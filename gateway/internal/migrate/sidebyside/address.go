@@ -163,6 +163,16 @@ func withoutCounters(m importapi.Message) importapi.Message {
 	return m
 }
 
+// CCWarning follows the name of a queue that has a message for which MayRepeatCC is true.
+const CCWarning = "has dead letters with a CC header; if one is dead-lettered again at the other broker, " +
+	"the queues that CC selects can get an extra copy"
+
+// MayRepeatCC reports whether a message is a dead letter with a CC header. Its broker may no longer
+// route by that header, but AMQP cannot tell the other broker so. Removing it could lose a copy.
+func MayRepeatCC(p *message.Properties) bool {
+	return hasHeader(p, "CC") && hasHeader(p, message.HeaderDeath)
+}
+
 func hasHeader(p *message.Properties, name string) bool {
 	_, has := p.Headers.Get(name)
 	return has && p.Has(message.FlagHeaders)

@@ -151,7 +151,11 @@ func (c *carrier) Prepare(batch []*pump.Delivery) error {
 	var replyTos []string
 	for _, m := range batch {
 		var properties message.Properties
-		if !m.IsPrepared && properties.Parse(m.Properties) == nil && len(properties.ReplyTo) > 0 {
+		isNew := !m.IsPrepared && properties.Parse(m.Properties) == nil
+		if isNew && MayRepeatCC(&properties) && !c.q.hasWarnedOfCC.Swap(true) {
+			c.s.Warn(importapi.Object("queue", c.q.name, c.s.name) + " " + CCWarning)
+		}
+		if isNew && len(properties.ReplyTo) > 0 {
 			name, err := c.s.replyAddress(c.s.ctx, c.from, string(properties.ReplyTo), &mayLook)
 			if err != nil {
 				return declined{err}

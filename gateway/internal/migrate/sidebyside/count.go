@@ -58,6 +58,7 @@ type queue struct {
 	retryAt         time.Time
 	trouble         string
 	warned, refused time.Time
+	hasWarnedOfCC   atomic.Bool
 
 	// These belong to the goroutine that looks.
 	holdAfter   time.Time

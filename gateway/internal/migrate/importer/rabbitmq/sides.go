@@ -7,6 +7,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/sidebyside"
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -39,7 +40,7 @@ func (r *RabbitMQ) warnOfLateFederation(ctx context.Context) {
 const federatedHeader = "x-received-from"
 
 // warnOfMessages names a queue before the first of its messages is stored that asks for an answer,
-// or that a federation has brought.
+// that a federation has brought, or whose CC header could route it again.
 func (r *RabbitMQ) warnOfMessages(q *rabbitQueue, messages []importapi.Message) {
 	for _, m := range messages {
 		var p message.Properties
@@ -54,6 +55,9 @@ func (r *RabbitMQ) warnOfMessages(q *rabbitQueue, messages []importapi.Message) 
 		if _, isFederated := p.Headers.Get(federatedHeader); isFederated && !q.isFederated {
 			q.isFederated = true
 			r.WarnOnce("%v has messages that a federation has brought; if its upstream is this broker, they come TWICE or more", q)
+		}
+		if sidebyside.MayRepeatCC(&p) {
+			r.WarnOnce("%v %s", q, sidebyside.CCWarning)
 		}
 	}
 }
