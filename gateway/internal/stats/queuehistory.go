@@ -134,17 +134,17 @@ type DepthSample struct {
 }
 
 // DepthSamples returns a queue's current depth, followed by ever older samples. They are at least
-// step apart, and at most age old.
+// step apart, and end with the first that is at least age old.
 func (st *Stats) DepthSamples(t *topic.Topic, current queue.Depth, age, step time.Duration) []DepthSample {
 	now, h := st.Now(), &st.samples.rounds
 	all := []DepthSample{{now, current.Messages(), current.Ready, current.Unacknowledged}}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, r := range slices.Backward(h.all) {
-		if now.Sub(r.at) > age || r.at.UnixMilli() < t.Created {
+		if now.Sub(all[len(all)-1].At) >= age || r.at.UnixMilli() < t.Created {
 			break
 		}
-		if p, isKnown := r.find(t.ID); isKnown && all[len(all)-1].At.Sub(r.at) >= step {
+		if p, isKnown := r.find(t.ID); isKnown && all[len(all)-1].At.Sub(r.at) >= min(step, age) {
 			all = append(all, DepthSample{r.at, p.messages, p.ready, p.unacknowledged})
 		}
 	}

@@ -110,8 +110,8 @@ func (c *call) deleteParameter() (any, error) {
 var noClusterTags = policy.Parameter{Name: "cluster_tags", Value: []byte("[]")}
 
 // clusterTags returns no tags unless the parameter is an object.
-func (c *call) clusterTags() object {
-	var tags object
+func (c *call) clusterTags() any {
+	var tags map[string]json.RawMessage // decoding would round large numbers
 	if json.Unmarshal(c.Policies().Parameter(policy.Parameter{Name: noClusterTags.Name}), &tags) != nil || tags == nil {
 		return object{}
 	}

@@ -21,7 +21,8 @@ func (c *call) addDepthSamples(o object, t *topic.Topic, depth queue.Depth) {
 		for i, s := range past {
 			samples[i], sum = object{"sample": value(s), "timestamp": s.At.UnixMilli()}, sum+value(s)
 		}
-		details["samples"], details["avg"], details["avg_rate"] = samples, float64(sum)/float64(len(past)), 0.0
+		details["samples"], details["avg"] = samples, float64(sum)/float64(len(past))
+		details["avg_rate"] = details["rate"] // the best figure for a single sample
 		if newest, oldest := past[0], past[len(past)-1]; newest.At.After(oldest.At) {
 			details["avg_rate"] = float64(value(newest)-value(oldest)) / newest.At.Sub(oldest.At).Seconds()
 		}

@@ -211,7 +211,8 @@ func TestDepthSamplesAnswerLengthsAge(t *testing.T) {
 		}
 	}
 	f.want(200, "GET queues/%2F/q?columns=messages_details&lengths_age=60&lengths_incr=10", ``, `"avg":2.5,"avg_rate":0.3,`)
-	f.want(200, "GET queues/%2F/q?columns=messages_details&lengths_age=600&lengths_incr=60", ``, `"avg":4,"avg_rate":0,`)
+	f.want(200, "GET queues/%2F/q?columns=messages_details&lengths_age=600&lengths_incr=60", ``, `"avg":4,"avg_rate":0.2,`)
+	f.want(200, "GET queues/%2F/q?columns=messages_details&lengths_age=8&lengths_incr=8", ``, `"avg":2.5,"avg_rate":0.3,`)
 	for _, query := range []string{"", "?lengths_age=-1", "?lengths_age=x"} {
 		if got := f.want(200, "GET queues"+query, ``); strings.Contains(got, "samples") {
 			t.Errorf("%q gives samples: %s", query, got)
