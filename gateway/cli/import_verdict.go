@@ -223,15 +223,15 @@ func dropCoveredOmissions(reports []importapi.Report) {
 // omissionsShown bounds the table, because a selection can exclude thousands of objects.
 const omissionsShown = 50
 
-// withoutQueuesOfExcludedVhosts drops the rows that would only repeat the row of their vhost.
-func withoutQueuesOfExcludedVhosts(all []importapi.Omission) []importapi.Omission {
-	isExcluded := map[string]bool{}
+// withoutQueuesOfOmittedVhosts drops the rows that would only repeat the row of their vhost.
+func withoutQueuesOfOmittedVhosts(all []importapi.Omission) []importapi.Omission {
+	isOmitted := map[string]bool{}
 	for _, o := range all {
 		if o.Kind == "vhost" {
-			isExcluded[o.Vhost] = o.IsExcluded
+			isOmitted[o.Vhost] = true
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(o importapi.Omission) bool { return o.Kind == "queue" && isExcluded[o.Vhost] })
+	return slices.DeleteFunc(slices.Clone(all), func(o importapi.Omission) bool { return o.Kind == "queue" && isOmitted[o.Vhost] })
 }
 
 // verdictRows returns nothing for a report without verdicts.
@@ -248,7 +248,7 @@ func verdictRows(m importapi.Report, isRollback bool) (rows [][]any) {
 			rows = append(rows, []any{word(r.Kind), word(r.Name), printable.Line(verdict)})
 		}
 	}
-	omitted := withoutQueuesOfExcludedVhosts(m.Omitted)
+	omitted := withoutQueuesOfOmittedVhosts(m.Omitted)
 	for _, o := range omitted[:min(len(omitted), omissionsShown)] {
 		verdict := importapi.MustWait
 		if o.IsExcluded {

@@ -133,14 +133,16 @@ func TestOnlyACurrentReportOfTheSameSourceCoversAnOmission(t *testing.T) {
 	}
 }
 
-func TestAnExcludedVhostTakesOneRow(t *testing.T) {
+func TestAnOmittedVhostTakesOneRow(t *testing.T) {
 	t.Parallel()
 	m := importapi.Report{Vhost: "/", Omitted: []importapi.Omission{
 		{Kind: "vhost", Vhost: "crm", Name: "crm", IsExcluded: true, Reason: "by vhost"},
 		{Kind: "queue", Vhost: "/", Name: "mail", IsExcluded: true, Reason: "by name"},
 		{Kind: "queue", Vhost: "crm", Name: "leads", IsExcluded: true, Reason: "by vhost"},
+		{Kind: "vhost", Vhost: "hr", Name: "hr", Reason: "not joined"},
+		{Kind: "queue", Vhost: "hr", Name: "jobs", Reason: "not joined"},
 	}}
-	const want = "[[vhost crm excluded: by vhost] [queue mail excluded: by name]]"
+	const want = "[[vhost crm excluded: by vhost] [queue mail excluded: by name] [vhost hr must wait: not joined]]"
 	if got := fmt.Sprint(verdictRows(m, false)[2:]); got != want {
 		t.Errorf("the rows are %s, not %s", got, want)
 	}
