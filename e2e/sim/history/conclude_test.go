@@ -21,7 +21,7 @@ import (
 const resumeLimit = 30 * time.Second
 
 // wholeLimit is the time after that within which the cluster can bear the next failure, unless
-// its disks are slow (replayTime).
+// its disks are slow or its log is long (replayTime).
 const wholeLimit = 15 * time.Second
 
 // probes write one message each. A Kafka client asks its node for the partition's leader.
@@ -95,11 +95,11 @@ func (w *world) heal() {
 	w.doubtful, w.upset = nil, false
 }
 
-// replayTime is how long slow disks may add to wholeLimit. A new replica replays all Raft entries
-// since the last snapshot of NATS, and syncs each of them in its Raft log and in the stream.
+// replayTime is how long a new replica may add to wholeLimit. It replays all Raft entries since the
+// last snapshot of NATS, and syncs each of them in its Raft log and in the stream. On healthy
+// disks, wholeLimit covers about 10,000 entries.
 func (w *world) replayTime() time.Duration {
-	each := w.script.duration("syncs")
-	if !w.isCluster() || each == 0 {
+	if !w.isCluster() {
 		return 0
 	}
 	var entries uint64
@@ -107,7 +107,9 @@ func (w *world) replayTime() time.Duration {
 		s, _ := b.Status() // it has no entries after an error
 		entries = max(entries, s.Order.Last)
 	}
-	return 2 * each * time.Duration(entries)
+	const healthySync = 700 * time.Microsecond // the mean of a simulated disk
+	syncs := 2 * time.Duration(entries)
+	return syncs*w.script.duration("syncs") + max(syncs*healthySync-wholeLimit, 0)
 }
 
 func (w *world) checkWhole() error {

@@ -54,7 +54,7 @@
 //	         other rules hold while an operator sets and lifts a quota on the vhost of the flows,
 //	         and during a disk alarm.
 //	stuck    Every node confirms writes within resumeLimit of the last fault. The cluster tolerates
-//	         another fault within wholeLimit, plus the time to build a replica on slow disks. All
+//	         another fault within wholeLimit, plus the time that a new replica may need. All
 //	         writers and readers then resume, and reconnect only if they got an error. All queues
 //	         eventually drain. A restore's gap stays hidden until a record follows it.
 //	nodes    No node exits on its own, and no healthy node is expired. At the end, all nodes have
