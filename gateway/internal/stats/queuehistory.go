@@ -134,7 +134,7 @@ type DepthSample struct {
 }
 
 // DepthSamples returns a queue's current depth, followed by ever older samples. They are at least
-// step apart, and end with the first that is at least age old.
+// min(step, age) apart, and go back until they span age, or as far as the history reaches.
 func (st *Stats) DepthSamples(t *topic.Topic, current queue.Depth, age, step time.Duration) []DepthSample {
 	now, h := st.Now(), &st.samples.rounds
 	all := []DepthSample{{now, current.Messages(), current.Ready, current.Unacknowledged}}

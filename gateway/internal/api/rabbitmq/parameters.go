@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"slices"
@@ -110,9 +111,10 @@ func (c *call) deleteParameter() (any, error) {
 var noClusterTags = policy.Parameter{Name: "cluster_tags", Value: []byte("[]")}
 
 // clusterTags returns no tags unless the parameter is an object.
-func (c *call) clusterTags() any {
-	var tags map[string]json.RawMessage // decoding would round large numbers
-	if json.Unmarshal(c.Policies().Parameter(policy.Parameter{Name: noClusterTags.Name}), &tags) != nil || tags == nil {
+func (c *call) clusterTags() (tags object) {
+	d := json.NewDecoder(bytes.NewReader(c.Policies().Parameter(policy.Parameter{Name: noClusterTags.Name})))
+	d.UseNumber() // a float64 would round large numbers
+	if d.Decode(&tags) != nil || tags == nil {
 		return object{}
 	}
 	return tags

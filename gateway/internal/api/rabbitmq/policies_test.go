@@ -161,4 +161,6 @@ func TestGlobalParametersListTheClusterIDAndTags(t *testing.T) {
 	f.want(201, "PUT global-parameters/cluster_tags", `{"value":{"zone":"a"}}`)
 	f.want(200, "GET overview", ``, `"cluster_tags":{"zone":"a"}`)
 	f.want(200, "GET global-parameters?page=1", ``, `{"name":"cluster_tags","value":{"zone":"a"}}`, id, `"total_count":2`)
+	f.want(204, "PUT global-parameters/cluster_tags", `{"value":{"zone":"a","rack":9007199254740993}}`)
+	f.want(200, "GET overview?columns=cluster_tags.rack", ``, `"cluster_tags":{"rack":9007199254740993}`)
 }
