@@ -97,7 +97,7 @@ func (w *world) heal() {
 
 // replayTime is how long a new replica may add to wholeLimit. It replays all Raft entries since the
 // last snapshot of NATS, and syncs each of them in its Raft log and in the stream. On healthy
-// disks, wholeLimit covers about 10,000 entries.
+// disks, wholeLimit covers 7,500 entries.
 func (w *world) replayTime() time.Duration {
 	if !w.isCluster() {
 		return 0
@@ -107,7 +107,8 @@ func (w *world) replayTime() time.Duration {
 		s, _ := b.Status() // it has no entries after an error
 		entries = max(entries, s.Order.Last)
 	}
-	const healthySync = 700 * time.Microsecond // the mean of a simulated disk
+	// A healthy disk needs a mean of 0.7 ms. The rest is for the entries written during the replay.
+	const healthySync = time.Millisecond
 	syncs := 2 * time.Duration(entries)
 	return syncs*w.script.duration("syncs") + max(syncs*healthySync-wholeLimit, 0)
 }
