@@ -1,7 +1,6 @@
 package rabbitmq
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"slices"
@@ -111,13 +110,12 @@ func (c *call) deleteParameter() (any, error) {
 var noClusterTags = policy.Parameter{Name: "cluster_tags", Value: []byte("[]")}
 
 // clusterTags returns no tags unless the parameter is an object.
-func (c *call) clusterTags() (tags object) {
-	d := json.NewDecoder(bytes.NewReader(c.Policies().Parameter(policy.Parameter{Name: noClusterTags.Name})))
-	d.UseNumber() // a float64 would round large numbers
-	if d.Decode(&tags) != nil || tags == nil {
+func (c *call) clusterTags() object {
+	tags, err := api.ParseFields(c.Policies().Parameter(policy.Parameter{Name: noClusterTags.Name}))
+	if err != nil || tags.Values == nil {
 		return object{}
 	}
-	return tags
+	return tags.Values
 }
 
 // listGlobalParameters includes the two parameters that RabbitMQ sets by itself. They are not
