@@ -19,10 +19,11 @@ const (
 	SeventhRelease = "bf08567d"
 	EighthRelease  = "b22330ad"
 	NinthRelease   = "f12ec818"
+	TenthRelease   = "b93d5c84"
 )
 
 // LastRelease is the newest release. scripts/release.txt and scripts/chaos.sh name it too.
-const LastRelease = NinthRelease
+const LastRelease = TenthRelease
 
 // FindRelease returns an error if the checkout lacks the history with a release.
 func FindRelease(commit string) error {
