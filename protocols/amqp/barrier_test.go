@@ -78,111 +78,39 @@ func TestBarrierHoldsAcksAndTheirCreditWhileAPublishIsBlocked(t *testing.T) {
 	})
 }
 
-func TestBarrierCountsOneFailedDeliveryForAFailedPublish(t *testing.T) {
+// As in RabbitMQ, neither acks nor commits on other channels depend on the failed channel, whether or
+// not the client has answered its close.
+func TestFailedPublishAffectsOnlyItsChannel(t *testing.T) {
 	t.Parallel()
-	withTimedQueue(t, lettersTo("dead", client.Table{"x-delivery-limit": 0}), func(q timedQueue) {
-		q.declareWith("dead", nil)
-		r := q.b.workerWithJobs(2)
+	withTimedQueue(t, nil, func(q timedQueue) {
+		r := q.b.workerWithJobs(3)
 		r.write(resultFor(2, "missing"))
 		expect[wire.ChannelClose](r, 2)
+		r.write(resultFor(2, "missing"))
 		r.ackAndWait(1)
+		time.Sleep(time.Minute)
 		r.send(2, &wire.ChannelCloseOk{})
 		r.ackAndWait(2)
-		r.send(0, &wire.ConnectionClose{})
-		expect[wire.ConnectionCloseOk](r, 0)
-		q.takeAll("q", "job")
-		q.takeAll("dead", "job")
-	})
-}
-
-// The library answers the close before the application acknowledges its job.
-func TestBarrierRequeuesTheJobOfAFailedPublishAfterTheClose(t *testing.T) {
-	t.Parallel()
-	for name, c := range map[string]struct {
-		prepare func(jobs, results *client.Channel) error
-		left    []string
-	}{
-		"plain":                 {func(_, _ *client.Channel) error { return nil }, []string{"current", "prefetched"}},
-		"results are confirmed": {func(_, results *client.Channel) error { return results.Confirm(false) }, nil},
-		"acks are committed":    {func(jobs, _ *client.Channel) error { return jobs.Tx() }, []string{"current", "prefetched"}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			withTimedQueue(t, nil, func(q timedQueue) {
-				put(q.t, q.Channel, "q", "current", "prefetched")
-				q.expectCount(2)
-				conn := q.b.dial()
-				jobs, err := conn.Channel()
-				q.check(err)
-				results, err := conn.Channel()
-				q.check(errors.Join(err, c.prepare(jobs, results)))
-				for range 2 {
-					_, _, err := jobs.Get("q", false)
-					q.check(err)
-				}
-				q.check(results.Publish("missing", "", false, false, client.Publishing{}))
-				time.Sleep(time.Second)
-				q.check(jobs.Ack(1, false))
-				_ = jobs.Ack(2, false) // a transactional channel may be closed by now
-				time.Sleep(time.Second)
-				q.takeAll("q", c.left...)
-			})
-		})
-	}
-}
-
-// A worker holds three jobs in each round, and acknowledges them after some publishes have failed.
-func TestBarrierRequeuesConcurrentJobsWithoutStallingTheQueue(t *testing.T) {
-	t.Parallel()
-	withTimedQueue(t, nil, func(q timedQueue) {
-		conn := q.b.dial()
-		jobs, err := conn.Channel()
-		q.check(err)
-		for _, round := range []struct {
-			pause    time.Duration
-			failures int
-			left     []string
-		}{
-			{0, 1, []string{"a", "b", "c"}},
-			{0, 0, nil},
-			{0, 1, []string{"c"}},
-			{0, 2, []string{"a", "c"}},
-			{0, 5, []string{"a", "b", "c"}},
-			{0, 1, []string{"c"}},
-			{2 * time.Minute, 1, []string{"a", "b", "c"}},
-		} {
-			time.Sleep(round.pause)
-			put(q.t, q.Channel, "q", "a", "b", "c")
-			q.expectCount(3)
-			var held []client.Delivery
-			for range 3 {
-				d, _, err := jobs.Get("q", false)
-				q.check(err)
-				held = append(held, d)
-			}
-			for range round.failures {
-				results, err := conn.Channel()
-				q.check(err)
-				q.check(results.Publish("missing", "", false, false, client.Publishing{}))
-			}
-			time.Sleep(time.Second)
-			q.check(errors.Join(held[2].Ack(false), held[0].Ack(false), held[1].Ack(false)))
-			time.Sleep(time.Second)
-			q.takeAll("q", round.left...)
-		}
-	})
-}
-
-func TestBarrierClosesAClientThatIgnoresAFailedPublish(t *testing.T) {
-	t.Parallel()
-	withTimedQueue(t, nil, func(q timedQueue) {
-		r := q.b.workerWithJobs(2)
+		r.channel(2)
+		r.send(1, &wire.TxSelect{})
+		expect[wire.TxSelectOk](r, 1)
 		r.write(resultFor(2, "missing"))
 		expect[wire.ChannelClose](r, 2)
-		r.ackAndWait(1)
-		time.Sleep(6 * time.Second)
-		r.send(1, &wire.BasicAck{DeliveryTag: 2})
-		r.closing(wire.ConnectionForced)
-		q.b.ready("q", 2)
+		r.send(1, &wire.BasicAck{DeliveryTag: 3}, &wire.TxCommit{})
+		expect[wire.TxCommitOk](r, 1)
+		r.send(0, &wire.ConnectionClose{})
+		expect[wire.ConnectionCloseOk](r, 0)
+		q.takeAll("q")
+	})
+}
+
+func TestFailedPublishRequeuesTheJobsOfItsChannel(t *testing.T) {
+	t.Parallel()
+	withTimedQueue(t, nil, func(q timedQueue) {
+		r := q.b.workerWithJobs(1)
+		r.write((&wire.BasicAck{DeliveryTag: 1}).AppendFrame(resultFor(1, "missing"), 1))
+		r.channelClosed(1, wire.NotFound)
+		q.takeAll("q", "job")
 	})
 }
 
@@ -206,22 +134,6 @@ func TestBarrierDelaysAResponseBehindAHeldAck(t *testing.T) {
 	})
 }
 
-func TestBarrierFailsACommitAndACloseBehindAFailedPublish(t *testing.T) {
-	t.Parallel()
-	withTimedQueue(t, nil, func(q timedQueue) {
-		r := q.b.workerWithJobs(1)
-		r.send(1, &wire.TxSelect{})
-		expect[wire.TxSelectOk](r, 1)
-		r.write(resultFor(2, "missing"))
-		expect[wire.ChannelClose](r, 2)
-		r.send(1, &wire.BasicAck{DeliveryTag: 1}, &wire.TxCommit{})
-		r.channelClosed(1, wire.PreconditionFailed)
-		r.send(0, &wire.ConnectionClose{})
-		r.expectFailedClose(wire.NotFound)
-		q.expectCount(1)
-	})
-}
-
 func TestBarrierFailsACloseWhoseBlockedPublishIsDropped(t *testing.T) {
 	t.Parallel()
 	withTimedQueue(t, nil, func(q timedQueue) {
@@ -237,26 +149,33 @@ func TestBarrierFailsACloseWhoseBlockedPublishIsDropped(t *testing.T) {
 	})
 }
 
-func TestBarrierRequeuesAnAckBehindAPublishThatFailsAtItsCommit(t *testing.T) {
+func TestPublishThatFailsAtItsCommitRequeuesOnlyTheJobsOfItsChannel(t *testing.T) {
 	t.Parallel()
-	order, nodes := newCluster(t, 1)
-	seat, admin := order.Node(), nodes[0].app("q", "results")
-	admin.exchange("x", "fanout", nil)
-	admin.bind("x", "results", "", nil)
-	behind := startNode(t, logstore.Options{FS: vfs.NewMem(), Sequencer: seat}, queue.Options{Node: "n2", Epoch: 2, Shared: true})
-	r := behind.workerWithJobs(1)
-	admin.ok(behind.server.o.Router.CatchUp(t.Context()))
-	seat.Hold()
-	defer seat.Release()
-	admin.ok(admin.ExchangeDelete("x", false, false))
-	r.write((&wire.ChannelClose{}).AppendFrame((&wire.BasicAck{DeliveryTag: 1}).AppendFrame(resultFor(1, "x"), 1), 1))
-	seed.Await(t, "the ack is read", func() (is bool) {
-		behind.server.roster.Each(func(c *connection) { is = is || c.settler.Barrier.IsHolding() })
-		return is
-	})
-	seat.Release()
-	r.channelClosed(1, wire.NotFound)
-	nodes[0].ready("q", 1)
+	for channel, requeued := range map[uint16]int64{1: 1, 2: 0} {
+		order, nodes := newCluster(t, 1)
+		seat, admin := order.Node(), nodes[0].app("q", "results")
+		admin.exchange("x", "fanout", nil)
+		admin.bind("x", "results", "", nil)
+		behind := startNode(t, logstore.Options{FS: vfs.NewMem(), Sequencer: seat}, queue.Options{Node: "n2", Epoch: 2, Shared: true})
+		r := behind.workerWithJobs(1)
+		admin.ok(behind.server.o.Router.CatchUp(t.Context()))
+		seat.Hold()
+		defer seat.Release()
+		admin.ok(admin.ExchangeDelete("x", false, false))
+		r.write((&wire.BasicAck{DeliveryTag: 1}).AppendFrame(resultFor(channel, "x"), 1))
+		seed.Await(t, "the ack is read", func() (is bool) {
+			behind.server.roster.Each(func(c *connection) { is = is || c.settler.Barrier.IsHolding() })
+			return is
+		})
+		seat.Release()
+		r.channelClosed(channel, wire.NotFound)
+		r.send(0, &wire.ConnectionClose{})
+		expect[wire.ConnectionCloseOk](r, 0)
+		if got := behind.server.Figures().Acknowledged; got != 1-requeued {
+			t.Errorf("after a failure on channel %d, %d jobs are acknowledged", channel, got)
+		}
+		nodes[0].ready("q", requeued)
+	}
 }
 
 // A channel with confirms makes the commit fail at once, and the other channel gets no nack.

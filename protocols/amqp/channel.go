@@ -104,13 +104,9 @@ func (ch *channel) take(f wire.Frame) error {
 	return raise(wire.FrameErrorCode, "unknown frame type %d", f.Type)
 }
 
-var errPublishOnClosedChannel = raise(wire.PreconditionFailed, "a message was published on a channel that the broker had closed")
-
 // takeClosing acts on a method that comes after channel.close was sent.
 func (ch *channel) takeClosing(id wire.MethodID, args []byte) error {
 	switch id {
-	case wire.BasicPublishID:
-		ch.dropPublish(errPublishOnClosedChannel)
 	case wire.ChannelCloseOkID:
 		ch.forget()
 	case wire.ChannelCloseID: // it crossed ours; ours is still to be answered
@@ -118,17 +114,6 @@ func (ch *channel) takeClosing(id wire.MethodID, args []byte) error {
 		return ch.c.out.Await()
 	}
 	return nil
-}
-
-// dropPublish keeps acks on other channels from taking effect after a dropped publish. A publisher
-// that uses confirms or transactions learns of the loss, and may then settle its job deliberately.
-func (ch *channel) dropPublish(cause error) {
-	ch.c.settler.Barrier.Drop(ch, cause)
-	if !ch.confirming && !ch.transactional {
-		for _, other := range ch.c.channels {
-			other.ledger.Suspect()
-		}
-	}
 }
 
 // write appends a method, unless the channel is silent.
@@ -158,7 +143,7 @@ func (ch *channel) syncAcks() error {
 	if err := ch.c.settler.Flush(); err != nil {
 		return err
 	}
-	// After these two failures, the barrier has turned acknowledgements into requeues.
+	// After these two failures, the settler has turned acknowledgements into requeues.
 	if err := ch.c.PublishFailure(); err != nil {
 		return err
 	}
@@ -184,9 +169,6 @@ func (ch *channel) fail(e *exception) error {
 	await := ch.c.publisher.Uploads(&ch.order)
 	if err := ch.c.flushPublishes(await == nil || await()); err != nil {
 		return explain(err)
-	}
-	if e.method == wire.BasicPublishID || e.method == wire.TxCommitID {
-		ch.dropPublish(e)
 	}
 	ch.closing = true
 	ch.forgetContent()
@@ -244,7 +226,6 @@ func (ch *channel) release(why queue.Why) {
 func (ch *channel) forget() {
 	ch.c.show(func() { delete(ch.c.channels, ch.id) })
 	ch.c.s.o.Clients.CloseChannel(&ch.c.Listed)
-	ch.c.settler.Barrier.NoteClosed(ch)
 	ch.c.last = nil
 	ch.c.s.counts.channels.Add(-1)
 }

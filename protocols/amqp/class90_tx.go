@@ -60,18 +60,14 @@ func (ch *channel) publishInTx(m *publication) error {
 	return ch.chargeTx()
 }
 
-func rolledBackAfter(loss error) error {
-	return raise(wire.PreconditionFailed, "the transaction was rolled back, because an earlier publish failed: %v", loss)
-}
-
 // commitTx stores publishes, acks and rejects as one transaction of the log.
 func (ch *channel) commitTx(tx *amqpconn.Transaction) error {
 	c := ch.c
 	if err := c.settled(); err != nil {
 		return err
 	}
-	if loss := c.settler.Barrier.Loss(); loss != nil && tx.Deliveries > 0 {
-		return rolledBackAfter(loss)
+	if e := ch.refusal.Load(); e != nil { // of a publish before tx.select
+		return e
 	}
 	r, err := c.publisher.RouteTx(tx.Published.Len(), tx.Published.All)
 	if err != nil {

@@ -27,84 +27,26 @@ func (p *peer) acceptUnsettled(id uint32) {
 	p.send(&wire.Disposition{Role: wire.Receiver, First: id, Last: id, State: wire.State{Kind: wire.Accepted}})
 }
 
-func TestBarrierReleasesJobsUntilTheClientKnowsOfAFailedSend(t *testing.T) {
-	t.Parallel()
-	b := startBroker(t)
-	p := b.workerWithJobs(1)
-	p.transfer(wire.Transfer{Settled: true}, []byte("no message"))
-	p.told(expect[*wire.Detach](p).Error, wire.DecodeError)
-	p.acceptUnsettled(0)
-	if got := expect[*wire.Disposition](p).State.Kind; got != wire.Released {
-		t.Errorf("before the client's detach, the outcome is %v", got)
-	}
-	p.send(&wire.Detach{Closed: true})
-	p.send(&wire.Flow{IncomingWindow: 1 << 20, Handle: wire.Some(1), DeliveryCount: wire.Some(1), LinkCredit: wire.Some(1)})
-	expect[*wire.Transfer](p)
-	p.acceptUnsettled(1)
-	if got := expect[*wire.Disposition](p).State.Kind; got != wire.Accepted {
-		t.Errorf("the outcome of a later delivery is %v", got)
-	}
-	b.ready("work", 0)
-}
-
-// The library answers the detach before the application accepts its job.
-func TestBarrierRequeuesTheJobOfAFailedSendAfterTheDetach(t *testing.T) {
+func TestFailedSendAffectsOnlyItsLink(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
 	p := b.workerWithJobs(2)
 	p.transfer(wire.Transfer{Settled: true}, []byte("no message"))
-	expect[*wire.Detach](p)
-	p.send(&wire.Detach{Closed: true})
-	for i, id := range []uint32{1, 0} {
+	p.told(expect[*wire.Detach](p).Error, wire.DecodeError)
+	for id := range uint32(2) { // before and after the client's detach
 		p.acceptUnsettled(id)
-		if got := expect[*wire.Disposition](p).State; got.Kind != wire.Modified || got.DeliveryFailed != (i == 0) {
-			t.Errorf("the outcome of delivery %d is %+v", id, got)
+		if got := expect[*wire.Disposition](p).State.Kind; got != wire.Accepted {
+			t.Errorf("the outcome of delivery %d is %v", id, got)
+		}
+		if id == 0 {
+			p.send(&wire.Detach{Closed: true})
 		}
 	}
-	b.ready("work", 2)
-}
-
-func TestBarrierIgnoresSettledDeliveriesInARange(t *testing.T) {
-	t.Parallel()
-	b := startBroker(t)
-	p := b.workerWithJobs(1)
-	p.transfer(wire.Transfer{Settled: true}, []byte("no message"))
-	expect[*wire.Detach](p)
-	p.send(&wire.Detach{Closed: true})
-	p.acceptUnsettled(0)
-	expect[*wire.Disposition](p)
-	p.send(&wire.Flow{IncomingWindow: 1 << 20, Handle: wire.Some(1), DeliveryCount: wire.Some(1), LinkCredit: wire.Some(1)})
-	expect[*wire.Transfer](p)
-	p.send(&wire.Disposition{Role: wire.Receiver, First: 0, Last: 1, State: wire.State{Kind: wire.Accepted}})
-	if got := expect[*wire.Disposition](p).State.Kind; got != wire.Accepted {
-		t.Errorf("the outcome of a later delivery is %v", got)
+	p.send(&wire.End{})
+	if e := expect[*wire.End](p).Error; e != nil {
+		t.Errorf("the session ends with %v", e)
 	}
 	b.ready("work", 0)
-}
-
-func TestBarrierFailsACommitAfterAFailedSend(t *testing.T) {
-	t.Parallel()
-	w := startWorker(t, nil)
-	id := w.declareTxn()
-	w.receive(fromIn, "in", 1)
-	expect[*wire.Transfer](w.peer)
-	w.transfer(wire.Transfer{Handle: toOut, Settled: true}, []byte("no message"))
-	expect[*wire.Detach](w.peer)
-	w.send(&wire.Detach{Handle: toOut, Closed: true})
-	w.send(&wire.Disposition{Role: wire.Receiver, Settled: true, State: wire.State{Kind: wire.Accepted, TxnID: id}})
-	if s := w.discharge(id, false); s.Kind != wire.Rejected {
-		t.Errorf("the state of the commit is %+v", s)
-	}
-	w.isUndone()
-}
-
-func TestBarrierFailsAnEndBehindAFailedSend(t *testing.T) {
-	t.Parallel()
-	p := startBroker(t).workerWithJobs(0)
-	p.transfer(wire.Transfer{Settled: true}, []byte("no message"))
-	expect[*wire.Detach](p)
-	p.send(&wire.End{})
-	p.told(expect[*wire.End](p).Error, wire.DecodeError)
 }
 
 func TestBarrierFailsADetachBehindABlockedOutcome(t *testing.T) {

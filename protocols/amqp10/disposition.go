@@ -45,9 +45,6 @@ func (s *session) disposition(d *wire.Disposition) error {
 	case !d.Settled && (d.State.Kind == wire.NoState || d.State.Kind == wire.Received):
 		return nil
 	}
-	if verdict := s.judge(d); s.barrier.LateLoss(verdict) != nil {
-		d.State = wire.State{Kind: wire.Modified, DeliveryFailed: verdict == amqpconn.RequeueAsFailed}
-	}
 	how := outcomeOf(&d.State)
 	if how.kind == requeued {
 		s.beforeRequeue()
@@ -89,36 +86,6 @@ func (s *session) disposition(d *wire.Disposition) error {
 		s.sendLocked(&b.answers[0])
 	}
 	return nil
-}
-
-// dropPublish keeps outcomes from taking effect after a dropped message. A sender that waits for an
-// outcome learns of the loss, and may then settle its job deliberately.
-func (s *session) dropPublish(l *link, cause error, isSettled bool) {
-	s.barrier.Drop(l, cause)
-	if isSettled {
-		s.suspectDeliveries()
-	}
-}
-
-func (s *session) suspectDeliveries() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	g := &s.outgoing.ledger
-	s.suspects.NoteDrop(uint64(g.sent), len(g.entries)-g.taken)
-}
-
-// judge decides whether an outcome must become a requeue, because of an earlier dropped message.
-func (s *session) judge(d *wire.Disposition) amqpconn.Verdict {
-	if s.suspects == (amqpconn.Suspects{}) || outcomeOf(&d.State).kind == requeued {
-		return amqpconn.Proceed
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	g := &s.outgoing.ledger
-	for i := range g.within(d.First, d.Last) { // the range may begin with settled deliveries
-		return s.suspects.Judge(uint64(g.entries[i].number))
-	}
-	return amqpconn.Proceed
 }
 
 // makeRoomForAnnotations waits for earlier outcomes, so that the settler and the barrier each keep

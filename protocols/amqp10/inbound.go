@@ -46,8 +46,6 @@ type arrival struct {
 	id      uint32
 	settled bool   // the client wants no outcome
 	txn     []byte // the id of its transaction, or nil
-	// isAnswered says that the present frame has got its outcome at once.
-	isAnswered bool
 }
 
 // acceptInbound answers the attach of a link whose messages are requests. It accepts each message
@@ -141,7 +139,6 @@ func (in *inbound) grant() {
 
 // transfer acts on a frame. A message that comes in one frame is not copied.
 func (in *inbound) transfer(t *wire.Transfer, payload []byte) error {
-	in.arrival.isAnswered = false
 	if err := in.identify(t); err != nil {
 		return err
 	}
@@ -233,7 +230,7 @@ func (in *inbound) forgetPartial() {
 // settle tells the outcome of a delivery at once, if the client wants one.
 func (in *inbound) settle(d *arrival, outcome wire.State) {
 	if !d.settled {
-		outcome.TxnID, d.isAnswered = d.txn, true
+		outcome.TxnID = d.txn
 		in.l.sendOutcome(d.id, d.id, outcome)
 	}
 }

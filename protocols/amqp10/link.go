@@ -157,7 +157,6 @@ func (s *session) detach(d *wire.Detach) error {
 		}
 	}
 	s.c.show(func() { delete(s.links, l.handle) })
-	s.barrier.NoteClosed(l)
 	s.last = nil
 	return nil
 }

@@ -30,8 +30,7 @@ type session struct {
 	requeues  amqpconn.Requeues
 	order     amqpconn.Order // of its publishes
 	barrier   amqpconn.Barrier
-	putOff    *putOff           // nil unless a request waits for uploads
-	suspects  amqpconn.Suspects // of pre-settled messages that were dropped
+	putOff    *putOff // nil unless a request waits for uploads
 
 	nextIncomingID atomic.Uint32 // the transfer-id of the client's next frame
 	sinceWindow    int           // transfer frames since the reader renewed the window
@@ -86,9 +85,6 @@ func (s *session) take(f frame) error {
 	}
 	if s.silent { // the frame has crossed the broker's end
 		s.c.transactions.doom(transactionOf(f), errCrossed)
-		if _, isTransfer := f.performative.(*wire.Transfer); isTransfer {
-			s.barrier.Drop(s, errSentTooLate)
-		}
 		return nil
 	}
 	err := s.perform(f)
@@ -99,8 +95,6 @@ func (s *session) take(f frame) error {
 }
 
 var errCrossed = raise(wire.IllegalState, "part of the transaction was sent on a link or session that the broker had already closed")
-
-var errSentTooLate = raise(wire.IllegalState, "a message was sent on a link or session that the broker had already closed")
 
 // transactionOf returns the id of the transaction that a frame belongs to, or nil.
 func transactionOf(f frame) []byte {
@@ -250,9 +244,6 @@ func (s *session) transfer(t *wire.Transfer, payload []byte) (err error) {
 	}
 	if l.silent {
 		s.c.transactions.doom(t.State.TxnID, errCrossed)
-		if l.publishes() {
-			s.dropPublish(l, errSentTooLate, t.Settled)
-		}
 		return nil // the frame has crossed the broker's detach
 	}
 	in, ok := l.end.(*inbound)
@@ -263,9 +254,6 @@ func (s *session) transfer(t *wire.Transfer, payload []byte) (err error) {
 	}
 	if err != nil {
 		s.c.transactions.doom(t.State.TxnID, err)
-		if l.publishes() && !in.arrival.isAnswered {
-			s.dropPublish(l, err, t.Settled || in.arrival.settled)
-		}
 	}
 	return l.fail(err)
 }

@@ -192,7 +192,7 @@ func (f *confirmer) fail(o *outcome, why error) {
 		r.receipt = new(o.From.receipt)
 	}
 	if f.failure.CompareAndSwap(nil, &r) {
-		f.settler.Barrier.DropEarlier(f, &r)
+		f.settler.Barrier.Drop(&r)
 		f.Post(func() error { return &r })
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -18,8 +19,8 @@ import (
 type Ledger struct {
 	// Holder has the leases of the entries. It belongs to the reader.
 	Holder *queue.Holder
-	// suspects belongs to the reader too.
-	suspects Suspects
+	// hasFailed is set by Fail.
+	hasFailed atomic.Bool
 
 	mu      sync.Mutex
 	nextTag uint64 // 1 at first
@@ -232,16 +233,9 @@ func (l *Ledger) Unsettled() int {
 	return l.live
 }
 
-// Suspect records that the broker has dropped a publish, which may be the result of any delivery so
-// far. Only the reader calls it.
-func (l *Ledger) Suspect() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.suspects.NoteDrop(l.nextTag, l.live)
-}
-
-// Judge decides on an ack or a final reject that begins with an entry. Only the reader calls it.
-func (l *Ledger) Judge(first Entry) Verdict { return l.suspects.Judge(first.tag) }
+// Fail says that the channel is about to close for a publish that the publisher had accepted. The
+// close would have requeued the channel's messages, so acks that follow the publish do that too.
+func (l *Ledger) Fail() { l.hasFailed.Store(true) }
 
 // HasIssued reports whether a delivery has had the tag.
 func (l *Ledger) HasIssued(tag uint64) bool {
