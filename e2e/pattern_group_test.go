@@ -16,7 +16,7 @@ import (
 func TestPatternGroupGetsTheFirstMessagesOfANewQueue(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
-	b := harness.Start(t, harness.Options{Env: []string{"POLYLOG_QUEUE_ACK_POLICY=until-read", "POLYLOG_GROUP_DISCOVERY_TIME=2m"}})
+	b := harness.Start(t, harness.Options{Env: []string{"POLYLOG_QUEUE_ACK_POLICY=until-read", "POLYLOG_GROUP_DISCOVERY_TIME=2m", "POLYLOG_GROUP_REPLAY_WINDOW=0s"}})
 	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	client.Declare(t, ch, "jobs.old", nil)
 	workOff(t, b, "jobs.old", 1)

@@ -33,7 +33,7 @@ func TestCommandsKnowShareGroups(t *testing.T) {
 // A queue moves to a group with the new protocol, keeps its messages for it, and moves back.
 func TestCommandsKnowGroupsWithTheNewProtocol(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv, "POLYLOG_GROUP_REPLAY_WINDOW=0s"}})
 	conn := client.DialAMQP(t, b)
 	client.Declare(t, client.OpenChannel(t, conn), "orders", amqp.Table{"x-ack-policy": "until-read"})
 	orders := client.Numbered("order", 5)

@@ -15,7 +15,7 @@ import (
 func TestTopicSetDryRunPredictsDeletions(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
-	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv, "POLYLOG_RETENTION_INTERVAL=1s"}})
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv, "POLYLOG_RETENTION_INTERVAL=1s", "POLYLOG_GROUP_REPLAY_WINDOW=0s"}})
 	conn := client.DialAMQP(t, b)
 	ch := client.OpenChannel(t, conn)
 	// Of six records, the first is unacknowledged, three are acknowledged, and a group has read two.

@@ -90,12 +90,9 @@ func (g *Gateway) diskPressure() func() bool {
 	if err != nil {
 		return nil // the disk does not tell its free space either
 	}
-	margin, fullest := min(earlyMargin, size/earlyShare), g.store.Room
-	if g.node != nil {
-		fullest = g.node.FullestDisk
-	}
+	margin := min(earlyMargin, size/earlyShare)
 	return func() bool {
-		room := fullest()
+		room := g.fullestDisk()
 		return room.Free < room.Min+margin
 	}
 }

@@ -70,7 +70,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # End-to-end tests that have clusters of their own, or look at single processes.
-disks='DisksOfEqualSize|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes|HangsOnDamage'
+disks='DisksOfEqualSize|ReplayWindowYields|FullestDisk|OnFullDisks|OnAFullDisk|WithoutRoom|GivesUpIts|HealEachOther|LostASegment|FlippedBytes|HangsOnDamage'
 own_nodes=$disks'|TieredHistory|TieredCluster|TieredLog|TestSick|TestLargest|WrongClock|HeapComesBack|NoPortOf|TestMistake|TestManual|SecondFailure|NineNodes|ThirdNode|FailoverTimes|Chaos|Histories|NodeEnds|Minority|EmptyNode|FirstOfThree|Rolling|Belong|Operator|Bench|HasNoRaces|Hostile|MQTTKeeps|MovesIn|ImportSpeed|PackagedBroker|ScalesTo|ComeFromRabbitMQ|TransactionChecker|AfterOutages|InAnOutage|RoutineOperations'
 # The tests of imports that run beside their old broker.
 side_by_side='BothSides|CreatedAgainDeletes|FollowTheSource|NamedBeforeAMove|FlowBack|VerdictsHold|TheirOwnReports|TheUnitRuns'

@@ -34,6 +34,7 @@ var realTime = sim.RealTime{
 	"TestDisksOfEqualSizeFillAndDrain":                    fullDisk,
 	"TestNewKindsOfGroupMakeRoomOnAFullDisk":              fullDisk,
 	"TestTheFullestDiskBlocksAllPublishersOnAllNodes":     fullDisk,
+	"TestTheReplayWindowYieldsBeforeASmallDiskIsFull":     fullDisk,
 
 	"TestAPlainCopyGivesOutNoSchemaIDAgain": "the simulation hides when a file was created",
 	"TestManualRestoresASingleNode":         "it runs the manual's shell commands",

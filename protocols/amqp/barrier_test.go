@@ -78,8 +78,8 @@ func TestBarrierHoldsAcksAndTheirCreditWhileAPublishIsBlocked(t *testing.T) {
 	})
 }
 
-// As in RabbitMQ, neither acks nor commits on other channels depend on the failed channel, whether or
-// not the client has answered its close.
+// As in RabbitMQ, neither acks nor commits on other channels depend on the failed channel, whether
+// or not the client has answered its close.
 func TestFailedPublishAffectsOnlyItsChannel(t *testing.T) {
 	t.Parallel()
 	withTimedQueue(t, nil, func(q timedQueue) {

@@ -93,6 +93,18 @@ func (r *fetchReader) noteOvertaken(offset int64, res *fetchResult) {
 	})
 }
 
+// noteEarlySeek notes an incident if a search by time has led to the first offset that is left, and
+// deleted messages may match it too. Their timestamps are gone, but they are older than the window.
+func (c *call) noteEarlySeek(t *topic.Topic, sh logstore.Shard, millis, first int64) {
+	o := &c.server.opts
+	isBeforeWindow := millis > 0 && millis < o.Now().Add(-o.ReplayWindow).UnixMilli() // 0 means earliest
+	if t.AckPolicy == topic.UntilRead && isBeforeWindow && transaction.Removed(o.Store, sh, 0, first) > 0 {
+		o.Topics.NoteIncident(topic.IncidentReadTooLate, t.Namespace, t.Name, 1, func() string {
+			return "the Kafka consumer at " + c.conn.host() + ", which searched for a time before the replay window"
+		})
+	}
+}
+
 // groupShard is a partition as one group reads it.
 type groupShard struct {
 	group string

@@ -89,6 +89,9 @@ type Options struct {
 	Partitions int  // of a topic whose creator names no number; default 1
 
 	ProtectQueues bool // DeleteTopics refuses queues and streams
+	// ReplayWindow is how long until-read topics keep read records. A search for an older time is
+	// reported, because the consumer gets no error.
+	ReplayWindow time.Duration
 
 	Limits Limits
 	Now    func() time.Time // default time.Now

@@ -41,13 +41,12 @@ func (c *Coordinator) Extending(t *topic.Topic, partitions int) (txn logstore.Tx
 // storedReaders returns the groups that have an offset in the topic, or a stored member that
 // subscribes to it.
 func (c *Coordinator) storedReaders(t *topic.Topic) (groups groupSet, err error) {
-	name := topic.KafkaName(t.Name)
-	c.eachStoredConsumer(func(n groupName, m *member) {
-		m.eachTopic(func(subscribed string) {
-			if subscribed == name && n.namespace == t.Namespace {
+	c.withSubscriptions(func(x *subscriptionIndex) {
+		for n, in := range x.byTopic[nameOf(t)] {
+			if in.isSubscribed {
 				groups = groups.with(n)
 			}
-		})
+		}
 	})
 	x := &c.committed
 	x.mu.Lock()

@@ -42,6 +42,8 @@ type managed struct {
 	stale       bool                 // the targets must be computed again
 	changed     bool                 // the next targets get a new epoch even if they are the same
 	unsaved     map[*member]struct{} // the members that the next flush writes
+
+	isResubscribed bool // the next flush updates the remembered topics
 }
 
 // holding is the state of a member of a managed group.
@@ -164,7 +166,7 @@ func (g *group) expel(now time.Time, m *member, why string) {
 	delete(g.byID, m.id)
 	delete(g.byInstance, m.instance)
 	g.said -= m.size()
-	g.stale, g.changed = true, true
+	g.stale, g.changed, g.isResubscribed = true, true, true
 	if len(g.members) == 0 {
 		g.state, g.since, g.assignAfter = Empty, now, time.Time{}
 		g.nextEpoch()

@@ -21,13 +21,10 @@ func (c *Coordinator) AdmitsUnreadable() bool {
 	return c.opts.Store.AllHaveRevision(revision.UnreadableTopics)
 }
 
-// eachReadable is eachTopic without the topics that the member was not allowed to read.
-func (m *member) eachReadable(f func(string)) {
-	m.eachTopic(func(name string) {
-		if _, unreadable := slices.BinarySearch(m.unreadable, name); !unreadable {
-			f(name)
-		}
-	})
+// mayReadName reports whether the member was allowed to read a topic that it subscribes to.
+func (m *member) mayReadName(name string) bool {
+	_, isUnreadable := slices.BinarySearch(m.unreadable, name)
+	return !isUnreadable
 }
 
 // SubscribedBy returns the Kafka names of the topics that a member subscribes to, at a cost that
@@ -60,13 +57,14 @@ func (c *Coordinator) SetUnreadable(namespace, group, memberID string, names []s
 	m.unreadable = unreadable
 	switch {
 	case g.managed != nil:
+		g.isResubscribed = true
 		g.touch(m)
 		return g.flush()
 	case g.state != Stable: // the end of the rebalance stores the member
 		return nil
 	}
 	// The head stays as it is, so that no commit of another member has to be repeated.
-	if err := g.write([]logstore.Op{logstore.Put(g.name.memberKey(slices.Index(g.members, m)), m.encode())}); err != nil {
+	if err := g.write(append(g.remembering(), logstore.Put(g.name.memberKey(slices.Index(g.members, m)), m.encode()))); err != nil {
 		return g.abandon(err)
 	}
 	return nil

@@ -71,7 +71,7 @@ func compilePattern(text string) (*regexp.Regexp, error) {
 func (g *group) subscribe(m *member, s subscribed) {
 	if !m.subscribed.equal(&s) {
 		g.said += s.size() - m.subscribed.size()
-		m.subscribed, g.stale = s, true
+		m.subscribed, g.stale, g.isResubscribed = s, true, true
 		g.touch(m)
 	}
 }

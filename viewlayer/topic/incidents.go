@@ -16,6 +16,9 @@ type IncidentKind string
 const (
 	IncidentMissed         IncidentKind = "missed"
 	IncidentOvertaken      IncidentKind = "overtaken"
+	IncidentReadTooLate    IncidentKind = "read-too-late"
+	IncidentReaderExpired  IncidentKind = "reader-expired"
+	IncidentShortWindow    IncidentKind = "short-replay-window"
 	IncidentLostOffset     IncidentKind = "lost-offset"
 	IncidentLostState      IncidentKind = "lost-state"
 	IncidentCompactedEnd   IncidentKind = "compacted-end"
@@ -112,11 +115,14 @@ func (c *Catalog) ForgetIncidents(namespace string) {
 	}
 }
 
-// missIncident returns the incident kind for a message deleted before a reader saw it. The remedy
-// is the until-read ack policy for IncidentMissed, and a longer retention for IncidentOvertaken.
+// missIncident returns the incident kind for a message deleted before a reader saw it. Each ack
+// policy has another remedy.
 func (t *Topic) missIncident() IncidentKind {
-	if t.AckPolicy == Delete {
+	switch t.AckPolicy {
+	case Delete:
 		return IncidentMissed
+	case UntilRead:
+		return IncidentReadTooLate
 	}
 	return IncidentOvertaken
 }

@@ -65,9 +65,11 @@ func (c *Catalog) NoteMiss(t *Topic, kind string, records int64, reader func() s
 	cause := "ack.policy=delete removed them when they were acknowledged; ack.policy=until-read keeps them for readers"
 	if t.AckPolicy == Retain && !t.MayHaveHoles() {
 		cause = "retention.ms, retention.bytes or a client's deletion removed them"
-	} else if t.AckPolicy != Delete {
-		cause = "they were removed before it became a reader under ack.policy=" + t.AckPolicy.String() + ", " +
-			"or by retention.ms or retention.bytes"
+	} else if t.AckPolicy == Retain {
+		cause = "they were removed before ack.policy became retain, or by retention.ms or retention.bytes"
+	} else if t.AckPolicy == UntilRead {
+		cause = "ack.policy=until-read removed them after group.replay_window, or retention.ms or retention.bytes did; " +
+			"ack.policy=retain keeps them for readers that start late or go back"
 	}
 	c.log.Warnf("%s has missed %d messages of '%s' in vhost '%s': %s. Further misses are only counted",
 		reader(), records, t.Name, t.Namespace, cause)

@@ -179,8 +179,8 @@ func (w *world) startNodes() {
 	env := []string{
 		"POLYLOG_HTTP_SECRET=" + httpSecret, "POLYLOG_LOG_FORMAT=console", "POLYLOG_STORAGE_SEGMENT_BYTES=1MiB",
 		fmt.Sprint("POLYLOG_GROUP_SESSION_TIMEOUT=", sessionTimeout),
-		"POLYLOG_GROUP_DISCOVERY_TIME=5s", // so that queues drain within a history
-		"POLYLOG_UNDELIVERED_TIME=720h",   // longer than any history
+		"POLYLOG_GROUP_DISCOVERY_TIME=5s", "POLYLOG_GROUP_REPLAY_WINDOW=3s", // so that queues drain within a history
+		"POLYLOG_UNDELIVERED_TIME=720h", // longer than any history
 	}
 	if all := w.flow(everyFlow); all != nil && all.reaches("tier", "direct") {
 		w.bucket = filepath.Join(os.TempDir(), "bucket")

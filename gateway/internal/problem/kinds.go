@@ -291,6 +291,21 @@ var kinds = []Kind{
 		Step: "Raise the topic's retention.ms or retention.bytes, or reduce consumer lag.",
 	},
 	{
+		Name: "read-too-late", Acceptable: true, Manual: "topics.md#what-a-queue-keeps",
+		Says: "Readers have asked for deleted records of {name} in vhost {vhost}, which has ack.policy=until-read. One affected reader is {detail}.",
+		Step: "For readers that start late or go back, raise group.replay_window or set ack.policy=retain. Raise retention.ms or retention.bytes only if a group lags that far.",
+	},
+	{
+		Name: "reader-expired", Acceptable: true, IsLogged: true, Manual: "topics.md#what-a-queue-keeps",
+		Says: "The queue {name} in vhost {vhost} no longer keeps {records} for inactive consumer groups that have not read them. One such group is {detail}.",
+		Step: "If the group is still needed, start it before group.replay_window ends. To wait longer for stopped groups, commit an offset and raise group.offsets_retention, or set ack.policy=retain.",
+	},
+	{
+		Name: "short-replay-window", Acceptable: true, IsLogged: true, Manual: "topics.md#what-a-queue-keeps",
+		Says: "The queue {name} in vhost {vhost} deletes read records before group.replay_window ends, because {detail}. Consumers that start late or go back can miss them.",
+		Step: "Free or add disk space, raise the vhost's max-storage-bytes, or lower group.replay_window.",
+	},
+	{
 		Name: "compacted-end", Acceptable: true, Manual: "topics.md#log-compaction",
 		Says: "A Kafka consumer has read the compacted topic {name} in vhost {vhost}, whose last record has expired: {detail}.",
 		Step: "If the application hangs while it loads the topic, write a record to that partition.",

@@ -1894,6 +1894,7 @@ components:
         before: {$ref: "#/components/schemas/Progress"}
         after: {$ref: "#/components/schemas/Progress"}
         dry_run: {type: boolean}
+        warnings: {type: array, items: {type: string}, description: The partitions whose target lies among deleted messages.}
     Session:
       type: object
       required: [vhost, name, user, connected, node, persistent, expiry_seconds, has_will, subscription_count, subscriptions]

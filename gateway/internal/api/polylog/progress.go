@@ -3,6 +3,7 @@ package polylog
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -83,6 +84,8 @@ type Reset struct {
 	Before Progress `json:"before"`
 	After  Progress `json:"after"`
 	DryRun bool     `json:"dry_run"`
+	// Warnings name the partitions whose target lies among deleted messages.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 func (c *call) topicsOf(g *group.Summary) []topic.ID { return c.Stats.TopicsOfGroup(c.Vhost, g) }
@@ -177,6 +180,7 @@ func (c *call) showGroup() (any, error) {
 type resetting struct {
 	group     string
 	to        target
+	isByTime  bool
 	partition int // -1: all
 	dryRun    bool
 }
@@ -184,10 +188,12 @@ type resetting struct {
 func reset(p *httpcall.Parameters) topicAction {
 	r := resetting{partition: int(p.Number("partition", 0, math.MaxInt32, -1))}
 	r.dryRun = p.IsDryRun()
-	var ok bool
-	if r.to, ok = parseTarget(p.Required("to")); !ok {
+	to, ok := p.Required("to"), false
+	if r.to, ok = parseTarget(to); !ok {
 		p.Refuse("to", "must be earliest, latest, an offset, or a time such as 2026-01-31T08:00:00Z")
 	}
+	_, isOffset := parseOffset(to)
+	r.isByTime = !isOffset
 	return func(c *call, t *topic.Topic) (any, error) {
 		r.group = c.Path["group"]
 		if err := checkPartition(t, r.partition); err != nil {
@@ -222,6 +228,7 @@ func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
 	if r.partition >= 0 {
 		from, to = r.partition, r.partition+1
 	}
+	warnings := make([]string, to-from)
 	err = c.Store.SearchEach(t.Shards[from:to], func(i int) error {
 		sh := t.Shards[from+i]
 		wanted, err := r.to(c, sh)
@@ -230,8 +237,16 @@ func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
 		}
 		first, next, err := c.Store.Bounds(sh)
 		offsets[from+i] = min(max(wanted, first), next)
+		if r.isByTime && offsets[from+i] == first {
+			wanted = 0 // the timestamps of deleted messages are not known
+		}
+		if t.AckPolicy != topic.Retain && transaction.Removed(c.Store, sh, wanted, first) > 0 {
+			warnings[i] = fmt.Sprintf("partition %d has deleted its messages before offset %d, so the group cannot read them again; "+
+				"ack.policy=retain keeps acknowledged messages for the whole retention", from+i, first)
+		}
 		return err
 	})
+	done.Warnings = slices.DeleteFunc(warnings, func(w string) bool { return w == "" })
 	if err != nil {
 		return done, err
 	}

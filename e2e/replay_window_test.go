@@ -1,0 +1,60 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+)
+
+// startUntilRead starts a broker whose until-read queue "orders" has three acknowledged messages.
+func startUntilRead(t *testing.T, settings ...string) *harness.Broker {
+	b := startKeeping(t, settings...)
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders", amqp.Table{"x-ack-policy": "until-read"})
+	workOff(t, b, "orders", 3)
+	return b
+}
+
+func TestRecordsInTheReplayWindowAreNotOutstanding(t *testing.T) {
+	t.Parallel()
+	b := startUntilRead(t, "group.replay_window=1h")
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	awaitStored(t, b, "orders", 3)
+	if ready := client.Ready(t, ch, "orders"); ready > 0 {
+		t.Errorf("the queue has %d messages", ready)
+	}
+	_, err := ch.QueueDelete("orders", true, true, false)
+	must(t, err)
+}
+
+func TestTheReplayWindowYieldsToQuotasAndErasure(t *testing.T) {
+	t.Parallel()
+	b := startUntilRead(t, "group.replay_window=1h")
+	admin.CallAPI(t, b.HTTP, "PUT vhost-limits/%2F/max-storage-bytes", `{"value": 100}`)
+	awaitStored(t, b, "orders", 0)
+	admin.AwaitAPI(t, b, "overview", `"kind":"short-replay-window"`, "storage quota")
+
+	awaitStored(t, startUntilRead(t, "group.replay_window=1h", "storage.erase_after=10s"), "orders", 0)
+}
+
+func TestGoingBackToDeletedRecordsIsReported(t *testing.T) {
+	t.Parallel()
+	began := time.Now().Add(-time.Second)
+	b := startUntilRead(t)
+	awaitStored(t, b, "orders", 0)
+	for to, warns := range map[string]bool{"1": true, began.Format(time.RFC3339): true, "3": false, "latest": false} {
+		out, status := admin.RunCommand(t, harness.Command{Args: []string{"group", "reset", "audit", "orders", "-to", to, "-http", b.HTTP}})
+		if status != 0 || strings.Contains(out, "has deleted its messages before offset 3") != warns {
+			t.Errorf("a reset to %s ends with %d:\n%s", to, status, out)
+		}
+	}
+	_, err := kadm.NewClient(client.Kafka(t, b)).ListOffsetsAfterMilli(t.Context(), began.UnixMilli(), "orders")
+	must(t, err)
+	admin.AwaitAPI(t, b, "overview", `"kind":"read-too-late"`, "searched for a time", "group.replay_window")
+}
