@@ -106,6 +106,7 @@ type Gateway struct {
 	incidents  recentIncidents
 	surveyed   atomic.Pointer[[]stats.Problem] // nil before the first survey
 	surveyCost tick.Cost
+	surveying  sync.Mutex // keeps an earlier survey from replacing the result of a later one
 
 	priorityWarned warnedQueues
 	logged         loggedProblems

@@ -22,6 +22,8 @@ const surveyRest = 200
 
 // survey is the round of that loop.
 func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
+	g.surveying.Lock()
+	defer g.surveying.Unlock()
 	began, l := time.Now(), g.newProblemList()
 	g.findOldPasswords(l)
 	g.findLocalLogins(l)
