@@ -34,7 +34,7 @@ const (
 
 // Each worker has a queue of its name, and each consumer a group. The programs are in e2e/clients.
 var (
-	routineWorkers         = []string{"pika", "celery", "spring"}
+	routineWorkers         = []string{"pika", "failing", "celery", "spring"}
 	routineJavaConsumers   = []string{"java", "java-slow"}
 	routinePythonConsumers = []string{
 		"aiokafka", "aiokafka-slow",
@@ -224,9 +224,10 @@ func (r *routineClients) startWorkers() {
 	nodes := r.cluster.Nodes
 	brokers := nodes[0].AMQP + "," + nodes[1].AMQP + "," + nodes[2].AMQP
 	for name, args := range map[string][]string{
-		"pika":   {routinePython, "e2e/clients/python/routine.py", "worker", brokers},
-		"celery": {routinePython, "e2e/clients/python/routine_celery.py", brokers},
-		"spring": {"bash", "e2e/clients/spring/run.sh", "e2e/clients/spring/Routine.java", brokers},
+		"pika":    {routinePython, "e2e/clients/python/routine.py", "pika", brokers},
+		"failing": {routinePython, "e2e/clients/python/routine.py", "failing", brokers},
+		"celery":  {routinePython, "e2e/clients/python/routine_celery.py", brokers},
+		"spring":  {"bash", "e2e/clients/spring/run.sh", "e2e/clients/spring/Routine.java", brokers},
 	} {
 		if worker, known := r.workers[name]; !known || worker.Ended() {
 			r.workers[name] = r.run(args)

@@ -1,7 +1,9 @@
 """Python clients of the routine-operations test in e2e/faults.
 
-Usage: routine.py worker AMQP_ADDRESSES
+Usage: routine.py pika|failing AMQP_ADDRESSES
        routine.py consumers KAFKA_ADDRESSES NAME...
+
+A worker's role is its queue. The worker `failing` also publishes to a missing exchange for every job.
 
 A consumer's name is its group, and selects its library and habits. It prints its name and each
 record's partition, offset and value.
@@ -32,12 +34,18 @@ def work():
             with pika.BlockingConnection(pika.ConnectionParameters(host, int(port))) as connection:
                 channel = connection.channel()
                 channel.basic_qos(prefetch_count=10)
-                for delivery, _, job in channel.consume("pika"):
+                finished = set()
+                for delivery, _, job in channel.consume(ROLE):
+                    if ROLE == "failing":
+                        if job in finished:
+                            say("FAIL a failed publish on another channel has repeated the job", job)
+                        connection.channel().basic_publish("missing", "", job)
                     time.sleep(0.02)
-                    channel.basic_publish("", "results", b"pika " + job, pika.BasicProperties(delivery_mode=2))
+                    channel.basic_publish("", "results", ROLE.encode() + b" " + job, pika.BasicProperties(delivery_mode=2))
                     channel.basic_ack(delivery.delivery_tag)
+                    finished.add(job)
         except Exception as e:
-            say("pika reconnects:", repr(e))
+            say(ROLE, "reconnects:", repr(e))
             time.sleep(0.5)
 
 
@@ -78,7 +86,7 @@ def consume(name):
         say("FAIL", name, repr(e))
 
 
-if ROLE == "worker":
+if ROLE != "consumers":
     work()
 for name in NAMES:
     threading.Thread(target=consume, args=[name]).start()
