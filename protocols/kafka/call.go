@@ -78,7 +78,10 @@ func (c *call) respond(resp kmsg.Response) {
 		}
 	}
 	b := c.begin(resp.IsFlexible())
-	*b = resp.AppendTo(*b)
+	if *b = appendMessage(*b, resp); *b == nil {
+		c.hangUp(requestErrorf("the response to %s has a field over 2 GiB", kmsg.NameForKey(c.api.key)))
+		return
+	}
 	binary.BigEndian.PutUint32(*b, uint32(len(*b)-4))
 	c.conn.answer(c, b, nil, int64(cap(*b)), nil)
 }

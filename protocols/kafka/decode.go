@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"reflect"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
@@ -33,6 +35,10 @@ func (c *connection) decode(req kmsg.Request, body []byte) (held int64, err erro
 func decode(req kmsg.Request, body []byte) error {
 	if err := req.ReadFrom(body); err != nil {
 		return requestErrorf("decoding the body of %s v%d: %v", kmsg.NameForKey(req.Key()), req.GetVersion(), err)
+	}
+	// CheckProduce has checked the strings of Produce, which is too frequent for reflection.
+	if len(body) > stringMax && req.Key() != int16(kmsg.Produce) && hasLongString(reflect.ValueOf(req)) {
+		return requestErrorf("%s v%d has a string over %d bytes", kmsg.NameForKey(req.Key()), req.GetVersion(), stringMax)
 	}
 	return nil
 }

@@ -73,5 +73,5 @@ func (s *Server) encodeOffset(name string, b group.Bookmark) (key, value []byte)
 		Version: 1, Offset: s.skipAcknowledged(t, b).Offset, Metadata: b.Metadata,
 		CommitTimestamp: b.Committed, ExpireTimestamp: cmp.Or(b.Expires, -1),
 	}
-	return k.AppendTo(nil), v.AppendTo(nil)
+	return appendMessage(nil, &k), appendMessage(nil, &v)
 }

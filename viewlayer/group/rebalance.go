@@ -3,6 +3,7 @@ package group
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -120,8 +121,14 @@ func (g *classic) allHave(protocol string) bool {
 	return true
 }
 
+// newMemberID returns an id that begins with the member's instance id or client id, as in Kafka.
+// That part is limited, so that the id fits into a Kafka string and the member can send it back.
 func (g *classic) newMemberID(r *JoinRequest) string {
-	return cmp.Or(r.InstanceID, r.ClientID) + "-" + g.newID()
+	name := cmp.Or(r.InstanceID, r.ClientID)
+	if len(name) > NameMax {
+		name = strings.ToValidUTF8(name[:NameMax], "")
+	}
+	return name + "-" + g.newID()
 }
 
 func (g *classic) admitNew(now time.Time, r *JoinRequest, answer joinAnswer) error {

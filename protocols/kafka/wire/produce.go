@@ -1,5 +1,7 @@
 package wire
 
+import "math"
+
 // MaxProduceParts bounds the topics and partitions of one produce request. A batch for each of so
 // many partitions would be far over any request's size; what stays below takes some MiB of memory
 // once decoded.
@@ -66,7 +68,11 @@ func (r *Reader) arrayLen(flexible bool, what string) int {
 
 func (r *Reader) skipString(flexible bool, what string) {
 	if flexible {
-		r.Skip(max(int(r.Uvarint(what))-1, 0), what)
+		n := max(int(r.Uvarint(what))-1, 0)
+		if n > math.MaxInt16 {
+			r.fail("%s has %d bytes, but a string can have at most %d", what, n, math.MaxInt16)
+		}
+		r.Skip(n, what)
 		return
 	}
 	if n := int(r.Int16(what)); n != -1 {
