@@ -87,6 +87,11 @@ func (c *connection) reviewMember(m membership) bool {
 	groups := c.server.opts.Groups
 	names := groups.SubscribedBy(c.namespace, m.group, m.memberID)
 	unreadable, err := c.allowSubscription(names)
+	if err != nil && groups.AdmitsUnreadable() {
+		// The member is about to be removed, and its group must not remember topics that it may not
+		// read. After a failure the group stays their reader until it expires.
+		_ = groups.SetUnreadable(c.namespace, m.group, m.memberID, names)
+	}
 	return err == nil && (len(names) == 0 || groups.SetUnreadable(c.namespace, m.group, m.memberID, unreadable) == nil)
 }
 
