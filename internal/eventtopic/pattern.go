@@ -18,6 +18,21 @@ func Overlap(a, b string) bool {
 	return wordsOverlap(words(a), words(b))
 }
 
+// Matches reports whether a routing key matches a binding key. In the routing key, "*" and "#" are
+// ordinary words.
+func Matches(binding, key string) bool {
+	if binding == AnyKey || binding == key {
+		return true
+	}
+	plain := words(key)
+	for i, word := range plain {
+		if word == "*" || word == "#" {
+			plain[i] = "." // equals no word of the binding key
+		}
+	}
+	return wordsOverlap(words(binding), plain)
+}
+
 func words(key string) []string {
 	if key == "" {
 		return nil

@@ -183,7 +183,8 @@ func (p *Principal) Err() error {
 // suits lists that leave out what is refused. It does not look at the clock: Watch reports the
 // expiry.
 func (p *Principal) May(rights Right, r Resource) bool {
-	return p.table == nil || p.missing(rights, r) == 0 && (!p.features.Resources || p.BackendAllows(rights, r))
+	return p.table == nil || p.missing(rights, r) == 0 && (!p.features.Resources || p.BackendAllows(rights, r)) &&
+		(rights&Consume == 0 || p.mayReadOrigins(r)) && (rights&Delete == 0 || !r.captures || p.mayCapture())
 }
 
 // Allow is like May, but logs a refusal and returns a *RefusedError. In a cluster a refusal may
@@ -203,14 +204,24 @@ func (p *Principal) Allow(rights Right, r Resource) error {
 			return err
 		}
 	}
-	if missing != 0 {
+	switch {
+	case missing != 0:
 		return p.refuse(missing, r)
+	case rights&Delete != 0 && r.captures && !p.mayCapture():
+		return p.refuseBecause(Delete, r, "only an administrator can delete a capture topic or its records")
+	case rights&Consume != 0:
+		return p.allowOrigins(r)
 	}
 	return nil
 }
 
 func (p *Principal) refuse(missing Right, r Resource) error {
-	e := p.refusal(missing, r)
+	return p.refuseBecause(missing, r, p.advice(missing, r))
+}
+
+func (p *Principal) refuseBecause(missing Right, r Resource, advice string) error {
+	r.Name = strings.Clone(r.Name)
+	e := &RefusedError{User: p.id.Name, Vhost: p.vhost, Right: missing, Resource: r, Advice: advice}
 	p.table.refusals.log(p.table, "%s is refused %v on %v in vhost %s%s", quote(p.id.Name), missing, r, quote(p.vhost), e.tail())
 	return p.audited(e)
 }

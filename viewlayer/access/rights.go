@@ -75,13 +75,22 @@ type Resource struct {
 	Kind Kind
 	Name string // of a topic: its own name, not the escaped one that Kafka clients use
 
-	queue, mqtt, internal, undelivered, feed bool
+	id topic.ID // of an existing topic that is no queue, and so may have origins
+
+	queue, mqtt, internal, undelivered, feed, captures bool
 }
 
 // Topic returns the resource of a topic or queue that exists.
 func Topic(t *topic.Topic) Resource {
 	declaredByAMQP := t.IsQueue() || t.MovedTo != "" || t.Arguments != nil
-	return Resource{Kind: KindTopic, Name: t.Name, queue: declaredByAMQP, mqtt: t.IsMQTT(), internal: t.Internal, undelivered: t.Undelivered, feed: feed.IsName(t.Name)}
+	r := Resource{
+		Kind: KindTopic, Name: t.Name, queue: declaredByAMQP, mqtt: t.IsMQTT(),
+		internal: t.Internal, undelivered: t.Undelivered, feed: feed.IsName(t.Name), captures: t.Captures(),
+	}
+	if !t.IsDeclared() {
+		r.id = t.ID
+	}
+	return r
 }
 
 // FindQueue returns the resource of a name that an AMQP client gives, whether or not it exists.

@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/keywatch"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Options configure a Table.
@@ -50,6 +51,8 @@ type Table struct {
 	catchUp  catchUp
 	others   atomic.Pointer[OtherNodes]
 	isRuled  atomic.Pointer[func(topic string) bool] // see OnMQTTRules
+
+	originsOf atomic.Pointer[func(topic.ID) []Origin] // see OnOrigins
 
 	refreshing sync.Mutex // is held while changes are read from watcher
 	watcher    *logstore.Watcher

@@ -120,6 +120,6 @@ func (r *Router) leadsToQueues(b *Binding) bool {
 
 // outlivesExchange reports whether a topic takes records while its route.exchange is missing.
 func (r *Router) outlivesExchange(t *topic.Topic) bool {
-	p := r.currentPairings().in[t.Namespace][r.PairedWith(t)]
+	p := r.pairingOf(t)
 	return p != nil && p.Retired && p.routes(t)
 }

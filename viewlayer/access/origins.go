@@ -1,0 +1,54 @@
+package access
+
+import "github.com/polylog-broker/polylog/viewlayer/topic"
+
+// A pairing creates topics that hold an exchange's messages, under names that a user's patterns may
+// match by accident. Reading such a topic is therefore checked like the binding that fills it,
+// unless an ACL allows Read on the topic's exact name.
+
+// Origin says that a topic holds the messages of a topic exchange that match a binding key.
+type Origin struct{ Exchange, Key string }
+
+// OnOrigins sets the function that returns a topic's origins. It must not use the table.
+func (t *Table) OnOrigins(of func(topic.ID) []Origin) { t.originsOf.Store(&of) }
+
+// hiddenOrigin returns an origin of the resource whose key the principal may not bind, or nil. The
+// error is an ErrUndecided.
+func (p *Principal) hiddenOrigin(r Resource, mode ifUnknown) (*Origin, error) {
+	if p.table == nil || r.id == (topic.ID{}) {
+		return nil, nil
+	}
+	s, originsOf := p.current(), p.table.originsOf.Load()
+	if !s.limitsKeys || originsOf == nil {
+		return nil, nil
+	}
+	for _, o := range (*originsOf)(r.id) {
+		if !p.HasKeyRules(o.Exchange) || p.judgeACLs(s, r).byName&Read != 0 {
+			continue
+		}
+		if !p.tableAllowsKey(Read, o.Exchange, o.Key) {
+			return new(o), nil
+		}
+		if allowed, err := p.backendAllowsKey(Read, o.Exchange, o.Key, mode); !allowed {
+			return new(o), err
+		}
+	}
+	return nil, nil
+}
+
+func (p *Principal) mayReadOrigins(r Resource) bool {
+	hidden, _ := p.hiddenOrigin(r, p.onMay)
+	return hidden == nil
+}
+
+// allowOrigins refuses a topic that holds keys which the principal may not read.
+func (p *Principal) allowOrigins(r Resource) error {
+	hidden, err := p.hiddenOrigin(r, p.onAllow)
+	if hidden != nil && err == nil && p.table.catchUpToRefuse() {
+		hidden, err = p.hiddenOrigin(r, p.onAllow)
+	}
+	if hidden == nil || err != nil {
+		return err
+	}
+	return p.refuseBecause(Read, r, "its topic permission on exchange "+quote(hidden.Exchange)+" does not allow the key "+quote(hidden.Key))
+}

@@ -1,0 +1,65 @@
+package exchange
+
+import (
+	"strings"
+
+	"github.com/polylog-broker/polylog/internal/eventtopic"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// This file tells permission checks which routing keys a topic stands for.
+
+// OriginsOf returns the topic exchanges whose messages a topic holds because it is paired, was
+// paired, or is an entry topic. A topic that a user has bound is not included: like a queue, it was
+// checked when it was bound.
+func (r *Router) OriginsOf(id topic.ID) (all []access.Origin) {
+	t, err := r.topics.FindID(id)
+	if err != nil {
+		return nil
+	}
+	add := func(exchange, key string) {
+		if r.hasKeyRules(Binding{Namespace: t.Namespace, Source: exchange}) {
+			all = append(all, access.Origin{Exchange: exchange, Key: key})
+		}
+	}
+	if p := r.pairingOf(t); p != nil {
+		add(p.Exchange, p.binding(t.Name).Key)
+	} else if x := t.Config[topic.ConfigRouteExchange]; x != "" && strings.HasPrefix(t.Name, eventtopic.Entry(x)) {
+		add(x, eventtopic.AnyKey)
+	}
+	if former, found := r.formerPairing(t); found { // unpairing keeps the records
+		add(former.exchange, string(former.keys))
+	}
+	return all
+}
+
+// pairingOf returns the pairing that a topic belongs to, or nil.
+func (r *Router) pairingOf(t *topic.Topic) *pairing {
+	if name := r.PairedWith(t); name != "" {
+		return r.currentPairings().in[t.Namespace][name]
+	}
+	return nil
+}
+
+// ownKeys returns the routing keys that a producer may choose with permission on the topic alone.
+func (r *Router) ownKeys(t *topic.Topic) keyPattern {
+	if p := r.pairingOf(t); p != nil && p.routes(t) && !routesByName(t) && !t.RoutesByPartition() {
+		return keyPattern(p.binding(t.Name).Key)
+	}
+	return anyKey
+}
+
+// allowUnrouted applies a publisher's key rules to a message that the default exchange puts into
+// one of an exchange's topics. The topic's readers take it for a message of that exchange.
+func (r *Router) allowUnrouted(p *access.Principal, t *topic.Topic) error {
+	if t == nil || t.IsDeclared() || !t.IsRouted() || !p.HasKeyRules(t.Config[topic.ConfigRouteExchange]) {
+		return nil
+	}
+	for _, o := range r.OriginsOf(t.ID) {
+		if err := p.AllowKey(access.Publish, o.Exchange, t.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
