@@ -113,6 +113,7 @@ type Gateway struct {
 
 	localLoginLogged atomic.Bool             // see findLocalLogins
 	importFailures   atomic.Pointer[[]error] // see importOldImage
+	lacksOldFiles    atomic.Bool             // a discovered file is not imported, or not yet
 
 	loops     sync.WaitGroup // of maintain.go
 	stopLoops context.CancelFunc

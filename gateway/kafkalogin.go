@@ -34,7 +34,7 @@ func (g *Gateway) isKafkaClosed() bool {
 // isKafkaOpen reports whether clients from other machines need no login on a Kafka listener.
 func (g *Gateway) isKafkaOpen(encrypted bool) bool {
 	mode := g.plan.kafkaAuth.anonymous
-	return mode == "all" || mode == "auto" && !encrypted && !g.isKafkaClosed()
+	return mode == "all" || mode == "auto" && !encrypted && !g.isKafkaClosed() && !g.isRestricted()
 }
 
 // kafkaVhosts returns the default vhost of each Kafka listener.
@@ -51,7 +51,7 @@ func (g *Gateway) admitsAnonymousKafka(conn net.Conn) bool {
 	if g.opts.Config.OldImage.Kafka.Source != "" && g.requiresKafkaLogin(conn.LocalAddr()) {
 		return false
 	}
-	isLocal := stream.IsLocal(conn.RemoteAddr(), g.nearIf(g.plan.guess.guest))
+	isLocal := stream.IsLocal(conn.RemoteAddr(), g.nearAnonymousIf(g.plan.guess.guest))
 	return g.plan.kafkaAuth.anonymous != "none" && (isLocal || g.isKafkaOpen(access.IsEncrypted(conn)))
 }
 

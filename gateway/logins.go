@@ -19,7 +19,7 @@ func (g *Gateway) openLogins() (*auth.Logins, error) {
 		return nil, err
 	}
 	logins, err := auth.Open(auth.Options{
-		Store: g.store, Config: g.withKafkaUsers(), Near: g.nearIf(g.plan.guess.guest), Now: g.now, Logger: partLogger(g.log, "access"), Audit: g.audit,
+		Store: g.store, Config: g.withOldUsers(), Near: g.nearIf(g.plan.guess.guest), Now: g.now, Logger: partLogger(g.log, "access"), Audit: g.audit,
 		Backends: backends,
 	})
 	if err == nil && g.tokens != nil {

@@ -91,7 +91,7 @@ func (g *Gateway) newMQTT() *mqtt.Server {
 	o := g.plan.mqtt
 	o.Sessions, o.Logins, o.Clients = g.views.sessions, g.views.logins, &g.clients
 	o.Version, o.Logger = g.opts.Version, partLogger(g.log, "mqtt")
-	o.Near = g.nearIf(g.plan.guess.anonymous)
+	o.Near = g.nearAnonymousIf(g.plan.guess.anonymous)
 	o.Memory, o.Quotas = g.store.Memory(), g.views.quotas
 	return mqtt.New(o)
 }

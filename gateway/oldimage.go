@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
 	"github.com/polylog-broker/polylog/gateway/internal/oldpeers"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
@@ -98,6 +99,12 @@ func (g *Gateway) findOldImageProblems(l *problemList) {
 		for _, err := range *failures {
 			report("image-setting", err.Error())
 		}
+	}
+	if g.lacksOldFiles.Load() {
+		report("image-setting", "until all mounted files are imported, "+oldimage.Consequence)
+	}
+	if old.DefaultUserIsLocal && g.importsOldFiles() {
+		report("image-setting", "the user from "+g.opts.Config.Set()["users"]+" can log in only inside the container, because the definitions do not have it")
 	}
 	if len(old.Kafka.Passwords) > 0 && !g.importsOldFiles() {
 		report("image-setting", "Kafka's users were not imported: "+errOlderData.Error())

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -9,11 +10,13 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/auth"
+	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/mosquitto"
 	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
 	"github.com/polylog-broker/polylog/internal/errtype"
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -30,8 +33,9 @@ func (g *Gateway) importOldImage(ctx, loops context.Context) error {
 	attempt := func(ctx context.Context) (retry bool, mqttErr error) {
 		ctx = g.asTask(ctx, oldImageAuthor)
 		mqttErr = g.importMosquitto(ctx)
-		failures := slices.Concat([]error{mqttErr}, g.importOldDefinitions(ctx), g.createOldTopics(ctx))
-		failures = slices.DeleteFunc(failures, func(err error) bool { return err == nil })
+		failures := slices.DeleteFunc(append(g.importOldDefinitions(ctx), mqttErr), func(err error) bool { return err == nil })
+		g.lacksOldFiles.Store(len(failures) > 0 && g.importsOldFiles())
+		failures = append(failures, g.createOldTopics(ctx)...)
 		g.importFailures.Store(&failures)
 		return slices.ContainsFunc(failures, isUnfinished), mqttErr
 	}
@@ -82,7 +86,48 @@ func (g *Gateway) importOldDefinitions(ctx context.Context) (results []error) {
 			return definitions.Load(ctx, g.stats.Broker, oldImageAuthor, text)
 		}))
 	}
-	return results
+	if errors.Join(results...) != nil {
+		return results
+	}
+	if err := g.dropBuiltInPermissions(ctx); err != nil {
+		return []error{fmt.Errorf("storing the permissions of guest: %w: %w", definitions.ErrUnfinished, err)}
+	}
+	return nil
+}
+
+// guestDefinedKey exists once the discovered definitions have replaced the permissions of guest.
+const guestDefinedKey = "gateway/guest-defined"
+
+// dropBuiltInPermissions leaves guest only the permissions in the discovered definitions. The first
+// change to guest has stored all its built-in ones. This runs once, so that later grants stay.
+func (g *Gateway) dropBuiltInPermissions(ctx context.Context) error {
+	old, table := &g.opts.Config.OldImage, g.views.logins.Table()
+	granted := map[string]bool{}
+	for _, f := range old.Definitions {
+		var file struct {
+			Permissions []struct{ User, Vhost string }
+		}
+		_ = json.Unmarshal(f.Text, &file) // it has just been imported
+		for _, p := range file.Permissions {
+			granted[p.Vhost] = granted[p.Vhost] || p.User == config.GuestUser
+		}
+	}
+	isDefined := slices.Contains(old.DefinedUsers, config.GuestUser)
+	guest, _ := table.User(config.GuestUser)
+	if _, isDone := g.store.Get(guestDefinedKey); isDone || guest.Fixed || !isDefined && !slices.Contains(slices.Collect(maps.Values(granted)), true) {
+		return nil
+	}
+	for _, p := range table.Permissions(config.GuestUser, "") {
+		// If the file only adds permissions, RabbitMQ has created guest in the default vhost.
+		if granted[p.Vhost] || !allowsAll(p) || !isDefined && p.Vhost == topic.DefaultNamespace {
+			continue
+		}
+		if err := table.DeletePermission(ctx, oldImageAuthor, p.User, p.Vhost); err != nil && !errtype.Is[*access.NotFoundError](err) {
+			return err
+		}
+	}
+	_, err := g.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(guestDefinedKey, []byte{1})}})
+	return err
 }
 
 // granteesOf returns the users that a definitions file has permissions for. An invalid file has

@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // oldLoginSource returns the old broker's setting that requires a login, or "".
@@ -27,13 +28,41 @@ func (g *Gateway) requiresKafkaLogin(local net.Addr) bool {
 	return required || !isDeclared && g.plan.kafkaAuth.anonymous == "auto"
 }
 
-// withKafkaUsers returns the configuration with the old Kafka broker's users. They are not stored,
-// because a stored user would close the PLAINTEXT listeners. Older data does not get them, because
-// they would replace stored users who may have fewer permissions.
-func (g *Gateway) withKafkaUsers() *config.Config {
+// isRestricted reports whether a part of the old broker's setup that can restrict access is not in
+// effect. Guest and anonymous clients are then admitted only from inside the container.
+func (g *Gateway) isRestricted() bool {
+	return g.opts.Config.OldImage.IsRestricted || g.lacksOldFiles.Load()
+}
+
+// definitionsLimitGuest reports whether the discovered definitions give guest another password, or
+// less than all permissions in the default vhost. RabbitMQ's anonymous clients log in as guest.
+func (g *Gateway) definitionsLimitGuest() bool {
+	if _, isDefined := g.store.Get(guestDefinedKey); !isDefined {
+		return false
+	}
+	table := g.views.logins.Table()
+	isLimited := func(p access.TopicPermission) bool { return p.Read != ".*" || p.Write != ".*" }
+	return !g.views.logins.HasDefaultGuest() || !slices.ContainsFunc(table.Permissions(config.GuestUser, topic.DefaultNamespace), allowsAll) ||
+		slices.ContainsFunc(table.TopicPermissions(config.GuestUser, topic.DefaultNamespace), isLimited)
+}
+
+func allowsAll(p access.Permission) bool {
+	return p.Configure == ".*" && p.Write == ".*" && p.Read == ".*"
+}
+
+// withOldUsers returns the configuration with the users that depend on the old broker's files.
+// Kafka's users are not stored, because a stored user would close the PLAINTEXT listeners. Older
+// data does not get them, because they would replace stored users who may have fewer permissions.
+func (g *Gateway) withOldUsers() *config.Config {
 	c := *g.opts.Config
-	if !g.importsOldFiles() {
+	switch {
+	case !g.importsOldFiles():
 		return &c
+	case c.OldImage.YieldsToDefinitions:
+		c.Users = nil
+	case c.OldImage.DefaultUserIsLocal: // health checks still log in as that user
+		c.Users = slices.Clone(c.Users)
+		c.Users[0].LoopbackOnly = true
 	}
 	passwords := c.OldImage.Kafka.Passwords
 	for _, name := range slices.Sorted(maps.Keys(passwords)) {
@@ -55,10 +84,13 @@ func (g *Gateway) definesOnlyOtherUsers() bool {
 }
 
 // confineGuestForDefinitions keeps guest inside the container if the discovered definitions have
-// only other users. RabbitMQ has no guest in that case.
+// only other users. RabbitMQ has no guest in that case. Until the files are imported, any of them
+// may restrict access.
 func (g *Gateway) confineGuestForDefinitions() {
+	old := &g.opts.Config.OldImage
+	g.lacksOldFiles.Store(g.importsOldFiles() && (old.Definitions != nil || old.Mosquitto.Passwords != nil || old.Mosquitto.ACL != nil))
 	_, wasReplaced := g.store.Get(guestReplacedKey)
-	if g.definesOnlyOtherUsers() && g.importsOldFiles() || wasReplaced && g.opts.Config.OldImage.DefinedUsers == nil {
+	if g.definesOnlyOtherUsers() && g.importsOldFiles() || wasReplaced && old.DefinedUsers == nil {
 		g.plan.guess.guest, g.plan.guess.anonymous, g.plan.stomp.guesses = false, false, false
 	}
 }

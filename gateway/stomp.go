@@ -30,7 +30,7 @@ func (g *Gateway) openSTOMP() (frontEnd, error) {
 		return g.stomp, nil
 	}
 	p, v := g.plan.stomp, g.views
-	near := g.nearIf(p.guesses)
+	near := g.nearAnonymousIf(p.guesses)
 	o := stomp.Options{
 		Store: g.store, Router: v.router, Queues: v.queues, Logins: v.logins, Quotas: v.quotas, Clients: &g.clients, Limits: p.limits,
 		Node: g.opts.Config.Node, Version: g.opts.Version, Now: g.now, Logger: partLogger(g.log, "stomp"),

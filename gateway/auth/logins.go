@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -48,6 +49,8 @@ type Logins struct {
 
 	bySubject  bool // a certificate names its user by the whole subject
 	localUsers bool // oauth.local_users
+	// loopbackOnly has the sorted names of the stored users that the replaced broker kept local.
+	loopbackOnly []string
 
 	mu      sync.Mutex
 	cached  map[string]*user // users of the log with a slow hash
@@ -243,10 +246,13 @@ func (l *Logins) findUser(name string) (access.User, bool) {
 // admit returns the identity of a user who has proved it, if the user may come from that address.
 func (l *Logins) admit(name string, c access.Client) (access.Identity, error) {
 	id := access.Identity{Name: strings.Clone(name), Host: hostOf(c), Protocol: c.Protocol, LoopbackOnly: name == access.GuestName}
+	near := l.file.Near
 	if u, _ := l.table.User(name); u.Fixed {
 		id.LoopbackOnly = l.file.byName[name].LoopbackOnly
+	} else if _, found := slices.BinarySearch(l.loopbackOnly, name); found {
+		id.LoopbackOnly, near = true, nil
 	}
-	if id.LoopbackOnly && !stream.IsLocal(c.Remote, l.file.Near) {
+	if id.LoopbackOnly && !stream.IsLocal(c.Remote, near) {
 		return access.Identity{}, l.logged(name, c, &LoopbackError{name})
 	}
 	return id, nil

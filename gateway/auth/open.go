@@ -51,7 +51,7 @@ func Open(o Options) (*Logins, error) {
 		file: New(c.Users, c.Vhosts), deriving: make(chan struct{}, 1), bySubject: c.TLS.NameFrom == "subject", localUsers: c.OAuth.LocalUsers,
 		cached: map[string]*user{}, derived: map[derivation]access.Verifier{},
 	}
-	l.file.Near = o.Near
+	l.file.Near, l.loopbackOnly = o.Near, c.OldImage.LocalUsers
 	var err error
 	if l.table, err = access.Open(table); err != nil {
 		return nil, err
@@ -82,8 +82,9 @@ func permissionsOf(u config.User) (list []access.Permission) {
 	return list
 }
 
-// HasDefaultGuest reports whether the built-in guest exists with its well-known password.
+// HasDefaultGuest reports whether guest is built in or stored with its well-known password.
 func (l *Logins) HasDefaultGuest() bool {
 	guest, _ := l.Table().User(config.GuestUser)
-	return guest.Hash == guestHash
+	s := secretOf(guest)
+	return !s.slow && s.matches(config.GuestUser)
 }

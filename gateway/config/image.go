@@ -85,14 +85,18 @@ func (l *loader) readImageEnv(environ []string, root string) {
 		}
 	}
 	rabbitMQ := e.container.ReadRabbitMQ()
+	hasKafkaListeners, kafkaTLS := e.findKafkaLogins()
 	e.readLogins(rabbitMQ)
 	e.readData(rabbitMQ)
 	e.readListeners()
+	e.restrict(slices.Concat(rabbitMQ.Restrictions(), e.c.OldImage.Mosquitto.Restrictions(), e.container.KafkaRestrictions())...)
+	e.restrictByVariables(hasKafkaListeners)
 	for _, name := range slices.Sorted(maps.Keys(e.values)) {
 		if v, known := imageVariables[strings.Replace(name, bitnamiPrefix, "KAFKA_", 1)]; known {
 			e.read(name, v)
 		}
 	}
+	e.confinePorts(rabbitMQ, kafkaTLS)
 	e.ignore("Polylog reads no such variable", slices.Sorted(maps.Keys(e.values))...)
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // readData follows the old broker's volume, retention, topics and definitions.
-func (e imageEnv) readData(rabbitMQ oldimage.RabbitMQ) {
+func (e imageEnv) readData(rabbitMQ *oldimage.RabbitMQ) {
 	c, old := e.c, &e.c.OldImage
 	if old.Storage = e.container.FindStorage(c.Data, c.Node, c.Clustered()); old.Storage.Dir != "" {
 		c.Data, c.sources["data"] = old.Storage.Dir, "the mounted volume"
@@ -43,6 +43,7 @@ func (e imageEnv) readData(rabbitMQ oldimage.RabbitMQ) {
 			definitions = append(definitions, f.Name)
 		}
 		old.DefinedUsers = rabbitMQ.DefinedUsers()
+		e.findLocalUsers(rabbitMQ)
 		e.follow(variables...)
 	}
 	e.follow(rabbitMQ.Variables...)

@@ -67,7 +67,7 @@ func (e imageEnv) readListeners() {
 		}
 	}
 	if listeners == nil {
-		e.ignore("no unencrypted client listener is defined; kafka.listen stays open without TLS", all...)
+		e.ignore("no unencrypted client listener is defined", all...)
 		return
 	}
 	// The port that the image exposes stays open, unless the variables have a use for it.

@@ -22,55 +22,97 @@ var (
 )
 
 // readLogins follows the old broker's users, and its requirements to log in.
-func (e imageEnv) readLogins(rabbitMQ oldimage.RabbitMQ) {
-	c := e.c
+func (e imageEnv) readLogins(rabbitMQ *oldimage.RabbitMQ) {
+	c, vhostOfUser := e.c, ""
 	for _, vhost := range []oldimage.Setting{
 		{Value: e.values[DefaultVhostEnv], Source: DefaultVhostEnv}, {Value: e.values["RABBITMQ_VHOST"], Source: "RABBITMQ_VHOST"}, rabbitMQ.Get("default_vhost"),
 	} {
 		if vhost.Value != "" && !slices.Contains(c.Vhosts, vhost.Value) {
 			c.Vhosts, c.sources["vhosts"] = append(c.Vhosts, vhost.Value), cmp.Or(c.sources["vhosts"], vhost.Source)
 		}
+		vhostOfUser = cmp.Or(vhostOfUser, vhost.Value)
 		e.follow(vhost.Source)
 	}
 	e.readMQTTLogins(rabbitMQ)
-	e.findKafkaLogins()
 	if c.sources["users"] != "" {
 		e.override("users", e.matching(userVariable)...)
 		return
 	}
-	e.readDefaultUser(rabbitMQ)
+	e.readDefaultUser(rabbitMQ, vhostOfUser)
 	if c.OldImage.Kafka.Source != "" {
 		e.readKafkaUsers()
 	}
 }
 
-func (e imageEnv) readDefaultUser(rabbitMQ oldimage.RabbitMQ) {
+// readDefaultUser follows the user that RabbitMQ creates in a vhost when it first starts.
+func (e imageEnv) readDefaultUser(rabbitMQ *oldimage.RabbitMQ, vhost string) {
 	user, secret, err := rabbitMQ.Login()
 	name, password := cmp.Or(user.Value, GuestUser), cmp.Or(secret.Value, GuestUser)
 	switch unread := e.matching(rabbitMQPassword); {
-	case err != nil:
-		e.wrong("%w; %s", err, loginRemedy)
+	case rabbitMQ.Err() != nil || err != nil:
+		e.wrong("%w; %s", cmp.Or(rabbitMQ.Err(), err), loginRemedy)
 	case name == GuestUser && password == GuestUser: // everybody knows this password, so guest stays local
 		e.c.OldImage.RabbitMQLogin = rabbitMQ.LoginSource()
+		if place := rabbitMQ.Limitation(); place != "" && !rabbitMQ.Replaces(name) { // the built-in guest has no limits
+			e.restrict(place)
+		}
 	case secret.Value == "" && unread != nil:
 		e.wrong("%s is not supported, so the user %q would have the password guest: set %s", unread[0], name, DefaultPasswordEnv)
 	default:
-		e.c.Users = []User{{Name: name, Password: password, Vhosts: []string{AnyVhost}, Tags: []string{"administrator"}}}
-		e.c.sources["users"] = cmp.Or(user.Source, DefaultUserEnv) + " and " + cmp.Or(secret.Source, DefaultPasswordEnv)
+		u := User{Name: name, Password: password, Vhosts: []string{AnyVhost}, Tags: rabbitMQ.Tags()}
+		if rabbitMQ.Limitation() != "" {
+			u.Vhosts = []string{}
+			u.Permissions = []Permission{{cmp.Or(vhost, "/"), rabbitMQ.Permission("configure"), rabbitMQ.Permission("write"), rabbitMQ.Permission("read")}}
+		}
+		if place := rabbitMQ.LocalSource(name); place != "" {
+			u.LoopbackOnly = true
+			e.report(fmt.Sprintf("because of %s, the user %q can log in only inside the container", place, name))
+		}
+		e.c.Users, e.c.sources["users"] = []User{u}, cmp.Or(user.Source, DefaultUserEnv)+" and "+cmp.Or(secret.Source, DefaultPasswordEnv)
+		if e.yieldToDefinitions(rabbitMQ, name, secret.Source) {
+			break
+		}
 		if secret.Value == "" {
 			e.report(user.Source + " comes without " + DefaultPasswordEnv + ", so that administrator has the default password")
 		}
 		if strings.HasSuffix(secret.Source, "_FILE") && secret.Value != strings.TrimSpace(secret.Value) {
 			e.report("the password in " + secret.Source + " begins or ends with white space, which clients must send too")
 		}
-		if slices.Contains(rabbitMQ.DefinedUsers(), name) {
-			e.report(fmt.Sprintf("the user %q in the definitions is replaced by the administrator from %s", name, e.c.sources["users"]))
-		}
 	}
 	e.follow(user.Source, secret.Source)
 }
 
-func (e imageEnv) readMQTTLogins(rabbitMQ oldimage.RabbitMQ) {
+// yieldToDefinitions reports whether the definitions' user of the same name replaces the default
+// user, as in RabbitMQ. An administrator keeps the password of Bitnami's variables, which that image
+// sets after the import. So does guest, who could otherwise not log in from other machines.
+func (e imageEnv) yieldToDefinitions(rabbitMQ *oldimage.RabbitMQ, name, passwordSource string) bool {
+	old, source := &e.c.OldImage, e.c.sources["users"]
+	keepsPassword := name == GuestUser || strings.HasPrefix(passwordSource, "RABBITMQ_PASSWORD")
+	switch isOwn := e.c.sources["definitions"] != ""; {
+	case !isOwn && rabbitMQ.Replaces(name) && !(keepsPassword && rabbitMQ.DefinesAdministrator(name)):
+		old.YieldsToDefinitions = true
+	case slices.Contains(rabbitMQ.DefinedUsers(), name):
+		e.report(fmt.Sprintf("the user %q in the definitions is replaced by the administrator from %s", name, source))
+	case !isOwn && rabbitMQ.SkipsDefaultUser():
+		old.DefaultUserIsLocal = true
+	}
+	return old.YieldsToDefinitions
+}
+
+// findLocalUsers notes the users of the definitions whom RabbitMQ refused from other machines.
+func (e imageEnv) findLocalUsers(rabbitMQ *oldimage.RabbitMQ) {
+	old, names := &e.c.OldImage, map[string][]string{}
+	for _, name := range old.DefinedUsers {
+		if place := rabbitMQ.LocalSource(name); place != "" && name != GuestUser {
+			old.LocalUsers, names[place] = append(old.LocalUsers, name), append(names[place], name)
+		}
+	}
+	for _, place := range slices.Sorted(maps.Keys(names)) {
+		e.report(fmt.Sprintf("because of %s, these users can log in only inside the container: %.500s", place, strings.Join(names[place], ", ")))
+	}
+}
+
+func (e imageEnv) readMQTTLogins(rabbitMQ *oldimage.RabbitMQ) {
 	m := e.container.ReadMosquitto()
 	login, isOwn := m.LoginSource, e.c.sources["mqtt.anonymous"] != ""
 	if s := rabbitMQ.Get("mqtt.allow_anonymous"); s.Value == "false" {
@@ -87,13 +129,13 @@ func (e imageEnv) readMQTTLogins(rabbitMQ oldimage.RabbitMQ) {
 	if m.AnonymousSource != "" && !isOwn {
 		e.report(m.AnonymousSource + " does not admit clients from other machines; set mqtt.anonymous")
 	}
-	e.report(m.Ignored...)
+	e.report(m.Ignored()...)
 	e.c.OldImage.Mosquitto = m
 }
 
 // findKafkaLogins records which declared listeners require a login. That holds even if the
-// declarations are otherwise ignored.
-func (e imageEnv) findKafkaLogins() {
+// declarations are otherwise ignored. It returns the declaration of each port that had TLS.
+func (e imageEnv) findKafkaLogins() (isDeclared bool, tls map[string]string) {
 	properties := e.container.KafkaProperties()
 	get := func(key string) oldimage.Setting {
 		if name := e.kafkaName(strings.ToUpper(strings.ReplaceAll(key, ".", "_"))); e.values[name] != "" {
@@ -102,13 +144,14 @@ func (e imageEnv) findKafkaLogins() {
 		return properties[key]
 	}
 	declared := cmp.Or(get("listeners"), get("advertised.listeners"))
-	if declared.Value == "" { // the protocol map can give Kafka's default listener a login
+	if isDeclared = declared.Value != ""; !isDeclared { // the protocol map can give Kafka's default listener a login
 		declared = oldimage.Setting{Value: "plaintext://:" + cmp.Or(get("port").Value, imageKafkaListen[1:]), Source: get("listener.security.protocol.map").Source}
 	}
 	if e.values[e.kafkaName("LISTENERS")] == "" && e.values[e.kafkaName("ADVERTISED_LISTENERS")] != "" {
 		declared.Value += "," + get("advertised.listeners").Value // readListeners opens these ports
 	}
-	k := oldimage.KafkaLogins{Required: map[string]bool{}}
+	k, tls := oldimage.KafkaLogins{Required: map[string]bool{}}, map[string]string{}
+	unsupported := false
 	for _, l := range splitEndpoints(strings.Trim(declared.Value, `"'`)) {
 		if slices.Contains(splitList(get("controller.listener.names").Value), l.name) {
 			continue
@@ -121,10 +164,18 @@ func (e imageEnv) findKafkaLogins() {
 		} else if protocol == "plaintext" && !k.Required[port] {
 			k.Required[port] = false
 		}
+		if strings.HasSuffix(protocol, "ssl") {
+			tls[port] = "TLS in " + declared.Source
+		}
+		unsupported = unsupported || protocol != "plaintext" && protocol != "sasl_plaintext"
 	}
 	if k.Source != "" {
 		e.c.OldImage.Kafka = k
 	}
+	if unsupported && !slices.Contains(slices.Collect(maps.Values(k.Required)), false) {
+		e.restrict(declared.Source + ", which has no PLAINTEXT listener for clients,")
+	}
+	return isDeclared, tls
 }
 
 func (e imageEnv) readKafkaUsers() {

@@ -40,12 +40,32 @@ func (c Container) KafkaFiles() []string {
 // KafkaProperties returns the settings in the broker's properties files.
 func (c Container) KafkaProperties() map[string]Setting {
 	settings := map[string]Setting{}
-	for _, name := range c.KafkaFiles() {
-		if strings.HasSuffix(name, "/server.properties") || strings.HasSuffix(name, "/kafka.properties") {
-			c.read(name).addProperties(settings)
-		}
+	for _, f := range c.kafkaBrokerFiles() {
+		f.addProperties(settings)
 	}
 	return settings
+}
+
+func (c Container) kafkaBrokerFiles() (files []*File) {
+	for _, name := range c.KafkaFiles() {
+		if strings.HasSuffix(name, "/server.properties") || strings.HasSuffix(name, "/kafka.properties") {
+			files = append(files, c.read(name))
+		}
+	}
+	return files
+}
+
+// KafkaRestrictions describes the broker's files that cannot be read or that name an authorizer.
+func (c Container) KafkaRestrictions() (places []string) {
+	for _, f := range c.kafkaBrokerFiles() {
+		if f.Err != nil {
+			places = append(places, "the unreadable file "+f.Name)
+		}
+	}
+	if s := c.KafkaProperties()["authorizer.class.name"]; s.Value != "" {
+		places = append(places, s.Source)
+	}
+	return places
 }
 
 // addProperties adds the entries of a file in the format of java.util.Properties.

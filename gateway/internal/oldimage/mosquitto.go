@@ -10,15 +10,18 @@ import (
 	"strings"
 )
 
-// harmlessMosquitto matches the lines that are followed, or affect neither data nor access.
-var harmlessMosquitto = regexp.MustCompile(`^(persistence|autosave_|log_|connection_messages |pid_file |user |sys_interval |` +
-	`set_tcp_nodelay |socket_domain |max_(inflight|queued)_|protocol mqtt$|require_certificate false$|` +
-	`(listener|port) 1883( 0\.0\.0\.0)?$)`)
-
 var (
+	// harmlessMosquitto matches the lines that affect neither data nor access.
+	harmlessMosquitto = regexp.MustCompile(`^(persistence|autosave_|log_|connection_messages |pid_file |user |sys_interval |` +
+		`set_tcp_nodelay |socket_domain |max_(inflight|queued)_|protocol mqtt$|(require_certificate|use_\w+_as_username) false$|` +
+		`plugin_use |auth_plugin_deny_special_chars |(listener|port) 1883( 0\.0\.0\.0)?$)`)
 	// mosquittoOption also accepts '=', so that this common mistake hides no requirement to log in.
 	mosquittoOption = regexp.MustCompile(`^(\w+)[\s\pZ=]+([^\s\pZ\pC=].*)`)
-	pluginOptions   = []string{"plugin", "auth_plugin", "global_plugin", "plugin_use"}
+	pluginOptions   = []string{"plugin", "auth_plugin", "global_plugin", "plugin_load"}
+	// knownPlugin matches the plugins that only read a password file or an ACL file, or store sessions.
+	knownPlugin = regexp.MustCompile(`\bmosquitto_(password_file|acl_file|persist_sqlite)\.so$`)
+	// listenerLimits are the options with which a listener asks more of a client than a password.
+	listenerLimits = []string{"certfile", "keyfile", "psk_hint", "require_certificate", "use_identity_as_username", "use_subject_as_username", "mount_point"}
 )
 
 // Mosquitto is the configuration in a mounted mosquitto.conf.
@@ -28,17 +31,24 @@ type Mosquitto struct {
 	LoginSource, AnonymousSource string
 	// Passwords and ACL may be nil.
 	Passwords, ACL *File
-	// Ignored describes the options that have no effect.
-	Ignored []string
 
-	dataPath  string
-	hasPlugin bool
-	// With per_listener_settings, section describes the current listener, and otherwise all of them.
-	isPerListener bool
-	section       struct {
-		usersSource     string // the option that defines users
-		allowsAnonymous bool
-	}
+	unsupported unsupported
+	dataPath    string
+	plugin      string // the known plugin that the following plugin options belong to
+	hasPlugin   bool   // one that is not known
+	prefixes    string // the place of clientid_prefixes
+
+	isPerListener   bool
+	allowsAnonymous bool   // all listeners do
+	usersSource     string // the option that defines users
+	// listeners begins with the default listener, which has the options before the first listener.
+	listeners []mosquittoListener
+}
+
+type mosquittoListener struct {
+	port, source    string // empty for a default listener that is not declared
+	limit           string // the line because of which other machines needed more than a password
+	allowsAnonymous bool
 }
 
 // ReadMosquitto reads mosquitto.conf and the files that it names. Polylog has one policy for all
@@ -48,23 +58,51 @@ func (c Container) ReadMosquitto() (m Mosquitto) {
 	if files == nil { // the old service's command has named the file
 		files = c.glob("/mosquitto/config/*.conf", "/mosquitto/*.conf", "/mosquitto*.conf", "/etc/mosquitto/conf.d/*.conf")
 	}
+	if files == nil {
+		return m
+	}
+	m.listeners = []mosquittoListener{{}}
 	seen := map[string]bool{}
 	for _, name := range files {
 		m.read(c, name, seen)
 	}
-	m.endSection()
+	if first := &m.listeners[0]; first.port == "" && len(m.listeners) > 1 {
+		m.listeners = m.listeners[1:]
+	} else if first.port == "" {
+		// Mosquitto 2 then serves only the loopback, and Mosquitto 1 serves everybody.
+		first.port, first.allowsAnonymous = "1883", first.allowsAnonymous || m.usersSource == ""
+		m.unsupported = append(m.unsupported, unsupportedLine{files[0], "no listener is declared", 0, true})
+	}
+	for _, l := range m.listeners { // allow_anonymous has been false by default since Mosquitto 2
+		if !l.allowsAnonymous && !m.allowsAnonymous {
+			m.LoginSource = cmp.Or(m.LoginSource, m.usersSource, l.source+", which lacks allow_anonymous,")
+		}
+	}
 	if m.hasPlugin && m.Passwords != nil && m.ACL == nil {
 		m.Passwords.Err = errors.New("a plugin may restrict its users, and plugins are not supported")
 	}
 	return m
 }
 
-// endSection applies the default of allow_anonymous, which has been false since Mosquitto 2.
-func (m *Mosquitto) endSection() {
-	if !m.section.allowsAnonymous {
-		m.LoginSource = cmp.Or(m.LoginSource, m.section.usersSource)
+// Restrictions describes the lines and files that can restrict access, but are not understood.
+func (m *Mosquitto) Restrictions() []string { return m.unsupported.describe(true) }
+
+// Ignored describes the other options that have no effect.
+func (m *Mosquitto) Ignored() []string { return m.unsupported.describe(false) }
+
+// ClosedListener returns the line because of which a password was not enough for other machines, or
+// "". The listener at the port decides, and without one the most open listener.
+func (m *Mosquitto) ClosedListener(port string) (limit string) {
+	listeners := slices.DeleteFunc(slices.Clone(m.listeners), func(l mosquittoListener) bool { return l.port != port })
+	if len(listeners) == 0 {
+		listeners = m.listeners
 	}
-	m.section.usersSource, m.section.allowsAnonymous = "", false
+	for _, l := range listeners {
+		if limit = l.limit; limit == "" {
+			break
+		}
+	}
+	return cmp.Or(limit, m.prefixes)
 }
 
 // read applies a file and those that it includes, unless it has been seen.
@@ -75,50 +113,97 @@ func (m *Mosquitto) read(c Container, name string, seen map[string]bool) {
 	seen[name] = true
 	f := c.read(name)
 	if f.Err != nil {
-		m.LoginSource = f.Name
-		m.Ignored = append(m.Ignored, fmt.Sprintf("cannot read %s, which may require a login: %v", f.Name, f.Err))
+		m.unsupported = append(m.unsupported, unsupportedLine{file: name, restricts: true})
 	}
-	var ignored []string
-	for _, line := range f.lines() {
+	for i, line := range f.lines() {
 		parts := mosquittoOption.FindStringSubmatch(line)
 		if parts == nil {
+			if line != "" && line[0] != '#' {
+				m.unsupported = append(m.unsupported, unsupportedLine{name, "", i + 1, true})
+			}
 			continue
 		}
 		option, value := strings.ToLower(parts[1]), parts[2]
-		source, word := option+" in "+f.Name, strings.ToLower(strings.Fields(value)[0])
-		isTrue, isAnonymous := word == "true" || word == "1", strings.HasSuffix(option, "allow_anonymous")
-		if option == "listener" && m.isPerListener {
-			m.endSection()
-		}
-		if isPlugin := slices.Contains(pluginOptions, option); isPlugin || option == "password_file" {
-			m.section.usersSource, m.hasPlugin = source, m.hasPlugin || isPlugin
-		}
-		switch {
-		case isAnonymous && isTrue:
-			m.AnonymousSource, m.section.allowsAnonymous = source, true
-		case isAnonymous, option == "require_certificate" && isTrue:
-			m.LoginSource = source
-		case option == "per_listener_settings":
-			m.isPerListener = isTrue
-		case option == "password_file":
-			m.Passwords = onlyFile(m.Passwords, c.read(value))
-		case option == "acl_file":
-			m.ACL = onlyFile(m.ACL, c.read(value))
-		case option == "include_dir":
+		if option == "include_dir" && c.isDir(value) {
 			for _, included := range c.glob(path.Join(value, "*.conf")) {
 				m.read(c, included, seen)
 			}
-		case option == "persistence_location":
-			m.dataPath = value
-		case harmlessMosquitto.MatchString(option + " " + strings.Join(strings.Fields(value), " ")):
-		case option == "listener", option == "port", option == "protocol", option == "connection":
-			ignored = append(ignored, option+" "+value)
-		case !slices.Contains(ignored, option):
-			ignored = append(ignored, option)
+			continue
 		}
+		if m.apply(c, option, value, fmt.Sprintf("%s in line %d of %s", option, i+1, name)) {
+			continue
+		}
+		restricts := CanRestrict(option, value) || slices.Contains(pluginOptions, option) || slices.Contains(listenerLimits, option) ||
+			option == "include_dir" || option == "clientid_prefixes"
+		if slices.Contains([]string{"listener", "port", "protocol", "connection"}, option) {
+			option += " " + value
+		}
+		// These options of a bridge concern the other broker.
+		m.unsupported = append(m.unsupported, unsupportedLine{name, option, i + 1, restricts && !strings.HasPrefix(option, "bridge_")})
 	}
-	if ignored != nil {
-		m.Ignored = append(m.Ignored, fmt.Sprintf("%s sets %.500s", f.Name, strings.Join(ignored, ", ")))
+}
+
+// apply notes what a line means for access, and reports whether the line is fully supported.
+func (m *Mosquitto) apply(c Container, option, value, source string) bool {
+	words, current := strings.Fields(strings.ToLower(value)), &m.listeners[len(m.listeners)-1]
+	isTrue, isAnonymous := words[0] == "true" || words[0] == "1", strings.HasSuffix(option, "allow_anonymous")
+	pluginOption := strings.TrimPrefix(strings.TrimPrefix(option, "plugin_opt_"), "auth_opt_")
+	if pluginOption != option && m.plugin != "" {
+		if pluginOption != m.plugin {
+			return true
+		}
+		option = pluginOption
+	}
+	switch {
+	case isAnonymous && isTrue:
+		m.AnonymousSource, current.allowsAnonymous = source, true
+		m.allowsAnonymous = m.allowsAnonymous || option == "allow_anonymous" && !m.isPerListener
+	case isAnonymous:
+		m.LoginSource = source
+	case option == "per_listener_settings":
+		m.isPerListener = isTrue
+	case option == "password_file":
+		m.Passwords, m.usersSource = onlyFile(m.Passwords, c.read(value)), source
+	case option == "acl_file":
+		m.ACL = onlyFile(m.ACL, c.read(value))
+	case option == "persistence_location":
+		m.dataPath = value
+	case slices.Contains(pluginOptions, option):
+		if known := knownPlugin.FindStringSubmatch(value); known != nil {
+			m.plugin = known[1]
+			return true
+		}
+		m.plugin, m.hasPlugin, m.usersSource = "", true, source
+		return false
+	default:
+		m.noteListener(option, words, source)
+		return harmlessMosquitto.MatchString(option + " " + strings.Join(words, " "))
+	}
+	return true
+}
+
+// noteListener records which clients a listener can serve.
+func (m *Mosquitto) noteListener(option string, words []string, source string) {
+	switch first, current := &m.listeners[0], &m.listeners[len(m.listeners)-1]; {
+	case option == "listener":
+		l := mosquittoListener{port: words[0], source: source}
+		if len(words) > 1 && (isLoopback(words[1]) || l.port == "0") { // port 0 has a Unix socket
+			l.limit = source
+		}
+		m.listeners = append(m.listeners, l)
+	case option == "port":
+		first.port, first.source = words[0], source
+	case option == "bind_address":
+		if first.port, first.source = cmp.Or(first.port, "1883"), source; isLoopback(words[0]) {
+			first.limit = source
+		}
+	case option == "clientid_prefixes":
+		m.prefixes = source
+	case option == "bind_interface" && words[0] == "lo", slices.Contains(listenerLimits, option) && words[0] != "false":
+		current.limit = cmp.Or(current.limit, source)
+		if option == "require_certificate" {
+			m.LoginSource = source
+		}
 	}
 }
 

@@ -45,7 +45,16 @@ type Setup struct {
 	DefinedUsers []string
 	// RabbitMQLogin is the setting with which RabbitMQ refused guest from other machines, or "".
 	RabbitMQLogin string
-	Mosquitto     Mosquitto
+	// LocalUsers are the users in Definitions that RabbitMQ refused from other machines.
+	LocalUsers []string
+	// YieldsToDefinitions is set if Definitions replace the user of RabbitMQ's variables.
+	YieldsToDefinitions bool
+	// DefaultUserIsLocal is set if RabbitMQ did not create that user, because it loaded Definitions.
+	DefaultUserIsLocal bool
+	Mosquitto          Mosquitto
+	// IsRestricted is set if a setting that can restrict access is not understood. Guest and anonymous
+	// clients are then admitted only from inside the container.
+	IsRestricted bool
 	// Ignored describes the ignored settings that can affect data or access.
 	Ignored []string
 }

@@ -1,9 +1,9 @@
 package oldimage
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -15,19 +15,16 @@ var (
 	rabbitMQFolders = []string{"/etc/rabbitmq", "/bitnami/rabbitmq/conf", "/opt/bitnami/rabbitmq/etc/rabbitmq"}
 	definitionsKeys = []string{"load_definitions", "management.load_definitions", "definitions.local.path"}
 
-	erlangComment     = regexp.MustCompile(`(?m)^\s*%.*`)
-	erlangDefinitions = regexp.MustCompile(`load_definitions[\s,'\\]*"([^"\\]+)`)
-	erlangLogin       = regexp.MustCompile(`(default_user|default_pass)[\s,']*<<"([^"]+)">>`)
-	// erlangPlugins matches the sections in which MQTT and STOMP use those keys for another purpose.
-	erlangPlugins = regexp.MustCompile(`(?s)rabbitmq_(mqtt|stomp)\b.*?(\{\s*rabbit\s*,|-rabbit\s|$)`)
+	erlangComment = regexp.MustCompile(`(?m)^\s*%.*`)
+	shellComment  = regexp.MustCompile(`#.*`)
 	pluginName    = regexp.MustCompile(`rabbitmq_\w+`)
-	interpolation = regexp.MustCompile(`\$\(\w+\)`)
 	// harmlessRabbitMQ matches the assignments that are followed, or affect neither data nor access.
-	harmlessRabbitMQ = regexp.MustCompile(`^((log|prometheus|cluster_formation|tcp_listen_options)\.|` +
-		`vm_memory|total_memory|disk_free|collect_statistics|cluster_|heartbeat=|(management\.)?load_definitions=|` +
-		`definitions\.(local\.|skip_|hashing\.|import_backend=local)|default_(user|pass|vhost)=|mqtt\.allow_anonymous=false$|` +
-		`default_permissions\.\w+=\.\*$|default_user_tags\.\w+=true$|` +
-		`listeners\.tcp\.\w+=5672$|management\.(tcp|listener)\.(port=15672|ssl=false)$)`)
+	harmlessRabbitMQ = regexp.MustCompile(`^((log|prometheus|cluster_formation|tcp_listen_options|num_acceptors|raft|management_agent|deprecated_features)\.|` +
+		`vm_memory|total_memory|disk_free|collect_statistics|cluster_|(heartbeat|channel_max|frame_max|handshake_timeout|hipe_compile)=|` +
+		`(management\.)?load_definitions=|definitions\.(local\.|skip_|hashing\.|import_backend=local)|` +
+		`default_(user|pass|vhost)=|default_(permissions\.|user_tags)|mqtt\.allow_anonymous=|loopback_users(=none$|\.[^<=]+=(true|false)$)|` +
+		`auth_backends\.\w+=(rabbit_auth_backend_)?internal$|auth_mechanisms\.\w+=(PLAIN|AMQPLAIN|ANONYMOUS)$|listeners\.ssl=none$|` +
+		`listeners\.tcp\.\w+=(0\.0\.0\.0:|:::)?5672$|management\.(tcp|listener)\.(port=15672|ssl=false|ip=0\.0\.0\.0)$)`)
 )
 
 // RabbitMQ is the configuration in RabbitMQ's variables and mounted files.
@@ -35,15 +32,16 @@ type RabbitMQ struct {
 	// Variables name the files that were read.
 	Variables []string
 
-	c        Container
-	settings map[string]Setting
-	unread   []string // files
+	c           Container
+	settings    map[string]confLine
+	unsupported unsupported
+	files       []string // the files that were read
+	err         error
 }
 
-// ReadRabbitMQ reads the files that RabbitMQ would read, in its order. From Erlang terms, it takes
-// only the default user and the name of the definitions file.
-func (c Container) ReadRabbitMQ() RabbitMQ {
-	r := RabbitMQ{c: c, settings: map[string]Setting{}}
+// ReadRabbitMQ reads the files that RabbitMQ would read, in its order.
+func (c Container) ReadRabbitMQ() *RabbitMQ {
+	r := &RabbitMQ{c: c, settings: map[string]confLine{}}
 	find := func(variable string, suffixes []string, usual ...string) []string {
 		if c.Env[variable] == "" {
 			return c.globRabbitMQ(usual...)
@@ -61,19 +59,31 @@ func (c Container) ReadRabbitMQ() RabbitMQ {
 		find("RABBITMQ_CONFIG_FILE", []string{"", ".conf", ".config"}, "rabbitmq.conf", "rabbitmq.config", "custom.conf"),
 		find("RABBITMQ_CONFIG_FILES", []string{"", "/*.conf"}, "conf.d/*.conf"),
 		find("RABBITMQ_ADVANCED_CONFIG_FILE", []string{"", ".config"}, "advanced.config"))
-	r.unread = slices.DeleteFunc(c.globRabbitMQ("*.conf", "conf.d/*.conf", "*.config", "*.json"), func(name string) bool {
-		return slices.Contains(files, name)
-	})
 	for _, name := range files {
-		if f := c.read(name); f.Err == nil && !strings.HasSuffix(name, ".config") {
-			r.readConf(f)
-		} else {
+		switch f := c.read(name); {
+		case f.Err != nil:
+			r.unsupported = append(r.unsupported, unsupportedLine{file: name, restricts: true})
+		case strings.HasSuffix(name, ".config"):
 			r.readErlang(name, string(f.Text))
-			r.unread = append(r.unread, name)
+		default:
+			r.files = append(r.files, name)
+			r.readConf(f)
 		}
 	}
-	const arguments = "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"
-	r.readErlang(arguments, c.Env[arguments])
+	r.substitute()
+	for _, name := range c.globRabbitMQ("rabbitmq-env.conf") { // it can name other files, and add arguments
+		r.readErlang(name, shellComment.ReplaceAllString(strings.Join(c.read(name).lines(), "\n"), ""))
+	}
+	for _, name := range []string{"RABBITMQ_SERVER_ERL_ARGS", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "RABBITMQ_SERVER_START_ARGS"} {
+		r.readErlang(name, c.Env[name])
+	}
+	for _, key := range r.under("") {
+		if l := r.settings[key]; !harmlessRabbitMQ.MatchString(key + "=" + l.value) {
+			// Another mechanism next to PLAIN only widens access.
+			restricts := CanRestrict(key, l.value) && (!strings.HasPrefix(key, "auth_mechanisms.") || r.lacking("auth_mechanisms", "PLAIN") != "")
+			r.unsupported = append(r.unsupported, unsupportedLine{l.file, key, l.number, restricts})
+		}
+	}
 	return r
 }
 
@@ -87,106 +97,66 @@ func (c Container) globRabbitMQ(patterns ...string) (names []string) {
 	return names
 }
 
-func (r RabbitMQ) readConf(f *File) {
-	for _, line := range f.lines() {
-		key, value, found := strings.Cut(line, "=")
-		if key = strings.TrimSpace(key); !found || strings.ContainsAny(key, "# \t") {
-			continue
-		}
-		if quoted, is := strings.CutPrefix(strings.TrimSpace(value), "'"); is {
-			value, _, _ = strings.Cut(quoted, "'")
-		} else {
-			value, _, _ = strings.Cut(value, "#")
-		}
-		value = interpolation.ReplaceAllStringFunc(strings.TrimSpace(value), func(v string) string { return r.c.Env[v[2:len(v)-1]] })
-		r.settings[key] = Setting{value, key + " in " + f.Name}
-	}
-}
-
-func (r RabbitMQ) readErlang(source, text string) {
-	text = erlangComment.ReplaceAllString(text, "")
-	if m := erlangDefinitions.FindStringSubmatch(text); m != nil {
-		r.settings[definitionsKeys[0]] = Setting{m[1], source}
-	}
-	for _, m := range erlangLogin.FindAllStringSubmatch(erlangPlugins.ReplaceAllString(text, ""), -1) {
-		r.settings[m[1]] = Setting{m[2], m[1] + " in " + source}
-	}
-}
-
 // Get returns the value of a key in the files. It is empty if the key is not set.
-func (r RabbitMQ) Get(key string) Setting { return r.settings[key] }
+func (r *RabbitMQ) Get(key string) Setting {
+	if l, isSet := r.settings[key]; isSet {
+		return Setting{l.value, key + " in " + l.file}
+	}
+	return Setting{}
+}
+
+// place names the line that sets a key.
+func (r *RabbitMQ) place(key string) string {
+	return fmt.Sprintf("%s in line %d of %s", key, r.settings[key].number, r.settings[key].file)
+}
 
 // Plugins returns the names in a mounted enabled_plugins file.
-func (r RabbitMQ) Plugins() (names []string) {
+func (r *RabbitMQ) Plugins() (names []string) {
 	for _, name := range r.c.globRabbitMQ("enabled_plugins") {
 		names = append(names, pluginName.FindAllString(erlangComment.ReplaceAllString(string(r.c.read(name).Text), ""), -1)...)
 	}
 	return names
 }
 
-// Login returns the default user's name and password. Either is empty if it is not configured.
-func (r RabbitMQ) Login() (user, password Setting, err error) {
-	user, userErr := r.c.secret("RABBITMQ_DEFAULT_USER", "RABBITMQ_USERNAME")
-	password, err = r.c.secret("RABBITMQ_DEFAULT_PASS", "RABBITMQ_PASSWORD")
-	// RabbitMQ creates no default user if it loads users from definitions.
-	if user.Value != "" || r.namedDefinitions() == "" || r.DefinedUsers() == nil {
-		user, password = cmp.Or(user, r.settings["default_user"]), cmp.Or(password, r.settings["default_pass"])
-	}
-	switch {
-	case password.Source != "" && password.Value == "":
-		err = errors.New(password.Source + " is empty")
-	case password == r.settings["default_pass"] && strings.HasPrefix(password.Value, "encrypted:"):
-		err = errors.New(password.Source + " is encrypted")
-	case user.Value == "" && strings.HasPrefix(password.Source, "RABBITMQ_PASSWORD"):
-		// Applications often share these variables with the broker. Otherwise this is Bitnami's default.
-		user = Setting{cmp.Or(r.c.Env["RABBITMQ_USER"], "user"), "RABBITMQ_USER"}
-	case password.Value == "" && !strings.HasPrefix(user.Source, "RABBITMQ_DEFAULT_USER"):
-		user = Setting{} // a name alone must not create an administrator with a well-known password
-	}
-	return user, password, cmp.Or(userErr, err)
-}
-
-// LoginSource returns a setting with which RabbitMQ refused guest from other machines, or "". It
-// matters only if Login has no password.
-func (r RabbitMQ) LoginSource() string {
-	user, _ := r.c.secret("RABBITMQ_USERNAME") // Login reports the error
-	if user = cmp.Or(user, r.settings["default_user"]); user.Value != "" && user.Value != "guest" {
-		return user.Source
-	}
-	if s := r.settings["loopback_users.guest"]; s.Value == "true" {
-		return s.Source
-	}
-	return cmp.Or(r.lacking("auth_backends.", "internal"), r.lacking("auth_mechanisms.", "PLAIN"))
-}
-
-// lacking returns the source of a list in which no entry contains a word, or "".
-func (r RabbitMQ) lacking(prefix, word string) (source string) {
-	for _, key := range slices.Sorted(maps.Keys(r.settings)) {
-		if s := r.settings[key]; strings.HasPrefix(key, prefix) && !strings.HasSuffix(key, ".authz") {
-			if strings.Contains(s.Value, word) {
-				return ""
-			}
-			source = cmp.Or(source, s.Source)
-		}
-	}
-	return source
-}
-
 // DefinedUsers returns the names of the users in the definitions.
-func (r RabbitMQ) DefinedUsers() (names []string) {
+func (r *RabbitMQ) DefinedUsers() []string { return slices.Sorted(maps.Keys(r.definedUsers())) }
+
+// DefinesAdministrator reports whether the definitions give a user the tag administrator.
+func (r *RabbitMQ) DefinesAdministrator(name string) bool { return r.definedUsers()[name] }
+
+// definedUsers says for each user in the definitions whether it is an administrator.
+func (r *RabbitMQ) definedUsers() map[string]bool {
+	users := map[string]bool{}
 	for _, f := range r.Definitions() {
-		var file struct{ Users []struct{ Name string } }
+		var file struct {
+			Users []struct {
+				Name string
+				Tags json.RawMessage // a list or a string
+			}
+		}
 		_ = json.Unmarshal(f.Text, &file) // the import reports an invalid file
 		for _, u := range file.Users {
-			names = append(names, u.Name)
+			users[u.Name] = bytes.Contains(u.Tags, []byte("administrator"))
 		}
 	}
-	return names
+	return users
 }
 
-func (r RabbitMQ) namedDefinitions() string {
+// SkipsDefaultUser reports whether RabbitMQ created only the users of its definitions. It still
+// creates the default user if the management plugin loads them.
+func (r *RabbitMQ) SkipsDefaultUser() bool {
+	name := r.namedDefinitions()
+	return name != "" && (name != r.Get("management.load_definitions").Value || r.Get("load_definitions").Value != "") && r.DefinedUsers() != nil
+}
+
+// Replaces reports whether RabbitMQ took a user from definitions that its settings name.
+func (r *RabbitMQ) Replaces(user string) bool {
+	return r.namedDefinitions() != "" && slices.Contains(r.DefinedUsers(), user)
+}
+
+func (r *RabbitMQ) namedDefinitions() string {
 	for _, key := range definitionsKeys {
-		if name := r.settings[key].Value; name != "" {
+		if name := r.settings[key].value; name != "" {
 			return name
 		}
 	}
@@ -197,7 +167,7 @@ func (r RabbitMQ) namedDefinitions() string {
 }
 
 // Definitions returns the definitions files in the order of their import.
-func (r RabbitMQ) Definitions() (files []*File) {
+func (r *RabbitMQ) Definitions() (files []*File) {
 	names := r.c.glob("/etc/rabbitmq/definitions.json")
 	if name := r.namedDefinitions(); name != "" {
 		if names = r.c.glob(name + "/*.json"); names == nil {
@@ -210,20 +180,14 @@ func (r RabbitMQ) Definitions() (files []*File) {
 	return files
 }
 
-// Ignored describes the keys and files that have no effect, given the definitions files in use.
-func (r RabbitMQ) Ignored(definitions []string) (ignored []string) {
-	keys := map[string][]string{} // by file
-	for _, key := range slices.Sorted(maps.Keys(r.settings)) {
-		if s := r.settings[key]; !harmlessRabbitMQ.MatchString(key + "=" + s.Value) {
-			file := strings.TrimPrefix(s.Source, key+" in ")
-			keys[file] = append(keys[file], key)
-		}
-	}
-	for _, file := range slices.Sorted(maps.Keys(keys)) {
-		ignored = append(ignored, fmt.Sprintf("%s sets %.500s", file, strings.Join(keys[file], ", ")))
-	}
-	for _, name := range r.unread {
-		if !slices.Contains(definitions, name) {
+// Restrictions describes the lines and files that can restrict access, but are not understood.
+func (r *RabbitMQ) Restrictions() []string { return r.unsupported.describe(true) }
+
+// Ignored describes the other keys and files that have no effect, given the definitions in use.
+func (r *RabbitMQ) Ignored(definitions []string) []string {
+	ignored := r.unsupported.describe(false)
+	for _, name := range r.c.globRabbitMQ("*.conf", "conf.d/*.conf", "*.config", "*.json") {
+		if !slices.Contains(r.files, name) && !slices.Contains(definitions, name) {
 			ignored = append(ignored, "the file "+name+" is not applied")
 		}
 	}
