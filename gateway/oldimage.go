@@ -6,11 +6,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
+	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/oldpeers"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // startupComplete is the line of RabbitMQ's log that Testcontainers waits for.
@@ -100,8 +101,10 @@ func (g *Gateway) findOldImageProblems(l *problemList) {
 			report("image-setting", err.Error())
 		}
 	}
-	if g.lacksOldFiles.Load() {
-		report("image-setting", "until all mounted files are imported, "+oldimage.Consequence)
+	if logins := g.views.logins; g.plan.guess.anonymous && g.definitionsLimitGuest() && logins.HasDefaultGuest() &&
+		logins.Table().Permissions(config.GuestUser, topic.DefaultNamespace) != nil {
+		report("image-setting", "anonymous clients are refused outside the container, because the definitions limit guest in the vhost /; "+
+			"let them log in as guest, or set mqtt.anonymous")
 	}
 	if old.DefaultUserIsLocal && g.importsOldFiles() {
 		report("image-setting", "the user from "+g.opts.Config.Set()["users"]+" can log in only inside the container, because the definitions do not have it")

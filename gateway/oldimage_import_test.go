@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha512"
 	"encoding/base64"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 // swapped returns the options of a broker in the image that has found an old broker's setup.
@@ -126,5 +128,49 @@ func TestImageRequiresALoginBesideASASLListener(t *testing.T) {
 	defer c.Close()
 	if _, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), c); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestImageGivesGuestOnlyThePermissionsOfTheDefinitions(t *testing.T) {
+	t.Parallel()
+	old := oldimage.Setup{DefinedUsers: []string{"guest"}, Definitions: []*oldimage.File{oldFile(`{
+		"vhosts":[{"name":"sandbox"},{"name":"payments"}], "users":[{"name":"guest","password":"guest","tags":"administrator"}],
+		"permissions":[{"user":"guest","vhost":"sandbox","configure":".*","write":".*","read":".*"}]}`)}}
+	dir := t.TempDir()
+	b := launch(t, swapped(t, dir, old))
+	if got := b.views.logins.Table().Permissions("guest", ""); len(got) != 1 || got[0].Vhost != "sandbox" || !b.definitionsLimitGuest() {
+		t.Errorf("guest has %v; anonymous neighbours are refused: %t", got, b.definitionsLimitGuest())
+	}
+	b.send("guest", "PUT /api/permissions/%2F/guest", `{"configure":".*","write":".*","read":".*"}`)
+	if err := b.end(); err != nil {
+		t.Fatal(err)
+	}
+	b = launch(t, swapped(t, dir, old))
+	if got := b.views.logins.Table().Permissions("guest", ""); len(got) != 2 || b.definitionsLimitGuest() {
+		t.Errorf("after a grant and a restart, guest has %v", got)
+	}
+}
+
+func TestImageClosesAccessWhileAFileIsNotImported(t *testing.T) {
+	t.Parallel()
+	for text, isClosed := range map[string]bool{`{"queues":[]}`: false, `{`: true} {
+		b := launch(t, swapped(t, t.TempDir(), oldimage.Setup{Definitions: []*oldimage.File{oldFile(text)}}))
+		if b.isRestricted() != isClosed || b.isKafkaOpen(false) == isClosed {
+			t.Errorf("with %s, restricted is %t and Kafka is open: %t", text, b.isRestricted(), b.isKafkaOpen(false))
+		} else if isClosed {
+			b.awaitProblem("image-setting", "guest and anonymous clients are refused")
+		}
+	}
+}
+
+func TestImageKeepsTheUsersLocalThatRabbitMQKeptLocal(t *testing.T) {
+	t.Parallel()
+	file := oldFile(`{"users":[{"name":"app","password":"pw","tags":""},{"name":"ops","password":"pw","tags":""}]}`)
+	b := launch(t, swapped(t, t.TempDir(), oldimage.Setup{Definitions: []*oldimage.File{file}, LocalUsers: []string{"ops"}}))
+	for user, isAdmitted := range map[string]bool{"app": true, "ops": false} {
+		_, err := b.views.logins.Password(user, "pw", access.Client{Remote: &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)}})
+		if (err == nil) != isAdmitted {
+			t.Errorf("the login of %s from another machine gives %v", user, err)
+		}
 	}
 }

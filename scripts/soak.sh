@@ -59,8 +59,8 @@
 #   kubernetes  Upgrading, scaling and draining the Helm chart on Kubernetes, under load. Needs
 #               root.
 #   peers       Comparisons with other brokers: starting and stopping them, the transaction checker
-#               on Kafka and without fencing, a round trip of RabbitMQ definitions, pipelining and
-#               limits.
+#               on Kafka and without fencing, a round trip of RabbitMQ definitions, the image in
+#               their place (needs root), pipelining and limits.
 #
 # Most three-node tests run in simulated time, with random goroutine scheduling. If the overlay does
 # not support this Go version, they use real processes or are skipped, and the sim part fails.
@@ -170,7 +170,7 @@ part() {
 	manual) scripts/peers.sh rabbitmq kafka && scripts/clients.sh && go run ./e2e/manual -soak ;;
 	docker) scripts/docker.sh ;;
 	kubernetes) in_real_time -timeout 60m -v -run OnKubernetes ./e2e/kubernetes ;;
-	peers) scripts/peers.sh kafka rabbitmq mosquitto && in_real_time -timeout 30m -run 'Peers|ComeFromRabbitMQ|TransactionChecker' ./e2e/harness ./e2e ./e2e/{faults,pipelined,responses} ;;
+	peers) scripts/peers.sh kafka rabbitmq mosquitto && in_real_time -timeout 30m -run 'Peers|ComeFromRabbitMQ|TransactionChecker|SwappedImage' ./e2e/harness ./e2e ./e2e/{faults,imports,pipelined,responses} ;;
 	esac
 }
 

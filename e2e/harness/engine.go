@@ -205,6 +205,13 @@ func (c *Container) Exec(words ...string) error {
 	return nil
 }
 
+// Output returns what a command prints, whatever its exit status.
+func (c *Container) Output(words ...string) string {
+	argv := c.command(words)
+	text, _ := exec.Command(argv[0], argv[1:]...).CombinedOutput()
+	return string(text)
+}
+
 // AwaitHealthy waits until the health check passes.
 func (c *Container) AwaitHealthy() error { return c.process.awaitReady(readyLimit, c.Health) }
 

@@ -12,15 +12,22 @@ import (
 	"strings"
 )
 
-// LaunchMosquitto starts Mosquitto on a free loopback port, and waits until it listens. The config
-// lines are added to its mosquitto.conf.
-func LaunchMosquitto(config ...string) (*Peer, error) {
-	binary, err := exec.LookPath("mosquitto")
-	if err != nil {
+func findMosquitto() (binary string, err error) {
+	if binary, err = exec.LookPath("mosquitto"); err != nil {
 		binary, err = exec.LookPath("/usr/sbin/mosquitto") // Debian has sbin only in root's PATH.
 	}
 	if err != nil {
-		return nil, &NotInstalledError{"Mosquitto", "mosquitto"}
+		return "", &NotInstalledError{"Mosquitto", "mosquitto"}
+	}
+	return binary, nil
+}
+
+// LaunchMosquitto starts Mosquitto on a free loopback port, and waits until it listens. The config
+// lines are added to its mosquitto.conf.
+func LaunchMosquitto(config ...string) (*Peer, error) {
+	binary, err := findMosquitto()
+	if err != nil {
+		return nil, err
 	}
 	help, _ := exec.Command(binary, "-h").Output() // The help ends with exit status 3.
 	version := regexp.MustCompile(`\d+(\.\d+)+`).Find(help)

@@ -16,6 +16,7 @@ var must, await = client.Must, client.Await
 
 var realTime = sim.RealTime{
 	"TestTheUnitRunsTheCommandWithTheGuidesFile": "it runs a shell, and tests the handling of signals",
+	"TestSwappedImageAdmitsNobodyNew":            "it runs containers",
 }
 
 func TestMain(m *testing.M) { polylog.All(m, realTime) }

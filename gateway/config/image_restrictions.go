@@ -19,7 +19,8 @@ var kafkaLoginVariable = regexp.MustCompile(`^KAFKA_(CLIENT_(USERS|PASSWORDS)|OP
 func (e imageEnv) restrict(places ...string) {
 	for _, place := range places {
 		e.c.OldImage.IsRestricted = true
-		e.report(place + " can restrict access, so " + oldimage.Consequence)
+		e.report(place + " can restrict access, so guest and anonymous clients are refused outside the container, " +
+			"unless users or a key like kafka.anonymous admits them")
 	}
 }
 

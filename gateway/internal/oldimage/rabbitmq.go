@@ -77,11 +77,12 @@ func (c Container) ReadRabbitMQ() *RabbitMQ {
 	for _, name := range []string{"RABBITMQ_SERVER_ERL_ARGS", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "RABBITMQ_SERVER_START_ARGS"} {
 		r.readErlang(name, c.Env[name])
 	}
+	lacksPlain := r.lacking("auth_mechanisms", "PLAIN") != ""
 	for _, key := range r.under("") {
-		if l := r.settings[key]; !harmlessRabbitMQ.MatchString(key + "=" + l.value) {
-			// Another mechanism next to PLAIN only widens access.
-			restricts := CanRestrict(key, l.value) && (!strings.HasPrefix(key, "auth_mechanisms.") || r.lacking("auth_mechanisms", "PLAIN") != "")
-			r.unsupported = append(r.unsupported, unsupportedLine{l.file, key, l.number, restricts})
+		l := r.settings[key]
+		// Another mechanism next to PLAIN only widens access.
+		if isMechanism := strings.HasPrefix(key, "auth_mechanisms"); isMechanism && lacksPlain || !harmlessRabbitMQ.MatchString(key+"="+l.value) {
+			r.unsupported = append(r.unsupported, unsupportedLine{l.file, key, l.number, CanRestrict(key, l.value) && (!isMechanism || lacksPlain)})
 		}
 	}
 	return r
@@ -142,11 +143,9 @@ func (r *RabbitMQ) definedUsers() map[string]bool {
 	return users
 }
 
-// SkipsDefaultUser reports whether RabbitMQ created only the users of its definitions. It still
-// creates the default user if the management plugin loads them.
+// SkipsDefaultUser reports whether RabbitMQ created only the users of its definitions.
 func (r *RabbitMQ) SkipsDefaultUser() bool {
-	name := r.namedDefinitions()
-	return name != "" && (name != r.Get("management.load_definitions").Value || r.Get("load_definitions").Value != "") && r.DefinedUsers() != nil
+	return r.namedDefinitions() != "" && r.DefinedUsers() != nil
 }
 
 // Replaces reports whether RabbitMQ took a user from definitions that its settings name.

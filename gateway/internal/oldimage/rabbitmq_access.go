@@ -16,7 +16,7 @@ func (r *RabbitMQ) Err() error { return r.err }
 func (r *RabbitMQ) Login() (user, password Setting, err error) {
 	user, userErr := r.c.secret("RABBITMQ_DEFAULT_USER", "RABBITMQ_USERNAME")
 	password, err = r.c.secret("RABBITMQ_DEFAULT_PASS", "RABBITMQ_PASSWORD")
-	if user.Value != "" || !r.SkipsDefaultUser() && !r.Replaces(cmp.Or(r.Get("default_user").Value, "guest")) {
+	if user.Value != "" || !r.SkipsDefaultUser() {
 		user, password = cmp.Or(user, r.Get("default_user")), cmp.Or(password, r.Get("default_pass"))
 	}
 	for key, s := range map[string]Setting{"default_user": user, "default_pass": password} {

@@ -125,11 +125,7 @@ func (r *RabbitMQ) readErlang(source, text string) {
 			copy(rest[at[0]:], blank(term))
 		}
 	}
-	key := "load_definitions"
-	if _, after, _ := strings.Cut(text, "rabbitmq_management"); strings.Contains(after, key) {
-		key = "management." + key
-	}
-	take(erlangDefinitions, text, func(m []string, set func(string, string)) { set(key, m[1]) })
+	take(erlangDefinitions, text, func(m []string, set func(string, string)) { set(definitionsKeys[0], m[1]) })
 	take(erlangText, core, func(m []string, set func(string, string)) { set(m[1], m[2]) })
 	take(erlangList, core, func(m []string, set func(string, string)) { r.setList(m[1], m[2], set) })
 	// The terms of the plugins are only searched for ports that need TLS.

@@ -23,9 +23,6 @@ var (
 		`([^=]*[._])?(default|login)_(user|pass)=guest$|[^=]*ssl_listeners=\[\s*\]$)`)
 )
 
-// Consequence ends the report of such a setting.
-const Consequence = "guest and anonymous clients are refused outside the container unless users or a key like kafka.anonymous admits them"
-
 // CanRestrict reports whether an unsupported setting can restrict logins, TLS or permissions.
 func CanRestrict(name, value string) bool {
 	return restrictingName.MatchString(name) && !notRestricting.MatchString(name+"="+value)
