@@ -21,7 +21,7 @@ type guessPlan struct {
 // If the replaced broker required a login, guest's well-known password must not satisfy it.
 func planGuess(c *config.Config) guessPlan {
 	set := c.Set()
-	guest := c.Container.Guess && set["users"] == "" && len(c.Proxy.From) == 0 && oldLoginSource(c) == ""
+	guest := c.Container.Guess && set["users"] == "" && len(c.Proxy.From) == 0 && oldLoginSource(c) == "" && !c.OldImage.IsRestricted
 	// Mosquitto's files also apply to the name guest, even where they admit anonymous clients.
 	hasFiles := c.OldImage.Mosquitto.Passwords != nil || c.OldImage.Mosquitto.ACL != nil
 	return guessPlan{enabled: c.Container.Guess, guest: guest && !hasFiles, anonymous: guest && set["mqtt.anonymous"] == ""}
@@ -36,7 +36,7 @@ func (g *Gateway) discoverBridges() {
 	var err error
 	if g.bridges, err = container.Discover(); err != nil {
 		g.log.Info("only loopback clients count as local; other clients need an account in the users setting", zap.NamedError("because", err))
-	} else if g.plan.guess.guest && !g.opts.Config.OldImage.IsRestricted {
+	} else if g.plan.guess.guest {
 		g.log.Warn("guest may log in from the host, from containers on these networks, and through the container "+
 			"engine's proxy (IPv6, rootless, Docker Desktop): publish ports on 127.0.0.1, or set users",
 			zap.Stringers("networks", g.bridges), zap.Bool("anonymous_mqtt", g.plan.guess.anonymous), zap.Bool("anonymous_stomp", g.plan.stomp.guesses))
@@ -48,7 +48,7 @@ func (g *Gateway) nearIf(allowed bool) func(net.Addr) bool {
 	if !allowed {
 		return nil
 	}
-	return func(remote net.Addr) bool { return g.bridges.IsNear(remote) && !g.isRestricted() }
+	return func(remote net.Addr) bool { return g.bridges.IsNear(remote) && !g.lacksOldFiles.Load() }
 }
 
 // nearAnonymousIf is nearIf for clients without a login.

@@ -34,7 +34,8 @@ func (g *Gateway) importOldImage(ctx, loops context.Context) error {
 		ctx = g.asTask(ctx, oldImageAuthor)
 		mqttErr = g.importMosquitto(ctx)
 		failures := slices.DeleteFunc(append(g.importOldDefinitions(ctx), mqttErr), func(err error) bool { return err == nil })
-		if g.lacksOldFiles.Store(len(failures) > 0 && g.importsOldFiles()); g.lacksOldFiles.Load() {
+		g.lacksOldFiles.Store(len(failures) > 0 && g.importsOldFiles())
+		if g.lacksOldFiles.Load() {
 			failures[0] = fmt.Errorf("guest and anonymous clients are refused outside the container, because %w", failures[0])
 		}
 		failures = append(failures, g.createOldTopics(ctx)...)

@@ -83,8 +83,8 @@ func (e imageEnv) readDefaultUser(rabbitMQ *oldimage.RabbitMQ, vhost string) {
 }
 
 // yieldToDefinitions reports whether the definitions' user of the same name replaces the default
-// user, as in RabbitMQ. An administrator keeps the password of Bitnami's variables, which that image
-// sets after the import. So does guest, who could otherwise not log in from other machines.
+// user, as in RabbitMQ. An administrator keeps the password of Bitnami's variables, which that
+// image sets after the import. So does guest, who could otherwise not log in from other machines.
 func (e imageEnv) yieldToDefinitions(rabbitMQ *oldimage.RabbitMQ, name, passwordSource string) bool {
 	old, source := &e.c.OldImage, e.c.sources["users"]
 	keepsPassword := name == GuestUser || strings.HasPrefix(passwordSource, "RABBITMQ_PASSWORD")

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 // kafkaLoginVariable matches the variables from which an image may have derived a listener that
@@ -67,7 +68,7 @@ func (e imageEnv) confine(key string, listen *string, imageValue string, closedB
 	entries := strings.Split(*listen, ",")
 	for i, l := range splitEndpoints(*listen) {
 		host, port, _ := net.SplitHostPort(l.address)
-		if reason := closedBy(port); reason != "" && !net.ParseIP(host).IsLoopback() {
+		if reason := closedBy(port); reason != "" && !stream.IsLocalHost(host) {
 			entries[i] = strings.TrimSuffix(entries[i], l.address) + "127.0.0.1:" + port
 			e.report("because of " + reason + ", port " + port + " serves only the container itself; set up " + key +
 				"_tls, or open the port to all with " + s.env() + "=0.0.0.0:" + port)

@@ -18,7 +18,7 @@ var (
 	// mosquittoOption also accepts '=', so that this common mistake hides no requirement to log in.
 	mosquittoOption = regexp.MustCompile(`^(\w+)[\s\pZ=]+([^\s\pZ\pC=].*)`)
 	pluginOptions   = []string{"plugin", "auth_plugin", "global_plugin", "plugin_load"}
-	// knownPlugin matches the plugins that only read a password file or an ACL file, or store sessions.
+	// knownPlugin matches the plugins that only read a password or ACL file, or store sessions.
 	knownPlugin = regexp.MustCompile(`\bmosquitto_(password_file|acl_file|persist_sqlite)\.so$`)
 	// listenerLimits are the options with which a listener asks more of a client than a password.
 	listenerLimits = []string{"certfile", "keyfile", "psk_hint", "require_certificate", "use_identity_as_username", "use_subject_as_username", "mount_point"}
@@ -194,7 +194,8 @@ func (m *Mosquitto) noteListener(option string, words []string, source string) {
 	case option == "port":
 		first.port, first.source = words[0], source
 	case option == "bind_address":
-		if first.port, first.source = cmp.Or(first.port, "1883"), source; isLoopback(words[0]) {
+		first.port, first.source = cmp.Or(first.port, "1883"), source
+		if isLoopback(words[0]) {
 			first.limit = source
 		}
 	case option == "clientid_prefixes":
