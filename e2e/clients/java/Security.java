@@ -5,7 +5,7 @@ import java.util.stream.Stream;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.StringSerializer;
-import org.apache.kafka.common.utils.Exit;
+import org.apache.kafka.common.utils.internals.Exit;
 import org.apache.kafka.tools.AclCommand;
 
 /** Runs kafka-configs, kafka-acls and a producer with SCRAM in one JVM, and prints what they say. */
@@ -17,8 +17,8 @@ public class Security {
         Exit.setExitProcedure((status, message) -> {
             if (status != 0) Runtime.getRuntime().halt(status);
         });
-        kafka.admin.ConfigCommand.main(asAdmin("--alter", "--user", user, "--add-config", "SCRAM-SHA-512=[password=secret]"));
-        kafka.admin.ConfigCommand.main(asAdmin("--describe", "--user", user));
+        org.apache.kafka.tools.ConfigCommand.main(asAdmin("--alter", "--user", user, "--add-config", "SCRAM-SHA-512=[password=secret]"));
+        org.apache.kafka.tools.ConfigCommand.main(asAdmin("--describe", "--user", user));
         AclCommand.main(asAdmin("--add", "--allow-principal", "User:" + user, "--producer", "--topic", topic));
         AclCommand.main(asAdmin("--add", "--allow-principal", "User:" + user, "--operation", "Read", "--topic", topic + ".gone"));
         AclCommand.main(asAdmin("--remove", "--force", "--topic", topic + ".gone"));

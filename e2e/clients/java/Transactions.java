@@ -12,7 +12,7 @@ import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.*;
 import org.apache.kafka.common.errors.*;
 import org.apache.kafka.common.serialization.*;
-import org.apache.kafka.common.utils.Exit;
+import org.apache.kafka.common.utils.internals.Exit;
 import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.streams.*;
 import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThreadExceptionResponse;
@@ -132,7 +132,7 @@ public class Transactions {
 
     static void quotas() throws Exception {
         String topic = topic(), client = fresh();
-        Tool configs = kafka.admin.ConfigCommand::main;
+        Tool configs = ConfigCommand::main;
         says("Completed", configs, "--alter", "--client", client, "--add-config", "producer_byte_rate=10000");
         says("producer_byte_rate=10000", configs, "--describe", "--client", client);
         try (var producer = producer(Map.of("client.id", client))) {
@@ -146,7 +146,7 @@ public class Transactions {
 
     static void configs() throws Exception {
         String topic = topic(), broker = admin.describeCluster().nodes().get().iterator().next().idString();
-        Tool configs = kafka.admin.ConfigCommand::main;
+        Tool configs = ConfigCommand::main;
         says("Completed", configs, "--alter", "--topic", topic, "--add-config", "retention.ms=5000,cleanup.policy=[compact,delete]");
         says("retention.ms=5000 .*DYNAMIC_TOPIC_CONFIG:retention.ms=5000", configs, "--describe", "--topic", topic);
         says("Completed", configs, "--alter", "--topic", topic, "--delete-config", "retention.ms");
