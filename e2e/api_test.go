@@ -200,6 +200,12 @@ func apiManagesGroups(t *testing.T, a apiClient, b *harness.Broker) {
 		a.says(404, "DELETE groups/%2F/readers")
 		a.says(200, "GET groups/%2F?page=1", `"total_count":0`)
 	}
+
+	sharer := client.Kafka(t, b, anyNode, kgo.ShareGroup("sharers"), kgo.ConsumeTopics("events"))
+	a.soonSays("POST groups/%2F/sharers/redrive/events?count=1&include=retrying", `"redriven":0`)
+	sharer.Close()
+	a.soonSays("GET groups/%2F/sharers", `"members":[]`)
+	a.says(204, "DELETE groups/%2F/sharers")
 }
 
 func apiMendsDeadLetters(t *testing.T, a apiClient, b *harness.Broker) {

@@ -128,7 +128,7 @@ func commandNames(path string) string {
 	switch {
 	case strings.HasSuffix(path, "/list"):
 		return "vhost={vhost}"
-	case path == "/group/reset":
+	case path == "/group/reset" || path == "/group/redrive":
 		return "vhost={vhost}&group={group}&topic={topic}"
 	}
 	kind := strings.Split(path, "/")[1]

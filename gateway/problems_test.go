@@ -14,6 +14,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
@@ -598,4 +599,30 @@ func TestIncidentsAreBoundedAndEnd(t *testing.T) {
 	if said := after(3*incidentLife, -time.Hour); said != nil {
 		t.Errorf("in the end there is %q", said)
 	}
+}
+
+func TestAShareGroupWithoutItsDeadLetterTopicIsAProblem(t *testing.T) {
+	b := launchConnected(t, nil)
+	b.declare("jobs", amqp091.Table{"x-queue-type": "stream"})
+	worker := b.kafka(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"), kgo.FetchMaxWait(50*time.Millisecond))
+	var settings []kmsg.IncrementalAlterConfigsRequestResourceConfig
+	for name, value := range map[string]string{"errors.deadletterqueue.topic.name": "dlq.jobs", "share.auto.offset.reset": "earliest"} {
+		settings = append(settings, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value})
+	}
+	alter := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "workers", Configs: settings},
+	}}
+	if _, err := alter.RequestWith(t.Context(), worker); err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		for t.Context().Err() == nil {
+			worker.PollFetches(t.Context()).EachRecord(func(r *kgo.Record) { r.Ack(kgo.AckReject) })
+		}
+	}()
+	seed.Await(t, "a record is parked", func() bool {
+		b.confirmed("", "jobs", text("poison")) // the group may have begun at the end
+		return b.figure("polylog_queue_discarded_total") > 0
+	})
+	b.awaitProblem("share-parked", `"workers": the dead-letter topic "dlq.jobs" cannot be used, because it does not exist`)
 }

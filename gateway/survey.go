@@ -35,6 +35,7 @@ func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
 		g.surveyTopics(ctx, l)
 		g.findBrokenPairings(l)
 		g.findUndelivered(l)
+		g.findParkedShares(l)
 		g.findFullQuotas(l)
 		g.findOldRights(l)
 	}
@@ -59,6 +60,13 @@ func (g *Gateway) findUndelivered(l *problemList) {
 			l.report("undelivered", problem.Facts{Vhost: t.Namespace, Name: t.Name, Count: n})
 		}
 	}
+}
+
+// findParkedShares finds the share groups whose dead-letter topics do not take their records.
+func (g *Gateway) findParkedShares(l *problemList) {
+	g.views.queues.EachParkedShare(func(t *topic.Topic, group string, f queue.ShareFailures) {
+		l.report("share-parked", problem.Facts{Vhost: t.Namespace, Name: t.Name, Count: f.Parked, Detail: fmt.Sprintf("%.128q: %s", group, f.Obstacle)})
+	})
 }
 
 func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {

@@ -46,3 +46,15 @@ scene('a queue names the share group that works it, and offers no reset for that
     await stage('share/leave')
   }
 })
+
+scene('a share group shows its failed records, and redrives them', async tab => {
+  await fill(await amqp(), 'bounces', numbered(2))
+  await stage('share/reject')
+  await tab.go('groups', '/', 'bouncers')
+  await tab.seesSoon(/2 parked .*"dlq.bounces" cannot be used, because it does not exist/, tab.card('bounces'))
+  await stage('share/leave')
+  await tab.press('Redrive')
+  await tab.sees('2 failed records', tab.dialog)
+  await tab.submit('Redrive')
+  await tab.seesSoon(/^bounces Open Reset Partition .* 0 0 2 2$/, tab.card('bounces')) // the records are ready again
+})

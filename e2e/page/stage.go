@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 // stage is a server on the loopback through which the checks stop and start brokers. For the
@@ -36,12 +37,13 @@ func (s *stage) routes() http.Handler {
 		"/token": func() (any, error) {
 			return s.issuer.Token("robot", "polylog.tag:management polylog.read:*/robot-*", time.Hour), nil
 		},
-		"/disk/fill":   func() (any, error) { return nil, s.restartWithFreeMin("4096GiB") },
-		"/disk/free":   func() (any, error) { return nil, s.restartWithFreeMin("0") },
-		"/share/join":  func() (any, error) { return nil, s.joinShareGroup("sharers", "shared") },
-		"/share/work":  func() (any, error) { return nil, s.workInShareGroup("errands", "errands") },
-		"/share/only":  func() (any, error) { return nil, s.workInShareGroup("only-shared", "only-shared") },
-		"/share/leave": func() (any, error) { s.leaveShareGroup(); return nil, nil },
+		"/disk/fill":    func() (any, error) { return nil, s.restartWithFreeMin("4096GiB") },
+		"/disk/free":    func() (any, error) { return nil, s.restartWithFreeMin("0") },
+		"/share/join":   func() (any, error) { return nil, s.joinShareGroup("sharers", "shared") },
+		"/share/work":   func() (any, error) { return nil, s.workInShareGroup("errands", "errands") },
+		"/share/only":   func() (any, error) { return nil, s.workInShareGroup("only-shared", "only-shared") },
+		"/share/reject": func() (any, error) { return nil, s.rejectInShareGroup("bouncers", "bounces") },
+		"/share/leave":  func() (any, error) { s.leaveShareGroup(); return nil, nil },
 		"/cluster/start": func() (_ any, err error) {
 			if s.cluster, err = harness.LaunchCluster(harness.ClusterOptions{}); err != nil {
 				return nil, err
@@ -92,6 +94,28 @@ func (s *stage) workInShareGroup(group, topic string) error {
 	}
 	go func(worker *kgo.Client) {
 		for !worker.PollFetches(context.Background()).IsClientClosed() {
+		}
+	}(s.worker)
+	return nil
+}
+
+// rejectInShareGroup rejects every record, in a group whose dead-letter topic does not exist.
+func (s *stage) rejectInShareGroup(group, topic string) error {
+	admin, err := kgo.NewClient(kgo.SeedBrokers(s.broker.Kafka))
+	if err != nil {
+		return err
+	}
+	defer admin.Close()
+	err = client.ConfigureGroup(context.Background(), admin, group, "share.auto.offset.reset", "earliest", "errors.deadletterqueue.topic.name", "dlq."+topic)
+	if err != nil {
+		return err
+	}
+	if err := s.joinShareGroup(group, topic); err != nil {
+		return err
+	}
+	go func(worker *kgo.Client) {
+		for f := worker.PollFetches(context.Background()); !f.IsClientClosed(); f = worker.PollFetches(context.Background()) {
+			f.EachRecord(func(r *kgo.Record) { r.Ack(kgo.AckReject) })
 		}
 	}(s.worker)
 	return nil

@@ -37,6 +37,7 @@ var removals = map[string]removal{
 	"viewlayer/queue/settle_retrier.go removal":      {noEnd: "the records only point to messages"},
 	"viewlayer/queue/declare_sorting.go replace":     {noEnd: "the messages move on"},
 	"viewlayer/queue/deadletter_parked.go":           {noEnd: "the messages ended when they were parked"},
+	"viewlayer/queue/share_dead.go":                  {noEnd: "the records only point to messages"},
 	"viewlayer/delay/step.go":                        {noEnd: "the messages move on"},
 	"viewlayer/internal/partition/forget.go":         {noEnd: "the caller of Compact is a place of its own"},
 	"viewlayer/internal/partition/gaps.go":           {noEnd: "the offsets never had a record"},

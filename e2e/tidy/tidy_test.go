@@ -80,6 +80,7 @@ var importRules = []importRule{
 	{"internal/feed", []string{"logstore"}},
 	{"internal/keywatch", []string{"logstore"}},
 	{"internal/vhostquota", []string{"logstore"}},
+	{"internal/sharefail", []string{"logstore"}},
 	{"internal/upgrade", []string{"logstore"}},
 	{"internal/racetest", []string{"logstore"}},
 	{"logstore", []string{"internal/datadir", "internal/errtype", "internal/direct", "internal/bucketretry", "internal/tick", stateMachine, "logstore/internal/bitmap", "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
@@ -106,7 +107,7 @@ var importRules = []importRule{
 }
 
 // forViews are small packages that every view and every protocol may import.
-var forViews = []string{"internal/audit", "internal/direct", "internal/errtype", "internal/eventtopic", "internal/feed", "internal/loglimit", "internal/racetest", "internal/turnstile", "internal/upgrade", "internal/keywatch", "internal/vhostquota"}
+var forViews = []string{"internal/audit", "internal/direct", "internal/errtype", "internal/eventtopic", "internal/feed", "internal/loglimit", "internal/racetest", "internal/sharefail", "internal/turnstile", "internal/upgrade", "internal/keywatch", "internal/vhostquota"}
 
 // testImports lists the additional imports allowed in a directory's tests.
 var testImports = map[string][]string{

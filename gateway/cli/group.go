@@ -8,6 +8,8 @@ import (
 	"net/http"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -32,7 +34,8 @@ func groupCommands() []Command {
 		apiCall{
 			name: "group show", arguments: "GROUP", summary: "show a group's members and offsets", print: decoded(printGroup),
 			about: "Shows a group's members, and its committed offset and lag in each partition.\n" +
-				"Missed records were deleted before the stopped group had committed them.",
+				"Missed records were deleted before the stopped group had committed them.\n" +
+				"For a share group, it also counts the records that are retrying, dead-lettered or parked.",
 		}.command(),
 		apiCall{
 			name: "group reset", arguments: "GROUP TOPIC", summary: "reset a group's committed offsets for a topic", print: decoded(printReset),
@@ -42,6 +45,15 @@ func groupCommands() []Command {
 				"to":        "reset to this `PLACE`: earliest, latest, an offset, or a time such as 2026-01-31T08:00:00Z (required)",
 				"partition": "reset only this partition `NUMBER`",
 				"dry-run":   "show the new offsets without committing them",
+			},
+		}.command(),
+		apiCall{
+			name: "group redrive", arguments: "GROUP TOPIC", summary: "deliver a share group's dead-lettered records again", print: decoded(printGroupRedriven),
+			about: "Delivers the dead-lettered and parked records of TOPIC again, to this share group alone.\n" +
+				"Their delivery counts restart. The dead letters stay in the dead-letter topic.",
+			flags: map[string]string{
+				"count":   "redrive at most `N` records",
+				"include": "with the `STATE` retrying, also end the delay of the records that wait for a retry",
 			},
 		}.command(),
 		apiCall{
@@ -80,6 +92,23 @@ func printGroup(w io.Writer, g *polylog.Group) error {
 		for i, p := range t.Partitions {
 			rows = append(rows, []any{word(t.Topic), i, offsetText(p.Committed), p.End, fmt.Sprint(p.Lag, missedText(p.Missed))})
 		}
+	}
+	for _, t := range g.Topics {
+		if f := t.ShareFailures; f != (queue.ShareFailures{}) {
+			line := fmt.Sprintf("%s: %d retrying, %d dead-lettered, %d parked", word(t.Topic), f.Retrying, f.DeadLettered, f.Parked)
+			if f.Obstacle != "" {
+				line += "; " + printable.Line(f.Obstacle)
+			}
+			rows = append(rows, []any{line})
+		}
+	}
+	return printRows(w, rows)
+}
+
+func printGroupRedriven(w io.Writer, r *queue.ShareRedriven) error {
+	rows := [][]any{{"redrove " + counted(int(r.Redriven), "record")}}
+	if r.Gone > 0 {
+		rows = append(rows, []any{"the topic no longer has " + counted(int(r.Gone), "failed record")})
 	}
 	return printRows(w, rows)
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // ApiVersions (18): v0 to v4. v1 adds the throttle time, v3 is flexible and names the client's
@@ -11,7 +13,7 @@ import (
 
 // features are those of Kafka's that clients ask for (KIP-584). Level 0 means off.
 var features = []kmsg.ApiVersionsResponseSupportedFeature{
-	{Name: "group.version", MaxVersion: 1}, {Name: "share.version", MaxVersion: 1}, {Name: "streams.version"}, {Name: "transaction.version", MaxVersion: 2},
+	{Name: "group.version", MaxVersion: 1}, {Name: "share.version", MaxVersion: 2}, {Name: "streams.version"}, {Name: "transaction.version", MaxVersion: 2},
 }
 
 // finalizedFeatures returns the features that are on.
@@ -19,6 +21,9 @@ func (s *Server) finalizedFeatures() (on []kmsg.ApiVersionsResponseFinalizedFeat
 	managed := s.opts.Groups.ServesManaged()
 	served := map[string]bool{"group.version": managed, "share.version": managed && s.opts.Queues != nil, "transaction.version": s.servesTransactions()}
 	for _, f := range features {
+		if f.Name == "share.version" && !s.opts.Store.AllHaveRevision(revision.ShareDeadLetters) {
+			f.MaxVersion = 1 // level 2 has dead-letter topics (KIP-1191)
+		}
 		if served[f.Name] {
 			on = append(on, kmsg.ApiVersionsResponseFinalizedFeature{Name: f.Name, MinVersionLevel: f.MaxVersion, MaxVersionLevel: f.MaxVersion})
 		}

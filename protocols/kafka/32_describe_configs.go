@@ -29,6 +29,7 @@ type config struct {
 	standard    string // the value of a topic that has no other
 	synonym     string // the broker setting that standard comes from; may be empty
 	about       string
+	writable    bool              // it is a broker's setting that clients can change
 	dynamic     kmsg.ConfigSource // of a broker's setting that a client has changed
 }
 
@@ -76,10 +77,7 @@ func (s *Server) brokerConfigs(nodes *replication) []config {
 	if tc := s.opts.Transactions; tc != nil {
 		all = append(all, number("transaction.max.timeout.ms", int(tc.TimeoutMax().Milliseconds()), "The longest transaction timeout that a producer may ask for."))
 	}
-	if s.opts.CleanerBackoff > 0 {
-		all = append(all, s.backoffConfig(s.brokerName()))
-	}
-	return all
+	return append(all, s.dynamicConfigs(s.brokerName())...)
 }
 
 // Where a value comes from.
@@ -149,10 +147,7 @@ func (c *call) configsOf(rr *kmsg.DescribeConfigsRequestResource, nodes *replica
 		}
 		return c.server.topicConfigs(t, nodes), nil
 	case rr.ResourceType == resourceBroker && rr.ResourceName == "": // what clients have set for all brokers
-		if cf := c.server.backoffConfig(""); cf.dynamic != 0 {
-			return []config{cf}, nil
-		}
-		return nil, nil
+		return c.server.dynamicConfigs(""), nil
 	case rr.ResourceType == resourceBroker && rr.ResourceName == c.server.brokerName():
 		return c.server.brokerConfigs(nodes), nil
 	case rr.ResourceType == resourceBroker:
@@ -181,7 +176,7 @@ func (cf *config) source() kmsg.ConfigSource {
 // out of a topic's copy, so only those are marked that a real Kafka would refuse.
 func (cf *config) describe(req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	out := kmsg.NewDescribeConfigsResponseResourceConfig()
-	out.Name, out.Value, out.ReadOnly, out.ConfigType = cf.name, &cf.value, !cf.ofTopic && !cf.ofGroup && cf.name != backoffName, cf.kind
+	out.Name, out.Value, out.ReadOnly, out.ConfigType = cf.name, &cf.value, !cf.ofTopic && !cf.ofGroup && !cf.writable, cf.kind
 	out.ReadOnly = out.ReadOnly || cf.ofTopic && topic.IsOwnSetting(cf.name)
 	out.Source, out.IsDefault = cf.source(), cf.source() == sourceDefault || cf.ofTopic && !cf.set
 	if req.IncludeSynonyms && cf.set {

@@ -38,7 +38,9 @@ func (s *Server) checkLevel(name string, level int16) error {
 			current = f.MaxVersionLevel
 		}
 	}
-	if level != current {
+	// Level 2 of share.version only adds settings, so a script that asks for level 1 gets what it
+	// needs.
+	if level != current && (name != "share.version" || level != 1 || current != 2) {
 		return fmt.Errorf("%s is at level %d, the highest that all nodes support, and cannot be changed", name, current)
 	}
 	return nil

@@ -27,18 +27,23 @@ import (
 func withShares(t *testing.T, change func(*Options), f func(*testing.T, *broker)) {
 	t.Parallel()
 	inBubble(t, func(o *Options) {
-		router, err := exchange.Open(context.Background(), exchange.Options{Topics: o.Topics, NewID: func() topic.ID { return topic.ID([]byte(rand.Text())) }})
-		must(t, err)
-		o.Queues, err = queue.Open(context.Background(), queue.Options{
-			Store: o.Store, Topics: o.Topics, Router: router, Node: "n", Now: time.Now, After: time.After, Go: func(f func()) { go f() },
-		})
-		must(t, err)
-		o.Groups, err = group.Open(group.Options{Store: o.Store, Now: time.Now, NewID: rand.Text, Shares: o.Queues})
-		must(t, err)
+		addShares(t, o)
 		if change != nil {
 			change(o)
 		}
 	}, f)
+}
+
+func addShares(t *testing.T, o *Options) {
+	router, err := exchange.Open(context.Background(), exchange.Options{Topics: o.Topics, NewID: func() topic.ID { return topic.ID([]byte(rand.Text())) }})
+	must(t, err)
+	o.Queues, err = queue.Open(context.Background(), queue.Options{
+		Store: o.Store, Topics: o.Topics, Router: router, Node: "n", Now: time.Now, After: time.After, Go: func(f func()) { go f() },
+	})
+	must(t, err)
+	o.Groups, err = group.Open(group.Options{Store: o.Store, Now: time.Now, NewID: rand.Text, Shares: o.Queues})
+	must(t, err)
+	o.Queues.AttachGroups(o.Groups)
 }
 
 // Kafka's types of acknowledgement.

@@ -283,7 +283,7 @@ func checkCreated(t *testing.T, req *kmsg.CreateTopicsRequest, resp *kmsg.Create
 		if req.Version >= 1 && (out.ErrorMessage != nil) != (c.code != 0) {
 			t.Errorf("%q: error %d with message %v", out.Topic, out.ErrorCode, out.ErrorMessage)
 		}
-		if req.Version >= 5 && c.code == 0 && (out.NumPartitions != c.partitions || out.ReplicationFactor != 1 || len(out.Configs) != 33) {
+		if req.Version >= 5 && c.code == 0 && (out.NumPartitions != c.partitions || out.ReplicationFactor != 1 || len(out.Configs) != 37) {
 			t.Errorf("%q: %+v", out.Topic, out)
 		}
 	}
@@ -388,7 +388,7 @@ func TestDescribeConfigs(t *testing.T) {
 				t.Errorf("v%d: %+v", version, cf)
 			}
 		}
-		if res := ask(version, resourceTopic, "example"); len(res.Configs) != 33 {
+		if res := ask(version, resourceTopic, "example"); len(res.Configs) != 37 {
 			t.Errorf("v%d: %d configurations", version, len(res.Configs))
 		}
 		if res := ask(version, resourceBroker, "7", "broker.id"); len(res.Configs) != 1 || *res.Configs[0].Value != "7" {

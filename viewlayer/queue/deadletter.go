@@ -223,7 +223,7 @@ func (h *Holder) planRejects(ctx context.Context, end *claimEnd, how *settlement
 		if !how.discard {
 			h.deaths.annotations = how.annotated[Lease{c, i}]
 		}
-		switch err := h.deaths.addHeld(ctx, c, c.held[i].offset, message.Rejected); {
+		switch err := h.addDeath(ctx, c, &c.held[i], message.Rejected, how); {
 		case err == nil:
 			end.died++
 		case !errors.Is(err, errNoRoom):

@@ -122,9 +122,13 @@ type Retry struct {
 
 // EachRetry visits the messages of a topic that wait for a retry, until visit returns false.
 func (v *View) EachRetry(t *topic.Topic, visit func(Retry) bool) error {
+	return v.eachRetryIn(v.retryShards(ofTopic(retryPrefix, t.ID)), visit)
+}
+
+func (v *View) eachRetryIn(shards []retryShard, visit func(Retry) bool) error {
 	f := v.finders.Get().(*finder)
 	defer v.recycle(f)
-	for _, s := range v.retryShards(ofTopic(retryPrefix, t.ID)) {
+	for _, s := range shards {
 		for it, err := range f.between(v.store, s.shard, 0, maxOffset) {
 			if errtype.Is[*logstore.UnknownShardError](err) {
 				break // its last retry has just ended

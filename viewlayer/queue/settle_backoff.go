@@ -26,7 +26,7 @@ func (h *Holder) BackOff() { h.backsOff = true }
 
 // delays reports whether a requeued message waits for a retry. failed includes the current requeue.
 func (h *Holder) delays(q *Queue, why Why, failed uint32) bool {
-	r := &q.rules().retry
+	r := h.retryRulesOf(q)
 	if !r.backsOff {
 		return r.delays(why)
 	}

@@ -14,7 +14,9 @@ import (
 func (q *Queue) end(why topic.Reason, how topic.EndOutcome, n int64) {
 	if isShare(q.t) {
 		q.v.topics.End(why, how, n)
-		q.reportDropped(why, n)
+		if why == topic.EndDeliveryLimit && how == topic.Dropped {
+			q.reportDropped(n)
+		}
 	} else {
 		q.t.End(why, how, n)
 	}

@@ -69,30 +69,41 @@ func (r *retryRules) delay(failed uint32) int64 {
 }
 
 // retry is a record of a retry shard. The record's timestamp is the due time, and its value these
-// fields as uvarints.
+// fields as uvarints. The reason is stored only for a dead record.
 type retry struct {
 	part             int
 	offset           int64
 	acquired, failed uint32
+
+	isDead bool // a share group has given the record up; see share_letters.go
+	reason message.Reason
 }
 
 func (r retry) appendTo(b []byte) []byte {
 	for _, n := range [...]uint64{uint64(r.part), uint64(r.offset), uint64(r.acquired), uint64(r.failed)} {
 		b = binary.AppendUvarint(b, n)
 	}
+	if r.isDead {
+		b = append(b, byte(r.reason))
+	}
 	return b
 }
 
 func parseRetry(value []byte) (retry, error) {
 	var fields [4]uint64
-	for i, rest := 0, value; i < len(fields); i++ {
+	rest := value
+	for i := range fields {
 		n, size := binary.Uvarint(rest)
 		if size <= 0 {
 			return retry{}, fmt.Errorf("the value %x is not a delayed retry", value)
 		}
 		fields[i], rest = n, rest[size:]
 	}
-	return retry{int(fields[0]), int64(fields[1]), uint32(fields[2]), uint32(fields[3])}, nil
+	r := retry{part: int(fields[0]), offset: int64(fields[1]), acquired: uint32(fields[2]), failed: uint32(fields[3])}
+	if len(rest) > 0 {
+		r.isDead, r.reason = true, message.Reason(rest[0])
+	}
+	return r, nil
 }
 
 // retryShard is the shard of one queue and one delay, with the key that names it.
@@ -132,9 +143,17 @@ func (q *Queue) Delayed() int64 {
 	return q.v.countWaiting(ofTopic(retryPrefix, q.t.ID))
 }
 
+// retryKey returns the key that names a queue's shard for one delay.
+func retryKey(id topic.ID, delay int64) string {
+	if delay == neverDue {
+		return ofTopic(shareDeadPrefix, id)
+	}
+	return string(binary.BigEndian.AppendUint64([]byte(ofTopic(retryPrefix, id)), uint64(delay)))
+}
+
 // shardForDelay finds or creates a retry shard.
 func (q *Queue) shardForDelay(delay int64) (logstore.Shard, error) {
-	key := string(binary.BigEndian.AppendUint64([]byte(ofTopic(retryPrefix, q.t.ID)), uint64(delay)))
+	key := retryKey(q.t.ID, delay)
 	for {
 		if value, ok := q.v.store.Get(key); ok {
 			return logstore.ParseShardValue(value)
@@ -161,11 +180,15 @@ type retryTarget struct {
 	delay int64
 }
 
-func (w *retryWriter) add(q *Queue, r retry) {
+func (w *retryWriter) add(q *Queue, by retryRules, r retry) {
+	w.addAfter(q, by.delay(claims.Failures(r.failed)), r)
+}
+
+func (w *retryWriter) addAfter(q *Queue, delay int64, r retry) {
 	if w.batches == nil {
 		w.batches = map[retryTarget][]*record.Builder{}
 	}
-	to := retryTarget{q, q.rules().retry.delay(claims.Failures(r.failed))}
+	to := retryTarget{q, delay}
 	bs := w.batches[to]
 	if len(bs) == 0 || bs[len(bs)-1].Len() == retriesAtOnce {
 		bs = append(bs, record.NewBuilder())
@@ -185,7 +208,7 @@ func (w *retryWriter) addLive(q *Queue, part int, spans []claims.Span) {
 			if offset, err = q.v.store.NextLive(shard, offset); err != nil || offset >= sp.End {
 				break
 			}
-			w.add(q, retry{part, offset, sp.Acquired, sp.Failed})
+			w.add(q, q.rules().retry, retry{part: part, offset: offset, acquired: sp.Acquired, failed: sp.Failed})
 		}
 	}
 }

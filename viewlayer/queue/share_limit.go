@@ -18,10 +18,7 @@ func (h *Holder) isOverShareLimit(q *Queue, acquired uint32) bool {
 }
 
 // reportDropped reports an incident if a share group drops records at its delivery limit.
-func (q *Queue) reportDropped(why topic.Reason, n int64) {
-	if why != topic.EndDeliveryLimit {
-		return
-	}
+func (q *Queue) reportDropped(n int64) {
 	source, group := parseShareKey(q.t.Owner)
 	if t, err := q.v.topics.FindID(source); err == nil {
 		q.v.topics.NoteIncident(topic.IncidentShareGaveUp, t.Namespace, t.Name, n, func() string { return fmt.Sprintf("%.128q", group) })

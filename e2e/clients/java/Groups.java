@@ -8,7 +8,7 @@ import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.*;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.*;
-import org.apache.kafka.common.utils.Exit;
+import org.apache.kafka.common.utils.internals.Exit;
 import org.apache.kafka.tools.consumer.group.*;
 
 /** Groups whose partitions the broker assigns, with Kafka's client and tools. It reports as python/checks.py does. */
@@ -28,6 +28,7 @@ public class Groups {
         checks.put("a live group moves to group.protocol=consumer and back, and reads each record once", Groups::migration);
         checks.put("a static member with a pattern commits in a transaction; kafka-consumer-groups shows it", Groups::transaction);
         checks.put("share consumers accept, release, reject and renew; kafka-share-groups shows and resets them", Groups::share);
+        checks.put("a share group's failed records reach its dead-letter topic", Groups::deadLetters);
         var failed = new ArrayList<String>();
         int number = 0;
         for (var check : checks.entrySet()) {
@@ -153,6 +154,34 @@ public class Groups {
         tool(ShareGroupCommand::main, "--delete-offsets", "--group", name, "--topic", name);
         tool(ShareGroupCommand::main, "--delete", "--group", name);
         equal(tool(ShareGroupCommand::main, "--list").contains(name), false, "the deleted group is listed");
+    }
+
+    static void deadLetters(String name) throws Exception {
+        var dead = "dlq." + name;
+        ADMIN.createTopics(List.of(new NewTopic(dead, 2, (short) 1).configs(Map.of("errors.deadletterqueue.group.enable", "true")))).all().get();
+        var settings = Map.of("share.auto.offset.reset", "earliest", "share.delivery.count.limit", "2",
+            "errors.deadletterqueue.topic.name", dead, "errors.deadletterqueue.copy.record.enable", "true");
+        var changes = settings.entrySet().stream().map(s -> new AlterConfigOp(new ConfigEntry(s.getKey(), s.getValue()), AlterConfigOp.OpType.SET)).toList();
+        ADMIN.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, name), changes)).all().get();
+        produce(name, PARTITIONS);
+        var verdicts = Map.of("job 2", AcknowledgeType.REJECT, "job 3", AcknowledgeType.RELEASE);
+        var letters = new TreeSet<String>();
+        try (var member = sharer(name, "explicit"); var reader = consumer(name + "-letters", Map.of())) {
+            reader.subscribe(List.of(dead));
+            until("the dead letters", () -> {
+                for (var r : member.poll(POLL)) member.acknowledge(r, verdicts.getOrDefault(r.value(), AcknowledgeType.ACCEPT));
+                member.commitSync();
+                for (var r : reader.poll(POLL)) {
+                    var letter = new StringBuilder(r.value() + " in " + r.partition());
+                    r.headers().forEach(h -> letter.append(" ").append(h.key().replace("__dlq.errors.", "")).append("=").append(new String(h.value())));
+                    letters.add(letter.toString().replace(name, "N"));
+                }
+                return letters.size() >= 2;
+            });
+        }
+        equal(List.copyOf(letters), List.of(
+            "job 2 in 0 topic=N partition=2 offset=0 group=N delivery.count=1 message=Offset rejected by client.",
+            "job 3 in 1 topic=N partition=3 offset=0 group=N delivery.count=2 message=Offset delivery count exceeded the threshold."), "the dead letters");
     }
 
     static KafkaShareConsumer<String, String> sharer(String name, String mode) {

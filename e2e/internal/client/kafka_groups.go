@@ -54,10 +54,16 @@ func ReadAsShareGroup(t *testing.T, b *harness.Broker, topic, group string, n in
 
 // BeginAtEarliest makes a new share group start at the first record.
 func BeginAtEarliest(ctx context.Context, client *kgo.Client, group string) error {
-	req := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.auto.offset.reset", Value: new("earliest")}},
-	}}}
+	return ConfigureGroup(ctx, client, group, "share.auto.offset.reset", "earliest")
+}
+
+// ConfigureGroup sets pairs of name and value for a group.
+func ConfigureGroup(ctx context.Context, client *kgo.Client, group string, settings ...string) error {
+	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group}
+	for i := 0; i < len(settings); i += 2 {
+		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: settings[i], Value: &settings[i+1]})
+	}
+	req := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}
 	resp, err := req.RequestWith(ctx, client)
 	if err != nil {
 		return err

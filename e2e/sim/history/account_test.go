@@ -86,6 +86,8 @@ type receipt struct {
 	// These say when a worker last got it from the queue and from the dead-letter queue.
 	taken, lettered time.Time
 	byGroup         bool // the group of a move has got it
+
+	isShareLetter bool // it was seen in its share group's dead-letter topic
 }
 
 func (r *reader) receipt(m *message) *receipt {
@@ -243,6 +245,9 @@ func (v *visit) settle(ms ...*message) {
 		r := v.reader.receipt(m)
 		if v.judged(checkSettled); !r.settled.IsZero() {
 			v.wrong("twice", "%s has settled %d, which was settled before", v.name, m.number)
+		}
+		if r.isShareLetter {
+			v.wrong("twice", "%s has settled %d, which is a dead letter", v.name, m.number)
 		}
 		v.checkSynced(m, "a confirmed acknowledgement")
 		r.settled = time.Now()

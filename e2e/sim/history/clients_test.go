@@ -41,6 +41,8 @@ type clientKind struct {
 	isBound    bool // its messages reach the queue through amq.topic
 	derives    bool // its records have the headers of an AMQP message
 	replies    bool // its records reach the queue through the default exchange
+
+	hasLetterTopic bool // see shareletters_test.go
 }
 
 func anyFlow(*flow) bool   { return true }
@@ -81,12 +83,13 @@ var readers = map[string]clientKind{
 	"stomp":   {visit: consumeSTOMP, fits: isQueue, takes: true, company: 1, logsIn: true},
 	"worker":  {visit: share, fits: func(f *flow) bool { return f.isQueue && !f.has("single") }, takes: true, hasLocks: true, company: 1},
 
-	"classic":  {visit: readAsGroup, fits: anyFlow, prepare: startGroup, company: 1},
-	"consumer": {visit: readAsGroup, fits: anyFlow, prepare: startGroup, company: 1},
-	"share":    {visit: share, fits: anyFlow, prepare: startShareGroup, startsLate: true, hasLocks: true, company: 1},
-	"copier":   {visit: copyOnce, fits: isTopic, prepare: startCopying, company: 1},
-	"convert":  {visit: convert, fits: isTopic, prepare: startGroup},
-	"fetch":    {visit: fetch, fits: anyFlow, owedNone: true, logsIn: true},
+	"classic":   {visit: readAsGroup, fits: anyFlow, prepare: startGroup, company: 1},
+	"consumer":  {visit: readAsGroup, fits: anyFlow, prepare: startGroup, company: 1},
+	"share":     {visit: share, fits: anyFlow, prepare: startShareGroup, startsLate: true, hasLocks: true, company: 1},
+	"share-dlq": {visit: share, fits: isTopic, prepare: startFailingGroup, startsLate: true, hasLocks: true, hasLetterTopic: true, company: 1},
+	"copier":    {visit: copyOnce, fits: isTopic, prepare: startCopying, company: 1},
+	"convert":   {visit: convert, fits: isTopic, prepare: startGroup},
+	"fetch":     {visit: fetch, fits: anyFlow, owedNone: true, logsIn: true},
 
 	"session":      {visit: subscribe, fits: anyFlow, prepare: startSession},
 	"shared":       {visit: subscribe, fits: anyFlow, prepare: startSession, company: 1},
@@ -278,7 +281,7 @@ func (v *visit) work(m *message) verdict {
 	sleep(v.ctx, v.pause()/50)
 	v.cue(cueAnswer, v.node)
 	decided := accept
-	mayReject := v.kind.takes && v.from == v.flow.name && v.flow.hasDeadLetters()
+	mayReject := v.kind.takes && v.from == v.flow.name && v.flow.hasDeadLetters() || v.kind.hasLetterTopic
 	switch luck := v.rand.IntN(100); {
 	case v.writing.Err() != nil:
 	case v.isLeaving && mayReject && luck < 75:

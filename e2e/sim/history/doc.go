@@ -27,7 +27,8 @@
 //	         no duplicates. Workers that take over from a Kafka group receive nothing that the group
 //	         has committed. No record is copied back to a source broker twice, and a side-by-side
 //	         queue duplicates messages only after a fault. A message sent to a no-ack consumer is
-//	         redelivered only after a single node crashes, and never in a cluster.
+//	         redelivered only after a single node crashes, and never in a cluster. A share group
+//	         with a dead-letter topic either accepts a record or writes one dead letter for it.
 //	forged   No client sees a message that was not sent to that topic, was modified, has changed its
 //	         offset, is in an open or aborted transaction, or violates its schema or selector.
 //	         Headers copied by a Kafka application neither set a user-id nor affect routing.

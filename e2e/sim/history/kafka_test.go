@@ -267,13 +267,16 @@ func readAsGroup(v *visit) error {
 }
 
 func startShareGroup(c *client) {
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: c.group(),
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
-			{Name: "share.auto.offset.reset", Value: new("earliest")}, {Name: "share.delivery.count.limit", Value: new("1000")},
-		},
-	}}
+	c.configure(kmsg.ConfigResourceTypeGroupConfig, c.group(), "share.auto.offset.reset", "earliest", "share.delivery.count.limit", "1000")
+}
+
+// configure sets pairs of name and value for a group or a broker.
+func (c *client) configure(kind kmsg.ConfigResourceType, name string, settings ...string) {
+	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kind, ResourceName: name}
+	for i := 0; i < len(settings); i += 2 {
+		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: settings[i], Value: &settings[i+1]})
+	}
+	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}
 	c.insist(c.name+" configures its group", func(ctx context.Context) error {
 		return c.newVisit(ctx).withKafka(func(k *kgo.Client) error {
 			res, err := req.RequestWith(ctx, k)
@@ -292,12 +295,18 @@ func share(v *visit) error {
 			isRefused.Store(true)
 		}
 	})
+	released := map[*message]time.Time{}
 	return v.withKafka(func(c *kgo.Client) error {
 		for records := v.poll(c.PollFetches); len(records) > 0; records = v.poll(c.PollFetches) {
 			var accepted []*message
 			for _, r := range records {
 				m := v.take(r.Value, r.DeliveryCount() == 1)
+				v.checkShareRetry(m, released[m])
 				verdict := v.work(m)
+				delete(released, m)
+				if v.kind.hasLetterTopic && (verdict == giveBack || verdict == fail) {
+					released[m] = time.Now()
+				}
 				r.Ack([]kgo.AckStatus{accept: kgo.AckAccept, giveBack: kgo.AckRelease, fail: kgo.AckRelease, reject: kgo.AckReject}[verdict])
 				if verdict == accept {
 					accepted = append(accepted, m)
@@ -307,7 +316,9 @@ func share(v *visit) error {
 				return err
 			}
 			// A group that reads along settles records, and a requeue at the tail gives a message another.
-			if !isRefused.Swap(false) && (v.kind.takes || !v.flow.has("tail")) {
+			if isRefused.Swap(false) {
+				clear(released)
+			} else if v.kind.takes || !v.flow.has("tail") {
 				v.settle(accepted...)
 			}
 		}

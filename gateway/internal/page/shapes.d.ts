@@ -361,7 +361,16 @@ declare namespace Api {
   type ListedGroup = Named & { members: number; lag: number; missed?: number; topics: string[]; behind_rate?: number }
   type GroupHistory = { lag: number[]; behind_rate?: number }
   type Position = { committed: number; end: number; lag: number; missed?: number }
-  type Progress = { topic: string; lag: number; partitions: Position[]; competes?: boolean }
+  type Progress = {
+    topic: string
+    lag: number
+    partitions: Position[]
+    competes?: boolean
+    retrying?: number
+    dead_lettered?: number
+    parked?: number
+    obstacle?: string
+  }
   type Member = { client_id: string; host: string; partitions?: Record<string, number[]> }
   type Group = { name: string; type: string; state?: string; members: Member[]; topics: Progress[] }
   type Consumer = {

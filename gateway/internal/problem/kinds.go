@@ -358,7 +358,12 @@ var kinds = []Kind{
 	{
 		Name: "share-gave-up", Acceptable: true, IsLogged: true, Manual: "groups.md#share-groups",
 		Says: "The share group {detail} has discarded {records} of {name} in vhost {vhost} at its delivery limit.",
-		Step: "Find out why its consumers fail. The records stay in the topic until retention deletes them.",
+		Step: "Find out why its consumers fail, and give the group a dead-letter topic. The records stay in their topic until retention deletes them.",
+	},
+	{
+		Name: "share-parked", Acceptable: true, Manual: "groups.md#dead-letter-failed-records",
+		Says: "The topic {name} in vhost {vhost} has {failed records} parked by the share group {detail}.",
+		Step: "Create or repair the dead-letter topic before retention deletes the records. The broker then writes their dead letters.",
 	},
 	{
 		Name: "returned", Acceptable: true, Manual: "trace.md#messages-that-keep-coming-back",

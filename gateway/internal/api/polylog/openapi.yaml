@@ -441,6 +441,20 @@ paths:
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/GroupHistory"}}}}
         default: {$ref: "#/components/responses/Error"}
+  /groups/{vhost}/{group}/redrive/{topic}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/groupInPath"
+      - $ref: "#/components/parameters/topicInPath"
+    post:
+      operationId: redriveGroup
+      summary: Deliver a share group's dead-lettered and parked records to that group again
+      parameters:
+        - {name: count, in: query, schema: {type: integer, format: int64, minimum: 1}, description: The most records.}
+        - {name: include, in: query, schema: {type: string, enum: [retrying]}, description: Also end the delay of the records that wait for a retry.}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/GroupRedriven"}}}}
+        default: {$ref: "#/components/responses/Error"}
   /groups/{vhost}/{group}/reset/{topic}:
     parameters:
       - $ref: "#/components/parameters/vhostInPath"
@@ -1440,7 +1454,7 @@ components:
       properties:
         kind: {type: string, enum: [queue, group, share group, MQTT]}
         name: {type: string, description: Of a group.}
-        state: {type: string, enum: [ready, held, retrying, settled, moved, read, passed, not read yet, unknown]}
+        state: {type: string, enum: [ready, held, retrying, parked, dead-lettered, settled, moved, read, passed, not read yet, unknown]}
         detail: {type: string, description: The other fields in words. It continues the state and the holder's name.}
         holder: {type: string}
         node: {type: string}
@@ -1879,6 +1893,16 @@ components:
         partitions: {type: array, items: {$ref: "#/components/schemas/Position"}}
         missed: {type: integer, format: int64, description: Unread records that were deleted. Only for a group without members.}
         competes: {type: boolean, description: "The group is the share group of this queue's name. It has no position of its own, and cannot be reset."}
+        retrying: {type: integer, format: int64, description: Records of a share group that wait for a delayed retry.}
+        dead_lettered: {type: integer, format: int64, description: Records of a share group that were dead-lettered and not redriven.}
+        parked: {type: integer, format: int64, description: Records of a share group whose dead letters cannot be written yet.}
+        obstacle: {type: string, description: Why the dead-letter topic does not take the parked records.}
+    GroupRedriven:
+      type: object
+      required: [redriven, gone]
+      properties:
+        redriven: {type: integer, format: int64}
+        gone: {type: integer, format: int64, description: Failed records that the topic no longer has.}
     Position:
       type: object
       required: [committed, end, lag]

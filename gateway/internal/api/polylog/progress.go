@@ -66,6 +66,7 @@ type Progress struct {
 	Partitions []Position `json:"partitions"`
 	// Competes is set for the share group of a queue's name, which has no position of its own.
 	Competes bool `json:"competes,omitempty"`
+	queue.ShareFailures
 
 	isRolledBack bool // a queue has taken over from the stopped group
 }
@@ -141,7 +142,11 @@ func (c *call) describeGroup(g *group.Summary) Group {
 	for _, id := range c.topicsOf(g) {
 		// Offsets outlive their topic for a while.
 		if t, err := c.Topics.FindID(id); err == nil && c.Principal.May(access.Describe, access.Topic(t)) {
-			d.Topics = append(d.Topics, c.progress(g, t))
+			p := c.progress(g, t)
+			if g.Type == group.Share {
+				p.ShareFailures = c.Queues.ShareFailures(t, g.Name)
+			}
+			d.Topics = append(d.Topics, p)
 		}
 	}
 	slices.SortFunc(d.Topics, func(a, b Progress) int { return cmp.Compare(a.Topic, b.Topic) })

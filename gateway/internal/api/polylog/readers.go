@@ -189,6 +189,8 @@ func (f *readerFinder) setTaken(s *ReaderState, t *topic.Topic, at queue.Positio
 	case run.State == queue.StateHeld:
 		s.Holder, s.Node, s.Since, s.Deliveries = run.Holder, run.Node, run.Since, s.Deliveries+1
 		s.Detail, f.held = " for "+roughly(now-run.Since), append(f.held, s)
+	case !isQueue && (run.State == queue.StateDelayed || run.State == queue.StateSettled):
+		err = f.setFailed(s, t, at)
 	case run.State == queue.StateDelayed:
 		s.State = stateRetrying
 		err = f.Queues.EachRetry(t, func(r queue.Retry) bool {
@@ -213,6 +215,21 @@ func (f *readerFinder) setTaken(s *ReaderState, t *topic.Topic, at queue.Positio
 		s.Detail += ", delivered once"
 	} else if s.Deliveries > 1 {
 		s.Detail += fmt.Sprintf(", delivered %d times", s.Deliveries)
+	}
+	return err
+}
+
+// setFailed refines the state of a share group's record that is delayed or settled.
+func (f *readerFinder) setFailed(s *ReaderState, t *topic.Topic, at queue.Position) error {
+	r, state, err := f.Queues.FindShareFailure(t, s.Name, at)
+	s.Deliveries = r.Acquired
+	switch {
+	case state == queue.StateDelayed:
+		s.State, s.Due, s.Detail = stateRetrying, r.Due, " in "+roughly(r.Due-f.Now().UnixMilli())
+	case state != "":
+		s.State = string(state)
+	case s.State == string(queue.StateDelayed): // the retry has just become due
+		s.State = string(queue.StateReady)
 	}
 	return err
 }

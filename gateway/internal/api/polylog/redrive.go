@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // onLetters reads the parameters that choose dead letters.
@@ -49,6 +50,18 @@ func (c *call) allowRedrive(q *queue.Queue, origin string) error {
 		return c.Queues.Allow(c.Principal, access.Put, origin)
 	}
 	return c.Principal.AllowForwarding(nil, access.Topic(q.Topic()), "", nil)
+}
+
+// redriveGroup delivers a share group's failed records again.
+func redriveGroup(p *httpcall.Parameters) topicAction {
+	most, withRetries := p.Number("count", 1, math.MaxInt64, math.MaxInt64), p.Choice("include", "retrying") != ""
+	return func(c *call, t *topic.Topic) (any, error) {
+		if _, err := c.Groups.IsShareGroup(c.Vhost, c.Path["group"]); err != nil {
+			return nil, err
+		}
+		done, err := c.Queues.RedriveShare(c.Ctx, t, c.Path["group"], most, withRetries)
+		return done, after(done.Redriven, "redriven", err)
+	}
 }
 
 func dropLetters(p *httpcall.Parameters) queueAction {

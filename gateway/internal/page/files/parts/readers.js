@@ -10,6 +10,8 @@ const tones = {
   ready: 'ready',
   held: 'held',
   retrying: 'delayed',
+  parked: 'bad',
+  'dead-lettered': 'bad',
   settled: 'settled',
   read: 'settled',
   'not read yet': 'ready',

@@ -11,6 +11,7 @@ import { plot } from '../parts/plot.js'
 import { Recorder } from '../parts/recorder.js'
 import { list, loadPage, table } from '../parts/table.js'
 import { inVhost, vhostChoice, vhostColumn } from '../parts/vhost.js'
+import { failures, hasFailures, redriveGroup } from './group-failures.js'
 import { committed, resetGroup } from './group-reset.js'
 
 /** @type {View} */
@@ -69,15 +70,19 @@ export async function groupView({ parts: [, vhost, name] }) {
   const progress = (/** @type {Api.Progress} */ t) =>
     card(
       t.topic,
-      table(t.partitions, [
-        { title: 'Partition', cell: (_, i) => i },
-        g.members.length > 0 && { title: 'Consumer', look: 'name', cell: (_, i) => readersOf(g, t.topic, i) },
-        { title: 'Committed', look: 'number', cell: committed },
-        { title: 'End', look: 'number.wide', cell: p => number(p.end) },
-        { title: 'Lag', look: 'number', cell: p => [number(p.lag), missed(p)] },
-      ]),
+      [
+        table(t.partitions, [
+          { title: 'Partition', cell: (_, i) => i },
+          g.members.length > 0 && { title: 'Consumer', look: 'name', cell: (_, i) => readersOf(g, t.topic, i) },
+          { title: 'Committed', look: 'number', cell: committed },
+          { title: 'End', look: 'number.wide', cell: p => number(p.end) },
+          { title: 'Lag', look: 'number', cell: p => [number(p.lag), missed(p)] },
+        ]),
+        hasFailures(t) && failures(t),
+      ],
       [
         h('a.button', { href: address(['topics', vhost, t.topic]) }, 'Open'),
+        !t.competes && hasFailures(t) && button('Redrive', () => redriveGroup(vhost, name, t)),
         !t.competes && button('Reset', () => resetGroup(vhost, name, t.topic)),
       ],
     )

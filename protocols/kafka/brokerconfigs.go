@@ -1,0 +1,150 @@
+package kafka
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/polylog-broker/polylog/internal/sharefail"
+	"github.com/polylog-broker/polylog/internal/upgrade"
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Clients can change a few settings of a broker (KIP-226). A value for the broker overrides a value
+// for all brokers.
+
+const (
+	backoffName = "log.cleaner.backoff.ms"
+	// backoffPrefix is followed by the broker's id, or by nothing for all brokers.
+	backoffPrefix = "kafka/backoff/"
+
+	backoffMin, backoffMax = 100, 86_400_000
+)
+
+// dynamicSetting is a broker setting that clients can change.
+type dynamicSetting struct {
+	sharefail.BrokerSetting
+	kind  kmsg.ConfigType
+	about string
+}
+
+func (s *Server) backoffSetting() dynamicSetting {
+	return dynamicSetting{
+		sharefail.BrokerSetting{Name: backoffName, Default: strconv.FormatInt(s.opts.CleanerBackoff.Milliseconds(), 10), Key: backoffPrefix},
+		kmsg.ConfigTypeLong, "The pause between two rounds of retention and compaction.",
+	}
+}
+
+func (s *Server) dynamicSettings() []dynamicSetting {
+	all := []dynamicSetting{
+		{sharefail.AutoCreate(), kmsg.ConfigTypeBoolean, "Whether the broker creates the missing dead-letter topic of a share group."},
+		{sharefail.NamePrefix(), kmsg.ConfigTypeString, "The text with which the name of a share group's dead-letter topic must begin."},
+	}
+	if s.opts.CleanerBackoff > 0 {
+		all = append(all, s.backoffSetting())
+	}
+	return all
+}
+
+// CleanerBackoff returns Options.CleanerBackoff, or what a client has put in its place.
+func (s *Server) CleanerBackoff() time.Duration {
+	if cf := s.dynamicConfig(s.backoffSetting(), s.brokerName()); cf.dynamic != 0 {
+		if millis, err := strconv.Atoi(cf.value); err == nil {
+			return time.Duration(millis) * time.Millisecond
+		}
+	}
+	return s.opts.CleanerBackoff
+}
+
+func (s *Server) brokerName() string { return strconv.Itoa(int(s.opts.NodeID)) }
+
+// dynamicConfigs returns the settings of a broker. If the name is empty, it returns those that
+// clients have set for all brokers.
+func (s *Server) dynamicConfigs(broker string) (all []config) {
+	for _, d := range s.dynamicSettings() {
+		if cf := s.dynamicConfig(d, broker); broker != "" || cf.dynamic != 0 {
+			all = append(all, cf)
+		}
+	}
+	return all
+}
+
+func (s *Server) dynamicConfig(d dynamicSetting, broker string) config {
+	cf := config{name: d.Name, value: d.Default, kind: d.kind, about: d.about, writable: true}
+	if value, found := s.opts.Store.Get(d.Key); found {
+		cf.value, cf.dynamic = string(value), kmsg.ConfigSourceDynamicDefaultBrokerConfig
+	}
+	if value, found := s.opts.Store.Get(d.Key + broker); found && broker != "" {
+		cf.value, cf.dynamic = string(value), kmsg.ConfigSourceDynamicBrokerConfig
+	}
+	if broker != "" && d.Name != backoffName {
+		cf.value = d.Value(s.opts.Store) // it may come from another broker
+	}
+	return cf
+}
+
+// alterBroker applies changes to the settings of this broker, or of all.
+func (c *call) alterBroker(broker string, changes []topic.Change, how alteration) error {
+	s := c.server
+	if err := operator(c); err != nil {
+		return err
+	}
+	if broker != "" && broker != s.brokerName() {
+		return s.otherBroker(broker)
+	}
+	var txn logstore.Txn
+	var names []string
+	for _, d := range s.dynamicSettings() {
+		names = append(names, d.Name)
+		i := slices.IndexFunc(changes, func(ch topic.Change) bool { return ch.Name == d.Name })
+		if i >= 0 && changes[i].Op != topic.Reset {
+			value, err := s.checkDynamic(d, changes[i])
+			if err != nil {
+				return err
+			}
+			txn.Do = append(txn.Do, logstore.Put(d.Key+broker, []byte(value)))
+		} else if i >= 0 || how.replace {
+			txn.Do = append(txn.Do, logstore.Remove(d.Key+broker))
+		}
+	}
+	if slices.ContainsFunc(changes, func(ch topic.Change) bool { return !slices.Contains(names, ch.Name) }) {
+		return &wishError{codeInvalidRequest, "the only broker settings that can be changed at runtime are " + strings.Join(names, ", ")}
+	}
+	if how.validateOnly || len(txn.Do) == 0 {
+		return nil
+	}
+	_, err := s.opts.Store.Commit(c.conn.ctx, txn)
+	return err
+}
+
+// checkDynamic returns the value to store for a change.
+func (s *Server) checkDynamic(d dynamicSetting, change topic.Change) (string, error) {
+	value := strings.TrimSpace(change.Value)
+	switch {
+	case d.Name == backoffName:
+		millis, err := strconv.Atoi(value)
+		if err != nil || millis < backoffMin || millis > backoffMax || change.Op != topic.Set {
+			return "", &wishError{codeInvalidConfig, fmt.Sprintf("%s can be set to a number from %d to %d", backoffName, backoffMin, backoffMax)}
+		}
+		return strconv.Itoa(millis), nil
+	case change.Op != topic.Set:
+		return "", &wishError{codeInvalidConfig, d.Name + " is not a list"}
+	case !s.opts.Store.AllHaveRevision(revision.ShareDeadLetters):
+		return "", &wishError{codeInvalidConfig, d.Name + " can be set once " + upgrade.Obstacle(s.opts.Store, revision.ShareDeadLetters)}
+	case d.kind == kmsg.ConfigTypeBoolean:
+		if value = strings.ToLower(value); value != "true" && value != "false" {
+			return "", &wishError{codeInvalidRequest, d.Name + " must be true or false"}
+		}
+	}
+	return value, nil
+}
+
+func (s *Server) otherBroker(name string) error {
+	return &wishError{codeInvalidRequest, fmt.Sprintf("this broker is %d, not %.100q; send the request to that broker", s.opts.NodeID, name)}
+}
