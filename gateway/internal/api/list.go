@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -290,7 +291,10 @@ func (c *Call) sendSelection(w http.ResponseWriter, s Selection) error {
 	}
 	e, separator := beginJSON(w, http.StatusOK), ""
 	io.WriteString(w, "[") // the encoder reports that the client is gone
-	for _, r := range s.Rows {
+	for i, r := range s.Rows {
+		if i%rowsPerDeadline == 0 && len(s.Rows) > rowsPerDeadline {
+			extendDeadlines(w, listStall)
+		}
 		v, err := s.Value(r)
 		if IsGone(err) {
 			continue
@@ -305,6 +309,19 @@ func (c *Call) sendSelection(w http.ResponseWriter, s Selection) error {
 	}
 	io.WriteString(w, "]\n") // the client is gone
 	return nil
+}
+
+// A whole list may take any time, as long as each rowsPerDeadline rows are sent within listStall.
+// One deadline for the request would cut a large list off on a busy node.
+const (
+	rowsPerDeadline = 256
+	listStall       = 30 * time.Second
+)
+
+// extendDeadlines includes the read deadline, whose end would cancel the request's context.
+func extendDeadlines(w http.ResponseWriter, by time.Duration) {
+	until, control := time.Now().Add(by), http.NewResponseController(w)
+	_, _ = control.SetReadDeadline(until), control.SetWriteDeadline(until) // a write reports a closed socket
 }
 
 func (s Selection) sendPage(w http.ResponseWriter, p paging) error {
