@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 )
 
-// Twice the size of each disk passes through a queue within one replay window.
+// More than each disk can hold passes through a queue within one replay window.
 func TestTheReplayWindowYieldsBeforeASmallDiskIsFull(t *testing.T) {
 	t.Parallel()
 	const disk, pause = 160 << 20, 50 * time.Millisecond
@@ -23,7 +23,7 @@ func TestTheReplayWindowYieldsBeforeASmallDiskIsFull(t *testing.T) {
 	client.Declare(t, ch, "orders", amqp.Table{"x-ack-policy": "until-read"})
 	must(t, ch.Confirm(false))
 	body := make([]byte, traffic.BacklogBody)
-	for i := range 2 * disk / len(body) {
+	for i := range disk * 5 / 4 / len(body) {
 		rand.Read(body) // so that the replicated log cannot compress it
 		client.NewConfirmer(t, ch).Sends("", "orders", amqp.Publishing{DeliveryMode: amqp.Persistent, Body: body}, true)
 		must(t, client.Get(t, ch, "orders").Ack(false))

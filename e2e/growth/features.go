@@ -7,6 +7,7 @@ import (
 
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -65,6 +66,30 @@ func idleUntilRead(t *trial) {
 	t.must(err, created.Error())
 	c, _ := t.mqtt()
 	t.subscribe(c, "#")
+	t.rest()
+}
+
+func idleReaders(t *trial) {
+	admin := t.admin()
+	t.onChannels(func(ch channel, i int) {
+		_, err := ch.QueueDeclare(name(i), true, false, false, false, amqp.Table{"x-ack-policy": "until-read"})
+		t.must(err)
+		var offsets kadm.Offsets
+		offsets.AddOffset(name(i), 0, 0, -1)
+		t.must(admin.CommitAllOffsets(t.ctx, name(i/10), offsets))
+		ch.publish(i, 1, small)
+		t.must(receive(t, ch.consume(i)).Ack(false))
+	})
+	t.rest()
+}
+
+// idleFetches imitates librdkafka, which names all partitions in each fetch.
+func idleFetches(t *trial) {
+	t.createTopics(t.n, 1)
+	t.produce(t.kafka(), 0, 1, small.Body)
+	for range 10 {
+		t.poll(t.kafka(kgo.ConsumeTopics(listOf(t.n, name)...), kgo.DisableFetchSessions(), kgo.FetchMaxWait(500*time.Millisecond)), 1)
+	}
 	t.rest()
 }
 

@@ -20,6 +20,10 @@ func connections(t *trial) {
 	})
 }
 
+func idleKafkaConnections(t *trial) {
+	t.spread(t.n, 32, func(_, _ int) { t.ask(t.dial(t.broker.Kafka), kmsg.NewPtrApiVersionsRequest()) })
+}
+
 // ask sends a Kafka request, discards the answer and returns its size.
 func (t *trial) ask(c net.Conn, req kmsg.Request) int {
 	var size int32

@@ -69,6 +69,35 @@ func workers(t *trial) {
 	})[0], 2000)
 }
 
+func idleWorkers(t *trial) {
+	publisher, jobs := t.queue(0), make(chan amqp.Delivery, 1)
+	t.openChannels(func(ch channel) {
+		t.must(ch.Qos(1, 0, false))
+		go func(deliveries <-chan amqp.Delivery) {
+			for d := range deliveries {
+				jobs <- d
+			}
+		}(ch.consume(0))
+	})
+	t.begin()
+	for range 500 {
+		publisher.publish(0, 1, small)
+		t.must(receive(t, jobs).Ack(false))
+	}
+}
+
+func idleChannels(t *trial) {
+	t.openChannels(func(channel) {})
+	t.rest()
+}
+
+// openChannels opens N channels, on as many connections as they need.
+func (t *trial) openChannels(use func(channel)) {
+	const perConnection = 1000
+	connections := listOf(t.n/perConnection+1, func(int) *amqp.Connection { return t.amqp() })
+	t.spread(t.n, 32, func(_, i int) { use(t.channel(connections[i/perConnection])) })
+}
+
 func sharedPrefetch(t *trial) {
 	const prefetch = 10
 	each := 10_000 / t.n
