@@ -32,11 +32,11 @@ func (f *fetch) catchUpForNewReaders() {
 	var isNew []bool
 	idleBefore := time.Now().Add(-s.opts.readerIdle)
 	for i := range f.targets {
-		if last := conn.positions[f.targets[i].fetchKey]; last.at.Before(idleBefore) || f.targets[i].offset < last.offset {
+		if t := &f.targets[i]; t.watch == nil || t.watch.last.at.Before(idleBefore) || t.offset < t.watch.last.offset {
 			if isNew == nil {
 				isNew = make([]bool, len(f.targets))
 			}
-			isNew[i] = true
+			isNew[i], t.watch = true, nil // so it is read, even if the growth is not marked yet
 		}
 	}
 	if isNew == nil {
@@ -51,7 +51,7 @@ func (f *fetch) catchUpForNewReaders() {
 	}
 }
 
-func (r *fetchReader) isUnsure(target int) bool { return r.unsure != nil && r.unsure[target] }
+func (r *fetchReader) isUnsure(target int) bool { return target < len(r.unsure) && r.unsure[target] }
 
 // hideEnd keeps a client from taking the end of this node's log for the end of the partition. Local
 // records stay readable, but clients stop at the record before the high watermark, so that is
@@ -74,19 +74,15 @@ func (r *fetchResult) refuseAtEnd() {
 
 // rememberPositions records where the next fetch continues. An unsure reader remains new.
 func (f *fetch) rememberPositions() {
-	conn := f.call.conn
-	if !conn.server.isClustered() {
-		return
-	}
-	if conn.positions == nil || len(conn.positions) >= max(mostPassed, 2*len(f.targets)) {
-		conn.positions = map[fetchKey]readerPosition{}
-	}
 	now := time.Now()
+	f.call.conn.watches.answered = now
 	for i := range f.targets {
-		if t, r := &f.targets[i], &f.results[i]; f.reader.isUnsure(i) {
-			delete(conn.positions, t.fetchKey)
-		} else if r.shard != 0 {
-			conn.positions[t.fetchKey] = readerPosition{max(t.offset, r.next), now}
+		switch t, r := &f.targets[i], &f.results[i]; {
+		case t.watch == nil:
+		case f.reader.isUnsure(i):
+			t.watch.last = readerPosition{}
+		case r.shard != 0:
+			t.watch.last = readerPosition{max(t.offset, r.next), now}
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Server serves Kafka connections that somebody else accepts.
@@ -24,6 +25,7 @@ type Server struct {
 	appender  *publish.Appender
 	memory    *budget.Budget
 	sessions  *fetchSessions
+	journal   *topic.Journal // tells fetches of changed topics
 	shares    shareSessions
 	durable   durability
 	skipped   watermarks[groupShard]
@@ -58,6 +60,7 @@ func New(opts Options) *Server {
 		decode:    newAllowance(int64(opts.Limits.DecodingBytes)),
 		memory:    opts.Store.Memory(),
 		sessions:  newFetchSessions(opts.Limits.FetchSessions, opts.Now),
+		journal:   opts.Topics.NewJournal(),
 		durable:   durability{store: opts.Store},
 		searching: make(chan struct{}, mostSearching),
 		draining:  make(chan struct{}),
@@ -92,6 +95,7 @@ func (s *Server) Handle(nc net.Conn) {
 // ctx ends first, it closes what is left and returns the context's error.
 func (s *Server) Drain(ctx context.Context) error {
 	s.drain.Do(func() { close(s.draining) })
+	defer s.journal.Close()
 	return s.roster.Drain(ctx, (*connection).drain, func(c *connection) { c.cut(context.Cause(ctx)) })
 }
 

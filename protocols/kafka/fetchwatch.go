@@ -1,0 +1,153 @@
+package kafka
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// Most partitions of a large consumer are quiet: the client is at their end, and nothing arrives. A
+// connection watches the partitions that it fetches, and repeats the result of a quiet one until it
+// grows. A fetch session does not even list it. Records are always read with all checks.
+//
+// Any other change that can affect a result starts a scan, in which every partition is read again:
+// a changed topic, changed permissions, or a node that hands its clients over.
+
+// scanInterval is the longest time between two scans. It bounds the delay of changes that have no
+// notification, such as a new log start.
+const scanInterval = 5 * time.Second
+
+// watches are the partitions that a connection has recently fetched. The running fetch owns them.
+type watches struct {
+	byKey    map[fetchKey]*partitionWatch
+	grown    chan struct{} // capacity 1; wakes the fetch that waits
+	answered time.Time     // the last fetch
+
+	scan    uint64 // counts the scans
+	scanned time.Time
+	// These are what the current scan is based on.
+	topics      uint64 // a position in the journal of topics
+	principal   *access.Principal
+	permissions uint64
+}
+
+// partitionWatch is a connection's state for one partition.
+type partitionWatch struct {
+	shard    logstore.Shard
+	cancel   func()      // nil once the connection has dropped the watch
+	hasGrown atomic.Bool // since the last read
+	readIn   uint64      // the scan of the last read
+	last     readerPosition
+
+	// quiet is the last read, if that found the client at the end. Otherwise its topic is nil.
+	quiet struct {
+		topic              *topic.Topic
+		offset             int64
+		epoch              int32
+		high, start, first int64
+	}
+}
+
+// scanIfStale starts a scan if the quiet results may be outdated, or if isForced is set.
+func (c *connection) scanIfStale(isForced bool) {
+	w, now, p := &c.watches, time.Now(), c.principal()
+	changed, topics, isComplete := c.server.journal.Since(w.topics, c.namespace)
+	permissions := p.Generation()
+	isCurrent := isComplete && len(changed) == 0 && p == w.principal && permissions == w.permissions &&
+		now.Sub(w.scanned) < scanInterval && c.successors() == nil && !c.server.isCutOff()
+	w.topics, w.principal, w.permissions = topics, p, permissions
+	if isCurrent && !isForced {
+		return
+	}
+	for key, watch := range w.byKey {
+		if watch.readIn != w.scan && now.Sub(watch.last.at) > c.server.opts.readerIdle {
+			w.drop(key)
+		}
+	}
+	w.scan, w.scanned = w.scan+1, now
+}
+
+// beginRead returns the watch of a partition that is about to be read, so that no later growth is
+// missed.
+func (w *watches) beginRead(store *logstore.Store, t *fetchTarget, sh logstore.Shard) *partitionWatch {
+	watch := t.watch
+	if watch == nil || watch.cancel == nil || watch.shard != sh {
+		if watch = w.byKey[t.fetchKey]; watch == nil || watch.shard != sh {
+			w.drop(t.fetchKey)
+			watch = &partitionWatch{shard: sh}
+			watch.cancel = store.MarkGrowth(sh, &watch.hasGrown, w.grown)
+			w.byKey[t.fetchKey] = watch
+		}
+	}
+	watch.hasGrown.Store(false)
+	watch.readIn = w.scan
+	return watch
+}
+
+// noteResult keeps the result of a read if the partition is quiet.
+func (p *partitionWatch) noteResult(t *fetchTarget, r *fetchResult) {
+	if p == nil {
+		return
+	}
+	q := &p.quiet
+	q.topic, q.offset, q.epoch, q.high, q.start, q.first = r.topic, t.offset, t.epoch, r.high, r.start, r.first
+	if r.code != codeNone || r.ahead || r.unstable != 0 || t.offset != r.high || r.end != r.high {
+		q.topic = nil
+	}
+}
+
+// isQuiet reports whether a read of the target would repeat the watch's last result.
+func (w *watches) isQuiet(p *partitionWatch, t *fetchTarget) bool {
+	return p != nil && p.readIn == w.scan && !p.hasGrown.Load() && p.cancel != nil &&
+		p.quiet.topic != nil && p.quiet.offset == t.offset && p.quiet.epoch == t.epoch
+}
+
+func (p *partitionWatch) quietResult() fetchResult {
+	q := &p.quiet
+	return fetchResult{topic: q.topic, shard: p.shard, high: q.high, start: q.start, first: q.first, end: q.high}
+}
+
+func (w *watches) drop(key fetchKey) {
+	if watch := w.byKey[key]; watch != nil {
+		watch.cancel()
+		watch.cancel = nil
+		delete(w.byKey, key)
+	}
+}
+
+func (w *watches) dropAll() {
+	for key := range w.byKey {
+		w.drop(key)
+	}
+}
+
+// beginWatching selects the targets of a fetch that has got its turn. A fetch that does not wait
+// reads all partitions, because a record may be confirmed a moment before its growth is marked. So
+// does a fetch after a pause, whose client counts as a new reader.
+func (f *fetch) beginWatching(mayWait bool) {
+	w := &f.call.conn.watches
+	if w.byKey == nil {
+		w.byKey, w.grown = map[fetchKey]*partitionWatch{}, make(chan struct{}, 1)
+	}
+	select {
+	case <-w.grown: // the marks say the same
+	default:
+	}
+	f.selectTargets(!mayWait || time.Since(w.answered) > f.call.server.opts.readerIdle)
+}
+
+// selectTargets prepares a read. It adds a session's partitions that are no longer quiet.
+func (f *fetch) selectTargets(isScan bool) {
+	conn, known := f.call.conn, len(f.results)
+	conn.scanIfStale(isScan)
+	if f.session != nil {
+		f.targets = f.session.appendDue(f.targets, conn, f.serial)
+	}
+	for i := known; i < len(f.targets); i++ {
+		f.targets[i].watch = conn.watches.byKey[f.targets[i].fetchKey]
+	}
+	f.results = append(f.results, make([]fetchResult, len(f.targets)-known)...)
+}
