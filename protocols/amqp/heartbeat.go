@@ -13,6 +13,13 @@ func (c *connection) startPulse(interval time.Duration) *amqpconn.Pulse {
 	return c.StartPulse(interval/2, wire.HeartbeatFrame, c.publisher.Rest)
 }
 
+// restWithoutHeartbeats makes a publisher that has no pulse free its buffers when it is idle.
+func (c *connection) restWithoutHeartbeats() {
+	if c.pulse == nil {
+		c.pulse = c.StartPulse(amqpconn.RestEvery, nil, c.publisher.Rest)
+	}
+}
+
 // NoteAlive keeps the writer from giving up a client that sends, or whose frames are not being
 // read.
 func (c *connection) NoteAlive() { c.out.Alive(2 * c.heartbeat) }

@@ -29,6 +29,7 @@ func (ch *channel) countPublished(m *publication, to *exchange.Route) {
 	c := ch.c
 	if !ch.hasPublished {
 		ch.hasPublished = true
+		c.restWithoutHeartbeats()
 		c.s.o.Inflow.Publishers.Add(1)
 	}
 	c.inflow.Add(len(m.Body), len(to.Queues), ch.confirming)

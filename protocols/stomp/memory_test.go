@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
 func TestASenderWithoutHeartbeatsGivesItsBuffersBack(t *testing.T) {
@@ -17,7 +18,7 @@ func TestASenderWithoutHeartbeatsGivesItsBuffersBack(t *testing.T) {
 		c.expect("RECEIPT 1")
 		time.Sleep(time.Second)
 		busy := spare()
-		time.Sleep(3 * restEvery)
+		time.Sleep(3 * amqpconn.RestEvery)
 		if freed := busy - spare(); freed < int64(len(body)) {
 			t.Errorf("%d of %d spare bytes were given back", freed, busy)
 		}

@@ -31,12 +31,8 @@ type sending struct {
 	exchanges exchange.Tally
 }
 
-const (
-	// encodedKept bounds the properties whose memory is kept for the next message.
-	encodedKept = 4 << 10
-	// restEvery is how often a sender without heartbeats gives back the memory that it has not used.
-	restEvery = 30 * time.Second
-)
+// encodedKept bounds the properties whose memory is kept for the next message.
+const encodedKept = 4 << 10
 
 // send acts on SEND.
 func (c *connection) send(f *wire.Frame, r receipt) error {
@@ -46,7 +42,7 @@ func (c *connection) send(f *wire.Frame, r receipt) error {
 	if c.sending == nil {
 		c.sending = &sending{route: exchange.Route{Publisher: c.Rights()}, order: amqpconn.Order{Barrier: &c.settler.Barrier}}
 		if c.pulse == nil {
-			c.pulse = c.StartPulse(restEvery, nil, c.publisher.Rest)
+			c.pulse = c.StartPulse(amqpconn.RestEvery, nil, c.publisher.Rest)
 		}
 	}
 	s := c.sending

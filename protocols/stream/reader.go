@@ -3,12 +3,17 @@ package stream
 import (
 	"fmt"
 	"io"
+	"time"
 )
 
 const (
 	calmBytes = 4 << 10  // the buffer of a connection on which little happens
 	busyBytes = 64 << 10 // the buffer of one whose reads fill the smaller one: fewer reads, each for many frames
 	calmReads = 64       // after so many reads the buffer becomes as small as would have done for them
+
+	// calmPause is the wait for a read after which earlier reads no longer count. So the first
+	// heartbeat of an idle client shrinks the buffer.
+	calmPause = time.Second
 )
 
 // TooLongError means that more was asked for at once than the reader may hold.
@@ -79,10 +84,17 @@ func (r *Reader) Discard(n int) {
 // fill reads once, for a piece of n bytes.
 func (r *Reader) fill(n int) error {
 	r.makeRoom(n)
+	var began time.Time
+	if len(r.buf) > calmBytes {
+		began = time.Now()
+	}
 	for range 100 {
 		k, err := r.src.Read(r.buf[r.to:])
 		r.to += k
 		if k > 0 {
+			if !began.IsZero() && time.Since(began) >= calmPause {
+				r.reads, r.peak = calmReads, 0
+			}
 			r.reads++
 			r.peak = max(r.peak, n, k)
 			return nil // an error that came along comes again

@@ -7,6 +7,8 @@ import (
 	"os"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
@@ -119,6 +121,25 @@ func TestReaderBufferShrinksWhenTheConnectionIsCalm(t *testing.T) {
 	if busy < 200_000 || len(r.buf) != calmBytes {
 		t.Errorf("the buffer had %d bytes when busy and %d when calm", busy, len(r.buf))
 	}
+}
+
+func TestReaderBufferShrinksAfterTheFirstHeartbeat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		size, pause := 200_000, time.Duration(0)
+		r := NewReader(&chunks{data: make([]byte, 1<<20), next: func() int {
+			time.Sleep(pause)
+			return size
+		}}, size)
+		for _, size = range []int{size, 8, 8} {
+			if _, err := r.Take(size); err != nil {
+				t.Fatal(err)
+			}
+			pause = 30 * time.Second
+		}
+		if len(r.buf) != calmBytes {
+			t.Errorf("the reader waits for the second heartbeat with a buffer of %d bytes", len(r.buf))
+		}
+	})
 }
 
 func TestReaderKeepsALargeBufferWhileItIsNeeded(t *testing.T) {

@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// RestEvery is how often a publisher without heartbeats gives back the memory that it has not used.
+const RestEvery = 30 * time.Second
+
 // Pulse sends heartbeats, and notices a lost client while the reader waits for something else.
 type Pulse struct {
 	mu      sync.Mutex
