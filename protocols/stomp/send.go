@@ -2,7 +2,6 @@ package stomp
 
 import (
 	"bytes"
-	"time"
 
 	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
