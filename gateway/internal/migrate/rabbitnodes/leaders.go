@@ -17,14 +17,15 @@ func (ns Nodes) CanAskReplicas(queueType string, p Placement) bool {
 }
 
 // HasLeader asks a quorum queue's replicas whether they have a leader and a majority. It reports
-// true if the queue is gone, or the source does not offer that request.
+// true if the queue is gone, or the source does not offer that request. RabbitMQ 3.10 answers
+// it with 400 if its statistics are off.
 func (c *Cluster) HasLeader(ctx context.Context, vhost, queue string) (bool, error) {
 	var replicas []struct {
 		State string `json:"Raft State"`
 	}
 	err := c.get(ctx, "queues/quorum/"+url.PathEscape(vhost)+"/"+url.PathEscape(queue)+"/status", &replicas)
 	var e interface{ HTTPStatus() int }
-	if IsDenied(err) || errors.As(err, &e) && e.HTTPStatus() == http.StatusNotFound {
+	if IsDenied(err) || errors.As(err, &e) && (e.HTTPStatus() == http.StatusNotFound || e.HTTPStatus() == http.StatusBadRequest) {
 		return true, nil
 	}
 	states := map[string]int{}

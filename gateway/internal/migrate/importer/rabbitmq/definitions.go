@@ -28,7 +28,8 @@ type overview struct {
 	Cluster         string `json:"cluster_name"`
 	Version         string `json:"rabbitmq_version"`
 	Node            string
-	HasNoStatistics bool `json:"disable_stats"`
+	HasNoStatistics bool   `json:"disable_stats"`
+	Totals          totals `json:"object_totals"`
 	Listeners       []listener
 	Polylog         struct {
 		Backends loginBackends `json:"login_backends"`
@@ -118,6 +119,8 @@ func (r *RabbitMQ) askOnce(ctx context.Context, path string, answer any) error {
 		return importer.Lasting{Err: &importer.StatusError{Status: res.StatusCode, Err: err}}
 	case importapi.IsTransient(res.StatusCode):
 		return &importer.StatusError{Status: res.StatusCode, Err: fmt.Errorf("%s answers %s", at, res.Status)}
+	case res.StatusCode == http.StatusBadRequest && r.source.HasNoStatistics:
+		return fmt.Errorf("%s is unavailable, because the source's statistics are off", at)
 	case res.StatusCode != http.StatusOK:
 		return fmt.Errorf("%s answers %s; is that RabbitMQ's management API?", at, res.Status)
 	case json.NewDecoder(io.LimitReader(res.Body, definitionsMax)).Decode(answer) != nil:
@@ -158,6 +161,9 @@ func (r *RabbitMQ) meet(ctx context.Context) error {
 	}
 	var err error
 	if r.AMQP, err = r.source.listener(r.Management.Hostname(), r.AMQPTLS != nil); err != nil {
+		if r.source.HasNoStatistics {
+			err = fmt.Errorf("%w, because its statistics are off", err)
+		}
 		return fmt.Errorf("the source %w; give its address with -amqp", err)
 	}
 	return nil
@@ -189,6 +195,7 @@ type entry struct {
 
 	Source, Destination string
 	DestinationType     string `json:"destination_type"`
+	RoutingKey          string `json:"routing_key"`
 }
 
 func (d definitions) entries(section string) (all []entry) {
@@ -267,6 +274,9 @@ func sortQueues(queues []*rabbitQueue) {
 // readDefinitions is fetchDefinitions that also finds the chosen queues.
 func (r *RabbitMQ) readDefinitions(ctx context.Context) (definitions, error) {
 	file, err := r.fetchDefinitions(ctx)
+	if err == nil {
+		err = r.checkTotals(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}

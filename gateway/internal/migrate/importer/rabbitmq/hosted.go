@@ -47,12 +47,20 @@ func (r *RabbitMQ) checkTags(ctx context.Context) error {
 
 // exportDefinitions returns all definitions that the user may read.
 func (r *RabbitMQ) exportDefinitions(ctx context.Context) (file definitions, err error) {
-	if !r.isTenant {
-		err = r.ask(ctx, "definitions", &file)
-		return file, err
+	if r.isTenant {
+		return r.assemble(ctx, tenantLists)
 	}
+	file, isFilled, err := r.exportCompletely(ctx)
+	if err == nil && !r.hasExported { // later calls may run concurrently
+		r.hasExported, r.trustsExport = true, !isFilled
+	}
+	return file, err
+}
+
+// assemble builds definitions from some of the API's lists.
+func (r *RabbitMQ) assemble(ctx context.Context, lists []apiList) (file definitions, err error) {
 	sections := map[string][]listEntry{}
-	for _, list := range tenantLists {
+	for _, list := range lists {
 		if list.path == "parameters" && r.hidesParameters {
 			continue
 		}
@@ -94,18 +102,16 @@ func (r *RabbitMQ) exportDefinitions(ctx context.Context) (file definitions, err
 	return file, nil
 }
 
-// tenantLists has the bindings first, so that their ends are in the later lists. An export has the
-// entries of a list with a component as parameters.
-var tenantLists = []struct{ section, path, component string }{
-	{"bindings", "bindings?columns=source,vhost,destination,destination_type,routing_key,arguments", ""},
-	{"queues", "queues?disable_stats=true&columns=name,vhost,durable,auto_delete,exclusive,arguments", ""},
-	{"exchanges", "exchanges?disable_stats=true&columns=name,vhost,type,durable,auto_delete,internal,arguments", ""},
+// apiList is a list of the API. An export has the entries of one with a component as parameters.
+type apiList struct{ section, path, component string }
+
+var tenantLists = slices.Concat(topologyLists, []apiList{
 	{"vhosts", "vhosts?disable_stats=true&columns=name,metadata", ""},
 	{"policies", "policies", ""},
 	{"parameters", "parameters", ""},
 	{"parameters", "operator-policies", "operator_policy"},
 	{"parameters", "vhost-limits", "vhost-limits"},
-}
+})
 
 // listEntry is an entry of one of the API's lists, with its values unchanged.
 type listEntry map[string]json.RawMessage

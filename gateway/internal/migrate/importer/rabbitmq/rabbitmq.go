@@ -45,6 +45,8 @@ type RabbitMQ struct {
 	cluster         *rabbitnodes.Cluster // nil if the source is a Polylog
 	isTenant        bool                 // the user is not an administrator; see hosted.go
 	hidesParameters bool                 // the user is not a policymaker either
+	hasExported     bool
+	trustsExport    bool // the first export had all that the lists have; see listings.go
 	listenersHere   []listener
 	backendsHere    loginBackends
 	addresses       *addresses // nil if the source names its connections

@@ -107,7 +107,11 @@ func (r *RabbitMQ) survey(ctx context.Context) {
 		HasOAuth bool `json:"oauth_enabled"`
 	}
 	_ = r.askOnce(ctx, "auth", &logins) // RabbitMQ 3.10 may lack the route
-	if err := errors.Join(r.askOnce(ctx, "nodes?columns=enabled_plugins", &nodes), r.askOnce(ctx, "users", &users),
+	var err error
+	if !r.source.HasNoStatistics {
+		err = r.askOnce(ctx, "nodes?columns=enabled_plugins", &nodes)
+	}
+	if err := errors.Join(err, r.askOnce(ctx, "users", &users),
 		r.askOnce(ctx, "connections?columns=user,vhost,protocol", &connections)); err != nil {
 		r.WarnOnce("the source does not report its plugins and logins: %v", err)
 		return
