@@ -140,12 +140,13 @@ func granteesOf(text []byte) (grantees []string) {
 	if err != nil {
 		return nil
 	}
-	for _, section := range file.Values {
-		entries, _ := section.([]any)
+	screen := definitions.Screen{Warn: func(string, ...any) {}} // the import skips a user named anonymous
+	for _, name := range append([]string{"users"}, slices.Sorted(maps.Keys(file.Values))...) {
+		entries, _ := file.Values[name].([]any)
 		for _, entry := range entries {
 			fields, _ := entry.(map[string]any)
-			if name, is := fields["user"].(string); is {
-				grantees = append(grantees, name)
+			if user, is := fields["user"].(string); screen.Keep(name, fields) && is {
+				grantees = append(grantees, user)
 			}
 			// Polylog's own exports also have Kafka ACLs and MQTT rules.
 			var acls []access.ACL

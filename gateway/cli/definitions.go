@@ -56,7 +56,7 @@ func importDefinitions(fs *flag.FlagSet) apiAction {
 		if err != nil {
 			return err
 		}
-		answer, err := r.send(http.MethodPost, fmt.Sprintf("%s?leave=unserved&dry_run=%t", path(), *dryRun), text)
+		answer, err := r.send(http.MethodPost, fmt.Sprintf("%s?leave=unserved&counts=true&dry_run=%t", path(), *dryRun), text)
 		var result importapi.Loaded
 		if err == nil && len(answer) > 0 {
 			err = decode(answer, &result)
@@ -71,18 +71,35 @@ func importDefinitions(fs *flag.FlagSet) apiAction {
 		for _, l := range result.Left {
 			left = append(left, l.Object+": "+l.Reason)
 		}
-		if err := listLeft(r.Stderr, left, *dryRun); err != nil {
-			return err
-		}
-		done := "imported"
+		done, warnings := "imported", len(result.Warnings)
 		if *dryRun {
 			done = "nothing has changed; the file can be imported"
 		}
-		if n := len(result.Warnings); n > 0 {
-			done += ", with " + counted(n, "warning")
+		if result.Counts != nil { // older nodes do not count
+			warnings = result.Counts.Warnings
+		}
+		if warnings > 0 {
+			done += ", with " + counted(warnings, "warning")
+		}
+		if result.Counts != nil {
+			fmt.Fprintln(r.Stdout, describeCreated(result.Counts.Created, *dryRun))
+		}
+		if err := listLeft(r.Stderr, left, *dryRun); err != nil {
+			return err
 		}
 		return printLine(done)(r.Stdout, nil)
 	}
+}
+
+func describeCreated(created map[string]int, dryRun bool) string {
+	var counts []string
+	for _, section := range []string{"vhosts", "users", "policies", "exchanges", "queues", "bindings"} {
+		counts = append(counts, fmt.Sprint(section, " ", created[section]))
+	}
+	if dryRun {
+		return "would create: " + strings.Join(counts, ", ")
+	}
+	return "created: " + strings.Join(counts, ", ")
 }
 
 func exportDefinitions(fs *flag.FlagSet) apiAction {

@@ -15,8 +15,9 @@ const (
 	nameMax = 255
 	// definitionMax bounds the bytes of a definition, of which each matching queue stores a copy.
 	definitionMax = 4 << 10
-	// policiesMax bounds the policies of a vhost. Each new queue is matched against all of them.
-	policiesMax = 10_000
+	// PerVhostMax bounds the policies of a vhost, and also its operator policies. Each new queue is
+	// matched against all of them.
+	PerVhostMax = 10_000
 )
 
 // Policy gives its definition to the queues and exchanges of a vhost whose names match its pattern.

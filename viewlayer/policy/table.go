@@ -145,8 +145,8 @@ func (t *Table) Store(ctx context.Context, p Policy) (created bool, err error) {
 	switch {
 	case bytes.Equal(old, value):
 		return false, nil
-	case !exists && t.store.Count(vhostKey(p.Vhost, p.id()[:1])) >= policiesMax:
-		return false, invalid("the vhost has %d policies of this kind, and no more are allowed", policiesMax)
+	case !exists && t.store.Count(vhostKey(p.Vhost, p.id()[:1])) >= PerVhostMax:
+		return false, invalid("the vhost has %d policies of this kind, and no more are allowed", PerVhostMax)
 	}
 	if err := access.CheckPatternsAreRead(t.store, p.Pattern); err != nil {
 		return false, invalid("'pattern': %v", err)

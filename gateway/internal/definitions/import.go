@@ -50,6 +50,9 @@ type importing struct {
 	left          []importapi.Left
 	leftExchanges map[named]bool
 
+	screen  Screen
+	created map[string]int // the objects that do not exist yet, by section
+
 	// These hold what the file defines.
 	users     map[string]bool
 	vhosts    map[string]access.Vhost
@@ -62,6 +65,11 @@ type importing struct {
 	inFile               map[string][]policy.Policy
 	previews             map[string]*policy.Set
 	newQueues, queuesMax map[string]int64
+	exceedsLimit         map[string]bool // the file has more queues than its own limit allows
+
+	// These hold what exists or is in the file, and are filled when they are first needed.
+	policyNames map[policyKind]map[string]bool
+	bindings    map[named]map[string]bool // by source
 
 	hasDeliveryLimit bool // a policy or a quorum queue names one
 	defaultLimits    int  // the quorum queues for which nothing names one
@@ -94,7 +102,7 @@ var sections = []section{
 	{name: "parameters", read: (*importing).readParameter, inVhost: true, finish: (*importing).applyPolicies},
 	{name: "global_parameters", read: (*importing).readGlobalParameter},
 	{name: "exchanges", read: (*importing).readExchange, inVhost: true, parallel: true},
-	{name: "queues", read: (*importing).readQueue, inVhost: true, parallel: true},
+	{name: "queues", read: (*importing).readQueue, inVhost: true, parallel: true, finish: (*importing).restoreQueueLimits},
 	{name: pairingsSection, read: (*importing).readPairing, inVhost: true},
 	{name: "bindings", read: (*importing).readBinding, inVhost: true, parallel: true, finish: (*importing).startLinks},
 }
@@ -123,7 +131,7 @@ func Import(c *api.Call) (any, error) {
 	if errors.Is(err, ErrUnfinished) { // whatever the cause, the file itself is not wrong
 		return nil, httpcall.Refuse(http.StatusServiceUnavailable, "%v", err)
 	}
-	if err != nil || loaded.Warnings == nil && loaded.Left == nil {
+	if err != nil || loaded.Warnings == nil && loaded.Left == nil && loaded.Counts == nil {
 		return api.NoContent, err
 	}
 	return loaded, nil
@@ -153,8 +161,10 @@ func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (
 		Call: c, users: map[string]bool{}, vhosts: map[string]access.Vhost{},
 		exchanges: map[named]exchange.Declaration{}, queues: map[named]bool{}, paired: map[named]bool{},
 		inFile: map[string][]policy.Policy{}, previews: map[string]*policy.Set{},
-		newQueues: map[string]int64{}, queuesMax: map[string]int64{},
+		newQueues: map[string]int64{}, queuesMax: map[string]int64{}, exceedsLimit: map[string]bool{},
+		created: map[string]int{}, policyNames: map[policyKind]map[string]bool{}, bindings: map[named]map[string]bool{},
 	}
+	im.screen.Warn = im.warn
 	steps, err := im.check(file)
 	if err != nil {
 		return none, err
@@ -162,10 +172,14 @@ func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (
 	if dryRun && !c.ProtectsQueues {
 		im.warnOfSharedVhosts()
 	}
+	loaded := importapi.Loaded{Left: im.left}
+	if im.wantsCounts() {
+		loaded.Counts = &importapi.Counts{Created: im.created, Warnings: len(im.warnings) + im.omitted}
+	}
 	if im.omitted > 0 {
 		im.warnings = append(im.warnings, fmt.Sprintf("%d further warnings are left out", im.omitted))
 	}
-	loaded := importapi.Loaded{Warnings: im.warnings, Left: im.left}
+	loaded.Warnings = im.warnings
 	if dryRun {
 		return loaded, nil
 	}
@@ -237,6 +251,9 @@ func (im *importing) check(file *api.Fields) (steps [][]step, err error) {
 			if !isObject {
 				return nil, api.BadRequest("%s: must be an object", place)
 			}
+			if !im.screen.Keep(s.name, values) {
+				continue
+			}
 			apply, err := s.read(im, &api.Fields{Values: values})
 			if err != nil && im.leave(s.name, &api.Fields{Values: values}, err) {
 				continue
@@ -284,6 +301,16 @@ func (im *importing) applyAll(steps [][]step) error {
 		}
 	}
 	return nil
+}
+
+// wantsCounts reports whether the caller has asked for counts. RabbitMQ's tools expect no body.
+func (im *importing) wantsCounts() bool { return im.Query.Get("counts") == "true" }
+
+// countIf counts an object of a section if it is new.
+func (im *importing) countIf(isNew bool, section string) {
+	if isNew {
+		im.created[section]++
+	}
 }
 
 func (im *importing) warn(format string, args ...any) {

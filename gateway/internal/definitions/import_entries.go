@@ -2,6 +2,9 @@ package definitions
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -29,16 +32,20 @@ func (im *importing) readVhost(f *api.Fields) (func() error, error) {
 		v.Protected = false
 		im.warn("the vhost %.255q is NOT protected from deletion, which is possible once %s", v.Name, upgrade.Obstacle(im.Store, revision.ProtectedVhosts))
 	}
+	_, exists := im.findVhost(v.Name)
+	im.countIf(!exists, "vhosts")
 	im.vhosts[v.Name] = v
 	return im.withLimits(LimitsOfVhost(v.Name), f, func() error { return second(SetVhost(im.Call, v)) }, cmp.Or(err, v.Check()))
 }
 
 func (im *importing) readUser(f *api.Fields) (func() error, error) {
 	u, err := ReadUser(f.Required("name"), f)
-	if known, _ := im.Table.User(u.Name); known.Fixed {
+	known, exists := im.Table.User(u.Name)
+	if known.Fixed {
 		im.warn("the user %.255q was NOT changed: it is defined in the broker's settings", u.Name)
 		return im.withLimits(LimitsOfUser(u.Name), f, nil, err)
 	}
+	im.countIf(!exists && !im.users[u.Name], "users")
 	im.users[u.Name] = true
 	u.keepsSCRAM = f.Text("password") == "" && f.Text("password_hash") == ""
 	err = cmp.Or(err, (&access.User{Name: u.Name, Tags: u.Tags}).Check())
@@ -79,6 +86,7 @@ func (im *importing) readExchange(f *api.Fields) (func() error, error) {
 		return nil, nil // it stays as it is
 	}
 	im.exchanges[key] = d
+	im.created["exchanges"]++
 	return func() error { return im.Router.Declare(im.Ctx, d) }, nil
 }
 
@@ -105,7 +113,7 @@ func normalizeQueue(f *api.Fields, defaultType string) (kind string) {
 		}
 	}
 	// rabbitmqctl writes the type beside the arguments, in some releases as the name of a module.
-	kind = strings.TrimSuffix(strings.TrimPrefix(f.Text("type"), "rabbit_"), "_queue")
+	kind = queueTypeOf(f.Text("type"))
 	if kind == "" && f.Flag("durable", false) && !f.Flag("auto_delete", false) {
 		kind = defaultType
 	}
@@ -148,7 +156,7 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 		im.warn("the queue %.255q of vhost %.255q was NOT created: the name is the broker's own", d.Name, d.Namespace)
 		return nil, nil
 	}
-	if err := im.Queues.Check(d); err != nil {
+	if d, err = im.checkQueue(d, f); err != nil {
 		return nil, err
 	}
 	if f.Object("arguments")[argDeduplication] == true {
@@ -158,6 +166,7 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 		return nil, nil // it stays as it is
 	}
 	im.newQueues[d.Namespace]++
+	im.created["queues"]++
 	if kind == "quorum" {
 		im.noteQuorumQueue(d)
 	}
@@ -168,6 +177,24 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 		}
 		return nil
 	}, nil
+}
+
+// uncheckedArguments matches the arguments that Polylog reads, and that RabbitMQ stores with any
+// value.
+var uncheckedArguments = regexp.MustCompile(`^x-(consumer-timeout|delivery-limit|message-deduplication|cache-(ttl|size)|partitions)$`)
+
+// checkQueue checks a declaration. It removes the arguments whose invalid values RabbitMQ ignores.
+func (im *importing) checkQueue(d queue.Declaration, f *api.Fields) (queue.Declaration, error) {
+	for {
+		err := im.Queues.Check(d)
+		wrong, is := errors.AsType[*queue.ArgumentError](err)
+		if !is || !uncheckedArguments.MatchString(wrong.Argument) || !strings.HasPrefix(wrong.Reason, "it must be") || f.Object("arguments")[wrong.Argument] == nil {
+			return d, err
+		}
+		im.warn("%s was imported WITHOUT its %s: %s", titleOf("queues", f), wrong.Argument, wrong.Reason)
+		delete(f.Object("arguments"), wrong.Argument)
+		d.Arguments = f.Table("arguments")
+	}
 }
 
 func bindingOf(vhost string, f *api.Fields) exchange.Binding {
@@ -204,5 +231,22 @@ func (im *importing) readBinding(f *api.Fields) (func() error, error) {
 	if err == nil {
 		err = b.CheckFrom(source)
 	}
+	im.countIf(err == nil && im.wantsCounts() && im.addBinding(b), "bindings")
 	return func() error { return im.Router.Bind(im.Ctx, b) }, err
+}
+
+// addBinding reports whether a binding neither exists nor was earlier in the file.
+func (im *importing) addBinding(b exchange.Binding) (isNew bool) {
+	idOf := func(b exchange.Binding) string {
+		return fmt.Sprint(b.ToExchange, " ", PropertiesKey(b), " ", b.Destination)
+	}
+	source := named{b.Namespace, b.Source}
+	if im.bindings[source] == nil {
+		im.bindings[source] = map[string]bool{}
+		for _, old := range im.Router.BindingsFrom(b.Namespace, b.Source) {
+			im.bindings[source][idOf(old)] = true
+		}
+	}
+	isNew, im.bindings[source][idOf(b)] = !im.bindings[source][idOf(b)], true
+	return isNew
 }

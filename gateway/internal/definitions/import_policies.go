@@ -28,6 +28,13 @@ func (im *importing) readPolicyOf(isOperator bool, vhost, name string, f *api.Fi
 	if err != nil {
 		return nil, err
 	}
+	names := im.namesOf(policyKind{vhost, isOperator})
+	if !names[name] && len(names) >= policy.PerVhostMax {
+		im.warn("the %s %.255q in vhost %.255q was NOT imported: a vhost can have at most %d", p.Title(), name, vhost, policy.PerVhostMax)
+		return nil, nil
+	}
+	im.countIf(!names[name], "policies")
+	names[name] = true
 	if warning := UnservedKeys(p); warning != "" {
 		im.warn("%s", warning)
 	}
@@ -37,6 +44,23 @@ func (im *importing) readPolicyOf(isOperator bool, vhost, name string, f *api.Fi
 	}
 	im.inFile[vhost] = append(im.inFile[vhost], p)
 	return func() error { return second(im.Policies().Store(im.Ctx, p)) }, nil
+}
+
+// policyKind stands for the policies or the operator policies of a vhost.
+type policyKind struct {
+	vhost      string
+	isOperator bool
+}
+
+// namesOf returns the names of the policies that exist, or that have been read from the file.
+func (im *importing) namesOf(kind policyKind) map[string]bool {
+	if im.policyNames[kind] == nil {
+		im.policyNames[kind] = map[string]bool{}
+		for _, p := range im.Policies().List(kind.vhost, kind.isOperator) {
+			im.policyNames[kind][p.Name] = true
+		}
+	}
+	return im.policyNames[kind]
 }
 
 func (im *importing) applyPolicies() error {
@@ -92,7 +116,22 @@ func (im *importing) readLimits(h policy.Holder, o object) (func() error, error)
 	if most, has := limits[policy.MaxQueues]; has {
 		im.queuesMax[h.Name] = most
 	}
-	return func() error { return SetLimits(im.Call, h, limits) }, err
+	return func() error {
+		if !h.IsUser && im.exceedsLimit[h.Name] {
+			limits[policy.MaxQueues] = -1 // until restoreQueueLimits
+		}
+		return SetLimits(im.Call, h, limits)
+	}, err
+}
+
+// restoreQueueLimits sets the limits that were lifted for the file's own queues.
+func (im *importing) restoreQueueLimits() error {
+	for _, vhost := range slices.Sorted(maps.Keys(im.exceedsLimit)) {
+		if err := SetLimits(im.Call, LimitsOfVhost(vhost), map[string]int64{policy.MaxQueues: im.queuesMax[vhost]}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // withLimits adds the limits of an entry to what applies the entry, which may be nil.
@@ -113,23 +152,30 @@ func (im *importing) withLimits(h policy.Holder, f *api.Fields, apply func() err
 	}, err
 }
 
-// checkQueueLimits refuses a file whose new queues would exceed the limit of a vhost.
+// checkQueueLimits refuses a file whose new queues would exceed the limit of a vhost. As in
+// RabbitMQ, a limit that only comes with the file does not apply to the file's queues: it may have
+// been set after they were declared.
 func (im *importing) checkQueueLimits() error {
 	for _, vhost := range slices.Sorted(maps.Keys(im.newQueues)) {
-		most, limited := im.queuesMax[vhost]
-		if !limited {
-			most, limited = im.Policies().Limit(LimitsOfVhost(vhost), policy.MaxQueues)
-		}
-		if !limited || most < 0 {
-			continue
-		}
 		added := im.newQueues[vhost]
-		if exceeds, err := im.Topics.HasDeclared(vhost, most-added+1); err != nil || exceeds {
-			refusal := api.BadRequest("queues: %d new queues would exceed the limit of %d in vhost %q", added, most, vhost)
-			if _, isInFile := im.queuesMax[vhost]; !isInFile || added <= most { // else the file contradicts itself
-				refusal = queueLimitError{refusal}
+		exceeds := func(most int64, isSet bool) (bool, error) {
+			if !isSet || most < 0 {
+				return false, nil
 			}
-			return cmp.Or(err, refusal)
+			return im.Topics.HasDeclared(vhost, most-added+1)
+		}
+		stored, isStored := im.Policies().Limit(LimitsOfVhost(vhost), policy.MaxQueues)
+		most, isInFile := im.queuesMax[vhost]
+		exceedsStored, storedErr := exceeds(stored, isStored)
+		exceedsOwn, err := exceeds(most, isInFile)
+		switch {
+		case cmp.Or(storedErr, err) != nil:
+			return cmp.Or(storedErr, err)
+		case exceedsStored && (exceedsOwn || !isInFile):
+			return queueLimitError{api.BadRequest("queues: %d new queues would exceed the limit of %d in vhost %q", added, stored, vhost)}
+		case exceedsOwn:
+			im.exceedsLimit[vhost] = true
+			im.warn("the vhost %.255q has more queues than its limit of %d, so clients CANNOT declare new ones", vhost, most)
 		}
 	}
 	return nil

@@ -157,6 +157,13 @@ type Stored struct {
 type Loaded struct {
 	Warnings []string `json:"warnings,omitempty"`
 	Left     []Left   `json:"left,omitempty"`
+	Counts   *Counts  `json:"counts,omitempty"` // if the request has counts=true
+}
+
+// Counts say what a definitions file has changed, or in a dry run would change.
+type Counts struct {
+	Created  map[string]int `json:"created"`  // by section
+	Warnings int            `json:"warnings"` // including those that Loaded leaves out
 }
 
 // Left is a retained message, or an entry of a definitions file, that was passed over.

@@ -30,7 +30,6 @@ func TestDefinitionsAreCheckedImportedAndExported(t *testing.T) {
 		{`"60000"`, `"soon"`, "queues[0]: invalid arg 'x-message-ttl'"},
 		{`"max-length"`, `"max-size"`, `policies[0]: the policy cannot have the key \"max-size\"`},
 		{`"10"`, `-1`, "policies[0]: 'max-length': it must be from 0"},
-		{`{"name": "v"}`, `{"name": "v", "limits": [{"max-queues": 0}]}`, "1 new queues would exceed the limit of 0"},
 		{`"source": "x"`, `"source": "y"`, "bindings[0]: no exchange 'y'"},
 		{`"write": ".*"`, `"write": "("`, "permissions[0]"},
 		{`größe`, "gr\xf6\xdfe", "line 6 is not in UTF-8"},

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	nodefile "github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/sidebyside"
@@ -226,6 +227,7 @@ func (r *RabbitMQ) fetchDefinitions(ctx context.Context) (file definitions, err 
 	if r.source.Product != polylog {
 		r.restoreVoids(file)
 		r.keepClassicTypes(file)
+		r.screenAccess(file)
 	}
 	if r.Both {
 		r.inventory = inventoryOf(file)
@@ -242,6 +244,27 @@ func (r *RabbitMQ) fetchDefinitions(ctx context.Context) (file definitions, err 
 		})
 	}
 	return file, nil
+}
+
+// screenAccess removes the users and permissions that the node would skip. Otherwise they would
+// count as differences between the two sides for the whole migration.
+func (r *RabbitMQ) screenAccess(file definitions) {
+	isChanged := false
+	screen := nodefile.Screen{Warn: func(format string, args ...any) { isChanged = true; r.WarnOnce(format, args...) }}
+	for _, section := range []string{"users", "permissions", "topic_permissions"} {
+		var entries []map[string]any
+		d := json.NewDecoder(bytes.NewReader(file[section]))
+		if d.UseNumber(); d.Decode(&entries) != nil {
+			continue
+		}
+		entries = slices.DeleteFunc(entries, func(e map[string]any) bool {
+			vhost, hasVhost := e["vhost"].(string)
+			return (!hasVhost || r.Vhosts.Matches(vhost)) && !screen.Keep(section, e)
+		})
+		if isChanged {
+			file[section], _ = json.Marshal(entries) // they came from JSON
+		}
+	}
 }
 
 // isOfClient reports whether a queue belongs to a connection or an MQTT session.

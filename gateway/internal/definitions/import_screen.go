@@ -1,0 +1,234 @@
+package definitions
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/auth"
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+)
+
+// shortMax is the size of AMQP's short string, in which clients send names and keys.
+const shortMax = 255
+
+// Screen removes the parts of a file that RabbitMQ stores, but that have no effect there or cannot
+// work here. No removal gives anybody more access. Entries that RabbitMQ also rejects stay as they
+// are, so that they still fail the file. A Screen must see vhosts and users before other sections.
+type Screen struct {
+	Warn func(format string, args ...any)
+
+	skipped map[[2]string]bool // by the field that refers to them, and by name
+}
+
+// Keep reports whether an entry is to be imported. It may remove or change the entry's fields.
+func (s *Screen) Keep(section string, entry map[string]any) bool {
+	f := &api.Fields{Values: entry} // the section's reader reports a wrong type
+	isGrant := section == "permissions" || section == "topic_permissions"
+	if s.skipped[[2]string{"vhost", f.Text("vhost")}] || isGrant && s.skipped[[2]string{"user", f.Text("user")}] {
+		return false
+	}
+	title := titleOf(section, f)
+	if reason := whyUnusable(section, f); reason != "" {
+		s.Warn("%s was NOT imported: %s", title, reason)
+		if section == "vhosts" || section == "users" {
+			if s.skipped == nil {
+				s.skipped = map[[2]string]bool{}
+			}
+			s.skipped[[2]string{strings.TrimSuffix(section, "s"), f.Text("name")}] = true
+		}
+		return false
+	}
+	drop := func(from object, field, reason string) {
+		delete(from, field)
+		s.Warn("%s was imported WITHOUT its %.100s: %s", title, field, reason)
+	}
+	switch section {
+	case "users":
+		screenUser(f, drop)
+	case "vhosts":
+		screenVhost(entry, drop)
+		screenVhost(f.Object("metadata"), drop)
+	case "permissions", "topic_permissions":
+		for _, field := range []string{"configure", "write", "read"} {
+			if err := access.CheckPatterns(f.Text(field)); isUnsupportedPattern(err) {
+				entry[field] = ""
+				s.Warn("%s allows NOTHING for %s: %v", title, field, err)
+			}
+		}
+	case "policies":
+		return screenPolicy(f, drop)
+	case "parameters":
+		if f.Text("component") == ComponentOperatorPolicy {
+			return screenPolicy(&api.Fields{Values: f.Object("value")}, drop)
+		}
+	case "exchanges", "queues":
+		screenDeclaration(f, drop)
+	}
+	return true
+}
+
+// titleOf names an entry in a warning.
+func titleOf(section string, f *api.Fields) string {
+	kind := strings.NewReplacer("_", " ", "policie", "policy").Replace(strings.TrimSuffix(section, "s"))
+	title := fmt.Sprintf("the %s %.255q", kind, f.Text("name"))
+	if f.Has("user") {
+		title = fmt.Sprintf("the %s of %.255q", kind, f.Text("user"))
+	} else if section == "bindings" {
+		title = fmt.Sprintf("the binding from %.255q to %.255q", f.Text("source"), f.Text("destination"))
+	}
+	if f.Has("vhost") {
+		title += fmt.Sprintf(" in vhost %.255q", f.Text("vhost"))
+	}
+	return title
+}
+
+// whyUnusable returns the reason for skipping a whole entry, or "".
+func whyUnusable(section string, f *api.Fields) string {
+	if strings.HasPrefix(section, "polylog_") {
+		return ""
+	}
+	for _, field := range []string{"name", "exchange", "source", "destination", "routing_key"} {
+		text, isText := f.Values[field].(string)
+		isDefaultExchange := field == "source" || field == "name" && section == "exchanges" // RabbitMQ skips these silently
+		switch {
+		case len(text) > shortMax:
+			return fmt.Sprintf("its %s has more than %d bytes", field, shortMax)
+		case isText && text == "" && field == "exchange":
+			return "it has no effect, because the default exchange is not a topic exchange"
+		case isText && text == "" && field != "routing_key" && !isDefaultExchange:
+			return "its " + field + " is empty"
+		}
+	}
+	switch name := f.Text("name"); section {
+	case "users":
+		if err := (&access.User{Name: name}).Check(); err != nil && f.Has("name") {
+			return err.Error() + "; its permissions are skipped too"
+		}
+	case "vhosts":
+		if err := (&access.Vhost{Name: name}).Check(); err != nil && f.Has("name") {
+			return err.Error() + "; its contents are skipped too"
+		}
+	case "policies":
+		if err := access.CheckPatterns(f.Text("pattern")); isUnsupportedPattern(err) {
+			return err.Error()
+		}
+	case "global_parameters":
+		_, hasValue := f.Values["value"]
+		if _, err := ReadParameter("", "", name, &api.Fields{Values: f.Values}); err != nil && hasValue && f.Has("name") {
+			return err.Error()
+		}
+	}
+	return ""
+}
+
+var unsupportedPattern = regexp.MustCompile(` is not supported"$|unknown unicode category|^an expression has \d+ bytes`)
+
+// isUnsupportedPattern tells syntax that only RabbitMQ's engine has from a mistake.
+func isUnsupportedPattern(err error) bool {
+	return err != nil && unsupportedPattern.MatchString(err.Error())
+}
+
+// dropper removes a field from an object, with a warning.
+type dropper func(from object, field, reason string)
+
+var rabbitMQTags = []string{"administrator", "monitoring", "policymaker", "management", "impersonator"}
+
+func screenUser(f *api.Fields, drop dropper) {
+	hash := f.Text("password_hash")
+	if _, err := auth.ParseHash(hash, f.Text("hashing_algorithm")); err != nil && f.Text("password") == "" {
+		if _, notBase64 := base64.StdEncoding.DecodeString(hash); notBase64 == nil {
+			drop(f.Values, "password_hash", "no password matches it, because "+err.Error())
+		}
+	}
+	if tags := f.Words("tags"); (&access.User{Name: "any", Tags: tags}).Check() != nil {
+		drop(f.Values, "own tags", "there are too many, or one is too long")
+		f.Values["tags"] = strings.Join(slices.DeleteFunc(tags, func(tag string) bool { return !slices.Contains(rabbitMQTags, tag) }), ",")
+	}
+}
+
+// screenVhost takes a vhost's entry or its metadata, which may be nil.
+func screenVhost(o object, drop dropper) {
+	f := &api.Fields{Values: o}
+	if err := (&access.Vhost{Name: "any", Description: f.Text("description")}).Check(); err != nil {
+		drop(o, "description", err.Error())
+	}
+	if err := (&access.Vhost{Name: "any", Tags: f.Words("tags")}).Check(); err != nil {
+		drop(o, "tags", err.Error())
+	}
+	if f.Flag("tracing", false) {
+		drop(o, "tracing", "use 'polylog trace' instead")
+	}
+	if kind := queueTypeOf(f.Text("default_queue_type")); kind != "" {
+		o["default_queue_type"] = kind
+	} else if !slices.Contains([]string{"", "undefined"}, f.Text("default_queue_type")) {
+		drop(o, "default_queue_type", "the type is unknown")
+	}
+	for name := range f.Object("limits") {
+		makeWhole(f.Object("limits"), name)
+	}
+}
+
+// queueTypeOf also reads the name of RabbitMQ's module for a type. It returns "" for other texts.
+func queueTypeOf(text string) string {
+	kind := strings.TrimSuffix(strings.TrimPrefix(text, "rabbit_"), "_queue")
+	if kind != "classic" && kind != "quorum" && kind != "stream" {
+		return ""
+	}
+	return kind
+}
+
+// screenPolicy returns false if it has removed all keys.
+func screenPolicy(f *api.Fields, drop dropper) bool {
+	makeWhole(f.Values, "priority")
+	definition := f.Object("definition")
+	keys := slices.Sorted(maps.Keys(definition))
+	for _, key := range keys {
+		if text, _ := definition[key].(string); len(text) > shortMax && (strings.HasSuffix(key, "-exchange") || strings.HasSuffix(key, "-routing-key")) {
+			drop(definition, key, fmt.Sprintf("it has more than %d bytes", shortMax))
+		} else if n, _ := definition[key].(json.Number); !strings.ContainsAny(string(n), ".eE") {
+			makeWhole(definition, key)
+		}
+	}
+	return len(definition) > 0 || len(keys) == 0
+}
+
+// makeWhole rounds a number down to a 64-bit integer. RabbitMQ stores fractions and larger numbers.
+func makeWhole(o object, field string) {
+	n, isNumber := o[field].(json.Number)
+	if _, err := n.Int64(); isNumber && err != nil {
+		const largest = 1 << 62
+		x, _ := n.Float64() // one that is too large becomes an infinity
+		o[field] = json.Number(strconv.FormatInt(int64(math.Floor(min(max(x, -largest), largest))), 10))
+	}
+}
+
+func screenDeclaration(f *api.Fields, drop dropper) {
+	delete(f.Values, "exclusive") // RabbitMQ does not read this field
+	arguments := f.Object("arguments")
+	for _, name := range slices.Sorted(maps.Keys(arguments)) {
+		text, isText := arguments[name].(string)
+		namesExchange := name == "alternate-exchange" || name == "x-dead-letter-exchange"
+		if len(name) > shortMax || namesExchange && len(text) > shortMax {
+			drop(arguments, name, fmt.Sprintf("it has more than %d bytes", shortMax))
+		} else if name == "alternate-exchange" && !isText && arguments[name] != nil {
+			drop(arguments, name, "it is not a string")
+		}
+	}
+	if kind, _ := arguments[argQueueType].(string); cmp.Or(kind, queueTypeOf(f.Text("type"))) == "quorum" {
+		if f.Flag("auto_delete", false) {
+			drop(f.Values, "auto_delete", "a quorum queue is never deleted automatically")
+		}
+		if !f.Flag("durable", true) {
+			drop(f.Values, "durable", "a quorum queue is always durable")
+		}
+	}
+}
