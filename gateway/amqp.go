@@ -15,7 +15,7 @@ import (
 // amqpOptions is what the configuration says of AMQP.
 func amqpOptions(c *config.Config) amqp.Options {
 	return amqp.Options{
-		Node: c.Node,
+		Node: c.Node, TimeoutClosesChannel: c.Queue.TimeoutAction == "close",
 		Limits: amqp.Limits{
 			FrameMax: int(c.AMQP.FrameMax), ChannelMax: c.AMQP.ChannelMax, Heartbeat: orElse(c.AMQP.Heartbeat, -1), MessageMax: int(c.AMQP.MessageMax),
 			PublishBytes: int(c.AMQP.PublishBuffer), WriteBytes: int(c.AMQP.DeliveryBuffer), UnackedMax: c.AMQP.UnackedMax,

@@ -38,6 +38,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		IsKafkaAuto: g.plan.kafkaAuth.anonymous == "auto", KafkaVhosts: g.kafkaVhosts(),
 		NodesNaming: g.nodesNaming, Started: g.now().UnixMilli(),
 		Now: time.Now, Logger: partLogger(g.log, "http"), ProtectsQueues: g.opts.Config.Kafka.ProtectQueues,
+		TimeoutAction: g.opts.Config.Queue.TimeoutAction,
 	})
 	g.stats = &stats.Stats{Broker: broker, Cluster: g.managedCluster(), Tier: g.operateTier(ctx)}
 	g.stats.Links = g.newLinkRunner(broker)

@@ -129,7 +129,7 @@ oracle() {
 
 sources() {
 	scripts/peers.sh rabbitmq rabbitmq-3.10 rabbitmq-3.13 haproxy kafka-2.8 kafka-3.5 &&
-		in_real_time -timeout 3h -v -parallel 3 -run 'BehindHAProxy|WithoutTopicIDs' ./e2e/imports ./e2e/imports/oracle
+		in_real_time -timeout 3h -v -parallel 3 -run 'BehindHAProxy|WithoutTopicIDs|ExportsWithOddValues' ./e2e/imports ./e2e/imports/oracle
 }
 
 part() {

@@ -52,13 +52,14 @@ type Env struct {
 	usage string // Usage of the command that runs
 	offer *offer // if set, it gets the commands and flags that a usage lists
 
-	dashedPaths bool // see apiCall
+	dashedPaths bool            // see apiCall
+	interrupted <-chan struct{} // closed at Ctrl-C
 }
 
 // Run executes the command that args (without the program's name) ask for, and returns the exit
 // status of the process.
 func Run(ctx context.Context, env Env, args []string) int {
-	env.path, env.usage = "polylog", ""
+	env.path, env.usage, env.interrupted = "polylog", "", ctx.Done()
 	env.Stdout = printable.NewWriter(env.Stdout) // results hold names and messages from clients
 	if tool := filepath.Base(env.Program); slices.Contains(rabbitMQTools, tool) {
 		env.path = tool

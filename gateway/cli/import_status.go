@@ -157,18 +157,33 @@ func checkMoves(reports []importapi.Report) error {
 }
 
 func (g *migrationGate) print(w io.Writer, reports []importapi.Report, asJSON bool) error {
-	reports = g.inVhost(reports)
+	all, reports := reports, g.inVhost(reports)
 	if asJSON {
 		return json.NewEncoder(w).Encode(reports)
 	}
 	if len(reports) == 0 {
-		return printRows(w, [][]any{{"no import runs beside an old broker"}})
+		return printRows(w, [][]any{{g.whyNoReport(all)}})
 	}
 	var rows [][]any
 	for _, m := range reports {
 		rows = append(append(rows, []any{""}), moveRows(m, g.isRollback)...)
 	}
 	return printRows(w, rows[1:])
+}
+
+// whyNoReport explains why none of the reports is about the gate's vhost.
+func (g *migrationGate) whyNoReport(reports []importapi.Report) string {
+	for _, m := range reports {
+		for _, o := range m.Omitted {
+			if o.Kind == "vhost" && g.covers(o.Vhost) {
+				return fmt.Sprintf("the import from %s leaves out vhost %s: %s", word(m.Source), word(o.Vhost), printable.Line(o.Reason))
+			}
+		}
+	}
+	if len(reports) > 0 {
+		return "no import runs for vhost " + word(g.vhost)
+	}
+	return "no import runs beside an old broker"
 }
 
 func moveRows(m importapi.Report, isRollback bool) [][]any {

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"regexp"
 	"strings"
 	"testing"
@@ -130,6 +132,41 @@ func TestOnlyACurrentReportOfTheSameSourceCoversAnOmission(t *testing.T) {
 				t.Errorf("%s, %s: %v", name, kind, err)
 			}
 		}
+	}
+}
+
+func TestStatusNamesAnExcludedVhost(t *testing.T) {
+	t.Parallel()
+	reports := []importapi.Report{{Vhost: "/", Source: "old", Omitted: []importapi.Omission{{Kind: "vhost", Vhost: "crm", IsExcluded: true, Reason: "by -vhosts"}}}}
+	for vhost, want := range map[string]string{"crm": "leaves out vhost crm: by -vhosts", "hr": "no import runs for vhost hr"} {
+		var out strings.Builder
+		if err := (&migrationGate{vhost: vhost}).print(&out, reports, false); err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("%s: got %q and %v", vhost, &out, err)
+		}
+	}
+}
+
+func TestTheQueuesOfAnOmittedVhostDisplaceNoOtherOmission(t *testing.T) {
+	t.Parallel()
+	m := importapi.Report{Vhost: "shop", Omitted: []importapi.Omission{{Kind: "vhost", Vhost: "crm"}, {Kind: "queue", Vhost: "shop", Name: "jobs"}}}
+	for i := range importapi.RowsMax {
+		m.Omitted = append(m.Omitted, importapi.Omission{Kind: "queue", Vhost: "crm", Name: fmt.Sprint(i)})
+	}
+	m.Cut()
+	if err := (&migrationGate{vhost: "shop"}).checkOmissions(m, true, false); err == nil || !strings.Contains(err.Error(), "jobs") {
+		t.Errorf("the gate says %v", err)
+	}
+}
+
+func TestCtrlCEndsAnImportThatWaitsForItsInput(t *testing.T) {
+	t.Parallel()
+	ctx, interrupt := context.WithCancel(t.Context())
+	interrupt()
+	stdin, writer := io.Pipe()
+	defer writer.Close()
+	var out strings.Builder
+	if code := Run(ctx, Env{Stdin: stdin, Stdout: &out, Stderr: &out}, []string{"import", "-"}); code == ExitOK || !strings.Contains(out.String(), "interrupted") {
+		t.Errorf("it ends with %d and %q", code, &out)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
 	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
@@ -67,16 +68,20 @@ func (env Env) stdin() io.Reader {
 
 // readText returns a file, or standard input for "-", as UTF-8.
 func (env Env) readText(file string, limit int) ([]byte, error) {
-	from := env.stdin()
-	if file != "-" {
-		f, err := os.Open(file)
-		if err != nil {
-			return nil, err
+	var text []byte
+	err := importer.Abandonable(env.interrupted, func() (err error) { // opening a named pipe blocks too
+		from := env.stdin()
+		if file != "-" {
+			f, err := os.Open(file)
+			if err != nil {
+				return err
+			}
+			defer f.Close() // it was only read
+			from = f
 		}
-		defer f.Close() // it was only read
-		from = f
-	}
-	text, err := io.ReadAll(io.LimitReader(from, int64(limit)+1))
+		text, err = io.ReadAll(io.LimitReader(from, int64(limit)+1))
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

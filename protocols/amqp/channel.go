@@ -237,6 +237,10 @@ func (ch *channel) expired(q *queue.Queue, from *queue.Consumer) {
 		if ch.closing || ch.c.channels[ch.id] != ch {
 			return nil
 		}
+		if ch.c.s.o.TimeoutClosesChannel { // clients may look for RabbitMQ's words
+			return ch.c.onChannel(ch, raise(wire.PreconditionFailed,
+				"delivery acknowledgement on channel %d timed out, because of the consumer timeout of queue '%s'", ch.id, q.Topic().Name))
+		}
 		if from != nil && ch.c.can.consumerCancel {
 			for tag, c := range ch.consumers {
 				if c.Queue.Load() == from {

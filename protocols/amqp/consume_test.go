@@ -549,6 +549,28 @@ func TestConsumerTimeoutCancelsTheConsumerOrClosesTheChannel(t *testing.T) {
 	b.ready("orders", 1)
 }
 
+func TestConsumerTimeoutCanCloseTheChannel(t *testing.T) {
+	t.Parallel()
+	b := newBroker(t, func(o *Options) { o.TimeoutClosesChannel = true })
+	pub, ch := b.open(), b.open()
+	declare(t, pub, "orders")
+	cancelled, closed := ch.NotifyCancel(make(chan string, 1)), ch.NotifyClose(make(chan *client.Error, 1))
+	ds, err := ch.Consume("orders", "me", false, false, false, false, client.Table{"x-consumer-timeout": int32(50)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	put(t, pub, "orders", "x")
+	next(t, ds)
+	seed.Await(t, "the channel is closed", func() bool {
+		_, err := b.queues.Sweep(t.Context())
+		return err == nil && len(closed) > 0
+	})
+	if refusal, tag := <-closed, <-cancelled; refusal.Code != client.PreconditionFailed || tag != "" {
+		t.Errorf("the channel is closed with %v, after the cancellation of %q", refusal, tag)
+	}
+	b.ready("orders", 1)
+}
+
 func TestUnacknowledgedAreBoundedWithoutAPrefetch(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t, func(o *Options) { o.Limits.UnackedMax = 50 })

@@ -42,6 +42,9 @@ type Options struct {
 	// HandOver serves a connection that asks for AMQP 1.0, and gets the bytes that were read from it.
 	// If it is nil, such a client is told that 0-9-1 is spoken.
 	HandOver func(sock net.Conn, read []byte)
+	// TimeoutClosesChannel makes a consumer timeout close the channel, as RabbitMQ did until 4.2.
+	// Otherwise the consumer is cancelled.
+	TimeoutClosesChannel bool
 
 	Node    string           // names the broker in what clients are told, and this one among those of a cluster
 	Epoch   uint64           // of the node in its cluster: two starts of it have different ones

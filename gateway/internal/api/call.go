@@ -66,6 +66,8 @@ type Options struct {
 	IsKafkaOpen func() bool
 	// ProtectsQueues is the setting kafka.protect_queues.
 	ProtectsQueues bool
+	// TimeoutAction is the setting queue.consumer_timeout_action.
+	TimeoutAction string
 	// IsKafkaAuto is set if kafka.anonymous is auto.
 	IsKafkaAuto bool
 	// KafkaVhosts has the default vhost of each Kafka listener.

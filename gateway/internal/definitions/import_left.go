@@ -1,7 +1,9 @@
 package definitions
 
 import (
+	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
@@ -25,7 +27,9 @@ var leavers = map[string]func(error) bool{
 // leave passes over an entry that cannot be taken, and reports whether it did. It leaves no user,
 // vhost or permission, because the others could then allow too much.
 func (im *importing) leave(section string, f *api.Fields, why error) bool {
-	if im.leaves == nil || !im.leaves(why) {
+	unknown, _ := errors.AsType[*exchange.TypeError](why)
+	isOfPlugin := unknown != nil && strings.HasPrefix(string(unknown.Type), "x-") // RabbitMQ can import it
+	if !isOfPlugin && (im.leaves == nil || !im.leaves(why)) {
 		return false
 	}
 	key, left := named{im.vhostOf(f), f.Text("name")}, importapi.Left{Reason: why.Error()}

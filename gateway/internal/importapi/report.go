@@ -199,7 +199,14 @@ type Client struct {
 // Cut drops the rows and clients beyond the bounds, so the caller puts the important ones first.
 // It sorts the omissions itself.
 func (r *Report) Cut() {
+	isOmitted := map[string]bool{}
+	for _, o := range r.Omitted {
+		isOmitted[o.Vhost] = isOmitted[o.Vhost] || o.Kind == "vhost"
+	}
 	rank := func(o Omission) int {
+		if o.Kind == "queue" && isOmitted[o.Vhost] { // the row of its vhost says the same
+			return 4
+		}
 		return slices.Index([]bool{o.Kind == "vhost" && !o.IsExcluded, !o.IsExcluded, o.Kind == "vhost", true}, true)
 	}
 	slices.SortFunc(r.Omitted, func(a, b Omission) int {

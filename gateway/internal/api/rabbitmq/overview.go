@@ -62,6 +62,7 @@ func (c *call) overview() (any, error) {
 		totals["connections"], totals["channels"] = here.UserConnections+elsewhere.UserConnections, here.UserChannels+elsewhere.UserChannels
 		return o, nil
 	}
+	own["consumer_timeout_action"] = c.TimeoutAction
 	reports := c.Ask(stats.Question{Problems: true, History: c.Query.Get("history") == "true"})
 	nodes := sumNodes(reports)
 	totals["connections"] = nodes.counts["connection_created"] - nodes.counts["connection_closed"]

@@ -279,3 +279,18 @@ func IgnoreNotFound(err error) error {
 	}
 	return err
 }
+
+// Abandonable runs a step that cannot be interrupted, such as a read from a pipe, and returns as
+// soon as done is closed. The step then goes on, so the caller must not use its results.
+func Abandonable(done <-chan struct{}, step func() error) error {
+	ended := make(chan error, 1)
+	go func() { ended <- step() }()
+	select {
+	case err := <-ended:
+		return err
+	case <-done:
+		return errInterrupted
+	}
+}
+
+var errInterrupted = errors.New("interrupted; nothing has changed")

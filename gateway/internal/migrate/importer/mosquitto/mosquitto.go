@@ -52,11 +52,15 @@ type Mosquitto struct {
 
 // Run imports. The summary may come with an error.
 func (m *Mosquitto) Run(ctx context.Context) (rows importer.Summary, err error) {
-	if err := m.translateDynamicSecurity(); err != nil {
-		return nil, err
-	}
-	// Both files are checked first, so that a wrong line changes nothing.
-	users, acl, err := m.checkFiles()
+	// Both files are checked first, so that a wrong line changes nothing. Large ones take long.
+	var users int
+	var acl access.MQTTACL
+	err = importer.Abandonable(ctx.Done(), func() (err error) {
+		if err = m.translateDynamicSecurity(); err == nil {
+			users, acl, err = m.checkFiles()
+		}
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -35,7 +35,8 @@ type overview struct {
 	Polylog         struct {
 		Backends loginBackends `json:"login_backends"`
 
-		AsksAboutCertificates bool `json:"login_certificates"`
+		AsksAboutCertificates bool   `json:"login_certificates"`
+		TimeoutAction         string `json:"consumer_timeout_action"`
 	}
 }
 
@@ -145,6 +146,7 @@ func (r *RabbitMQ) meet(ctx context.Context) error {
 		return errors.New("the broker at -http is not a Polylog")
 	}
 	r.listenersHere, r.backendsHere = here.Listeners, here.Polylog.Backends
+	r.cancelsHere = here.Polylog.TimeoutAction != "close"
 	if err := r.ask(ctx, "overview", &r.source); err != nil {
 		return err
 	}
@@ -254,7 +256,8 @@ func (r *RabbitMQ) screenAccess(file definitions) {
 	for _, section := range []string{"users", "permissions", "topic_permissions"} {
 		var entries []map[string]any
 		d := json.NewDecoder(bytes.NewReader(file[section]))
-		if d.UseNumber(); d.Decode(&entries) != nil {
+		d.UseNumber()
+		if d.Decode(&entries) != nil {
 			continue
 		}
 		entries = slices.DeleteFunc(entries, func(e map[string]any) bool {

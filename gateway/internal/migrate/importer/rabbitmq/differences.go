@@ -47,6 +47,10 @@ func (r *RabbitMQ) surveyQueues(ctx context.Context) {
 		}
 	}
 	r.warnOfDelays(delays)
+	if r.cancelsHere && !r.source.isLike43() {
+		r.WarnOnce("at a consumer timeout RabbitMQ %s closes the channel with 406, but Polylog sends basic.cancel, which some clients "+
+			"take for a deleted queue; to close the channel here too, set queue.consumer_timeout_action=close", r.source.Version)
+	}
 	var consumers []sourceConsumer
 	if err := r.askOnce(ctx, "consumers", &consumers); err != nil {
 		r.WarnOnce("the source's consumer_timeout was NOT checked; if it is over %v, set the policy key consumer-timeout: %v", quorumTimeout, err)
@@ -85,7 +89,10 @@ func (c sourceConsumer) raisedTimeout(queue queueFacts) (ms int64, isRaised bool
 }
 
 // hasStrictPriorities is false before RabbitMQ 4.3, whose quorum queues treat 0 and none alike.
-func (o *overview) hasStrictPriorities() bool {
+func (o *overview) hasStrictPriorities() bool { return o.isLike43() }
+
+// isLike43 reports whether the source behaves as RabbitMQ 4.3 does, which is Polylog's model.
+func (o *overview) isLike43() bool {
 	var major, minor int
 	_, _ = fmt.Sscanf(o.Version, "%d.%d", &major, &minor) // an unknown version gets the warning
 	return o.Product == polylog || major > 4 || major == 4 && minor >= 3

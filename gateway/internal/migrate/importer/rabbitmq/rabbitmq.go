@@ -48,6 +48,7 @@ type RabbitMQ struct {
 	hasExported     bool
 	trustsExport    bool // the first export had all that the lists have; see listings.go
 	listenersHere   []listener
+	cancelsHere     bool // a consumer timeout cancels the consumer at the node
 	backendsHere    loginBackends
 	addresses       *addresses // nil if the source names its connections
 	queues          []*rabbitQueue
@@ -73,6 +74,7 @@ type rabbitQueue struct {
 	finished    bool   // the stream takes all writers
 	busy        bool   // the stream was written at the end of its copy, or later
 	hasRequests bool   // one of its messages had a reply-to
+	hasCC       bool   // one of its messages had a CC header that could route it again
 	isFederated bool   // one of its messages had come by a federation
 	consumers   uint32 // at the source when it was last asked
 

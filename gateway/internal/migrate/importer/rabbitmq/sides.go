@@ -56,7 +56,8 @@ func (r *RabbitMQ) warnOfMessages(q *rabbitQueue, messages []importapi.Message) 
 			q.isFederated = true
 			r.WarnOnce("%v has messages that a federation has brought; if its upstream is this broker, they come TWICE or more", q)
 		}
-		if sidebyside.MayRepeatCC(&p) {
+		if !q.hasCC && sidebyside.MayRepeatCC(&p) {
+			q.hasCC = true
 			r.WarnOnce("%v %s", q, sidebyside.CCWarning)
 		}
 	}
