@@ -33,7 +33,8 @@ func (e imageEnv) restrictByVariables(hasKafkaListeners bool) {
 		case harmlessEntry.MatchString(name + "=" + value), strings.EqualFold(value, "plaintext"):
 			return true
 		case strings.HasPrefix(name, "RABBITMQ_"):
-			return !oldimage.CanRestrict(name, value) && (!rabbitMQPassword.MatchString(name) || value == GuestUser)
+			mayReplaceGuest := rabbitMQPassword.MatchString(name) && value != GuestUser && e.c.sources["users"] == ""
+			return !oldimage.CanRestrict(name, value) && !mayReplaceGuest
 		case hasKafkaListeners: // their protocols say which ports need TLS or a login
 			return !strings.Contains(name, "AUTHORIZER")
 		}

@@ -64,7 +64,7 @@ func (c Container) ReadRabbitMQ() *RabbitMQ {
 		case f.Err != nil:
 			r.unsupported = append(r.unsupported, unsupportedLine{file: name, restricts: true})
 		case strings.HasSuffix(name, ".config"):
-			r.readErlang(name, string(f.Text))
+			r.readErlang(name, strings.Join(f.lines(), "\n"))
 		default:
 			r.files = append(r.files, name)
 			r.readConf(f)

@@ -63,6 +63,11 @@ func (r *RabbitMQ) readConf(f *File, includedBy ...string) {
 			}
 		case assignment != nil:
 			value := assignment[2] + strings.TrimSpace(assignment[3])
+			if lower := strings.ToLower(value); (lower == "true" || lower == "false") && !strings.HasSuffix(assignment[1], "_pass") {
+				value = lower
+			} else if strings.HasSuffix(line, "=") && value == "" { // RabbitMQ cannot read this either
+				r.unsupported = append(r.unsupported, unsupportedLine{f.Name, "", i + 1, true})
+			}
 			if m := fileReference.FindStringSubmatch(value); m != nil {
 				secret := r.c.read(f.resolve(m[1]))
 				if secret.Err != nil {

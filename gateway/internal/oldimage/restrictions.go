@@ -18,7 +18,7 @@ var (
 	// notRestricting matches those of them, as NAME=VALUE, that only tune or widen access.
 	notRestricting = regexp.MustCompile(`(?i)^((log|prometheus|cluster_formation|default_users|management\.cors)\.|` +
 		`[^=]*(timeout|num_acceptors|num_ssl_acceptors|cors_allow)[^=]*=|` +
-		`[^=]*allow_(anonymous=true|zero_length_clientid=true|duplicate_messages=\w+)$|` +
+		`[^=]*allow_([^=]*=(true|yes|1)$|duplicate_messages=)|rabbitmq_login=|` +
 		`[^=]*(ssl|tls|proxy_protocol|require_certificate|_enabled|disable_basic_auth|definitions)=(false|no|0)$|` +
 		`([^=]*[._])?(default|login)_(user|pass)=guest$|[^=]*ssl_listeners=\[\s*\]$)`)
 )
