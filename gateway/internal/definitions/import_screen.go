@@ -147,6 +147,7 @@ func screenUser(f *api.Fields, drop dropper) {
 	if _, err := auth.ParseHash(hash, f.Text("hashing_algorithm")); err != nil && f.Text("password") == "" {
 		if _, notBase64 := base64.StdEncoding.DecodeString(hash); notBase64 == nil {
 			drop(f.Values, "password_hash", "no password matches it, because "+err.Error())
+			f.Values["password_hash"], f.Values["hashing_algorithm"] = "", auth.RabbitSHA256 // as an export shows it
 		}
 	}
 	if tags := f.Words("tags"); (&access.User{Name: "any", Tags: tags}).Check() != nil {
