@@ -106,6 +106,7 @@ func TestImageReportsOnlyIgnoredSettingsThatMatter(t *testing.T) {
 		{"KAFKA_AUTHORIZER_CLASS_NAME=hidden", nil, "KAFKA_AUTHORIZER_CLASS_NAME"},
 		{"KAFKA_LISTENERS=SASL_PLAINTEXT://:9092 KAFKA_CLIENT_USERS=guest KAFKA_CLIENT_PASSWORDS=hidden", nil, `"guest" was not imported`},
 		{"RABBITMQ_PASSWORD=hidden", mounted{"/etc/rabbitmq/definitions.json": `{"users":[{"name":"user"}]}`}, `"user" in the definitions`},
+		{"", mounted{rabbitMQConf: "default_user = app\nload_definitions = /d", "/d": `{"users":[{"name":"guest"}]}`}, "the user guest of the definitions"},
 		{"RABBITMQ_CONFIG_FILE=/r", mounted{"/r.conf": "default_vhost = shop", "/etc/rabbitmq/enabled_plugins": "[rabbitmq_mqtt]."}, ""},
 		{"", mounted{rabbitMQConf: "load_definitions = /etc/rabbitmq", "/etc/rabbitmq/a.json": "{}", "/etc/rabbitmq/b.json": "{}"}, ""},
 		{"", mounted{rabbitMQConf: "definitions.https.url = hidden"}, "definitions.https.url"},

@@ -79,6 +79,11 @@ func (e imageEnv) readDefaultUser(rabbitMQ *oldimage.RabbitMQ, vhost string) {
 			e.report("the password in " + secret.Source + " begins or ends with white space, which clients must send too")
 		}
 	}
+	// Any configured user keeps guest local, although RabbitMQ ignored it because of the definitions.
+	source, isFixed := cmp.Or(e.c.sources["users"], e.c.OldImage.RabbitMQLogin), name == GuestUser && password != GuestUser && !e.c.OldImage.YieldsToDefinitions
+	if source != "" && !isFixed && rabbitMQ.Replaces(GuestUser) && rabbitMQ.LocalSource(GuestUser) == "" {
+		e.report("because of " + source + ", the user guest of the definitions can log in only inside the container")
+	}
 	e.follow(user.Source, secret.Source)
 }
 
