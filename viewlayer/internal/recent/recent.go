@@ -19,8 +19,10 @@ import (
 
 const (
 	keysMax  = 256    // of an exchange
-	totalMax = 10_000 // keys of a node
-	lifeMax  = 7 * 24 * time.Hour
+	totalMax = 10_000 // keys of a node, for any vhost
+	// Beyond totalMax, a vhost still gets vhostShare keys, until the node has sharesMax.
+	vhostShare, sharesMax = 1_000, 50_000
+	lifeMax               = 7 * 24 * time.Hour
 )
 
 // Publish is the latest publish with one routing key. Nodes exchange it as JSON.
@@ -45,6 +47,7 @@ type Memory struct {
 	mu        sync.RWMutex // guards exchanges, and serializes the changes of their sets of keys
 	exchanges map[place]*exchange
 	total     atomic.Int64
+	vhosts    map[string]*atomic.Int64 // the number of keys of each, under mu
 }
 
 // exchange has a map that is replaced and never changed, so that publishers read it without a lock.
@@ -52,13 +55,14 @@ type exchange struct {
 	place
 	keys    atomic.Pointer[keyMap]
 	omitted atomic.Int64 // when a key last found no room
+	inVhost *atomic.Int64
 }
 
 type keyMap = map[string]*atomic.Pointer[Publish]
 
 // New returns an empty memory. If eraseAfter is above 0, no key outlasts its last publish by more.
 func New(store *logstore.Store, now func() time.Time, node string, eraseAfter time.Duration) *Memory {
-	return &Memory{store: store, now: now, node: node, eraseAfter: max(eraseAfter, 0), exchanges: map[place]*exchange{}}
+	return &Memory{store: store, now: now, node: node, eraseAfter: max(eraseAfter, 0), exchanges: map[place]*exchange{}, vhosts: map[string]*atomic.Int64{}}
 }
 
 // oldest returns the earliest time that is kept, if data may use a part of the erasure deadline.
@@ -92,7 +96,8 @@ func (m *Memory) Begin(vhost string, name []byte) Batch {
 func (m *Memory) exchangeAt(at place) *exchange {
 	x := m.exchanges[at]
 	if x == nil {
-		x = &exchange{place: at}
+		m.vhosts[at.vhost] = cmp.Or(m.vhosts[at.vhost], new(atomic.Int64))
+		x = &exchange{place: at, inVhost: m.vhosts[at.vhost]}
 		x.keys.Store(&keyMap{})
 		m.exchanges[at] = x
 	}
@@ -111,14 +116,17 @@ func (b *Batch) Note(key, contentType []byte, user func() string) {
 		if old := slot.Load(); old.Last < b.now || old.ContentType == "" && len(contentType) > 0 {
 			slot.Store(&Publish{old.Vhost, old.Exchange, old.Key, user(), string(contentType), b.now, false})
 		}
-	case b.m.hasRoom(keys):
+	case b.m.hasRoom(b.x, keys):
 		b.m.add(Publish{b.x.vhost, b.x.exchange, slices.Clone(key), user(), string(contentType), b.now, false})
 	case b.x.omitted.Load() < b.now:
 		b.x.omitted.Store(b.now)
 	}
 }
 
-func (m *Memory) hasRoom(keys keyMap) bool { return len(keys) < keysMax && m.total.Load() < totalMax }
+func (m *Memory) hasRoom(x *exchange, keys keyMap) bool {
+	total := m.total.Load()
+	return len(keys) < keysMax && (total < totalMax || x.inVhost.Load() < vhostShare && total < sharesMax)
+}
 
 // add leaves a known key unchanged.
 func (m *Memory) add(p Publish) {
@@ -127,7 +135,7 @@ func (m *Memory) add(p Publish) {
 	x := m.exchangeAt(place{p.Vhost, p.Exchange})
 	switch keys := *x.keys.Load(); {
 	case !p.Omitted && keys[string(p.Key)] != nil:
-	case p.Omitted || !m.hasRoom(keys):
+	case p.Omitted || !m.hasRoom(x, keys):
 		x.omitted.Store(max(x.omitted.Load(), p.Last))
 	default:
 		slot := new(atomic.Pointer[Publish])
@@ -136,6 +144,7 @@ func (m *Memory) add(p Publish) {
 		keys[string(p.Key)] = slot
 		x.keys.Store(&keys)
 		m.total.Add(1)
+		x.inVhost.Add(1)
 	}
 }
 
@@ -149,14 +158,18 @@ func (m *Memory) sweep(isUnwanted func(place) bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	oldest := m.oldest(1)
+	clear(m.vhosts)
 	for at, x := range m.exchanges {
 		old, unwanted := *x.keys.Load(), isUnwanted(at)
 		keys := maps.Clone(old)
 		maps.DeleteFunc(keys, func(_ string, slot *atomic.Pointer[Publish]) bool { return unwanted || slot.Load().Last < oldest })
 		x.keys.Store(&keys)
 		m.total.Add(int64(len(keys) - len(old)))
+		x.inVhost.Add(int64(len(keys) - len(old)))
 		if unwanted || len(keys) == 0 && x.omitted.Load() < oldest {
 			delete(m.exchanges, at)
+		} else {
+			m.vhosts[at.vhost] = x.inVhost
 		}
 	}
 }

@@ -159,3 +159,27 @@ func TestNothingIsStoredBesideOlderNodes(t *testing.T) {
 	}
 	s.expect(m.All(""), "x k ann  0s")
 }
+
+func TestAFullVhostLeavesRoomForOthers(t *testing.T) {
+	s := newScene(t, 0)
+	m := s.start("a", 0)
+	fill := func(vhost string) (remembered int) {
+		for i := range totalMax + 500 {
+			b := m.Begin(vhost, fmt.Append(nil, "x", i/100))
+			b.Note(fmt.Append(nil, i), nil, func() string { return "" })
+		}
+		for _, p := range m.Own(vhost) {
+			if !p.Omitted {
+				remembered++
+			}
+		}
+		return remembered
+	}
+	if first, second := fill("v"), fill("w"); first != totalMax || second != vhostShare {
+		t.Errorf("the vhosts have %d and %d keys", first, second)
+	}
+	s.save(m)
+	if m.Forget("w"); fill("w") != vhostShare || fill("v") != totalMax {
+		t.Error("a sweep has changed the shares")
+	}
+}
