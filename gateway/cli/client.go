@@ -18,6 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/certs"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
 // nodeClient asks a running node by HTTP.
@@ -48,7 +49,10 @@ type statusError struct {
 	text   string
 }
 
-func (e *statusError) Error() string { return cmp.Or(e.text, http.StatusText(e.status)) }
+// Error escapes line breaks, because the text may quote a name.
+func (e *statusError) Error() string {
+	return cmp.Or(printable.Line(e.text), http.StatusText(e.status))
+}
 
 // answerMax bounds the answers that are read whole.
 const answerMax = 256 << 20
@@ -95,10 +99,11 @@ func (c *nodeClient) do(req *http.Request) (*http.Response, error) {
 		refusal.Reason = strings.TrimSpace(string(text))
 	}
 	refusal.Reason = cmp.Or(res.Header.Get(api.AbsentHeader), refusal.Reason, refusal.Message)
+	refused := &statusError{res.StatusCode, refusal.Reason}
 	if res.StatusCode == http.StatusUnauthorized && c.login.isDefault {
-		refusal.Reason += "\n" + guestHint
+		return nil, fmt.Errorf("%w\n%s", refused, guestHint)
 	}
-	return nil, &statusError{res.StatusCode, refusal.Reason}
+	return nil, refused
 }
 
 const guestHint = "The command logged in as guest. Name another user with -user."

@@ -4,6 +4,7 @@
 package polylog
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -72,11 +73,22 @@ func onTopic(read func(*httpcall.Parameters) topicAction) action {
 		return func(c *call) (any, error) {
 			t, err := c.Topics.Find(c.Vhost, c.Path["topic"])
 			if err != nil {
-				return nil, err
+				return nil, c.withOtherVhost(err)
 			}
 			return act(c, t)
 		}
 	})
+}
+
+// withOtherVhost adds a vhost in which the caller can see a topic with the missing one's name.
+func (c *call) withOtherVhost(missing error) error {
+	for _, v := range c.Table.Vhosts() {
+		t, err := c.Topics.Find(v.Name, c.Path["topic"])
+		if err == nil && v.Name != c.Vhost && (c.SeesAll() || c.Table.Principal(c.Caller.Identity, v.Name, "").May(access.Describe, access.Topic(t))) {
+			return fmt.Errorf("%w, but vhost '%s' has one; select it with -vhost", missing, v.Name)
+		}
+	}
+	return missing
 }
 
 // onMessages works like onTopic, and also refuses a topic whose messages may not be read.
