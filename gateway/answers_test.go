@@ -68,7 +68,7 @@ var sceneNames = map[string]string{
 	"vhost": "v", "user": "u", "queue": "q", "topic": "q", "exchange": "x", "destination": "y", "key": "k", "group": "g",
 	"name": "p", "component": "operator_policy", "mqtt_topic": "m", "partition": "0", "offset": "0", "node": "n",
 	"flag": "quorum_queue", "within": "1", "unit": "days", "port": "1", "protocol": "amqp",
-	"connection": "c", "channel": "c%20(1)", "client": "c", "link": "p",
+	"connection": "c", "channel": "c%20(1)", "client": "c", "link": "p", "kind": "group",
 }
 
 // inputs are the query and the body that a route needs. The first pattern that matches decides.

@@ -1,10 +1,11 @@
 package cli
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -17,7 +18,7 @@ func permissionCommand() Command {
 func permissionCalls() []apiCall {
 	return []apiCall{
 		{
-			name: "permission list", arguments: "[USER]", summary: "list permissions", about: "Lists the permissions of one user or all users. For per-queue write permissions, use list-write.",
+			name: "permission list", arguments: "[USER]", summary: "list permissions", about: "Lists the permissions of one user or all users. For single names, use list-write and list-read.",
 			define: func(fs *flag.FlagSet) apiAction {
 				return listing(fs, ofUser("permissions"), []any{"USER", "VHOST", "CONFIGURE", "WRITE", "READ"}, func(p access.Permission) []any {
 					return []any{word(p.User), word(p.Vhost), word(p.Configure), word(p.Write), word(p.Read)}
@@ -33,7 +34,7 @@ func permissionCalls() []apiCall {
 		{
 			name: "permission clear", arguments: "USER", summary: "revoke a user's permissions in a vhost",
 			about: "Revokes the permissions and closes the connections that depend on them.\n" +
-				"Per-queue write permissions are unchanged.",
+				"Permissions from allow-write and allow-read are unchanged.",
 			define: changeGrant(http.MethodDelete, "permissions", "cleared the permission"),
 		},
 		{
@@ -67,16 +68,39 @@ func permissionCalls() []apiCall {
 			},
 		},
 		{
-			name: "permission allow-write", arguments: "USER QUEUE", summary: "allow a user to write to one queue or topic",
+			name: "permission allow-write", arguments: "USER QUEUE...", summary: "allow a user to write to one queue or topic",
 			about: "Allows the user to write to the queue or topic with this exact name, using any protocol. It does not\n" +
 				"have to exist yet, and the permission remains if a queue adopts the topic. No other permission\n" +
 				"is required, except write on amq.topic for MQTT.",
 			define: changeWriteRight(http.MethodPut, "allowed %s to write to %s in vhost %s"),
 		},
 		{
-			name: "permission clear-write", arguments: "USER QUEUE", summary: "revoke a per-queue write permission",
+			name: "permission clear-write", arguments: "USER QUEUE...", summary: "revoke a per-queue write permission",
 			about:  "Revokes a permission granted with allow-write. The user's vhost permissions are unchanged.",
 			define: changeWriteRight(http.MethodDelete, "cleared the right of %s to write to %s in vhost %s"),
+		},
+		{
+			name: "permission list-read", summary: "list read permissions for single topics and groups",
+			about: "Lists the permissions granted with allow-read. These include Kafka ACLs that allow Read on a literal name\n" +
+				"from any host.",
+			define: func(fs *flag.FlagSet) apiAction {
+				path := func(*apiRequest) string { return apiPath("polylog", "read-rights") }
+				return listing(fs, path, []any{"USER", "VHOST", "KIND", "NAME"}, func(r access.ReadRight) []any {
+					return []any{word(r.User), word(r.Vhost), r.Kind, word(r.Name)}
+				})
+			},
+		},
+		{
+			name: "permission allow-read", arguments: "USER NAME...", summary: "allow a user to read one topic, or to use one group",
+			about: "Allows the user to read the topic with this exact name, or with -group to use that consumer group. It does\n" +
+				"not have to exist yet, and the user's patterns stay as they are. The user can then read all of the topic's\n" +
+				"messages, whatever its topic permission is, but cannot remove any from a queue.",
+			define: changeReadRight(http.MethodPut, "allowed %s to read KIND %s in vhost %s"),
+		},
+		{
+			name: "permission clear-read", arguments: "USER NAME...", summary: "revoke a read permission for one topic or group",
+			about:  "Revokes a permission granted with allow-read. The user's vhost permissions are unchanged.",
+			define: changeReadRight(http.MethodDelete, "cleared the right of %s to read KIND %s in vhost %s"),
 		},
 	}
 }
@@ -91,19 +115,42 @@ func ofUser(list string, below ...string) func(*apiRequest) string {
 	}
 }
 
-// changeWriteRight returns a command on a user and a queue. The format takes both, and the vhost.
+// changeWriteRight returns a command on a user and some queues. The format takes the user, a queue
+// and the vhost.
 func changeWriteRight(method, done string) func(*flag.FlagSet) apiAction {
 	return func(fs *flag.FlagSet) apiAction {
 		vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
+		return func(r *apiRequest) error { return r.changeRights(method, done, "write-rights", *vhost) }
+	}
+}
+
+// changeReadRight is changeWriteRight for topics or groups.
+func changeReadRight(method, done string) func(*flag.FlagSet) apiAction {
+	return func(fs *flag.FlagSet) apiAction {
+		vhost, isGroup := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`"), fs.Bool("group", false, "the names are consumer groups")
 		return func(r *apiRequest) error {
-			user, queue := r.arguments[0], r.arguments[1]
-			if queue == "" {
-				return errors.New("QUEUE is empty")
+			kind := access.KindTopic
+			if *isGroup {
+				kind = access.KindGroup
 			}
-			path := apiPath("polylog", "write-rights", *vhost, user, queue)
-			return r.change(method, path, nil, fmt.Sprintf(done, word(user), word(queue), word(*vhost)))
+			return r.changeRights(method, strings.Replace(done, "KIND", string(kind), 1), "read-rights", *vhost, string(kind))
 		}
 	}
+}
+
+// changeRights sends one request for each name after the user.
+func (r *apiRequest) changeRights(method, done, list, vhost string, kind ...string) error {
+	user, names := r.arguments[0], r.arguments[1:]
+	if slices.Contains(names, "") {
+		return fmt.Errorf("%s is empty", strings.Trim(strings.Fields(r.call.arguments)[1], "."))
+	}
+	for _, name := range names {
+		path := apiPath(slices.Concat([]string{"polylog", list, vhost, user}, kind, []string{name})...)
+		if err := r.change(method, path, nil, fmt.Sprintf(done, word(user), word(name), word(vhost))); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // changeGrant returns a command whose first argument is a user. The other arguments are the values

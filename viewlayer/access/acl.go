@@ -104,8 +104,8 @@ type aclRow struct {
 	// Exact is missing in rows from before revision 4, which keep their paired rights. It is no part
 	// of the key, so that an earlier release can still delete the row.
 	Exact bool `json:"exact,omitempty"`
-	// OfUser is set if the row was made as a WriteRight, and so is deleted with its user. It is no
-	// part of the key either, and an earlier release ignores it.
+	// OfUser is set if the row was made as a WriteRight or ReadRight, and so is deleted with its
+	// user. It is no part of the key either, and an earlier release ignores it.
 	OfUser bool `json:"of_user,omitempty"`
 
 	effect effect

@@ -35,19 +35,25 @@ func (a ACL) writeRight() (w WriteRight, is bool) {
 
 // WriteRights returns those of a user, ordered by user and vhost. An empty name stands for all.
 func (t *Table) WriteRights(user string) (list []WriteRight) {
+	t.eachACL(user, func(a ACL) {
+		if w, is := a.writeRight(); is {
+			list = append(list, w)
+		}
+	})
+	return list
+}
+
+func (t *Table) eachACL(user string, f func(ACL)) {
 	t.read(func(r *rows) {
 		t.eachHolder(r, user, "", func(h holder) {
 			r.of(h.principal, h.vhost).keys.Scan(func(key string) bool {
 				if a, isACL := r.byKey[key].(*aclRow); isACL {
-					if w, is := a.writeRight(); is {
-						list = append(list, w)
-					}
+					f(a.ACL)
 				}
 				return true
 			})
 		})
 	})
-	return list
 }
 
 // AddWriteRight gives the right. The error is a *NotFoundError if its user or vhost is absent.
@@ -55,32 +61,39 @@ func (t *Table) AddWriteRight(ctx context.Context, by string, w WriteRight) (cre
 	if err := checkName("queue", w.Queue); err != nil {
 		return false, err
 	}
-	a := w.acl()
+	return t.addOwnACL(ctx, by, w.acl(), "write to "+quote(w.Queue))
+}
+
+// DeleteWriteRight takes the right away. The error is a *NotFoundError if the user lacks it.
+func (t *Table) DeleteWriteRight(ctx context.Context, by string, w WriteRight) error {
+	return t.deleteOwnACL(ctx, by, w.acl(), "write to "+quote(w.Queue), &NotFoundError{"write right on", w.Queue})
+}
+
+// addOwnACL adds an ACL that is deleted with its user. action describes it in the log.
+func (t *Table) addOwnACL(ctx context.Context, by string, a ACL, action string) (created bool, err error) {
 	if err := a.Check(); err != nil {
 		return false, err
 	}
 	err = t.change(ctx, by, func(e *edit) error {
-		if err := e.checkHolder(holder{w.User, w.Vhost}); err != nil {
+		if err := e.checkHolder(holder{a.Principal, a.Vhost}); err != nil {
 			return err
 		}
 		if created = e.rows.byKey[a.key()] == nil; created {
 			e.put(a.key(), aclRow{ACL: a, Exact: t.opts.Store.AllHaveRevision(revision.ExactRights), OfUser: true})
-			e.say("permission.set", w.Vhost, w.User, "allowed %s to write to %s in vhost %s", quote(w.User), quote(w.Queue), quote(w.Vhost))
+			e.say("permission.set", a.Vhost, a.Principal, "allowed %s to %s in vhost %s", quote(a.Principal), action, quote(a.Vhost))
 		}
 		return nil
 	})
 	return created, err
 }
 
-// DeleteWriteRight takes the right away. The error is a *NotFoundError if the user lacks it.
-func (t *Table) DeleteWriteRight(ctx context.Context, by string, w WriteRight) error {
-	a := w.acl()
+func (t *Table) deleteOwnACL(ctx context.Context, by string, a ACL, action string, absent error) error {
 	return t.change(ctx, by, func(e *edit) error {
 		if e.rows.byKey[a.key()] == nil {
-			return &NotFoundError{"write right on", w.Queue}
+			return absent
 		}
 		e.remove(a.key())
-		e.say("permission.delete", w.Vhost, w.User, "revoked the permission of %s to write to %s in vhost %s", quote(w.User), quote(w.Queue), quote(w.Vhost))
+		e.say("permission.delete", a.Vhost, a.Principal, "revoked the permission of %s to %s in vhost %s", quote(a.Principal), action, quote(a.Vhost))
 		return nil
 	})
 }

@@ -376,6 +376,7 @@ paths:
         - {name: unread, in: query, schema: {type: string, enum: [keep, skip]}, description: For records that the group has not read before the cutover.}
         - {name: keep-offsets, in: query, schema: {type: boolean}, description: The group reads the event topics already.}
         - {name: unrouted, in: query, schema: {type: string, enum: [skip, copy]}, description: "For unread records that the queue's bindings do not match."}
+        - {name: force, in: query, schema: {type: boolean}, description: Move the queue even if a link uses it.}
         - {name: timeout, in: query, schema: {type: string}, description: "How long consumers may take to finish, such as 30s."}
         - $ref: "#/components/parameters/dry-run"
       responses:
@@ -684,6 +685,32 @@ paths:
         default: {$ref: "#/components/responses/Error"}
     delete:
       operationId: deleteWriteRight
+      summary: Take that right away
+      responses:
+        "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /read-rights:
+    get:
+      operationId: listReadRights
+      summary: List all rights to read single topics or use single groups
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/ReadRight"}}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /read-rights/{vhost}/{user}/{kind}/{name}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+      - $ref: "#/components/parameters/userInPath"
+      - {name: kind, in: path, required: true, schema: {type: string, enum: [topic, group]}}
+      - {name: name, in: path, required: true, schema: {type: string}}
+    put:
+      operationId: putReadRight
+      summary: Let a user read one topic, or use one group
+      responses:
+        "201": {description: Done.}
+        "204": {description: The user had the right already.}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: deleteReadRight
       summary: Take that right away
       responses:
         "204": {description: Done.}
@@ -1750,6 +1777,7 @@ components:
       required: [name, login, setup, queues, producers, finish]
       properties:
         name: {type: string}
+        migration: {type: string, description: A warning while a migration into the vhost has not finished.}
         login: {type: string}
         done: {type: array, items: {type: string}}
         setup: {type: array, items: {type: array, items: {type: string}}}
@@ -1775,7 +1803,8 @@ components:
       required: [name]
       properties:
         name: {type: string}
-        stays: {type: string, enum: [stream, temporary, delay]}
+        stays: {type: string, enum: [stream, temporary, delay, link]}
+        dead_letter_queue: {type: boolean, description: "It gets only rejected messages, so its switch is optional."}
         done: {type: boolean}
         group: {type: string}
         topics: {type: array, items: {type: string}}
@@ -2186,6 +2215,14 @@ components:
         id: {type: string, description: Tells the topic from an earlier one of its name.}
         created_ms: {type: integer, format: int64}
         written_ms: {type: array, items: {type: integer, format: int64}, description: "The time of the last record in each partition of a compacted topic, or 0."}
+    ReadRight:
+      type: object
+      required: [user, vhost, kind, name]
+      properties:
+        user: {type: string}
+        vhost: {type: string}
+        kind: {type: string, enum: [topic, group]}
+        name: {type: string}
     WriteRight:
       type: object
       required: [user, vhost, queue]

@@ -93,7 +93,7 @@ func Routes(s *stats.Stats) []api.Route {
 		{Method: del, Path: "polylog/mosquitto-acl/{vhost}", Tag: admin, Serve: with((*call).deleteMQTTACL)},
 		{Method: post, Path: "polylog/mosquitto-users", Tag: admin, Serve: with((*call).importPasswords), BodyMax: MosquittoFileMax, IsData: true, Long: true},
 		{Method: get, Path: "polylog/settings/{vhost}/{queue}", Tag: anyUser, Needs: api.On("queue", access.DescribeConfigs), Serve: with((*call).listSettings)},
-	}, slices.Concat(importRoutes(with), backRoutes(with), linkRoutes(with), tierRoutes(with))...)
+	}, slices.Concat(importRoutes(with), backRoutes(with), linkRoutes(with), readRightRoutes(with), tierRoutes(with))...)
 }
 
 const (

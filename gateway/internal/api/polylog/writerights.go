@@ -8,6 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
+const anonymousWarning = "anonymous clients have only the rights that were granted to them, and no default ones"
+
 func (c *call) listWriteRights() (any, error) {
 	name := c.Path["user"]
 	all := c.Table.WriteRights(name)
@@ -34,7 +36,7 @@ func (c *call) putWriteRight() (any, error) {
 	if user.Denies(access.Put, queue) {
 		reply.Warning = "an ACL denies the user Write there, and a deny wins"
 	} else if user.Identity().Anonymous {
-		reply.Warning = "anonymous clients have only the rights that were granted to them, and no default ones"
+		reply.Warning = anonymousWarning
 	}
 	return reply, err
 }
