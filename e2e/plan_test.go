@@ -31,10 +31,10 @@ import (
 type vhostPlan struct {
 	Setup, Finish [][]string
 	Queues        []struct {
-		Name, Group      string
-		Done             bool
-		Topics           []string
-		Switch, Rollback [][]string
+		Name, Group, Stays string
+		Done               bool
+		Topics, Loses      []string
+		Switch, Rollback   [][]string
 	}
 	Producers []struct{ Exchange, Key, Topic string }
 }
@@ -61,7 +61,8 @@ var plannedTypes = map[string]string{
 
 var plannedKeys = []string{"a.x", "a.y", "b.x", "c.z", "q0", "stray"}
 
-// randomDefinitions has a queue that is named like a key, and keys that several exchanges use.
+// randomDefinitions has a queue that is named like a key, and keys that several exchanges use. Each
+// queue and exchange has a user who may use only that name. A shovel forwards outbox to partner.
 func randomDefinitions(t *testing.T) string {
 	rng, names := seed.Rand(t), slices.Sorted(maps.Keys(plannedTypes))
 	oneOf := func(all ...string) string { return all[rng.IntN(len(all))] }
@@ -79,17 +80,35 @@ func randomDefinitions(t *testing.T) string {
 		}
 		file["bindings"] = append(file["bindings"], b)
 	}
+	addUser := func(name, write, read string) {
+		file["users"] = append(file["users"], entry{"name": name, "password": "sesame", "tags": ""})
+		file["permissions"] = append(file["permissions"], entry{"user": name, "configure": "", "write": write, "read": read})
+	}
 	for _, name := range names {
 		file["exchanges"] = append(file["exchanges"], entry{"name": name, "type": plannedTypes[name]})
+		addUser(name, "^"+name+"$", "")
 	}
 	file["policies"] = []entry{{"name": "p", "pattern": oneOf("more", "jobs", "docs"), "definition": entry{"alternate-exchange": "rest"}}}
 	bind(oneOf("events", "jobs", "news"), "exchange", oneOf("more", "docs", "shards"))
 	for i, source := range append([]string{"jobs", "events", "events", "shards"}, names...) {
 		name := fmt.Sprint("q", i)
-		file["queues"] = append(file["queues"], entry{"name": name})
+		file["queues"] = append(file["queues"], entry{"name": name, "arguments": entry{"x-single-active-consumer": rng.IntN(4) == 0}})
+		addUser(name, "", "^"+name+"$")
 		bind(source, "queue", name)
 		if rng.IntN(3) == 0 {
 			bind(oneOf(names...), "queue", name)
+		}
+	}
+	file["queues"] = append(file["queues"], entry{"name": "outbox"}, entry{"name": "partner"})
+	addUser("partner", "", "^partner$")
+	bind(oneOf("events", "jobs", "news"), "queue", "outbox")
+	file["parameters"] = []entry{{
+		"component": "shovel", "name": "s", "value": entry{"src-uri": "amqp://", "src-queue": "outbox", "dest-uri": "amqp://", "dest-queue": "partner"},
+	}}
+	file["topic_permissions"] = []entry{{"user": oneOf("q1", "q2"), "exchange": "events", "write": "", "read": oneOf(`^a\.`, `^[bc]\.`)}}
+	for _, entries := range file {
+		for _, e := range entries {
+			e["vhost"] = "/"
 		}
 	}
 	text, err := json.Marshal(file)
@@ -103,7 +122,7 @@ type planFollower struct {
 	nodes     []*harness.Broker
 	plan      vhostPlan
 	publisher client.Confirmer
-	producer  *kgo.Client
+	clients   map[string]*kgo.Client // by user
 	routes    map[[2]string][]string // the queues of an exchange and key, before the plan
 	round     int
 
@@ -126,6 +145,9 @@ func (f *planFollower) queuesOf(x, key string) []string {
 		var route struct{ Queues []string }
 		query := url.Values{"routing_key": {key}, "headers": {fmt.Sprintf(`{"kind":%q}`, key)}}
 		must(f.t, json.Unmarshal([]byte(admin.CallAPI(f.t, f.nodes[0].HTTP, "GET polylog/exchanges/%2F/"+x+"/route?"+query.Encode(), ``)), &route))
+		if i := slices.Index(route.Queues, "outbox"); i >= 0 {
+			route.Queues[i] = "partner"
+		}
 		queues, f.routes[[2]string{x, key}] = route.Queues, route.Queues
 	}
 	return queues
@@ -135,11 +157,18 @@ func (f *planFollower) publish(x, key, body string) {
 	f.publisher.Sends(x, key, amqp.Publishing{Body: []byte(body), Headers: amqp.Table{"kind": key}, DeliveryMode: amqp.Persistent}, true)
 }
 
+func (f *planFollower) kafkaOf(user string) *kgo.Client {
+	if f.clients[user] == nil {
+		f.clients[user] = client.ClusterKafka(f.t, f.nodes[0], namingVersions(), kgo.SASL(plain.Auth{User: user, Pass: "sesame"}.AsMechanism()))
+	}
+	return f.clients[user]
+}
+
 func (f *planFollower) produce(x, key, body string) {
 	for _, to := range f.plan.Producers {
 		if to.Exchange == x && (to.Key == "" || eventtopic.Overlap(to.Key, key)) {
 			headers := []kgo.RecordHeader{{Key: "kind", Value: []byte(key)}}
-			client.Produce(f.t, f.producer, &kgo.Record{Topic: to.Topic, Key: []byte(key), Value: []byte(body), Headers: headers})
+			client.Produce(f.t, f.kafkaOf(x), &kgo.Record{Topic: to.Topic, Key: []byte(key), Value: []byte(body), Headers: headers})
 			return
 		}
 	}
@@ -150,7 +179,7 @@ func (f *planFollower) run(commands [][]string, senders ...func(x, key, body str
 	defer operator.Wait()
 	operator.Go(func() {
 		for i, words := range commands {
-			if out, status := runWithInput(f.t, "", slices.Concat(words, []string{"-http", f.nodes[i%len(f.nodes)].HTTP})...); status != 0 {
+			if out, status := runWithInput(f.t, "", slices.Concat(words, []string{"-http", f.nodes[i%len(f.nodes)].HTTP})...); status != 0 || strings.Contains(out, "warning") && words[1] != "unpair" && words[0] != "move" {
 				f.t.Errorf("%q: %s", words, out)
 			}
 		}
@@ -169,7 +198,10 @@ func (f *planFollower) run(commands [][]string, senders ...func(x, key, body str
 	}
 }
 
-func (f *planFollower) startWorker(conn *amqp.Connection, queue string) {
+func (f *planFollower) startWorker(queue string) {
+	conn, err := amqp.DialConfig("amqp://"+queue+":sesame@"+f.nodes[0].AMQP, amqp.Config{Dial: amqp.DefaultDial(patience)})
+	must(f.t, err)
+	f.t.Cleanup(func() { conn.Close() })
 	deliveries, err := client.OpenChannel(f.t, conn).Consume(queue, "", false, false, false, false, nil)
 	must(f.t, err)
 	go func() {
@@ -180,20 +212,40 @@ func (f *planFollower) startWorker(conn *amqp.Connection, queue string) {
 	}()
 }
 
-// readGroups counts the records after each group's offsets.
+// readGroups counts the records after each group's offsets, which it reads as the service's user.
 func (f *planFollower) readGroups() {
+	admin.AwaitAPI(f.t, f.nodes[0], "queues/%2F/outbox", `"messages":0`)
 	must(f.t, f.nodes[0].Settle())
 	for _, q := range f.plan.Queues {
-		offsets, err := kadm.NewClient(f.producer).FetchOffsets(f.t.Context(), q.Group)
+		offsets, err := kadm.NewClient(f.kafkaOf(q.Name)).FetchOffsets(f.t.Context(), q.Group)
+		must(f.t, err)
+		ends, err := kadm.NewClient(f.kafkaOf(q.Name)).ListEndOffsets(f.t.Context(), q.Topics...)
 		must(f.t, err)
 		for _, name := range q.Topics {
-			for _, r := range client.FetchAll(f.t, f.nodes[0], name) {
-				if start, has := offsets.Lookup(name, 0); has && r.Offset >= start.At {
-					f.count(q.Name, string(r.Value), -1)
+			at := map[int32]int64{0: offsets[name][0].At}
+			client.Await(f.t, q.Name+" to read "+name, func() error {
+				for at[0] < ends[name][0].Offset {
+					records, err := client.FetchOn(f.t.Context(), f.kafkaOf(q.Name), name, at)
+					for _, r := range records {
+						f.count(q.Name, string(r.Value), -1)
+					}
+					if err != nil {
+						return err
+					}
 				}
-			}
+				return nil
+			})
 		}
 	}
+}
+
+// services drops the queue of the shovel, which must stay.
+func (f *planFollower) services(p vhostPlan) vhostPlan {
+	if outbox := p.Queues[0]; outbox.Stays != "link" {
+		f.t.Fatalf("the shovel's queue is planned as %+v", outbox)
+	}
+	p.Queues = p.Queues[1:]
+	return p
 }
 
 // expectNoRoutingProblem lets the nodes compare the records with the remembered publishes. Any
@@ -212,16 +264,22 @@ func (f *planFollower) expectNoRoutingProblem() {
 
 func followRandomPlan(t *testing.T, nodes ...*harness.Broker) {
 	file, b := randomDefinitions(t), nodes[0]
-	admin.CallAPI(t, b.HTTP, "POST definitions/%2F", file)
-	ch, workers, first := client.OpenChannel(t, client.DialAMQP(t, b)), client.DialAMQP(t, b), askForPlan(t, file, "-")
+	admin.CallAPI(t, b.HTTP, "POST definitions", file)
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	must(t, ch.Confirm(false))
 	f := &planFollower{
-		t: t, nodes: nodes, plan: first, publisher: client.NewConfirmer(t, ch), producer: client.ClusterKafka(t, b),
+		t: t, nodes: nodes, publisher: client.NewConfirmer(t, ch), clients: map[string]*kgo.Client{},
 		routes: map[[2]string][]string{}, owed: map[string]int{},
 	}
+	first := f.services(askForPlan(t, file, "-"))
+	f.plan = first
 	var half, back, rest [][]string
 	for i, q := range first.Queues {
-		f.startWorker(workers, q.Name)
+		f.startWorker(q.Name)
+		isSingle := strings.Contains(file, `true},"name":"`+q.Name+`"`)
+		if isSpread := len(q.Topics) > 1; isSpread && isSingle || isSpread != slices.Contains(q.Loses, "order") {
+			t.Errorf("the order is not accounted for in %+v", q)
+		}
 		if i%3 > 0 {
 			half = append(half, q.Switch...)
 		}
@@ -236,7 +294,7 @@ func followRandomPlan(t *testing.T, nodes ...*harness.Broker) {
 	f.run(half, f.publish, f.produce)
 	f.run(back, f.publish, f.produce)
 
-	f.plan = askForPlan(t, "", "-http", nodes[len(nodes)-1].HTTP)
+	f.plan = f.services(askForPlan(t, "", "-http", nodes[len(nodes)-1].HTTP))
 	if len(f.plan.Setup) > 0 || !slices.Equal(f.plan.Producers, first.Producers) || fmt.Sprint(f.plan.Finish) != fmt.Sprint(first.Finish) {
 		t.Fatalf("the plan has changed from\n%v to\n%v", first, f.plan)
 	}

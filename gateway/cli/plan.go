@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"encoding/json"
 	"errors"
 	"flag"
 	"net/http"
@@ -15,8 +14,9 @@ import (
 func planCommand() Command {
 	return apiCall{
 		name: "plan", arguments: "[FILE]", summary: "print the steps that switch each service from AMQP to Kafka", define: definePlan,
-		about: `Prints the setup, each queue's switch and rollback, the producers' topics and the finishing steps.
-It changes nothing. FILE is a RabbitMQ definitions file (- for standard input), and needs no broker.
+		about: `Prints the setup with its permissions, each queue's switch and rollback, the producers' topics
+and the finishing steps. It changes nothing.
+FILE is a RabbitMQ definitions file (- for standard input), and needs no broker.
 Without FILE, it reads a running broker, shows what is done, and plans the rest.
 The printed commands repeat your -http and login flags. Those of -json lack them: add them before any --.
 
@@ -27,12 +27,23 @@ The printed commands repeat your -http and login flags. Those of -json lack them
 func definePlan(fs *flag.FlagSet) apiAction {
 	vhost, asJSON := fs.String("vhost", "", "plan only this `VHOST` (default: all)"), fs.Bool("json", false, "print JSON")
 	return func(r *apiRequest) error {
-		p, err := loadPlan(r, *vhost)
-		switch {
-		case err != nil:
-			return err
-		case *asJSON:
-			return json.NewEncoder(r.Stdout).Encode(p)
+		var p plan.Plan
+		loaded := make(chan error, 1)
+		go func() { // neither reading a file nor planning watches the context
+			var err error
+			p, err = loadPlan(r, *vhost)
+			loaded <- err
+		}()
+		select {
+		case <-r.ctx.Done():
+			return errors.New("interrupted")
+		case err := <-loaded:
+			if err != nil {
+				return err
+			}
+		}
+		if *asJSON {
+			return p.WriteJSON(r.Stdout)
 		}
 		var connection []string
 		fs.Visit(func(f *flag.Flag) {

@@ -26,6 +26,12 @@ func (p TopicPermission) Check() error {
 	return p.prepare()
 }
 
+// Patterns returns the expressions as they apply to the user's AMQP and Kafka clients.
+func (p TopicPermission) Patterns() (write, read string) {
+	client := &Principal{vhost: p.Vhost}
+	return client.fillVariables(&p, keyQuestion{right: Publish, exchange: p.Exchange}), client.fillVariables(&p, keyQuestion{right: Read, exchange: p.Exchange})
+}
+
 // example fills in the variables of an expression, so that it can be checked.
 func example(pattern string) string { return substitute(pattern, "x", "x", "x") }
 

@@ -38,8 +38,10 @@ type PairRequest struct {
 	Topics []topic.Spec
 	// Next names the exchanges that the caller will pair next, with the same options. The request
 	// fails unless all of them can be paired too.
-	Next   []string
-	DryRun bool
+	Next []string
+	// Reserved names the queues that links will declare, which no new topic may be named like.
+	Reserved []string
+	DryRun   bool
 }
 
 // Paired is the result of Pair, with the names of the topics.

@@ -25,13 +25,19 @@ func (r *Router) OriginsOf(id topic.ID) (all []access.Origin) {
 	}
 	if p := r.pairingOf(t); p != nil {
 		add(p.Exchange, p.binding(t.Name).Key)
-	} else if x := t.Config[topic.ConfigRouteExchange]; x != "" && strings.HasPrefix(t.Name, eventtopic.Entry(x)) {
-		add(x, eventtopic.AnyKey)
+	} else if isEntry(t) {
+		add(t.Config[topic.ConfigRouteExchange], eventtopic.AnyKey)
 	}
 	if former, found := r.formerPairing(t); found { // unpairing keeps the records
 		add(former.exchange, string(former.keys))
 	}
 	return all
+}
+
+// isEntry reports whether a topic is the one through which producers reach all of an exchange's
+// keys.
+func isEntry(t *topic.Topic) bool {
+	return t.IsRouted() && strings.HasPrefix(t.Name, eventtopic.Entry(t.Config[topic.ConfigRouteExchange]))
 }
 
 // pairingOf returns the pairing that a topic belongs to, or nil.

@@ -24,6 +24,7 @@ func (e *conflictError) Error() string {
 // planTopics skips the names that conflict if it may, and if that leaves something to pair.
 func (p *pairPlan) planTopics(wanted []topic.Spec, maySkip bool) error {
 	var warnings []string
+	hasEntry := p.hasEntry()
 	for _, s := range wanted {
 		err := p.planTopic(s)
 		if !errtype.Is[*conflictError](err) && !errtype.Is[*topic.NameError](err) {
@@ -35,7 +36,9 @@ func (p *pairPlan) planTopics(wanted []topic.Spec, maySkip bool) error {
 		if p.skipped = append(p.skipped, s.Name); !maySkip || len(p.skipped) == len(wanted) && p.Match == "" && p.earlier() == nil {
 			return p.refuse("%v; %s", err, p.withoutPairing())
 		}
-		warnings = append(warnings, fmt.Sprintf("the binding key %q is not paired, because %v", p.binding(s.Name).Key, err))
+		if !hasEntry && !p.isNamesake(s.Name) {
+			warnings = append(warnings, fmt.Sprintf("the binding key %q is not paired, because %v", p.binding(s.Name).Key, err))
+		}
 		if old := p.earlier(); old == nil || old.Wildcards[s.Name] == "" {
 			delete(p.Wildcards, s.Name)
 		}
@@ -45,6 +48,18 @@ func (p *pairPlan) planTopics(wanted []topic.Spec, maySkip bool) error {
 	}
 	p.result.Warnings = append(warnings, p.result.Warnings...)
 	return nil
+}
+
+// hasEntry reports whether the exchange has an entry topic, which serves the keys without a topic.
+func (p *pairPlan) hasEntry() bool {
+	all, _ := p.r.topics.List(p.namespace) // an error only adds warnings
+	return slices.ContainsFunc(all, func(t *topic.Topic) bool { return p.routes(t) && isEntry(t) })
+}
+
+// isNamesake reports whether the queue with a key's name already routes its records with that key.
+func (p *pairPlan) isNamesake(key string) bool {
+	t, err := p.r.topics.Find(p.namespace, key)
+	return err == nil && t.IsDeclared() && p.routes(t) && routesByName(t)
 }
 
 // withoutPairing names the way to switch that works for every exchange.
@@ -91,7 +106,9 @@ func (p *pairPlan) checkWildcards() error {
 
 // findNames returns the sorted names of the topics that the exchange needs.
 func (p *pairPlan) findNames() ([]string, error) {
-	if p.x.alternate != nil {
+	takesAll := func(b Binding) bool { return (p.Type == Fanout || b.Key == string(anyKey)) && p.r.leadsToQueues(&b) }
+	// A topic that copies a binding takes nothing from the alternate exchange.
+	if p.x.alternate != nil && (p.Match != "" || p.TopicPer == perExchange && !slices.ContainsFunc(p.r.BindingsFrom(p.namespace, p.Exchange), takesAll)) {
 		p.warn("messages that a paired topic gets no longer go to the alternate exchange %q", p.x.alternate)
 	}
 	if p.TopicPer == perExchange {
@@ -109,10 +126,16 @@ func (p *pairPlan) findNames() ([]string, error) {
 			names[name] = true
 		}
 	}
+	if p.hasEntry() {
+		others = nil
+	}
 	for _, key := range others {
 		if keyPattern(key).isLiteral() {
 			p.warn("the binding key %q gets no topic, because it is not a valid topic name or only temporary queues use it", key)
-		} else if p.Match == "" && !slices.Contains(wildcards, key) {
+		} else if p.Match == "" && p.Wildcards != nil && !slices.Contains(wildcards, key) {
+			p.warn("the wildcard %q gets no topic, because it overlaps another key or only temporary queues use it; "+
+				"let its Kafka producers write to a new topic %q with route.exchange=%q", key, eventtopic.Entry(p.Exchange), p.Exchange)
+		} else if p.Match == "" && p.Wildcards == nil {
 			p.warn("the wildcard %q may match routing keys that have no topic; add -match to pair such topics when they are created, "+
 				"or -wildcards if it overlaps no other key", key)
 		}

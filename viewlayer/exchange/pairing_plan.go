@@ -27,6 +27,7 @@ type pairPlan struct {
 	steps    []pairStep
 	added    int      // topics that are not paired yet
 	skipped  []string // names that conflict
+	reserved []string
 	result   Paired
 }
 
@@ -52,7 +53,7 @@ func (p *pairPlan) warn(format string, args ...any) {
 func (r *Router) planPairing(request *PairRequest, x *exchange, existing *pairingSet) (*pairPlan, error) {
 	p := &pairPlan{
 		pairing: &pairing{Pairing: request.Pairing, Type: x.matches, namespace: request.Namespace},
-		r:       r, by: cmp.Or(request.By, access.Unrestricted("", request.Namespace)), x: x, existing: existing,
+		r:       r, by: cmp.Or(request.By, access.Unrestricted("", request.Namespace)), x: x, existing: existing, reserved: request.Reserved,
 	}
 	if err := cmp.Or(p.inherit(), p.checkOptions(), p.checkExchange(), p.allowPattern(request.By)); err != nil {
 		return nil, err
@@ -232,6 +233,8 @@ func (p *pairPlan) planTopic(wanted topic.Spec) error {
 		return p.planChange(t)
 	case !errtype.Is[*topic.UnknownError](err):
 		return err
+	case slices.Contains(p.reserved, wanted.Name):
+		return &conflictError{wanted.Name, "is the queue of a shovel or federation link"}
 	}
 	deleted, _ := p.r.findDeleted(p.namespace, wanted.Name)
 	if string(deleted.Exchange) == p.Exchange {

@@ -68,14 +68,21 @@ func (c *Call) DecodeFields(text []byte) (*Fields, error) {
 }
 
 func ParseFields(text []byte) (*Fields, error) {
-	text, err := textfile.Decode(text)
+	values, err := ParseObject[any](text)
 	if err != nil {
+		return nil, err
+	}
+	return &Fields{Values: values}, nil
+}
+
+// ParseObject is ParseFields for a caller that chooses the type of the values.
+func ParseObject[V any](text []byte) (values map[string]V, err error) {
+	if text, err = textfile.Decode(text); err != nil {
 		return nil, BadRequest("%v", err)
 	}
-	f := &Fields{}
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
-	err = d.Decode(&f.Values)
+	err = d.Decode(&values)
 	// The decoder's own message is left out, because it may quote a part of a password.
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		return nil, refuseSyntax(text, max(int(syntax.Offset)-1, 0))
@@ -86,7 +93,7 @@ func ParseFields(text []byte) (*Fields, error) {
 	if rest := text[d.InputOffset():]; len(bytes.TrimSpace(rest)) > 0 {
 		return nil, refuseSyntax(text, len(text)-len(bytes.TrimLeft(rest, jsonSpace)))
 	}
-	return f, nil
+	return values, nil
 }
 
 // Fields reads a JSON object and keeps the first error. A null counts as an absent field.

@@ -2,12 +2,14 @@ package definitions
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/gateway/internal/plan"
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -25,6 +27,8 @@ var builtInTypes = map[string]exchange.Type{
 // plannedVhost collects a vhost's entries without a broker.
 type plannedVhost struct {
 	*plan.Topology
+	file        *plannedFile
+	links       []policy.Parameter
 	defaultType string
 	policies    []policy.Policy
 	skipped     map[string]bool // queues and exchanges that an import leaves out
@@ -33,75 +37,151 @@ type plannedVhost struct {
 var plannedSections = map[string]func(*plannedVhost, *api.Fields) error{
 	"vhosts": (*plannedVhost).readVhost, "policies": (*plannedVhost).readPolicy, "parameters": (*plannedVhost).readParameter,
 	"exchanges": (*plannedVhost).readExchange, "queues": (*plannedVhost).readQueue, "bindings": (*plannedVhost).readBinding,
+	"permissions": (*plannedVhost).readPermission, "topic_permissions": (*plannedVhost).readTopicPermission, aclSection: (*plannedVhost).readACLs,
 }
 
 // Topologies returns the vhosts that importing a file would create, by name. If only is set, it
 // selects a vhost, or names the vhost of a file that has none.
 func Topologies(text []byte, only string) (all []*plan.Topology, _ error) {
-	file, err := api.ParseFields(text)
+	file, err := api.ParseObject[json.RawMessage](text)
 	if err != nil {
 		return nil, err
 	}
-	vhosts, err := readPlanned(file, cmp.Or(only, file.Text("original_vhost_name"), topic.DefaultNamespace))
-	if err != nil {
+	var original string
+	_ = json.Unmarshal(file["original_vhost_name"], &original) // it is a text or absent
+	p := &plannedFile{unnamed: cmp.Or(only, original, topic.DefaultNamespace), vhosts: map[string]*plannedVhost{}, administrators: map[string]bool{}}
+	if err := p.read(file); err != nil {
 		return nil, err
 	}
-	if only != "" && vhosts[only] == nil {
+	if only != "" && p.vhosts[only] == nil {
 		return nil, fmt.Errorf("the file has no vhost %q", only)
 	}
-	for _, name := range slices.Sorted(maps.Keys(vhosts)) {
+	var uses []links.Use
+	for _, name := range slices.Sorted(maps.Keys(p.vhosts)) {
+		uses = append(uses, p.vhosts[name].complete()...)
+		if p.units+len(uses) > plannedMax {
+			return nil, errTooLargeToPlan
+		}
 		if only == "" || name == only {
-			all = append(all, vhosts[name].complete())
+			all = append(all, p.vhosts[name].Topology)
+		}
+	}
+	for _, u := range uses {
+		if v := p.vhosts[u.Vhost]; v != nil {
+			if u.Exchange != "" {
+				_ = v.requireExchange(u.Exchange) // an application may declare it later
+			}
+			v.AddLink(u)
 		}
 	}
 	return all, nil
 }
 
-func readPlanned(file *api.Fields, unnamed string) (map[string]*plannedVhost, error) {
-	vhosts, found := map[string]*plannedVhost{}, false
-	for _, s := range sections {
-		entries, isList := file.Values[s.name].([]any)
-		if !isList && file.Has(s.name) {
-			return nil, api.BadRequest("%s: must be a list", s.name)
-		}
-		found = found || isList
-		for i, entry := range entries {
-			values, isObject := entry.(object)
-			if !isObject {
-				return nil, api.BadRequest("%s[%d]: must be an object", s.name, i)
-			}
-			f, read := &api.Fields{Values: values}, plannedSections[s.name]
-			if read == nil {
-				continue
-			}
-			name := cmp.Or(f.Text("vhost"), unnamed)
-			if s.name == "vhosts" {
-				name = f.Required("name")
-			}
-			if vhosts[name] == nil {
-				vhosts[name] = &plannedVhost{Topology: plan.NewTopology(name), skipped: map[string]bool{}}
-			}
-			if err := read(vhosts[name], f); err != nil {
-				return nil, api.BadRequest("%s[%d]: %v", s.name, i, err)
-			}
-		}
-	}
-	if !found {
-		return nil, errNoDefinitions
-	}
-	return vhosts, nil
+// plannedFile collects the vhosts of a file.
+type plannedFile struct {
+	unnamed        string // the vhost of an entry that names none
+	vhosts         map[string]*plannedVhost
+	administrators map[string]bool
+	units          int // see plannedMax
 }
 
-func (v *plannedVhost) complete() *plan.Topology {
-	policies := policy.Preview(v.policies)
+func (p *plannedFile) read(file map[string]json.RawMessage) error {
+	hasLists := false
+	for _, s := range sections {
+		found, err := eachEntry(s.name, file[s.name], func(raw []byte) error { return p.readEntry(s.name, raw) })
+		if err != nil {
+			return err
+		}
+		hasLists = hasLists || found
+	}
+	if !hasLists {
+		return errNoDefinitions
+	}
+	return nil
+}
+
+func (p *plannedFile) readEntry(section string, raw []byte) error {
+	read, isLarge := plannedSections[section], len(raw) > plannedEntryMax
+	switch {
+	case read == nil && section != "users", isLarge && section == aclSection: // without ACLs, a plan repeats some grants
+		return nil
+	case isLarge:
+		return fmt.Errorf("it has more than %d MiB", plannedEntryMax>>20)
+	}
+	f, err := api.ParseFields(raw)
+	if err != nil {
+		return err
+	}
+	if section == "users" {
+		if slices.Contains(f.Words("tags"), access.TagAdministrator) {
+			p.administrators[f.Text("name")] = true
+		}
+		return nil
+	}
+	name := cmp.Or(f.Text("vhost"), p.unnamed)
+	if section == "vhosts" {
+		name = f.Required("name")
+	}
+	v := p.vhosts[name]
+	if v == nil {
+		v = &plannedVhost{Topology: plan.NewTopology(name), file: p, skipped: map[string]bool{}}
+		v.FromFile, v.Users = true, &plan.Users{Administrators: p.administrators}
+		p.vhosts[name], p.units = v, p.units+vhostUnits
+	}
+	if section != "bindings" { // the size of the file bounds those
+		p.units++
+	}
+	if err := read(v, f); err != nil || p.units <= plannedMax {
+		return err
+	}
+	return errTooLargeToPlan
+}
+
+// complete applies the policies, and returns the local ends of the vhost's links.
+func (v *plannedVhost) complete() []links.Use {
+	policies, queues, exchanges := policy.Preview(v.policies), map[string]policy.Applied{}, map[string]policy.Applied{}
 	for name, x := range v.Exchanges {
 		x.Policies = policies.Match(policy.Exchange, name)
+		if v.links != nil && !x.Internal {
+			exchanges[name] = x.Policies
+		}
 	}
 	for name, q := range v.Queues {
 		q.Policies = policies.Match(q.Kind, name)
+		if v.links != nil && q.Kind != policy.Stream {
+			queues[name] = q.Policies
+		}
 	}
-	v.FromFile = true
-	return v.Topology
+	return links.UsesInFile(v.links, queues, exchanges)
+}
+
+// readPermission and the next two methods pass over invalid entries, which an import reports.
+func (v *plannedVhost) readPermission(f *api.Fields) error {
+	if p, err := ReadPermission(f.Required("user"), v.Vhost, f); err == nil {
+		v.Users.Permissions = append(v.Users.Permissions, p)
+	}
+	return nil
+}
+
+func (v *plannedVhost) readTopicPermission(f *api.Fields) error {
+	if p, err := ReadTopicPermission(f.Required("user"), v.Vhost, f); err == nil {
+		v.Users.Topics = append(v.Users.Topics, p)
+	}
+	return nil
+}
+
+func (v *plannedVhost) readACLs(f *api.Fields) error {
+	var all []access.ACL
+	if list, _ := f.Values["acls"].([]any); len(list) <= plannedEntryMax/64 { // valid ones are longer
+		f.Decode("acls", &all)
+	}
+	for _, a := range all {
+		a.Vhost = v.Vhost
+		if a.Check() == nil {
+			v.Users.ACLs = append(v.Users.ACLs, a)
+		}
+	}
+	return nil
 }
 
 func (v *plannedVhost) readVhost(f *api.Fields) error {
@@ -116,7 +196,12 @@ func (v *plannedVhost) readPolicy(f *api.Fields) error {
 }
 
 func (v *plannedVhost) readParameter(f *api.Fields) error {
-	if f.Required("component") != ComponentOperatorPolicy {
+	component := f.Required("component")
+	if links.IsComponent(component) {
+		value, _ := json.Marshal(f.Values["value"]) // it was JSON
+		v.links = append(v.links, policy.Parameter{Vhost: v.Vhost, Component: component, Name: f.Text("name"), Value: value})
+	}
+	if component != ComponentOperatorPolicy {
 		return f.Err
 	}
 	value, err := ValueFields(f)
@@ -134,7 +219,7 @@ func (v *plannedVhost) addPolicy(isOperator bool, name string, f *api.Fields) er
 	if err := access.CheckPatterns(p.Pattern); err != nil {
 		return fmt.Errorf("'pattern': %w", err)
 	}
-	v.policies = append(v.policies, p)
+	v.policies, v.file.units = append(v.policies, p), v.file.units+plan.PatternCost(p.Pattern)/costPerUnit
 	return nil
 }
 

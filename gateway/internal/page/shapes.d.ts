@@ -437,6 +437,7 @@ declare namespace Api {
 
   interface Plan {
     name: string
+    migration?: string
     login: string
     done?: string[]
     setup: Command[]
@@ -451,6 +452,7 @@ declare namespace Api {
     name: string
     stays?: string
     done?: boolean
+    dead_letter_queue?: boolean
     group?: string
     topics?: string[]
     scale?: Command[]

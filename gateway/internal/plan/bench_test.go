@@ -11,7 +11,10 @@ import (
 )
 
 func largeFile(key string) []byte {
-	var exchanges, queues, bindings []string
+	var exchanges, queues, bindings, permissions []string
+	for i := range 1000 {
+		permissions = append(permissions, fmt.Sprintf(`{"user":"u%d","configure":"","write":"^x%d$","read":"q%d[0-4]$|audit"}`, i, i%50, i))
+	}
 	for i := range 50 {
 		exchanges = append(exchanges, fmt.Sprintf(`{"name":"x%d","type":"topic"}`, i))
 	}
@@ -22,12 +25,12 @@ func largeFile(key string) []byte {
 		bindings = append(bindings, fmt.Sprintf(`{"source":"x%d","destination":"q%d","destination_type":"queue","routing_key":"`+key+`"}`,
 			i%9000/180, i/10, i%9000))
 	}
-	return fmt.Appendf(nil, `{"exchanges":[%s],"queues":[%s],"bindings":[%s]}`,
-		strings.Join(exchanges, ","), strings.Join(queues, ","), strings.Join(bindings, ","))
+	return fmt.Appendf(nil, `{"exchanges":[%s],"queues":[%s],"bindings":[%s],"permissions":[%s]}`,
+		strings.Join(exchanges, ","), strings.Join(queues, ","), strings.Join(bindings, ","), strings.Join(permissions, ","))
 }
 
-// BenchmarkPlan reads, plans and prints 5,000 queues with 50,000 bindings. The target is 5 s and
-// 512 MiB, and the allocated bytes are an upper bound of the memory.
+// BenchmarkPlan reads, plans and prints 5,000 queues with 50,000 bindings and 1,000 users. The
+// target is 5 s and 512 MiB, and the allocated bytes are an upper bound of the memory.
 func BenchmarkPlan(b *testing.B) {
 	for name, key := range map[string]string{"literal keys": "event.%d", "wildcards": "event.%d.*"} {
 		b.Run(name, func(b *testing.B) {

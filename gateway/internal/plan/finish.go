@@ -31,6 +31,10 @@ func (p *planner) planFinish() {
 			p.note("Exchange %s stays paired, because MQTT clients publish through it.", x)
 			continue
 		}
+		if p.Exchanges[x].Restricted {
+			p.note("Exchange %s stays paired, because its topic permissions limit the keys of Kafka producers.", Quote(x))
+			continue
+		}
 		finish("exchange unpair", x)
 		if !exchange.IsPredeclared(x) && !p.Exchanges[x].AutoDelete {
 			finish("exchange delete", x)
@@ -42,7 +46,7 @@ func (p *planner) planFinish() {
 func (p *planner) isUnused(x *Exchange) bool {
 	_, hasAlternate := x.alternate()
 	hasEntry := slices.ContainsFunc(p.routed[x.Name], func(name string) bool { return p.Topics[name].PairedWith != x.Name })
-	if len(p.paired[x.Name]) == 0 || p.needed[x.Name] || p.fed[x.Name] || hasAlternate || hasEntry {
+	if len(p.paired[x.Name]) == 0 || p.needed[x.Name] || p.fed[x.Name] || x.Linked || hasAlternate || hasEntry {
 		return false
 	}
 	var keys keySet

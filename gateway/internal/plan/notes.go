@@ -3,6 +3,8 @@ package plan
 import (
 	"slices"
 	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // addNotes explains each term of a vhost's plan once.
@@ -11,13 +13,13 @@ func (p *planner) addNotes() {
 	for _, s := range p.out.Queues {
 		has[s.Stays] = true
 		has["switch"] = has["switch"] || len(s.Switch) > 0
-		has["plain"] = has["plain"] || len(s.Switch) > 0 && !p.replaced[s.Name]
+		has["plain"] = has["plain"] || len(s.Switch) > 0 && s.Topics[0] == topic.KafkaName(s.Name)
+		has["dead-letter queue"] = has["dead-letter queue"] || s.DeadLetters && !s.Done
 		for _, code := range s.Loses {
-			has[code], has["loss"] = true, true
+			has[code], has["loss"] = true, has["loss"] || code != "order" && code != retentionLoss
 		}
 	}
 	hasEntry := slices.ContainsFunc(p.out.Setup, func(c Command) bool { return slices.Contains(c, entryRetention) })
-	pairsKeys := slices.ContainsFunc(p.out.Setup, func(c Command) bool { return c[1] == "pair" && slices.Contains(c, "key") })
 	kept := slices.ContainsFunc(p.out.Producers, func(to Producer) bool { return strings.HasPrefix(to.Topic, "to.") })
 	for _, n := range []struct {
 		applies bool
@@ -25,9 +27,11 @@ func (p *planner) addNotes() {
 	}{
 		{p.Partial, "You cannot see everything in this vhost, so groups read their queues, and nothing is deleted. An administrator gets the full plan."},
 		{p.FromFile, "A file can lack the bindings that applications declare at run time. Import it, start the applications, and plan again without the file."},
-		{pairsKeys && len(p.out.Setup) > 1, "If 'exchange pair' warns about keys without a topic, go on without -match. The rest of the setup covers those keys."},
+		{p.Users == nil && !p.Partial && has["switch"], "Permissions are not planned, because only administrators can see them."},
 		{has["plain"] && p.mayBeAddressed(), "Groups read their queues, because any queue may get messages through the default exchange."},
 		{has["switch"], "Run a switch while the AMQP consumers are running, and then start the group. Stop the group before a rollback."},
+		{has["order"], "Kafka orders records only within one partition of one topic. A queue with a single active consumer keeps its order where it can."},
+		{has[retentionLoss], "Unread records of an event topic expire when its retention ends, so keep each group's lag below retention.ms."},
 		{has["loss"], "To keep parallelism, retries and the other queue features, use a Kafka share group that is named like the queue " +
 			"and subscribes to it. Skip the switch and the finishing steps then."},
 		{has["parallelism"], "One member reads each partition, and one routing key uses one partition. For more workers, add partitions with " +
@@ -35,19 +39,21 @@ func (p *planner) addNotes() {
 		{has["priorities"], "Drain a queue with priorities before its switch. It cannot gain partitions."},
 		{has["dead-letters"], "Pending retries reach the group when they are due."},
 		{has["delay"] && p.FromFile, "A queue with a dead-letter exchange and a TTL below five minutes is assumed to be a delay queue. " +
-			"If it has consumers, move it without -topics."},
+			"If it has consumers, let their group read the queue itself."},
 		{has["dead-letters"], "Do not switch a queue that only delays messages, because a group's messages never expire."},
 		{has["delay"] && !p.FromFile, "A queue with a TTL, a dead-letter exchange and no consumer counts as a delay queue. " +
 			"If its consumers are only stopped, start them and plan again."},
+		{has["link"], "A shovel or federation link cannot become a consumer group. Delete the link, and plan again, to switch its queue."},
+		{has["dead-letter queue"], "A dead-letter queue gets only rejected messages. Switch it only if a service consumes it."},
 		{has["stream"], "Kafka consumers can read a stream by its name, without a switch."},
 		{has["plain"], "A queue that its group reads directly keeps consumed records until their retention ends, so allow for the disk space."},
 		{hasEntry, "An entry topic (to.EXCHANGE) stores a second copy of its records. Its short retention loses no queued message."},
 		{kept, "An exchange stays as long as it routes Kafka records. Send the headers that it matches or hashes as strings."},
 		{p.pairs > 0, "To keep a key's order on event topics with several partitions, give librdkafka producers partitioner=murmur2_random."},
 		{has["switch"], "If AMQP consumers need a content type, send a content-type header, or set content.type on the producer's topic."},
-		{len(p.replaced) > 0 && p.FromFile, "A file omits publishes to a bound queue through the default exchange. Move such a queue without -topics."},
-		{len(p.replaced) > 0 && !p.FromFile, "The plan knows only recent publishes. If a bound queue rarely gets messages through the default exchange, " +
-			"move it without -topics."},
+		{has[retentionLoss] && p.FromFile, "A file omits publishes to a bound queue through the default exchange. Let the group of such a queue read the queue itself."},
+		{has[retentionLoss] && !p.FromFile, "The plan knows only recent publishes. If a bound queue rarely gets messages through the default exchange, " +
+			"let its group read the queue itself."},
 		{slices.ContainsFunc(p.out.Publishers, func(from Publisher) bool { return from.Wildcards != nil }),
 			"A wildcard binding can also match keys that nobody has published lately."},
 	} {

@@ -24,13 +24,14 @@ type Plan struct {
 // Vhost is the plan of one vhost.
 type Vhost struct {
 	Name       string      `json:"name"`
+	Migration  string      `json:"migration,omitempty"` // a warning, while one has not finished
 	Login      string      `json:"login"`
 	Done       []string    `json:"done,omitempty"` // parts of the setup
-	Setup      []Command   `json:"setup"`
-	Queues     []Service   `json:"queues"`
-	Producers  []Producer  `json:"producers"` // the first that matches counts
+	Setup      []Command   `json:"setup,omitzero"`
+	Queues     []Service   `json:"queues,omitzero"`
+	Producers  []Producer  `json:"producers,omitzero"` // the first that matches counts
 	Publishers []Publisher `json:"publishers,omitempty"`
-	Finish     []Command   `json:"finish"`
+	Finish     []Command   `json:"finish,omitzero"`
 	Notes      []string    `json:"notes,omitempty"`
 }
 
@@ -39,16 +40,18 @@ type Command []string
 
 // Service says how the consumers of a queue switch, or why the queue stays.
 type Service struct {
-	Name     string    `json:"name"`
-	Stays    string    `json:"stays,omitempty"`
-	Done     bool      `json:"done,omitempty"`
-	Group    string    `json:"group,omitempty"`
-	Topics   []string  `json:"topics,omitempty"`
-	Scale    []Command `json:"scale,omitempty"` // optional: a partition for each consumer
-	Switch   []Command `json:"switch,omitzero"`
-	Rollback []Command `json:"rollback,omitempty"`
-	Loses    []string  `json:"loses,omitzero"`
-	Advice   []string  `json:"advice,omitempty"`
+	Name  string `json:"name"`
+	Stays string `json:"stays,omitempty"`
+	Done  bool   `json:"done,omitempty"`
+	// DeadLetters means that the queue gets only rejected messages, so its switch is optional.
+	DeadLetters bool      `json:"dead_letter_queue,omitempty"`
+	Group       string    `json:"group,omitempty"`
+	Topics      []string  `json:"topics,omitempty"`
+	Scale       []Command `json:"scale,omitempty"` // optional: a partition for each consumer
+	Switch      []Command `json:"switch,omitzero"`
+	Rollback    []Command `json:"rollback,omitempty"`
+	Loses       []string  `json:"loses,omitzero"`
+	Advice      []string  `json:"advice,omitempty"`
 }
 
 // Producer says where a Kafka producer writes in place of an exchange.
@@ -79,28 +82,40 @@ type planner struct {
 	served   map[address]bool    // by an entry of out.Producers
 	needed   map[string]bool     // exchanges that outlast the plan
 	replaced map[string]bool     // queues that the plan deletes
+	holds    map[string]address  // the publishes that each paired or entry topic has
+	targets  map[string][]target // by exchange
+	texts    map[string]string   // one copy of each
+
+	budget       *budget
+	users        map[string]*user   // nil if there are none
+	readers      map[string][]*user // by queue, without broadReaders
+	broadReaders []*user
+	uses         map[use]bool
+	grants       map[grant][]string
 }
 
 // For plans the vhosts that have queues or remaining steps.
 func For(vhosts []*Topology) Plan {
-	all := Plan{Vhosts: []Vhost{}}
+	all, work := Plan{Vhosts: []Vhost{}}, &budget{budgetMax}
 	for _, t := range vhosts {
-		p := newPlanner(t)
+		p := newPlanner(t, work)
+		p.indexUsers()
 		p.planSetup()
 		p.planServices()
 		p.planPublishers()
+		p.planGrants()
 		p.planFinish()
 		p.addNotes()
-		if len(p.out.Queues)+len(p.out.Producers)+len(p.out.Finish) > 0 {
+		if len(p.out.Queues)+len(p.out.Producers)+len(p.out.Finish) > 0 || t.Migrating {
 			all.Vhosts = append(all.Vhosts, p.out)
 		}
 	}
 	return all
 }
 
-func newPlanner(t *Topology) *planner {
+func newPlanner(t *Topology, work *budget) *planner {
 	p := &planner{
-		Topology: t,
+		Topology: t, budget: work, holds: map[string]address{}, targets: map[string][]target{}, texts: map[string]string{},
 		out: Vhost{
 			Name: t.Vhost, Login: "USER", Notes: slices.Clone(t.Notes),
 			Setup: []Command{}, Queues: []Service{}, Producers: []Producer{}, Finish: []Command{},
@@ -111,6 +126,10 @@ func newPlanner(t *Topology) *planner {
 	}
 	if t.Vhost != topic.DefaultNamespace {
 		p.out.Login = t.Vhost + ":USER"
+	}
+	if t.Migrating {
+		p.out.Migration = fmt.Sprintf("A migration into vhost %s has not finished. Finish it before you follow this plan; "+
+			"'polylog import status' shows what is left.", Quote(t.Vhost))
 	}
 	p.indexBindings()
 	for _, name := range sorted(t.Topics) {
@@ -170,7 +189,7 @@ func (p *planner) addressOf(b *exchange.Binding) address {
 }
 
 func (p *planner) isTaken(name string) bool {
-	return p.Queues[name] != nil || p.Topics[name] != nil || p.created[name] || name == topic.UndeliveredName
+	return p.Queues[name] != nil || p.Topics[name] != nil || p.created[name] || p.Reserved[name] || name == topic.UndeliveredName
 }
 
 func (p *planner) note(format string, args ...any) {
@@ -214,6 +233,19 @@ func (s *keySet) mayMatch(name string) bool { return s.keys[name] || s.otherMayM
 func (s *keySet) otherMayMatch(key string) bool {
 	return len(s.wildcards) > wildcardsCompared ||
 		slices.ContainsFunc(s.wildcards, func(other string) bool { return other != key && eventtopic.Overlap(other, key) })
+}
+
+// mayOverlapKey is mayMatch for a binding key. In a large set, a wildcard counts as a match.
+func (s *keySet) mayOverlapKey(key string) bool {
+	if eventtopic.IsLiteral(key) || len(s.keys) > wildcardsCompared {
+		return !eventtopic.IsLiteral(key) || s.mayMatch(key)
+	}
+	for other := range s.keys {
+		if eventtopic.Overlap(other, key) {
+			return true
+		}
+	}
+	return false
 }
 
 // mayOverlap reports whether a routing key can match two of the keys.

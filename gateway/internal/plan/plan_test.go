@@ -34,18 +34,21 @@ func topologyOf(bindings ...string) *Topology {
 func TestPlanAdaptsToWhatExists(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(*Topology){
-		"-topics paid,x.refund.any\n":                     func(*Topology) {},
-		"unpair x\n  polylog exchange delete x\n":         func(*Topology) {},
-		"queue delete q -if-empty\nNotes":                 func(v *Topology) { v.MixedReleases = true },
-		"topic set paid record.key=none -partitions 7":    func(v *Topology) { v.Queues["q"].Consumers = 7 },
-		"also connect the existing topic paid":            func(v *Topology) { v.Topics["paid"] = &Topic{} },
-		"Queue q has switched: group g reads q\n":         func(v *Topology) { v.Queues["q"].Group = "g" },
-		"-to-group g -topics paid,x.refund.any":           func(v *Topology) { v.Queues["q"] = &Queue{Group: "g", Cutover: []string{"paid"}} },
-		"amq.default, q: topic q, any record key":         func(v *Topology) { v.Queues["q"].Addressed = true },
-		"behind 'refund.*', switch to topic x.refund.any": func(v *Topology) { v.Publishers = []Publisher{{Exchange: "x", Key: "refund.eu"}} },
-		"go on without -match":                            func(v *Topology) { v.Bindings[1].Key = "#" },
-		"move q -to-group q\n":                            func(v *Topology) { v.Partial = true },
-		"move -to-group -q -vhost 'a b' -- -q\n":          func(v *Topology) { v.Vhost, v.Queues["-q"] = "a b", &Queue{} },
+		"-topics paid,x.refund.any\n":                        func(*Topology) {},
+		"unpair x\n  polylog exchange delete x\n":            func(*Topology) {},
+		"queue delete q -if-empty\nNotes":                    func(v *Topology) { v.MixedReleases = true },
+		"topic set paid record.key=none -partitions 7":       func(v *Topology) { v.Queues["q"].Consumers = 7 },
+		"also connect the existing topic paid":               func(v *Topology) { v.Topics["paid"] = &Topic{} },
+		"Queue q has switched: group g reads q\n":            func(v *Topology) { v.Queues["q"].Group = "g" },
+		"-to-group g -topics paid,x.refund.any":              func(v *Topology) { v.Queues["q"] = &Queue{Group: "g", Cutover: []string{"paid"}} },
+		"amq.default, q: topic q, any record key":            func(v *Topology) { v.Queues["q"].Addressed = true },
+		"behind 'refund.*', switch to topic x.refund.any":    func(v *Topology) { v.Publishers = []Publisher{{Exchange: "x", Key: "refund.eu"}} },
+		"-if-not-exists\n  polylog exchange pair x":          func(v *Topology) { v.Bindings[1].Key = "#" },
+		"loses:    order, retention (unread records expire)": func(*Topology) {},
+		"switch with: polylog move q -to-group q\n":          func(*Topology) {},
+		"Setup\n  polylog topic create to.x route.exchange=x retention.ms=3600000 -if-not-exists\nQueue q stays": func(v *Topology) { v.Queues["q"].AutoDelete = true },
+		"move q -to-group q\n":                   func(v *Topology) { v.Partial = true },
+		"move -to-group -q -vhost 'a b' -- -q\n": func(v *Topology) { v.Vhost, v.Queues["-q"] = "a b", &Queue{} },
 	} {
 		v, text := topologyOf("x q paid", "x q refund.*"), new(strings.Builder)
 		change(v)

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/internal/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -14,6 +15,9 @@ import (
 
 // delayMax is the TTL in ms from which a file's queue is assumed to have consumers.
 const delayMax = 5 * 60 * 1000
+
+// retentionLoss is the code that says that unread records expire.
+const retentionLoss = "retention"
 
 // losses has the code of each feature that a consumer group lacks, and its policy key.
 var losses = [][2]string{
@@ -29,38 +33,58 @@ func (p *planner) planServices() {
 			together[cutover] = append(together[cutover], name)
 		}
 	}
+	letters, ordered := p.deadLetterQueues(), map[string]bool{}
+	for _, name := range names {
+		if q := p.Queues[name]; q.needsOrder() && p.whyStays(name) == "" {
+			for _, t := range p.eventTopicsOf(name, q) {
+				ordered[t] = true
+			}
+		}
+	}
+	p.out.Queues = make([]Service, 0, len(names))
 	for _, name := range names {
 		q, moved := p.Queues[name], []string{name}
 		if len(q.Cutover) > 0 {
 			moved = together[[2]string{q.Group, q.Cutover[0]}]
 		}
-		s := Service{Name: name, Stays: p.whyStays(q)}
+		s := Service{Name: name, Stays: p.whyStays(name)}
 		if s.Stays == "" {
-			p.planSwitch(&s, q, moved)
+			s.DeadLetters = letters[name]
+			p.planSwitch(&s, q, moved, ordered)
 		}
 		p.out.Queues = append(p.out.Queues, s)
 	}
 }
 
-func (p *planner) whyStays(q *Queue) string {
-	ttl, hasTTL := q.setting("message-ttl").Int()
-	switch {
+func (p *planner) whyStays(name string) string {
+	switch q := p.Queues[name]; {
 	case q.Group != "":
 	case q.Kind == policy.Stream:
 		return "stream"
+	case q.Linked, links.IsFederationQueue(name):
+		return "link"
 	case q.isTemporary():
 		return "temporary"
-	case q.Delays, hasTTL && q.has("dead-letter-exchange") && q.Consumers == 0 && (!p.FromFile || ttl < delayMax):
+	case p.isDelay(q):
 		return "delay"
 	}
 	return ""
 }
 
-// planSwitch fills in a service. moved lists the queues that its commands must name together.
-func (p *planner) planSwitch(s *Service, q *Queue, moved []string) {
+func (p *planner) isDelay(q *Queue) bool {
+	ttl, hasTTL := q.setting("message-ttl").Int()
+	return q.Delays || hasTTL && q.has("dead-letter-exchange") && q.Consumers == 0 && (!p.FromFile || ttl < delayMax)
+}
+
+// planSwitch fills in a service. moved lists the queues that its commands must name together, and
+// ordered holds the topics that must not gain partitions.
+func (p *planner) planSwitch(s *Service, q *Queue, moved []string, ordered map[string]bool) {
 	topics := p.eventTopicsOf(s.Name, q)
+	if _, _, isBlocked := p.readersOf(s.Name, topics); isBlocked && topics != nil && q.Cutover == nil && p.budget.left >= 0 {
+		topics, s.Advice = nil, append(s.Advice, "its group reads the queue itself, because a topic permission or an ACL keeps its user from the event topics")
+	}
 	if topics != nil && !slices.ContainsFunc(q.Cutover, func(name string) bool { return !slices.Contains(topics, name) }) {
-		p.replaced[s.Name] = true
+		p.replaced[s.Name] = !s.DeadLetters || q.Cutover != nil // its switch may never happen
 	} else if topics = q.Cutover; topics != nil && q.Addressed {
 		s.Advice = append(s.Advice, "its group misses what AMQP clients publish to it through the default exchange; roll back, and plan again")
 	} else if topics != nil && !p.Partial {
@@ -79,8 +103,9 @@ func (p *planner) planSwitch(s *Service, q *Queue, moved []string) {
 	s.Rollback = []Command{p.command("move", moved, "-from-group", s.Group)}
 	if !s.Done {
 		s.Switch = append(s.Switch, p.command("move", moved, flags...))
-		p.addLosses(s, q, topics)
+		p.addLosses(s, q, topics, ordered)
 	}
+	p.planReading(s, topics)
 }
 
 // eventTopicsOf returns the sorted topics that together get each of the queue's messages once, or
@@ -112,6 +137,9 @@ func (p *planner) eventTopicsOf(name string, q *Queue) (topics []string) {
 	if topics = slices.Compact(topics); hasWildcard && getsLetters || len(topics) > eventtopic.CutoverMax {
 		return nil
 	}
+	if q.needsOrder() && q.Cutover == nil && p.isSpread(topics) {
+		return nil
+	}
 	for _, set := range keys {
 		if set.mayOverlap() {
 			return nil
@@ -120,43 +148,74 @@ func (p *planner) eventTopicsOf(name string, q *Queue) (topics []string) {
 	return topics
 }
 
-func (p *planner) addLosses(s *Service, q *Queue, topics []string) {
+// partitionsOf returns the partition count of a queue, or of an existing or planned topic.
+func (p *planner) partitionsOf(name string) int {
+	if t := p.Topics[name]; t != nil {
+		return t.Partitions
+	}
+	if q := p.Queues[name]; q != nil {
+		return max(q.Partitions, 1)
+	}
+	if x := p.Exchanges[p.holds[name].exchange]; x != nil {
+		return max(x.Partitions, 1)
+	}
+	return 1 // the topic of a cutover was deleted
+}
+
+func (p *planner) isSpread(topics []string) bool {
+	return len(topics) > 1 || len(topics) == 1 && p.partitionsOf(topics[0]) > 1
+}
+
+func (p *planner) addLosses(s *Service, q *Queue, topics []string, ordered map[string]bool) {
 	s.Loses = []string{}
+	if p.isSpread(topics) {
+		way := "each partition keeps its order; to keep the queue's order, leave it on AMQP, or use a share group with one member"
+		if q.Cutover == nil && p.partitionsOf(s.Name) == 1 {
+			way = fmt.Sprintf("to keep the order, let the group read topic %s, and do not delete the queue; switch with: %s",
+				topic.KafkaName(s.Name), p.command("move", []string{s.Name}, "-to-group", s.Group))
+		}
+		s.Loses, s.Advice = append(s.Loses, "order"), append(s.Advice, way)
+	}
+	if topics[0] != s.Name { // a queue keeps its unread records
+		s.Loses = append(s.Loses, retentionLoss)
+	}
 	for _, loss := range losses {
 		if q.has(loss[1]) {
 			s.Loses = append(s.Loses, loss[0])
 		}
 	}
-	if !q.has("single-active-consumer") && (p.FromFile || q.Consumers > 1) {
+	if !q.needsOrder() && (p.FromFile || q.Consumers > 1) {
 		s.Loses = append(s.Loses, "parallelism")
-		p.addPartitions(s, q, topics)
+		p.addPartitions(s, q, topics, ordered)
 	}
+	if advice := p.retryAdvice(q); advice != "" {
+		p.texts[advice] = cmp.Or(p.texts[advice], advice) // a policy can give a long one to every queue
+		s.Advice = append(s.Advice, p.texts[advice])
+	}
+}
+
+func (p *planner) retryAdvice(q *Queue) string {
 	x, has := q.letterExchange()
 	key, hasKey := q.letterKey()
 	const retry = "to retry or dead-letter a record, produce it "
 	switch target := p.Exchanges[x]; {
 	case has && x == "" && p.Queues[key] != nil:
-		s.Advice = append(s.Advice, retry+"to topic "+topic.KafkaName(key))
+		return retry + "to topic " + topic.KafkaName(key)
 	case target == nil || target.Internal:
+		return ""
 	case hasKey:
-		s.Advice = append(s.Advice, fmt.Sprintf(retry+"as listed for exchange %s and key %s", Quote(x), Quote(key)))
-	default:
-		s.Advice = append(s.Advice, fmt.Sprintf(retry+"as listed for exchange %s and its original key", Quote(x)))
+		return fmt.Sprintf(retry+"as listed for exchange %s and key %s", Quote(x), Quote(key))
 	}
+	return fmt.Sprintf(retry+"as listed for exchange %s and its original key", Quote(x))
 }
 
-func (p *planner) addPartitions(s *Service, q *Queue, topics []string) {
+func (p *planner) addPartitions(s *Service, q *Queue, topics []string, ordered map[string]bool) {
 	wanted := min(q.Consumers, topic.MovedPartitionsMax/len(topics))
 	for _, name := range topics {
-		has := 1
-		if t := p.Topics[name]; t != nil {
-			has = t.Partitions
-		} else if name == s.Name {
-			has = q.Partitions
-		}
+		has := p.partitionsOf(name)
 		// Such a queue's partitions hold its priorities.
 		isFixed := name == s.Name && (q.has("max-priority") || q.Kind == policy.Quorum && has > 1)
-		if has < wanted && !isFixed {
+		if has < wanted && !isFixed && !ordered[name] {
 			s.Scale = append(s.Scale, p.command("topic set", []string{name, "record.key=none"}, "-partitions", strconv.Itoa(wanted)))
 		}
 	}

@@ -45,6 +45,9 @@ func (p *planner) planSetup() {
 	for _, x := range all {
 		p.addEntry(x)
 	}
+	// A pairing warns about the keys that get no topic, unless the other steps have provided for them.
+	isPairing := func(c Command) int { return strings.Count(c[1], "pair") }
+	slices.SortStableFunc(p.out.Setup, func(a, b Command) int { return isPairing(a) - isPairing(b) })
 	for name, q := range p.Queues {
 		if (len(p.into[name]) == 0 || q.Addressed && q.Route == Route{} && q.Cutover == nil) && !q.Exclusive {
 			p.out.Producers = append(p.out.Producers, Producer{"", name, topic.KafkaName(name), fromTopic})
@@ -70,7 +73,7 @@ func (p *planner) setUp(verb string, arguments []string, flags ...string) {
 }
 
 func (p *planner) serve(a address, name, routeKey string) {
-	p.served[a] = true
+	p.served[a], p.targets[a.exchange] = true, append(p.targets[a.exchange], target{name, a.key})
 	if a.key == eventtopic.AnyKey {
 		a.key = ""
 	}
@@ -89,6 +92,7 @@ func (p *planner) keepPaired(x *Exchange) {
 			continue
 		}
 		a := p.addressOf(bindings[0])
+		p.holds[name] = a
 		if !t.NoCutover && !p.fed[x.Name] && (x.usesKeys() || x.Type == exchange.Fanout) {
 			p.events[a] = name
 		}
@@ -101,14 +105,17 @@ func (p *planner) keepPaired(x *Exchange) {
 
 func (p *planner) isPairable(x *Exchange) bool {
 	// A paired topic would take from the alternate exchange what such a binding lets pass.
-	isUnsteady := func(b *exchange.Binding) bool {
-		q := p.Queues[b.Destination]
-		return !b.Arguments.IsEmpty() || !b.ToExchange && q != nil && q.isTemporary()
-	}
+	isUnsteady := func(b *exchange.Binding) bool { return !b.Arguments.IsEmpty() || p.leadsToTemporary(b) }
 	if _, has := x.alternate(); has && slices.ContainsFunc(p.from[x.Name], isUnsteady) {
 		return false
 	}
-	return (x.usesKeys() || x.Type == exchange.Fanout) && !p.fed[x.Name] && x.TopicPer != "exchange" && len(p.from[x.Name]) > 0
+	return (x.usesKeys() || x.Type == exchange.Fanout) && !p.fed[x.Name] && x.TopicPer != "exchange" &&
+		slices.ContainsFunc(p.from[x.Name], func(b *exchange.Binding) bool { return !p.leadsToTemporary(b) })
+}
+
+func (p *planner) leadsToTemporary(b *exchange.Binding) bool {
+	q := p.Queues[b.Destination]
+	return !b.ToExchange && q != nil && q.isTemporary()
 }
 
 // isSettled reports whether the producers have an entry topic, and no service could still use a new
@@ -116,7 +123,7 @@ func (p *planner) isPairable(x *Exchange) bool {
 func (p *planner) isSettled(x *Exchange) bool {
 	return p.existingEntry(x) != "" && !slices.ContainsFunc(p.from[x.Name], func(b *exchange.Binding) bool {
 		q := p.Queues[b.Destination]
-		return !b.ToExchange && q != nil && p.whyStays(q) == "" && (q.Group == "" || q.Cutover != nil) && !p.served[p.addressOf(b)]
+		return !b.ToExchange && q != nil && p.whyStays(b.Destination) == "" && (q.Group == "" || q.Cutover != nil) && !p.served[p.addressOf(b)]
 	})
 }
 
@@ -139,6 +146,7 @@ func (p *planner) pairWhole(x *Exchange) bool {
 
 func (p *planner) addEvent(a address, name, routeKey string) {
 	p.created[name], p.events[a], p.paired[a.exchange] = true, name, append(p.paired[a.exchange], name)
+	p.holds[name] = a
 	p.pairs++
 	p.serve(a, name, routeKey)
 }
@@ -249,7 +257,7 @@ func (p *planner) addEntry(x *Exchange) {
 	for n := len(p.created); p.isTaken(name); n++ {
 		name = usual + "-" + strconv.Itoa(n)
 	}
-	p.created[name], p.needed[x.Name] = true, true
+	p.created[name], p.needed[x.Name], p.holds[name] = true, true, all
 	p.setUp("topic create", []string{name, "route.exchange=" + x.Name, entryRetention}, "-if-not-exists")
 	p.serve(all, name, fromKey)
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 var plainWord = regexp.MustCompile(`^[\w./:+-][\w./:+,=@-]*$`)
@@ -83,11 +85,20 @@ func (p *Plan) Print(to io.Writer) error {
 	if len(p.Vhosts) == 0 {
 		fmt.Fprintln(w, "there are no queues to switch")
 	}
+	for _, v := range p.Vhosts {
+		if v.Migration != "" {
+			fmt.Fprintln(w, v.Migration)
+		}
+	}
 	for i, v := range p.Vhosts {
 		if i > 0 {
 			fmt.Fprintln(w)
 		}
-		fmt.Fprintf(w, "Vhost %s: Kafka clients log in as %s\n", Quote(v.Name), Quote(v.Login))
+		login := "Kafka clients log in with the same user name and password as AMQP clients"
+		if v.Name != topic.DefaultNamespace {
+			login += ", but put the vhost before the name, as in " + Quote(v.Login)
+		}
+		fmt.Fprintf(w, "Vhost %s: %s\n", Quote(v.Name), login)
 		printSection(w, "Done", "", v.Done)
 		printSection(w, "Setup", "", v.Setup)
 		for _, s := range v.Queues {
@@ -115,6 +126,10 @@ func printLines[T any](w io.Writer, label string, lines []T) {
 }
 
 func (s *Service) print(w io.Writer) {
+	if s.Stays == "link" {
+		fmt.Fprintf(w, "Queue %s stays: a shovel or federation link uses it\n", Quote(s.Name))
+		return
+	}
 	if s.Stays != "" {
 		fmt.Fprintf(w, "Queue %s stays: it is a %s queue\n", Quote(s.Name), s.Stays)
 		return
@@ -122,12 +137,14 @@ func (s *Service) print(w io.Writer) {
 	state := ""
 	if s.Done {
 		state = " has switched"
+	} else if s.DeadLetters {
+		state = " is a dead-letter queue, so its switch is optional"
 	}
 	fmt.Fprintf(w, "Queue %s%s: group %s reads %s\n", Quote(s.Name), state, Quote(s.Group), strings.Join(s.Topics, ", "))
 	printLines(w, "switch:   ", s.Switch)
 	printLines(w, "rollback: ", s.Rollback)
 	if len(s.Loses) > 0 {
-		fmt.Fprintf(w, "  loses:    %s\n", strings.Join(s.Loses, ", "))
+		fmt.Fprintf(w, "  loses:    %s\n", strings.Replace(strings.Join(s.Loses, ", "), retentionLoss, retentionLoss+" (unread records expire)", 1))
 	}
 	printLines(w, "to scale, if no reader of the topic needs order: ", s.Scale)
 	printLines(w, "", s.Advice)

@@ -19,6 +19,10 @@ type Topology struct {
 	Partial   bool               // the user may not see everything
 	Notes     []string
 
+	Users     *Users          // nil if they are unknown
+	Reserved  map[string]bool // the queues that links will declare
+	Migrating bool
+
 	Publishers []Publisher // those that the user may see
 	Incomplete []string    // exchanges with more routing keys than are remembered
 	// MixedReleases says that the broker could not report a publisher that outlasts its pairing.
@@ -27,7 +31,9 @@ type Topology struct {
 
 // NewTopology returns an empty vhost.
 func NewTopology(vhost string) *Topology {
-	return &Topology{Vhost: vhost, Exchanges: map[string]*Exchange{}, Queues: map[string]*Queue{}, Topics: map[string]*Topic{}}
+	return &Topology{
+		Vhost: vhost, Exchanges: map[string]*Exchange{}, Queues: map[string]*Queue{}, Topics: map[string]*Topic{}, Reserved: map[string]bool{},
+	}
 }
 
 // Exchange is an exchange other than the default one.
@@ -35,6 +41,10 @@ type Exchange struct {
 	exchange.Declaration
 	Policies policy.Applied
 	TopicPer string // of its pairing, or ""
+
+	Partitions int  // of its pairing's new topics; 0: one
+	Linked     bool // a link reads from it or publishes to it
+	Restricted bool // a topic permission limits its keys
 }
 
 // Route holds the settings route.exchange and route.key.
@@ -57,10 +67,12 @@ type Queue struct {
 	AutoDelete, Exclusive bool
 	Validates             bool // it checks a schema
 	Delays                bool // the broker takes it for a delay queue, perhaps by its messages' TTL
-	Addressed             bool // AMQP clients have lately published to it through the default exchange
+	Addressed             bool // AMQP clients or links publish to it through the default exchange
+	Linked                bool // a link consumes from it, or federates it
 
 	Route                 Route
 	Consumers, Partitions int
+	Users                 []string // of its current consumers
 	Group                 string   // to which it is moved or cut over
 	Cutover               []string // the topics that the group reads in its place
 }
@@ -117,4 +129,5 @@ func (q *Queue) has(keys ...string) bool {
 
 func (q *Queue) letterExchange() (string, bool) { return text(q.setting("dead-letter-exchange")) }
 func (q *Queue) letterKey() (string, bool)      { return text(q.setting("dead-letter-routing-key")) }
+func (q *Queue) needsOrder() bool               { return q.has("single-active-consumer") }
 func (q *Queue) isTemporary() bool              { return q.AutoDelete || q.Exclusive }

@@ -125,6 +125,7 @@ type Question struct {
 	Credit       *topic.ID `json:",omitempty"`
 	ContestID    *soleID   `json:",omitempty"`
 	Publishes    *string   `json:",omitempty"` // in this vhost, or in all if it is empty
+	QueueUsers   *string   `json:",omitempty"` // in this vhost, or in all if it is empty
 
 	DeleteGroup   *GroupName `json:",omitempty"`
 	DescribeGroup *GroupName `json:",omitempty"`
@@ -155,7 +156,8 @@ type Report struct {
 	Links   []links.Status     `json:",omitzero"`
 	Credit  []queue.Credit     `json:",omitzero"` // nil from a release that does not tell
 
-	Publishes []exchange.RecentPublish `json:",omitzero"`
+	Publishes  []exchange.RecentPublish `json:",omitzero"`
+	QueueUsers []QueueUser              `json:",omitzero"`
 
 	AccessVersion *uint64 `json:",omitempty"` // nil from a release that does not tell
 	Followed      *uint64 `json:",omitempty"` // nil from a release that does not tell
@@ -190,6 +192,8 @@ func (st *Stats) Report(q Question) Report {
 		r.Followed = new(st.Topics.Followed(q.Followed.Topics))
 	case q.Publishes != nil:
 		r.Publishes = st.Router.Publishes().Own(*q.Publishes)
+	case q.QueueUsers != nil:
+		r.QueueUsers = st.queueUsersHere(*q.QueueUsers)
 	case q.Links:
 		r.Links = st.Links.Live()
 	case q.List != nil:

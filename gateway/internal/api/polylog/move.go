@@ -41,7 +41,7 @@ func move(p *httpcall.Parameters) queueAction {
 		p.Refuse("timeout", fmt.Sprintf("must be a duration such as 30s, above 0 and at most %v", moveTimeoutMax))
 	}
 	m := queue.Move{Group: answer.ToGroup + answer.FromGroup, Timeout: timeout, DryRun: answer.DryRun}
-	cut := readCutover(p, m, answer.FromGroup != "")
+	cut, isForced := readCutover(p, m, answer.FromGroup != ""), p.Choice("force", "true", "false") == "true"
 	if answer.With = p.List("with"); answer.With != nil && answer.ToGroup != "" && cut.Topics == nil {
 		p.Refuse("topics", "is needed to move several queues together")
 	}
@@ -70,6 +70,12 @@ func move(p *httpcall.Parameters) queueAction {
 		}
 		cut.MayName = func(t *topic.Topic) bool { return c.Principal.May(access.Describe, access.Topic(t)) }
 		answer.Queue = t.Name
+		var ofConsumers []string
+		if !isBack {
+			if ofConsumers, err = c.checkConsumers(queues, cut, isForced); err != nil {
+				return nil, err
+			}
+		}
 		switch {
 		case (cut.Topics != nil || cut.With != nil) && isBack:
 			answer.Moved, err = c.awaitingMembers(&cut.Move, func() (queue.Moved, error) { return q.RollBack(c.Ctx, cut) })
@@ -86,7 +92,7 @@ func move(p *httpcall.Parameters) queueAction {
 		if errtype.Is[*logstore.UnknownOutcomeError](err) {
 			err = fmt.Errorf("%w; the move either completed or had no effect, and can be repeated", err)
 		}
-		answer.Warnings = append(answer.Warnings, c.routeWarnings(queues, cut.Topics, isBack)...)
+		answer.Warnings = slices.Concat(answer.Warnings, ofConsumers, c.routeWarnings(queues, cut.Topics, isBack))
 		for i := 0; i < len(queues) && !isBack && err == nil; i++ {
 			answer.Warnings = append(answer.Warnings, queues[i].DelayWarnings(cut)...)
 		}

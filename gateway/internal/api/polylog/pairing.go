@@ -30,6 +30,11 @@ func pairExchange(p *httpcall.Parameters) action {
 				return nil, err
 			}
 		}
+		for _, u := range c.Stats.Links.Uses() {
+			if u.Vhost == c.Vhost {
+				request.Reserved = append(request.Reserved, u.Queue)
+			}
+		}
 		return c.Router.Pair(c.Ctx, request)
 	}
 }

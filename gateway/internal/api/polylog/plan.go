@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/moves"
 	"github.com/polylog-broker/polylog/gateway/internal/plan"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/internal/feed"
@@ -40,6 +41,7 @@ func (c *call) plannedVhosts() (all []*plan.Topology, _ error) {
 	for _, each := range c.Router.Publishes().All(c.Vhost, current...) {
 		publishes[each.Vhost] = append(publishes[each.Vhost], each)
 	}
+	uses, consumers, migrations := c.Stats.Links.Uses(), c.QueueUsers(), moves.Stamps(c.Store, c.Now())
 	for _, p := range c.Visible() {
 		v := plan.NewTopology(p.Vhost())
 		if err := c.addPlannedTopics(v, p); err != nil {
@@ -47,9 +49,38 @@ func (c *call) plannedVhosts() (all []*plan.Topology, _ error) {
 		}
 		c.addPlannedExchanges(v, p)
 		c.addPublishers(v, publishes[v.Vhost])
+		c.addPlannedUsers(v, consumers)
+		for _, u := range uses {
+			if u.Vhost == v.Vhost && (!v.Partial || v.Queues[u.Queue] != nil) {
+				v.AddLink(u)
+			}
+		}
+		v.Migrating = moves.IsJoined(c.Store, v.Vhost) || slices.ContainsFunc(migrations, func(s moves.Stamp) bool { return s.Vhost == v.Vhost })
 		all = append(all, v)
 	}
 	return all, nil
+}
+
+// addPlannedUsers adds the permissions only for an administrator, who can list them anyway.
+func (c *call) addPlannedUsers(v *plan.Topology, consumers []stats.QueueUser) {
+	for _, u := range consumers {
+		if q := v.Queues[u.Queue]; q != nil && u.Vhost == v.Vhost {
+			q.Linked = q.Linked || u.IsLink
+			if !slices.Contains(q.Users, u.User) {
+				q.Users = append(q.Users, u.User)
+			}
+		}
+	}
+	if c.Caller.Table != nil && !c.Table.HasTag(c.Caller.Identity, access.TagAdministrator) {
+		return
+	}
+	v.Users = &plan.Users{
+		Permissions: c.Table.Permissions("", v.Vhost), Topics: c.Table.TopicPermissions("", v.Vhost),
+		ACLs: c.Table.ACLs(v.Vhost, func(access.ACL) bool { return true }), Administrators: map[string]bool{},
+	}
+	for _, p := range v.Users.Permissions {
+		v.Users.Administrators[p.User] = c.Table.HasTag(access.Identity{Name: p.User}, access.TagAdministrator)
+	}
 }
 
 // addPublishers shows a routing key only to a user who could consume its messages, because a key
@@ -145,7 +176,7 @@ func (c *call) addPlannedExchanges(v *plan.Topology, p *access.Principal) {
 	}
 	for _, pairing := range c.Router.Pairings(v.Vhost) {
 		if x := v.Exchanges[pairing.Exchange]; x != nil {
-			x.TopicPer = pairing.TopicPer
+			x.TopicPer, x.Partitions = pairing.TopicPer, pairing.Partitions
 		}
 	}
 	v.Bindings = c.Router.Bindings(v.Vhost)

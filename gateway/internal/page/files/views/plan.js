@@ -25,10 +25,12 @@ export async function planView() {
 }
 
 /** @param {Api.Plan} plan */
-function steps({ name, login, done = [], setup, queues, producers, publishers = [], finish, notes = [] }) {
+function steps(plan) {
+  const { name, migration, login, done = [], setup, queues, producers, publishers = [], finish, notes = [] } = plan
   const services = queues.filter(q => !q.stays)
   const switched = services.filter(q => q.done).length
   return [
+    migration && card('Migration', h('div.ways', h('p', migration))),
     card(
       '1. Setup',
       h('div.ways', setup.length > 0 ? commands(setup) : h('p.muted', 'Nothing is left to set up.'), lines(done)),
@@ -42,7 +44,7 @@ function steps({ name, login, done = [], setup, queues, producers, publishers = 
     card(
       '3. Producers',
       limited(producers, 'No producer needs a topic.', some => producersTable(name, some)),
-      h('span.muted', 'Kafka clients log in as ', h('code', login)),
+      h('span.muted', 'Kafka clients log in as ', h('code', login), ', where USER is their AMQP user'),
     ),
     card(
       'Recent AMQP publishers',
@@ -92,8 +94,9 @@ function service(vhost, q) {
     h(
       'div.ways',
       q.stays
-        ? h('p.muted', `It stays, because it is a ${q.stays} queue.`)
+        ? h('p.muted', `It stays, because ${q.stays === 'link' ? 'a link uses it' : `it is a ${q.stays} queue`}.`)
         : h('p', `Group ${q.group} reads ${topics.join(', ')}.`),
+      q.dead_letter_queue && !q.done && h('p.muted', 'It is a dead-letter queue, so its switch is optional.'),
       loses.length > 0 && h('p', badge('loses', 'warn'), ` ${loses.join(', ')}`),
       commands(q.switch, 'Switch'),
       commands(q.rollback, 'Rollback'),

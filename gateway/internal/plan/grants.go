@@ -1,0 +1,194 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// This file lets each service's user read and write its new topics. A grant names single topics,
+// and covers only messages that the user could already consume or publish.
+
+const (
+	// writesMax is the number of an exchange's topics above which a publisher is assumed to use only
+	// some of them.
+	writesMax = 50
+	// namesShown keeps a line readable.
+	namesShown = 10
+)
+
+// target is a topic to which an exchange's producers switch.
+type target struct{ topic, key string }
+
+func list(names []string) string {
+	var quoted []string
+	for _, name := range names[:min(len(names), namesShown)] {
+		quoted = append(quoted, Quote(name))
+	}
+	if more := len(names) - len(quoted); more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(quoted, ", "), more)
+	}
+	return strings.Join(quoted, ", ")
+}
+
+// planReading grants a service's topics and group to its consumers, or names the choice.
+func (p *planner) planReading(s *Service, topics []string) {
+	if p.users == nil {
+		return
+	}
+	able, isSure, isBlocked := p.readersOf(s.Name, topics)
+	if p.budget.left < 0 {
+		return
+	}
+	if isBlocked {
+		s.Advice = append(s.Advice, "its consumer's user may not read its topics; no grant is planned, because it could expose other messages")
+	}
+	unknown := slices.DeleteFunc(slices.Clone(p.Queues[s.Name].Users), func(name string) bool { return p.users[name] != nil })
+	if len(unknown) > 0 && topics[0] != s.Name {
+		s.Advice = append(s.Advice, fmt.Sprintf("the broker stores no permission of its consumer %s; check that the login may read its topics", list(unknown)))
+	}
+	var choice []string
+	for _, u := range able {
+		missing := slices.DeleteFunc(slices.Clone(topics), func(name string) bool {
+			if !u.read.isEverything && p.budget.spend(keepCost) {
+				p.uses[use{u, name}] = true
+			}
+			return u.mayRead(access.KindTopic, name)
+		})
+		if !u.mayRead(access.KindGroup, s.Group) && (isSure || p.Queues[s.Name].Group != "") {
+			p.grant(grant{u.name, "allow-read", "-group"}, s.Group)
+		}
+		if len(missing) > 0 && isSure {
+			p.grant(grant{u.name, "allow-read", ""}, missing...)
+		} else if len(missing) > 0 {
+			choice = append(choice, u.name)
+		}
+	}
+	if choice != nil {
+		advice := fmt.Sprintf("several users may consume it; if its service runs as one of %s, give that USER permission first: %s",
+			list(choice), p.command("permission allow-read", append([]string{"USER"}, topics...)))
+		if p.budget.spend(len(advice) / 4) {
+			s.Advice = append(s.Advice, advice)
+		}
+	}
+}
+
+// use says that a user's service may read a topic.
+type use struct {
+	user  *user
+	topic string
+}
+
+// grant names a command of permission, and its user.
+type grant struct{ user, verb, flag string }
+
+func (p *planner) grant(g grant, names ...string) {
+	if len(names) > 0 && p.budget.spend(printCost*len(names)) {
+		p.grants[g] = append(p.grants[g], names...)
+	}
+}
+
+// planGrants adds the publishers' grants, and appends all grants to the setup.
+func (p *planner) planGrants() {
+	if p.users == nil {
+		return
+	}
+	exchanges, seen, unsure := indexNames(sorted(p.targets)), map[[2]string]bool{}, map[string][]string{}
+	for _, from := range p.out.Publishers {
+		seen[[2]string{from.User, from.Topic}] = true
+	}
+	for _, name := range sorted(p.users) {
+		u := p.users[name]
+		if u.putsAll {
+			continue
+		}
+		for _, x := range exchanges.matching(u.write) {
+			var missing, used []string
+			for _, to := range p.targets[x] {
+				isSeen := len(seen) > 0 && seen[[2]string{name, topic.KafkaName(to.topic)}]
+				if p.budget.spend(1) && u.mayWant(x, to, isSeen) && !p.mayPut(u, to.topic) {
+					missing = append(missing, to.topic)
+					if isSeen {
+						used = append(used, to.topic)
+					}
+				}
+			}
+			if len(missing) > writesMax {
+				missing, unsure[x] = used, append(unsure[x], name)
+			}
+			p.grant(grant{name, "allow-write", ""}, missing...)
+		}
+	}
+	for _, x := range sorted(unsure) {
+		p.note("Exchange %s has many topics, and %s may publish to it. Give each USER permission for the topics that it needs: %s",
+			Quote(x), list(unsure[x]), p.command("permission allow-write", []string{"USER", "TOPIC..."}))
+	}
+	p.noteAccidents()
+	if p.budget.left < 0 {
+		p.note("Permissions are NOT planned, because there are too many users and names to compare. 'polylog move' still warns about each consumer's user.")
+		return
+	}
+	for _, g := range slices.SortedFunc(maps.Keys(p.grants), func(a, b grant) int {
+		return cmp.Or(cmp.Compare(a.user, b.user), cmp.Compare(a.verb, b.verb), cmp.Compare(a.flag, b.flag))
+	}) {
+		for names := range slices.Chunk(slices.Compact(slices.Sorted(slices.Values(p.grants[g]))), writesMax) {
+			p.setUp("permission "+g.verb, append([]string{g.user}, names...), strings.Fields(g.flag)...)
+		}
+	}
+}
+
+// mayWant reports whether the user's topic permission allows some of a topic's routing keys. The
+// broker checks the key of each record, so a wildcard's topic exposes no other key.
+func (u *user) mayWant(x string, to target, isSeen bool) bool {
+	rule, isLimited := u.keys[x]
+	if !isLimited || rule.write.matches(to.key) {
+		return true
+	}
+	wildcard := strings.IndexAny(to.key, "*#")
+	return wildcard >= 0 && rule.write.match != nil && (isSeen || strings.Contains(strings.ReplaceAll(rule.writeText, `\`, ""), to.key[:wildcard]))
+}
+
+// mayPut also reports true if an ACL denies it, because no grant would help then.
+func (p *planner) mayPut(u *user, name string) bool {
+	v := u.judge(access.OperationWrite, access.KindTopic, name)
+	return v.allowed || v.denied || p.Queues[name] == nil && u.write.matches(name)
+}
+
+// noteAccidents names the users whose patterns match a new topic that their services do not use.
+func (p *planner) noteAccidents() {
+	topics := indexNames(sorted(p.created))
+	for _, name := range sorted(p.users) {
+		u := p.users[name]
+		var read, refused, written []string
+		if !u.read.isEverything {
+			isBroad := u.read.isBroad()
+			for _, t := range topics.matching(u.read) {
+				switch {
+				case p.uses[use{u, t}], isBroad && u.read.matches(p.holds[t].exchange):
+				case p.isKeptFrom(u, t):
+					refused = append(refused, t)
+				default:
+					read = append(read, t)
+				}
+			}
+		}
+		if !u.putsAll {
+			written = slices.DeleteFunc(topics.matching(u.write), func(t string) bool { return u.write.matches(p.holds[t].exchange) })
+		}
+		const accident = "The %s permission of user %s also matches the new topic %s, probably by accident. %s"
+		if read != nil {
+			p.note(accident, "read", Quote(name), list(read), "Narrow it before the setup, or the user can read those messages.")
+		}
+		if refused != nil {
+			p.note(accident, "read", Quote(name), list(refused), "Its topic permission or an ACL still keeps it out.")
+		}
+		if len(written) > 0 {
+			p.note(accident, "write", Quote(name), list(written), "Narrow it before the setup, or the user can publish through that topic.")
+		}
+	}
+}
