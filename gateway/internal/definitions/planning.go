@@ -50,6 +50,7 @@ func Topologies(text []byte, only string) (all []*plan.Topology, _ error) {
 	var original string
 	_ = json.Unmarshal(file["original_vhost_name"], &original) // it is a text or absent
 	p := &plannedFile{unnamed: cmp.Or(only, original, topic.DefaultNamespace), vhosts: map[string]*plannedVhost{}, administrators: map[string]bool{}}
+	p.screen.Warn = func(string, ...any) {} // an import lists what it skips
 	if err := p.read(file); err != nil {
 		return nil, err
 	}
@@ -82,6 +83,7 @@ type plannedFile struct {
 	unnamed        string // the vhost of an entry that names none
 	vhosts         map[string]*plannedVhost
 	administrators map[string]bool
+	screen         Screen
 	units          int // see plannedMax
 }
 
@@ -111,6 +113,9 @@ func (p *plannedFile) readEntry(section string, raw []byte) error {
 	f, err := api.ParseFields(raw)
 	if err != nil {
 		return err
+	}
+	if !p.screen.Keep(section, f.Values) {
+		return nil
 	}
 	if section == "users" {
 		if slices.Contains(f.Words("tags"), access.TagAdministrator) {
@@ -157,7 +162,7 @@ func (v *plannedVhost) complete() []links.Use {
 
 // readPermission and the next two methods pass over invalid entries, which an import reports.
 func (v *plannedVhost) readPermission(f *api.Fields) error {
-	if p, err := ReadPermission(f.Required("user"), v.Vhost, f); err == nil {
+	if p, err := ReadPermission(f.Required("user"), v.Vhost, f); err == nil && (&access.User{Name: p.User}).Check() == nil {
 		v.Users.Permissions = append(v.Users.Permissions, p)
 	}
 	return nil

@@ -81,6 +81,8 @@ func TestPlansOfFiles(t *testing.T) {
 		"restricted consumer": {shop + "user ann ^$ ^staff$\nlimit ann events ^$ ^hr\\.hired$", "group staff reads staff\n", "allow-read"},
 		"granted already": {shop + "user ann ^$ ^billing$\n" +
 			`polylog_acls {"acls":[{"principal":"ann","host":"*","kind":"topic","name":"order.","prefixed":true,"operation":"Read"}]}`, "", "allow-read"},
+		"reserved user name": {shop + `users {"name":"anonymous"}` + "\nuser anonymous ^events$ ^billing$\nuser * ^$ ^staff$", "", "permission"},
+		"skipped policy":     {shop + `policies {"name":"p","pattern":"(a(?1))","priority":1.5,"definition":{"max-length":1}}`, "move billing", ""},
 		"accidents": {shop + "user ann ^order ^(billing|events)", "read permission of user ann also matches the new topic events.hr.any|" +
 			"write permission of user ann also matches the new topic order.paid", ""},
 		"harmless accident": {shop + "user ann ^$ events\nlimit ann events ^$ ^order", "events.hr.any, probably by accident. Its topic permission", ""},
