@@ -178,7 +178,7 @@ func compareSwapped(t *testing.T, s oldService, isMosquitto, isOrdinary bool) {
 	t.Logf("%+v\nallows %q", s, slices.Sorted(maps.Keys(before)))
 	for attempt := range after {
 		// An administrator can give itself every permission.
-		if login, _, _ := strings.Cut(attempt, " "); !before[attempt] && !(before[login+" lists users"] && strings.Contains(attempt, " declares ")) {
+		if login, _, _ := strings.Cut(attempt, " "); !before[attempt] && !(before[login+" lists users"] && !strings.Contains(attempt, " lists ")) {
 			t.Errorf("only the image allows: %s", attempt)
 		}
 	}
