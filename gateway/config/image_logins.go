@@ -66,7 +66,7 @@ func (e imageEnv) readDefaultUser(rabbitMQ *oldimage.RabbitMQ, vhost string) {
 		}
 		if place := rabbitMQ.LocalSource(name); place != "" {
 			u.LoopbackOnly = true
-			e.report(fmt.Sprintf("because of %s, the user %q can log in only inside the container", place, name))
+			e.report(fmt.Sprintf("because of %s, the user %q can log in only inside the container; remove that setting, or set users", place, name))
 		}
 		e.c.Users, e.c.sources["users"] = []User{u}, cmp.Or(user.Source, DefaultUserEnv)+" and "+cmp.Or(secret.Source, DefaultPasswordEnv)
 		if e.yieldToDefinitions(rabbitMQ, name, secret.Source) {
@@ -113,7 +113,7 @@ func (e imageEnv) findLocalUsers(rabbitMQ *oldimage.RabbitMQ) {
 		}
 	}
 	for _, place := range slices.Sorted(maps.Keys(names)) {
-		e.report(fmt.Sprintf("because of %s, these users can log in only inside the container: %.500s", place, strings.Join(names[place], ", ")))
+		e.report(fmt.Sprintf("because of %s, these users can log in only inside the container until you remove it: %.500s", place, strings.Join(names[place], ", ")))
 	}
 }
 

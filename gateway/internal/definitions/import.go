@@ -165,6 +165,7 @@ func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (
 		created: map[string]int{}, policyNames: map[policyKind]map[string]bool{}, bindings: map[named]map[string]bool{},
 	}
 	im.screen.Warn = im.warn
+	im.screen.Release, _ = file.Values["rabbit_version"].(string)
 	steps, err := im.check(file)
 	if err != nil {
 		return none, err
@@ -188,6 +189,7 @@ func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (
 		return none, fmt.Errorf("%w: it goes on once %s", ErrUnfinished, obstacle)
 	}
 	if err := im.applyAll(steps); err != nil {
+		_ = im.restoreQueueLimits() // if this fails too, repeating the import sets them
 		return none, fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
 	c.Log.Infof("%q imported definitions", c.By())

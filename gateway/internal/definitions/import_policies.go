@@ -127,6 +127,9 @@ func (im *importing) readLimits(h policy.Holder, o object) (func() error, error)
 // restoreQueueLimits sets the limits that were lifted for the file's own queues.
 func (im *importing) restoreQueueLimits() error {
 	for _, vhost := range slices.Sorted(maps.Keys(im.exceedsLimit)) {
+		if _, exists := im.Table.Vhost(vhost); !exists { // the import has failed before it
+			continue
+		}
 		if err := SetLimits(im.Call, LimitsOfVhost(vhost), map[string]int64{policy.MaxQueues: im.queuesMax[vhost]}); err != nil {
 			return err
 		}

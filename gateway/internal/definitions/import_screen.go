@@ -25,6 +25,8 @@ const shortMax = 255
 // are, so that they still fail the file. A Screen must see vhosts and users before other sections.
 type Screen struct {
 	Warn func(format string, args ...any)
+	// Release is that of the RabbitMQ that wrote the file. It may be empty.
+	Release string
 
 	skipped map[[2]string]bool // by the field that refers to them, and by name
 }
@@ -53,6 +55,9 @@ func (s *Screen) Keep(section string, entry map[string]any) bool {
 	}
 	switch section {
 	case "users":
+		if !f.Has("hashing_algorithm") && hashedWithMD5.MatchString(s.Release) {
+			entry["hashing_algorithm"] = auth.RabbitMD5
+		}
 		screenUser(f, drop)
 	case "vhosts":
 		screenVhost(entry, drop)
@@ -117,7 +122,10 @@ func whyUnusable(section string, f *api.Fields) string {
 		if err := (&access.Vhost{Name: name}).Check(); err != nil && f.Has("name") {
 			return err.Error() + "; its contents are skipped too"
 		}
-	case "policies":
+	case "policies", "parameters":
+		if f.Text("component") == ComponentOperatorPolicy {
+			f = &api.Fields{Values: f.Object("value")}
+		}
 		if err := access.CheckPatterns(f.Text("pattern")); isUnsupportedPattern(err) {
 			return err.Error()
 		}
@@ -139,6 +147,9 @@ func isUnsupportedPattern(err error) bool {
 
 // dropper removes a field from an object, with a warning.
 type dropper func(from object, field, reason string)
+
+// hashedWithMD5 matches the releases of RabbitMQ whose exports name no algorithm, and mean MD5.
+var hashedWithMD5 = regexp.MustCompile(`^3\.[0-5]\.`)
 
 var rabbitMQTags = []string{"administrator", "monitoring", "policymaker", "management", "impersonator"}
 

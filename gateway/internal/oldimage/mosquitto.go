@@ -41,6 +41,7 @@ type Mosquitto struct {
 	isPerListener   bool
 	allowsAnonymous bool   // all listeners do
 	usersSource     string // the option that defines users
+	sharesUsers     bool   // all listeners have those users
 	// listeners begins with the default listener, which has the options before the first listener.
 	listeners []mosquittoListener
 }
@@ -49,6 +50,7 @@ type mosquittoListener struct {
 	port, source    string // empty for a default listener that is not declared
 	limit           string // the line because of which other machines needed more than a password
 	allowsAnonymous bool
+	hasUsers        bool
 }
 
 // ReadMosquitto reads mosquitto.conf and the files that it names. Polylog has one policy for all
@@ -73,9 +75,13 @@ func (c Container) ReadMosquitto() (m Mosquitto) {
 		first.port, first.allowsAnonymous = "1883", first.allowsAnonymous || m.usersSource == ""
 		m.unsupported = append(m.unsupported, unsupportedLine{files[0], "no listener is declared", 0, true})
 	}
-	for _, l := range m.listeners { // allow_anonymous has been false by default since Mosquitto 2
-		if !l.allowsAnonymous && !m.allowsAnonymous {
-			m.LoginSource = cmp.Or(m.LoginSource, m.usersSource, l.source+", which lacks allow_anonymous,")
+	for i, l := range m.listeners { // allow_anonymous has been false by default since Mosquitto 2
+		if l.allowsAnonymous || m.allowsAnonymous {
+			continue
+		}
+		m.LoginSource = cmp.Or(m.LoginSource, m.usersSource, l.source+", which lacks allow_anonymous,")
+		if m.Passwords != nil && !m.sharesUsers && !l.hasUsers { // the users belong to another listener
+			m.listeners[i].limit = cmp.Or(l.limit, l.source)
 		}
 	}
 	if m.hasPlugin && m.Passwords != nil && m.ACL == nil {
@@ -147,6 +153,11 @@ func (m *Mosquitto) read(c Container, name string, seen map[string]bool) {
 func (m *Mosquitto) apply(c Container, option, value, source string) bool {
 	words, current := strings.Fields(strings.ToLower(value)), &m.listeners[len(m.listeners)-1]
 	isTrue, isAnonymous := words[0] == "true" || words[0] == "1", strings.HasSuffix(option, "allow_anonymous")
+	if isPlugin := slices.Contains(pluginOptions, option) && option != "plugin_load"; isPlugin || option == "password_file" || option == "plugin_use" {
+		definesUsers := !strings.HasSuffix(value, "_acl_file.so") && !strings.HasSuffix(value, "_sqlite.so")
+		current.hasUsers = current.hasUsers || definesUsers
+		m.sharesUsers = m.sharesUsers || definesUsers && (option == "global_plugin" || option != "plugin_use" && !m.isPerListener)
+	}
 	pluginOption := strings.TrimPrefix(strings.TrimPrefix(option, "plugin_opt_"), "auth_opt_")
 	if pluginOption != option && m.plugin != "" {
 		if pluginOption != m.plugin {

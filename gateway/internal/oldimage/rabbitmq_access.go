@@ -135,6 +135,8 @@ func (r *RabbitMQ) ClosedListener(prefix, port string) string {
 	keys := r.under(prefix + "listeners.tcp")
 	isOpen := func(key string) bool { value := r.settings[key].value; return value != "none" && !isLoopback(value) }
 	switch {
+	case prefix == "" && isLoopback(r.c.Env["RABBITMQ_NODE_IP_ADDRESS"]):
+		return "RABBITMQ_NODE_IP_ADDRESS"
 	case r.settings[prefix+"listeners.tcp"].value == "none":
 		return r.place(prefix + "listeners.tcp")
 	case len(keys) > 0 && !slices.ContainsFunc(keys, isOpen):

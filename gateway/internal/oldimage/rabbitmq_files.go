@@ -22,11 +22,21 @@ var (
 	erlangText            = regexp.MustCompile(`(default_user|default_pass|default_vhost)[\s,']*<<"([^"]+)">>`)
 	erlangList            = regexp.MustCompile(`\b(auth_backends|auth_mechanisms|loopback_users|default_user_tags|default_permissions|` +
 		`tcp_listeners|ssl_listeners)[\s,'"]*\[((?:"[^"]*"|[^\]"])*)\]`)
-	erlangItem = regexp.MustCompile(`<<"([^"]*)">>|\{[^{}]*\}|[^,\s]+`)
-	erlangAtom = regexp.MustCompile(`<<"[^"]*">>|(\w+)(?:[\s,']*(?:(\[\s*\]|true\b|false\b)|<<"(guest)">>))?`)
+	erlangItem     = regexp.MustCompile(`<<"([^"]*)">>|\{[^{}]*\}|[^,\s]+`)
+	erlangLoopback = regexp.MustCompile(`\{\s*127(\s*,\s*\d+){3}\s*\}`)
+	erlangAtom     = regexp.MustCompile(`<<"[^"]*">>|(\w+)(?:[\s,']*(?:(\[\s*\]|true\b|false\b)|<<"(guest)">>))?`)
 
-	erlangManagementTLS = regexp.MustCompile(`(?s)rabbitmq_management\b.*?(\bssl\s*,\s*true|ssl_config)`)
-	erlangMQTTTLS       = regexp.MustCompile(`(?s)rabbitmq_mqtt\b.*?(tcp_listeners[\s,]*\[\s*\]|ssl_listeners[^\]]*\b1883\b)`)
+	// erlangClosedPorts has the terms with which a plugin's port needs TLS or serves only the
+	// loopback, and the assignment in rabbitmq.conf that has the same effect.
+	erlangClosedPorts = []struct {
+		term       *regexp.Regexp
+		key, value string
+	}{
+		{regexp.MustCompile(`(?s)rabbitmq_management\b.*?(\bssl\s*,\s*true|ssl_config)`), "management.listener.ssl", "true"},
+		{regexp.MustCompile(`(?s)rabbitmq_management\b.*?\bip\s*,\s*("127\.|"::1"|"localhost"|\{\s*127\b)`), "management.tcp.ip", "localhost"},
+		{regexp.MustCompile(`(?s)rabbitmq_mqtt\b.*?(tcp_listeners[\s,]*\[\s*(\]|\{\s*("127\.|"::1"|"localhost"|\{\s*127\b))|ssl_listeners[^\]]*\b1883\b)`),
+			"mqtt.listeners.tcp", "none"},
+	}
 	// erlangPlugins matches the sections in which MQTT and STOMP use the same keys for themselves.
 	erlangPlugins = regexp.MustCompile(`(?s)rabbitmq_(mqtt|stomp)\b.*?(\{\s*rabbit\s*,|-rabbit\s|$)`)
 )
@@ -133,12 +143,10 @@ func (r *RabbitMQ) readErlang(source, text string) {
 	take(erlangDefinitions, text, func(m []string, set func(string, string)) { set(definitionsKeys[0], m[1]) })
 	take(erlangText, core, func(m []string, set func(string, string)) { set(m[1], m[2]) })
 	take(erlangList, core, func(m []string, set func(string, string)) { r.setList(m[1], m[2], set) })
-	// The terms of the plugins are only searched for ports that need TLS.
-	if at := erlangManagementTLS.FindStringIndex(text); at != nil {
-		r.settings["management.listener.ssl"] = confLine{"true", source, lineAt(at[1])}
-	}
-	if at := erlangMQTTTLS.FindStringIndex(text); at != nil {
-		r.settings["mqtt.listeners.tcp"] = confLine{"none", source, lineAt(at[1])}
+	for _, closed := range erlangClosedPorts {
+		if at := closed.term.FindStringIndex(text); at != nil {
+			r.settings[closed.key] = confLine{closed.value, source, lineAt(at[1])}
+		}
 	}
 	// Paths and other strings are no keys. In arguments, however, quotes may surround whole terms.
 	if strings.HasSuffix(source, ".config") {
@@ -165,7 +173,7 @@ func (r *RabbitMQ) setList(name, items string, set func(key, value string)) {
 		name = "listeners." + kind
 	}
 	maps.DeleteFunc(r.settings, func(key string, _ confLine) bool { return key == name || strings.HasPrefix(key, name+".") })
-	found := erlangItem.FindAllStringSubmatch(items, -1)
+	found := erlangItem.FindAllStringSubmatch(erlangLoopback.ReplaceAllString(items, `"localhost"`), -1)
 	if found == nil {
 		set(name, "none")
 	}

@@ -17,6 +17,7 @@ func TestEntriesThatOnlyRabbitMQCanStoreAreSkipped(t *testing.T) {
 "topic_permissions": [{"user": "app", "vhost": "v", "exchange": "", "write": ".*", "read": ".*"},
 	{"user": "app", "vhost": "v", "exchange": "x", "write": "\\p{Xan}", "read": ".*"}],
 "policies": [{"vhost": "v", "name": "p", "pattern": "^z", "priority": 1.5, "definition": {"max-length": 1}}],
+"parameters": [{"vhost": "v", "component": "operator_policy", "name": "o", "value": {"pattern": "^(a(?1)?b)$", "definition": {"max-length": 1}}}],
 "global_parameters": [{"name": "cluster_name", "value": ""}],
 "exchanges": [{"vhost": "v", "name": "x", "type": "topic", "arguments": {"alternate-exchange": 5}}, {"vhost": "v", "name": "y", "type": "x-lvc"}],
 "queues": [{"vhost": "v", "name": "a", "arguments": {"x-consumer-timeout": "soon"}}, {"vhost": "v", "name": "LONG"}, {"vhost": "*", "name": "c"},
@@ -50,4 +51,11 @@ func TestTheDryRunCountsPoliciesAndAllWarnings(t *testing.T) {
 	}
 	f.want(200, "POST definitions?counts=true&dry_run=true", `{"policies":[`+strings.Join(policies, ",")+`]}`,
 		`{"created":{"policies":10000},"warnings":300}`, `\"10000\" in vhost \"/\" was NOT imported`)
+}
+
+func TestAnOldExportKeepsItsPasswords(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.want(204, "POST definitions", `{"rabbit_version": "3.5.7", "users": [{"name": "old", "password_hash": "`+strings.Repeat("A", 27)+`="}]}`)
+	f.want(200, "GET users/old", ``, "rabbit_password_hashing_md5")
 }
