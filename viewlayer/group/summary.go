@@ -2,6 +2,7 @@ package group
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -13,6 +14,8 @@ type Summary struct {
 	Type    Type
 	Members []MemberSummary
 	Offsets []Bookmark // by topic and partition; the start offsets of a share group
+	// Remembered has the Kafka names of the topics that the group reads even without members.
+	Remembered []string
 }
 
 // MemberSummary is a member in a Summary.
@@ -113,6 +116,7 @@ func (c *Coordinator) summarize(n groupName, rawHead []byte) (s Summary, err err
 		s.Members = append(s.Members, member)
 	}
 	if h.kind != Share {
+		s.Remembered = slices.Sorted(maps.Keys(c.rememberedBy(n)))
 		s.Offsets, err = c.storedBookmarks(n)
 	}
 	return s, err

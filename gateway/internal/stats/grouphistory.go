@@ -168,7 +168,8 @@ func (st *Stats) FallingBehind(vhost string) map[string]float64 {
 	return all
 }
 
-// TopicsOfGroup returns the topics in which a group has committed or that its members subscribe to.
+// TopicsOfGroup returns the topics in which a group has committed or that its members subscribe to,
+// and the until-read topics that keep their records for it.
 func (st *Stats) TopicsOfGroup(vhost string, g *group.Summary) (ids []topic.ID) {
 	for _, b := range g.Offsets {
 		ids = append(ids, b.Topic)
@@ -183,6 +184,11 @@ func (st *Stats) TopicsOfGroup(vhost string, g *group.Summary) (ids []topic.ID) 
 			if t, err := st.Topics.FindKafka(vhost, name); err == nil {
 				ids = append(ids, t.ID)
 			}
+		}
+	}
+	for _, name := range g.Remembered {
+		if t, err := st.Topics.FindKafka(vhost, name); err == nil && t.AckPolicy == topic.UntilRead {
+			ids = append(ids, t.ID)
 		}
 	}
 	slices.SortFunc(ids, func(a, b topic.ID) int { return slices.Compare(a[:], b[:]) })
