@@ -1,12 +1,15 @@
 package e2e
 
 import (
+	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
@@ -47,7 +50,13 @@ func TestGoingBackToDeletedRecordsIsReported(t *testing.T) {
 	t.Parallel()
 	began := time.Now().Add(-time.Second)
 	b := startUntilRead(t)
-	awaitStored(t, b, "orders", 0)
+	// A fetch that meets the deletion would raise the same problem, with another detail.
+	await(t, "the records are deleted", func() error {
+		if first, _ := client.Bounds(t, b, "orders"); first[0] != 3 {
+			return fmt.Errorf("the topic starts at %d", first[0])
+		}
+		return nil
+	})
 	for to, warns := range map[string]bool{"1": true, began.Format(time.RFC3339): true, "3": false, "latest": false} {
 		out, status := admin.RunCommand(t, harness.Command{Args: []string{"group", "reset", "audit", "orders", "-to", to, "-http", b.HTTP}})
 		if status != 0 || strings.Contains(out, "has deleted its messages before offset 3") != warns {
@@ -57,4 +66,21 @@ func TestGoingBackToDeletedRecordsIsReported(t *testing.T) {
 	_, err := kadm.NewClient(client.Kafka(t, b)).ListOffsetsAfterMilli(t.Context(), began.UnixMilli(), "orders")
 	must(t, err)
 	admin.AwaitAPI(t, b, "overview", `"kind":"read-too-late"`, "searched for a time", "group.replay_window")
+}
+
+func TestAStoppedGroupIsShownAsAReaderBeforeItsFirstCommit(t *testing.T) {
+	t.Parallel()
+	b := startKeeping(t)
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders", amqp.Table{"x-ack-policy": "until-read"})
+	joined := make(chan struct{}, 1)
+	consumer := client.Kafka(t, b, kgo.ConsumerGroup("audit"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
+		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { joined <- struct{}{} }))
+	<-joined
+	consumer.Close()
+	for args, want := range map[string]string{"topic show orders": "audit", "group show audit": "orders"} {
+		out, _ := admin.RunCommand(t, harness.Command{Args: append(strings.Fields(args), "-http", b.HTTP)})
+		if !strings.Contains(out, want) {
+			t.Errorf("%s does not name %s:\n%s", args, want, out)
+		}
+	}
 }

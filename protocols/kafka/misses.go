@@ -3,6 +3,7 @@ package kafka
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -68,14 +69,17 @@ func (r *fetchReader) findMiss(t *fetchTarget, end int64, batches []record.Batch
 	res.miss.records += transaction.Removed(store, res.shard, from, end)
 }
 
+// asConsumer describes the client in a problem.
+func (c *connection) asConsumer() string {
+	return "the Kafka consumer at " + strings.TrimPrefix(c.host(), "/")
+}
+
 // noteMisses counts the misses of an answer that is sent.
 func (r *fetchReader) noteMisses(results []fetchResult) {
 	for i := range results {
 		if res := &results[i]; res.miss.records > 0 {
 			r.conn.missed.raise(res.shard, res.miss.end)
-			r.conn.server.opts.Topics.NoteMiss(res.topic, topic.MissKafka, res.miss.records, func() string {
-				return "the Kafka consumer at " + r.conn.host()
-			})
+			r.conn.server.opts.Topics.NoteMiss(res.topic, topic.MissKafka, res.miss.records, r.conn.asConsumer)
 		}
 	}
 }
@@ -88,9 +92,7 @@ func (r *fetchReader) noteOvertaken(offset int64, res *fetchResult) {
 	}
 	from := max(offset, r.conn.missed.raise(res.shard, res.start))
 	removed := transaction.Removed(r.conn.server.opts.Store, res.shard, from, res.start)
-	r.conn.server.opts.Topics.NoteIncident(topic.IncidentOvertaken, res.topic.Namespace, res.topic.Name, removed, func() string {
-		return "the Kafka consumer at " + r.conn.host()
-	})
+	r.conn.server.opts.Topics.NoteIncident(topic.IncidentOvertaken, res.topic.Namespace, res.topic.Name, removed, r.conn.asConsumer)
 }
 
 // noteEarlySeek notes an incident if a search by time has led to the first offset that is left, and
@@ -100,7 +102,7 @@ func (c *call) noteEarlySeek(t *topic.Topic, sh logstore.Shard, millis, first in
 	isBeforeWindow := millis > 0 && millis < o.Now().Add(-o.ReplayWindow).UnixMilli() // 0 means earliest
 	if t.AckPolicy == topic.UntilRead && isBeforeWindow && transaction.Removed(o.Store, sh, 0, first) > 0 {
 		o.Topics.NoteIncident(topic.IncidentReadTooLate, t.Namespace, t.Name, 1, func() string {
-			return "the Kafka consumer at " + c.conn.host() + ", which searched for a time before the replay window"
+			return c.conn.asConsumer() + ", which searched for a time before the replay window"
 		})
 	}
 }
