@@ -277,6 +277,10 @@ func (c *client) configure(kind kmsg.ConfigResourceType, name string, settings .
 		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: settings[i], Value: &settings[i+1]})
 	}
 	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}
+	var login []kgo.Opt
+	if kind == kmsg.ConfigResourceTypeBroker { // once there are users, that takes an administrator
+		login = append(login, kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism()))
+	}
 	c.insist(c.name+" configures its group", func(ctx context.Context) error {
 		return c.newVisit(ctx).withKafka(func(k *kgo.Client) error {
 			res, err := req.RequestWith(ctx, k)
@@ -284,7 +288,7 @@ func (c *client) configure(kind kmsg.ConfigResourceType, name string, settings .
 				return err
 			}
 			return kerr.ErrorForCode(res.Resources[0].ErrorCode)
-		})
+		}, login...)
 	})
 }
 
