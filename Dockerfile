@@ -1,4 +1,4 @@
-# Packs the static binary that make has built. Nothing is downloaded. See docs/containers.md.
+# Packs the static binary that make has built. Nothing is downloaded. See docs/operate/containers.md.
 #
 #   make image                                  # for amd64 and arm64, on any system
 #   make build && docker build -t polylog .     # for this machine, on Linux

@@ -17,7 +17,7 @@ func (o *Options) refoundingAdvice() string {
 		return ""
 	}
 	return "; if an empty node created the cluster before this node started, " +
-		"keep this log, and see \"Mistakes\" in docs/recovery.md"
+		"keep this log, and see \"Mistakes\" in docs/operate/recovery.md"
 }
 
 // timeoutCause returns the likely reason why JetStream is not responding.

@@ -19,7 +19,7 @@ const (
 
 // clock provides the cluster's time. It uses this machine's clock while that agrees with a majority
 // of the nodes, and otherwise the majority's time. It advances with the monotonic clock, so a wall
-// clock jump has no effect until it has been compared. See docs/design/cluster.md#clocks.
+// clock jump has no effect until it has been compared. See docs/internals/cluster.md#clocks.
 type clock struct {
 	self   string
 	wall   func(time.Time) int64 // wall clock in Unix ns; tests inject skew

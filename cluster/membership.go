@@ -19,7 +19,7 @@ const (
 	// quietAfter is how long a node may be silent before it stops counting toward quorum.
 	quietAfter = 8 * beatEvery
 	// stuckAfter is how long writes may be stuck, despite a reachable majority, before new writes
-	// are rejected. It outlasts one election (docs/cluster.md, "Failover").
+	// are rejected. It outlasts one election (docs/operate/cluster.md, "Failover").
 	stuckAfter = 12 * time.Second
 	// pauseThreshold is the tick delay above which this process assumes that it was paused. Missed
 	// heartbeats are then not blamed on the other nodes.

@@ -3,7 +3,7 @@ package cluster
 import "time"
 
 // A sender has chunks in flight at any load, and higher load makes them larger. Its busy time is
-// therefore weighted by how full the chunks are (docs/design/gateway.md#busy-time).
+// therefore weighted by how full the chunks are (docs/internals/gateway.md#busy-time).
 
 // busyChunks is the minimum number of full chunks in flight that counts as 100% load. Fewer do not
 // keep all nodes busy, and a single chunk of chunkMax bytes must not trigger the alert.

@@ -1,4 +1,4 @@
-# A primary, a warm standby, and SeaweedFS as their S3 server (docs/disaster-recovery.md):
+# A primary, a warm standby, and SeaweedFS as their S3 server (docs/operate/disaster-recovery.md):
 #
 #   make image && docker compose -f deploy/compose-standby.yml up -d
 #

@@ -1,4 +1,4 @@
-# Three nodes that are one broker. docs/kubernetes.md says how to apply this file.
+# Three nodes that are one broker. docs/operate/kubernetes.md says how to apply this file.
 # `scripts/chart.sh render` makes it from the Helm chart.
 apiVersion: policy/v1
 kind: PodDisruptionBudget

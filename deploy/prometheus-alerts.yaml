@@ -1,4 +1,4 @@
-# Alerts for Prometheus. docs/monitoring.md says how to scrape the broker, and names the two jobs.
+# Alerts for Prometheus. docs/operate/monitoring.md says how to scrape the broker, and names the two jobs.
 # It also says how to point the runbook URLs at your own copy of the manual.
 groups:
   - name: polylog-nodes

@@ -22,7 +22,7 @@ func TestAReleaseGetsEveryFileThatTheManualNames(t *testing.T) {
 // wantWholeManual checks that dir has the manual, and each file that it links to or deploys with.
 func wantWholeManual(t *testing.T, dir string) {
 	t.Helper()
-	names := []string{"README.md", "docs/kubernetes.md", "deploy/debian/polylog.service", "docker-compose.yml"}
+	names := []string{"README.md", "docs/operate/kubernetes.md", "deploy/debian/polylog.service", "docker-compose.yml"}
 	must(t, fs.WalkDir(os.DirFS(dir), ".", func(page string, _ fs.DirEntry, err error) error {
 		if err != nil || filepath.Ext(page) != ".md" {
 			return err

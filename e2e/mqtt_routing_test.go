@@ -31,7 +31,7 @@ func TestMQTTRuleGathersDevicesInOneKafkaTopic(t *testing.T) {
 	client.ExpectFields(t, "map[pump6:pump6/telemetry pump7:pump7/telemetry]", topics)
 }
 
-// This test follows "A Kafka topic for a filter" in docs/mqtt.md.
+// This test follows "A Kafka topic for a filter" in docs/develop/mqtt.md.
 func TestMQTTFilterGetsAKafkaTopicOfItsOwn(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})

@@ -28,7 +28,7 @@ func TestPackagedBrokerRunsAsItsUnitSays(t *testing.T) {
 	must(t, client.ExpectText(execute(t, out, nil, filepath.Join(out, name, "polylog"), "version"), "v1.2.3-4-gabc"))
 	must(t, client.ExpectText(execute(t, out, nil, "dpkg-deb", "--field", name+".deb"), "Version: 1.2.3.4.gabc"))
 	execute(t, out, nil, "dpkg-deb", "--extract", name+".deb", system)
-	for _, file := range []string{"docs/kubernetes.md", "deploy/prometheus-alerts.yaml", "deploy/grafana-dashboard.json", "deploy/chart/values.schema.json"} {
+	for _, file := range []string{"docs/operate/kubernetes.md", "deploy/prometheus-alerts.yaml", "deploy/grafana-dashboard.json", "deploy/chart/values.schema.json"} {
 		execute(t, root, nil, "cmp", file, filepath.Join(out, name, file))
 		execute(t, root, nil, "cmp", file, filepath.Join(system, "usr/share/doc/polylog", file))
 	}

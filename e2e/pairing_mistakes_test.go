@@ -20,7 +20,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// cutoverGuide has the steps of docs/cutover.md. Those with a space are commands.
+// cutoverGuide has the steps of docs/migrate/switching.md#switch-to-kafka. Those with a space are
+// commands.
 var cutoverGuide = []string{
 	"exchange pair events -topic-per key",
 	"move billing -to-group billing -topics auto -timeout 1s",

@@ -20,7 +20,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// A cluster is switched to TLS as docs/tls.md says. Then a node with an empty disk joins it.
+// A cluster is switched to TLS as docs/operate/tls.md says. Then a node with an empty disk joins
+// it.
 func TestClusterSwitchesToTLS(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)

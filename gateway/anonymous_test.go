@@ -15,7 +15,7 @@ import (
 )
 
 func TestHardeningAdviceCoversEveryAnonymousSetting(t *testing.T) {
-	manual, err := os.ReadFile("../docs/security.md")
+	manual, err := os.ReadFile("../docs/operate/security.md")
 	if err != nil {
 		t.Fatal(err)
 	}

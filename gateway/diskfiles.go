@@ -25,7 +25,8 @@ func (g *Gateway) diskFiles() *stats.DiskFiles {
 	return f
 }
 
-// measureDirectory sums the disk space of the files, by their names in docs/design/log-format.md.
+// measureDirectory sums the disk space of the files, by their names in
+// docs/internals/log-format.md.
 func measureDirectory(dir string) *stats.DiskFiles {
 	f, linked, files := new(stats.DiskFiles), map[uint64]bool{}, 0
 	// A file that goes away meanwhile takes no space, so errors are passed over. The walk comes to

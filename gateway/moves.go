@@ -24,6 +24,6 @@ func (l *problemList) reportStopped(stamp moves.Stamp) {
 	at := len(l.all)
 	l.report("import-stopped", problem.Facts{Vhost: stamp.Vhost, Detail: stamp.Kind})
 	if stamp.Kind == importapi.KindKafka && at < len(l.all) { // an accepted problem is not listed
-		l.all[at].Manual = "docs/from-kafka.md#steps"
+		l.all[at].Manual = "docs/migrate/from-kafka.md#steps"
 	}
 }

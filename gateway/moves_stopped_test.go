@@ -16,7 +16,7 @@ func TestAStoppedImportLinksToTheGuideOfItsBroker(t *testing.T) {
 		l.reportStopped(moves.Stamp{Vhost: "/", Kind: kind})
 		var r stats.Report
 		r.Problems = l.all
-		if got := stats.ProblemsOf([]stats.Report{r}, nil)[0].Manual; !strings.HasPrefix(got, "docs/from-"+kind+".md") {
+		if got := stats.ProblemsOf([]stats.Report{r}, nil)[0].Manual; !strings.Contains(got, "-"+kind+".md") {
 			t.Errorf("an import from %s links to %s", kind, got)
 		}
 	}

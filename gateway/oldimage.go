@@ -45,7 +45,7 @@ func (o Options) isImage() bool { return o.Config.Set()["container.guess"] != ""
 
 // clusterAdvice names the settings that make one cluster of several containers.
 const clusterAdvice = "give each POLYLOG_CLUSTER_LISTEN, POLYLOG_CLUSTER_ADVERTISE, POLYLOG_CLUSTER_SEEDS, " +
-	"POLYLOG_CLUSTER_SECRET and POLYLOG_NODE, as docs/containers.md shows"
+	"POLYLOG_CLUSTER_SECRET and POLYLOG_NODE, as docs/operate/containers.md shows"
 
 // checkNoOldPeers fails if a node without a cluster stands in the place of one of several brokers.
 func (o Options) checkNoOldPeers() error {

@@ -186,7 +186,7 @@ func TestAcceptedProblemIsNeitherShownNorAlerted(t *testing.T) {
 	if strings.Contains(overview, "producer-retention") || b.figure(`polylog_problems_by_kind{kind="producer-retention"}`) != 0 {
 		t.Errorf("the accepted problem is there: %s", overview)
 	}
-	if !strings.Contains(overview, `add sync to problems.accept.","manual":"docs/concepts.md#what-a-confirm-means"`) {
+	if !strings.Contains(overview, `add sync to problems.accept.","manual":"docs/start/concepts.md#durability-publisher-confirms-and-fsync"`) {
 		t.Errorf("the other problem lacks its step or its page: %s", overview)
 	}
 	for kind, want := range map[string]string{"damage": "not a kind of problem that can be accepted", "mised": `did you mean "missed"?`} {

@@ -11,7 +11,7 @@ import (
 
 // The setting vhosts changes between starts, and the nodes of a cluster may differ in it for a
 // while. No node may serve a vhost that is marked as deleted
-// (docs/design/access.md#deleting-a-vhost).
+// (docs/internals/access.md#deleting-a-vhost).
 
 const (
 	unmarkStep = time.Second

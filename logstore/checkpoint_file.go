@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// A checkpoint file is a header and blocks of items. docs/design/log-format.md describes the
+// A checkpoint file is a header and blocks of items. docs/internals/log-format.md describes the
 // layout.
 //
 //	header, 64 bytes: [8] "PLOGCKP1", u32 version, u32 zero, u64 seq, u64 next shard, u64 shards, u64 keys,

@@ -6,7 +6,7 @@ import (
 )
 
 // While low disk space blocks publishers, the cleaner also rewrites segments that it would normally
-// skip (docs/design/cleaning.md#a-full-disk).
+// skip (docs/internals/cleaning.md#a-full-disk).
 
 const (
 	// A segment is rewritten if more than 1/minDeadDivisor of its bytes are dead.

@@ -16,7 +16,7 @@ const cleaningReserveName = datadir.CleaningReserve
 
 // cleaningReserve is disk space that the store reserves as its log grows. The cleaner must copy a
 // segment's live records before it can free the segment. Without a reserve, a few live records per
-// segment could keep the disk full forever (docs/design/cleaning.md#a-full-disk).
+// segment could keep the disk full forever (docs/internals/cleaning.md#a-full-disk).
 type cleaningReserve struct {
 	s *Store
 	// mu is held while the cleaner uses the space and while a segment file is made, so that no new

@@ -6,8 +6,9 @@
 //   - A transaction is applied completely or not at all. Its conditions are checked at its position
 //     in the order.
 //   - A Durable commit survives a killed process, and with SyncAlways also a power loss.
-//   - Records are readable once they are as durable as the sync policy requires. They are read in
-//     offset order, and never after being deleted.
+//   - Records are readable once they are as durable as the sync policy requires. An Unsynced read
+//     sees those of Lazy and Early transactions, such as transient messages, before the fsync.
+//     Records are read in offset order, and never after being deleted.
 //   - The same transactions in the same order lead to the same state (Hash), whether the store
 //     orders them itself or follows a replicated log (Sequencer).
 //   - Every record that has not been deleted is in a local segment, or in a bucket object to which
@@ -34,6 +35,6 @@
 //	floors.go, remote.go      dropping their local copies, and reading them back
 //	pack.go, stub.go          writing records straight to the bucket, and reading those
 //
-// docs/design/log-format.md describes the files. The packages segment and record encode them, and
-// vfs is the file system.
+// docs/internals/log-format.md describes the files. The packages segment and record encode them,
+// and vfs is the file system.
 package logstore

@@ -12,7 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// This is a second reader of the files, written from docs/design/log-format.md and from nothing
+// This is a second reader of the files, written from docs/internals/log-format.md and from nothing
 // else: it shares no code with the store. It tells what is in a file in words, and panics where the
 // document is not obeyed.
 

@@ -9,7 +9,7 @@ import (
 
 // A segment's fraction of live offsets is a poor estimate of its live bytes if batches are shared,
 // record sizes vary widely, or the segment holds mostly key updates. So the cleaner measures the
-// bytes (docs/design/cleaning.md#measuring-dead-bytes).
+// bytes (docs/internals/cleaning.md#measuring-dead-bytes).
 
 const (
 	// useBytes is the approximate metadata and index overhead for each shard that references a

@@ -5,7 +5,7 @@ import "time"
 // A sync and its goroutine handoffs cost far more CPU than a message. At moderate rates on a fast
 // disk, nearly every message would get its own sync. A log that syncs very often therefore limits
 // itself to one sync per paceInterval, as long as throughput holds. If clients wait for confirms,
-// throughput drops and pacing stops (docs/design/log.md#paced-syncs).
+// throughput drops and pacing stops (docs/internals/log.md#fsync-pacing).
 
 const (
 	paceInterval = time.Millisecond

@@ -15,7 +15,7 @@ import (
 )
 
 // A direct write uploads large batches in a pack, and commits a stub for each. Only the small stubs
-// then pass through the log (docs/design/direct.md). This file has the writer's side,
+// then pass through the log (docs/internals/direct.md). This file has the writer's side,
 // pack_upload.go makes the packs, and stub.go reads through the stubs.
 
 // Packing configures direct writes to the bucket.

@@ -18,7 +18,7 @@ import (
 // producedBatch returns a batch of the values as a producer compresses it, with its own encoder.
 func producedBatch(t *testing.T, codec record.Codec, encoder func(io.Writer) io.WriteCloser, values ...[]byte) record.Batch {
 	t.Helper()
-	const posLength, posCRC, posAttributes = 8, 17, 21 // as in docs/design/log-format.md
+	const posLength, posCRC, posAttributes = 8, 17, 21 // as in docs/internals/log-format.md
 	raw := bytes.NewBuffer(bytes.Clone(batchOf(1, make([]string, len(values))...).Bytes()[:record.HeaderSize]))
 	z := encoder(raw)
 	for delta, value := range values {

@@ -11,7 +11,7 @@ type Times struct {
 	Ordering time.Duration // checking and applying transactions, without waits for the writer
 	Writing  time.Duration // time spent in write calls
 	// Syncing counts only the syncs of large groups. Small groups keep the disk syncing at any load,
-	// because more transactions then share each sync. See docs/design/gateway.md#busy-time.
+	// because more transactions then share each sync. See docs/internals/gateway.md#busy-time.
 	Syncing time.Duration
 	Syncs   timing.Counts // sync latencies of all groups
 }

@@ -4,7 +4,7 @@ import "github.com/polylog-broker/polylog/logstore/vfs"
 
 // A sync of tens of megabytes holds up every other sync on that disk, and so every confirm. Files
 // that are synced only once complete therefore start writeback incrementally
-// (docs/design/cleaning.md#sparing-the-logs-syncs).
+// (docs/internals/cleaning.md#erasure).
 
 // writebackBytes is how much data is written back at a time. It must be a power of two.
 const writebackBytes = 1 << 20

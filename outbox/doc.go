@@ -14,5 +14,5 @@
 //   - outboxhttp lists pending, failed and abandoned messages, and resends them.
 //
 // Side effects outside the database, such as email or HTTP calls, can still happen twice. See
-// docs/outbox.md in the repository for all guarantees.
+// docs/develop/outbox.md in the repository for all guarantees.
 package outbox

@@ -17,7 +17,7 @@ fill_with_helm() {
 
 manifest() {
 	cat <<-'END'
-		# Three nodes that are one broker. docs/kubernetes.md says how to apply this file.
+		# Three nodes that are one broker. docs/operate/kubernetes.md says how to apply this file.
 		# `scripts/chart.sh render` makes it from the Helm chart.
 	END
 	helm template polylog deploy/chart --no-hooks --kube-version 1.29.0 --values deploy/kubernetes-values.yaml 2> >(grep -v 'symbolic link' >&2) |

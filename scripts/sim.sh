@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds and runs what needs the simulation (docs/design/testing.md).
+# Builds and runs what needs the simulation (docs/internals/testing.md).
 #
 #   scripts/sim.sh test [ARGUMENT]...   go test, with the tests that call sim.Test in simulated time
 #   scripts/sim.sh flag                 prints the flag for that, or fails and says why not
@@ -16,7 +16,7 @@ flag() {
 	local list
 	if ! list=$(CGO_ENABLED=0 go -C "$root" run ./e2e/sim/overlay bin/overlay); then
 		echo "The simulation is unavailable with $(go env GOVERSION). make test and go test work without it." >&2
-		echo 'See docs/design/testing.md#tests-in-simulated-time for its requirements.' >&2
+		echo 'See docs/internals/testing.md#tests-in-simulated-time for its requirements.' >&2
 		return 1
 	fi
 	echo "-overlay=$list"

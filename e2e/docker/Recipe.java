@@ -3,7 +3,7 @@ import java.util.List;
 import org.testcontainers.containers.GenericContainer;
 import org.testcontainers.containers.wait.strategy.Wait;
 
-/** Starts the image for Kafka and MQTT by the recipe of docs/containers.md, and runs a script with both ports. */
+/** Starts the image for Kafka and MQTT by the recipe of docs/operate/containers.md, and runs a script with both ports. */
 public class Recipe {
     public static void main(String[] args) throws Exception {
         int port;

@@ -2,7 +2,7 @@ import com.rabbitmq.client.ConnectionFactory;
 import org.testcontainers.rabbitmq.RabbitMQContainer;
 import org.testcontainers.utility.DockerImageName;
 
-/** Starts the image by the recipe of docs/containers.md, and prints a message that went through it. */
+/** Starts the image by the recipe of docs/operate/containers.md, and prints a message that went through it. */
 public class StandIn {
     public static void main(String[] args) throws Exception {
         try (var broker = new RabbitMQContainer(DockerImageName.parse("polylog").asCompatibleSubstituteFor("rabbitmq"))) {

@@ -22,7 +22,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// These tests hold the default settings to the times of a failover in docs/cluster.md.
+// These tests hold the default settings to the times of a failover in docs/operate/cluster.md.
 const (
 	afterKill    = time.Second
 	afterSilence = 3 * time.Second

@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// TestFailoverTimes prints the table of docs/cluster.md. It needs an idle machine.
+// TestFailoverTimes prints the table of docs/operate/cluster.md. It needs an idle machine.
 func TestFailoverTimes(t *testing.T) {
 	seed.Soak(t)
 	const rounds = 5

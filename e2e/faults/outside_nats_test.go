@@ -17,7 +17,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// startOutsideNATS starts a NATS server as docs/cluster.md asks for one, and returns its URL.
+// startOutsideNATS starts a NATS server as docs/operate/cluster.md asks for one, and returns its
+// URL.
 func startOutsideNATS(t *testing.T) string { return admin.StartOutsideNATS(t, nil) }
 
 func startClusterOn(t *testing.T, url string) *harness.Cluster {

@@ -20,7 +20,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// These tests hold the default settings to the times in docs/cluster.md.
+// These tests hold the default settings to the times in docs/operate/cluster.md.
 
 // pulse is a cluster with a publisher on each node and a producer for each partition. Each client
 // has one message in flight, and waits for it as long as it takes.

@@ -8,7 +8,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// StartNATS starts a NATS server in this process, as docs/cluster.md asks. secure may be nil.
+// StartNATS starts a NATS server in this process, as docs/operate/cluster.md asks. secure may be
+// nil.
 func StartNATS(dir string, secure *tls.Config) (*server.Server, error) {
 	const limit = time.Minute
 	s, err := server.NewServer(&server.Options{

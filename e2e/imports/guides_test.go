@@ -33,11 +33,11 @@ type guide struct {
 var indentedBlock = regexp.MustCompile(`(?m)^\n( {4,}\S.*\n)+`)
 
 func openGuide(t *testing.T, b *harness.Broker, name string, replacements ...string) *guide {
-	page, err := os.ReadFile("../../docs/" + name)
+	page, err := os.ReadFile("../../docs/migrate/" + name)
 	must(t, err)
 	g, here := &guide{t: t, b: b, env: os.Environ(), dir: t.TempDir()}, strings.NewReplacer(replacements...)
 	sections := slices.DeleteFunc(strings.Split(string(page), "\n## "), func(s string) bool {
-		return strings.Contains(s, "\n    $ ") || strings.HasPrefix(s, "The migration gate") // that one has no step
+		return strings.Contains(s, "\n    $ ")
 	})
 	for _, block := range indentedBlock.FindAllString(strings.Join(sections, "\n## "), -1) {
 		g.blocks = append(g.blocks, regexp.MustCompile(`\n +`).Split(here.Replace(strings.TrimSpace(block)), -1))

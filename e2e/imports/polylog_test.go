@@ -56,7 +56,7 @@ func TestImportFromPolylogWarnsOfWhatItDoesNotCarry(t *testing.T) {
 			t.Parallel()
 			for _, flag := range []string{" -dry-run", ""} {
 				run := startImport(t, b, kind+" "+c.arguments+flag)
-				run.ends(t, c.status, append(c.words, polylogWarning, "docs/sizing.md#split-vhosts-over-clusters")...)
+				run.ends(t, c.status, append(c.words, polylogWarning, "docs/operate/sizing.md#split-vhosts-over-clusters")...)
 				if _, end, _ := strings.Cut(run.out.String(), polylogReminder); end == "" || strings.Contains(end, "warning:") {
 					t.Errorf("the reminder is not at the end:\n%s", &run.out)
 				}

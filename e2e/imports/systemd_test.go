@@ -62,6 +62,6 @@ func startAsUnit(t *testing.T, fillIn *strings.Replacer) *command {
 	// systemd splits $NAME into words, and not ${NAME}.
 	args = regexp.MustCompile(`\$\{\w+\}`).ReplaceAllString(args, `"$0"`)
 	cmd := exec.Command("sh", "-c", `ulimit -c 0 && exec "$0" `+args, binary)
-	cmd.Env = append(find(unit, `(?m)^Environment=(.*)`), find("docs/from-rabbitmq.md", `(?m)^([A-Z_]+=.*)`)...)
+	cmd.Env = append(find(unit, `(?m)^Environment=(.*)`), find("docs/reference/import-rabbitmq.md", `(?m)^([A-Z_]+=.*)`)...)
 	return startProcess(t, cmd)
 }

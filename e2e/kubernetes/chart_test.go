@@ -217,7 +217,7 @@ func TestChartServesSTOMP(t *testing.T) {
 
 // example returns the first YAML below a heading of the manual's page.
 func example(t *testing.T, heading string) string {
-	page, err := os.ReadFile(filepath.Join(root, "docs/kubernetes.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs/operate/kubernetes.md"))
 	must(t, err)
 	_, text, _ := strings.Cut(string(page), "### "+heading)
 	_, text, _ = strings.Cut(text, "```yaml")

@@ -125,7 +125,8 @@ func (s *setup) complete(root string) (err error) {
 	return err
 }
 
-// choose returns the named pages, or all if none is named. "docs/tls.md" may be named "tls".
+// choose returns the named pages, or all if none is named. "docs/operate/tls.md" may be named
+// "tls".
 func choose(pages []page, names []string) ([]page, error) {
 	if len(names) == 0 {
 		return pages, nil

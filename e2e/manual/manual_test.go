@@ -33,7 +33,7 @@ var featurePages = []string{
 	"operating",
 	"policies",
 	"queues",
-	"recovery",
+	"recovery-rehearsal",
 	"schemas",
 	"security",
 	"sizing",

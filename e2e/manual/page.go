@@ -26,7 +26,7 @@ type step struct {
 // readPages returns the pages that have a session.
 func readPages(tree fs.FS) ([]page, error) {
 	var names []string
-	for _, pattern := range []string{"docs/*.md", "docs/reference/*.md"} {
+	for _, pattern := range []string{"docs/*.md", "docs/*/*.md"} {
 		found, err := fs.Glob(tree, pattern)
 		if err != nil {
 			return nil, err

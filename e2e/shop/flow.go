@@ -3,7 +3,8 @@
 // message once and in order. The clients are amqp091-go, franz-go and Paho, and they reconnect when
 // a node fails.
 //
-// The tests verify docs/tutorial.md, and the demo reuses part of the package. Start with flow.go.
+// The tests verify docs/start/tutorial.md, and the demo reuses part of the package. Start with
+// flow.go.
 package shop
 
 import (

@@ -14,9 +14,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
-// The shop makes the moves of docs/tutorial.md under load, and then takes each of them back. Without
-// kills every service handles each message once, and each customer's in order. With kills, also in
-// the middle of the operator's commands, no service misses a message.
+// The shop makes the moves of docs/start/tutorial.md under load, and then takes each of them back.
+// Without kills every service handles each message once, and each customer's in order. With kills,
+// also in the middle of the operator's commands, no service misses a message.
 
 func TestShopChangesProtocolsOnOneNode(t *testing.T) {
 	t.Parallel()

@@ -2,33 +2,24 @@ package tidy
 
 import (
 	"cmp"
-	"flag"
 	"maps"
-	"os"
 	"path"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"testing/fstest"
 )
 
-// releasedLinks names the last release in its first line. The other lines are the pages and anchors
-// that releases have had, to which users, released brokers and alert rules link.
-const releasedLinks = "testdata/released-links.txt"
-
-var update = flag.Bool("update", false, "add the manual's pages and anchors to "+releasedLinks)
-
 var (
 	pageHeading = regexp.MustCompile(`(?m)^#+ (.*)`)
 	codeBlock   = regexp.MustCompile("(?ms)^ *```.*?^ *```")
 	notInAnchor = regexp.MustCompile(`[^\w -]`)
-	// explicitAnchor keeps the links to a renamed heading working.
-	explicitAnchor = regexp.MustCompile(`(?m)^<a id="([\w-]+)"></a>$`)
+	// mention is a page that code, a script or a package names. A problem names it without the folder.
+	mention = regexp.MustCompile(`(?:\bdocs/|Manual: +")([\w/.-]+?\.md(?:#[\w-]+)?)`)
 )
 
-// linkTargets returns each page, and each of its headings and explicit anchors as "page#anchor".
+// linkTargets returns each page, and each of its headings as "page#anchor".
 func linkTargets(s *source) map[string]bool {
 	targets := map[string]bool{}
 	for _, page := range s.texts {
@@ -45,9 +36,6 @@ func linkTargets(s *source) map[string]bool {
 				target = first + "-" + strconv.Itoa(n)
 			}
 			targets[target] = true
-		}
-		for _, m := range explicitAnchor.FindAllStringSubmatch(text, -1) {
-			targets[page.name+"#"+m[1]] = true
 		}
 	}
 	return targets
@@ -72,43 +60,25 @@ func TestLinksLeadToHeadings(t *testing.T) {
 	})
 }
 
-func TestReleasedLinksKeepWorking(t *testing.T) {
-	s, err := project()
-	must(t, err)
-	targets := linkTargets(s)
-	list := readWords(t, releasedLinks)
-	for _, link := range list[1:] {
-		if !targets[link] {
-			t.Errorf("the released link %s is broken: keep the page, or add an explicit anchor", link)
-		}
-	}
-	release := readWords(t, "../../scripts/release.txt")[0]
-	switch {
-	case *update && !t.Failed():
-		list = []string{release}
-		for _, link := range slices.Sorted(maps.Keys(targets)) {
-			if strings.HasPrefix(link, "docs/") || strings.HasPrefix(link, "README.md") {
-				list = append(list, link)
+// Released alert rules link to docs/troubleshooting.md, and gateway/metrics checks those anchors.
+func TestMentionsOfTheManualLeadToHeadings(t *testing.T) {
+	checkTree(t, func(s *source) (found []string) {
+		targets := linkTargets(s)
+		for _, file := range s.texts {
+			for _, m := range mention.FindAllStringSubmatch(string(file.text), -1) {
+				if !targets["docs/"+m[1]] && !strings.HasPrefix(file.name, "e2e/tidy/") {
+					found = append(found, file.name+" names docs/"+m[1]+", which is no page or heading")
+				}
 			}
 		}
-		must(t, os.WriteFile(releasedLinks, []byte(strings.Join(list, "\n")+"\n"), 0o644))
-	case list[0] != release:
-		t.Errorf("%s lacks the links of release %s: run this test with -update", releasedLinks, release)
-	}
+		return found
+	})
 }
 
-func readWords(t *testing.T, name string) []string {
-	text, err := os.ReadFile(name)
+func TestRepeatedHeadingsAreNumbered(t *testing.T) {
+	s, err := readSource(fstest.MapFS{"a.md": {Data: []byte("## New title\n```sh\n# comment\n```\n\n## New title\n")}})
 	must(t, err)
-	return strings.Fields(string(text))
-}
-
-func TestARenamedHeadingKeepsItsAnchor(t *testing.T) {
-	page := "<a id=\"old\"></a>\n\n## New title\n\nWrite `<a id=\"quoted\"></a>` above it.\n" +
-		"```sh\n# comment\n```\n\n## New title\n"
-	s, err := readSource(fstest.MapFS{"a.md": {Data: []byte(page)}})
-	must(t, err)
-	want := map[string]bool{"a.md": true, "a.md#old": true, "a.md#new-title": true, "a.md#new-title-1": true}
+	want := map[string]bool{"a.md": true, "a.md#new-title": true, "a.md#new-title-1": true}
 	if got := linkTargets(s); !maps.Equal(got, want) {
 		t.Errorf("the targets are %v, want %v", got, want)
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // keysPage has the table that gives each prefix of the log's keys to one package.
-const keysPage = "docs/design/log-format.md"
+const keysPage = "docs/internals/log-format.md"
 
 var (
 	keysRow  = regexp.MustCompile("(?m)^\\| `([a-z/]+)` \\| (`.*`) \\|$")

@@ -37,7 +37,7 @@ func TestTieredLogOpensInTheThirdReleaseOnlyWithoutObjects(t *testing.T) {
 }
 
 // leaveTheBucket moves records to the bucket, and then goes back to a release by the steps of
-// docs/upgrading.md.
+// docs/operate/upgrading.md.
 func leaveTheBucket(t *testing.T, released string, nodes []*harness.Broker, start func() error) {
 	stop := func() {
 		for _, b := range nodes {

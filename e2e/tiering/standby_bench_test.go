@@ -19,8 +19,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 )
 
-// These benchmarks measure the figures of docs/disaster-recovery.md. Run them with -benchtime 1x.
-// The bucket is the first S3 server that E2E_S3 names, or else a directory.
+// These benchmarks measure the figures of docs/operate/disaster-recovery.md. Run them with
+// -benchtime 1x. The bucket is the first S3 server that E2E_S3 names, or else a directory.
 
 const uploadedMetric = "polylog_tier_uploaded_bytes_total"
 
@@ -148,8 +148,8 @@ func createSessions(b *testing.B, broker *harness.Broker, n int) {
 	all.Wait()
 }
 
-// BenchmarkStandbyPromotion measures the time from killing a standby with 5 GB to the first confirm.
-// It needs 15 GB of disk.
+// BenchmarkStandbyPromotion measures the time from killing a standby with 5 GB to the first
+// confirm. It needs 15 GB of disk.
 func BenchmarkStandbyPromotion(b *testing.B) {
 	env := snapshotEnv(b, "10s")
 	broker, standby := harness.Start(b, harness.Options{Alone: true, Env: env}), admin.StartStandby(b, env)
@@ -167,8 +167,8 @@ func BenchmarkStandbyPromotion(b *testing.B) {
 	b.ReportMetric(time.Since(began).Seconds(), "s-to-confirm")
 }
 
-// BenchmarkStandbyCluster measures the standby's age after a leader change with 500 MB, and then the
-// time of a failover to three nodes.
+// BenchmarkStandbyCluster measures the standby's age after a leader change with 500 MB, and then
+// the time of a failover to three nodes.
 func BenchmarkStandbyCluster(b *testing.B) {
 	env := snapshotEnv(b, "10s")
 	c, standby := harness.StartCluster(b, harness.ClusterOptions{Env: env}), admin.StartStandby(b, env)

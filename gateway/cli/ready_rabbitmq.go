@@ -58,7 +58,7 @@ func runRabbitMQCheck(ctx context.Context, env Env, args []string) int {
 	}
 	route, known := rabbitMQChecks[words[0]]
 	if words[0] == "join_cluster" {
-		return env.Misused("this is Polylog, and the node has not joined a cluster: set POLYLOG_CLUSTER_SEEDS to form one (see docs/containers.md)")
+		return env.Misused("this is Polylog, and the node has not joined a cluster: set POLYLOG_CLUSTER_SEEDS to form one (see docs/operate/containers.md)")
 	}
 	if !known {
 		return env.Misused("this is Polylog, which supports only the health checks of "+

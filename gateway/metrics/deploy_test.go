@@ -161,8 +161,8 @@ func TestWhatTheManualSaysToAlertOnHasAnAlert(t *testing.T) {
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("the pages are %q, %v", pages, err)
 	}
-	reference, _ := filepath.Glob("../../docs/reference/*.md") // the pattern is valid
-	for _, page := range append(pages, reference...) {
+	inFolders, _ := filepath.Glob("../../docs/*/*.md") // the pattern is valid
+	for _, page := range append(pages, inFolders...) {
 		sentences := advice.FindAllString(readShipped(t, strings.TrimPrefix(page, "../../")), -1)
 		for _, name := range metricName.FindAllString(strings.Join(sentences, " "), -1) {
 			if !strings.Contains(alerts, name) {

@@ -1,5 +1,5 @@
 // Package datadir defines the data directory's file names that several packages need. They are part
-// of the on-disk format and must not change (docs/design/log-format.md).
+// of the on-disk format and must not change (docs/internals/log-format.md).
 package datadir
 
 const (

@@ -1,4 +1,5 @@
-// Package direct decides which writes to direct topics wait for an upload (docs/design/direct.md).
+// Package direct decides which writes to direct topics wait for an upload
+// (docs/internals/direct.md).
 //
 // Writes of large messages always wait. Any other write waits only if two conditions hold. First,
 // waiting must not slow the producer down. Second, the write is large, the node's direct topics are

@@ -2,7 +2,7 @@
 //
 // A feed replaces the private queues of all subscribers with the same binding, so that a broadcast
 // is stored once. The broker declares it as a stream, exempts it from policies, and deletes it when
-// its last reader in the cluster leaves (docs/design/stomp.md#feeds).
+// its last reader in the cluster leaves (docs/internals/stomp.md#feeds).
 package feed
 
 import (

@@ -8,7 +8,7 @@
 // accepts it in a transaction (see Gate). Either the acceptance or the revocation then fails.
 //
 // An offer is identified by its offset in the index topic, and a queue by its shard. The package
-// has no clock and does no I/O. See docs/design/queues.md#node-failures.
+// has no clock and does no I/O. See docs/internals/queues.md#node-failures.
 package offers
 
 import (

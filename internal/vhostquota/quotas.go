@@ -1,5 +1,5 @@
 // Package vhostquota measures what each vhost uses, and refuses requests beyond its quotas
-// (docs/policies.md#quotas).
+// (docs/operate/policies.md#quotas).
 //
 // Usage is derived from the log and is never stored, so it cannot drift, and no transaction depends
 // on a shared counter. Each view registers how to count its own objects, and asks for admission

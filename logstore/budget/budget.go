@@ -11,7 +11,7 @@
 //   - Sweep evicts stalled clients when others are waiting for their memory.
 //
 // The package uses no clock or goroutine. A nil *Budget is unlimited, as are its accounts and
-// reservations. See docs/decisions/0028-one-memory-budget.md for the rationale.
+// reservations. See docs/internals/decisions/0028-one-memory-budget.md for the rationale.
 package budget
 
 import (

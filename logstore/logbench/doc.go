@@ -8,5 +8,5 @@
 // The log is measured through its public API with its default options. The package removes its
 // files afterwards.
 //
-// Start with run.go, which lists the measurements. docs/design/testing.md explains the rows.
+// Start with run.go, which lists the measurements. docs/internals/testing.md explains the rows.
 package logbench

@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/internal/bitmap"
 )
 
-// ParseBitmap decodes b as a portable 64-bit Roaring bitmap (docs/design/log-format.md). It
+// ParseBitmap decodes b as a portable 64-bit Roaring bitmap (docs/internals/log-format.md). It
 // validates b first, in one pass, because the library trusts its input. A bad count could cause a
 // huge allocation, and unsorted values cause wrong results or panics.
 func ParseBitmap(b []byte) (*roaring64.Bitmap, error) {

@@ -2,7 +2,7 @@
 //
 // A segment file has a header and a sequence of entries. Sealing adds an index of the batches in
 // those entries. Until then the index is in memory (MemIndex), and a header of zeros follows the
-// last entry. docs/design/log-format.md describes every byte.
+// last entry. docs/internals/log-format.md describes every byte.
 //
 // This package treats an entry as a sequence number, opaque metadata and batches, and a shard as a
 // sort key. Package logstore interprets the metadata.

@@ -184,7 +184,7 @@ var capabilitiesServed = []string{
 }
 
 // Clients choose their behaviour by product and version, so these two name the dialect that the
-// broker speaks (docs/design/amqp.md#the-dialect).
+// broker speaks (docs/internals/amqp.md#the-dialect).
 const (
 	dialectProduct = "RabbitMQ"
 	dialectVersion = "3.13.0"

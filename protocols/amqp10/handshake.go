@@ -29,7 +29,7 @@ const (
 	vhostPrefix  = "vhost:"
 	defaultVhost = "/"
 
-	// Clients choose their behaviour by product and version (docs/design/amqp.md).
+	// Clients choose their behaviour by product and version (docs/internals/amqp.md).
 	dialectProduct = "RabbitMQ"
 	dialectVersion = "4.2.0"
 )

@@ -3,8 +3,8 @@ package amqp10
 import "github.com/polylog-broker/polylog/viewlayer/exchange"
 
 // Publishes and outcomes are committed in the background. A request waits for those that it could
-// overtake with a visible result (docs/design/amqp.md#the-order-of-requests). Only the reader calls
-// the methods in this file.
+// overtake with a visible result (docs/internals/amqp.md#the-order-of-requests). Only the reader
+// calls the methods in this file.
 
 // settled waits until all that the connection has published and settled so far is committed.
 func (c *connection) settled() error { return c.settledPast(c.passesUploads) }

@@ -3,7 +3,7 @@ package access
 // Two rules give rights because a grant is absent: anonymous clients have a default, and the
 // patterns of an ACL file serve users without a permission. The rows of this file remember a grant
 // that was there, so that taking it away gives nothing
-// (docs/decisions/0122-taking-away-never-gives.md).
+// (docs/internals/decisions/0122-taking-away-never-gives.md).
 
 // hasAnonymousDefault reports whether anonymous clients still have all rights in the default vhost.
 // The first row that allows them something replaces those rights for good.

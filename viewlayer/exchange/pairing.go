@@ -18,7 +18,7 @@ import (
 )
 
 // A pairing records that an exchange and some topics should get each other's messages. Routing
-// ignores it, and sees only ordinary bindings and settings (docs/design/cutover.md#pairings).
+// ignores it, and sees only ordinary bindings and settings (docs/internals/cutover.md#pairings).
 // This file stores pairings and lists their topics.
 
 const (

@@ -1,5 +1,5 @@
 // Package policy stores each vhost's policies, operator policies, limits and parameters
-// (docs/policies.md).
+// (docs/operate/policies.md).
 //
 // A policy applies settings to the queues and exchanges whose names match its pattern. Matching
 // happens once, and the result is stored with the queue or exchange as an Applied. All nodes

@@ -15,7 +15,7 @@ import (
 // After a cutover, a message that goes to an event topic is omitted from the queue. A cutover may
 // begin or end between routing and commit. A Gathering therefore always builds the queue's copy and
 // records which topics get the same message. It decides whether to omit the copy before each commit
-// attempt (docs/design/cutover.md).
+// attempt (docs/internals/cutover.md).
 
 // topicCopy is a message's record in a topic that could be the event topic of a cutover.
 type topicCopy struct {

@@ -6,7 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A single node can deliver messages before their fsync (docs/design/log.md#early-delivery). The
+// A single node can deliver messages before their fsync (docs/internals/log.md#early-delivery). The
 // publisher asks for that with Txn.Early, and Store grants it if all messages qualify.
 
 // earliness tracks whether a gathering's messages qualify.

@@ -15,8 +15,8 @@ import (
 )
 
 // Records written to a topic after its import can be copied back to the source Kafka cluster, to
-// allow a rollback (docs/design/kafka-rollback.md). Each partition's progress is stored next to its
-// import key, as the fields of BackPosition encoded as uvarints.
+// allow a rollback (docs/internals/kafka-rollback.md). Each partition's progress is stored next to
+// its import key, as the fields of BackPosition encoded as uvarints.
 
 // BackPosition is the progress of copying a partition back to Kafka. All committed records from
 // Finish up to the local offset Here are in Kafka, below its offset There. The stored position may

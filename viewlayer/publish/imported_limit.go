@@ -11,7 +11,7 @@ import (
 // When a topic is copied back to Kafka, one record that is too large for Kafka would block all
 // later records. The topic's max.message.bytes therefore applies to publishers of every protocol.
 // Messages without a publisher are exempt, because rejecting them would lose them
-// (docs/design/kafka-rollback.md).
+// (docs/internals/kafka-rollback.md).
 
 // offsetHeaderBytes is the size of the offset header that may be added when a record is copied to
 // Kafka.

@@ -18,7 +18,8 @@ import (
 )
 
 // A cutover hands a queue's future messages to a group that reads them from event topics. The
-// queue's consumers finish its backlog. cutover_rollback.go reverses it (docs/design/cutover.md).
+// queue's consumers finish its backlog. cutover_rollback.go reverses it
+// (docs/internals/cutover.md).
 
 // Cutover is an operator's request to cut a queue over to event topics, or to roll that back.
 type Cutover struct {

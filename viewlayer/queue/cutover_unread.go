@@ -14,7 +14,7 @@ import (
 
 // A cutover normally starts the group at the ends of the topics, because the queue has had the
 // earlier messages. If the group has read a topic before, that can skip records which nobody has
-// handled. This file decides what happens to them (docs/design/cutover.md#unread-records).
+// handled. This file decides what happens to them (docs/internals/cutover.md#unread-records).
 
 // metadataGroups is an optional extension of Groups that stores metadata with the offsets.
 type metadataGroups interface {

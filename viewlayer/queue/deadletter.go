@@ -14,7 +14,7 @@ import (
 
 // A message dies when it is rejected, expires, is pushed out by a length limit or exceeds the
 // delivery limit. The transaction that removes it also appends its dead letters, so after any crash
-// the message is in its queue or in the targets (docs/decisions/0033-dead-letters.md).
+// the message is in its queue or in the targets (docs/internals/decisions/0033-dead-letters.md).
 
 // deadLettering is a queue's dead-letter configuration.
 type deadLettering struct {

@@ -17,7 +17,7 @@ import (
 
 // An expired message behind an unexpired one is "buried". It normally stays until it reaches the
 // head, which may never happen. With a deadline for erasure it is withdrawn from the middle of its
-// queue instead (docs/design/cleaning.md#erasure).
+// queue instead (docs/internals/cleaning.md#erasure).
 
 const (
 	// buriedPasses is how many passes begin within the deadline. A pass spares messages that expired

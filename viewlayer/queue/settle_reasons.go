@@ -6,7 +6,7 @@ import (
 )
 
 // A message's counters say how often it was requeued, but not why. So each node counts a queue's
-// requeues by reason, in memory (docs/reference/metrics.md#returns).
+// requeues by reason, in memory (docs/reference/metrics.md#requeue-reasons).
 
 // returnReasons are the names of the reasons in the API and the metrics. Undelivered has none,
 // because no consumer gets such a message twice.

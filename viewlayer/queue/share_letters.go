@@ -23,7 +23,7 @@ import (
 //
 // If the letter cannot be written at that moment, for whatever reason, the record is parked. It
 // stays unsettled in the share's retry shard for a delay of 0, and the Retrier writes the letter
-// later (docs/decisions/0351-share-groups-park-dead-letters.md).
+// later (docs/internals/decisions/0351-share-groups-park-dead-letters.md).
 
 // failingGroups is an optional extension of Groups that knows the settings of share groups.
 type failingGroups interface {

@@ -13,7 +13,7 @@ import (
 // never waits for one: it starts the download and returns an error. The dispatcher and streamers
 // then retry indefinitely, the Expirer in its next round, and client requests for a few seconds. A
 // queue whose first message is cold can therefore still be counted, purged and deleted
-// (docs/design/tiering.md#cold-reads).
+// (docs/internals/tiering.md#cold-reads).
 
 // hasRemoteHead reports whether the first waiting message of a partition may be in the bucket. The
 // caller holds the taking lock.

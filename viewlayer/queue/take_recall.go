@@ -14,7 +14,7 @@ import (
 
 // Only the node that has preclaimed messages knows which of its claims are undelivered. So another
 // node recalls them: it writes the key recall/<topic id><node>, and that node requeues its
-// preclaimed messages and removes the key (docs/design/queues.md#recalling-claims).
+// preclaimed messages and removes the key (docs/internals/queues.md#recalling-claims).
 //
 // The requester removes its key after a timeout. Another requester must not mistake that for a
 // reply, so the key ends with recallSeparator and a unique value once all nodes support this.

@@ -9,7 +9,7 @@ import (
 
 // freshFor is how long a catch-up serves later misfits too, so that a flood of them costs few round
 // trips. A change that a node has not confirmed waits as long before it is answered
-// (docs/design/schemas.md#changes-in-a-cluster).
+// (docs/internals/schemas.md#changes-in-a-cluster).
 const freshFor = 100 * time.Millisecond
 
 func isFresh(since, now time.Time) bool { return !now.Before(since) && now.Sub(since) < freshFor }

@@ -11,7 +11,7 @@ import (
 )
 
 // A full bucket takes no snapshot, and perhaps not even a round. Deleting must depend on neither,
-// or the bucket would stay full (docs/design/tiering.md#snapshots).
+// or the bucket would stay full (docs/internals/tiering.md#snapshots).
 
 // noteWrite learns from the outcome of an upload whether the bucket is full.
 func (o *Owner) noteWrite(err error) {

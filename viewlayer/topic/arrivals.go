@@ -10,7 +10,7 @@ import (
 // A record of a Kafka producer has the producer's time, which may be hours off either way. A queue
 // that adopts the topic needs the time of the arrival for its TTL. So the retention sweep notes how
 // far an implicit topic has come, and the adoption stores those notes in the topic
-// (docs/design/queues.md#adoption).
+// (docs/internals/queues.md#adoption).
 
 const (
 	arrivalsMax        = 16  // marks of a partition

@@ -13,7 +13,8 @@ import (
 // A device could open an application's topic to all devices by publishing to its name first. So the
 // application's creation adopts the topic, which then has the rights of one that was created first.
 // Topics from before revision 4 are exempt: applications have been told for long that those exist,
-// and would lock a fleet out at their next start (docs/decisions/0122-taking-away-never-gives.md).
+// and would lock a fleet out at their next start
+// (docs/internals/decisions/0122-taking-away-never-gives.md).
 
 // adoptableKey holds the time in Unix milliseconds from which MQTT's topics are not exempt.
 const adoptableKey = "adoptable-since"

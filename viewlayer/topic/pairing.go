@@ -8,7 +8,7 @@ import (
 )
 
 // Package exchange pairs topics with exchanges, and finds topics that are connected to one in only
-// one direction (docs/design/cutover.md#pairings). This file has the catalog's part of that.
+// one direction (docs/internals/cutover.md#pairings). This file has the catalog's part of that.
 
 // configRouteWarn lets an operator mark a topic's missing route or binding as intended.
 const configRouteWarn = "route.warn"

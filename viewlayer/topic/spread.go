@@ -4,7 +4,7 @@ import "context"
 
 // Spread waits until the other nodes of a cluster check messages by what the transaction seq has
 // stored: a change of schemas, or of the schema rules of some topics. It reports whether all live
-// nodes have confirmed that (docs/design/schemas.md#changes-in-a-cluster).
+// nodes have confirmed that (docs/internals/schemas.md#changes-in-a-cluster).
 type Spread func(ctx context.Context, seq uint64, topics []ID) (isEverywhere bool)
 
 // AttachSpread makes each change of a topic's SchemaRule wait for the other nodes.

@@ -1,5 +1,5 @@
 // STOMP over WebSocket with @stomp/stompjs, in Node.js and in Chromium. With BEYOND_RABBITMQ in its environment it also sends bytes that are no
-// text, and runs the page of docs/stomp.md, which reads a Kafka topic. Its packages are in stomp/package.json.
+// text, and runs the page of docs/develop/stomp.md, which reads a Kafka topic. Its packages are in stomp/package.json.
 'use strict'
 const fs = require('node:fs')
 const http = require('node:http')
@@ -117,7 +117,7 @@ function checkGuide() {
     await produce(0, 'a')
     await produce(0, 'b')
 
-    const [, html] = /```html\n(.*?)```/s.exec(fs.readFileSync(path.join(__dirname, '../../../docs/stomp.md'), 'utf8'))
+    const [, html] = /```html\n(.*?)```/s.exec(fs.readFileSync(path.join(__dirname, '../../../docs/develop/stomp.md'), 'utf8'))
     const tab = await open(html.replace('ws://127.0.0.1:15674/ws', brokerURL).replace('/queue/prices', `/queue/${topic}`))
     const shows = async (...want) => {
       await tab.page.locator('li').nth(want.length - 1).waitFor()

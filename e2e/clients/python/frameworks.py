@@ -1,4 +1,4 @@
-"""The recipes of docs/frameworks.md: applications with default settings feed a Kafka consumer, and their workers keep running."""
+"""The recipes of docs/migrate/frameworks.md: applications with default settings feed a Kafka consumer, and their workers keep running."""
 
 import contextlib
 import json

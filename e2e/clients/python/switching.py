@@ -1,4 +1,4 @@
-"""Migrates a framework's application from AMQP to Kafka and back, under traffic, by the recipes of docs/frameworks.md.
+"""Migrates a framework's application from AMQP to Kafka and back, under traffic, by the recipes of docs/migrate/frameworks.md.
 
 The arguments select checks, and FRAMEWORK selects the application. Each application reads these commands from its standard
 input, and prints `@done` after each:

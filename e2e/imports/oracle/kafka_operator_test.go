@@ -10,7 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// These are the steps of docs/from-kafka.md, and the checks of what the command says meanwhile.
+// These are the steps of docs/migrate/from-kafka.md, and the checks of what the command says
+// meanwhile.
 
 const (
 	ticksMax = 1000

@@ -38,7 +38,8 @@ var kafkaVerbs = map[string]struct {
 
 func sortedVerbs() []string { return slices.Sorted(maps.Keys(kafkaVerbs)) }
 
-// The excuses are the rows of docs/from-kafka.md#what-differs-from-one-kafka, word for word.
+// The excuses are the rows of docs/reference/import-kafka.md#what-differs-from-one-kafka, word for
+// word.
 const (
 	namedLoss   excuse = "A group lacks records, or a table keeps a deleted key."
 	namedRepeat excuse = "A group repeats records."

@@ -40,7 +40,7 @@ func TestRealKafkaClusterMovesInAsOne(t *testing.T) {
 }
 
 func TestTheGuideListsTheExcusesOfKafka(t *testing.T) {
-	guide, err := os.ReadFile("../../../docs/from-kafka.md")
+	guide, err := os.ReadFile("../../../docs/reference/import-kafka.md")
 	must(t, err)
 	_, section, _ := strings.Cut(string(guide), "\n## What differs from one Kafka\n")
 	section, _, _ = strings.Cut(section, "\n## ")

@@ -25,7 +25,7 @@ const (
 	namedCaveat excuse = "named: the queue's verdict had told of this difference"
 )
 
-// These are exactly the list of docs/from-rabbitmq.md#what-differs-from-one-broker.
+// These are exactly the list of docs/reference/import-rabbitmq.md#what-differs-from-one-broker.
 const (
 	otherExchange excuse = "excused: a message that has crossed to RabbitMQ shows another exchange"
 	killRepeats   excuse = "excused: a kill of the command has repeated a message"

@@ -21,7 +21,7 @@ var (
 	shownPosition = regexp.MustCompile(`after position (\d+) will be missing`)
 )
 
-// Operator runs the commands in the tables of docs/recovery.md. It replaces only paths and
+// Operator runs the commands in the tables of docs/operate/recovery.md. It replaces only paths and
 // addresses, and stands in for systemd.
 type Operator struct {
 	t                *testing.T
@@ -56,7 +56,7 @@ func runFileCommand(args ...string) error {
 // Follow runs the steps that stand under a heading of the page.
 func (o *Operator) Follow(heading string) {
 	o.t.Helper()
-	page, err := os.ReadFile("../../docs/recovery.md") // a test runs in its folder below e2e
+	page, err := os.ReadFile("../../docs/operate/recovery.md") // a test runs in its folder below e2e
 	client.Must(o.t, err)
 	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")

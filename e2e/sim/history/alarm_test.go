@@ -35,7 +35,8 @@ type lowDisk struct {
 }
 
 // avoidAlarms draws a quota instead of an alarm in two cases. A node that idles for a week would
-// measure its disk too often. And an alarm drops undelivered messages (docs/undelivered.md).
+// measure its disk too often. And an alarm drops undelivered messages
+// (docs/develop/undelivered.md).
 func (d *drawer) avoidAlarms() {
 	if !d.has("idle") && !slices.ContainsFunc(d.flows, keeps) {
 		return

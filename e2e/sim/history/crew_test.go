@@ -11,8 +11,8 @@ import (
 )
 
 // Takes slide only while workers on several nodes drain a backlog
-// (docs/design/queues.md#sliding-takes). A history with a crew builds such a backlog, and then runs
-// commands and faults that race with those takes.
+// (docs/internals/queues.md#sliding-takes). A history with a crew builds such a backlog, and then
+// runs commands and faults that race with those takes.
 
 // addCrew adds workers and a backlog to the queues of half of the clusters that are not steady.
 func (d *drawer) addCrew(length time.Duration) {

@@ -68,7 +68,7 @@
 // (excuses_test.go). A fault excuses only the affected node (troubles_test.go). The summary shows
 // how often each check ran and how often it was excused.
 //
-// A failing history is minimized automatically (docs/design/testing.md).
+// A failing history is minimized automatically (docs/internals/testing.md).
 //
 // Start with script_test.go, account_test.go and deliveries_test.go. To add a feature, client or
 // fault, add a row in flow_test.go, clients_test.go or faults_test.go. Write a scene instead if the

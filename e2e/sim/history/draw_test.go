@@ -74,7 +74,7 @@ func draw(seed uint64, nodes int) script {
 	}
 	if d.IntN(2) == 0 { // as on a network volume
 		syncs := pick(d.Rand, "3ms", "10ms", "20ms")
-		if nodes > 1 { // with slower ones, a node may not catch up under load; see docs/cluster.md
+		if nodes > 1 { // with slower ones, a node may not catch up under load; see docs/operate/cluster.md
 			syncs = "3ms"
 		}
 		d.add("syncs", syncs)

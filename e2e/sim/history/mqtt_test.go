@@ -21,8 +21,9 @@ const sessionSeconds = 30 * 24 * 3600
 func keepSession(c *client) { c.session = state.NewInMemory() }
 
 // abandonPublishes keeps the QoS 2 publishers from resending their unconfirmed messages. A restore
-// drops the broker's packet ids, so it could store those twice (docs/recovery.md). The publishers
-// then reuse the ids, which must lose no new message. The caller has stopped all clients.
+// drops the broker's packet ids, so it could store those twice (docs/operate/recovery.md). The
+// publishers then reuse the ids, which must lose no new message. The caller has stopped all
+// clients.
 func (w *world) abandonPublishes() {
 	for _, c := range w.clients {
 		if c.reader == nil && c.session != nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// A cluster deals only to workers that wait at a calm queue (docs/design/queues.md#dealing). Most
-// histories have a feature that forbids it, or workers that keep requeueing and leaving. In a steady
-// history most messages are dealt, so that the faults meet claims of that kind.
+// A cluster deals only to workers that wait at a calm queue (docs/internals/queues.md#dealing).
+// Most histories have a feature that forbids it, or workers that keep requeueing and leaving. In a
+// steady history most messages are dealt, so that the faults meet claims of that kind.
 
 // steadyEvery is how many histories of three nodes there are for a steady one.
 const steadyEvery = 3

@@ -20,7 +20,7 @@ import (
 // A vhost is deleted in three steps. The table marks it, which ends its connections. Its contents
 // are removed, in transactions that have the mark as their condition, so that a slow node cannot
 // harm a new vhost of the same name. A little later the contents are removed once more, with all
-// that the closing connections still wrote, and then the mark (docs/design/access.md).
+// that the closing connections still wrote, and then the mark (docs/internals/access.md).
 
 const (
 	// DeletionGrace is how long the connections of a deleted vhost may take to end.

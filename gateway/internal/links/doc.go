@@ -1,4 +1,5 @@
-// Package links runs shovels, federation and MQTT bridges (docs/links.md, docs/design/links.md).
+// Package links runs shovels, federation and MQTT bridges (docs/operate/links.md,
+// docs/internals/links.md).
 //
 // A link forwards messages from a source to a target. It is defined by a runtime parameter and runs
 // on the leader. Guarantees:

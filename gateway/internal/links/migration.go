@@ -15,7 +15,7 @@ import (
 )
 
 // During a side-by-side migration, the importer forwards messages between a vhost and its source.
-// A link between the same two would forward them again (docs/design/side-by-side.md#loops).
+// A link between the same two would forward them again (docs/internals/side-by-side.md#loops).
 
 // reachEnd connects to one end of the link. The link then forwards nothing while that end is the
 // source of a migration into the opposite end.

@@ -1,4 +1,4 @@
-// Package page serves the web UI, which is embedded in the binary (docs/web-ui.md).
+// Package page serves the web UI, which is embedded in the binary (docs/operate/web-ui.md).
 //
 // The UI is an ordinary client of the management API, so its files contain no broker data and need
 // no authentication. They are served without a build step. Start with files/main.js.

@@ -1,5 +1,5 @@
 // Package plan chooses the commands that switch a vhost's services from AMQP to Kafka. It reads
-// only its input, and changes nothing (docs/design/cutover.md#plans).
+// only its input, and changes nothing (docs/internals/cutover.md#plans).
 //
 // Every event topic copies an existing binding, so it gets exactly that binding's messages. Where
 // no such topic is possible, a group reads the queue itself, and producers use an entry topic.

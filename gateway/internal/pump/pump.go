@@ -2,7 +2,7 @@
 //
 // Delivery is at least once: a message is acknowledged only after the target has stored it. The
 // prefetch depends on the message size, the target's free capacity, and the side effects of
-// requeueing a message (docs/design/imports.md#quorum-queues).
+// requeueing a message (docs/internals/imports.md#quorum-queues).
 //
 // The Owner provides the connections and decides when a pump runs. Start with Pump.Run.
 package pump
@@ -192,7 +192,7 @@ var ErrFull = errors.New("the queue is at its length limit here, or the disk is 
 
 // window returns how many unacknowledged messages the pump may hold. A crash requeues them all,
 // which counts towards a RabbitMQ quorum queue's delivery limit. While messages may be at that
-// limit, the pump therefore holds only one (docs/design/imports.md#quorum-queues).
+// limit, the pump therefore holds only one (docs/internals/imports.md#quorum-queues).
 func (p *Pump) window() int {
 	room, _ := p.To.Room(p.ctx, false) // cannot fail, because it sends no query
 	switch {

@@ -7,7 +7,7 @@ import (
 )
 
 // Each node counts the deliveries of queues and the publishes to exchanges for its own clients. The
-// asked node fetches the counts of the objects that it describes (docs/design/gateway.md).
+// asked node fetches the counts of the objects that it describes (docs/internals/gateway.md).
 
 // readingsQuestion asks a node for its readings of queues, or of exchanges.
 type readingsQuestion struct {

@@ -11,7 +11,8 @@ import (
 )
 
 // Connections, channels and consumers are known only to their node. Each node filters and sorts its
-// own, and sends those up to the page's end. The asked node merges them (docs/design/gateway.md).
+// own, and sends those up to the page's end. The asked node merges them
+// (docs/internals/gateway.md).
 
 // The lists that each node has a part of.
 const (

@@ -15,7 +15,7 @@ type Problem struct {
 	Node     string `json:"node,omitempty"` // empty if the problem is the cluster's
 	Problem  string `json:"problem"`
 	NextStep string `json:"next_step"`
-	Manual   string `json:"manual,omitempty"` // the page that explains it, such as docs/tls.md
+	Manual   string `json:"manual,omitempty"` // the page that explains it, such as docs/operate/tls.md
 	// CountedSince is when the sentence's count of past losses began, in Unix ms.
 	CountedSince int64 `json:"counted_since_ms,omitempty"`
 }

@@ -1,6 +1,6 @@
 // Package queueinfo defines an AMQP 0-9-1 extension for asking whether a queue is a stream. Links
-// between two Polylog brokers use it (docs/design/links.md#remote-streams), so its strings and JSON
-// fields must not change.
+// between two Polylog brokers use it (docs/internals/links.md#remote-streams), so its strings and
+// JSON fields must not change.
 package queueinfo
 
 const (

@@ -12,7 +12,7 @@ import (
 // Dealing (dispatch by the log) distributes the offsets after a shard's cursor among the consumers
 // that have credit. The result is a list of ordinary operations in the transaction's own entry, so
 // replay does not deal again. Every node must compute the same operations, so this file, including
-// its constants, is part of the format (docs/design/log-format.md#dealing).
+// its constants, is part of the format (docs/internals/log-format.md#dealing).
 
 const (
 	// DesksMax is the most shards that one transaction can dispatch from.

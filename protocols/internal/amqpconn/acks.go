@@ -3,7 +3,7 @@ package amqpconn
 import "time"
 
 // A node of a cluster gathers acknowledgements. Each commit is an entry of the replicated log that
-// every node syncs, and no client waits for it (docs/design/amqp.md#gathered-acks).
+// every node syncs, and no client waits for it (docs/internals/amqp.md#ack-batching).
 const (
 	// GatherAcksFor is how long an acknowledgement waits for others.
 	GatherAcksFor = 10 * time.Millisecond

@@ -5,7 +5,7 @@ import "time"
 // A publisher that limits its unconfirmed messages sends more as soon as it gets confirms. If the
 // next commit began at once, it would miss those messages. The publisher's window would stay split
 // over two commits, and each message would wait for both. So a node of a cluster waits until the
-// window is full again (docs/design/amqp.md#the-publishers-window).
+// window is full again (docs/internals/amqp.md#the-publishers-window).
 
 const (
 	// refillMax bounds the wait.

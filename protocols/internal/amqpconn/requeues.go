@@ -13,7 +13,7 @@ import (
 const requeuedKept = 8
 
 // Requeues says when a channel's requeues and publishes must wait for each other, because they are
-// committed apart (docs/design/amqp.md#the-order-of-requests). Only the reader uses it.
+// committed apart (docs/internals/amqp.md#the-order-of-requests). Only the reader uses it.
 type Requeues struct {
 	// queues lists the queues whose requeues may not be ordered yet. A list that is longer than
 	// requeuedKept means all queues.

@@ -1,6 +1,6 @@
 // Package cutover stores which queues are cut over to event topics. While a queue is cut over, a
 // message that is routed to both the queue and one of those topics is stored only in the topic,
-// where a consumer group reads it (docs/design/cutover.md).
+// where a consumer group reads it (docs/internals/cutover.md).
 //
 // Package queue changes the state, and package publish applies it to each transaction. During a
 // change, a key called the fence blocks the affected publishers (fence.go).

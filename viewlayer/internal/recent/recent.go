@@ -1,5 +1,5 @@
 // Package recent remembers which routing keys AMQP and STOMP clients have lately published to each
-// exchange (docs/design/cutover.md#recent-publishes). The memory is bounded. When it is full, it
+// exchange (docs/internals/cutover.md#recent-publishes). The memory is bounded. When it is full, it
 // marks the exchange as incomplete and evicts nothing, so that a flood of new keys cannot displace
 // the key of a producer that has switched to Kafka.
 //

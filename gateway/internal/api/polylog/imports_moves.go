@@ -22,7 +22,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// These routes serve an import that runs beside its old broker (docs/design/side-by-side.md).
+// These routes serve an import that runs beside its old broker (docs/internals/side-by-side.md).
 
 // listMoves returns the last reports of the vhosts that the caller sees.
 func (c *call) listMoves() (any, error) {

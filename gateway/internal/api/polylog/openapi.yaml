@@ -1228,7 +1228,7 @@ components:
         written_bytes:
           type: object
           additionalProperties: {type: integer, format: int64}
-          description: The bytes that clients have sent to a direct topic, by the ways of docs/direct-topics.md. Summed as the ends are.
+          description: The bytes that clients have sent to a direct topic, by the ways of docs/operate/direct-topics.md. Summed as the ends are.
         upload_ms: {type: integer, format: int64, description: "How long the last uploads took, on the slowest node that has written the direct topic."}
         counted_since_ms: {type: integer, format: int64, description: "From when on all running nodes have counted ends, misses, returns and written bytes."}
         groupless: {type: array, items: {type: string}, description: "The client ids of recent Kafka consumers without a group, for which the queue keeps no acknowledged message."}

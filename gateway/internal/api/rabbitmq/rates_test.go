@@ -177,7 +177,7 @@ func TestOverviewSumsTheNodesAndTellsOfALostOne(t *testing.T) {
 		}
 	}
 	f.want(200, "GET overview?history=true", ``, `"connections":2,"in":300,"in_details":{"rate":20}`, `"mqtt_in":[0,10,20]`,
-		`"problems":[{"kind":"node","severity":"error","node":"silent"`, `new node.","manual":"docs/cluster.md#the-next-failure"},{"kind":"cluster","severity":"warning","problem":"","next_step":"","manual":"docs/cluster.md#operate"}]`)
+		`"problems":[{"kind":"node","severity":"error","node":"silent"`, `new node.","manual":"docs/operate/cluster.md#check-fault-tolerance-before-a-rolling-restart"},{"kind":"cluster","severity":"warning","problem":"","next_step":"","manual":"docs/operate/cluster.md#add-remove-and-replace-nodes"}]`)
 	f.addUser("plain", "management", "-")
 	f.as("plain").want(200, "GET overview", ``, `"polylog":{"backlog":0,"problems":[]}`)
 

@@ -1,5 +1,6 @@
 // Package importer migrates data from a running Kafka, RabbitMQ or Mosquitto broker to a Polylog
-// node (docs/from-kafka.md, from-rabbitmq.md, from-mosquitto.md). It is a client of both brokers.
+// node (docs/migrate/from-kafka.md, from-rabbitmq.md, from-mosquitto.md). It is a client of both
+// brokers.
 //
 // The importer is stateless. The node tracks each topic's progress and RabbitMQ tracks
 // unacknowledged messages, so rerunning the command resumes after any crash.

@@ -12,7 +12,7 @@ import (
 
 // The trouble of one queue, topic, group or definition does not end an import. The job leaves that
 // object at the source, goes on with the others, and names it at its end. Only a side that is away
-// ends the job (docs/design/imports.md#what-is-left).
+// ends the job (docs/internals/imports.md#skipped-objects).
 
 // Away is the error of a step that has run out of patience with a whole side.
 type Away struct{ Err error }

@@ -2,9 +2,9 @@ package importer
 
 // An import sees its source through one protocol, and a Polylog has more than any protocol shows.
 // So each import finds out whether its source is a Polylog, and then warns of what it does not
-// carry (docs/design/imports.md#polylog-as-the-source).
+// carry (docs/internals/imports.md#polylog-as-the-source).
 
-const wholeMove = "a backup moves a whole vhost (docs/sizing.md#split-vhosts-over-clusters)"
+const wholeMove = "a backup moves a whole vhost (docs/operate/sizing.md#split-vhosts-over-clusters)"
 
 // WarnOfPolylog says that the source is a Polylog, and what the import lacks of it.
 func (j *Job) WarnOfPolylog(lacks string) {

@@ -1,5 +1,5 @@
 // Package importmetrics serves /metrics and /readyz for an import that runs as a service
-// (docs/design/side-by-side.md#metrics).
+// (docs/internals/side-by-side.md#metrics).
 package importmetrics
 
 import (

@@ -1,5 +1,5 @@
 // Package rabbitnodes tells the importers which nodes a RabbitMQ cluster has, and which of its
-// queues are unavailable (docs/design/side-by-side.md#source-clusters).
+// queues are unavailable (docs/internals/side-by-side.md#source-clusters).
 //
 // RabbitMQ's other responses do not show an outage. It lists no bindings for a queue on a stopped
 // node, and reports a quorum queue without a leader as empty.

@@ -1,5 +1,5 @@
 // Package sidebyside keeps the vhosts of a source broker and Polylog in sync during a migration, so
-// that each client can use either broker (docs/design/side-by-side.md). It is a client of both.
+// that each client can use either broker (docs/internals/side-by-side.md). It is a client of both.
 //
 // Invariants:
 //

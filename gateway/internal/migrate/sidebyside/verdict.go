@@ -14,7 +14,7 @@ import (
 )
 
 // A verdict says whether a queue's clients may change their broker. It rests on what the looks have
-// read from both sides (docs/design/side-by-side.md#the-verdict).
+// read from both sides (docs/internals/side-by-side.md#the-verdict).
 
 // stalledTime is how long a backlog may stay where it is while its queue flows.
 const stalledTime = 10 * time.Second

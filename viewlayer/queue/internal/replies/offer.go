@@ -1,5 +1,5 @@
 // Package replies lets a direct reply bypass the replicated log, without loss, duplication or
-// reordering (docs/decisions/0330-direct-replies-bypass-the-log.md).
+// reordering (docs/internals/decisions/0330-direct-replies-bypass-the-log.md).
 //
 // The publisher's node sends an Offer to the consumer's node, and stores the reply if the offer is
 // refused. If no response comes, it stores the reply with the offer's ID. The consumer's History

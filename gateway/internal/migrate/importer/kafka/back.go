@@ -22,7 +22,7 @@ import (
 // With Back, the records that a finished topic gets here are written to Kafka. All copies of the
 // command write a partition with one stored producer id, so Kafka refuses a batch that does not
 // continue its log. Kafka's answers never move a position. Only reading the log does, which
-// tail.go has (docs/design/kafka-rollback.md).
+// tail.go has (docs/internals/kafka-rollback.md).
 
 // wayBack is the state of a partition that flows back. It belongs to the goroutine of the
 // partition's leader while records are copied, and otherwise to that of the rounds.

@@ -1,5 +1,5 @@
 // Package kafka imports topics, committed offsets and ACLs from a running Kafka cluster
-// (docs/from-kafka.md). It forwards batches unchanged, so records keep their offsets.
+// (docs/migrate/from-kafka.md). It forwards batches unchanged, so records keep their offsets.
 //
 // Start with Kafka.Run. survey.go discovers topics, records.go copies records, and groups.go copies
 // committed offsets. back*.go and tail.go copy finished topics back to Kafka for rollback.

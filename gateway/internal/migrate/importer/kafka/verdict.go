@@ -11,7 +11,7 @@ import (
 )
 
 // A verdict rests on what the last round has read from both sides. The line that announces a group,
-// the status and the metrics all follow it (docs/design/kafka-rollback.md#the-verdict).
+// the status and the metrics all follow it (docs/internals/kafka-rollback.md#the-verdict).
 
 // stillTime is how long the source's topic must get nothing before its producers count as stopped.
 const stillTime = 5 * time.Second

@@ -1,5 +1,5 @@
 // Package mosquitto imports users, ACLs and retained messages from Mosquitto
-// (docs/from-mosquitto.md). It does not import sessions.
+// (docs/migrate/from-mosquitto.md). It does not import sessions.
 //
 // Start with Mosquitto.Run. retained.go copies the messages, and counts.go verifies that none was
 // dropped in transit.

@@ -10,7 +10,7 @@ import (
 )
 
 // With Follow, each queue that has messages is read over a channel of its own, on one connection to
-// its vhost (docs/design/imports.md#many-queues).
+// its vhost (docs/internals/imports.md#many-queues).
 
 const (
 	// channelsMax is how many queues are followed at a time. RabbitMQ allows 2,047 by default.

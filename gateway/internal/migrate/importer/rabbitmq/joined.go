@@ -24,7 +24,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// Joining is what -both needs beyond the one-way import (docs/design/side-by-side.md).
+// Joining is what -both needs beyond the one-way import (docs/internals/side-by-side.md).
 type Joining struct {
 	Both bool
 	// Here and There fix on which side the consumers of the matching queues are. They may be nil.

@@ -19,7 +19,7 @@ import (
 // RabbitMQ 4 keeps a message in its publisher's protocol, does not tell which that was, and loses
 // something in each conversion. So the import looks at each message by AMQP 1.0. It stores one that
 // needs that protocol. It returns a plain one, and takes it again by 0-9-1
-// (docs/design/imports.md#two-protocols).
+// (docs/internals/imports.md#two-protocols).
 
 // The values of RabbitMQ.ReadBy.
 const (

@@ -14,7 +14,7 @@ import (
 // A quorum queue of RabbitMQ up to 4.2 counts every return of a message, and drops the message when
 // the count is over its delivery limit. So the import takes only what the node has room for, and
 // the node stores all that was taken. Because a crash still returns what is held, the import holds
-// several messages only if each survives that (docs/design/imports.md#quorum-queues).
+// several messages only if each survives that (docs/internals/imports.md#quorum-queues).
 
 // window returns how many messages may be held.
 func (m *queueMove) window() int {

@@ -1,5 +1,5 @@
 // Package rabbitmq imports definitions, queues and streams from a running RabbitMQ broker
-// (docs/from-rabbitmq.md). It acknowledges a message only after the node has stored it.
+// (docs/migrate/from-rabbitmq.md). It acknowledges a message only after the node has stored it.
 //
 // Start with RabbitMQ.Run. queue.go moves a queue's messages, and stream.go copies a stream.
 // protocols.go chooses between amqp.go and amqp10.go for each message. With -both, joined.go

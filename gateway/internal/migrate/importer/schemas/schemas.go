@@ -1,5 +1,5 @@
 // Package schemas imports subjects and versions from a schema registry, preserving schema IDs
-// (docs/schemas.md). Start with Schemas.Run.
+// (docs/develop/schemas.md). Start with Schemas.Run.
 package schemas
 
 import (

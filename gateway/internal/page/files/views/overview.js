@@ -114,7 +114,7 @@ function clockProblems(time, asked, answered) {
       severity: 'warning',
       problem: `The broker's time is ${minutes} min ${time > answered ? 'ahead of' : 'behind'} this browser's.`,
       next_step: "Check the time service of both machines. TTLs, delays and retention follow the broker's time.",
-      manual: 'docs/cluster.md#clocks',
+      manual: 'docs/reference/cluster.md#clocks',
     },
   ]
 }
