@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -496,6 +498,39 @@ func TestTakingFromAQueueNeedsTheRightToTake(t *testing.T) {
 		s.gets(9, "a1")
 		if code := s.setGroup("jobs", "share.delivery.count.limit", "2"); code != codeGroupAuthorizationFailed {
 			t.Errorf("changing a setting: error %d", code)
+		}
+	})
+}
+
+// A crash could otherwise lose the group's start, and with it the records that were handed out.
+func TestNoMemberGetsRecordsBeforeTheGroupsStartIsDurable(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var isSlow atomic.Bool
+		written := make(chan struct{})
+		b := &broker{t: t, disk: vfs.NewFault(vfs.NewMem(), func(op vfs.Op) error {
+			if op.Kind == vfs.OpWrite && isSlow.Load() {
+				<-written
+			}
+			return nil
+		})}
+		b.prepare(func(o *Options) { addShares(t, o) })
+		b.server = New(b.opts)
+		first := failingGroup(b)
+		second := b.dial().sharer("g", first.topic)
+		isSlow.Store(true)
+		for _, s := range []*sharer{first, second} {
+			s.send(s.request(1))
+			synctest.Wait()
+		}
+		if taken := b.opts.Queues.Figures().Taken; taken > 0 {
+			t.Errorf("%d records were handed out", taken)
+		}
+		close(written)
+		for _, s := range []*sharer{first, second} {
+			if got := s.told(s.receive(s.request(1), s.corr)); len(got) != 2 {
+				t.Errorf("a member gets %q", got)
+			}
 		}
 	})
 }
