@@ -39,6 +39,7 @@ func TestMoveWarnsUntilTheConsumersUserMayRead(t *testing.T) {
 	}
 	admin.LoginSays(t, b, "permission list ann", 0, "^billing$")
 	admin.LoginSays(t, b, "permission allow-read ann * -group", 1, "all groups")
+	admin.LoginSays(t, b, "permission allow-read ann order.*", 0, "taken literally")
 	admin.LoginSays(t, b, "permission clear-read ann order.paid", 0)
 	admin.LoginSays(t, b, "permission clear-read ann order.paid", 1)
 	admin.LoginSays(t, b, "permission list-read", 0, "group", "other")

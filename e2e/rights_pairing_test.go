@@ -54,6 +54,12 @@ func (p *prober) login() kgo.Opt {
 	return kgo.SASL(plain.Auth{User: p.vhost + ":" + p.user, Pass: p.password}.AsMechanism())
 }
 
+func (p *prober) redeclaresAsFanout(exchange string) {
+	ch := client.OpenChannel(p.t, p.amqp)
+	must(p.t, ch.ExchangeDelete(exchange, false, false))
+	must(p.t, ch.ExchangeDeclare(exchange, "fanout", true, false, false, false, nil))
+}
+
 func TestPairedTopicsKeepATopicPermission(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
@@ -86,6 +92,8 @@ func TestPairedTopicsKeepATopicPermission(t *testing.T) {
 	expect("with ACLs", "shop.paid", "events.shop.eu.any", "hr.hired")
 	admin.LoginSays(t, b, "exchange unpair events -vhost site", 0)
 	expect("after the pairing", "shop.paid", "events.shop.eu.any", "hr.hired")
+	ann.redeclaresAsFanout("events")
+	expect("after she has redeclared the exchange", "shop.paid", "events.shop.eu.any", "hr.hired")
 }
 
 func TestPairingEndsTheReadsOfARestrictedUser(t *testing.T) {
@@ -108,6 +116,7 @@ func TestPairingEndsTheReadsOfARestrictedUser(t *testing.T) {
 	if d, isOpen := <-deliveries; isOpen {
 		t.Errorf("her consumer gets %s", d.RoutingKey)
 	}
+	ann.redeclaresAsFanout("events")
 	if ann.reads("events") || ann.subscribes("events/#") {
 		t.Error("she may still read the topic")
 	}

@@ -19,12 +19,11 @@ func (r *Router) OriginsOf(id topic.ID) (all []access.Origin) {
 		return nil
 	}
 	add := func(exchange, key string) {
-		if r.hasKeyRules(Binding{Namespace: t.Namespace, Source: exchange}) {
-			all = append(all, access.Origin{Exchange: exchange, Key: key})
-		}
+		isTopic := r.hasKeyRules(Binding{Namespace: t.Namespace, Source: exchange})
+		all = append(all, access.Origin{Exchange: exchange, Key: key, IsUncertain: !isTopic})
 	}
-	if p := r.pairingOf(t); p != nil {
-		add(p.Exchange, p.binding(t.Name).Key)
+	if p := r.pairingOf(t); p != nil && p.Type == Topic { // a user may have redeclared the exchange
+		all = append(all, access.Origin{Exchange: p.Exchange, Key: p.binding(t.Name).Key})
 	} else if isEntry(t) {
 		add(t.Config[topic.ConfigRouteExchange], eventtopic.AnyKey)
 	}
@@ -63,6 +62,9 @@ func (r *Router) allowUnrouted(p *access.Principal, t *topic.Topic) error {
 		return nil
 	}
 	for _, o := range r.OriginsOf(t.ID) {
+		if o.IsUncertain {
+			continue
+		}
 		if err := p.AllowKey(access.Publish, o.Exchange, t.Name); err != nil {
 			return err
 		}

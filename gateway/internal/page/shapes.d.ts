@@ -438,6 +438,7 @@ declare namespace Api {
   interface Plan {
     name: string
     migration?: string
+    before_setup?: string
     login: string
     done?: string[]
     setup: Command[]

@@ -78,13 +78,14 @@ func TestPlansOfFiles(t *testing.T) {
 		"many topics":         {shop + many.String() + "user ann ^events$ ^$", "ann may publish to it|allow-write USER TOPIC", "allow-write ann"},
 		"two consumers":       {shop + "user ann ^$ ^billing\nuser bob ^$ (?!x)illin", "one of ann, bob|allow-read USER order.paid", "allow-read ann"},
 		"one can bind":        {shop + "user ann ^$ ^billing\nuser bob ^$ ^bill\nlimit bob events ^$ ^hr", "allow-read ann order.paid\n", "allow-read bob"},
-		"restricted consumer": {shop + "user ann ^$ ^staff$\nlimit ann events ^$ ^hr\\.hired$", "group staff reads staff\n", "allow-read"},
+		"restricted consumer": {shop + "user ann ^$ ^staff$\nlimit ann events ^$ ^hr\\.hired$", "group staff reads staff\n|keeps user ann", "allow-read"},
 		"granted already": {shop + "user ann ^$ ^billing$\n" +
 			`polylog_acls {"acls":[{"principal":"ann","host":"*","kind":"topic","name":"order.","prefixed":true,"operation":"Read"}]}`, "", "allow-read"},
 		"reserved user name": {shop + `users {"name":"anonymous"}` + "\nuser anonymous ^events$ ^billing$\nuser * ^$ ^staff$", "", "permission"},
 		"skipped policy":     {shop + `policies {"name":"p","pattern":"(a(?1))","priority":1.5,"definition":{"max-length":1}}`, "move billing", ""},
 		"accidents": {shop + "user ann ^order ^(billing|events)", "read permission of user ann also matches the new topic events.hr.any|" +
-			"write permission of user ann also matches the new topic order.paid", ""},
+			"write permission of user ann also matches the new topic order.paid|list the new topics that they match.\nSetup", ""},
+		"refused writer":    {shop + "user ann ^order ^$\nlimit ann events ^$ ^$", "", "accident"},
 		"harmless accident": {shop + "user ann ^$ events\nlimit ann events ^$ ^order", "events.hr.any, probably by accident. Its topic permission", ""},
 
 		"order on one topic":  {single, "group ledger reads a\n", "loses:    order"},

@@ -41,12 +41,12 @@ func (p *planner) planReading(s *Service, topics []string) {
 	if p.users == nil {
 		return
 	}
-	able, isSure, isBlocked := p.readersOf(s.Name, topics)
+	able, isSure, blocked := p.readersOf(s.Name, topics)
 	if p.budget.left < 0 {
 		return
 	}
-	if isBlocked {
-		s.Advice = append(s.Advice, "its consumer's user may not read its topics; no grant is planned, because it could expose other messages")
+	if blocked != nil {
+		s.Advice = append(s.Advice, fmt.Sprintf("user %s may not read its topics; no grant is planned, because it could expose other messages", Quote(blocked.name)))
 	}
 	unknown := slices.DeleteFunc(slices.Clone(p.Queues[s.Name].Users), func(name string) bool { return p.users[name] != nil })
 	if len(unknown) > 0 && topics[0] != s.Name {
@@ -161,7 +161,7 @@ func (p *planner) mayPut(u *user, name string) bool {
 
 // noteAccidents names the users whose patterns match a new topic that their services do not use.
 func (p *planner) noteAccidents() {
-	topics := indexNames(sorted(p.created))
+	topics, exposed := indexNames(sorted(p.created)), []string(nil)
 	for _, name := range sorted(p.users) {
 		u := p.users[name]
 		var read, refused, written []string
@@ -178,7 +178,10 @@ func (p *planner) noteAccidents() {
 			}
 		}
 		if !u.putsAll {
-			written = slices.DeleteFunc(topics.matching(u.write), func(t string) bool { return u.write.matches(p.holds[t].exchange) })
+			written = slices.DeleteFunc(topics.matching(u.write), func(t string) bool {
+				a := p.holds[t]
+				return u.write.matches(a.exchange) || !u.mayWant(a.exchange, target{t, a.key}, false)
+			})
 		}
 		const accident = "The %s permission of user %s also matches the new topic %s, probably by accident. %s"
 		if read != nil {
@@ -190,5 +193,11 @@ func (p *planner) noteAccidents() {
 		if len(written) > 0 {
 			p.note(accident, "write", Quote(name), list(written), "Narrow it before the setup, or the user can publish through that topic.")
 		}
+		if len(read)+len(written) > 0 {
+			exposed = append(exposed, name)
+		}
+	}
+	if exposed != nil {
+		p.out.BeforeSetup = fmt.Sprintf("Before the setup, check the patterns of user %s. The notes list the new topics that they match.", list(exposed))
 	}
 }

@@ -23,16 +23,17 @@ type Plan struct {
 
 // Vhost is the plan of one vhost.
 type Vhost struct {
-	Name       string      `json:"name"`
-	Migration  string      `json:"migration,omitempty"` // a warning, while one has not finished
-	Login      string      `json:"login"`
-	Done       []string    `json:"done,omitempty"` // parts of the setup
-	Setup      []Command   `json:"setup,omitzero"`
-	Queues     []Service   `json:"queues,omitzero"`
-	Producers  []Producer  `json:"producers,omitzero"` // the first that matches counts
-	Publishers []Publisher `json:"publishers,omitempty"`
-	Finish     []Command   `json:"finish,omitzero"`
-	Notes      []string    `json:"notes,omitempty"`
+	Name        string      `json:"name"`
+	Migration   string      `json:"migration,omitempty"` // a warning, while one has not finished
+	Login       string      `json:"login"`
+	Done        []string    `json:"done,omitempty"`         // parts of the setup
+	BeforeSetup string      `json:"before_setup,omitempty"` // a warning
+	Setup       []Command   `json:"setup,omitzero"`
+	Queues      []Service   `json:"queues,omitzero"`
+	Producers   []Producer  `json:"producers,omitzero"` // the first that matches counts
+	Publishers  []Publisher `json:"publishers,omitempty"`
+	Finish      []Command   `json:"finish,omitzero"`
+	Notes       []string    `json:"notes,omitempty"`
 }
 
 // Command holds arguments for polylog.

@@ -80,8 +80,9 @@ func (p *planner) isDelay(q *Queue) bool {
 // ordered holds the topics that must not gain partitions.
 func (p *planner) planSwitch(s *Service, q *Queue, moved []string, ordered map[string]bool) {
 	topics := p.eventTopicsOf(s.Name, q)
-	if _, _, isBlocked := p.readersOf(s.Name, topics); isBlocked && topics != nil && q.Cutover == nil && p.budget.left >= 0 {
-		topics, s.Advice = nil, append(s.Advice, "its group reads the queue itself, because a topic permission or an ACL keeps its user from the event topics")
+	if _, _, blocked := p.readersOf(s.Name, topics); blocked != nil && topics != nil && q.Cutover == nil && p.budget.left >= 0 {
+		topics, s.Advice = nil, append(s.Advice, "its group reads the queue itself, because a topic permission or an ACL keeps user "+
+			Quote(blocked.name)+" from the event topics")
 	}
 	if topics != nil && !slices.ContainsFunc(q.Cutover, func(name string) bool { return !slices.Contains(topics, name) }) {
 		p.replaced[s.Name] = !s.DeadLetters || q.Cutover != nil // its switch may never happen

@@ -100,6 +100,9 @@ func (p *Plan) Print(to io.Writer) error {
 		}
 		fmt.Fprintf(w, "Vhost %s: %s\n", Quote(v.Name), login)
 		printSection(w, "Done", "", v.Done)
+		if v.BeforeSetup != "" {
+			fmt.Fprintln(w, v.BeforeSetup)
+		}
 		printSection(w, "Setup", "", v.Setup)
 		for _, s := range v.Queues {
 			s.print(w)

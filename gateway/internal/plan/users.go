@@ -164,9 +164,9 @@ func (p *planner) consumersOf(name string) (all []*user, isSure bool) {
 	return all, len(all) == 1
 }
 
-// readersOf is consumersOf without the users that are kept from one of the topics. isBlocked says
-// that the queue's service would run as such a user.
-func (p *planner) readersOf(queue string, topics []string) (able []*user, isSure, isBlocked bool) {
+// readersOf is consumersOf without the users that are kept from one of the topics. blocked is such
+// a user if the queue's service would run as one.
+func (p *planner) readersOf(queue string, topics []string) (able []*user, isSure bool, blocked *user) {
 	all, isSure := p.consumersOf(queue)
 	hasBroad := false
 	for _, u := range all {
@@ -175,7 +175,12 @@ func (p *planner) readersOf(queue string, topics []string) (able []*user, isSure
 		}
 		if !slices.ContainsFunc(topics, func(name string) bool { return p.isKeptFrom(u, name) }) {
 			able, hasBroad = append(able, u), hasBroad || u.read.isEverything
+		} else {
+			blocked = u
 		}
 	}
-	return able, isSure || len(able) == 1, len(able) < len(all) && (isSure || able == nil)
+	if !isSure && able != nil {
+		blocked = nil
+	}
+	return able, isSure || len(able) == 1, blocked
 }

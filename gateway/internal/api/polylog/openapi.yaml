@@ -1780,6 +1780,7 @@ components:
         migration: {type: string, description: A warning while a migration into the vhost has not finished.}
         login: {type: string}
         done: {type: array, items: {type: string}}
+        before_setup: {type: string, description: A warning about users whose patterns match new topics.}
         setup: {type: array, items: {type: array, items: {type: string}}}
         queues: {type: array, items: {$ref: "#/components/schemas/PlannedQueue"}}
         producers: {type: array, items: {$ref: "#/components/schemas/PlannedProducer"}, description: The first match counts.}

@@ -3,6 +3,7 @@ package polylog
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -43,6 +44,8 @@ func (c *call) putReadRight() (any, error) {
 		reply.Warning = "an ACL denies the user Read there, and a deny wins"
 	} else if user.Identity().Anonymous {
 		reply.Warning = anonymousWarning
+	} else if strings.ContainsAny(r.Name, "*^$") {
+		reply.Warning = "the name is taken literally; for a pattern, use 'polylog permission set'"
 	}
 	return reply, err
 }

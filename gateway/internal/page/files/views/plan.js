@@ -31,6 +31,7 @@ function steps(plan) {
   const switched = services.filter(q => q.done).length
   return [
     migration && card('Migration', h('div.ways', h('p', migration))),
+    plan.before_setup && card('Permissions', h('div.ways', h('p', plan.before_setup))),
     card(
       '1. Setup',
       h('div.ways', setup.length > 0 ? commands(setup) : h('p.muted', 'Nothing is left to set up.'), lines(done)),
