@@ -43,6 +43,7 @@ func TestMoveWarnsUntilTheConsumersUserMayRead(t *testing.T) {
 	admin.LoginSays(t, b, "permission clear-read ann order.paid", 0)
 	admin.LoginSays(t, b, "permission clear-read ann order.paid", 1)
 	admin.LoginSays(t, b, "permission list-read", 0, "group", "other")
+	admin.LoginSays(t, b, "permission clear ann", 0, "keeps the access")
 	admin.LoginSays(t, b, "user delete ann", 0)
 	if left := admin.CallAPI(t, b.HTTP, "GET polylog/read-rights", ""); strings.Contains(left, "ann") {
 		t.Errorf("a deleted user keeps %s", left)

@@ -52,7 +52,11 @@ func (c *call) putPermission(f *api.Fields) (any, error) {
 }
 
 func (c *call) deletePermission() (any, error) {
-	return api.NoContent, c.Table.DeletePermission(c.Ctx, c.By(), c.Path["user"], c.Vhost)
+	user, reply := c.Path["user"], api.NoContent
+	if c.Table.ACLs(c.Vhost, func(a access.ACL) bool { return a.Principal == user && !a.Deny }) != nil {
+		reply.Warning = "the user keeps the access that its ACLs allow; see 'polylog permission list-read' and 'list-write'"
+	}
+	return reply, c.Table.DeletePermission(c.Ctx, c.By(), user, c.Vhost)
 }
 
 func (c *call) listTopicPermissions() (any, error) {
