@@ -65,7 +65,8 @@ var (
 		"default_user = app\ndefault_pass = $(SECRET)\ndefault_vhost = shop", "default_user = app",
 	}
 	rabbitMQLines = []string{
-		"default_user_tags.management = true", "default_user_tags.administrator = false", "default_permissions.configure = ^app",
+		"default_user_tags.management = true", "default_user_tags.administrator = false",
+		"default_permissions.configure = ^app\ndefault_permissions.write = .*\ndefault_permissions.read = .*",
 		"loopback_users.guest = true", "loopback_users.app = true", "auth_backends.1 = http\nauth_http.user_path = http://127.0.0.1:1/",
 		"auth_backends.1 = internal", "auth_mechanisms.1 = AMQPLAIN", "auth_mechanisms.1 = PLAIN", "mqtt.allow_anonymous = false",
 		"anonymous_login_user = none", "listeners.tcp = none", "listeners.tcp.local = 127.0.0.1:5672", "mqtt.listeners.tcp = none",
@@ -81,8 +82,9 @@ var (
 
 func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
 
-func randomRabbitMQ(r *rand.Rand) (s oldService) {
-	s.conf = pick(r, rabbitMQUsers...) + "\n" + pick(r, rabbitMQLines...)
+// randomRabbitMQ combines some lines with random users, terms and definitions.
+func randomRabbitMQ(r *rand.Rand, lines string) (s oldService) {
+	s.conf = pick(r, rabbitMQUsers...) + "\n" + lines
 	s.env = append(slices.Clone(pick(r, nil, nil, appVariables)), "SECRET=first")
 	if r.IntN(4) == 0 {
 		s.advanced = pick(r, rabbitMQTerms...)
@@ -125,8 +127,8 @@ func TestSwappedImageAdmitsNobodyNew(t *testing.T) {
 	for i, s := range ordinaryMosquitto {
 		t.Run(fmt.Sprint("ordinary Mosquitto ", i), func(t *testing.T) { compareSwapped(t, s, true, true) })
 	}
-	for i := range 20 {
-		rabbitMQ, mosquitto := randomRabbitMQ(r), randomMosquitto(r)
+	for i, lines := range rabbitMQLines {
+		rabbitMQ, mosquitto := randomRabbitMQ(r, lines), randomMosquitto(r)
 		t.Run(fmt.Sprint("RabbitMQ ", i), func(t *testing.T) { compareSwapped(t, rabbitMQ, false, false) })
 		t.Run(fmt.Sprint("Mosquitto ", i), func(t *testing.T) { compareSwapped(t, mosquitto, true, false) })
 	}
