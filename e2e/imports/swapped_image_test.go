@@ -179,8 +179,11 @@ func compareSwapped(t *testing.T, s oldService, isMosquitto, isOrdinary bool) {
 	before, after := tryEverything(t, neighbor, old.IP, isMosquitto), tryEverything(t, neighbor, swapped.IP, isMosquitto)
 	t.Logf("%+v\nallows %q", s, slices.Sorted(maps.Keys(before)))
 	for attempt := range after {
-		// An administrator can give itself every permission.
-		if login, _, _ := strings.Cut(attempt, " "); !before[attempt] && !(before[login+" lists users"] && !strings.Contains(attempt, " lists ")) {
+		// The default administrator gets every vhost, which it could grant itself in RabbitMQ.
+		login, _, _ := strings.Cut(attempt, " ")
+		isLimited := s.definitions != "" || strings.Contains(s.conf+s.advanced, "default_user_tags") || strings.Contains(s.conf, "default_permissions")
+		hasOtherVhost := strings.Contains(s.conf, "default_vhost") && !isLimited && login == "app:first" && !strings.Contains(attempt, " lists ")
+		if !before[attempt] && !(hasOtherVhost && isAdmitted(before, login)) {
 			t.Errorf("only the image allows: %s", attempt)
 		}
 	}
@@ -197,6 +200,11 @@ func compareSwapped(t *testing.T, s oldService, isMosquitto, isOrdinary bool) {
 			return nil
 		})
 	}
+}
+
+// isAdmitted reports whether any attempt of a login has succeeded.
+func isAdmitted(allowed map[string]bool, login string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(allowed)), func(attempt string) bool { return strings.HasPrefix(attempt, login+" ") })
 }
 
 // tryEverything returns the attempts that succeed. They run at once, because RabbitMQ delays each
