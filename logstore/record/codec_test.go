@@ -128,6 +128,8 @@ func TestWhatOtherReadersRefuseIsRefused(t *testing.T) {
 	dependent[lz4FlagsPos] &^= lz4IndependentBlocks
 	version := packSnappyJava(t, p)
 	version[15] = 2
+	//lint:ignore SA1019 a client can still send this dialect
+	dialect := s2.Encode(nil, slices.Concat(p[:100], []byte("x"), p[:100], []byte("y"), p[:100], bytes.Repeat(p[:9000], 3)))
 	for name, c := range map[string]struct {
 		codec   Codec
 		payload []byte
@@ -137,7 +139,7 @@ func TestWhatOtherReadersRefuseIsRefused(t *testing.T) {
 		"lz4, a byte behind":       {LZ4, append(slices.Clone(frame), 0)},
 		"lz4, dependent blocks":    {LZ4, dependent},
 		"lz4, bare block":          {LZ4, frame[11:]},
-		"snappy, dialect S2":       {Snappy, s2.Encode(nil, slices.Concat(p[:100], []byte("x"), p[:100], []byte("y"), p[:100], bytes.Repeat(p[:9000], 3)))},
+		"snappy, dialect S2":       {Snappy, dialect},
 		"snappy, framing of v2":    {Snappy, version},
 		"snappy, Google's framing": {Snappy, append([]byte("\xff\x06\x00\x00sNaPpY"), p[:100]...)},
 		"zstd, a dictionary":       {Zstd, zstdWith(t, p, zstd.WithEncoderDictRaw(77, p[:9000]))},
