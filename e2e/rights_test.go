@@ -227,7 +227,7 @@ func TestRightsChangeWhileTheDisksAreFull(t *testing.T) {
 	w := traffic.StartBacklog(t)
 	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, w.Nodes[0])), "orders", nil)
 	for _, b := range w.Nodes {
-		traffic.Occupy(t, b, traffic.BacklogDisk*3/4)
+		traffic.OccupyExactly(t, b, traffic.BacklogDisk*3/4)
 	}
 	admin.AwaitMetric(t, "polylog_log_disk_full", 1, w.Nodes...)
 

@@ -75,6 +75,20 @@ func Occupy(t *testing.T, b *harness.Broker, bytes int) (free func()) {
 	return func() { client.Must(t, os.Remove(name)) }
 }
 
+// OccupyExactly is Occupy that waits for all of the bytes. A node gives back preallocated space at
+// its disk alarm, which would end the alarm if the other program had stopped short.
+func OccupyExactly(t *testing.T, b *harness.Broker, bytes int) {
+	file, err := os.Create(filepath.Join(filepath.Dir(b.Dir), "occupied"))
+	client.Must(t, err)
+	defer file.Close()
+	rest := make([]byte, bytes)
+	client.Await(t, "the space", func() error {
+		n, err := file.Write(rest)
+		rest = rest[n:]
+		return err
+	})
+}
+
 // Publish sends up to n messages, and reports whether the node has blocked the connection before.
 // Random bodies keep the Raft log from compressing them.
 func (w *Backlog) Publish(b *harness.Broker, n int) (blocked bool) {
