@@ -7,12 +7,7 @@ import "github.com/polylog-broker/polylog/viewlayer/topic"
 // unless an ACL allows Read on the topic's exact name.
 
 // Origin says that a topic holds the messages of a topic exchange that match a binding key.
-type Origin struct {
-	Exchange, Key string
-	// IsUncertain means that the exchange has another type now, and may always have had it. Only a
-	// stored topic permission counts then, because it shows that the exchange was meant to have keys.
-	IsUncertain bool
-}
+type Origin struct{ Exchange, Key string }
 
 // OnOrigins sets the function that returns a topic's origins. It must not use the table.
 func (t *Table) OnOrigins(of func(topic.ID) []Origin) { t.originsOf.Store(&of) }
@@ -28,7 +23,7 @@ func (p *Principal) hiddenOrigin(r Resource, mode ifUnknown) (*Origin, error) {
 		return nil, nil
 	}
 	for _, o := range (*originsOf)(r.id) {
-		if !p.HasKeyRules(o.Exchange) || o.IsUncertain && s.topics[o.Exchange] == nil || p.judgeACLs(s, r).byName&Read != 0 {
+		if !p.HasKeyRules(o.Exchange) || p.judgeACLs(s, r).byName&Read != 0 {
 			continue
 		}
 		if !p.tableAllowsKey(Read, o.Exchange, o.Key) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -21,6 +22,8 @@ type formerPairing struct {
 	ended    int64 // Unix seconds
 	exchange string
 	keys     keyPattern // of the topic's binding
+	// isOtherType says that the exchange was no topic exchange. It is stored as one more byte.
+	isOtherType bool
 }
 
 func unpairedKey(t *topic.Topic) string {
@@ -29,7 +32,11 @@ func unpairedKey(t *topic.Topic) string {
 
 func (r *Router) markUnpaired(p *pairing, t *topic.Topic) logstore.Op {
 	value := binary.AppendVarint([]byte{formerVersion}, r.topics.Now().Unix())
-	return logstore.Put(unpairedKey(t), stored.AppendText(stored.AppendText(value, p.Exchange), p.binding(t.Name).Key))
+	value = stored.AppendText(stored.AppendText(value, p.Exchange), p.binding(t.Name).Key)
+	if p.Type != Topic && r.store.AllHaveRevision(revision.FormerTypes) {
+		value = append(value, 1)
+	}
+	return logstore.Put(unpairedKey(t), value)
 }
 
 func (r *Router) formerPairing(t *topic.Topic) (_ formerPairing, found bool) {
@@ -39,7 +46,7 @@ func (r *Router) formerPairing(t *topic.Topic) (_ formerPairing, found bool) {
 		return formerPairing{}, false
 	}
 	in := stored.Read(key, value, formerVersion)
-	return formerPairing{in.Varint(), in.Text(), keyPattern(in.Text())}, in.End() == nil
+	return formerPairing{in.Varint(), in.Text(), keyPattern(in.Text()), len(in.Rest()) > 0}, in.End() == nil
 }
 
 // MissingSinceUnpaired returns the topics that lack messages which this node's clients have

@@ -10,7 +10,7 @@ import (
 
 // This file tells permission checks which routing keys a topic stands for.
 
-// OriginsOf returns the topic exchanges whose messages a topic holds because it is paired, was
+// OriginsOf returns the exchanges whose messages a topic holds because it is paired, was
 // paired, or is an entry topic. A topic that a user has bound is not included: like a queue, it was
 // checked when it was bound.
 func (r *Router) OriginsOf(id topic.ID) (all []access.Origin) {
@@ -18,17 +18,14 @@ func (r *Router) OriginsOf(id topic.ID) (all []access.Origin) {
 	if err != nil {
 		return nil
 	}
-	add := func(exchange, key string) {
-		isTopic := r.hasKeyRules(Binding{Namespace: t.Namespace, Source: exchange})
-		all = append(all, access.Origin{Exchange: exchange, Key: key, IsUncertain: !isTopic})
-	}
-	if p := r.pairingOf(t); p != nil && p.Type == Topic { // a user may have redeclared the exchange
+	// The exchange's present type does not count, because a user may have redeclared it.
+	if p := r.pairingOf(t); p != nil && p.Type == Topic {
 		all = append(all, access.Origin{Exchange: p.Exchange, Key: p.binding(t.Name).Key})
 	} else if isEntry(t) {
-		add(t.Config[topic.ConfigRouteExchange], eventtopic.AnyKey)
+		all = append(all, access.Origin{Exchange: t.Config[topic.ConfigRouteExchange], Key: eventtopic.AnyKey})
 	}
-	if former, found := r.formerPairing(t); found { // unpairing keeps the records
-		add(former.exchange, string(former.keys))
+	if former, found := r.formerPairing(t); found && !former.isOtherType { // unpairing keeps the records
+		all = append(all, access.Origin{Exchange: former.exchange, Key: string(former.keys)})
 	}
 	return all
 }
@@ -62,9 +59,6 @@ func (r *Router) allowUnrouted(p *access.Principal, t *topic.Topic) error {
 		return nil
 	}
 	for _, o := range r.OriginsOf(t.ID) {
-		if o.IsUncertain {
-			continue
-		}
 		if err := p.AllowKey(access.Publish, o.Exchange, t.Name); err != nil {
 			return err
 		}

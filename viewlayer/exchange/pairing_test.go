@@ -429,3 +429,22 @@ func TestPairingRetiresNoExchangeBeforeItsRevision(t *testing.T) {
 	s.must(s.Delete(t.Context(), "/", "results", false))
 	s.expectProblems("Kafka producers are refused")
 }
+
+func TestAnUnpairedTopicRemembersWhetherItsExchangeHadKeyRules(t *testing.T) {
+	t.Parallel()
+	for kind, want := range map[Type]int{Topic: 1, Direct: 0} {
+		s := newStand(t)
+		s.declare("events", kind)
+		s.add(queueSpec("billing"))
+		s.bind("events", "billing", "order.paid")
+		s.pair(Pairing{Exchange: "events", TopicPer: perKey})
+		topics, err := s.Unpair(t.Context(), s.tokenUser(access.TagAdministrator, new(time.Now())), "events", false)
+		s.must(err)
+		s.must(s.Delete(t.Context(), "/", "events", false))
+		withoutExchange := s.OriginsOf(topics[0].ID)
+		s.declare("events", Fanout)
+		if redeclared := s.OriginsOf(topics[0].ID); len(withoutExchange) != want || len(redeclared) != want {
+			t.Errorf("a topic of a %v exchange has the origins %v, and then %v", kind, withoutExchange, redeclared)
+		}
+	}
+}
