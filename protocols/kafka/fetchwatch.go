@@ -136,7 +136,7 @@ func (f *fetch) beginWatching(mayWait bool) {
 	case <-w.grown: // the marks say the same
 	default:
 	}
-	f.selectTargets(!mayWait || time.Since(w.answered) > f.call.server.opts.readerIdle)
+	f.selectTargets(f.call.conn.takeDueLookup() || !mayWait || time.Since(w.answered) > f.call.server.opts.readerIdle)
 }
 
 // selectTargets prepares a read. It adds a session's partitions that are no longer quiet.

@@ -62,6 +62,16 @@ func (c *call) findGroupless(results []fetchResult) {
 	})
 }
 
+// takeDueLookup reports whether the next fetch must include its quiet partitions, because the
+// membership for one of them may be due. It resets the time, which dueQueues sets again.
+func (c *connection) takeDueLookup() bool {
+	if c.lookupAt.IsZero() || c.server.opts.Now().Before(c.lookupAt) {
+		return false
+	}
+	c.lookupAt = time.Time{}
+	return true
+}
+
 // dueQueues returns the queues of a fetch that are to be looked up now. They count as those of a
 // member until the caller finds otherwise.
 func (c *connection) dueQueues(results []fetchResult) (due []*topic.Topic, now time.Time) {
@@ -76,7 +86,8 @@ func (c *connection) dueQueues(results []fetchResult) (due []*topic.Topic, now t
 		}
 		if now.IsZero() {
 			now = c.server.opts.Now()
-			if c.queues == nil || len(c.queues) >= max(mostPassed, 2*len(results)) {
+			c.lookupAt = cmp.Or(c.lookupAt, now.Add(grouplessAfter))
+			if c.queues == nil || len(c.queues) >= max(mostPassed, 2*len(c.watches.byKey)) {
 				c.queues = map[topic.ID]queueReading{}
 			}
 		}
