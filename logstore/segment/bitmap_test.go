@@ -170,17 +170,20 @@ func TestBitmapsThatCannotBeAreRefused(t *testing.T) {
 // The library's own check compares every run with every other.
 func TestBitmapOfManyRunsIsReadInOnePass(t *testing.T) {
 	t.Parallel()
-	b := bitmaps()["more runs than are worth it"]
-	raw := serialized(t, b)
-	if len(raw) < 2500*4 {
-		t.Fatalf("only %d bytes, not as many runs as there should be", len(raw))
+	// Earlier releases stored containers with more runs than are worth it. The library now converts
+	// those as they grow, so this one is written by hand: a cookie, the run flags, key and size.
+	const runs, length = 2500, 3
+	raw := append(binary.LittleEndian.AppendUint32(nil, 12347), 1, 0, 0)
+	raw = binary.LittleEndian.AppendUint16(binary.LittleEndian.AppendUint16(raw, runs*length-1), runs)
+	for i := range uint16(runs) {
+		raw = binary.LittleEndian.AppendUint16(binary.LittleEndian.AppendUint16(raw, 10*i), length-1)
 	}
 	many := binary.LittleEndian.AppendUint64(nil, 50)
 	for i := range uint32(50) {
-		many = append(binary.LittleEndian.AppendUint32(many, i), raw[12:]...)
+		many = append(binary.LittleEndian.AppendUint32(many, i), raw...)
 	}
 	got, err := ParseBitmap(many)
-	if err != nil || got.GetCardinality() != 50*b.GetCardinality() {
+	if err != nil || got.GetCardinality() != 50*runs*length {
 		t.Fatalf("%v", err)
 	}
 	if again := serialized(t, got); !bytes.Equal(again, many) {
