@@ -43,4 +43,33 @@
 //	window.go, probes.go              congestion control
 //	rounds.go, notices.go             sharing fsyncs between writers
 //	external.go                       failing over from a frozen server in cluster.nats
+//
+// # Reasons and limits
+//
+//   - NATS does not fsync the directory of a new file. ext4, XFS and Btrfs are safe all the same: a
+//     copy of the block device taken right after the fsync contains the file. That includes ext4
+//     with data=writeback, with fast_commit and without a journal. On other file systems, the
+//     newest file may be at risk until the kernel writes the directory.
+//   - If an entry is unreadable on the stream's Raft leader, any replica that still needs the entry
+//     gets stuck. That replica counts as lagging and cannot become Raft leader, and its node may
+//     not become ready. This is hard to diagnose, because NATS does not report which disk is at
+//     fault. If a record's length field is corrupt, it does not even report a checksum error.
+//   - Before a node proposes to remove a member, it confirms with a test write that the cluster has
+//     a majority. A proposal cannot be withdrawn, so a removal requested during an outage could
+//     otherwise take effect much later.
+//   - A jump in one clock has no effect, but a majority of wrong clocks prevails. When a running
+//     node adjusts to the majority's time, its consumer and session timeouts shift too, and may
+//     fire early or late once.
+//   - Fast publishers could fill a disk before the next heartbeat reports it. The nodes therefore
+//     divide the fullest disk's remaining space among themselves, and each accepts only its share
+//     of messages until the next heartbeat. New segment files and cleaning never use the last
+//     storage.free_min bytes.
+//   - Close to the disk alarm threshold, a publish waits until three times its size is free. This
+//     is because a message is briefly stored in three places: the Raft log, the stream and the
+//     local log.
+//   - A node considers its NATS server hung after twice storage.disk_timeout, but at least 10 s. If
+//     the server then fails to stop within 20 s, the node exits. Both timeouts are extended while
+//     the disk or CPU is busy. A setting of 0 disables this check.
+//   - A node's lag (lagmeter.go, readable.go) excludes the fsyncs of the replicated log itself, so
+//     dispatch continues in a cluster where all fsyncs take 100 ms.
 package cluster

@@ -25,4 +25,15 @@
 // recovery), internal/stats, metrics, spelling (suggestions), cli (commands), internal/migrate (the
 // importers that cli runs), bench (load generator) and internal/probe. Start with gateway.go, which
 // cli/serve.go calls.
+//
+// # Reasons and limits
+//
+//   - The web UI polls. After each load, it waits 60 times as long as the load took, between 5 s
+//     and a minute, so its overhead stays low as the broker grows. An event stream would occupy one
+//     of the HTTP server's limited request slots for each tab.
+//   - An HTTP body counts in the memory budget as it arrives. The request then waits for the
+//     estimated memory of the decoded body: about 400 bytes for each object and list element, and
+//     100 for each field. An administrator's bodies of over 32 MiB are decoded one at a time.
+//   - Each node samples its counts every 5 s and computes its own rates, so a restart causes no
+//     spike in the summed rates.
 package gateway

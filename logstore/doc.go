@@ -37,4 +37,16 @@
 //
 // docs/internals/log-format.md describes the files. The packages segment and record encode them,
 // and vfs is the file system.
+//
+// # Reasons and limits
+//
+//   - When the cleaner rewrites a partly dead batch, it can remove the dead records, which is
+//     called thinning. It thins a batch if at least a quarter of its offsets or bytes are dead.
+//     Below that threshold, it still thins a compressed batch if the result is smaller, so that
+//     fetches need not recompress it.
+//   - Cluster nodes do not use incremental writeback (writeback.go). They fsync their local log
+//     only for checkpoints, so confirm latency would not improve.
+//   - A publisher has a one in four billion chance of guessing a segment's salt. If the segment's
+//     header is corrupt, recovery derives the salt from two adjacent entries. It therefore cannot
+//     recognize a lone valid entry in such a file.
 package logstore

@@ -15,4 +15,18 @@
 //
 // Side effects outside the database, such as email or HTTP calls, can still happen twice. See
 // docs/develop/outbox.md in the repository for all guarantees.
+//
+// # Reasons and limits
+//
+//   - A relay publishes the rows of an outbox table to the broker. Several relays can share a
+//     table, on any of three databases, and must send each key's messages in order. Each relay
+//     therefore leases a share of the message keys. Two common alternatives do not work: Tracking
+//     the last row ID sent would skip rows that commit late, because IDs are allocated before
+//     commit. Claiming rows with SKIP LOCKED would let two relays send the same key at once. SQLite
+//     does not support it either.
+//   - A relay sends only one message per key at a time. Otherwise the broker could refuse one
+//     message and accept the next, which would reorder them. A refusal blocks the key, and the
+//     relay marks its later rows as not ready.
+//   - A message costs one insert, one update and one delete. PostgreSQL keeps old index entries
+//     until a vacuum, so the table is configured to autovacuum after 50,000 changes.
 package outbox

@@ -26,4 +26,21 @@
 // Kafka error codes, and outages.go lists the codes that each request may return.
 //
 // Package wire contains the hand-written parts of the codec.
+//
+// # Reasons and limits
+//
+//   - When a queue or until-read topic grows, its groups' offsets are committed in the transaction
+//     that adds the partition, which has room for 2,048 groups and 32,768 offsets. Any further
+//     groups follow their auto.offset.reset.
+//   - Clients retry FindCoordinator and a refused ShareFetch immediately, so an isolated node
+//     delays those responses by 250 ms. While there is no majority, every OffsetForLeaderEpoch
+//     response has the same delay.
+//   - Every node answers OffsetFetch, after it has caught up, because librdkafka does not retry
+//     OffsetFetch after NOT_COORDINATOR. An isolated node returns COORDINATOR_NOT_AVAILABLE to
+//     clients other than librdkafka, so that they switch to another node.
+//   - Only librdkafka's transactional producers see a stopped node. Other clients do not see a
+//     stopped node in Metadata, because they would try to use it. Admin clients query every listed
+//     broker for groups, and kafkajs may ask any of them for a coordinator.
+//   - One large message can exceed a quota's rate, and so can the first request of each new
+//     connection. Kafka allows longer bursts, because it measures over 11 seconds.
 package kafka

@@ -31,4 +31,28 @@
 //
 // Start with rights.go and principal.go. grants.go turns rows into decisions. external.go and
 // delegation.go add the users of an LDAP directory or an HTTP service.
+//
+// # Reasons and limits
+//
+//   - Passwords come from the API, Kafka's SCRAM requests and other brokers' files. The same user
+//     name may belong to different people in these sources.
+//   - A Mosquitto password import skips users that have a user tag in Polylog, because a device's
+//     password must not grant access to the management API.
+//   - Setting a SCRAM credential through Kafka removes any password that came from the API or a
+//     file, and the credentials derived from that password. Replacing a leaked password therefore
+//     fully revokes it. A credential for the other SCRAM mechanism is kept if it was also set
+//     through Kafka.
+//   - Deleting one SCRAM credential leaves the other mechanism's credential in place. Deleting the
+//     user's last credential also removes the password. Otherwise the next login would recreate
+//     both credentials from that password.
+//   - Editing a user's password hash in an exported file also revokes the old password for SCRAM.
+//     The export records which hash the SCRAM credentials belong to, and an import ignores them if
+//     the hash has changed.
+//   - After catching up before a denial, a node denies requests for half a second without catching
+//     up again. A request for a thousand forbidden topics therefore waits only once. This shortcut
+//     cannot miss a grant that has already returned success, because a grant waits at least 2
+//     seconds for a lagging node.
+//   - An ACL is stored under the same key with or without the flag "exact", which distinguishes
+//     Alter from AlterConfigs, so the two variants cannot coexist. This also lets an older release,
+//     which does not know the flag, delete a new ACL.
 package access

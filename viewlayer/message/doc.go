@@ -21,4 +21,20 @@
 // properties.go handles its property lists. text.go turns field values into text, and mqtt.go
 // converts MQTT's messages. The files amqp10_*.go convert AMQP 1.0 messages by way of the 0-9-1
 // representation.
+//
+// # Reasons and limits
+//
+//   - The broker writes version 2 of the reserved headers once all nodes support storage format
+//     revision 2. Wills and retained messages always use version 1, because Kafka clients never see
+//     them.
+//   - The CloudEvents headers for Kafka consumers must be stored in the record, because Fetch sends
+//     stored batches unchanged. _amqp marks these extra headers, so that the broker can hide them
+//     from AMQP consumers. Older nodes do not know the mark, so the headers are added only from
+//     storage format revision 4.
+//   - With route.exchange, the producer's sequence number is checked before routing, so a retried
+//     batch is acknowledged even if the exchange has since been deleted. A missing exchange is not
+//     reported as UNKNOWN_TOPIC_OR_PARTITION, because clients would retry until their timeout.
+//   - Before storage format revision 5, selector arguments on a binding had no effect, and an
+//     upgrade must not activate them. Newer bindings with a selector are therefore stored with the
+//     field conditional, and only their selectors are evaluated.
 package message

@@ -17,4 +17,15 @@
 //	delay/inbox   the shard of new delayed messages, see delayed.go and held.go
 //
 // Start with gathering.go and store.go for AMQP and MQTT, and with produce.go for Kafka.
+//
+// # Reasons and limits
+//
+//   - If a direct topic's commit fails because the pack's round is closed or the topic has changed,
+//     it is retried with the original batches. A commit with an unknown outcome is not retried this
+//     way, because its stubs may have been committed.
+//   - Messages of tier.direct_min or more are uploaded even if that slows their producer down. An
+//     unsaturated log would always be faster, but the operator has chosen to keep such large
+//     messages out of it.
+//   - An MQTT publish waits at most a quarter of the keep-alive interval for its upload, because
+//     the connection cannot read a PINGREQ meanwhile.
 package publish

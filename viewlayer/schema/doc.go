@@ -26,4 +26,29 @@
 // The key "schema-floor" applies to all vhosts. After a restore, new IDs start above its value.
 //
 // Start with registry.go for reading, register.go for changes and check.go for records.
+//
+// # Reasons and limits
+//
+//   - A publish that is in flight during a registration may be validated against the previous
+//     schema. Making the schema a condition of the transaction would prevent that, but every
+//     registration would then fail the publishes in flight.
+//   - The broker does not interpret an opaque schema, because a wrong guess, for example about
+//     draft 3's required: true, could accept invalid payloads. Validation, compatibility checks and
+//     format=serialized therefore always fail for it.
+//   - Catching up with the replicated log for every message in a flood of invalid ones would be too
+//     slow. After a successful catch-up, the node therefore skips further ones for 100 ms, for
+//     messages in the same log transaction or with the same subject and schema ID. If a node does
+//     not acknowledge a registry change, the change waits an extra 100 ms before it returns. By
+//     then, that node has stopped relying on any earlier catch-up, and must catch up again before
+//     rejecting a message. This does not require synchronized clocks.
+//   - A time limit for validation would reject valid records whenever the machine stalled. Only
+//     regular expressions that need backtracking have one.
+//   - A Protobuf payload can grow greatly when it is displayed as JSON, because a single byte can
+//     turn into a name from the schema. If the schema has names of over 64 bytes, the broker
+//     therefore lowers the size limit for displaying payloads.
+//   - Polylog stores a flawed schema's original text, and passes a corrected copy to the parser. It
+//     corrects only what parsing requires, so the digest by which it looks up a stored schema never
+//     changes.
+//   - The registry API's IMPORT mode rejects opaque schemas, because its response cannot carry a
+//     warning.
 package schema

@@ -57,4 +57,38 @@
 //
 // Start with publish.go (into the log), feed.go and deliver.go (out of it), then connect.go and
 // offline.go (the session lifecycle).
+//
+// # Reasons and limits
+//
+//   - The broker reports a problem if retention deletes an unread, unexpired message with QoS 1 or
+//     2 that matches an offline device's filters. Each retention pass checks up to 2 million
+//     records per partition for such messages. Unread records in tiered storage are not checked, so
+//     deleting them is always reported.
+//   - A full queue bound to amq.topic does not fail every publish. A refusal would make a QoS 2
+//     publisher repeat a message that the subscribers already have, and MQTT 3 has no reason codes.
+//   - The offline index is unavailable just after a restart, for topics written only by other nodes
+//     or protocols, and beyond 262,144 filters (counted per partition). Sessions then resume more
+//     slowly.
+//   - A lagging session prefers partitions with new messages, but the quiet ones still get half of
+//     the deliveries.** Otherwise they would starve if the client were barely faster than the
+//     publishers. A quiet partition's backlog thus takes about twice as long to drain as it would
+//     alone, however many topics are busy. Delivering strictly oldest first, like a queue, would
+//     require a page of records from every partition in memory, and would make new messages wait
+//     for all old ones.
+//   - A subscription reads the topic named by its first level. It also reads the topic of every
+//     current or former rule that could match the same messages. This set of topics only grows.
+//     Subscribers therefore find a message even if it was stored under an outdated rule, so a
+//     publish need not recheck the rules when it commits.
+//   - Readers trust a record's mqtt-topic header only if it is consistent with a current or former
+//     rule.
+//   - After a SUBSCRIBE, the broker sends the retained messages before it processes the client's
+//     next packet, such as an UNSUBSCRIBE. It stops waiting after 3 s, or when the client cannot
+//     accept more messages, and sends the rest afterwards. Waiting for all of them could deadlock,
+//     because the client's acknowledgements may be behind the UNSUBSCRIBE in the socket.
+//   - Dropping a late will would be simpler, but MQTT promises it, and several clients may share
+//     its topic. Without the repeated value, a connected subscriber would be left with "offline" as
+//     the last value.
+//   - If a node has died, the broker assumes that its connections ended one second before its last
+//     heartbeat. Retained messages published after that count as newer, with two exceptions: other
+//     wills, and messages that the dead process stored, such as the old connection's last "online".
 package session

@@ -17,4 +17,31 @@
 //	ID/trials/NODE            exists while Owner.Try runs
 //
 // The package's keys in the log begin with "tier/".
+//
+// # Reasons and limits
+//
+//   - A single stalled or failed upload of a direct topic is not a bucket failure, and only its own
+//     writes fall back to the log. The bucket's response time excludes the time spent sending the
+//     data: if the network is congested, falling back to the log would only add load.
+//   - A consumer cannot tell a failing bucket from an empty queue, so the broker logs the wait and
+//     has an alert for it.
+//   - ListOffsets looks up timestamps in the bucket too, for 16 partitions concurrently, and
+//     supports the earliest local and latest tiered offsets. DescribeLogDirs reports local bytes.
+//   - Two snapshots are kept: the newest, and the latest earlier snapshot that is still intact. An
+//     adoption also spares up to eight snapshots that are newer than the adopting log, for
+//     tier.keep. Meanwhile it keeps the pieces that this process has not created, unless they
+//     exceed 10,000. Their list may still arrive in a replica. A new owner skips a million rounds,
+//     so that snapshots which reach a replica late have lower numbers than its own.
+//   - tier.keep does not apply to the pieces of old snapshots, or the bucket would hold a whole
+//     day's traffic. They are deleted immediately, or after five minutes with incremental
+//     snapshots.
+//   - If the connection breaks during a large upload, the broker cannot see the store's error. It
+//     therefore resends the request with Expect: 100-continue, which lets the store respond before
+//     the body is sent. The resend does not count as a retry. Normal uploads omit the header,
+//     because it adds a second on stores that ignore it.
+//   - The count and size of live objects are cached, because the unauthenticated /metrics endpoint
+//     reports them. To compute them, a node scans the manifest, which has one key for each of up to
+//     a million objects. All scrapes share the result for 20 µs per object, or 20 s for a million
+//     objects. Exact totals would require a manifest lookup on every acknowledgement, because any
+//     acknowledgement might delete an object's last live record.
 package tier
