@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -14,20 +15,21 @@ import (
 // grows. A fetch session does not even list it. Records are always read with all checks.
 //
 // Any other change that can affect a result starts a scan, in which every partition is read again:
-// a changed topic, changed permissions, or a node that hands its clients over.
+// a change to a watched topic, changed permissions, or a node that hands its clients over.
 
-// scanInterval is the longest time between two scans. It bounds the delay of changes that have no
-// notification, such as a new log start.
+// scanInterval is the time after which a fetch begins with a scan in any case. It bounds the delay
+// of changes that have no notification, such as a new log start.
 const scanInterval = 5 * time.Second
 
 // watches are the partitions that a connection has recently fetched. The running fetch owns them.
 type watches struct {
 	byKey    map[fetchKey]*partitionWatch
-	grown    chan struct{} // capacity 1; wakes the fetch that waits
-	answered time.Time     // the last fetch
+	byTopic  map[string]int // the number of watches for each topic name
+	grown    chan struct{}  // capacity 1; wakes the fetch that waits
+	answered time.Time      // the last fetch
 
-	scan    uint64 // counts the scans
-	scanned time.Time
+	scan    uint64    // counts the scans
+	scanned time.Time // when a fetch last began with a scan
 	// These are what the current scan is based on.
 	topics      uint64 // a position in the journal of topics
 	principal   *access.Principal
@@ -37,6 +39,7 @@ type watches struct {
 // partitionWatch is a connection's state for one partition.
 type partitionWatch struct {
 	shard    logstore.Shard
+	topic    string
 	cancel   func()      // nil once the connection has dropped the watch
 	hasGrown atomic.Bool // since the last read
 	readIn   uint64      // the scan of the last read
@@ -53,33 +56,37 @@ type partitionWatch struct {
 
 // scanIfStale starts a scan if the quiet results may be outdated, or if isForced is set.
 func (c *connection) scanIfStale(isForced bool) {
-	w, now, p := &c.watches, time.Now(), c.principal()
+	w, p := &c.watches, c.principal()
 	changed, topics, isComplete := c.server.journal.Since(w.topics, c.namespace)
 	permissions := p.Generation()
-	isCurrent := isComplete && len(changed) == 0 && p == w.principal && permissions == w.permissions &&
-		now.Sub(w.scanned) < scanInterval && c.successors() == nil && !c.server.isCutOff()
+	isCurrent := isComplete && !slices.ContainsFunc(changed, w.isWatched) &&
+		p == w.principal && permissions == w.permissions && c.successors() == nil && !c.server.isCutOff()
 	w.topics, w.principal, w.permissions = topics, p, permissions
 	if isCurrent && !isForced {
 		return
 	}
+	now := time.Now()
 	for key, watch := range w.byKey {
 		if watch.readIn != w.scan && now.Sub(watch.last.at) > c.server.opts.readerIdle {
 			w.drop(key)
 		}
 	}
-	w.scan, w.scanned = w.scan+1, now
+	w.scan++
 }
+
+func (w *watches) isWatched(topic string) bool { return w.byTopic[topic] > 0 }
 
 // beginRead returns the watch of a partition that is about to be read, so that no later growth is
 // missed.
-func (w *watches) beginRead(store *logstore.Store, t *fetchTarget, sh logstore.Shard) *partitionWatch {
+func (w *watches) beginRead(store *logstore.Store, t *fetchTarget, topic string, sh logstore.Shard) *partitionWatch {
 	watch := t.watch
 	if watch == nil || watch.cancel == nil || watch.shard != sh {
 		if watch = w.byKey[t.fetchKey]; watch == nil || watch.shard != sh {
 			w.drop(t.fetchKey)
-			watch = &partitionWatch{shard: sh}
+			watch = &partitionWatch{shard: sh, topic: topic}
 			watch.cancel = store.MarkGrowth(sh, &watch.hasGrown, w.grown)
 			w.byKey[t.fetchKey] = watch
+			w.byTopic[topic]++
 		}
 	}
 	watch.hasGrown.Store(false)
@@ -115,6 +122,9 @@ func (w *watches) drop(key fetchKey) {
 		watch.cancel()
 		watch.cancel = nil
 		delete(w.byKey, key)
+		if w.byTopic[watch.topic]--; w.byTopic[watch.topic] == 0 {
+			delete(w.byTopic, watch.topic)
+		}
 	}
 }
 
@@ -130,13 +140,18 @@ func (w *watches) dropAll() {
 func (f *fetch) beginWatching(mayWait bool) {
 	w := &f.call.conn.watches
 	if w.byKey == nil {
-		w.byKey, w.grown = map[fetchKey]*partitionWatch{}, make(chan struct{}, 1)
+		w.byKey, w.byTopic, w.grown = map[fetchKey]*partitionWatch{}, map[string]int{}, make(chan struct{}, 1)
 	}
 	select {
 	case <-w.grown: // the marks say the same
 	default:
 	}
-	f.selectTargets(f.call.conn.takeDueLookup() || !mayWait || time.Since(w.answered) > f.call.server.opts.readerIdle)
+	now := time.Now()
+	isScan := !mayWait || now.Sub(w.answered) > f.call.server.opts.readerIdle || now.Sub(w.scanned) >= scanInterval
+	if isScan {
+		w.scanned = now
+	}
+	f.selectTargets(isScan)
 }
 
 // selectTargets prepares a read. It adds a session's partitions that are no longer quiet.

@@ -103,12 +103,13 @@ func TestQuietPartitionIsNotReadAndGetsItsNewLogStartWithAScan(t *testing.T) {
 	t.Parallel()
 	withQuietPoller(t, true, func(p *poller) {
 		p.trim(p.topic, 1)
+		p.broker.topic("replies", nil) // a topic that the client does not read starts no scan
 		began := time.Now()
 		got := p.send()()
 		if got != nil {
 			t.Fatalf("the quiet partition was read: %+v", got)
 		}
-		for got == nil && time.Since(began) <= scanInterval {
+		for got == nil && time.Since(began) <= scanInterval+pollWait {
 			got = p.send()()
 		}
 		if got == nil || got.LogStartOffset != 1 {

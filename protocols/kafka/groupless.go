@@ -32,6 +32,7 @@ type queueReading struct {
 }
 
 // findGroupless looks up the client's membership for the queues of a fetch, where that is due.
+// A fetch session lists a quiet queue only in a scan, which can delay the lookup by scanInterval.
 func (c *call) findGroupless(results []fetchResult) {
 	conn, clientID := c.conn, c.conn.clientID
 	due, now := conn.dueQueues(results)
@@ -62,16 +63,6 @@ func (c *call) findGroupless(results []fetchResult) {
 	})
 }
 
-// takeDueLookup reports whether the next fetch must include its quiet partitions, because the
-// membership for one of them may be due. It resets the time, which dueQueues sets again.
-func (c *connection) takeDueLookup() bool {
-	if c.lookupAt.IsZero() || c.server.opts.Now().Before(c.lookupAt) {
-		return false
-	}
-	c.lookupAt = time.Time{}
-	return true
-}
-
 // dueQueues returns the queues of a fetch that are to be looked up now. They count as those of a
 // member until the caller finds otherwise.
 func (c *connection) dueQueues(results []fetchResult) (due []*topic.Topic, now time.Time) {
@@ -86,7 +77,6 @@ func (c *connection) dueQueues(results []fetchResult) (due []*topic.Topic, now t
 		}
 		if now.IsZero() {
 			now = c.server.opts.Now()
-			c.lookupAt = cmp.Or(c.lookupAt, now.Add(grouplessAfter))
 			if c.queues == nil || len(c.queues) >= max(mostPassed, 2*len(c.watches.byKey)) {
 				c.queues = map[topic.ID]queueReading{}
 			}
