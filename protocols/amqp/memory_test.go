@@ -1,13 +1,16 @@
 package amqp
 
 import (
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 const testMemory = 1 << 30
@@ -84,6 +87,37 @@ func TestPublisherWaitsForMemoryWhileOthersGoOn(t *testing.T) {
 		expect[wire.ConnectionUnblocked](r, 0)
 		synctest.Wait()
 		r.expectGet("q", largeBody)
+	})
+}
+
+// bufferSpy records the size of the buffer with which the broker last read.
+type bufferSpy struct {
+	net.Conn
+	size atomic.Int64
+}
+
+func (s *bufferSpy) Read(p []byte) (int, error) {
+	s.size.Store(int64(len(p)))
+	return s.Conn.Read(p)
+}
+
+func TestIdleClientWithoutHeartbeatsReleasesItsReadBuffer(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *broker) {
+		sock, theirs := net.Pipe()
+		defer sock.Close()
+		spy := &bufferSpy{Conn: theirs}
+		b.handlers.Go(func() { b.server.Handle(spy) })
+		r := (&raw{t: t, sock: sock, frames: wire.NewReader(stream.NewReader(sock, 0), 1<<20)}).login().withQueue("q")
+		for range 2 {
+			r.publish(1, "q", largeBody)
+			r.expectGet("q", largeBody)
+			synctest.Wait()
+			busy := spy.size.Load()
+			time.Sleep(time.Hour)
+			if idle := spy.size.Load(); busy < 64<<10 || idle > 4<<10 {
+				t.Errorf("the buffer had %d bytes after a publish, and %d bytes an hour later", busy, idle)
+			}
+		}
 	})
 }
 

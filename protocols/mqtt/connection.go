@@ -240,7 +240,8 @@ func (c *connection) readFailed(err, ending error) error {
 	case ending != nil:
 		return ending
 	case c.due.IsZero() || time.Now().Before(c.due):
-		return nil // Disconnect has interrupted the read
+		c.in.calm()
+		return nil // the client is idle, or Disconnect has interrupted the read
 	case c.session.Load() == nil:
 		return errGone
 	}

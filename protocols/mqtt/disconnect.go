@@ -49,6 +49,9 @@ func (c *connection) setReadDeadline() (reason error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	deadline := c.due
+	if c.in.canShrink() && (deadline.IsZero() || time.Until(deadline) > shrinkAfter) {
+		deadline = time.Now().Add(shrinkAfter)
+	}
 	if c.reason != nil {
 		if c.lastRead.IsZero() {
 			c.lastRead = time.Now().Add(lastWords)

@@ -1,11 +1,17 @@
 package mqtt
 
-import "github.com/polylog-broker/polylog/logstore/budget"
+import (
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore/budget"
+)
 
 const (
 	calmBytes = 256       // the buffer of an idle connection
 	busyBytes = 512 << 10 // the most that is read, and so stored, at once, except for a larger packet
 	calmReads = 16        // after so many reads the buffer shrinks to what they needed
+
+	shrinkAfter = 30 * time.Second // a large buffer shrinks when the client has been idle so long
 )
 
 // input is a connection's read buffer. It starts much smaller than a stream.Reader, because most
@@ -69,6 +75,8 @@ func (in *input) add(n int) {
 	in.to += n
 	in.reads, in.peak = in.reads+1, max(in.peak, in.to)
 }
+
+func (in *input) canShrink() bool { return len(in.buf) > calmBytes && in.from == in.to }
 
 // calm shrinks the buffer at the next read, if the last read was small.
 func (in *input) calm() { in.reads, in.peak = calmReads, in.to }

@@ -48,6 +48,22 @@ func TestSilentPublisherDoesNotStarveOthers(t *testing.T) {
 	}, withMemory)
 }
 
+func TestIdlePublisherWithoutKeepAliveReleasesItsReadBuffer(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		subscriber := b.connect("subscriber").subscribe("a", 0)
+		publisher := b.connect("publisher", keepAlive(0))
+		for range 2 {
+			publisher.send(largeMessage("a"))
+			equal(t, "messages", len(subscriber.drain()), 1)
+			busy := b.memory().Used[budget.Spare]
+			time.Sleep(2 * shrinkAfter)
+			if freed := busy - b.memory().Used[budget.Spare]; freed < busyBytes {
+				t.Errorf("%d of %d spare bytes were released", freed, busy)
+			}
+		}
+	}, func(s *setup) { s.options.Memory = budget.New(1 << 30) })
+}
+
 func TestSubscribersThatDoNotReadDoNotStarveOthers(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		b.publish(msg("a=creates the topic", 0))

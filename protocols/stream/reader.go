@@ -11,8 +11,8 @@ const (
 	busyBytes = 64 << 10 // the buffer of one whose reads fill the smaller one: fewer reads, each for many frames
 	calmReads = 64       // after so many reads the buffer becomes as small as would have done for them
 
-	// calmPause is the wait for a read after which earlier reads no longer count. So the first
-	// heartbeat of an idle client shrinks the buffer.
+	// calmPause is the wait for a read after which earlier reads no longer count. So an idle
+	// client's first heartbeat, or an interrupted read, shrinks the buffer.
 	calmPause = time.Second
 )
 
@@ -91,10 +91,10 @@ func (r *Reader) fill(n int) error {
 	for range 100 {
 		k, err := r.src.Read(r.buf[r.to:])
 		r.to += k
+		if !began.IsZero() && time.Since(began) >= calmPause {
+			r.reads, r.peak = calmReads, 0
+		}
 		if k > 0 {
-			if !began.IsZero() && time.Since(began) >= calmPause {
-				r.reads, r.peak = calmReads, 0
-			}
 			r.reads++
 			r.peak = max(r.peak, n, k)
 			return nil // an error that came along comes again

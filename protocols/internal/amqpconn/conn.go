@@ -109,9 +109,12 @@ type Conn struct {
 	goneOnce sync.Once
 	forced   atomic.Pointer[string] // the reason given to Force
 
-	mu      sync.Mutex // guards the fields below
-	events  []func() error
-	silence time.Duration // idle timeout; 0 disables it
+	isIdle bool // Receive has found the client idle; only the reader uses this field
+
+	mu              sync.Mutex // guards the fields below
+	events          []func() error
+	silence         time.Duration // idle timeout; 0 disables it
+	hasNoHeartbeats bool          // the connection is open, and has no idle timeout
 }
 
 // Init must be called before any other method.

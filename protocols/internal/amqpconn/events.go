@@ -20,14 +20,20 @@ func (c *Conn) Post(f func() error) {
 
 // Receive reads from the socket, or returns ErrEvents if there is work for the reader, which calls
 // it. The budget learns how long the client takes to send.
+//
+// If a client without heartbeats becomes idle, Receive also returns ErrEvents once, so that the
+// reader can shrink its buffer.
 func (c *Conn) Receive(p []byte) (int, error) {
 	c.mu.Lock()
 	if len(c.events) > 0 {
 		c.mu.Unlock()
 		return 0, ErrEvents
 	}
+	isIdleCheck := c.hasNoHeartbeats && !c.isIdle
 	if c.silence > 0 {
 		c.sock.SetReadDeadline(time.Now().Add(c.silence)) // the read fails too
+	} else if isIdleCheck {
+		c.sock.SetReadDeadline(time.Now().Add(RestEvery)) // the read fails too
 	}
 	c.mu.Unlock()
 	c.receiving.BeginIO()
@@ -37,10 +43,13 @@ func (c *Conn) Receive(p []byte) (int, error) {
 		c.mu.Lock()
 		if len(c.events) > 0 {
 			err = ErrEvents
+		} else if isIdleCheck {
+			c.isIdle, err = true, ErrEvents
 		}
 		c.mu.Unlock()
 	}
 	if n > 0 {
+		c.isIdle = false
 		c.noteRead(n)
 	}
 	return n, err
@@ -78,7 +87,7 @@ func (c *Conn) RunEvents() error {
 func (c *Conn) IgnoreEvents(deadline time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.events, c.silence = nil, 0
+	c.events, c.silence, c.hasNoHeartbeats = nil, 0, false
 	c.sock.SetReadDeadline(deadline) // the read fails too
 }
 
@@ -86,8 +95,5 @@ func (c *Conn) IgnoreEvents(deadline time.Time) {
 func (c *Conn) SetSilence(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.silence = d
-	if d == 0 && len(c.events) == 0 {
-		c.sock.SetReadDeadline(time.Time{}) // the read fails too
-	}
+	c.silence, c.hasNoHeartbeats = d, d == 0
 }
