@@ -224,7 +224,7 @@ var kinds = []Kind{
 		Step: "If Kafka clients need the topic, give the queue another name. Otherwise narrow the pairing's -match.",
 	},
 	{
-		Name: "capture-incomplete", Acceptable: true, Manual: "migrate/capture.md#limits",
+		Name: "capture-incomplete", Acceptable: true, Manual: "reference/capture.md#limits",
 		Says: "The capture topic {name} in vhost {vhost} may miss messages, because not all nodes support capture topics.",
 		Step: "Upgrade all nodes and remove storage.pinned_revision, or reset the topic's capture.exchanges and capture.keys.",
 	},
