@@ -72,4 +72,13 @@
 //     the disk or CPU is busy. A setting of 0 disables this check.
 //   - A node's lag (lagmeter.go, readable.go) excludes the fsyncs of the replicated log itself, so
 //     dispatch continues in a cluster where all fsyncs take 100 ms.
+//   - A nearly full replicated log is trimmed even if a stuck minority still needs its entries.
+//     Normally an entry is kept until no member needs it. Above seven eighths of
+//     cluster.stream_bytes, trimming ignores members that are offline or have made no progress for
+//     30 s, as long as a majority remains.
+//   - A NATS server that holds a lock too long counts as failed. nats-server 2.15.3 uses a record's
+//     sequence number before verifying its checksum (indexCacheBuf). One flipped bit can make it
+//     mark billions of sequence numbers as deleted while holding the store's lock. The node
+//     therefore acquires the server's locks once a second, and treats a wait as a fault unless a
+//     slow disk explains it.
 package cluster

@@ -36,4 +36,10 @@
 //     100 for each field. An administrator's bodies of over 32 MiB are decoded one at a time.
 //   - Each node samples its counts every 5 s and computes its own rates, so a restart causes no
 //     spike in the summed rates.
+//   - The views record an audit event where they commit it, because only they know whether a
+//     declaration has changed anything. HTTP and Kafka record failed requests, and those that no
+//     view covers. A new route is audited by default, and a test fails for a Kafka request that is
+//     neither audited nor exempt.
+//   - The busy time metric does not use the fill level of the replication flow-control windows,
+//     because they do not fill even at peak throughput.
 package gateway

@@ -49,4 +49,10 @@
 //   - A publisher has a one in four billion chance of guessing a segment's salt. If the segment's
 //     header is corrupt, recovery derives the salt from two adjacent entries. It therefore cannot
 //     recognize a lone valid entry in such a file.
+//   - Disk space is freed gradually. On a file system mounted with discard, every freed block
+//     delays the log's fsyncs. The cleaner therefore renames a dead segment to a spare file, and
+//     truncates it 2 MiB at a time.
+//   - On Linux, large files are written back incrementally, because one large fsync would delay
+//     every confirm. Each file is still fsynced only once, at the end. An fsync per piece could
+//     make the cleaner fall behind publishers.
 package logstore

@@ -35,4 +35,9 @@
 // Start with connection.go, then channel.go, publish.go and deliver.go. ending.go closes
 // connections. Each AMQP class has a file, from class10_connection.go to class90_tx.go, and
 // errors.go maps the views' errors to reply codes.
+//
+// # Reasons and limits
+//
+//   - Deliveries do not wait for a length limit. If a consumer grants credit before a drop-head
+//     queue has been trimmed, it gets a message that would otherwise have been dropped.
 package amqp

@@ -43,4 +43,12 @@
 //     broker for groups, and kafkajs may ask any of them for a coordinator.
 //   - One large message can exceed a quota's rate, and so can the first request of each new
 //     connection. Kafka allows longer bursts, because it measures over 11 seconds.
+//   - In a share group, a poison record that crashes its consumer could use up the delivery
+//     attempts of the other records in its batch. After half of its allowed deliveries, a record is
+//     therefore sent in progressively smaller batches, and alone on the last attempt.
+//   - The broker cannot tell a power loss from a killed process, so it starts a new leader epoch
+//     after both. An unnecessary epoch costs each consumer one request.
+//   - Adding partitions to a topic can change the leaders of its existing partitions, unless the
+//     broker ids are exactly 1, 2 and 3. Keeping leaders both stable and balanced in other clusters
+//     would require storing the assignments.
 package kafka

@@ -20,4 +20,11 @@
 // Start with connection.go, then send.go and subscribe.go. feed.go lets plain subscribers share a
 // stream, headers.go maps headers to properties and back, and errors.go maps errors to ERROR
 // frames.
+//
+// # Reasons and limits
+//
+//   - Each subscription tracks its unacknowledged deliveries in its own ledger, because acks in
+//     client mode are cumulative per subscription. The log, however, records the whole connection
+//     as the holder of those messages. A COMMIT can therefore settle messages from several
+//     subscriptions in one log transaction.
 package stomp

@@ -55,4 +55,10 @@
 //   - An ACL is stored under the same key with or without the flag "exact", which distinguishes
 //     Alter from AlterConfigs, so the two variants cannot coexist. This also lets an older release,
 //     which does not know the flag, delete a new ACL.
+//   - A shared subscription pauses if no online member is authorized to read its next message. The
+//     broker cannot skip the message, because an offline member may be authorized to read it. Nor
+//     can it set such messages aside: each would need a stored key, and their number is unbounded.
+//   - A topic that MQTT auto-creates is open to MQTT clients, as if it had mqtt.topic=true. The
+//     broker does not actually store that setting, because any stored setting would prevent the
+//     automatic removal of the topic once it is unused.
 package access

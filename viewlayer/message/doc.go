@@ -37,4 +37,10 @@
 //   - Before storage format revision 5, selector arguments on a binding had no effect, and an
 //     upgrade must not activate them. Newer bindings with a selector are therefore stored with the
 //     field conditional, and only their selectors are evaluated.
+//   - If route.key selects bytes that are not valid UTF-8, the exchange routes by the raw bytes,
+//     and consumers get a substituted key. The alternatives fail: Delivering the raw bytes would
+//     break clients such as py-amqp, which need a text routing key. Rejecting the record would
+//     break producers with numeric or Avro keys, even with a fanout exchange. Routing by the
+//     substituted text would give many keys the same hash, and would send keys to different queues
+//     than earlier releases did.
 package message

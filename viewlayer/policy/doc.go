@@ -24,4 +24,9 @@
 //	user-limit/<user><name>             a limit of a user, in decimal
 //
 // Start with keys.go and applied.go. table.go stores policies and has the views apply them.
+//
+// # Reasons and limits
+//
+//   - Policies cannot set route.exchange, because it requires a permission on the exchange, which
+//     policies do not check.
 package policy

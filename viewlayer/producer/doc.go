@@ -13,4 +13,13 @@
 //	p/s/<shard u64><producer id u64>  the producer's last batches in the shard
 //
 // Start with producer.go. Package transaction handles transactional producers.
+//
+// # Reasons and limits
+//
+//   - Producer ids have 16 digits, and fit in a JSON number without rounding until the year 2255.
+//     An id can still be issued twice if, after a restore, the clock shows an earlier time than
+//     when the id was first issued.
+//   - After a failed batch, later batches get a retriable error. Kafka does not need that rule,
+//     because a timed-out batch is already in the leader's log. In Polylog it may be missing, which
+//     leaves a gap in the sequence numbers.
 package producer

@@ -51,4 +51,6 @@
 //     changes.
 //   - The registry API's IMPORT mode rejects opaque schemas, because its response cannot carry a
 //     warning.
+//   - Unlike Confluent's registry, Polylog does not consider a new field with an invalid default
+//     backward compatible, because a consumer could not use that default.
 package schema

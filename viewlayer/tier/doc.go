@@ -44,4 +44,20 @@
 //     a million objects. All scrapes share the result for 20 µs per object, or 20 s for a million
 //     objects. Exact totals would require a manifest lookup on every acknowledgement, because any
 //     acknowledgement might delete an object's last live record.
+//   - After a bucket failure, writes go through the replicated log until a background probe
+//     succeeds. If the node retried real writes after a fixed backoff instead, publishers would
+//     spend half their time waiting on a hung bucket.
+//   - The broker does not verify a pack by reading it back, because that would double the confirm
+//     latency. It sends Content-MD5 although the request signature covers the body, because
+//     SeaweedFS does not check the body against the signature.
+//   - Queues with a length limit or deduplication stay local. A publish to such a queue may have to
+//     read its oldest messages, and a confirm must not depend on the bucket.
+//   - Once a broker has used a bucket, it treats an empty bucket as an error. A wrong tier.url or a
+//     lost mount would otherwise split the objects between two places.
+//   - A snapshot's pieces are named by their SHA-256 hash, because a file name does not identify
+//     the contents: files differ between nodes, and the open segment grows. After a restart, a node
+//     reads its log once to find out which pieces it must upload.
+//   - If the bucket has snapshots from several cluster ids, polylog tier restore makes the operator
+//     choose one. Taking the newest would be unsafe, because it may come from a node that started
+//     on an empty disk after the disaster.
 package tier
