@@ -81,4 +81,12 @@
 //     mark billions of sequence numbers as deleted while holding the store's lock. The node
 //     therefore acquires the server's locks once a second, and treats a wait as a fault unless a
 //     slow disk explains it.
+//   - Heartbeats travel outside the stream, because they carry what is needed when writes fail:
+//     free space, disk latency and broken network paths.
+//   - An unfit node stays eligible for election. As a Raft observer, a stale view of the network
+//     could leave the cluster without a candidate.
+//   - A new Raft leader sends heartbeats every 25 ms until a majority has its first entry, because
+//     it accepts no write before then.
+//   - Creating or deleting a JetStream consumer can block Raft traffic between two servers until
+//     its fsyncs finish.
 package cluster

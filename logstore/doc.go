@@ -55,4 +55,6 @@
 //   - On Linux, large files are written back incrementally, because one large fsync would delay
 //     every confirm. Each file is still fsynced only once, at the end. An fsync per piece could
 //     make the cleaner fall behind publishers.
+//   - The transaction that creates a shard also names it. With two transactions, a crash could
+//     leave an unnamed shard, and concurrent callers could create two shards for one name.
 package logstore

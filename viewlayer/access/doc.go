@@ -61,4 +61,6 @@
 //   - A topic that MQTT auto-creates is open to MQTT clients, as if it had mqtt.topic=true. The
 //     broker does not actually store that setting, because any stored setting would prevent the
 //     automatic removal of the topic once it is unused.
+//   - A node catches up before it denies a request or a login, because the permission may just have
+//     been added on another node.
 package access

@@ -53,4 +53,6 @@
 //     warning.
 //   - Unlike Confluent's registry, Polylog does not consider a new field with an invalid default
 //     backward compatible, because a consumer could not use that default.
+//   - A restored volume snapshot looks like downtime. After more than 5 minutes of downtime, a node
+//     therefore skips one schema id per second of it.
 package schema
