@@ -136,6 +136,7 @@ func TestRealMosquittoMovesInAndBackByTheGuide(t *testing.T) {
 	})
 	must(t, peer.Restart())
 	g.run("retained messages 30,000 30,000 rules 2 2 users 2 2")
+	g.block() // this Mosquitto has no bridges to import
 
 	client.DialPaho(t, b, "nothing").Send(&paho.Publish{
 		Topic: "dev/pump/rpm", Payload: []byte("900"), QoS: 2, Retain: true, Properties: &paho.PublishProperties{ContentType: "text/plain"},
