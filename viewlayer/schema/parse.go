@@ -152,9 +152,7 @@ func (v Vhost) parseFor(ctx context.Context, s *Schema, ignoresFormats bool) (fo
 	for _, source := range append(c.list, format.Source{Name: string(s.Type), Text: s.Text}) {
 		fmt.Fprintf(digest, "%d %d %s%s", len(source.Name), len(source.Text), source.Name, source.Text)
 	}
-	parseJSON := jsonschema.Parse
 	if ignoresFormats && s.Type == JSON {
-		parseJSON = jsonschema.ParseWithoutFormats
 		fmt.Fprint(digest, "without formats")
 	}
 	lane := v.r.parsed.stored
@@ -166,7 +164,7 @@ func (v Vhost) parseFor(ctx context.Context, s *Schema, ignoresFormats bool) (fo
 		case Avro:
 			parsed, err = avro.Parse(s.Text, c.list)
 		case JSON:
-			parsed, err = parseJSON(s.Text, c.list, v.r.Now)
+			parsed, err = jsonschema.Parser{Now: v.r.Now, IgnoresFormats: ignoresFormats, Bulky: v.r.bulky}.Parse(s.Text, c.list)
 		case Protobuf:
 			parsed, err = protobuf.Parse(s.Text, c.list)
 		default:

@@ -67,6 +67,7 @@ type Registry struct {
 	// changing is held while this node makes a change, so that its own changes do not conflict.
 	changing  waitlock.Lock
 	parsed    *cache
+	bulky     chan struct{} // see jsonschema.Parser
 	contracts contracts
 	tallies   tallies
 	spread    atomic.Pointer[topic.Spread]
@@ -75,7 +76,7 @@ type Registry struct {
 // Open returns the registry that a store holds.
 func Open(o Options) *Registry {
 	r := &Registry{Options: o, changing: waitlock.New(), tallies: tallies{all: map[contractKey]*Tally{}}}
-	r.parsed = newCache(r.contracts.forget)
+	r.parsed, r.bulky = newCache(r.contracts.forget), make(chan struct{}, 1)
 	return r
 }
 

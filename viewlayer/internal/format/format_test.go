@@ -27,7 +27,7 @@ import (
 type parser func(string, []format.Source) (format.Schema, error)
 
 func parseJSON(text string, sources []format.Source) (format.Schema, error) {
-	return jsonschema.Parse(text, sources, time.Now)
+	return jsonschema.Parser{Now: time.Now, Bulky: make(chan struct{}, 1)}.Parse(text, sources)
 }
 
 func mustParse(t testing.TB, parse parser, text string) format.Schema {

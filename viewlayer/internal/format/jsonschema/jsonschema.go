@@ -43,25 +43,20 @@ type schema struct {
 	objects int
 	size    int
 	now     func() time.Time
+	bulky   chan struct{}
 	flaw    *format.Flaw
 }
 
-// Parse parses a schema, whose $ref may name its sources. The clock limits slow patterns.
-func Parse(text string, sources []format.Source, now func() time.Time) (format.Schema, error) {
-	return compiler{now: now}.parse(text, sources)
+// Parser parses schemas for one registry.
+type Parser struct {
+	Now            func() time.Time // limits the time of slow patterns
+	IgnoresFormats bool             // the keyword "format" is not checked
+	// Bulky is a semaphore that each large check of the parsed schemas holds; see bulkyBytes.
+	Bulky chan struct{}
 }
 
-// ParseWithoutFormats is Parse for a check that ignores the keyword "format".
-func ParseWithoutFormats(text string, sources []format.Source, now func() time.Time) (format.Schema, error) {
-	return compiler{now: now, ignoresFormats: true}.parse(text, sources)
-}
-
-type compiler struct {
-	now            func() time.Time
-	ignoresFormats bool
-}
-
-func (how compiler) parse(text string, sources []format.Source) (format.Schema, error) {
+// Parse parses a schema, whose $ref may name its sources.
+func (how Parser) Parse(text string, sources []format.Source) (format.Schema, error) {
 	s, err := how.compile(text, sources, false)
 	if err != nil {
 		flaw := &format.Flaw{Reason: err}
@@ -73,12 +68,12 @@ func (how compiler) parse(text string, sources []format.Source) (format.Schema, 
 	return s, nil
 }
 
-func (how compiler) compile(text string, sources []format.Source, mends bool) (*schema, error) {
+func (how Parser) compile(text string, sources []format.Source, mends bool) (*schema, error) {
 	text, document, err := format.CompactJSON(text)
 	if err != nil {
 		return nil, err
 	}
-	s := &schema{text: text, identity: format.SortedJSON(document), now: how.now}
+	s := &schema{text: text, identity: format.SortedJSON(document), now: how.Now, bulky: how.Bulky}
 	patterns, loader := patternSet{}, sourceLoader{}
 	var size extent
 	size.add(document, 0)
@@ -103,7 +98,7 @@ func (how compiler) compile(text string, sources []format.Source, mends bool) (*
 	c := lib.NewCompiler()
 	c.DefaultDraft(lib.Draft7) // as in Confluent's registry
 	c.UseLoader(loader)
-	if how.ignoresFormats {
+	if how.IgnoresFormats {
 		passFormats(c, []any{document, map[string]any(loader)})
 	}
 	c.UseRegexpEngine(patterns.compile)
@@ -225,8 +220,6 @@ const (
 	bulkySteps    = 5000
 )
 
-var bulky = make(chan struct{}, 1)
-
 func (s *schema) Check(payload []byte, _ []int) error {
 	if s.shape.takes(payload) {
 		return nil
@@ -238,8 +231,8 @@ func (s *schema) Check(payload []byte, _ []int) error {
 func (s *schema) validate(payload []byte) error {
 	isAlone := len(payload) > bulkyBytes
 	if isAlone {
-		bulky <- struct{}{}
-		defer func() { <-bulky }()
+		s.bulky <- struct{}{}
+		defer func() { <-s.bulky }()
 	}
 	value, _, wrong := format.DecodeJSON(payload)
 	if wrong != nil {
@@ -251,8 +244,8 @@ func (s *schema) validate(payload []byte) error {
 		return m.err
 	}
 	if !isAlone && m.steps > bulkySteps {
-		bulky <- struct{}{}
-		defer func() { <-bulky }()
+		s.bulky <- struct{}{}
+		defer func() { <-s.bulky }()
 	}
 	if m.steps > detailedSteps {
 		if s.negated.Validate(value) == nil {

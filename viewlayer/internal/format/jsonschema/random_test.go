@@ -43,7 +43,7 @@ func (d dice) value(depth int) string {
 
 func mustParse(t testing.TB, text string) *schema {
 	t.Helper()
-	s, err := Parse(text, nil, time.Now)
+	s, err := Parser{Now: time.Now, Bulky: make(chan struct{}, 1)}.Parse(text, nil)
 	if err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
