@@ -3,10 +3,12 @@ package logstore
 import (
 	"errors"
 	"fmt"
+
+	"github.com/polylog-broker/polylog/logstore/internal/closed"
 )
 
 // ErrClosed means that the store is closed, or closing.
-var ErrClosed = errors.New("the store is closed")
+var ErrClosed = closed.Err
 
 // ErrReadOnly means that the store was opened for reading only.
 var ErrReadOnly = errors.New("the store is open for reading only")

@@ -2,13 +2,17 @@
 //
 // Use Info for normal events, including client errors. Use Warn for failures that are retried, and
 // for messages dropped as configured. Use Error for faults that need an operator, such as a full
-// disk, corruption or message loss.
+// disk, corruption or message loss. A line that reports logstore.ErrClosed gets the level Debug,
+// because background work may still be running when a clean shutdown closes the store.
 package logging
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+
+	"github.com/polylog-broker/polylog/logstore/internal/closed"
 )
 
 // Logger is an alias for the view layer, which must not import log/slog because of its global
@@ -36,6 +40,11 @@ func (p Printer) Errorf(format string, args ...any) { p.printf(slog.LevelError, 
 
 func (p Printer) printf(level slog.Level, format string, args ...any) {
 	ctx := context.Background()
+	for _, arg := range args {
+		if err, ok := arg.(error); ok && errors.Is(err, closed.Err) {
+			level = slog.LevelDebug
+		}
+	}
 	switch {
 	case p.logger == nil && p.logf != nil:
 		p.logf(format, args...)

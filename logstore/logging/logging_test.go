@@ -1,0 +1,25 @@
+package logging_test
+
+import (
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/logging"
+)
+
+func TestAClosedStoreIsNotLoggedAsAFailure(t *testing.T) {
+	var out strings.Builder
+	p := logging.To(slog.New(slog.NewTextHandler(&out, nil)), nil)
+	p.Warnf("deleting %s: %v", "a", fmt.Errorf("committing: %w", logstore.ErrClosed))
+	if out.Len() > 0 {
+		t.Errorf("logged %q", out.String())
+	}
+	p.Warnf("deleting %s: %v", "a", io.ErrShortWrite)
+	if !strings.Contains(out.String(), "level=WARN") {
+		t.Errorf("logged %q, want a warning", out.String())
+	}
+}
