@@ -166,7 +166,7 @@ func TestOnlyDurableRecordsAreReadable(t *testing.T) {
 		_, err := s.Commit(context.Background(), Txn{Do: []Op{AppendBatch(sh, batchOf(1, "not yet"))}})
 		done <- err
 	}()
-	<-syncing
+	awaitSync(t, syncing, done)
 	if _, next, err := s.Bounds(sh); err != nil || next != 1 {
 		t.Errorf("while the record is being synced the shard ends at %d (%v)", next, err)
 	}
@@ -213,5 +213,15 @@ func TestGrowthIsToldForTheShardsThatGrew(t *testing.T) {
 	mustCommit(t, s, AppendBatch(a, batchOf(1, "x")), AppendBatch(b, batchOf(1, "x")))
 	if len(onA)+len(onBoth) != 0 || s.growth.waiting.Load() != 0 || len(s.growth.shards) != 0 {
 		t.Error("told of growth after cancelling")
+	}
+}
+
+// awaitSync waits until a sync has begun. It fails the test if the commit returns without one.
+func awaitSync(t *testing.T, syncing <-chan struct{}, committed <-chan error) {
+	t.Helper()
+	select {
+	case <-syncing:
+	case err := <-committed:
+		t.Fatalf("the commit returned before a sync began: %v", err)
 	}
 }

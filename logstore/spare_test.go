@@ -316,18 +316,17 @@ func TestALargeGroupIsWrittenWhileTheOneBeforeIsSynced(t *testing.T) {
 		}
 		return nil
 	})
-	var all sync.WaitGroup
-	for i := range 2 {
-		if i == 1 {
-			<-syncing
-		}
-		all.Go(func() {
-			if _, err := s.Commit(context.Background(), Txn{Do: []Op{AppendBatch(sh, batchOf(1, fmt.Sprint(i)))}}); err != nil {
-				t.Error(err)
-			}
-		})
+	done := make(chan error, 2)
+	commit := func(value string) {
+		_, err := s.Commit(context.Background(), Txn{Do: []Op{AppendBatch(sh, batchOf(1, value))}})
+		done <- err
 	}
-	all.Wait()
+	go commit("first")
+	awaitSync(t, syncing, done)
+	go commit("second")
+	if err := errors.Join(<-done, <-done); err != nil {
+		t.Error(err)
+	}
 }
 
 // When the sync of a large group fails, nothing that was written behind it is confirmed.
