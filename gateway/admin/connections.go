@@ -41,14 +41,17 @@ func (cs *connections) open(ctx context.Context, conn net.Conn) context.Context 
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if cs.idle = append(cs.idle, conn); len(cs.idle)+cs.serving > cs.most {
-		oldest := cs.idle[0]
-		if encrypted, is := oldest.(*tls.Conn); is {
-			oldest = encrypted.NetConn() // TLS would wait until its last alert is sent
-		}
-		oldest.Close() // it is gone either way
+		socketOf(cs.idle[0]).Close() // TLS would wait until its last alert is sent
 		cs.idle = slices.Delete(cs.idle, 0, 1)
 	}
 	return context.WithValue(ctx, connKey{}, conn)
+}
+
+func socketOf(conn net.Conn) net.Conn {
+	if encrypted, is := conn.(*tls.Conn); is {
+		return encrypted.NetConn()
+	}
+	return conn
 }
 
 // changed is the server's ConnState.
@@ -79,12 +82,20 @@ func (cs *connections) serve(next http.Handler) http.HandlerFunc {
 			refuseAsBusy(w)
 			return
 		}
-		defer cs.end(conn)
+		isComplete := false
+		defer func() {
+			// An HTTP/1.0 response ends with its connection, so only a reset shows that it was aborted.
+			if tcp, is := socketOf(conn).(interface{ SetLinger(int) error }); is && !isComplete && !r.ProtoAtLeast(1, 1) {
+				_, _ = tcp.SetLinger(0), socketOf(conn).Close() // the connection may be closed already
+			}
+			cs.end(conn)
+		}()
 		if isProbe {
 			next.ServeHTTP(w, r)
 		} else {
 			cs.serveInTurn(next, w, r)
 		}
+		isComplete = true
 	}
 }
 
