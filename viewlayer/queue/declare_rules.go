@@ -52,6 +52,9 @@ func (q *Queue) latestRules() *rules {
 		}
 		if q.current.CompareAndSwap(old, &r) {
 			q.v.expiries.noteRules(&r)
+			if r.timeout != old.timeout {
+				q.v.sweeps.lastAll.Store(0)
+			}
 			return &r
 		}
 	}
