@@ -11,5 +11,5 @@
 //	pace.go    how many messages to claim beyond a consumer's credit
 //	jobs.go    the same for workers with a prefetch of 1, by the length of their jobs
 //
-// docs/internals/queues.md#delivery-in-a-cluster has the state diagram.
+// The file dispatch.go in package queue explains how these decisions fit together.
 package schedule
