@@ -83,12 +83,9 @@ func (c *Coordinator) index(n groupName) {
 	h, _, err := c.storedHead(n)
 	isRunning := err == nil && h.members > 0 && h.protocolType == consumerType
 	if isRunning {
-		c.opts.Store.Scan(n.key(memberPrefix), func(key string, value []byte) bool {
-			if m, err := decodeMember(key, value); err == nil {
-				m.eachTopic(func(name string) { topics[name] = interest{true, topics[name].isReader || m.mayReadName(name)} })
-			}
-			return true
-		})
+		for name, isReadable := range c.storedSubscriptions(n) {
+			topics[name] = interest{true, isReadable}
+		}
 	}
 	for name := range c.rememberedBy(n) { // after the members, because their names outlast them
 		topics[name] = interest{topics[name].isSubscribed, true}

@@ -209,3 +209,13 @@ func TestTooManyRememberedNamesOmitThoseThatWereDroppedFirst(t *testing.T) {
 		t.Errorf("%d names are left, with the times %v and later ones", len(times), times[:2])
 	}
 }
+
+func TestMembersFromBeforeAnUpgradeAreRememberedWhenTheyLeave(t *testing.T) {
+	t.Parallel()
+	s := startService(t)
+	_, err := s.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Remove(groupName{"/", "g"}.key(rememberedPrefix))}})
+	s.check(err)
+	s.restart()
+	s.leave()
+	s.expectReader(s.quiet, true)
+}
