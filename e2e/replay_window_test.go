@@ -72,15 +72,30 @@ func TestAStoppedGroupIsShownAsAReaderBeforeItsFirstCommit(t *testing.T) {
 	t.Parallel()
 	b := startKeeping(t)
 	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders", amqp.Table{"x-ack-policy": "until-read"})
-	joined := make(chan struct{}, 1)
-	consumer := client.Kafka(t, b, kgo.ConsumerGroup("audit"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
-		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { joined <- struct{}{} }))
-	<-joined
-	consumer.Close()
+	joinAndLeave(t, b)
 	for args, want := range map[string]string{"topic show orders": "audit", "group show audit": "orders"} {
 		out, _ := admin.RunCommand(t, harness.Command{Args: append(strings.Fields(args), "-http", b.HTTP)})
 		if !strings.Contains(out, want) {
 			t.Errorf("%s does not name %s:\n%s", args, want, out)
 		}
 	}
+}
+
+// joinAndLeave makes the group "audit" a reader of "orders", without a committed offset.
+func joinAndLeave(t *testing.T, b *harness.Broker) {
+	joined := make(chan struct{}, 1)
+	consumer := client.Kafka(t, b, kgo.ConsumerGroup("audit"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
+		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { joined <- struct{}{} }))
+	<-joined
+	consumer.Close()
+}
+
+func TestRetentionThatOvertakesAGroupWithoutOffsetsIsReported(t *testing.T) {
+	t.Parallel()
+	b := startKeeping(t, "retention.interval=1s")
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "orders", amqp.Table{"x-ack-policy": "until-read"})
+	joinAndLeave(t, b)
+	workOff(t, b, "orders", 3)
+	admin.LoginSays(t, b, "topic set orders retention.ms=1", 0)
+	admin.AwaitAPI(t, b, "overview", `"kind":"overtaken"`, "missed 3 records", "retention.ms")
 }

@@ -102,7 +102,7 @@ func (c *call) noteEarlySeek(t *topic.Topic, sh logstore.Shard, millis, first in
 	isBeforeWindow := millis > 0 && millis < o.Now().Add(-o.ReplayWindow).UnixMilli() // 0 means earliest
 	if t.AckPolicy == topic.UntilRead && isBeforeWindow && transaction.Removed(o.Store, sh, 0, first) > 0 {
 		o.Topics.NoteIncident(topic.IncidentReadTooLate, t.Namespace, t.Name, 1, func() string {
-			return c.conn.asConsumer() + ", which searched for a time before the replay window"
+			return c.conn.asConsumer() + ", which searched for a time before the replay window (the deleted records may all be older)"
 		})
 	}
 }

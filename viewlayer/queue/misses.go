@@ -17,17 +17,29 @@ func (q *Queue) noteShareMiss(sh logstore.Shard, passed logstore.Range, taken in
 	if offsets == int64(taken) || !isShare(q.t) {
 		return
 	}
-	source, group := parseShareKey(q.t.Owner)
-	t, err := q.v.topics.FindID(source)
-	if err != nil || t.Compacts() {
-		return
-	}
 	// The live count includes markers, and may lack taken records that were deleted since.
 	if live, err := q.v.store.LiveBetween(sh, passed.From, passed.To); err == nil {
-		aborted := partition.AbortedHoles(q.v.store, sh, passed.From, passed.To)
-		q.v.topics.NoteMiss(t, topic.MissShare, offsets-aborted-max(live, int64(taken)), func() string {
-			return fmt.Sprintf("Kafka share group %.128q", group)
-		})
+		q.reportShareMisses(offsets - partition.AbortedHoles(q.v.store, sh, passed.From, passed.To) - max(live, int64(taken)))
+	}
+}
+
+// countGoneRetries counts a share group's records that were deleted while they waited for a retry.
+func (q *Queue) countGoneRetries(retries []retry) (gone int64) {
+	for i := 0; i < len(retries) && isShare(q.t); i++ {
+		if q.v.shares.isRecordGone(q.t, retries[i]) {
+			gone++
+		}
+	}
+	return gone
+}
+
+func (q *Queue) reportShareMisses(records int64) {
+	if records <= 0 {
+		return
+	}
+	source, group := parseShareKey(q.t.Owner)
+	if t, err := q.v.topics.FindID(source); err == nil && !t.Compacts() {
+		q.v.topics.NoteMiss(t, topic.MissShare, records, func() string { return fmt.Sprintf("Kafka share group %.128q", group) })
 	}
 }
 

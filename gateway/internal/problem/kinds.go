@@ -297,8 +297,8 @@ var kinds = []Kind{
 	},
 	{
 		Name: "reader-expired", Acceptable: true, IsLogged: true, Manual: "develop/topics.md#keep-acknowledged-messages-for-kafka-and-mqtt",
-		Says: "The queue {name} in vhost {vhost} no longer keeps {records} for inactive consumer groups that have not read them. One such group is {detail}.",
-		Step: "If the group is still needed, start it before group.replay_window ends. To wait longer for stopped groups, commit an offset and raise group.offsets_retention, or set ack.policy=retain.",
+		Says: "The queue {name} in vhost {vhost} no longer keeps {records} for consumer groups that stopped or unsubscribed before they read them. One such group is {detail}.",
+		Step: "If the group still needs them, subscribe it to the queue again before group.replay_window ends. To wait longer for stopped groups, commit an offset and raise group.offsets_retention, or set ack.policy=retain.",
 	},
 	{
 		Name: "short-replay-window", Acceptable: true, IsLogged: true, Manual: "develop/topics.md#keep-acknowledged-messages-for-kafka-and-mqtt",
