@@ -32,7 +32,7 @@ type Terms struct {
 // BrokerSetting is a broker setting that clients change at runtime (KIP-226).
 type BrokerSetting struct {
 	Name, Default string
-	// Key is followed by a broker's id, or by nothing for all brokers.
+	// Key has the value for all brokers. A longer key has the value that was set for one broker.
 	Key string
 }
 

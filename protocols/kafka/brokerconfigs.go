@@ -34,6 +34,15 @@ type dynamicSetting struct {
 	about string
 }
 
+// keyFor returns the key of a broker's value. Any node may write a dead letter, so all brokers
+// share the key of those settings.
+func (d dynamicSetting) keyFor(broker string) string {
+	if broker != "" && d.Name != backoffName {
+		broker = "any"
+	}
+	return d.Key + broker
+}
+
 func (s *Server) backoffSetting() dynamicSetting {
 	return dynamicSetting{
 		sharefail.BrokerSetting{Name: backoffName, Default: strconv.FormatInt(s.opts.CleanerBackoff.Milliseconds(), 10), Key: backoffPrefix},
@@ -80,11 +89,8 @@ func (s *Server) dynamicConfig(d dynamicSetting, broker string) config {
 	if value, found := s.opts.Store.Get(d.Key); found {
 		cf.value, cf.dynamic = string(value), kmsg.ConfigSourceDynamicDefaultBrokerConfig
 	}
-	if value, found := s.opts.Store.Get(d.Key + broker); found && broker != "" {
+	if value, found := s.opts.Store.Get(d.keyFor(broker)); found && broker != "" {
 		cf.value, cf.dynamic = string(value), kmsg.ConfigSourceDynamicBrokerConfig
-	}
-	if broker != "" && d.Name != backoffName {
-		cf.value = d.Value(s.opts.Store) // it may come from another broker
 	}
 	return cf
 }
@@ -108,9 +114,9 @@ func (c *call) alterBroker(broker string, changes []topic.Change, how alteration
 			if err != nil {
 				return err
 			}
-			txn.Do = append(txn.Do, logstore.Put(d.Key+broker, []byte(value)))
+			txn.Do = append(txn.Do, logstore.Put(d.keyFor(broker), []byte(value)))
 		} else if i >= 0 || how.replace {
-			txn.Do = append(txn.Do, logstore.Remove(d.Key+broker))
+			txn.Do = append(txn.Do, logstore.Remove(d.keyFor(broker)))
 		}
 	}
 	if slices.ContainsFunc(changes, func(ch topic.Change) bool { return !slices.Contains(names, ch.Name) }) {

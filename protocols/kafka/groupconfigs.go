@@ -8,6 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/sharefail"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -42,27 +43,41 @@ func (c *connection) alterGroup(name string, changes []topic.Change, how alterat
 	return c.server.opts.Groups.Alter(c.ctx, c.namespace, name, changes, how.replace)
 }
 
-// allowDeadLetters requires the right to write to a group's dead-letter topic from a client that
-// names the topic, or that makes the broker copy records to it.
-func (c *connection) allowDeadLetters(group string, changes []topic.Change, how alteration) error {
-	name, isSet := "", false
+// allowDeadLetters checks a client that names a group's dead-letter topic or enables copying. The
+// client must be allowed to write to that topic, and to read the records that would be copied.
+func (c *connection) allowDeadLetters(name string, changes []topic.Change, how alteration) error {
+	var terms sharefail.Terms
 	if !how.replace {
-		name = c.server.opts.Groups.ShareFailures(c.namespace, group).Topic
+		terms = c.server.opts.Groups.ShareFailures(c.namespace, name)
 	}
+	isSet := false
 	for _, change := range changes {
-		if change.Name == sharefail.TopicName {
-			name = ""
-			if change.Op == topic.Set {
-				name = strings.TrimSpace(change.Value)
-			}
+		value := ""
+		if change.Op == topic.Set {
+			value = strings.TrimSpace(change.Value)
 		}
-		isSet = isSet || change.Op == topic.Set && (change.Name == sharefail.TopicName || change.Name == sharefail.CopyRecord)
+		switch change.Name {
+		case sharefail.TopicName:
+			terms.Topic, isSet = value, isSet || change.Op == topic.Set
+		case sharefail.CopyRecord:
+			terms.Copies, isSet = strings.EqualFold(value, "true"), isSet || change.Op == topic.Set
+		}
 	}
-	if !isSet || name == "" {
+	if !isSet || terms.Topic == "" {
 		return nil
 	}
-	if _, err := c.find(access.Put, name); errtype.Is[*access.RefusedError](err) {
+	// As in Kafka, neither the topic nor the group need exist yet.
+	if _, err := c.find(access.Put, terms.Topic); errtype.Is[*access.RefusedError](err) {
 		return err
 	}
-	return nil // as in Kafka, the topic need not exist yet
+	g, err := c.server.opts.Groups.Summary(c.namespace, name)
+	if !terms.Copies || errtype.Is[*group.NotFoundError](err) {
+		return nil
+	}
+	for _, b := range g.Offsets {
+		if t, unknown := c.server.opts.Topics.FindID(b.Topic); unknown == nil && err == nil {
+			_, err = c.find(access.Read, topic.KafkaName(t.Name))
+		}
+	}
+	return err
 }

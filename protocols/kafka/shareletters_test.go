@@ -341,6 +341,41 @@ func TestNamingADeadLetterTopicNeedsTheRightToWrite(t *testing.T) {
 	})
 }
 
+func TestCopyingDeadLettersNeedsTheRightToReadThem(t *testing.T) {
+	withShares(t, withLogins, func(t *testing.T, b *broker) {
+		b.topic("dlq.g", takesLetters)
+		b.allow(access.KindGroup, "g", access.OperationAll)
+		b.allow(access.KindTopic, "dlq.g", access.OperationAll)
+		jobs, root, ann := b.topic("jobs", nil), b.as("root"), b.as("ann")
+		root.mustProduce(jobs, "a")
+		root.setGroup("g", "share.auto.offset.reset", "earliest")
+		root.sharer("g", jobs).gets(1, "a1")
+		got := []int16{ann.setGroup("g", sharefail.TopicName, "dlq.g"), ann.setGroup("g", sharefail.CopyRecord, "true")}
+		root.setGroup("g", sharefail.CopyRecord, "true")
+		got = append(got, ann.setGroup("g", sharefail.TopicName, "dlq.g"))
+		b.allow(access.KindTopic, "jobs", access.OperationRead)
+		got = append(got, ann.setGroup("g", sharefail.TopicName, "dlq.g"))
+		if want := []int16{codeNone, codeTopicAuthorizationFailed, codeTopicAuthorizationFailed, codeNone}; !slices.Equal(got, want) {
+			t.Errorf("the errors are %v, want %v", got, want)
+		}
+	})
+}
+
+func TestARecordThatIsDeletedBeforeItsRetryIsReported(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		s := failingGroup(b, sharefail.RetryMin, "1000")
+		s.gets(3, "a1 b1 c1")
+		s.acks(codeNone, 0, 2, release)
+		_, err := b.opts.Store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.TrimBefore(s.topic.Shards[0], 2)}})
+		must(t, err)
+		b.retry(2 * time.Second)
+		s.gets(3, "c2")
+		if got := b.opts.Topics.TakeIncidents(); len(got) != 1 || got[0].Kind != topic.IncidentOvertaken || got[0].Count != 2 {
+			t.Errorf("the incidents are %+v, want two missed records", got)
+		}
+	})
+}
+
 func TestARejectedRecordIsParkedWhileTheDiskIsFull(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -383,6 +418,18 @@ func TestTheSettingsForFailuresWaitForOlderMembers(t *testing.T) {
 		}
 		if slices.ContainsFunc(got, func(code int16) bool { return code != want }) {
 			t.Errorf("the errors are %v, want %d", got, want)
+		}
+	}
+}
+
+func TestTheLastBrokersDeadLetterPrefixAppliesToAll(t *testing.T) {
+	t.Parallel()
+	nodes, prefix := startCluster(t, 2).nodes, sharefail.NamePrefix()
+	for _, i := range []int{1, 0} {
+		req := alterRequest(nodes[i].server.brokerName(), changeOf(topic.Set, prefix.Name, fmt.Sprint(i)))
+		req.Resources[0].ResourceType = resourceBroker
+		if code, got := nodes[i].dial().alter(req), prefix.Value(nodes[i].opts.Store); code != codeNone || got != fmt.Sprint(i) {
+			t.Errorf("after a change at node %d, the error is %d and the prefix %q", i, code, got)
 		}
 	}
 }
