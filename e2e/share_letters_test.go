@@ -18,7 +18,7 @@ func TestAnOperatorSeesAndRedrivesAShareGroupsFailures(t *testing.T) {
 	producer := client.Kafka(t, b)
 	must(t, client.ConfigureGroup(t.Context(), producer, "workers",
 		"share.auto.offset.reset", "earliest", sharefail.TopicName, "dlq.jobs", sharefail.CopyRecord, "true", sharefail.RetryMin, "3600000"))
-	for _, value := range []string{"bad", "slow"} {
+	for _, value := range []string{"bad", "slow", "good"} {
 		client.Produce(t, producer, &kgo.Record{Topic: "jobs", Key: []byte(value), Value: []byte(value)})
 	}
 	work := func(verdicts map[string]kgo.AckStatus) {
@@ -36,11 +36,11 @@ func TestAnOperatorSeesAndRedrivesAShareGroupsFailures(t *testing.T) {
 		}
 		must(t, worker.FlushAcks(t.Context()))
 	}
-	work(map[string]kgo.AckStatus{"bad": kgo.AckReject, "slow": kgo.AckRelease})
+	work(map[string]kgo.AckStatus{"bad": kgo.AckReject, "slow": kgo.AckRelease, "good": kgo.AckAccept})
 
 	must(t, b.Kill())
 	must(t, b.Start())
-	admin.CommandSays(t, b, "group show workers", 0, "jobs: 1 retrying, 0 dead-lettered, 1 parked", `"dlq.jobs" cannot be used, because it does not exist`)
+	admin.CommandSays(t, b, "group show workers", 0, "jobs 0 0 3 2", "jobs: 1 retrying, 0 dead-lettered, 1 parked", `"dlq.jobs" cannot be used, because it does not exist`)
 	admin.CommandSays(t, b, "trace bad", 0, "share group workers parked, delivered once")
 	admin.CommandSays(t, b, "topic create dlq.jobs "+sharefail.TopicEnable+"=true", 0)
 	admin.CommandSoonSays(t, b, "group show workers", "jobs: 1 retrying, 1 dead-lettered, 0 parked")
@@ -51,8 +51,8 @@ func TestAnOperatorSeesAndRedrivesAShareGroupsFailures(t *testing.T) {
 	work(map[string]kgo.AckStatus{"bad": kgo.AckAccept})
 	admin.CommandSays(t, b, "group redrive workers jobs -include retrying", 0, "redrove 1 record")
 	work(map[string]kgo.AckStatus{"slow": kgo.AckAccept})
-	admin.CommandSays(t, b, "group show workers", 0, "jobs 0 2 2 0")
+	admin.CommandSays(t, b, "group show workers", 0, "jobs 0 3 3 0")
 	admin.CommandSays(t, b, "group redrive nobody jobs", 1, "nobody")
-	client.ExpectFetched(t, b, "jobs", 0, []string{"bad", "slow"})
+	client.ExpectFetched(t, b, "jobs", 0, []string{"bad", "slow", "good"})
 	client.ExpectFetched(t, b, "dlq.jobs", 0, []string{"bad"})
 }

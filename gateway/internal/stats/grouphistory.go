@@ -10,6 +10,7 @@ import (
 
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -45,7 +46,7 @@ type groupRounds struct {
 }
 
 // SampleGroups samples the lag of groups, and returns when it is due again. One goroutine calls it.
-func (st *Stats) SampleGroups(context.Context) (time.Duration, error) {
+func (st *Stats) SampleGroups(ctx context.Context) (time.Duration, error) {
 	began, h := st.Now(), &st.samples.groups
 	steps := max(int(began.Sub(h.until).Round(SampleStep)/SampleStep), 1)
 	h.until = began
@@ -76,7 +77,7 @@ func (st *Stats) SampleGroups(context.Context) (time.Duration, error) {
 			continue // a request for the vhost's groups reports the error
 		}
 		for i := range all {
-			found[GroupName{vhost, all[i].Name}] = st.sampleGroup(vhost, &all[i])
+			found[GroupName{vhost, all[i].Name}] = st.sampleGroup(ctx, vhost, &all[i])
 		}
 	}
 	h.add(found, steps)
@@ -85,7 +86,7 @@ func (st *Stats) SampleGroups(context.Context) (time.Duration, error) {
 
 // sampleGroup returns a group with one sample. As in the group's own view, a partition without a
 // committed offset lags by all its records.
-func (st *Stats) sampleGroup(vhost string, g *group.Summary) *followedGroup {
+func (st *Stats) sampleGroup(ctx context.Context, vhost string, g *group.Summary) *followedGroup {
 	committed := make(map[group.TopicPartition]int64, len(g.Offsets))
 	for _, b := range g.Offsets {
 		committed[b.TopicPartition] = b.Offset
@@ -98,8 +99,12 @@ func (st *Stats) sampleGroup(vhost string, g *group.Summary) *followedGroup {
 			continue // offsets outlive their topic for a while
 		}
 		isWritten = isWritten || st.AppendRate(t) > 0
+		exact := st.ShareLags(ctx, g, t)
 		for i := range t.Shards {
 			lag, end := st.LagAt(t, i, committed[group.TopicPartition{Topic: id, Partition: int32(i)}])
+			if i < len(exact) {
+				lag = exact[i].Lag
+			}
 			sum.lag, sum.end = sum.lag+lag, sum.end+end
 		}
 	}
@@ -205,4 +210,18 @@ func (st *Stats) LagAt(t *topic.Topic, partition int, committed int64) (lag, end
 	}
 	lag, _ = st.Store.LiveBetween(sh, min(max(committed, 0), end), end)
 	return lag, end
+}
+
+// ShareLags returns a share group's positions in a topic if it has retrying or parked records, and
+// otherwise nil. Such a record holds the group's offset back while later records are settled, so
+// LagAt would count those too.
+func (st *Stats) ShareLags(ctx context.Context, g *group.Summary, t *topic.Topic) []queue.SharePosition {
+	if g.Type != group.Share {
+		return nil
+	}
+	if f := st.Queues.ShareFailures(t, g.Name); f.Retrying+f.Parked == 0 {
+		return nil
+	}
+	all, _ := st.Queues.SharePositions(ctx, t.Namespace, g.Name) // after an error, LagAt is the bound
+	return all[t.ID]
 }

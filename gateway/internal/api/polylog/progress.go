@@ -106,6 +106,11 @@ func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
 		}
 	}
 	p := c.progressAt(t, committed)
+	for i, at := range c.Stats.ShareLags(c.Ctx, g, t) {
+		if i < len(p.Partitions) { // the topic may have grown meanwhile
+			p.Lag, p.Partitions[i].Lag = p.Lag+at.Lag-p.Partitions[i].Lag, at.Lag
+		}
+	}
 	p.Competes = g.Type == group.Share && queue.Competes(t, g.Name)
 	p.isRolledBack = isRolledBack && len(g.Members) == 0
 	// Members may have read more than they have committed. The gaps of compaction are no loss, and
