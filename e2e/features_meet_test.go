@@ -46,6 +46,8 @@ moved       3:abcd  no:abcd    3:abcd 3:gone no:abcd  no:abcd   ok:abcd no:abcd 
 cut-over    0:abcd  (queue)    0:abcd 0:gone 0:gone   no:abcd   ok:abcd 0:abcd  ok:abcd -:abcd     ok:abcd   e:abcd    no:abcd ok:abcd   no:abcd      no:abcd      ok:d        ok:abcd ok:abcd no:abcd
 taken-over  3:abcd  3:abcd     3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   ok:abcd      ok:abcd      ok:abcd     ok:abcd ok:abcd ok:d
 shared      3:abcd  3:abcd     3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
+failing     3:abcd  3:abcd     3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
+letter-box  3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   (classic) ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
 worked      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    no:abcd no:abcd   ok:abcd      (share)      no:abcd     ok:abcd ok:abcd no:d
 requeued    3:abcd  (declared) 3:abcd 3:gone no:d     no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
 open-record 1:abcd  1:abcd     1:abcd 2:gone no:bcd   2:gone    ok:gone no:abcd ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:bcd

@@ -21,6 +21,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/internal/sharefail"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
@@ -114,6 +115,11 @@ var featureStates = map[string]func(*meeting){
 		ctx, cancel := context.WithTimeout(m.t.Context(), patience)
 		defer cancel()
 		must(m.t, member.PollRecords(ctx, 1).Err())
+	},
+	"failing": (*meeting).makeFailing,
+	"letter-box": func(m *meeting) { // a transient queue that accepts the dead letters of share groups
+		m.make(false, false, nil).sendAll("abc")
+		admin.CommandSays(m.t, m.b, m.expand("topic set Q "+sharefail.TopicEnable+"=true"), 0)
 	},
 	"worked": func(m *meeting) { // by the share group of its name, whose members have stopped
 		m.make(true, false, nil).bindToTransient()
@@ -492,4 +498,25 @@ func (m *meeting) bindToTransient() {
 func (m *meeting) producerTo(topic string, opts ...kgo.Opt) func(string) {
 	c := client.Kafka(m.t, m.b, opts...)
 	return func(body string) { client.Produce(m.t, c, &kgo.Record{Topic: topic, Value: []byte(body)}) }
+}
+
+// makeFailing lets a share group read along, and fail: a is dead-lettered, and b and c wait for a
+// retry.
+func (m *meeting) makeFailing() {
+	m.make(true, false, nil)
+	group, letters := "beside-"+m.queue, "dlq."+m.queue
+	admin.CommandSays(m.t, m.b, "topic create "+letters+" "+sharefail.TopicEnable+"=true", 0)
+	must(m.t, client.ConfigureGroup(m.t.Context(), client.Kafka(m.t, m.b), group, sharefail.TopicName, letters, sharefail.RetryMin, "3600000"))
+	member := client.Kafka(m.t, m.b, kgo.ShareGroup(group), kgo.ConsumeTopics(m.queue))
+	admin.CommandSoonSays(m.t, m.b, "group show "+group, m.expand("Q 0 0 0 0"))
+	m.sendAll("abc")
+	ctx, cancel := context.WithTimeout(m.t.Context(), patience)
+	defer cancel()
+	for _, verdict := range []kgo.AckStatus{kgo.AckReject, kgo.AckRelease, kgo.AckRelease} {
+		fetches := member.PollRecords(ctx, 1)
+		must(m.t, fetches.Err())
+		fetches.Records()[0].Ack(verdict)
+	}
+	must(m.t, member.FlushAcks(ctx))
+	admin.CommandSoonSays(m.t, m.b, "group show "+group, "2 retrying, 1 dead-lettered")
 }
