@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -15,15 +16,16 @@ import (
 // An unpaired topic remembers its pairing. Its name then says nothing about other exchanges, and
 // publishers that have not switched yet can be found.
 
-const formerVersion = 1
+const formerVersion, originsVersion = 1, 2
 
 // formerPairing is stored under unpairedKey: a version byte, and the fields in this order.
 type formerPairing struct {
 	ended    int64 // Unix seconds
 	exchange string
 	keys     keyPattern // of the topic's binding
-	// isOtherType says that the exchange was no topic exchange. It is stored as one more byte.
-	isOtherType bool
+	// origins has every topic exchange that the topic was ever paired with, because their records
+	// stay. A value of version 1 lacks this list, which then consists of the last pairing.
+	origins []access.Origin
 }
 
 func unpairedKey(t *topic.Topic) string {
@@ -33,8 +35,14 @@ func unpairedKey(t *topic.Topic) string {
 func (r *Router) markUnpaired(p *pairing, t *topic.Topic) logstore.Op {
 	value := binary.AppendVarint([]byte{formerVersion}, r.topics.Now().Unix())
 	value = stored.AppendText(stored.AppendText(value, p.Exchange), p.binding(t.Name).Key)
-	if p.Type != Topic && r.store.AllHaveRevision(revision.FormerTypes) {
-		value = append(value, 1)
+	if r.store.AllHaveRevision(revision.FormerTypes) {
+		former, _ := r.formerPairing(t)
+		origins := p.addOrigin(former.origins, t)
+		value[0] = originsVersion
+		value = binary.AppendUvarint(value, uint64(len(origins)))
+		for _, o := range origins {
+			value = stored.AppendText(stored.AppendText(value, o.Exchange), o.Key)
+		}
 	}
 	return logstore.Put(unpairedKey(t), value)
 }
@@ -45,8 +53,16 @@ func (r *Router) formerPairing(t *topic.Topic) (_ formerPairing, found bool) {
 	if !found {
 		return formerPairing{}, false
 	}
-	in := stored.Read(key, value, formerVersion)
-	return formerPairing{in.Varint(), in.Text(), keyPattern(in.Text()), len(in.Rest()) > 0}, in.End() == nil
+	in := stored.Read(key, value, originsVersion)
+	former := formerPairing{ended: in.Varint(), exchange: in.Text(), keys: keyPattern(in.Text())}
+	if in.Version < originsVersion {
+		former.origins = []access.Origin{{Exchange: former.exchange, Key: string(former.keys)}}
+		return former, in.End() == nil
+	}
+	for n := in.Uvarint(); n > 0 && in.OK(); n-- {
+		former.origins = append(former.origins, access.Origin{Exchange: in.Text(), Key: in.Text()})
+	}
+	return former, in.End() == nil
 }
 
 // MissingSinceUnpaired returns the topics that lack messages which this node's clients have

@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/internal/eventtopic"
@@ -18,14 +19,23 @@ func (r *Router) OriginsOf(id topic.ID) (all []access.Origin) {
 	if err != nil {
 		return nil
 	}
-	// The exchange's present type does not count, because a user may have redeclared it.
-	if p := r.pairingOf(t); p != nil && p.Type == Topic {
-		all = append(all, access.Origin{Exchange: p.Exchange, Key: p.binding(t.Name).Key})
-	} else if isEntry(t) {
+	former, _ := r.formerPairing(t)
+	p := r.pairingOf(t)
+	all = p.addOrigin(former.origins, t)
+	if isEntry(t) && (p == nil || p.Type != Topic) {
 		all = append(all, access.Origin{Exchange: t.Config[topic.ConfigRouteExchange], Key: eventtopic.AnyKey})
 	}
-	if former, found := r.formerPairing(t); found && !former.isOtherType { // unpairing keeps the records
-		all = append(all, access.Origin{Exchange: former.exchange, Key: string(former.keys)})
+	return all
+}
+
+// addOrigin adds the keys that a pairing, which may be nil, gives to a topic. The exchange's
+// present type does not count, because a user may have redeclared it.
+func (p *pairing) addOrigin(all []access.Origin, t *topic.Topic) []access.Origin {
+	if p == nil || p.Type != Topic {
+		return all
+	}
+	if o := (access.Origin{Exchange: p.Exchange, Key: p.binding(t.Name).Key}); !slices.Contains(all, o) {
+		return append(all, o)
 	}
 	return all
 }

@@ -448,3 +448,23 @@ func TestAnUnpairedTopicRemembersWhetherItsExchangeHadKeyRules(t *testing.T) {
 		}
 	}
 }
+
+func TestATopicKeepsTheOriginsOfAllItsPairings(t *testing.T) {
+	t.Parallel()
+	s := newStand(t)
+	s.add(queueSpec("billing"))
+	for name, kind := range map[string]Type{"events": Topic, "other": Topic, "commands": Direct} {
+		s.declare(name, kind)
+		s.bind(name, "billing", "order.paid")
+	}
+	var got []access.Origin
+	for _, name := range []string{"events", "other", "events", "commands"} {
+		s.pair(Pairing{Exchange: name, TopicPer: perKey})
+		topics, err := s.Unpair(t.Context(), s.tokenUser(access.TagAdministrator, new(time.Now())), name, false)
+		s.must(err)
+		got = s.OriginsOf(topics[0].ID)
+	}
+	if want := []access.Origin{{Exchange: "events", Key: "order.paid"}, {Exchange: "other", Key: "order.paid"}}; !slices.Equal(got, want) {
+		t.Errorf("the origins are %v, want %v", got, want)
+	}
+}
