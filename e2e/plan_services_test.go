@@ -72,6 +72,19 @@ func TestLinksKeepTheirQueuesAndNames(t *testing.T) {
 	must(t, err)
 	admin.LoginSays(t, b, "plan", 0, "shipping stays: a shovel")
 	admin.LoginSays(t, b, "move shipping -to-group g", 1, "-force")
+
+	idle, err := amqp.DialConfig("amqp://guest:guest@"+b.AMQP, amqp.Config{Properties: amqp.Table{"connection_name": "Federation link (upstream: u)"}})
+	must(t, err)
+	defer idle.Close()
+	_, err = client.OpenChannel(t, idle).QueueDeclare("federated", true, false, false, false, nil)
+	must(t, err)
+	admin.LoginSays(t, b, "plan", 0, "connected but idle")
+	admin.LoginSays(t, b, "move federated -to-group g -dry-run", 0, "connected but idle")
+
+	// RabbitMQ's AMQP 1.0 shovel is known only by this name of its link.
+	_, err = client.OpenChannel(t, client.DialAMQP(t, b)).Consume("federated", "far_8318ad6f02e74484_receiver", false, false, false, false, nil)
+	must(t, err)
+	admin.LoginSays(t, b, "move federated -to-group g", 1, "-force")
 }
 
 func TestPlanBeginsWithARunningMigration(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -80,6 +81,13 @@ func (d definition) end(side string) end {
 		uris:  readURIs(d.Fields, d.key(side+"uri"), "amqp", topic.DefaultNamespace),
 		queue: orEmpty(d.name(side + "queue")), exchange: d.name(side + "exchange"), key: d.name(side + "exchange-key"),
 		arguments: d.Table(d.key(side + "queue-args")), isPredeclared: d.Flag(d.key(side+"predeclared"), false),
+	}
+	if d.Text(side+"protocol") == "amqp10" { // it does not run here, but a plan leaves its queue alone
+		address := d.Text(side + "address")
+		e.queue, _ = url.PathUnescape(address[strings.LastIndexByte(address, '/')+1:])
+		if strings.HasPrefix(address, "/exchange") || strings.HasPrefix(address, "/topic/") {
+			e.queue = ""
+		}
 	}
 	if e.queue != "" && orEmpty(e.exchange) != "" {
 		d.Refuse(side+"queue", "and '"+side+"exchange' are mutually exclusive")

@@ -92,6 +92,7 @@ func TestPlansOfFiles(t *testing.T) {
 		"order on two topics": {single + "bind events ledger b", "group ledger reads ledger\n", "loses:"},
 
 		"shovel's source":   {shop + shovel(`"src-queue":"billing","dest-queue":"other"`), "billing stays: a shovel", "move billing|Queue other"},
+		"AMQP 1.0 shovel":   {shop + shovel(`"src-protocol":"amqp10","src-address":"/queues/billing"`), "billing stays: a shovel", "move billing"},
 		"shovel's target":   {shop + shovel(`"src-queue":"other","dest-queue":"billing"`), "group billing reads billing\n", ""},
 		"shovel's new name": {shop + shovel(`"src-queue":"other","dest-queue":"order.paid"`), "events, any other key: topic to.events", "topic order.paid"},
 		"shovel's exchange": {shop + shovel(`"src-exchange":"events","src-exchange-key":"#","dest-queue":"other"`), "topic to.events", "unpair"},

@@ -13,10 +13,16 @@ import (
 
 // This file checks that a queue's current consumers can follow it to a Kafka group.
 
+const idleLinkWarning = "another broker's federation link is connected but idle, so its queue is unknown; " +
+	"check that broker's policies, because a federated queue gets nothing from a queue that is moved"
+
 // checkConsumers refuses to take a queue from a link, unless isForced is set. It warns about users
 // that could not read the group's topics.
 func (c *call) checkConsumers(queues []*queue.Queue, cut queue.Cutover, isForced bool) (warnings []string, _ error) {
 	consumers, uses := c.QueueUsers(), c.Stats.Links.Uses()
+	if slices.ContainsFunc(consumers, func(u stats.QueueUser) bool { return u.Queue == "" }) {
+		warnings = append(warnings, idleLinkWarning)
+	}
 	for _, q := range queues {
 		t := q.Topic().Latest()
 		isLinked := links.IsFederationQueue(t.Name) ||

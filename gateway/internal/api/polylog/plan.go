@@ -63,6 +63,9 @@ func (c *call) plannedVhosts() (all []*plan.Topology, _ error) {
 
 // addPlannedUsers adds the permissions only for an administrator, who can list them anyway.
 func (c *call) addPlannedUsers(v *plan.Topology, consumers []stats.QueueUser) {
+	if slices.ContainsFunc(consumers, func(u stats.QueueUser) bool { return u.Queue == "" && u.Vhost == v.Vhost }) {
+		v.Notes = append(v.Notes, "Before any switch: "+idleLinkWarning+".")
+	}
 	for _, u := range consumers {
 		if q := v.Queues[u.Queue]; q != nil && u.Vhost == v.Vhost {
 			q.Linked = q.Linked || u.IsLink
