@@ -82,7 +82,7 @@ func (c *nodeClient) do(req *http.Request) (*http.Response, error) {
 	var sent atomic.Bool
 	trace := &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }}
 	res, err := c.client.Do(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
-	if err != nil && sent.Load() && req.Method != http.MethodGet {
+	if err != nil && sent.Load() && req.Method != http.MethodGet && req.URL.Query().Get("dry_run") != "true" {
 		return nil, fmt.Errorf("the node at %s has not answered, so the request may still take "+
 			"effect: %w; check that this is its http.listen address", req.URL.Host, err)
 	}
