@@ -2,10 +2,12 @@ package access
 
 import (
 	"encoding/hex"
+	"errors"
 	"regexp"
 	"strings"
 	"sync"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -42,11 +44,12 @@ func CompilePattern(pattern string) (matches func(name string) (bool, error), er
 }
 
 // CheckPatterns refuses new expressions that would not match what they match in RabbitMQ, or whose
-// compiled form is too large. The error is an *InvalidError.
+// compiled form is too large. The error is an *InvalidError. It also matches errors.ErrUnsupported
+// if RabbitMQ may accept the expression.
 func CheckPatterns(patterns ...string) error {
 	for _, pattern := range patterns {
 		if len(pattern) > patternMax {
-			return invalid("an expression has %d bytes, at most %d are allowed", len(pattern), patternMax)
+			return errtype.Unsupported(invalid("an expression has %d bytes, at most %d are allowed", len(pattern), patternMax))
 		}
 		if _, _, err := expression.PCRE(pattern); err != nil {
 			return invalidPattern(pattern, err)
@@ -59,7 +62,11 @@ func invalidPattern(pattern string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return invalid("%s is not a supported regular expression: %s", quote(pattern), quote(err.Error()))
+	refusal := invalid("%s is not a supported regular expression: %s", quote(pattern), quote(err.Error()))
+	if errors.Is(err, errors.ErrUnsupported) {
+		return errtype.Unsupported(refusal)
+	}
+	return refusal
 }
 
 // CheckPatternsAreRead refuses an expression that an older member of the cluster would misread.

@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -138,7 +139,7 @@ func (v *View) needsUpgrade(needed int) string {
 func (v *View) checkUpgraded(d Declaration) error {
 	for it := d.Arguments.Fields(); it.Next(); {
 		if needed := int(supportOf(it.Field())); needed > 0 && !v.store.AllHaveRevision(needed) {
-			return &ArgumentError{d.Name, string(it.Field().Name), v.needsUpgrade(needed)}
+			return errtype.Unsupported(&ArgumentError{d.Name, string(it.Field().Name), v.needsUpgrade(needed)})
 		}
 	}
 	return nil

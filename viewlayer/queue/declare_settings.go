@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strconv"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -44,9 +45,9 @@ func (d *Declaration) addSettings(s *topic.Spec) error {
 func (v *View) checkBucket(s *topic.Spec) error {
 	if refused, is := errors.AsType[*topic.ConfigError](v.topics.CheckBucket(s.Config)); is {
 		if refused.Key == topic.ConfigRemoteWrite {
-			return &ArgumentError{s.Name, argRemoteWrite, refused.Reason}
+			return errtype.Unsupported(&ArgumentError{s.Name, argRemoteWrite, refused.Reason})
 		}
-		return &ArgumentError{s.Name, argRemoteStorage, refused.Reason}
+		return errtype.Unsupported(&ArgumentError{s.Name, argRemoteStorage, refused.Reason})
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// warningsSection names the entries of an export that an import would refuse, because an earlier
+// warningsSection names the entries of an export that an import cannot use, because an earlier
 // release has stored their expressions. The export keeps them: without a topic permission, its user
 // could do more. An import ignores the list.
 const warningsSection = "polylog_warnings"
@@ -28,7 +28,7 @@ func exportWarnings(c *api.Call) []object {
 func refusedEntries(permissions []access.Permission, keys []access.TopicPermission, policies []policy.Policy) (all []object) {
 	note := func(err error, kind, name, vhost string) {
 		if err != nil {
-			what := fmt.Sprintf("an import refuses this file until you rewrite the %s %q in vhost %q: %v", kind, name, vhost, err)
+			what := fmt.Sprintf("an import cannot use the expression until you rewrite the %s %q in vhost %q: %v", kind, name, vhost, err)
 			all = append(all, object{"what": what})
 		}
 	}

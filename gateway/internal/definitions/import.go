@@ -65,7 +65,6 @@ type importing struct {
 	inFile               map[string][]policy.Policy
 	previews             map[string]*policy.Set
 	newQueues, queuesMax map[string]int64
-	exceedsLimit         map[string]bool // the file has more queues than its own limit allows
 
 	// These hold what exists or is in the file, and are filled when they are first needed.
 	policyNames map[policyKind]map[string]bool
@@ -102,7 +101,7 @@ var sections = []section{
 	{name: "parameters", read: (*importing).readParameter, inVhost: true, finish: (*importing).applyPolicies},
 	{name: "global_parameters", read: (*importing).readGlobalParameter},
 	{name: "exchanges", read: (*importing).readExchange, inVhost: true, parallel: true},
-	{name: "queues", read: (*importing).readQueue, inVhost: true, parallel: true, finish: (*importing).restoreQueueLimits},
+	{name: "queues", read: (*importing).readQueue, inVhost: true, parallel: true, finish: (*importing).setQueueLimits},
 	{name: pairingsSection, read: (*importing).readPairing, inVhost: true},
 	{name: "bindings", read: (*importing).readBinding, inVhost: true, parallel: true, finish: (*importing).startLinks},
 }
@@ -161,7 +160,7 @@ func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (
 		Call: c, users: map[string]bool{}, vhosts: map[string]access.Vhost{},
 		exchanges: map[named]exchange.Declaration{}, queues: map[named]bool{}, paired: map[named]bool{},
 		inFile: map[string][]policy.Policy{}, previews: map[string]*policy.Set{},
-		newQueues: map[string]int64{}, queuesMax: map[string]int64{}, exceedsLimit: map[string]bool{},
+		newQueues: map[string]int64{}, queuesMax: map[string]int64{},
 		created: map[string]int{}, policyNames: map[policyKind]map[string]bool{}, bindings: map[named]map[string]bool{},
 	}
 	im.screen.Warn = im.warn
@@ -189,7 +188,6 @@ func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (
 		return none, fmt.Errorf("%w: it goes on once %s", ErrUnfinished, obstacle)
 	}
 	if err := im.applyAll(steps); err != nil {
-		_ = im.restoreQueueLimits() // if this fails too, repeating the import sets them
 		return none, fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
 	c.Log.Infof("%q imported definitions", c.By())
@@ -316,10 +314,10 @@ func (im *importing) countIf(isNew bool, section string) {
 }
 
 func (im *importing) warn(format string, args ...any) {
-	if len(im.warnings) < warningsMax {
-		im.warnings = append(im.warnings, fmt.Sprintf(format, args...))
-	} else {
+	if len(im.warnings) >= warningsMax {
 		im.omitted++
+	} else if warning := fmt.Sprintf(format, args...); !slices.Contains(im.warnings, warning) {
+		im.warnings = append(im.warnings, warning)
 	}
 }
 

@@ -148,10 +148,10 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 		im.warn("the queue %.255q of vhost %.255q was NOT created: it belongs to a connection or an MQTT session", d.Name, d.Namespace)
 		return nil, nil
 	}
-	if t, err := im.Topics.Find(d.Namespace, d.Name); err == nil && t.IsReadOnly() {
+	if t, err := im.Topics.Find(d.Namespace, d.Name); err == nil && t.IsReadOnly() || d.Name == topic.UndeliveredName {
 		im.queues[key] = false
 		if im.leaves != nil {
-			return nil, &queue.InternalError{Name: t.Name}
+			return nil, &queue.InternalError{Name: d.Name}
 		}
 		im.warn("the queue %.255q of vhost %.255q was NOT created: the name is the broker's own", d.Name, d.Namespace)
 		return nil, nil
@@ -188,7 +188,11 @@ func (im *importing) checkQueue(d queue.Declaration, f *api.Fields) (queue.Decla
 	for {
 		err := im.Queues.Check(d)
 		wrong, is := errors.AsType[*queue.ArgumentError](err)
-		if !is || !uncheckedArguments.MatchString(wrong.Argument) || !strings.HasPrefix(wrong.Reason, "it must be") || f.Object("arguments")[wrong.Argument] == nil {
+		if !is || errors.Is(err, errors.ErrUnsupported) || f.Object("arguments")[wrong.Argument] == nil {
+			return d, err
+		}
+		// In a file that a person wrote, an invalid topic setting is a mistake that could lose records.
+		if _, isSetting := topic.SettingOfArgument(wrong.Argument); !uncheckedArguments.MatchString(wrong.Argument) && (!isSetting || im.screen.Release == "") {
 			return d, err
 		}
 		im.warn("%s was imported WITHOUT its %s: %s", titleOf("queues", f), wrong.Argument, wrong.Reason)
@@ -240,13 +244,7 @@ func (im *importing) addBinding(b exchange.Binding) (isNew bool) {
 	idOf := func(b exchange.Binding) string {
 		return fmt.Sprint(b.ToExchange, " ", PropertiesKey(b), " ", b.Destination)
 	}
-	source := named{b.Namespace, b.Source}
-	if im.bindings[source] == nil {
-		im.bindings[source] = map[string]bool{}
-		for _, old := range im.Router.BindingsFrom(b.Namespace, b.Source) {
-			im.bindings[source][idOf(old)] = true
-		}
-	}
-	isNew, im.bindings[source][idOf(b)] = !im.bindings[source][idOf(b)], true
+	known := namesIn(im.bindings, named{b.Namespace, b.Source}, idOf, func() []exchange.Binding { return im.Router.BindingsFrom(b.Namespace, b.Source) })
+	isNew, known[idOf(b)] = !known[idOf(b)], true
 	return isNew
 }

@@ -28,7 +28,8 @@ func (im *importing) readPolicyOf(isOperator bool, vhost, name string, f *api.Fi
 	if err != nil {
 		return nil, err
 	}
-	names := im.namesOf(policyKind{vhost, isOperator})
+	names := namesIn(im.policyNames, policyKind{vhost, isOperator}, func(p policy.Policy) string { return p.Name },
+		func() []policy.Policy { return im.Policies().List(vhost, isOperator) })
 	if !names[name] && len(names) >= policy.PerVhostMax {
 		im.warn("the %s %.255q in vhost %.255q was NOT imported: a vhost can have at most %d", p.Title(), name, vhost, policy.PerVhostMax)
 		return nil, nil
@@ -52,15 +53,15 @@ type policyKind struct {
 	isOperator bool
 }
 
-// namesOf returns the names of the policies that exist, or that have been read from the file.
-func (im *importing) namesOf(kind policyKind) map[string]bool {
-	if im.policyNames[kind] == nil {
-		im.policyNames[kind] = map[string]bool{}
-		for _, p := range im.Policies().List(kind.vhost, kind.isOperator) {
-			im.policyNames[kind][p.Name] = true
+// namesIn returns one of the sets of names. A new set begins with the objects that are stored.
+func namesIn[K comparable, T any](sets map[K]map[string]bool, key K, nameOf func(T) string, stored func() []T) map[string]bool {
+	if sets[key] == nil {
+		sets[key] = map[string]bool{}
+		for _, each := range stored() {
+			sets[key][nameOf(each)] = true
 		}
 	}
-	return im.policyNames[kind]
+	return sets[key]
 }
 
 func (im *importing) applyPolicies() error {
@@ -111,25 +112,24 @@ func limitsField(f *api.Fields) object {
 	return limits
 }
 
+// readLimits returns what sets limits. A limit on queues that does not raise the stored one waits
+// for setQueueLimits, because it does not apply to the file's own queues.
 func (im *importing) readLimits(h policy.Holder, o object) (func() error, error) {
+	for name := range o {
+		makeWhole(o, name)
+	}
 	limits, err := ReadLimits(h, o)
 	if most, has := limits[policy.MaxQueues]; has {
 		im.queuesMax[h.Name] = most
-	}
-	return func() error {
-		if !h.IsUser && im.exceedsLimit[h.Name] {
-			limits[policy.MaxQueues] = -1 // until restoreQueueLimits
+		if stored, isSet := im.Policies().Limit(h, policy.MaxQueues); most >= 0 && (!isSet || stored < 0 || most < stored) {
+			delete(limits, policy.MaxQueues)
 		}
-		return SetLimits(im.Call, h, limits)
-	}, err
+	}
+	return func() error { return SetLimits(im.Call, h, limits) }, err
 }
 
-// restoreQueueLimits sets the limits that were lifted for the file's own queues.
-func (im *importing) restoreQueueLimits() error {
-	for _, vhost := range slices.Sorted(maps.Keys(im.exceedsLimit)) {
-		if _, exists := im.Table.Vhost(vhost); !exists { // the import has failed before it
-			continue
-		}
+func (im *importing) setQueueLimits() error {
+	for _, vhost := range slices.Sorted(maps.Keys(im.queuesMax)) {
 		if err := SetLimits(im.Call, LimitsOfVhost(vhost), map[string]int64{policy.MaxQueues: im.queuesMax[vhost]}); err != nil {
 			return err
 		}
@@ -177,7 +177,6 @@ func (im *importing) checkQueueLimits() error {
 		case exceedsStored && (exceedsOwn || !isInFile):
 			return queueLimitError{api.BadRequest("queues: %d new queues would exceed the limit of %d in vhost %q", added, stored, vhost)}
 		case exceedsOwn:
-			im.exceedsLimit[vhost] = true
 			im.warn("the vhost %.255q has more queues than its limit of %d, so clients CANNOT declare new ones", vhost, most)
 		}
 	}

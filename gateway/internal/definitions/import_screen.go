@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -15,10 +16,23 @@ import (
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
 
-// shortMax is the size of AMQP's short string, in which clients send names and keys.
-const shortMax = 255
+const (
+	// shortMax is the size of AMQP's short string, in which clients send names and keys.
+	shortMax = 255
+	// argumentsMax is the router's limit for the arguments of an exchange or binding.
+	argumentsMax = 64 << 10
+)
+
+// isShortString reports whether the value of an argument or policy key is an exchange or a key.
+func isShortString(name string) bool {
+	return strings.HasSuffix(name, "-exchange") || strings.HasSuffix(name, "-routing-key")
+}
+
+// endlessAge matches a max-age that RabbitMQ stores, but whose milliseconds may overflow.
+var endlessAge = regexp.MustCompile(`^[1-9]\d{8,}[YMD]$|^[1-9]\d{12,}[hms]$`)
 
 // Screen removes the parts of a file that RabbitMQ stores, but that have no effect there or cannot
 // work here. No removal gives anybody more access. Entries that RabbitMQ also rejects stay as they
@@ -64,7 +78,7 @@ func (s *Screen) Keep(section string, entry map[string]any) bool {
 		screenVhost(f.Object("metadata"), drop)
 	case "permissions", "topic_permissions":
 		for _, field := range []string{"configure", "write", "read"} {
-			if err := access.CheckPatterns(f.Text(field)); isUnsupportedPattern(err) {
+			if err := access.CheckPatterns(f.Text(field)); errors.Is(err, errors.ErrUnsupported) {
 				entry[field] = ""
 				s.Warn("%s allows NOTHING for %s: %v", title, field, err)
 			}
@@ -77,6 +91,17 @@ func (s *Screen) Keep(section string, entry map[string]any) bool {
 		}
 	case "exchanges", "queues":
 		screenDeclaration(f, drop)
+		if section == "exchanges" && len(f.Table("arguments").Bytes()) > argumentsMax {
+			drop(entry, "arguments", fmt.Sprintf("they have more than %d bytes", argumentsMax))
+		}
+	case "bindings":
+		// RabbitMQ has ignored the selector. In a file that a person wrote, an invalid one is a mistake.
+		if arguments := f.Object("arguments"); s.Release != "" && arguments[exchange.ArgSelector] != nil {
+			b := exchange.Binding{Source: "any", Destination: "any", Arguments: f.Table("arguments")}
+			if err := b.CheckFrom(exchange.Declaration{Type: exchange.Topic}); err != nil {
+				drop(arguments, exchange.ArgSelector, err.Error())
+			}
+		}
 	}
 	return true
 }
@@ -126,23 +151,19 @@ func whyUnusable(section string, f *api.Fields) string {
 		if f.Text("component") == ComponentOperatorPolicy {
 			f = &api.Fields{Values: f.Object("value")}
 		}
-		if err := access.CheckPatterns(f.Text("pattern")); isUnsupportedPattern(err) {
+		if err := access.CheckPatterns(f.Text("pattern")); errors.Is(err, errors.ErrUnsupported) {
 			return err.Error()
 		}
+	case "bindings":
+		if len(f.Table("arguments").Bytes()) > argumentsMax {
+			return fmt.Sprintf("its arguments have more than %d bytes", argumentsMax)
+		}
 	case "global_parameters":
-		_, hasValue := f.Values["value"]
-		if _, err := ReadParameter("", "", name, &api.Fields{Values: f.Values}); err != nil && hasValue && f.Has("name") {
+		if _, err := ReadParameter("", "", name, &api.Fields{Values: f.Values}); err != nil && f.Has("name") {
 			return err.Error()
 		}
 	}
 	return ""
-}
-
-var unsupportedPattern = regexp.MustCompile(` is not supported"$|unknown unicode category|^an expression has \d+ bytes`)
-
-// isUnsupportedPattern tells syntax that only RabbitMQ's engine has from a mistake.
-func isUnsupportedPattern(err error) bool {
-	return err != nil && unsupportedPattern.MatchString(err.Error())
 }
 
 // dropper removes a field from an object, with a warning.
@@ -184,9 +205,6 @@ func screenVhost(o object, drop dropper) {
 	} else if !slices.Contains([]string{"", "undefined"}, f.Text("default_queue_type")) {
 		drop(o, "default_queue_type", "the type is unknown")
 	}
-	for name := range f.Object("limits") {
-		makeWhole(f.Object("limits"), name)
-	}
 }
 
 // queueTypeOf also reads the name of RabbitMQ's module for a type. It returns "" for other texts.
@@ -204,8 +222,10 @@ func screenPolicy(f *api.Fields, drop dropper) bool {
 	definition := f.Object("definition")
 	keys := slices.Sorted(maps.Keys(definition))
 	for _, key := range keys {
-		if text, _ := definition[key].(string); len(text) > shortMax && (strings.HasSuffix(key, "-exchange") || strings.HasSuffix(key, "-routing-key")) {
+		if text, _ := definition[key].(string); len(text) > shortMax && isShortString(key) {
 			drop(definition, key, fmt.Sprintf("it has more than %d bytes", shortMax))
+		} else if key == "max-age" && endlessAge.MatchString(text) {
+			definition[key] = "1000Y"
 		} else if n, _ := definition[key].(json.Number); !strings.ContainsAny(string(n), ".eE") {
 			makeWhole(definition, key)
 		}
@@ -228,9 +248,10 @@ func screenDeclaration(f *api.Fields, drop dropper) {
 	arguments := f.Object("arguments")
 	for _, name := range slices.Sorted(maps.Keys(arguments)) {
 		text, isText := arguments[name].(string)
-		namesExchange := name == "alternate-exchange" || name == "x-dead-letter-exchange"
-		if len(name) > shortMax || namesExchange && len(text) > shortMax {
+		if len(name) > shortMax || isShortString(name) && len(text) > shortMax {
 			drop(arguments, name, fmt.Sprintf("it has more than %d bytes", shortMax))
+		} else if name == "x-max-age" && endlessAge.MatchString(text) {
+			arguments[name] = "1000Y"
 		} else if name == "alternate-exchange" && !isText && arguments[name] != nil {
 			drop(arguments, name, "it is not a string")
 		}

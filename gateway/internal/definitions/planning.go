@@ -51,6 +51,7 @@ func Topologies(text []byte, only string) (all []*plan.Topology, _ error) {
 	_ = json.Unmarshal(file["original_vhost_name"], &original) // it is a text or absent
 	p := &plannedFile{unnamed: cmp.Or(only, original, topic.DefaultNamespace), vhosts: map[string]*plannedVhost{}, administrators: map[string]bool{}}
 	p.screen.Warn = func(string, ...any) {} // an import lists what it skips
+	_ = json.Unmarshal(file["rabbit_version"], &p.screen.Release)
 	if err := p.read(file); err != nil {
 		return nil, err
 	}

@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"regexp/syntax"
 	"strings"
+
+	"github.com/polylog-broker/polylog/internal/errtype"
 )
 
 const (
@@ -29,7 +31,7 @@ const (
 )
 
 // ErrTooLarge refuses an expression whose compiled form would take too much memory.
-var ErrTooLarge = errors.New("the expression is too large once it is compiled; use + or * in place of large counts")
+var ErrTooLarge = errtype.Unsupported(errors.New("the expression is too large once it is compiled; use + or * in place of large counts"))
 
 // Linear compiles an unanchored expression in the syntax of RE2.
 func Linear(text string) (*regexp.Regexp, error) {

@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/dlclark/regexp2"
+	"github.com/dlclark/regexp2/syntax"
+
+	"github.com/polylog-broker/polylog/internal/errtype"
 )
 
 // matchTimeout bounds a match that backtracks. A match that takes longer fails.
@@ -62,7 +65,9 @@ func linear(re *regexp.Regexp) Matcher {
 
 func backtracking(text string) (Matcher, error) {
 	re, err := regexp2.Compile(text, regexp2.RE2)
-	if err != nil {
+	if wrong, is := errors.AsType[*syntax.Error](err); is && wrong.Code == syntax.ErrUnknownSlashP {
+		return nil, errtype.Unsupported(err) // PCRE has more Unicode properties
+	} else if err != nil {
 		return nil, err
 	}
 	re.MatchTimeout = matchTimeout

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/polylog-broker/polylog/internal/errtype"
 )
 
 // stepsMax bounds the steps that counted repetitions force on a match. The backtracking matcher
@@ -96,7 +98,9 @@ func (t *translation) addAtom(text string) {
 	t.steps++
 }
 
-func (t *translation) unserved() error { return fmt.Errorf("%.8q is not supported", t.rest) }
+func (t *translation) unserved() error {
+	return errtype.Unsupported(fmt.Errorf("%.8q is not supported", t.rest))
+}
 
 // literal writes a character so that it means itself, inside a class and outside.
 func literal(r rune) string {

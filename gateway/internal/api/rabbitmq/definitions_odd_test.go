@@ -42,6 +42,46 @@ func TestEntriesThatOnlyRabbitMQCanStoreAreSkipped(t *testing.T) {
 	f.want(400, "POST definitions", `{"queues": [{"vhost": "v", "name": "more"}]}`, "exceed the limit of 1")
 }
 
+func TestValuesBeyondPolylogsLimitsDoNotFailAnExport(t *testing.T) {
+	t.Parallel()
+	long, huge := strings.Repeat("k", 256), strings.Repeat("k", 70_000)
+	const queue, binding = `"queues": [{"vhost": "/", "name": "q", "arguments": {%s}}]`,
+		`, "bindings": [{"vhost": "/", "source": "amq.topic", "destination": "q", "destination_type": "queue", "arguments": {%s}}]`
+	for want, c := range map[string]struct {
+		lists     string
+		isMistake bool // in a file that a person wrote
+	}{
+		`"users":1`:          {lists: `"users": [{"name": "u", "password": "p", "limits": {"max-connections": 1180591620717411303424}}]`},
+		`"policies":1`:       {lists: `"policies": [{"vhost": "/", "name": "p", "pattern": "a", "definition": {"max-age": "99999999999Y"}}]`},
+		"is too large":       {lists: `"policies": [{"vhost": "/", "name": "p", "pattern": "` + strings.Repeat("[a-z]{1,999}", 60) + `", "definition": {"max-length": 1}}]`},
+		"'value' is missing": {lists: `"global_parameters": [{"name": "a"}]`},
+		`"warnings":1`:       {lists: `"vhosts": [{"name": "v", "description": "` + huge + `", "metadata": {"description": "` + huge + `"}}]`},
+		"broker's own":       {lists: `"queues": [{"vhost": "/", "name": "__undelivered"}]`},
+
+		"WITHOUT its arguments":                 {lists: `"exchanges": [{"vhost": "/", "name": "x", "type": "topic", "arguments": {"a": "` + huge + `"}}]`},
+		"WITHOUT its x-dead-letter-routing-key": {lists: fmt.Sprintf(queue, `"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "`+long+`"`)},
+		"its arguments have more":               {lists: fmt.Sprintf(queue+binding, "", `"a": "`+huge+`"`)},
+		"WITHOUT its x-ack-policy":              {fmt.Sprintf(queue, `"x-ack-policy": 7`), true},
+		"WITHOUT its x-selector":                {fmt.Sprintf(queue+binding, "", `"x-selector": "((("`), true},
+	} {
+		f := newFixture(t)
+		if c.isMistake {
+			f.want(400, "POST definitions", "{"+c.lists+"}")
+		}
+		f.want(200, "POST definitions?counts=true", `{"rabbit_version": "4.2.5", `+c.lists+"}", want)
+	}
+}
+
+func TestAFileCanRaiseAndLowerTheLimitOnQueues(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	for i, most := range []int{1, 3, 0} {
+		f.want(200, "POST definitions?counts=true", fmt.Sprintf(`{"vhosts": [{"name": "v", "limits": {"max-queues": %d}}],
+			"queues": [{"vhost": "v", "name": "q%d"}]}`, most, i), `"queues":1`)
+		f.want(200, "GET vhost-limits/v", ``, fmt.Sprintf(`"max-queues":%d`, most))
+	}
+}
+
 func TestTheDryRunCountsPoliciesAndAllWarnings(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)

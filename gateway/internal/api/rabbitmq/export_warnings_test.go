@@ -36,6 +36,6 @@ func TestExportNamesExpressionsThatAnImportRefuses(t *testing.T) {
 	exported := f.want(200, "GET definitions", ``, `the permission of \"app\"`, `the topic permission of \"app\"`,
 		`the policy \"p\"`, `the operator policy \"o\"`)
 	f.want(200, "GET definitions/%2F", ``, `the policy \"p\"`)
-	f.want(400, "POST definitions", exported)
+	f.want(200, "POST definitions", exported, "allows NOTHING for configure", "allows NOTHING for write", `\"p\" in vhost \"/\" was NOT imported`)
 	f.want(204, "POST definitions", strings.ReplaceAll(exported, refused, "^a"))
 }
