@@ -296,9 +296,7 @@ func (g *Gateway) Run(ctx context.Context) error {
 	if err := g.loadDefinitions(ctx, loops); err != nil {
 		return errors.Join(err, g.Close())
 	}
-	if err := g.importOldImage(ctx, loops); err != nil {
-		return errors.Join(startError(err), g.Close())
-	}
+	g.importOldImage(ctx, loops)
 	resumed := g.runLinksUntilRetired(g.asTask(loops, "links"))
 	if g.settling.Load() {
 		g.loops.Go(func() { g.settle(loops) })

@@ -27,12 +27,12 @@ const oldImageAuthor = "the container's configuration"
 var errOlderData = errors.New("the data directory was created by an earlier release or outside the image")
 
 // importOldImage applies the old broker's files and topics before clients are served. A failure
-// becomes a problem, unless it leaves a new broker without any user for a required login.
-func (g *Gateway) importOldImage(ctx, loops context.Context) error {
+// becomes a problem.
+func (g *Gateway) importOldImage(ctx, loops context.Context) {
 	isUnfinished := func(err error) bool { return errors.Is(err, definitions.ErrUnfinished) || definitions.LacksRoom(err) }
-	attempt := func(ctx context.Context) (retry bool, mqttErr error) {
+	attempt := func(ctx context.Context) (retry bool) {
 		ctx = g.asTask(ctx, oldImageAuthor)
-		mqttErr = g.importMosquitto(ctx)
+		mqttErr := g.importMosquitto(ctx)
 		failures := slices.DeleteFunc(append(g.importOldDefinitions(ctx), mqttErr), func(err error) bool { return err == nil })
 		g.lacksOldFiles.Store(len(failures) > 0 && g.importsOldFiles())
 		if g.lacksOldFiles.Load() {
@@ -40,15 +40,11 @@ func (g *Gateway) importOldImage(ctx, loops context.Context) error {
 		}
 		failures = append(failures, g.createOldTopics(ctx)...)
 		g.importFailures.Store(&failures)
-		return slices.ContainsFunc(failures, isUnfinished), mqttErr
+		return slices.ContainsFunc(failures, isUnfinished)
 	}
-	retry, err := attempt(ctx)
-	source := g.opts.Config.OldImage.Mosquitto.LoginSource
-	if err != nil && !isUnfinished(err) && source != "" && g.importsOldFiles() && !g.hasRemoteLogin() {
-		return fmt.Errorf("%s requires a login, but %w; correct that, or define the users in POLYLOG_USERS", source, err)
-	}
+	retry := attempt(ctx)
 	if !retry {
-		return nil
+		return
 	}
 	g.loops.Go(func() {
 		for pause := definitionsRetry; retry; pause = min(pause+definitionsRetry, sweepMax) {
@@ -56,11 +52,10 @@ func (g *Gateway) importOldImage(ctx, loops context.Context) error {
 			case <-loops.Done():
 				return
 			case <-time.After(pause):
-				retry, _ = attempt(loops)
+				retry = attempt(loops)
 			}
 		}
 	})
-	return nil
 }
 
 // useOldFile passes a discovered file, if there is one, to a function. The error names the file.

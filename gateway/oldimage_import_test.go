@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"context"
 	"crypto/sha512"
 	"encoding/base64"
 	"net"
@@ -94,12 +93,12 @@ func TestImageImportsMosquittosUsers(t *testing.T) {
 	with := func(passwords string, acl *oldimage.File) Options {
 		return swapped(t, dir, oldimage.Setup{Mosquitto: oldimage.Mosquitto{LoginSource: "allow_anonymous", Passwords: oldFile(passwords), ACL: acl}})
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	if err := Serve(ctx, with("invalid", nil)); err == nil || !strings.Contains(err.Error(), "allow_anonymous requires a login") {
-		t.Fatalf("the start with an invalid password file ends with %v", err)
+	b := launch(t, with("invalid", nil))
+	b.awaitProblem("image-setting", "requires a login, but there are no users")
+	if err := b.end(); err != nil || !b.isRestricted() {
+		t.Fatalf("an invalid password file has not closed access (%v)", err)
 	}
-	b := launch(t, with("pump"+hash, nil))
+	b = launch(t, with("pump"+hash, nil))
 	c := paho.NewClient(paho.NewClientOptions().AddBroker(b.Addresses()["mqtt"]).SetUsername("pump").SetPassword("pw"))
 	awaitToken(t, c.Connect())
 	awaitToken(t, c.Publish("any/topic", 1, false, "x"))
@@ -171,6 +170,20 @@ func TestImageKeepsTheUsersLocalThatRabbitMQKeptLocal(t *testing.T) {
 		_, err := b.views.logins.Password(user, "pw", access.Client{Remote: &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)}})
 		if (err == nil) != isAdmitted {
 			t.Errorf("the login of %s from another machine gives %v", user, err)
+		}
+	}
+}
+
+func TestImageLeavesKafkasOrdinaryUsersToTheACLs(t *testing.T) {
+	t.Parallel()
+	logins := oldimage.KafkaLogins{Source: "KAFKA_LISTENERS", Passwords: map[string]string{"admin": "pw", "app": "pw"}, NeedACLs: []string{"app"}}
+	table := launch(t, swapped(t, t.TempDir(), oldimage.Setup{Kafka: logins})).views.logins.Table()
+	for name, want := range map[string]bool{"admin": true, "app": false} {
+		if got := table.Principal(access.Identity{Name: name}, "/", "").May(access.Read, access.Group("any")); got != want {
+			t.Errorf("%s may use any group: %t", name, got)
+		}
+		if got := table.HasTag(access.Identity{Name: name}, access.TagAdministrator); got != want {
+			t.Errorf("%s may create ACLs: %t", name, got)
 		}
 	}
 }

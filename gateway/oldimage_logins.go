@@ -67,7 +67,13 @@ func (g *Gateway) withOldUsers() *config.Config {
 	passwords := c.OldImage.Kafka.Passwords
 	for _, name := range slices.Sorted(maps.Keys(passwords)) {
 		if !slices.ContainsFunc(c.Users, func(u config.User) bool { return u.Name == name }) {
-			c.Users = append(slices.Clip(c.Users), config.User{Name: name, Password: passwords[name], Vhosts: []string{config.AnyVhost}})
+			u := config.User{Name: name, Password: passwords[name], Vhosts: []string{config.AnyVhost}}
+			if limited := c.OldImage.Kafka.NeedACLs; slices.Contains(limited, name) {
+				u.Vhosts = []string{}
+			} else if len(limited) > 0 { // a super user, who must be able to create the ACLs
+				u.Tags = []string{access.TagAdministrator}
+			}
+			c.Users = append(slices.Clip(c.Users), u)
 		}
 	}
 	return &c

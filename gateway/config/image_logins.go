@@ -138,16 +138,39 @@ func (e imageEnv) readMQTTLogins(rabbitMQ *oldimage.RabbitMQ) {
 	e.c.OldImage.Mosquitto = m
 }
 
-// findKafkaLogins records which declared listeners require a login. That holds even if the
-// declarations are otherwise ignored. It returns the declaration of each port that had TLS.
-func (e imageEnv) findKafkaLogins() (isDeclared bool, tls map[string]string) {
+// kafkaSettings returns a function that looks up a key of Kafka in the variables and the files.
+func (e imageEnv) kafkaSettings() func(key string) oldimage.Setting {
 	properties := e.container.KafkaProperties()
-	get := func(key string) oldimage.Setting {
+	return func(key string) oldimage.Setting {
 		if name := e.kafkaName(strings.ToUpper(strings.ReplaceAll(key, ".", "_"))); e.values[name] != "" {
 			return oldimage.Setting{Value: e.values[name], Source: name}
 		}
 		return properties[key]
 	}
+}
+
+// applyKafkaAuthorizer leaves full access only to the super users if Kafka denied by default. The
+// ACLs were in Kafka's data, which the image does not read.
+func (e imageEnv) applyKafkaAuthorizer(k *oldimage.KafkaLogins) {
+	get := e.kafkaSettings()
+	authorizer, superUsers := get("authorizer.class.name"), get("super.users")
+	if authorizer.Value == "" || strings.EqualFold(strings.Trim(get("allow.everyone.if.no.acl.found").Value, `"' `), "true") {
+		return
+	}
+	k.NeedACLs = slices.Sorted(maps.Keys(k.Passwords))
+	for entry := range strings.SplitSeq(superUsers.Value, ";") {
+		k.NeedACLs = slices.DeleteFunc(k.NeedACLs, func(name string) bool { return strings.Trim(entry, `"' `) == "User:"+name })
+	}
+	e.follow(superUsers.Source)
+	if len(k.NeedACLs) > 0 {
+		e.report(fmt.Sprintf("because of %s, these users have only the access that new ACLs give them: %.500s", authorizer.Source, strings.Join(k.NeedACLs, ", ")))
+	}
+}
+
+// findKafkaLogins records which declared listeners require a login. That holds even if the
+// declarations are otherwise ignored. It returns the declaration of each port that had TLS.
+func (e imageEnv) findKafkaLogins() (isDeclared bool, tls map[string]string) {
+	get := e.kafkaSettings()
 	declared := cmp.Or(get("listeners"), get("advertised.listeners"))
 	if isDeclared = declared.Value != ""; !isDeclared { // the protocol map can give Kafka's default listener a login
 		declared = oldimage.Setting{Value: "plaintext://:" + cmp.Or(get("port").Value, imageKafkaListen[1:]), Source: get("listener.security.protocol.map").Source}
@@ -196,6 +219,7 @@ func (e imageEnv) readKafkaUsers() {
 		e.wrong("%s requires a login: %w; %s", k.Source, err, loginRemedy)
 	}
 	k.Passwords = passwords
+	e.applyKafkaAuthorizer(k)
 	e.follow(variables...)
 	isUnusual := func(mechanism string) bool { return mechanism != "plain" && !strings.HasPrefix(mechanism, "scram-") }
 	if name := e.kafkaName("SASL_ENABLED_MECHANISMS"); !slices.ContainsFunc(e.list(name), isUnusual) {

@@ -36,7 +36,7 @@ func (e imageEnv) restrictByVariables(hasKafkaListeners bool) {
 			mayReplaceGuest := rabbitMQPassword.MatchString(name) && value != GuestUser && e.c.sources["users"] == ""
 			return !oldimage.CanRestrict(name, value) && !mayReplaceGuest
 		case hasKafkaListeners: // their protocols say which ports need TLS or a login
-			return !strings.Contains(name, "AUTHORIZER")
+			return !strings.Contains(name, "AUTHORIZER") && !(strings.Contains(name, "MAX_CONNECTIONS") && oldimage.CanRestrict(name, value))
 		}
 		return !oldimage.CanRestrict(name, value) && !kafkaLoginVariable.MatchString(name+"="+value) || strings.HasSuffix(name, "PROTOCOL_MAP")
 	})

@@ -43,6 +43,10 @@ func TestImageClosesAccessForWhatItDoesNotUnderstand(t *testing.T) {
 		{"KAFKA_LISTENERS=PLAINTEXT://:9092,SSL://:9093 KAFKA_SSL_KEYSTORE_LOCATION=/k KAFKA_SECURITY_PROTOCOL=PLAINTEXT", nil, ""},
 		{"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT KAFKA_SECURITY_INTER_BROKER_PROTOCOL=PLAINTEXT", nil, ""},
 		{"KAFKA_LISTENERS=PLAINTEXT://:9092 KAFKA_AUTHORIZER_CLASS_NAME=a", nil, "KAFKA_AUTHORIZER_CLASS_NAME"},
+		{"KAFKA_LISTENERS=PLAINTEXT://:9092 KAFKA_MAX_CONNECTIONS_PER_IP=0", nil, "KAFKA_MAX_CONNECTIONS_PER_IP"},
+		{"KAFKA_LISTENERS=PLAINTEXT://:9092 KAFKA_MAX_CONNECTIONS_PER_IP=9", mounted{rabbitMQConf: "connection_max = 9"}, ""},
+		{"", mounted{"/etc/kafka/server.properties": "max.connections.per.ip=0"}, "max.connections.per.ip"},
+		{"", mounted{rabbitMQConf: "default_limits.vhosts.1.max_connections = 0"}, "max_connections in line 1"},
 		{"KAFKA_LISTENERS=SSL://:9093", nil, "no PLAINTEXT listener"},
 		{"KAFKA_CLIENT_PASSWORDS=hidden", nil, "KAFKA_CLIENT_PASSWORDS"},
 		{"", mounted{"/etc/kafka/server.properties": "authorizer.class.name=a"}, "authorizer.class.name"},
@@ -83,6 +87,8 @@ func TestImageKeepsPortsWithTLSFromOtherMachines(t *testing.T) {
 		{"", mounted{advancedConfig: `[{rabbitmq_mqtt, [{tcp_listeners, [1883]}]}, {rabbitmq_management, [{tcp_config, [{ip, "0.0.0.0"}]}]}].`}, ""},
 		{"", mounted{advancedConfig: `[{rabbit, [{tcp_listeners, [{{127,0,0,1}, 5672}]}]}].`}, amqp},
 		{"RABBITMQ_NODE_IP_ADDRESS=127.0.0.1", nil, amqp},
+		{"", mounted{"/etc/rabbitmq/rabbitmq-env.conf": "NODE_IP_ADDRESS=127.0.0.1"}, amqp},
+		{"", mounted{rabbitMQConf: "connection_max = 0"}, amqp},
 		{"", mounted{mosquittoConf: "per_listener_settings true\nlistener 1883\nlistener 1884 127.0.0.1\npassword_file /p"}, mqtt},
 		{"", mounted{mosquittoConf: "per_listener_settings true\nlistener 1883\npassword_file /p\nlistener 1884"}, ""},
 		{"", mounted{mosquittoConf: "listener 1883\nlistener 1884\npassword_file /p"}, ""},
@@ -161,6 +167,30 @@ func TestImageReadsTheFilesOfMosquittosPlugins(t *testing.T) {
 		if err != nil || m.Passwords.Err != nil || string(m.Passwords.Text)+string(m.ACL.Text) != "passwordsrules" ||
 			c.MQTT.Anonymous != "none" || c.OldImage.Ignored != nil {
 			t.Errorf("%q gives %+v and %v", conf, c.OldImage, err)
+		}
+	}
+}
+
+func TestImageRequiresANameIfMosquittoUsedItAsTheClientID(t *testing.T) {
+	t.Parallel()
+	c, err := loadMounted(t, "", mounted{mosquittoConf: "listener 1883\nallow_anonymous true\nuse_username_as_clientid true"})
+	if err != nil || c.MQTT.Anonymous != "none" {
+		t.Errorf("mqtt.anonymous is %q (%v)", c.MQTT.Anonymous, err)
+	}
+}
+
+func TestImageGivesFullAccessOnlyToKafkasSuperUsers(t *testing.T) {
+	t.Parallel()
+	const users = "KAFKA_LISTENERS=SASL_PLAINTEXT://:9092 KAFKA_CLIENT_USERS=admin,app KAFKA_CLIENT_PASSWORDS=a,b KAFKA_SUPER_USERS=User:x;User:admin"
+	for variables, want := range map[string]string{
+		"":                               "[]",
+		" KAFKA_AUTHORIZER_CLASS_NAME=a": "[app]",
+		" KAFKA_AUTHORIZER_CLASS_NAME=a KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND=true": "[]",
+	} {
+		c, err := loadMounted(t, users+variables, nil)
+		isReported := strings.Contains(fmt.Sprint(c.OldImage.Ignored), "new ACLs give them: app")
+		if got := fmt.Sprint(c.OldImage.Kafka.NeedACLs); err != nil || got != want || isReported != (want != "[]") {
+			t.Errorf("%q: %s need ACLs, want %s; %q, %v", variables, got, want, c.OldImage.Ignored, err)
 		}
 	}
 }

@@ -28,6 +28,8 @@ type KafkaLogins struct {
 	Required map[string]bool
 	// Passwords has the password of each user.
 	Passwords map[string]string
+	// NeedACLs are the users that had only the access which ACLs gave them.
+	NeedACLs []string
 }
 
 // KafkaFiles returns the mounted properties files.
@@ -55,15 +57,19 @@ func (c Container) kafkaBrokerFiles() (files []*File) {
 	return files
 }
 
-// KafkaRestrictions describes the broker's files that cannot be read or that name an authorizer.
+// KafkaRestrictions describes the broker's files that cannot be read, name an authorizer, or limit
+// connections to zero.
 func (c Container) KafkaRestrictions() (places []string) {
 	for _, f := range c.kafkaBrokerFiles() {
 		if f.Err != nil {
 			places = append(places, "the unreadable file "+f.Name)
 		}
 	}
-	if s := c.KafkaProperties()["authorizer.class.name"]; s.Value != "" {
-		places = append(places, s.Source)
+	properties := c.KafkaProperties()
+	for _, key := range slices.Sorted(maps.Keys(properties)) {
+		if s := properties[key]; key == "authorizer.class.name" && s.Value != "" || admitsNobody(key, s.Value) {
+			places = append(places, s.Source)
+		}
 	}
 	return places
 }

@@ -209,6 +209,8 @@ func (m *Mosquitto) noteListener(option string, words []string, source string) {
 		if isLoopback(words[0]) {
 			first.limit = source
 		}
+	case option == "use_username_as_clientid" && words[0] != "false": // it refuses clients without a name
+		m.LoginSource = source
 	case option == "clientid_prefixes":
 		m.prefixes = source
 	case option == "bind_interface" && words[0] == "lo", slices.Contains(listenerLimits, option) && words[0] != "false":

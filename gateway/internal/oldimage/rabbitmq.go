@@ -72,7 +72,11 @@ func (c Container) ReadRabbitMQ() *RabbitMQ {
 	}
 	r.substitute()
 	for _, name := range c.globRabbitMQ("rabbitmq-env.conf") { // it can name other files, and add arguments
-		r.readErlang(name, shellComment.ReplaceAllString(strings.Join(c.read(name).lines(), "\n"), ""))
+		f := c.read(name)
+		if f.Err != nil {
+			r.unsupported = append(r.unsupported, unsupportedLine{file: name, restricts: true})
+		}
+		r.readErlang(name, shellComment.ReplaceAllString(strings.Join(f.lines(), "\n"), ""))
 	}
 	for _, name := range []string{"RABBITMQ_SERVER_ERL_ARGS", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "RABBITMQ_SERVER_START_ARGS"} {
 		r.readErlang(name, c.Env[name])

@@ -132,6 +132,11 @@ func (r *RabbitMQ) ClosedListener(prefix, port string) string {
 			return r.place(key)
 		}
 	}
+	for _, key := range []string{"connection_max", "ranch_connection_max"} {
+		if admitsNobody(prefix+key, r.settings[prefix+key].value) {
+			return r.place(prefix + key)
+		}
+	}
 	keys := r.under(prefix + "listeners.tcp")
 	isOpen := func(key string) bool { value := r.settings[key].value; return value != "none" && !isLoopback(value) }
 	switch {

@@ -26,7 +26,7 @@ var (
 	erlangLoopback = regexp.MustCompile(`\{\s*127(\s*,\s*\d+){3}\s*\}`)
 	erlangAtom     = regexp.MustCompile(`<<"[^"]*">>|(\w+)(?:[\s,']*(?:(\[\s*\]|true\b|false\b)|<<"(guest)">>))?`)
 
-	// erlangClosedPorts has the terms with which a plugin's port needs TLS or serves only the
+	// erlangClosedPorts has the terms with which a port needs TLS or serves only the
 	// loopback, and the assignment in rabbitmq.conf that has the same effect.
 	erlangClosedPorts = []struct {
 		term       *regexp.Regexp
@@ -36,6 +36,7 @@ var (
 		{regexp.MustCompile(`(?s)rabbitmq_management\b.*?\bip\s*,\s*("127\.|"::1"|"localhost"|\{\s*127\b)`), "management.tcp.ip", "localhost"},
 		{regexp.MustCompile(`(?s)rabbitmq_mqtt\b.*?(tcp_listeners[\s,]*\[\s*(\]|\{\s*("127\.|"::1"|"localhost"|\{\s*127\b))|ssl_listeners[^\]]*\b1883\b)`),
 			"mqtt.listeners.tcp", "none"},
+		{regexp.MustCompile(`NODE_IP_ADDRESS=["']?(127\.|::1\b|localhost\b)`), "listeners.tcp", "none"}, // in rabbitmq-env.conf
 	}
 	// erlangPlugins matches the sections in which MQTT and STOMP use the same keys for themselves.
 	erlangPlugins = regexp.MustCompile(`(?s)rabbitmq_(mqtt|stomp)\b.*?(\{\s*rabbit\s*,|-rabbit\s|$)`)

@@ -15,7 +15,8 @@ var (
 	restrictingName = regexp.MustCompile(`(?i)(^|[._])(o?auth(n|z|\d|entication|ori[sz](ation|er))?|ssl|tls|sasl|jaas|ldap|acls?|psk|` +
 		`cert(s|file|ificates?)?|ca(certfile|file|path)|keyfile|loopback|anonymous|logins?|permissions?|default_(user|pass)|` +
 		`access|allow|deny|trust|restrict(ions)?|security|proxy_protocol|definitions|config_files?)($|[._])`)
-	// notRestricting matches those of them, as NAME=VALUE, that only tune or widen access.
+	connectionLimit = regexp.MustCompile(`(?i)(connection_max|[._]max_connections(_per_ip)?|^max\.connections(\.per\.ip)?)$`)
+	// notRestricting matches those restricting names, as NAME=VALUE, that only tune or widen access.
 	notRestricting = regexp.MustCompile(`(?i)^((log|prometheus|cluster_formation|default_users|management\.cors)\.|` +
 		`[^=]*(timeout|num_acceptors|num_ssl_acceptors|cors_allow)[^=]*=|` +
 		`[^=]*allow_([^=]*=(true|yes|1)$|duplicate_messages=)|rabbitmq_login=|` +
@@ -25,7 +26,13 @@ var (
 
 // CanRestrict reports whether an unsupported setting can restrict logins, TLS or permissions.
 func CanRestrict(name, value string) bool {
-	return restrictingName.MatchString(name) && !notRestricting.MatchString(name+"="+value)
+	return restrictingName.MatchString(name) && !notRestricting.MatchString(name+"="+value) || admitsNobody(name, value)
+}
+
+// admitsNobody reports whether a setting of RabbitMQ or Kafka limits connections to zero. Kafka's
+// limit per address is then an allow list, together with its overrides.
+func admitsNobody(name, value string) bool {
+	return value == "0" && connectionLimit.MatchString(name)
 }
 
 // unsupported collects the lines of mounted files that have no effect.
