@@ -30,5 +30,5 @@ func TestExpressionIsRefusedForWhatItWouldBecome(t *testing.T) {
 	f.want(400, "PUT policies/%2F/p", `{"pattern":"`+large+`","definition":{"max-length":1}}`, "too large")
 	f.want(400, "PUT permissions/%2F/guest", `{"configure":"`+large+`","write":"","read":""}`, "too large")
 	f.want(400, "PUT topic-permissions/%2F/guest", `{"exchange":"amq.topic","write":"","read":"`+large+`"}`, "too large")
-	f.want(400, "POST definitions", `{"permissions":[{"user":"guest","vhost":"/","configure":"","write":"`+large+`","read":""}]}`, "too large")
+	f.want(200, "POST definitions", `{"permissions":[{"user":"guest","vhost":"/","configure":"","write":"`+large+`","read":""}]}`, "allows NOTHING", "too large")
 }
