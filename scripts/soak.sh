@@ -12,7 +12,8 @@
 #               file, under load.
 #   rolling     A rolling restart must block no client for more than 0.5 s. Needs an idle machine.
 #   outages     librdkafka and Java consumers and exactly-once pipelines must survive restarts and
-#               network partitions. Needs root.
+#               network partitions. Their share consumers must accept or dead-letter each record
+#               exactly once through crashes. Needs root.
 #   routine     Workers without confirms and slow Kafka consumers lose nothing in rolling restarts,
 #               disk alarms, quotas, worker restarts and crashes, alone and in pairs. Needs root.
 #   failover    Write latency when a node hangs, is partitioned or rejoins.

@@ -52,7 +52,7 @@ func TestRealKafkaClientsGoOnAfterOutages(t *testing.T) {
 	must(t, admin.AwaitSettled(c))
 	prepareOutageTopics(t, c)
 	brokers := c.Nodes[0].Kafka + "," + c.Nodes[1].Kafka + "," + c.Nodes[2].Kafka
-	clients := &outageClients{t: t, done: map[string]map[int]bool{}, total: -1}
+	clients := &outageClients{t: t, done: map[string]map[int]int{}, total: -1}
 	feeding := clients.start("bin/clients/python/bin/python", "e2e/clients/python/outages.py", brokers)
 	clients.start("bash", "e2e/clients/java/run.sh", "e2e/clients/java/Outages.java", brokers)
 	clients.awaitMore("the start")
@@ -161,8 +161,8 @@ func expectEachOnce(t *testing.T, b *harness.Broker, topic string, total int) {
 type outageClients struct {
 	t      *testing.T
 	mu     sync.Mutex
-	done   map[string]map[int]bool // the numbers that each client has dealt with
-	total  int                     // of the numbers, once the feeder has ended
+	done   map[string]map[int]int // how often each client has dealt with each number
+	total  int                    // of the numbers, once the feeder has ended
 	failed error
 }
 
@@ -205,9 +205,9 @@ func (o *outageClients) hear(line string) {
 	case name == "end":
 		o.total = n
 	case o.done[name] == nil:
-		o.done[name] = map[int]bool{n: true}
+		o.done[name] = map[int]int{n: 1}
 	default:
-		o.done[name][n] = true
+		o.done[name][n]++
 	}
 }
 
@@ -242,7 +242,7 @@ func (o *outageClients) awaitAll(after string, end int) {
 	o.await("the clients to catch up after "+after, func() (behind error) {
 		for _, name := range outageReaders {
 			for n := range end {
-				if !o.done[name][n] {
+				if o.done[name][n] == 0 {
 					behind = errors.Join(behind, fmt.Errorf("%s has %d records, but not number %d", name, len(o.done[name]), n))
 					break
 				}

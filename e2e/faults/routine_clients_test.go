@@ -69,7 +69,7 @@ type routinePosition struct {
 
 func startRoutineClients(t *testing.T, c *harness.Cluster) *routineClients {
 	r := &routineClients{
-		outageClients: outageClients{t: t, done: map[string]map[int]bool{}},
+		outageClients: outageClients{t: t, done: map[string]map[int]int{}},
 		cluster:       c, next: map[routinePosition]int64{}, workers: map[string]harness.Background{},
 	}
 	t.Cleanup(r.running.Wait)
@@ -283,7 +283,7 @@ func (r *routineClients) awaitCaughtUp(after string) {
 	r.await("the clients to catch up after "+after, func() (behind error) {
 		r.startWorkers()
 		for _, name := range slices.Concat(routineWorkers, routineConsumers) {
-			missing := slices.DeleteFunc(slices.Clone(jobs), func(n int) bool { return r.done[name][n] })
+			missing := slices.DeleteFunc(slices.Clone(jobs), func(n int) bool { return r.done[name][n] > 0 })
 			if len(missing) > 0 {
 				behind = errors.Join(behind, fmt.Errorf("%s lacks %d of %d confirmed jobs, such as %d, and has finished %d",
 					name, len(missing), len(jobs), missing[0], len(r.done[name])))
