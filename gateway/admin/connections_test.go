@@ -1,39 +1,49 @@
 package admin
 
 import (
+	"bufio"
+	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 )
 
-// resettable is a connection that records whether it was reset.
-type resettable struct {
-	net.Conn
-	hasNoLinger, isReset bool
-}
-
-func (c *resettable) SetLinger(seconds int) error { c.hasNoLinger = seconds == 0; return nil }
-func (c *resettable) Close() error                { c.isReset = c.hasNoLinger; return nil }
-
-func TestOnlyAnAbortedResponseOfHTTP10ResetsItsConnection(t *testing.T) {
-	for _, c := range []struct {
-		minor           int
-		aborts, isReset bool
-	}{{0, true, true}, {0, false, false}, {1, true, false}} {
-		conns, conn := newConnections(0), &resettable{}
-		r := httptest.NewRequestWithContext(conns.open(t.Context(), conn), "GET", "/api/queues", nil)
-		r.ProtoMinor = c.minor
-		func() {
-			defer func() { _ = recover() }()
-			conns.serve(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-				if c.aborts {
-					panic(http.ErrAbortHandler)
-				}
-			}))(httptest.NewRecorder(), r)
-		}()
-		if conn.isReset != c.isReset {
-			t.Errorf("HTTP/1.%d, aborted: %v: reset is %v", c.minor, c.aborts, conn.isReset)
-		}
+func TestAClientOfHTTP10NoticesAResponseThatWasCutOff(t *testing.T) {
+	for name, c := range map[string]struct {
+		between func(http.ResponseWriter)
+		isWhole bool
+	}{
+		"complete":  {func(http.ResponseWriter) {}, true},
+		"aborted":   {func(http.ResponseWriter) { panic(http.ErrAbortHandler) }, false},
+		"timed out": {func(w http.ResponseWriter) { http.NewResponseController(w).SetWriteDeadline(time.Unix(1, 0)) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			half, conns := make([]byte, 64<<10), newConnections(0)
+			server := httptest.NewUnstartedServer(conns.serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.Write(half)
+				c.between(w)
+				w.Write(half)
+			})))
+			server.Config.ConnContext = conns.open
+			server.Start()
+			defer server.Close()
+			conn, err := net.Dial("tcp", server.Listener.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			fmt.Fprint(conn, "GET /api/queues HTTP/1.0\r\n\r\n")
+			var body []byte
+			response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+			if err == nil {
+				body, err = io.ReadAll(response.Body)
+			}
+			if (err == nil) != c.isWhole || c.isWhole && len(body) != 2*len(half) {
+				t.Errorf("got %d bytes and the error %v", len(body), err)
+			}
+		})
 	}
 }
