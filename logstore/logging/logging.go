@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore/internal/closed"
 )
@@ -41,7 +42,7 @@ func (p Printer) Errorf(format string, args ...any) { p.printf(slog.LevelError, 
 func (p Printer) printf(level slog.Level, format string, args ...any) {
 	ctx := context.Background()
 	for _, arg := range args {
-		if err, ok := arg.(error); ok && errors.Is(err, closed.Err) {
+		if err, ok := arg.(error); ok && isOnlyClosed(err) {
 			level = slog.LevelDebug
 		}
 	}
@@ -51,4 +52,12 @@ func (p Printer) printf(level slog.Level, format string, args ...any) {
 	case p.logger != nil && p.logger.Enabled(ctx, level):
 		p.logger.Log(ctx, level, fmt.Sprintf(format, args...))
 	}
+}
+
+// isOnlyClosed reports whether a closed store is the only cause of an error.
+func isOnlyClosed(err error) bool {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !isOnlyClosed(err) })
+	}
+	return err == closed.Err || err != nil && isOnlyClosed(errors.Unwrap(err))
 }

@@ -1,6 +1,7 @@
 package logging_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -18,7 +19,7 @@ func TestAClosedStoreIsNotLoggedAsAFailure(t *testing.T) {
 	if out.Len() > 0 {
 		t.Errorf("logged %q", out.String())
 	}
-	p.Warnf("deleting %s: %v", "a", io.ErrShortWrite)
+	p.Warnf("deleting %s: %v", "a", errors.Join(io.ErrShortWrite, logstore.ErrClosed))
 	if !strings.Contains(out.String(), "level=WARN") {
 		t.Errorf("logged %q, want a warning", out.String())
 	}
