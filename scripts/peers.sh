@@ -6,7 +6,7 @@
 # RabbitMQ's load driver; the default is these. rabbitmq-debian names Debian's RabbitMQ.
 # Only migration tests need haproxy and the old releases: rabbitmq-3.8, rabbitmq-3.10, rabbitmq-3.13,
 # kafka-2.8 and kafka-3.5.
-# Only scripts/suites.sh needs flink, jms, joram, springjms, maven, nestjs, faststream, quix and debezium,
+# Only scripts/suites.sh needs flink, jms, joram, springjms, system, maven, nestjs, faststream, quix and debezium,
 # which comes with Debian's PostgreSQL. Only `go run ./e2e/page -keycloak` needs keycloak.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -98,7 +98,7 @@ for peer in "$@"; do
 	kafka-2.8 | kafka-3.5) java_program "e2e/harness/$peer-pom.xml" "bin/peers/$peer" ;;
 	mosquitto | haproxy) debian_service "$peer" ;;
 	faststream) scripts/clients.sh drivers ;;
-	flink | jms | joram | springjms) suite_jars "$peer" ;;
+	flink | jms | joram | springjms | system) suite_jars "$peer" ;;
 	rabbitmq | kafka | mochi | perftest | maven | debezium | keycloak | nestjs | quix) "$peer" ;;
 	*)
 		printf 'peers: unknown broker %q; the comment at the top of scripts/peers.sh lists the known ones\n' "$peer" >&2

@@ -59,7 +59,7 @@ func (o options) givenAt(s service) target {
 // obstacle returns why a suite cannot run with these options, or "".
 func (o options) obstacle(s suite) string {
 	if o.isGiven() {
-		if s.scenario != nil {
+		if !s.isPublic() {
 			return "it runs only against a broker that this command starts"
 		}
 		for _, needed := range s.services() {

@@ -1,7 +1,7 @@
 // Command suites runs the test suites of public client libraries against a broker, and tabulates
 // the results next to those of RabbitMQ, Apache Kafka or Mosquitto. It also runs Kafka Connect,
-// MirrorMaker 2, Kafka Streams, Debezium, Flink and JMS applications (scenario.go). `make suites`
-// calls it.
+// MirrorMaker 2, Kafka Streams, Debezium, Flink and JMS applications (scenario.go), and the drivers
+// of Kafka's system tests (package system). `make suites` calls it.
 //
 // The suites are downloaded from package registries and are not vendored. They use fixed queue and
 // topic names, so each suite gets a fresh Polylog. -peers starts the other brokers instead, and
@@ -28,7 +28,7 @@ import (
 
 // options are the command's flags. The exported fields also reach the process in a namespace.
 type options struct {
-	Peers          bool
+	Peers, Plant   bool
 	Only           string
 	Checkout       string
 	Given          map[service]string // the addresses of a broker that the command does not start
@@ -84,6 +84,7 @@ func parse(args []string, help io.Writer) (o options, chosen []suite, err error)
 	f.SetOutput(io.Discard)
 	all := f.Bool("all", false, "run the programs too")
 	f.BoolVar(&o.Peers, "peers", false, "run against RabbitMQ, Apache Kafka and Mosquitto, which are installed and started")
+	f.BoolVar(&o.Plant, "plant", false, "lose or repeat a record in each system test, which passes only if it notices that")
 	f.BoolVar(&o.record, "record", false, "with -peers: keep the results in "+referenceFile)
 	f.BoolVar(&o.verbose, "v", false, "print the output of expected failures too")
 	f.StringVar(&o.Only, "run", "", "run only the tests that match this `PATTERN`: a regular expression, or pytest's -k in Python")
@@ -128,8 +129,8 @@ func (o options) check(mayDestroy bool) error {
 		return errors.New("-user is for a broker at a given address")
 	case o.Password != "" && o.User == "":
 		return errors.New("-password needs -user")
-	case o.record && (!o.Peers || o.Only != ""):
-		return errors.New("-record keeps whole runs of the other brokers, so it needs -peers and takes no -run")
+	case o.record && (!o.Peers || o.Only != "" || o.Plant):
+		return errors.New("-record keeps whole runs of the other brokers, so it needs -peers and takes no -run or -plant")
 	}
 	_, err := regexp.Compile(o.Only)
 	return err

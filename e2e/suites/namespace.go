@@ -147,7 +147,7 @@ func pour(to, from net.Conn) {
 // fetchDependencies fills the module cache with what the suite and the broker are built from.
 func (s suite) fetchDependencies(ctx context.Context, root string) error {
 	folders := []string{root}
-	if s.python == nil {
+	if s.python == nil && s.system == nil {
 		module, err := s.moduleFolder(ctx)
 		if err != nil {
 			return err

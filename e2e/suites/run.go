@@ -121,6 +121,9 @@ func (o options) install(ctx context.Context, root string, s suite) error {
 
 // runSuite runs one suite, and starts and stops its broker unless one is given.
 func (o options) runSuite(ctx context.Context, s suite) (*report, error) {
+	if s.system != nil {
+		return o.runSystem(ctx, s)
+	}
 	at, end, err := o.launch(s)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/suites/system"
 )
 
 type protocol string
@@ -69,12 +70,13 @@ type suite struct {
 	python   *pytest
 	java     func(ctx context.Context, at target, only string) (*result, error)
 	scenario scenario
+	system   []system.Test
 }
 
 func (s suite) title() string { return strings.TrimSpace(s.name + " " + s.version) }
 
 // isPublic reports whether others wrote the tests.
-func (s suite) isPublic() bool { return s.scenario == nil }
+func (s suite) isPublic() bool { return s.scenario == nil && s.system == nil }
 
 func (s suite) services() []service {
 	if s.managed {
@@ -201,4 +203,10 @@ var suites = []suite{
 	{name: "nestjs", protocol: kafkaProtocol, installs: []string{"nestjs"}, scenario: switchingScenario("nestjs")},
 	{name: "faststream", protocol: kafkaProtocol, installs: []string{"faststream"}, scenario: switchingScenario("faststream")},
 	{name: "watermill", protocol: kafkaProtocol, scenario: switchingScenario("watermill")},
+	{name: "system-copier", protocol: kafkaProtocol, installs: []string{"kafka"}, system: system.Copier},
+	{name: "system-consumers", protocol: kafkaProtocol, installs: []string{"kafka"}, system: system.Consumers},
+	{name: "system-amqp", protocol: kafkaProtocol, installs: []string{"kafka"}, system: system.FromAMQP},
+	{name: "system-compaction", protocol: kafkaProtocol, installs: []string{"kafka"}, system: system.Compaction},
+	{name: "system-streams", protocol: kafkaProtocol, installs: []string{"system"}, system: system.Streams},
+	{name: "system-trogdor", protocol: kafkaProtocol, installs: []string{"system"}, system: system.Trogdor, defaultPorts: true},
 }
