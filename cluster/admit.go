@@ -18,7 +18,7 @@ type joinInfo struct {
 	Removed []string        `json:"removed"` // former members
 	Log     *logSize        `json:"log,omitempty"`
 	Epoch   uint64          `json:"epoch,omitempty"`   // the responding member's epoch
-	Running []string        `json:"running,omitempty"` // live members whose heartbeats it receives
+	Running []string        `json:"running,omitempty"` // live members whose heartbeats the responder receives
 }
 
 // admit decides whether the embedded server may start in the data directory. It runs before the
@@ -66,7 +66,7 @@ func (p *Peer) admit() (err error) {
 }
 
 // checkConflict returns an error if a node with these options and this data directory must not join
-// the greeting's sender.
+// the cluster of the node that sent the greeting.
 func (g *greeting) checkConflict(o *Options, h home) error {
 	if err := g.dismissal(o, h); err != nil {
 		return err
@@ -87,7 +87,8 @@ func (g *greeting) checkConflict(o *Options, h home) error {
 }
 
 // notReplaced returns the error for a restored or recovered directory whose peer still follows the
-// old replicated log. The directory is known to be unnecessary only if that peer accepts writes.
+// old replicated log. Only a peer that accepts writes proves that the restored directory is not
+// needed.
 func (g *greeting) notReplaced(dir string) error {
 	state := "so the other nodes may have newer data. If most of them still have their disks, the safe step is"
 	if g.JoinInfo != nil {
@@ -101,7 +102,7 @@ func (g *greeting) notReplaced(dir string) error {
 // hasReplaced returns the error for a member whose peer was restored or recovered.
 func (g *greeting) hasReplaced(dir string) error {
 	harmless := ""
-	if g.Identity == "" { // no cluster has begun with that node's log yet
+	if g.Identity == "" { // no cluster has been created from that node's log yet
 		harmless = fmt.Sprintf("If most nodes still have their disks, the safe step is to start '%s' with "+
 			"an empty data directory, and to restart this node unchanged. ", g.Node)
 	}
@@ -134,7 +135,8 @@ func isRemovedVoter(server string, others []greeting) bool {
 	return answered
 }
 
-// joinInfo returns nil while this node takes no writes, because its knowledge may be stale then.
+// joinInfo returns nil while this node rejects writes, because its view of the cluster may then be
+// stale.
 func (n *Node) joinInfo() *joinInfo {
 	if n.store.Available() != nil {
 		return nil

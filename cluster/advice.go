@@ -64,7 +64,7 @@ func seemsWithoutQuorum(all []greeting, seeds int) bool {
 	return following > 0 && 2*(following+unknown) <= seeds
 }
 
-// hasWritablePeer reports whether another node answers as a member that takes writes.
+// hasWritablePeer reports whether another node answers as a member that accepts writes.
 func (p *Peer) hasWritablePeer(ctx context.Context) bool {
 	all, _ := sayHello(ctx, p.b.nc, &p.o, helloWait) // without a connection, no node answers
 	for _, g := range all {

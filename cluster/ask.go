@@ -13,7 +13,8 @@ const (
 	// answerPiece is the size of the messages into which a response is split. An empty message ends
 	// the response.
 	answerPiece = 512 << 10
-	// AnswerMax bounds an answer. It is below what the NATS client buffers for a subscription.
+	// AnswerMax is the maximum size of a response. It is below the NATS client's buffer limit for a
+	// subscription.
 	AnswerMax = 48 << 20
 	// answerWait is the timeout for each message of a response.
 	answerWait = 2 * time.Second
@@ -44,7 +45,7 @@ func (n *Node) Ask(ctx context.Context, node string, question []byte) (answer []
 	if err != nil {
 		return nil, err
 	}
-	defer s.Unsubscribe() // nothing is awaited any more
+	defer s.Unsubscribe() // no more responses are expected
 	if err := nc.PublishRequest(n.o.subject("ask."+node), s.Subject, question); err != nil {
 		return nil, err
 	}

@@ -49,13 +49,13 @@ type bodies struct {
 	server  string
 	store   *bodyStore
 	publish func(subject string, data []byte)
-	// replicated is nil while the log is closed. The node then serves bodies and keeps no new ones.
+	// replicated is nil while the log is closed. The node then serves bodies but stores no new ones.
 	replicated atomic.Pointer[replicatedLog]
 
 	mu     sync.Mutex
 	wanted *wantedBody
 
-	// These fields belong to the goroutine that follows the replicated log.
+	// These fields belong to the goroutine that applies the replicated log.
 	behind bool                 // the last body was fetched, so fetch the next without waiting
 	silent map[string]time.Time // when a writer last failed to answer
 
@@ -235,7 +235,7 @@ func (b *bodies) find(ctx context.Context, sequence uint64, c *roster.Chunk) (ro
 	}
 }
 
-// patience returns the extra time to allow for a body because of network congestion.
+// patience returns the extra time to wait for a body because of network congestion.
 func (b *bodies) patience() time.Duration {
 	if r := b.replicated.Load(); r != nil {
 		return r.out.patience()

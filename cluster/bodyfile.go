@@ -30,14 +30,13 @@ const (
 	linkSuffix   = ".link"
 )
 
-// bodyFile is an open file of bodies.
 type bodyFile struct {
 	vfs.File
 	path  string
 	end   int64     // where the next record goes
-	live  int       // bodies in it that are not freed
-	begun time.Time // when this process created it
-	freed time.Time // when it became a spare
+	live  int       // number of bodies in the file that are not freed
+	begun time.Time // when this process created the file
+	freed time.Time // when the file became a spare
 	// segment is the id of the log segment that this file is a hard link to, or 0.
 	segment uint64
 	failed  atomic.Bool // a write or sync failed, so the file is not written again
@@ -91,7 +90,6 @@ func (f *bodyFile) scan(identity string, found func(b roster.Body, at int64)) er
 	return nil
 }
 
-// read returns the body at a file position.
 func (f *bodyFile) read(at int64, length int) (roster.Body, error) {
 	raw := make([]byte, length)
 	if n, err := f.ReadAt(raw, at); n < length {

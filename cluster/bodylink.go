@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// reclaimEvery is how often a node frees bodies and decides whether it sends them.
+	// reclaimEvery is how often a node frees bodies and decides whether to send large chunks as
+	// bodies.
 	reclaimEvery = time.Second
 	// replicasEvery is how often an idle node asks for the stream's replicas, if they seem unchanged.
 	replicasEvery = 10 * time.Second
@@ -114,14 +115,14 @@ func (n *Node) bodyBytes() int64 {
 // them.
 func (n *Node) watchBodies() {
 	var before *replicaState // the local replica in the last round
-	var trusted time.Time    // until when the servers need no query, unless the replica changes
+	var trusted time.Time    // until this time, the server list is queried only if the replica changes
 	n.every(reclaimEvery, func() {
 		sends, replica := n.sendsBodies(), n.p.replica.Load()
 		if !sends {
 			n.replicated.out.setReplicas(nil)
 		}
-		// The query would be a large part of an idle node's work. An answer that comes right after a
-		// change may not show it yet, so only a later one is trusted.
+		// The query would be a large part of an idle node's CPU use. A response right after a change may
+		// be stale, so only a later response is cached.
 		isSteady := sends && replica.isUnchangedSince(before)
 		before = replica
 		if !isSteady {

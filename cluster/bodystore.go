@@ -33,7 +33,6 @@ const (
 	spareFor = 10 * time.Second
 )
 
-// bodyStoreOptions say where and how much a bodyStore stores.
 type bodyStoreOptions struct {
 	fs        vfs.FS
 	dir       string
@@ -59,13 +58,13 @@ type bodyStore struct {
 	buffer  []byte
 	failing atomic.Bool // the last write or sync failed, and that was logged
 
-	until atomic.Uint64 // highest decidedAt among the bodies left by the last free
+	until atomic.Uint64 // the highest decidedAt among the bodies that the last call of free kept
 
 	mu     sync.Mutex
 	log    stager // nil: nothing is staged
 	bodies map[roster.BodyID]*storedBody
 	queued int   // bytes in queue
-	cached int   // bytes of written bodies that are in memory too
+	cached int   // bytes of written bodies that are still cached in memory
 	bytes  int64 // total size of all bodies
 
 	queue, unsynced chan *storedBody
@@ -123,7 +122,7 @@ func (s *bodyStore) load() error {
 			if s.bodies[b.ID] == nil {
 				e := s.add(b)
 				s.place(e, f, at)
-				e.durable = true // if it is not, it was never acknowledged
+				e.durable = true // a body that is not durable was never acknowledged
 			}
 		})
 		if err != nil { // other nodes have these bodies too
@@ -140,7 +139,6 @@ func (s *bodyStore) add(b roster.Body) *storedBody {
 	return e
 }
 
-// place notes where a body was written.
 func (s *bodyStore) place(e *storedBody, f *bodyFile, at int64) {
 	e.file, e.at = f, at
 	if f.segment != 0 {
@@ -232,7 +230,6 @@ func (s *bodyStore) get(id roster.BodyID) (b roster.Body, ok bool, err error) {
 	return roster.Body{}, false, fmt.Errorf("reading the large batch %v in %s: %w", id, f.path, err)
 }
 
-// size returns the bytes of all bodies.
 func (s *bodyStore) size() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

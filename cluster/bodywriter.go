@@ -17,7 +17,7 @@ import (
 // The store holds that segment by a hard link, so the body outlives cleaning, and even the log.
 // Other bodies go to files of the store's own.
 
-// stager is the part of logstore.Store that takes bodies.
+// stager is the part of logstore.Store that stages bodies.
 type stager interface {
 	Stage(pieces ...[]byte) (logstore.Place, error)
 	LinkSegment(segment uint64, name string) error
@@ -70,7 +70,7 @@ func (s *bodyStore) write(e *storedBody) {
 	}
 }
 
-// fileFor returns the file and position of a body's record. It writes the record unless that is
+// fileFor returns the file and position of a body's record. It writes the record unless the body is
 // staged.
 func (s *bodyStore) fileFor(e *storedBody, log stager, staged logstore.Place) (f *bodyFile, pos int64, err error) {
 	if staged.Segment != 0 {
@@ -97,7 +97,7 @@ func (s *bodyStore) fileFor(e *storedBody, log stager, staged logstore.Place) (f
 	return f, pos, nil
 }
 
-// linkTo returns the store's link to a segment of the log, and makes it if need be.
+// linkTo returns the store's link to a segment of the log, and creates the link if necessary.
 func (s *bodyStore) linkTo(log stager, segment uint64) (*bodyFile, error) {
 	if i := slices.IndexFunc(s.files, func(f *bodyFile) bool { return f.segment == segment }); i >= 0 {
 		return s.files[i], nil
@@ -110,7 +110,7 @@ func (s *bodyStore) linkTo(log stager, segment uint64) (*bodyFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	if f.File, err = s.fs.OpenWrite(f.path); err != nil { // it is only synced and read
+	if f.File, err = s.fs.OpenWrite(f.path); err != nil { // the file is only synced and read
 		return nil, errors.Join(err, s.fs.Remove(f.path))
 	}
 	if err := s.fs.SyncDir(s.dir); err != nil {

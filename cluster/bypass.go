@@ -21,7 +21,7 @@ const (
 
 var errSlowerDisk = errors.New("this node's disk is slower than the others, and its replica has fallen behind; reading another replica")
 
-// bypass says whether a node avoids its own replica because of its disk.
+// bypass records whether a node reads another replica instead of its own, because its disk is slow.
 type bypass struct{ until atomic.Pointer[time.Time] }
 
 func (b *bypass) extend() { b.until.Store(new(time.Now().Add(slowSyncTTL))) }

@@ -16,7 +16,7 @@ const (
 	roundsMax = 8
 )
 
-// catchUp waits until the log has applied nearly all that the replicated log has.
+// catchUp waits until the local log has applied nearly all entries of the replicated log.
 func (n *Node) catchUp(ctx context.Context) error {
 	kept, hasRoom := time.Now(), n.roomTimer()
 	check := func(ctx context.Context) error {

@@ -112,6 +112,6 @@ func (n *Node) awaitClock(ctx context.Context) {
 	}
 }
 
-// Now returns the cluster's time. It is that of this machine, unless its clock is more than a
+// Now returns the cluster's time. That is this machine's time, unless its clock is more than a
 // second away from the majority's. Do not use it for deadlines of sockets or contexts.
 func (n *Node) Now() time.Time { return n.p.clock.now() }

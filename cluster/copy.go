@@ -19,7 +19,7 @@ import (
 
 const (
 	copyPiece = 512 << 10
-	// copyAhead is how many pieces are asked for at a time.
+	// copyAhead is the number of pieces that are requested concurrently.
 	copyAhead = 8
 	// copyIdle is the idle timeout after which the source node closes a copy.
 	copyIdle = 30 * time.Second
@@ -46,7 +46,7 @@ type servedCopy struct {
 
 // held returns the last entry of the oldest open copy, or 0 if none is open.
 func (c *copies) held() (min uint64) {
-	c.expire(time.Now().Add(-copyIdle)) // the node that asked may be gone
+	c.expire(time.Now().Add(-copyIdle)) // the requesting node may be gone
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, g := range c.open {

@@ -42,7 +42,7 @@ type replicaState struct {
 	Leaderless bool `json:"leaderless,omitempty"`
 
 	index uint64    // the end of the Raft log, which also records each change of the replicas
-	read  time.Time // a hung disk can block the next reading
+	read  time.Time // when the state was read; a hung disk can block the next read
 }
 
 func (r *replicaState) isFetching() bool { return r != nil && r.Fetching }
@@ -56,7 +56,7 @@ func (r *replicaState) isUnchangedSince(old *replicaState) bool {
 // watchReplica keeps Peer.replica and Peer.deadlocked up to date. It runs from the start, because a
 // node cannot join without a leader.
 func (p *Peer) watchReplica() {
-	asked := time.Now() // when the other replicas were last asked, or the group last had a leader
+	asked := time.Now() // when the other replicas were last queried, or the group last had a leader
 	electable := asked  // when an election was last seen to be possible
 	for {
 		select {

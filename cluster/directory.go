@@ -114,7 +114,7 @@ func readHome(dir string) (h home, err error) {
 	return stored.home, nil
 }
 
-// storedHome is the content of homeFile. An earlier release writes no Sum.
+// storedHome is the content of homeFile. Older releases write no Sum.
 type storedHome struct {
 	home
 	Sum string `json:"sum"`

@@ -20,7 +20,7 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 	if tie := n.tieWarnings(); tie != nil {
 		return fmt.Errorf("node '%s' was not removed: %s", name, tie[0])
 	}
-	// The sender retries a chunk forever, so confirm quorum before submitting the removal.
+	// The sender retries a chunk forever, so confirm the quorum before submitting the removal.
 	if err := n.proveMajority(ctx); err != nil {
 		return fmt.Errorf("node '%s' was not removed, because that needs a majority of the nodes "+
 			"(%w): start the stopped ones; if they are permanently lost, %s", name, err, recoverAdvice)
@@ -55,7 +55,8 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 // timeout.
 const removalWait = 4 * apiTimeout / 5
 
-// proveMajority makes a round trip through the replicated log that changes nothing.
+// proveMajority confirms the quorum with a round trip through the replicated log that changes
+// nothing.
 func (n *Node) proveMajority(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, removalWait)
 	defer cancel()
@@ -153,8 +154,8 @@ func (n *Node) checkDismissal(ctx context.Context) error {
 }
 
 // checkVote fails the Peer if its server is no longer a voter. admit cannot detect that while no
-// member accepts writes. The next admit makes the node a new voter. A node that has never joined
-// does not wait for a member, because the cluster may have none yet.
+// member accepts writes. At the next start, admit makes the node a new voter. A node that has never
+// joined does not wait for a member, because the cluster may have none yet.
 func (p *Peer) checkVote(ctx context.Context, hasJoined bool) error {
 	all, err := sayHello(ctx, p.b.nc, &p.o, helloWait)
 	switch {

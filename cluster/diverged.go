@@ -14,8 +14,8 @@ import (
 const (
 	// divergedAfter is how long a responsive follower may make no progress, assuming fast disks.
 	divergedAfter = 2 * time.Second
-	// snapshotRetry is short because NATS takes no snapshot while it sends entries to a follower,
-	// and pauses only briefly between two attempts at that.
+	// snapshotRetry is short because NATS takes no snapshot while it sends entries to a follower, and
+	// the pauses between those attempts are brief.
 	snapshotRetry = 20 * time.Millisecond
 )
 

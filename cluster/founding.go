@@ -52,7 +52,7 @@ func (p *Peer) findReplicatedLog(ctx context.Context, at *position) (s *stream, 
 			if err := p.checkSeeds(ctx, all); err != nil {
 				return err
 			}
-			copies = min(copies, max(len(all), 2)) // resize adds the rest when there are nodes for them
+			copies = min(copies, max(len(all), 2)) // resize adds the other replicas once there are nodes for them
 		}
 		if founder != p.o.Node {
 			return fmt.Errorf("node '%s' is about to create the replicated log", founder)
@@ -88,7 +88,7 @@ func isBlank(group server.RaftNode) bool {
 	return index == 0
 }
 
-// release lets a server that holdBackIfBlank restricted campaign again.
+// release allows a server to campaign again after holdBackIfBlank.
 func (b *natsServer) release() {
 	if b.heldBack.Swap(false) {
 		if meta := b.metaNode(); meta != nil {

@@ -34,14 +34,14 @@ type beat struct {
 	Bypasses bool          `json:"bypasses,omitempty"`
 	// Leaves means that the node is leaving the cluster because its disk hangs.
 	Leaves bool `json:"leaves,omitempty"`
-	// Paused says that the node's replica applies nothing, because it still fetches older entries.
+	// Paused means that the node's replica applies nothing, because it still fetches older entries.
 	Paused bool `json:"paused,omitempty"`
-	// Offers reports which messages dispatched to it the node has not yet delivered. Release 0.7.0
-	// does not report it.
+	// Offers reports the messages that were dispatched to the node, but that it has not delivered yet.
+	// Release 0.7.0 does not report them.
 	Offers offers.Report `json:"offers,omitzero"`
 
-	// These fields handle partial network partitions (links.go).
-	// The members that the node does not hear directly.
+	// These fields handle partial network partitions (links.go). Misses lists the members that the
+	// node does not hear directly.
 	Misses   []string    `json:"misses,omitempty"`
 	Stranded bool        `json:"stranded,omitempty"` // a broken link prevents the node from writing
 	Via      string      `json:"via,omitempty"`      // the node that has relayed this beat
@@ -129,7 +129,7 @@ func (n *Node) publishBeat(b *beat) {
 	if err != nil {
 		panic("cannot encode a heartbeat as JSON: " + err.Error())
 	}
-	n.p.b.nc.Publish(n.o.subject("beat"), data) // a node that cannot send it should count as silent
+	n.p.b.nc.Publish(n.o.subject("beat"), data) // a node that cannot send its heartbeat should count as silent
 }
 
 // need returns the lowest sequence of the stream that this node may read again. That includes
@@ -143,7 +143,7 @@ func (n *Node) need() uint64 {
 	return n.replicated.neededFrom(end)
 }
 
-// heartbeatLoop is the heartbeat loop. It starts once the log is open, before the node joins.
+// heartbeatLoop sends the heartbeats. It starts once the log is open, before the node joins.
 func (n *Node) heartbeatLoop() {
 	t := tick.New(beatEvery)
 	for {

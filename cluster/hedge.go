@@ -81,7 +81,7 @@ type pace struct {
 
 func (p *pace) note(roundTrip time.Duration) { *p = pace{roundTrip: roundTrip, measured: time.Now()} }
 
-// times returns a multiple of the round trip, within bounds.
+// times returns a multiple of the round-trip time, limited to a range.
 func (p *pace) times(factor, least, most time.Duration) time.Duration {
 	if time.Since(p.measured) > paceTTL {
 		return least

@@ -83,7 +83,7 @@ func (b *natsServer) resign() {
 	}
 }
 
-// awaitDisk returns when the disk answers again, or ctx ends.
+// awaitDisk waits until the disk responds again or ctx ends.
 func (b *natsServer) awaitDisk(ctx context.Context) error {
 	for b.disk.Hangs() {
 		select {

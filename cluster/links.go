@@ -17,7 +17,7 @@ import (
 // despite its heartbeats.
 
 const (
-	// missAfter is how long a node goes without a direct beat before it asks for relayed ones.
+	// missAfter is how long a node goes without a direct heartbeat before it asks for relayed ones.
 	missAfter = 3 * beatEvery
 	// cutAfter is how long two running nodes must miss each other's heartbeats before their link
 	// counts as broken. It exceeds the time for which a dead node still appears to be running.
@@ -26,7 +26,7 @@ const (
 	tryEvery = time.Second
 )
 
-// link is the connection of two nodes, whose names are sorted.
+// link identifies the connection between two nodes, by their sorted names.
 type link [2]string
 
 func linkOf(a, b string) link { return link{min(a, b), max(a, b)} }
@@ -81,8 +81,8 @@ func (v *clusterView) noteCuts(now time.Time) {
 	v.cuts = cuts
 }
 
-// cutLinks returns the links that have been cut for longer than late beats can explain. The lock
-// is held.
+// cutLinks returns the links that have been broken for longer than delayed heartbeats could
+// explain. The caller holds the lock.
 func (v *clusterView) cutLinks(now time.Time) (links []link) {
 	for l, since := range v.cuts {
 		if now.Sub(since) >= cutAfter {
@@ -103,8 +103,8 @@ func (n *Node) CutLinks() (pairs [][2]string, known bool) {
 	return pairs, !s.hasSuspectLinks()
 }
 
-// hasSuspectLinks reports whether beats are missing between two members that may both be running,
-// and whose link does not count as cut yet.
+// hasSuspectLinks reports whether two members that may both be running miss each other's
+// heartbeats, although their link does not count as broken yet.
 func (s situation) hasSuspectLinks() bool {
 	mayRun := func(p peerState) bool { return p.Live && p.isHeard() }
 	for _, a := range s.peers {

@@ -40,11 +40,10 @@ func (n *Node) Live() []Member {
 	return ms
 }
 
-// Epoch returns the epoch of this node.
 func (n *Node) Epoch() uint64 { return n.view.epoch() }
 
-// LastHeard returns when the last beat of a node's epoch arrived, or the zero time if this process
-// has heard none.
+// LastHeard returns when the last heartbeat of a node's epoch arrived, or the zero time if this
+// process has received none.
 func (n *Node) LastHeard(node string, epoch uint64) time.Time {
 	n.view.mu.Lock()
 	defer n.view.mu.Unlock()
@@ -59,15 +58,15 @@ func (n *Node) Leads() bool {
 	return n.view.own != 0 && n.view.leader == nodeEpoch{n.view.self, n.view.own}
 }
 
-// Leader returns the name of the member that leads, or "".
+// Leader returns the name of the leader, or "" if there is none.
 func (n *Node) Leader() string {
 	n.view.mu.Lock()
 	defer n.view.mu.Unlock()
 	return n.view.leader.Node
 }
 
-// listen starts receiving heartbeats and trimming the replicated log. A node does so before it
-// joins, because the replicated log may be too full for its join.
+// listen starts receiving heartbeats and trimming the replicated log. A node calls it before
+// joining, because the replicated log may be too full for its join.
 func (n *Node) listen() error {
 	if err := n.view.refresh(n.store); err != nil {
 		return err

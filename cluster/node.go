@@ -73,8 +73,8 @@ func (p *Peer) Open(ctx context.Context, so logstore.Options) (*Node, error) {
 	}
 }
 
-// lost records why the node has stopped following the replicated log. If the cause is damage, the
-// node would meet that damage again, so its next log starts as a copy of another node's.
+// lost records why the node has stopped following the replicated log. If the cause is corruption, a
+// replay would fail again, so the node's next log starts as a copy of another node's.
 func (p *Peer) lost(why error) {
 	var behind *BehindError
 	if errors.As(why, &behind) && behind.Damaged {
@@ -250,9 +250,9 @@ func (n *Node) awaitEpoch(ctx context.Context, epoch uint64) error {
 	}
 }
 
-// Over is closed when the node has ended without being asked to; Err says why. The node's actions
-// have no effect from then on. The caller must drop its connections, and may restart with
-// Peer.Open.
+// Over returns a channel that is closed when the node has stopped unexpectedly. Err returns the
+// reason. The node's actions have no effect from then on. The caller must drop its connections, and
+// may restart with Peer.Open.
 func (n *Node) Over() <-chan struct{} { return n.over }
 
 // Err returns why Over is closed: ErrGone, a *BehindError, a *VersionError, a *FaultError,
@@ -269,7 +269,7 @@ func (n *Node) Leave(ctx context.Context) error {
 	if epoch == 0 || n.store.Available() != nil {
 		return nil
 	}
-	if n.p.b.hung.Load() { // its last heartbeat has told the others
+	if n.p.b.hung.Load() { // its last heartbeat has informed the other nodes
 		return nil
 	}
 	if err := n.replicated.out.control(roster.KindLeave, n.o.Node, epoch); err != nil {

@@ -13,7 +13,7 @@ import (
 // subjectNotice carries notices to all nodes, outside the stream. Older releases do not listen.
 const subjectNotice = "notice"
 
-// notice tells the other nodes of a chunk that has joined a round (rounds.go).
+// notice tells the other nodes that a chunk has joined a round (rounds.go).
 //
 //	u8 1 if the chunk opens the round | u64 incarnation | u64 number | the writer's name
 type notice struct {
@@ -69,7 +69,7 @@ func (n *Node) shareRounds() {
 	sub.Unsubscribe() // the connection may be gone
 }
 
-// timedFS notes how long the latest sync of its files took.
+// timedFS records the duration of the latest fsync on its files.
 type timedFS struct {
 	vfs.FS
 	took *atomic.Int64

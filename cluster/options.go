@@ -51,8 +51,8 @@ type Options struct {
 	// Errorf, if set, receives error-level lines instead of Logger or Logf.
 	Errorf func(format string, args ...any)
 
-	scoutLimit time.Duration // replaces the constant in tests
-	waiting    *atomic.Value // the string of Peer.Waiting
+	scoutLimit time.Duration // overrides the constant scoutLimit in tests
+	waiting    *atomic.Value // the text that Peer.Waiting returns
 	watched    vfs.FS        // the file system that the watchdog probes; replaced in tests
 
 	disks *slowDisks
@@ -107,7 +107,7 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-// noteWait sets what Peer.Waiting returns.
+// noteWait sets the text that Peer.Waiting returns.
 func (o *Options) noteWait(text string) {
 	if o.waiting != nil {
 		o.waiting.Store(text)

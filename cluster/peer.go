@@ -126,7 +126,7 @@ func Start(o Options) (*Peer, error) {
 	return p, nil
 }
 
-// handleHeartbeat handles a heartbeat. Disk latencies are recorded even before this node joins,
+// handleHeartbeat records a heartbeat. Disk latencies are recorded even before this node joins,
 // because its JetStream timeouts already depend on them.
 func (p *Peer) handleHeartbeat(m *nats.Msg) {
 	var b beat

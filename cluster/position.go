@@ -15,15 +15,16 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// detachedKey marks a log that was changed outside its replicated log. Its value is the last number
-// that the log had from the replicated log. The key itself never goes through a replicated log.
+// detachedKey marks a log that was changed outside its replicated log. Its value is the last
+// proposal number that the log applied from the replicated log. The key itself never goes through a
+// replicated log.
 const detachedKey = "cluster/detached"
 
 // position describes a local log's state relative to the replicated log.
 type position struct {
 	last, hash uint64 // the log's last sequence number and state hash
 	identity   string // the replicated log that it last followed, or ""
-	detached   uint64 // the value of detachedKey; 0: there is none
+	detached   uint64 // the value of detachedKey, or 0 if the key is absent
 	roster     *roster.Roster
 	unfinished bool  // the log is an incomplete copy of another log
 	damage     error // why the log cannot be opened

@@ -58,7 +58,8 @@ func (n *Node) checkOrigin(at *position) error {
 	return nil
 }
 
-// compare returns nil if the log is a prefix of the replicated log and the stream has all the rest.
+// compare returns nil if the local log is a prefix of the replicated log, and the stream still
+// holds all later entries.
 func (n *Node) compare(ctx context.Context, at *position) (*copyReason, error) {
 	info, err := n.s.info(ctx)
 	if err != nil {

@@ -20,8 +20,8 @@ const (
 	// Broadcast by a writer; the replicated log's leader relays it on the Raft connection.
 	subjectProbe    = "mark"
 	subjectProbeAck = "echo." // + the writer's incarnation; an ack is the probe with its Path filled in
-	// subjectPulse carries a node's name on the Raft connection, so that the node stays visibly alive
-	// while its heartbeats queue behind a large body.
+	// subjectPulse carries a node's name on the Raft connection, so that its peers know that it is
+	// alive while its heartbeats queue behind a large body.
 	subjectPulse = "pulse"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// This file is the receiving side of copy.go.
+// This file is the receiving side of the protocol in copy.go.
 
 // heldCopy is a log snapshot that another node keeps open for this node to download.
 type heldCopy struct {
@@ -66,7 +66,7 @@ func (h *heldCopy) ask(ctx context.Context, r pieceRequest, wait time.Duration) 
 }
 
 // takeOffer replaces the log in so.Dir with the offered copy. It clears m and old once the old log
-// has been dealt with, because the caller retries after an error.
+// has been moved or deleted, because the caller retries after an error.
 func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *copyReason, old *position) (err error) {
 	h := &heldCopy{p: n.p, from: o.Node, id: o.ID}
 	defer func() {
@@ -169,14 +169,12 @@ func (p *Peer) declineOffers(answers *nats.Subscription) {
 
 func (p *Peer) decline(o offer) { (&heldCopy{p: p, from: o.Node, id: o.ID}).close() }
 
-// piece is a part of a file.
 type piece struct {
 	file int
 	off  int64
 	n    int
 }
 
-// receive reads all files of a copy.
 func (n *Node) receive(ctx context.Context, h *heldCopy, o offer, so logstore.Options) error {
 	if err := logstore.Abandon(so.FS, so.Dir); err != nil {
 		return &permanentError{err}
@@ -253,8 +251,8 @@ func (n *Node) receive(ctx context.Context, h *heldCopy, o offer, so logstore.Op
 	return nil
 }
 
-// verify reads the received files, and keeps the copy open meanwhile. The checksum of a piece only
-// shows that it arrived as it was read from the other node's disk.
+// verify checks the received files, and keeps the copy open meanwhile. A piece's checksum covers
+// only the transfer, and not corruption on the other node's disk.
 func (h *heldCopy) verify(ctx context.Context, r *logstore.Restoring) error {
 	done := make(chan error, 1)
 	go func() { done <- r.Verify(ctx) }()

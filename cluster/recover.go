@@ -83,7 +83,7 @@ func (s *Survivor) examine() error {
 	return s.measure(remainsOf(s))
 }
 
-// logEnd returns the last number that the log has from the replicated log.
+// logEnd returns the last proposal number that the log has applied from the replicated log.
 func (s *Survivor) logEnd() uint64 { return cmp.Or(s.at.detached, s.at.last) }
 
 // measure computes how far the log can advance with the given replica entries, which may be nil.
@@ -130,7 +130,6 @@ func (s *Survivor) readRemaining(visit natsd.Visitor) (reached, highest uint64, 
 	return reached, highest, err
 }
 
-// Close releases the directory.
 func (s *Survivor) Close() error {
 	if s.bodies != nil {
 		s.bodies.close()
@@ -139,8 +138,8 @@ func (s *Survivor) Close() error {
 	return s.lock.Close()
 }
 
-// Furthest returns the survivor that has most of the replicated log. Among equals it prefers a log
-// that was not changed outside the replicated log.
+// Furthest returns the survivor that has the most entries of the replicated log. Among equals it
+// prefers a log that was not changed outside the replicated log.
 func Furthest(all []*Survivor) (*Survivor, error) {
 	best := all[0]
 	for _, s := range all[1:] {

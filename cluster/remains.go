@@ -43,8 +43,8 @@ type entryRange struct {
 	source      int
 }
 
-// readFrom visits the intact entries that fits accepts, in order, up to the first gap. It returns
-// the last sequence that it has visited, and the highest one in any source.
+// readFrom visits the intact entries in order, up to the first gap, if the callback fits accepts
+// them. It returns the last sequence visited, and the highest sequence in any source.
 func (r *remains) readFrom(first uint64, fits func(uint64, *roster.Chunk) bool, visit natsd.Visitor) (reached, highest uint64, err error) {
 	read := func(source int, visit natsd.Visitor) error {
 		return r.sources[source](func(sequence uint64, message []byte) error {

@@ -57,8 +57,7 @@ func (s *Survivor) applyRemains(ctx context.Context) error {
 	return errors.Join(r.await(ctx, store), store.Close())
 }
 
-// await returns when the log has applied everything. Closing the log afterwards makes the entries
-// durable.
+// await waits until the log has applied all entries. Closing the log afterwards makes them durable.
 func (r *replay) await(ctx context.Context, s *logstore.Store) error {
 	for delivered := false; ; {
 		select {

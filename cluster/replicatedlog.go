@@ -23,7 +23,7 @@ type replicatedLog struct {
 	events chan<- event
 	// findBody resolves a reference to a body. It is nil if bodies are not supported.
 	findBody func(ctx context.Context, sequence uint64, c *roster.Chunk) (roster.Body, error)
-	// removeConsumer deletes a consumer and does not wait for the answer.
+	// removeConsumer deletes a consumer without waiting for the response.
 	removeConsumer func(name string)
 
 	// unavailable is the reason why proposals are currently rejected, or nil. Node.tick updates it.
@@ -51,7 +51,7 @@ type replicatedLog struct {
 	last  atomic.Uint64 // the last sequence that was delivered here
 	floor atomic.Uint64 // first sequence of any incomplete proposal, or 0
 	spans spans
-	known atomic.Uint64 // a sequence that is known to exist, from acknowledgements and other nodes
+	known atomic.Uint64 // highest sequence known to exist, from acknowledgements and other nodes
 
 	admission admission
 	live      func() []Member // members to fetch damaged batches from
@@ -66,21 +66,21 @@ type replicatedLog struct {
 	description []byte
 	isJoined    bool
 	joined      chan struct{}
-	lost        error // why this node cannot follow any more; see Node.Err
+	lost        error // why this node can no longer apply the replicated log; see Node.Err
 }
 
 // event is a notification from the replicated log that ends the node's membership.
 type event uint8
 
 const (
-	eventGone event = iota // this node's epoch is over
-	eventLost              // this node cannot follow any more
+	eventGone event = iota // this node's epoch has ended
+	eventLost              // this node can no longer apply the replicated log
 )
 
 // BehindError means that the next entry that a node needs was trimmed or is unreadable. The node
 // must copy another node's log.
 type BehindError struct {
-	Need, First uint64 // sequences of the stream
+	Need, First uint64 // stream sequences
 	Damaged     bool   // the entry was not trimmed, but the replica has lost it
 }
 

@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	subjectReply = "reply." // the name of the consumer's node follows
+	subjectReply = "reply." // + the name of the consumer's node
 	// replyWait is how long a broken link can delay a reply. It is far above a round trip.
 	replyWait = 250 * time.Millisecond
-	// replyPause is how long a node gets no offers after a timeout, so that a broken link does not
-	// delay every reply.
+	// replyPause is how long a node is not sent direct replies after a timeout, so that a broken link
+	// does not delay every reply.
 	replyPause = 2 * time.Second
 
 	replyAccepted = "+"
 	replyRefused  = "-"
 )
 
-// ServeReplies passes the direct replies that other nodes offer to accept, one at a time, until
+// ServeReplies calls accept for each direct reply that another node sends, one at a time, until
 // this node closes. accept must not block.
 func (n *Node) ServeReplies(accept func(request []byte) bool) error {
 	s, err := n.p.b.nc.Subscribe(n.o.subject(subjectReply+n.o.Node), func(m *nats.Msg) {

@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// The embedded server cannot run on a full disk, and without it no consumer can make room. So a
-// file in OrderDir reserves disk space, which a node releases after a fault or at a start.
+// The embedded server cannot run on a full disk, and without the server no consumer can free space.
+// So a file in OrderDir reserves disk space, which a node releases after a fault or at startup.
 const (
 	reserveFile = datadir.Reserve
 	reserveMax  = 16 << 20

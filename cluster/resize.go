@@ -46,7 +46,7 @@ func (n *Node) copiesWarnings() []string {
 	case n.o.Replicas < meant:
 		why = "that number never shrinks"
 	default:
-		return nil // resize raises it, or differingSettings warns
+		return nil // resize raises the count, or differingSettings warns
 	}
 	return []string{fmt.Sprintf("%[1]s is %[2]d, but the replicated log is set to %[3]d copies, and %[4]s: set %[1]s to %[3]d",
 		replicasSetting, n.o.Replicas, meant, why)}

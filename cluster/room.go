@@ -26,8 +26,8 @@ const (
 	admitPause = beatEvery / 10
 )
 
-// defaultFreeMin returns the margin that the replicated log and the cleaner need on the disk of a
-// directory.
+// defaultFreeMin returns the free space that the replicated log and the cleaner need on a
+// directory's disk.
 func defaultFreeMin(dir string) int64 {
 	size, err := vfs.DiskSize(dir)
 	if err != nil {

@@ -11,10 +11,10 @@ import (
 // another entry, which also delays the earlier ones, because one goroutine both syncs and counts
 // acknowledgements.
 //
-// So on slow disks the nodes send their small chunks in rounds. The first chunk opens a round, the
-// others may join it for a part of a sync, and later ones wait until the round's chunks are
-// ordered. The nodes tell each other what they have sent (notices.go). Rounds only decide when a
-// chunk is first sent, so a lost notice or a node that sends none costs nothing but time.
+// So on slow disks the nodes send their small chunks in rounds. The first chunk opens a round.
+// Other chunks may join the round for a fraction of a sync, and later chunks wait until the round
+// is committed. The nodes tell each other what they have sent (notices.go). Rounds decide only when
+// a chunk is first sent, so a lost or missing notice only adds latency.
 
 const (
 	// A round accepts chunks for 1/joinsPerTrip of the commit latency, which is two or three syncs.
@@ -34,7 +34,7 @@ const (
 	bulkPause = 250 * time.Millisecond
 )
 
-// chunkRef names a chunk among those of one writer.
+// chunkRef identifies one of a writer's chunks.
 type chunkRef struct{ incarnation, number uint64 }
 
 // covers reports whether committing c implies that other is committed too.
@@ -55,10 +55,10 @@ type rounds struct {
 	awaited  map[string]chunkRef // the round's last chunk of each writer; empty between rounds
 	lastCall bool                // smallWindow blocked a chunk while the round was open
 	wakeAt   time.Time           // deadline for sending a waiting chunk, or zero
-	ended    chan struct{}       // is closed when the round ends; nil: nobody waits for that
+	ended    chan struct{}       // closed when the round ends; nil if nobody is waiting
 }
 
-// apply reports whether small chunks are sent in rounds now.
+// apply reports whether small chunks are currently sent in rounds.
 func (r *rounds) apply(now time.Time) bool {
 	if r.syncTime == nil || now.Before(r.bulkEnds) {
 		return false
@@ -165,8 +165,8 @@ func (o *sender) noteOrdered(c *roster.Chunk, now time.Time) {
 }
 
 // AwaitRound waits while a small transaction would be held back for the next round of the
-// replicated log, and reports whether it did. A caller whose transaction depends on what other
-// nodes are writing thus decides on newer state, and loses no time. It waits for 3 s at most.
+// replicated log, and reports whether it waited. A caller can then build its transaction from newer
+// state, without adding latency. The wait lasts at most 3 s.
 func (n *Node) AwaitRound() bool { return n.replicated.out.awaitRound(time.Now()) }
 
 func (o *sender) awaitRound(now time.Time) bool {

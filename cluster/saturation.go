@@ -17,15 +17,15 @@ type saturation struct {
 }
 
 // noteSaturation adds the time since the last call to the total, and records the current load. The
-// sender calls it when it has sent all that it may.
+// sender calls it after sending as much as its windows allow.
 func (o *sender) noteSaturation(now time.Time) {
 	s := &o.saturation
 	s.total += time.Duration(s.load * float64(now.Sub(s.since)))
 	s.since, s.load = now, o.load()
 }
 
-// load returns how near the sender is to its limit, from 0 to 1. It is at the limit while a window
-// holds back a large chunk. Small chunks wait on purpose, to share a sync.
+// load returns the sender's utilization, from 0 to 1. The result is 1 while a window holds back a
+// large chunk. Waiting small chunks do not count, because they wait on purpose to share a sync.
 func (o *sender) load() float64 {
 	if o.quick.bytes >= smallBytes || o.bulk.bytes >= smallBytes {
 		return 1
@@ -34,7 +34,7 @@ func (o *sender) load() float64 {
 	return min(1, float64(o.flightBytes+o.bodies.bytes)/float64(chunks*chunkBytes))
 }
 
-// saturatedFor returns the weighted time so far.
+// saturatedFor returns the total load-weighted time.
 func (o *sender) saturatedFor() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()

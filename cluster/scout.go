@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// scoutLimit is how long a start waits for a node that accepts connections and does not answer.
+	// scoutLimit is how long startup waits for a node that accepts connections but does not respond.
 	scoutLimit = 3 * time.Second
-	// scoutRound is the first wait for answers. The wait grows linearly with each retry.
+	// scoutRound is the initial timeout for responses. It grows linearly with each retry.
 	scoutRound = 20 * time.Millisecond
-	// dialLimit is how long a start first waits for a seed whose machine is down.
+	// dialLimit is the initial dial timeout for a seed, whose machine may be down.
 	dialLimit = 500 * time.Millisecond
 )
 

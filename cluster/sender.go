@@ -39,7 +39,7 @@ const (
 // ErrGone means that this node's membership has expired, so its further writes have no effect.
 var ErrGone = errors.New("the other nodes have declared this node gone")
 
-// inflightChunk is a chunk that was sent and not seen in the replicated log yet.
+// inflightChunk is a chunk that was sent, but has not appeared in the replicated log yet.
 type inflightChunk struct {
 	number uint64
 	bytes  []byte
@@ -140,7 +140,7 @@ func (l *lane) take() []byte {
 	return b
 }
 
-// isFull reports whether a proposal of this size must wait for room.
+// isFull reports whether a proposal of this size must wait for space in the lane.
 func (l *lane) isFull(size int) bool { return l.bytes > 0 && l.bytes+size > senderBytes }
 
 // propose queues a proposal, and blocks while its lane is full.
@@ -173,7 +173,7 @@ func (o *sender) propose(ctx context.Context, p []byte) error {
 	return nil
 }
 
-// gather adds a proposal to a lane's last chunk, or begins another one.
+// gather adds a proposal to the lane's last chunk, or starts a new chunk.
 func (o *sender) gather(l *lane, p []byte) {
 	if n := len(l.chunks); n == 0 || l.count == 0 || l.count == roster.ProposalsMax || len(l.chunks[n-1])+len(p) > chunkBytes {
 		l.add(o.beginChunk(roster.KindData, max(len(p)+binary.MaxVarintLen32, 4<<10)))
@@ -279,7 +279,7 @@ func (o *sender) stuckFor(now time.Time) time.Duration {
 	return now.Sub(o.progress)
 }
 
-// waitingBytes returns the size of the chunks that are not ordered yet.
+// waitingBytes returns the size of the chunks that are not committed yet.
 func (o *sender) waitingBytes() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -73,5 +73,5 @@ func (n *Node) forgetServers(dead []natsd.VoterID) {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, apiTimeout)
 	defer cancel()
-	n.store.Commit(ctx, logstore.Txn{Do: ops}) // the next round does it again
+	n.store.Commit(ctx, logstore.Txn{Do: ops}) // a failure is retried in the next round
 }

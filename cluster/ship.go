@@ -12,8 +12,8 @@ import (
 // stream, in lane order.
 
 const (
-	// keepWait is how long a body waits for a majority without any progress. Its content then goes
-	// through the stream after all, so bodies are never needed for the cluster to take writes.
+	// keepWait is how long a body waits for a majority without any progress. Its content is then sent
+	// through the stream, so the cluster never depends on bodies to accept writes.
 	keepWait = time.Second
 	// inlineFor is how long bodies are disabled after one times out.
 	inlineFor = 5 * time.Second
@@ -42,7 +42,7 @@ type shipment struct {
 	needed  int      // acknowledgements still required for a majority
 }
 
-// setReplicas says which servers hold the replicated log. With nil, large chunks go through the
+// setReplicas sets the servers that hold the replicated log. With nil, large chunks go through the
 // stream.
 func (o *sender) setReplicas(servers []string) {
 	o.mu.Lock()
@@ -50,7 +50,7 @@ func (o *sender) setReplicas(servers []string) {
 	o.bodies.copies = servers
 }
 
-// kept notes that a server has synced a body.
+// kept records that a server has synced a body.
 func (o *sender) kept(id roster.BodyID, server string, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -76,7 +76,7 @@ func (o *sender) shipsNext(now time.Time) bool {
 	return len(l.chunks[0]) >= smallBytes || complete && len(b.shipments) > 0
 }
 
-// ship sends bodies for as long as the window has room.
+// ship sends bodies until the window is full.
 func (o *sender) ship(now time.Time) {
 	b := &o.bodies
 	for o.shipsNext(now) && len(o.inFlight)+len(b.shipments) < windowChunks && b.bytes+len(o.bulk.chunks[0]) <= bodyWindowBytes {

@@ -19,11 +19,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// A node whose disk is full of its own log cannot apply the acknowledgements that would empty it,
-// because the messages before them do not fit. Once the log of the other members has shrunk enough,
-// the node deletes its own log and copies theirs.
+// A node whose disk is full of its own log cannot apply the acknowledgements that would free space,
+// because the earlier messages do not fit. Once the log of the other members has shrunk enough, the
+// node deletes its own log and copies theirs.
 
-// shrinkEvery is how often a node without room asks for the size of the others' log.
+// shrinkEvery is how often a node with a full disk asks for the size of the other members' log.
 const shrinkEvery = 3 * time.Second
 
 // roomRequest asks the members to reclaim the space of deleted messages, for a smaller copy.
@@ -46,7 +46,7 @@ func (n *Node) handleRoomRequest(m *nats.Msg) {
 	}
 	n.store.Reclaim()
 	if r.Forgoes {
-		n.view.note(r.Node, func(c *contact) { c.beat.forgoes = true }) // until its next heartbeat
+		n.view.note(r.Node, func(c *contact) { c.beat.forgoes = true }) // valid until the node's next heartbeat
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 )
 
-// JetStream can deadlock when a write fails while it trims the stream, and loop for ever on a
+// JetStream can deadlock when a write fails while it trims the stream, and can loop forever on a
 // damaged sequence (damaged.go). Its server then cannot be shut down, keeps its vote and its
 // connections, and stalls the other servers. The only remedy is to exit the process.
 
@@ -79,7 +79,8 @@ func (b *natsServer) returnsWithin(limit time.Duration, call func()) bool {
 	return false
 }
 
-// takeLocks waits in turn for the locks of JetStream, of its stream's store and of its Raft groups.
+// takeLocks acquires and releases the locks of JetStream, of its stream's store and of its Raft
+// groups, one after another.
 func (b *natsServer) takeLocks() {
 	b.srv.Jsz(nil) // called only to detect a hang
 	for _, group := range natsd.RaftGroups(b.srv) {
@@ -87,6 +88,7 @@ func (b *natsServer) takeLocks() {
 	}
 }
 
-// Abandoned yields an error when the embedded server hangs and cannot be stopped. The process must
-// then exit without closing the Node, whose calls into that server never return.
+// Abandoned returns a channel that receives an error when the embedded server hangs and cannot be
+// stopped. The process must then exit without closing the Node, whose calls into that server never
+// return.
 func (p *Peer) Abandoned() <-chan error { return p.b.abandoned }

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// situation is the cluster at one moment, as one node sees it. Its methods are that node's
-// decisions. They use no clock and no lock, and change nothing, so a table can test them. Each
-// goroutine takes its own snapshot, because some of them may hang with the disk.
+// situation is a snapshot of the cluster as one node sees it. Its methods make that node's
+// decisions. They are pure functions without clocks or locks, so table tests can cover them. Each
+// goroutine takes its own snapshot, because some goroutines may block on a hung disk.
 type situation struct {
 	now    time.Time
 	self   nodeEpoch   // the epoch is 0 before the node has joined
 	peers  []peerState // all members including this node, sorted by name
 	leader nodeEpoch
-	cuts   []link // the links that are cut, sorted
+	cuts   []link // broken links, sorted
 
 	listened      time.Duration // time since this node started listening or resumed from a pause
 	sinceOwnBeat  time.Duration // time since NATS last echoed this node's heartbeat
@@ -43,7 +43,7 @@ type peerState struct {
 	slowSync time.Duration // longest recent sync
 }
 
-// situation returns the snapshot from which this node decides.
+// situation returns the snapshot on which this node bases its decisions.
 func (n *Node) situation(now time.Time) situation {
 	s := n.view.at(now)
 	s.goneAfter, s.diskTimeout, s.isExternal = n.o.GoneAfter, n.o.DiskTimeout, len(n.o.External) > 0
@@ -62,7 +62,7 @@ func (p peerState) isRunning() bool { return p.isHeard() && !p.hasEnded() }
 // isNeighbour reports whether the member's heartbeats arrive directly, without a relay.
 func (p peerState) isNeighbour() bool { return p.directSilence < missAfter && !p.hasEnded() }
 
-// beatIsCurrent reports whether the last beat is from the member's latest epoch.
+// beatIsCurrent reports whether the last heartbeat is from the member's latest epoch.
 func (p peerState) beatIsCurrent() bool { return p.beat.Epoch == p.Epoch }
 
 // isStarting reports whether the member has restarted and not rejoined, while its old epoch is
@@ -96,11 +96,11 @@ type writing struct {
 // refusal returns why this node must refuse writes, or nil.
 func (s situation) refusal(w writing) error {
 	heard := len(s.names(peerState.isHeard))
-	// A node whose disk hangs leaves only after the disk timeout, when writes have waited for most
-	// of stuckAfter. So the election that follows gets another stuckAfter.
+	// A node whose disk hangs leaves only after the disk timeout. By then, writes have waited for most
+	// of stuckAfter, so the election that follows gets another stuckAfter.
 	awaitsSuccessor := !w.isRefused && s.sinceResigned < stuckAfter
 	switch {
-	case w.isDisconnected && s.sinceOwnBeat >= quietAfter: // a refusal closes clients' connections
+	case w.isDisconnected && s.sinceOwnBeat >= quietAfter: // refusing writes closes client connections
 		return errors.New("the connection to NATS is lost")
 	case !s.isExternal && !s.isMajority(heard):
 		return fmt.Errorf("no majority: %d of %d nodes are heard", heard, len(s.peers))
@@ -149,7 +149,7 @@ func (s situation) shouldTakeLead() bool {
 	return !slices.ContainsFunc(s.peers, leads) && s.listened >= time.Duration(len(before))*2*beatEvery
 }
 
-// expired returns the members that this node must declare gone. Only the leader does that.
+// expired returns the members that this node must expire. Only the leader expires members.
 func (s situation) expired() []peerState {
 	if s.leader != s.self {
 		return nil

@@ -14,11 +14,11 @@ import (
 const (
 	// slowSyncTTL is how long a slow sync is remembered.
 	slowSyncTTL = 10 * time.Second
-	// slowWarning is the shortest sync that the status warns of.
+	// slowWarning is the sync latency from which the status shows a warning.
 	slowWarning = 250 * time.Millisecond
 
-	// These constants say how many syncs in a row a step may take. A follower syncs each entry of a
-	// Raft log by itself, and so falls behind the leader by a few.
+	// These constants are the numbers of sequential syncs that each step may need. A follower syncs
+	// each Raft entry separately, so it falls a few syncs behind the leader.
 	syncsPerBody     = 3
 	syncsPerQuery    = 4
 	syncsPerResend   = 8
@@ -57,8 +57,7 @@ func (s *slowDisks) note(node string, waited time.Duration) {
 	}
 }
 
-// times returns how long a number of syncs take on the slowest disk. It is 0 if all disks are
-// quick.
+// times returns how long a number of syncs take on the slowest disk. It is 0 if all disks are fast.
 func (s *slowDisks) times(syncs time.Duration) time.Duration {
 	if s == nil {
 		return 0

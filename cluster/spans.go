@@ -27,7 +27,7 @@ func (r *replicatedLog) noteFloor(sequence uint64, c *roster.Chunk) {
 	if was := r.floor.Load(); was != 0 && was != floor {
 		ended := span{was, r.s.number(sequence, 0)}
 		if c.Kind == roster.KindLast {
-			ended.until++ // the proposal comes before the roster's change
+			ended.until++ // the proposal is applied before the roster update
 		}
 		r.spans.mu.Lock()
 		r.spans.all = append(r.spans.all, ended)
@@ -36,8 +36,8 @@ func (r *replicatedLog) noteFloor(sequence uint64, c *roster.Chunk) {
 	r.floor.Store(floor)
 }
 
-// neededFrom returns the first sequence needed by a log that ends with this number or later. It
-// forgets the spans before that number.
+// neededFrom returns the first sequence that a log needs if it ends at or after this proposal
+// number. It also deletes the spans before that number.
 func (r *replicatedLog) neededFrom(number uint64) uint64 {
 	need, _ := r.s.split(number)
 	if floor := r.floor.Load(); floor != 0 {

@@ -17,14 +17,15 @@ type Status struct {
 	Node        string         `json:"node"` // the node that reports this status
 	Epoch       uint64         `json:"epoch"`
 	Leader      string         `json:"leader"`
-	Unavailable string         `json:"unavailable,omitempty"` // why this node takes no writes
+	Unavailable string         `json:"unavailable,omitempty"` // why this node rejects writes
 	Members     []MemberStatus `json:"members"`
 	Order       OrderStatus    `json:"order"`
 	Tolerates   Tolerance      `json:"tolerates"`
 	Warnings    []string       `json:"warnings,omitempty"`
 	// SharesBatches is false while a node may be too old to read shared batches.
 	SharesBatches bool `json:"shares_batches"`
-	// Revision is the one that the cluster uses: the lowest that a member has or is pinned to.
+	// Revision is the revision that the cluster uses: the lowest that any member supports or is pinned
+	// to.
 	Revision int `json:"revision"`
 }
 
@@ -33,13 +34,13 @@ type MemberStatus struct {
 	Member
 	SilentMillis int64  `json:"silent_ms"`       // time since its last direct heartbeat
 	Last         uint64 `json:"last"`            // last stream entry received
-	Lag          uint64 `json:"lag"`             // how many entries it has not applied
-	ClockMillis  int64  `json:"clock_offset_ms"` // how far its clock is ahead of the majority's
+	Lag          uint64 `json:"lag"`             // entries that the member has not applied
+	ClockMillis  int64  `json:"clock_offset_ms"` // how far the member's clock is ahead of the majority's
 	LogFormat    int    `json:"log_format"`      // highest supported version
 	// Disk is as of the member's last heartbeat. A member of an older release does not report it.
 	Disk logstore.Room `json:"disk,omitzero"`
-	// Phase is set for a live member that does not serve. It is "starting" if only a new process is
-	// heard, which has not joined, and "stopping" during a clean shutdown.
+	// Phase is set for a live member that is not serving clients. It is "starting" while a restarted
+	// process has not joined yet, and "stopping" during a clean shutdown.
 	Phase string `json:"phase,omitempty"`
 
 	paused bool // beat.Paused
@@ -131,14 +132,14 @@ func (n *Node) memberStatuses() (all []MemberStatus) {
 // Figures holds a node's cluster metrics.
 type Figures struct {
 	Live        int64 // members that have neither left nor expired
-	Tolerates   int64 // Tolerance.Failures, as of a moment ago
+	Tolerates   int64 // a recent value of Tolerance.Failures
 	Leads       bool
 	Available   bool
 	Last        uint64        // last entry received
 	Behind      uint64        // entries known to exist but not received yet
 	Pending     int64         // proposals received but not applied yet
 	Waiting     int64         // bytes proposed by this node but not committed yet
-	Need        uint64        // the first entry of the replicated log that this node may ask for again
+	Need        uint64        // first entry of the replicated log that this node may need to read again
 	Resent      int64         // chunks sent more than once
 	OrderBytes  int64         // size of the replicated log; 0 except on the leader
 	ClockOffset time.Duration // skew of this machine's clock from the majority's

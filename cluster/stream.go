@@ -46,7 +46,7 @@ type stream struct {
 // errNoStream means that JetStream is available, but the stream does not exist yet.
 var errNoStream = errors.New("there is no replicated log yet")
 
-// findStream looks for the stream, once.
+// findStream looks up the stream, without retrying.
 func findStream(ctx context.Context, js jetstream.JetStream, o *Options) (*stream, error) {
 	s, err := query(ctx, o.disks, func(ctx context.Context) (jetstream.Stream, error) { return js.Stream(ctx, o.streamName()) })
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -75,8 +75,7 @@ func readStream(s jetstream.Stream, js jetstream.JetStream, o *Options) (*stream
 	return &stream{numbering: numbering{base}, identity: c.Metadata[metaIdentity], origin: c.Metadata[metaOrigin], s: s, js: js, replicas: c.Replicas, disks: o.disks}, nil
 }
 
-// createStream makes the stream. If another node does so at the same time, one of them gets an
-// error.
+// createStream creates the stream. If two nodes do so concurrently, one of them gets an error.
 func createStream(ctx context.Context, js jetstream.JetStream, o *Options, base uint64, origin string, copies int) (*stream, error) {
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
@@ -114,14 +113,14 @@ func (b *natsServer) checkPayload(context.Context) error {
 	return nil
 }
 
-// info asks for the stream's bounds and its leader.
+// info queries the stream's bounds and its leader.
 func (s *stream) info(ctx context.Context) (*jetstream.StreamInfo, error) {
 	return query(ctx, s.disks, func(ctx context.Context) (*jetstream.StreamInfo, error) { return s.s.Info(ctx) })
 }
 
-// errStreamReplaced ends a node that was paused or cut off while another node founded the cluster
-// again. Otherwise the node would apply the new entries to its old log, and confirm writes that no
-// other node accepts.
+// errStreamReplaced stops a node that was paused or partitioned while another node recreated the
+// cluster. Otherwise the node would apply the new entries to its old log, and confirm writes that
+// no other node accepts.
 var errStreamReplaced = errors.New("this node's replicated log was deleted, and a new one was created with the same name")
 
 // checkIdentity returns errStreamReplaced if info describes a different stream with the same name.

@@ -33,9 +33,10 @@ const (
 	pinTries = 12
 	// pullBytes is the size of a pull request.
 	pullBytes = 4 << 20
-	// pullSilence is how long a subscription may deliver nothing although the stream has more.
+	// pullSilence is how long a subscription may deliver nothing while the stream has more entries.
 	pullSilence = 2 * time.Second
-	// firstProbe is how long awaitRoute waits for its first answer: a few round trips in one site.
+	// firstProbe is how long awaitRoute waits for the first response: a few round trips within one
+	// site.
 	firstProbe = 5 * time.Millisecond
 	// consumerIdleTimeout is the idle time after which the server deletes a consumer.
 	consumerIdleTimeout = 30 * time.Second
@@ -49,7 +50,7 @@ var (
 	errOwnCopy = errors.New("this node's replica is up to date again")
 )
 
-// avoidance names a server whose copy stopped delivering.
+// avoidance names a server whose replica has stopped delivering.
 type avoidance struct {
 	server string
 	until  time.Time
@@ -89,7 +90,7 @@ func (r *replicatedLog) awaitSubscription(ctx context.Context) (c *subscription,
 	return c, err
 }
 
-// subscribe begins to read at a sequence.
+// subscribe starts reading the stream at a sequence.
 func (r *replicatedLog) subscribe(ctx context.Context, from uint64) (*subscription, error) {
 	consumer, err := r.placeConsumer(ctx, from)
 	if err != nil {
@@ -124,7 +125,7 @@ func (c *subscription) awaitRoute(ctx context.Context) {
 			cancel()
 			return
 		}
-		<-probe.Done() // NATS may report at once that nobody listens
+		<-probe.Done() // NATS may immediately report that there is no subscriber
 		cancel()
 	}
 }
@@ -200,12 +201,12 @@ func (r *replicatedLog) prefers(server string) bool {
 	return server == "" || !r.avoid.covers(server)
 }
 
-// hasCopy reports whether the embedded server has a copy of the stream.
+// hasCopy reports whether the embedded server has a replica of the stream.
 func (r *replicatedLog) hasCopy() bool {
 	return r.b.srv != nil && r.b.srv.JetStreamIsStreamAssigned(server.DEFAULT_GLOBAL_ACCOUNT, r.o.streamName())
 }
 
-// hasCurrentCopy reports whether the embedded server has a copy that is up to date.
+// hasCurrentCopy reports whether the embedded server has an up-to-date replica.
 func (r *replicatedLog) hasCurrentCopy() bool {
 	return r.hasCopy() && r.b.srv.JetStreamIsCurrent() &&
 		r.b.srv.JetStreamIsStreamCurrent(server.DEFAULT_GLOBAL_ACCOUNT, r.o.streamName())
@@ -240,7 +241,7 @@ func (c *subscription) end() {
 	c.r.removeConsumer(c.name)
 }
 
-// each calls f for every message until it fails, another copy should be read, or ctx ends.
+// each calls f for every message until f fails, the node should switch replicas, or ctx ends.
 func (c *subscription) each(ctx context.Context, f func(sequence uint64, data []byte) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -321,7 +322,7 @@ func (c *subscription) watch(ctx context.Context, avoid avoidance) error {
 		}
 		limit := c.silence + r.o.disks.times(syncsPerWrite)
 		if silent >= limit && c.server == r.b.name && r.missesMember() {
-			limit += pullSilence // the leader may be behind a cut link, and is about to hand over
+			limit += pullSilence // the leader may be behind a broken link, and about to step down
 		}
 		switch {
 		case late >= lateLimit, silent >= limit, r.hasEnded(c.server):

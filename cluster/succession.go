@@ -17,16 +17,16 @@ import (
 // campaigning, so Raft's own timers remain the fallback.
 
 const (
-	// electionPause is how long an election may take, on quick disks, before another is called.
+	// electionPause is how long an election may take, on fast disks, before another is called.
 	electionPause = 400 * time.Millisecond
 	// pauseDoublings limits the backoff of electionPause. The maximum exceeds Raft's own timeout.
 	pauseDoublings = 5
-	// syncsPerElection is how many syncs in a row a vote takes.
+	// syncsPerElection is the number of sequential syncs that a vote needs.
 	syncsPerElection = 4
 	// turnsPerPause divides electionPause into time slots, so that two servers do not campaign at
 	// once.
 	turnsPerPause = 4
-	// steerEvery is how often a node looks at a group that needs a leader.
+	// steerEvery is how often a node checks a Raft group that needs a leader.
 	steerEvery = 25 * time.Millisecond
 	// listenFirst is how long a reconnected server waits before campaigning, and covers one Raft
 	// heartbeat. The server's log is behind, so campaigning would only depose a working leader.
@@ -112,16 +112,16 @@ type succession struct {
 	term     uint64
 	since    time.Time // time of the last action, leader loss or new term
 	failures int       // elections that produced no healthy leader
-	away     time.Time // when this node was last out of touch with the others
+	away     time.Time // when this node was last out of contact with the other nodes
 }
 
 // steer campaigns or steps down if that is due, and reports whether the group waits for a leader.
-// Each failure doubles the pause, so that a slow election is not interrupted for ever.
+// Each failure doubles the pause, so that a slow election is not interrupted forever.
 func (s *succession) steer(group server.RaftNode, f fitness, pause time.Duration, now time.Time) (waits bool) {
 	leader := natsd.VoterID(group.GroupLeader())
 	pause <<= min(s.failures, pauseDoublings)
 	switch {
-	case leader == "" && !group.HadPreviousLeader(): // the group has yet to hear its first leader
+	case leader == "" && !group.HadPreviousLeader(): // the group has not had a leader yet
 	case leader == "", slices.Contains(f.lost, leader):
 		s.campaign(group, f, pause, now)
 		return true
@@ -133,10 +133,10 @@ func (s *succession) steer(group server.RaftNode, f fitness, pause time.Duration
 	return heartbeatAfterElection(group)
 }
 
-// heartbeatAfterElection sends a heartbeat if this server was elected and has yet to apply its
-// first entry, and reports whether it did. A follower that gets that entry while it catches up
-// acknowledges it only at the next heartbeat. Raft sends that after 1 or 2 s, and nothing can be
-// proposed before.
+// heartbeatAfterElection sends a heartbeat if this server was elected and has not applied its first
+// entry yet. It reports whether it sent one. A follower that receives that entry while catching up
+// acknowledges it only at the next heartbeat. Raft's own heartbeat would come after 1 or 2 s, and
+// nothing can be proposed until then.
 func heartbeatAfterElection(group server.RaftNode) bool {
 	if group.State() != server.Leader || group.Leader() {
 		return false

@@ -12,8 +12,8 @@ import (
 // stall before delivering any of them.
 const revokeAfter = offers.StaleAfter + beatEvery
 
-// Offers returns the gate whose reports go out with this node's heartbeats, and a function that
-// lists the members whose offers should be revoked. Both are for the node's queues.
+// Offers returns the gate whose reports are sent with this node's heartbeats, and a function that
+// lists the members whose provisional claims should be revoked. The node's queues use both.
 func (n *Node) Offers() (*offers.Gate, func() []offers.Suspect) {
 	return &n.view.gate, func() []offers.Suspect { return n.situation(time.Now()).suspects() }
 }

@@ -41,7 +41,7 @@ func (n *Node) every(interval time.Duration, f func()) {
 // stuck trims too, even before it has joined.
 func (n *Node) keepTrimmed() {
 	var synced uint64
-	raised := false // the replicated log's limit is at least this node's setting
+	raised := false // whether the replicated log's limit is at least this node's setting
 	lacking := 0
 	n.every(trimEvery, func() {
 		if at, _ := n.store.Following(); at != synced && n.store.Sync(n.ctx) == nil {
@@ -125,7 +125,7 @@ func (n *Node) writePastBodies() {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, trimEvery)
 	defer cancel()
-	n.store.CatchUp(ctx) // the next round does it again
+	n.store.CatchUp(ctx) // a failure is retried in the next round
 }
 
 // lastEntryPinsBodies reports whether only the stream's last entry prevents a member's bodies from

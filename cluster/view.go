@@ -23,9 +23,9 @@ type clusterView struct {
 	leader   nodeEpoch
 	contacts map[string]*contact // includes nodes that are not members
 	since    time.Time           // earliest time from which silence is measured
-	resigned time.Time           // when a node last said that it leaves, because its disk hangs
+	resigned time.Time           // when a node last announced that it is leaving because its disk hangs
 
-	lastBeats map[nodeEpoch]time.Time // when the last beat of a node's recent epochs arrived
+	lastBeats map[nodeEpoch]time.Time // when the last heartbeat of each recent epoch arrived
 	cuts      map[link]time.Time      // when each broken link was first noticed
 
 	news chan struct{} // see announce
@@ -34,17 +34,17 @@ type clusterView struct {
 // contact holds a node's last heartbeat and the times of its latest activity.
 type contact struct {
 	beat     beat
-	heard    time.Time // last message from its process
+	heard    time.Time // last message from the node's process
 	direct   time.Time // last message that was not relayed
 	lived    time.Time // last heartbeat as a working or joining member
-	advanced time.Time // last time it made progress or was caught up
+	advanced time.Time // when the node last made progress or was caught up
 	lagMeter lagMeter
 
 	report      offers.Report // latest report; kept while the node restarts
 	reportEpoch uint64        // epoch of report, or 0
 
-	ended    time.Time // when its process was seen to exit (ended.go)
-	declared uint64    // its last epoch that this node has expired
+	ended    time.Time // when the node's process was seen to exit (ended.go)
+	declared uint64    // the node's last epoch that this node has expired
 }
 
 // nodeEpoch identifies one epoch of a node. It is also the stored form of the cluster's leader.
@@ -80,7 +80,7 @@ func (v *clusterView) announce() {
 	v.news = make(chan struct{})
 }
 
-// nextNews returns a channel that the next announce closes.
+// nextNews returns a channel that is closed by the next call of announce.
 func (v *clusterView) nextNews() <-chan struct{} {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -96,13 +96,12 @@ func (v *clusterView) begin(epoch uint64) {
 	v.own, v.since = epoch, time.Now()
 }
 
-// postponeExpiry postpones every node's expiry by d.
 func (v *clusterView) postponeExpiry(d time.Duration, now time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for name, c := range v.contacts {
 		c.lived = now.Add(-max(0, v.age(name, c.lived, now)-d))
-		c.reportEpoch = 0 // this node is cut off, and may miss later reports
+		c.reportEpoch = 0 // this node is partitioned, and may miss later reports
 	}
 }
 
@@ -135,8 +134,8 @@ func (v *clusterView) refresh(s *logstore.Store) error {
 	return nil
 }
 
-// age returns the time since sign, but counts no time before v.since. It is 0 for the local node.
-// The lock is held.
+// age returns the time since sign or since v.since, whichever is later. It returns 0 for the local
+// node. The caller holds the lock.
 func (v *clusterView) age(name string, sign, now time.Time) time.Duration {
 	if name == v.self {
 		return 0

@@ -80,7 +80,7 @@ func (p *Peer) streamFollowers(ctx context.Context) ([]natsd.VoterID, error) {
 	return ids, nil
 }
 
-// removeVoter takes a server out of the meta group, whose leader then takes it out of the stream.
+// removeVoter removes a server from the meta group, whose leader then removes it from the stream.
 func (p *Peer) removeVoter(ctx context.Context, id natsd.VoterID) error {
 	return p.callAsSystem(ctx, server.JSApiRemoveServer, server.JSApiMetaServerRemoveRequest{Peer: string(id)})
 }
@@ -95,14 +95,14 @@ func (p *Peer) callAsSystem(ctx context.Context, subject string, request any) er
 	return callJetStream(ctx, nc, subject, request, &server.ApiResponse{})
 }
 
-// removeStreamFollower takes a server out of the stream only.
+// removeStreamFollower removes a server from the stream's Raft group only.
 func (p *Peer) removeStreamFollower(ctx context.Context, id natsd.VoterID) error {
 	subject := fmt.Sprintf(server.JSApiStreamRemovePeerT, p.o.streamName())
 	request := server.JSApiStreamRemovePeerRequest{Peer: string(id)}
 	return callJetStream(ctx, p.b.nc, subject, request, &server.ApiResponse{})
 }
 
-// callJetStream makes one request of JetStream's API.
+// callJetStream makes one JetStream API request.
 func callJetStream(ctx context.Context, nc *nats.Conn, subject string, request any, answer interface{ ToError() error }) error {
 	q, err := json.Marshal(request)
 	if err != nil {

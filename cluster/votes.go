@@ -60,7 +60,7 @@ func (n *Node) addVoters() {
 		switch connected, err := b.connected(); {
 		case err != nil, len(deadVoters(voters, members, connected)) > 0:
 		case size < peers:
-			meta.AdjustClusterSize(peers) // the next round does it again
+			meta.AdjustClusterSize(peers) // a failure is retried in the next round
 		default:
 			// The next round repeats a failed proposal.
 			meta.ProposeAddPeer(string(natsd.VoterOf(members[next].Server)))
@@ -93,7 +93,7 @@ func (b *natsServer) isTied(seeds int, voters map[natsd.VoterID]string) bool {
 	return 2*countReached(voters, connected) == len(voters)
 }
 
-// tieAdvice says how a tied meta group gets a leader again.
+// tieAdvice tells the operator how to give a tied meta group a leader again.
 const tieAdvice = "start the stopped nodes as they are; if that does not help and a replacement " +
 	"has ended before it joined, restart a running node, and then start the replacement with an empty data directory"
 

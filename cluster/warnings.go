@@ -60,7 +60,7 @@ func differingSettings(members []Member) (warnings []string) {
 	return warnings
 }
 
-// warningLife is how long a node warns of something that has happened once.
+// warningLife is how long a node shows the warning for a one-time event.
 const warningLife = 15 * time.Minute
 
 // Warnings returns the non-fatal problems that the operator should fix.
@@ -69,7 +69,7 @@ func (n *Node) Warnings() []string {
 	return slices.Concat(s.hungWarnings(), s.diskWarnings(n.store.Room()), n.setupWarnings(s))
 }
 
-// SetupWarnings is Warnings without hung disks, full disks and damage.
+// SetupWarnings is like Warnings, but omits hung disks, full disks and damage.
 func (n *Node) SetupWarnings() []string { return n.setupWarnings(n.situation(time.Now())) }
 
 func (n *Node) setupWarnings(s situation) []string {

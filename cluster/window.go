@@ -55,15 +55,15 @@ type linkWindow struct {
 	// The lanes blocked by the window, in the order in which they resume.
 	waiting, second *lane
 	limited         bool      // the window has blocked a chunk since it last grew
-	used            time.Time // when much of the window was last in use
+	used            time.Time // when a large part of the window was last in use
 
 	worst   time.Duration // the longest delay since the last tick
 	delay   time.Duration // the longest recent delay
 	delayed time.Time     // when delay was measured
 }
 
-// counts reports whether the window waits for a path. It ignores unresponsive members, and members
-// on releases that do not ack probes.
+// counts reports whether the window takes a path into account. It ignores unresponsive members, and
+// members on releases that do not ack probes.
 func (w *linkWindow) counts(p probePath, now time.Time) bool {
 	return slices.Contains(w.members, p.Node) && now.Sub(w.paths[p].acked) < pathLost
 }

@@ -33,7 +33,7 @@ const (
 
 var errSkipped = errors.New("skipped this NATS server, because another one has just responded")
 
-// Watch is the dialer of one NATS client, and watches the connection that it has dialed last.
+// Watch is the dialer of one NATS client. It monitors the connection that it dialed last.
 type Watch struct {
 	// Patience is how long a server may be silent before the client fails over.
 	Patience time.Duration
@@ -47,7 +47,7 @@ type Watch struct {
 	until   time.Time // when the failover times out
 }
 
-// SetServers tells the watch the URLs of all servers that the client knows.
+// SetServers sets the URLs of all servers that the client knows.
 func (w *Watch) SetServers(urls []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -113,8 +113,8 @@ func (w *Watch) Run(ctx context.Context) {
 	}
 }
 
-// move closes the socket, and the client dials again. The client cannot be asked to do that,
-// because a write to the frozen server may hold its lock.
+// move closes the socket, which makes the client reconnect. Asking the client to reconnect could
+// block, because a write to the frozen server may hold the client's lock.
 func (w *Watch) move(c *conn, to string) {
 	w.mu.Lock()
 	w.target, w.until = to, time.Now().Add(dialLimit)
@@ -168,7 +168,7 @@ func greets(ctx context.Context, address string) bool {
 	return n > 0
 }
 
-// conn is a connection that counts its server's signs of life.
+// conn is a connection that counts its server's activity.
 type conn struct {
 	net.Conn
 	address   string

@@ -55,7 +55,7 @@ func (h *recordHash) RaftRecord(rest Fields) int {
 	return 4 + len(record)
 }
 
-// BlockState is what a check has found in a block of a Raft log.
+// BlockState is the result of checking a block of a Raft log.
 type BlockState int
 
 const (

@@ -81,8 +81,8 @@ func RaftGroups(srv *server.Server) []server.RaftNode {
 	return slices.Collect(maps.Values(*groups))
 }
 
-// IsPaused reports whether a group applies no entries. Raftz tells that too, but waits for the disk
-// with the group's lock held, which delays a leader's heartbeats.
+// IsPaused reports whether a group has paused applying entries. Raftz reports that too, but it
+// waits for the disk while holding the group's lock, which delays a leader's heartbeats.
 func IsPaused(group server.RaftNode) bool {
 	mu, paused := lockField.of(group), pausedField.of(group)
 	if mu == nil || paused == nil {

@@ -32,8 +32,8 @@ func ParsePeerList(list Fields) (size, count uint64, ok bool) {
 	return size, count, len(list) > 0
 }
 
-// Store reads the copy of the stream in the files of an embedded server. NATS offers no way to
-// do that without a majority. The caller must verify each message by a checksum of its own.
+// Store reads the stream's replica from the files of an embedded server, which NATS cannot do
+// without a majority. The caller must verify each message with its own checksum.
 type Store struct {
 	Files  fs.FS
 	Stream string // the stream's folder in Files

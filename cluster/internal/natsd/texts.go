@@ -12,12 +12,12 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// This file has the log lines and the names of NATS that this package understands.
+// This file parses the log lines and names of NATS.
 
 // Routine lists the prefixes of warnings that NATS logs on every startup. They can be dropped,
 // because the node itself logs what it is waiting for if startup stalls.
 var Routine = []string{
-	"Plaintext passwords", // they are in memory only
+	"Plaintext passwords", // the passwords are only in memory
 	"Waiting for routing to be established",
 	"JetStream has not established contact with a meta leader",
 	"JetStream is still recovering meta layer",
@@ -49,7 +49,7 @@ func ParseHangUp(line string) (h HangUp, is bool) {
 	}
 	host, port, err := net.SplitHostPort(m[3])
 	if err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
-		host, _, err = net.SplitHostPort(m[1]) // it listens on all its addresses
+		host, _, err = net.SplitHostPort(m[1]) // the server listens on all its addresses
 	}
 	return HangUp{m[2], net.JoinHostPort(host, port)}, err == nil
 }
@@ -94,6 +94,6 @@ type HangUp struct {
 	Address string // the remote server's listen address
 }
 
-// VoterID is the id under which the Raft groups of NATS know a server. They store no names: after
-// a restart, NATS knows the names of only those servers that it has met since.
+// VoterID is the id under which the Raft groups of NATS know a server. The groups store no names,
+// so after a restart NATS knows a server's name only once that server has connected.
 type VoterID string

@@ -115,8 +115,8 @@ func (c *Chunk) noteNamed() logstore.Op {
 	return logstore.Put(NamedPrefix+c.Writer, c.Named.Append(nil))
 }
 
-// IsDecided reports whether no entry after those applied to s can refer to the body. A writer sends
-// references in order, and only during its epoch.
+// IsDecided reports whether it is certain that no later entry than those applied to s refers to the
+// body. A writer sends references in order, and only during its epoch.
 func IsDecided(s *logstore.Store, b *Body) bool {
 	raw, _ := s.Get(WriterPrefix + b.Writer)
 	w, err := ParseWriter(raw)

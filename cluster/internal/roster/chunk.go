@@ -17,7 +17,7 @@ import (
 //	u32 CRC-32C of everything else
 //	u64 epoch of the writer
 //	u64 number: 1, 2, 3 … within the epoch
-//	u64 incarnation of the writer: drawn by its process, so that two that think to have the same epoch are told apart
+//	u64 incarnation: a random id, which distinguishes two processes that claim the same epoch
 //	    name, then the body
 //
 // The payload depends on the kind. A data chunk has proposals, each with a uvarint length prefix. A
@@ -42,7 +42,7 @@ const (
 	kindNamed       // a reference to a body sent outside the stream (body.go)
 )
 
-// carriesProposals reports whether a chunk of the kind has proposals, or a piece of one.
+// carriesProposals reports whether this kind of chunk holds proposals, or a piece of one.
 func (k Kind) carriesProposals() bool { return k >= KindData && k <= KindLast }
 
 func (k Kind) String() string {
@@ -70,7 +70,7 @@ type Chunk struct {
 	Epoch, Number uint64
 	Incarnation   uint64
 	Body          []byte
-	Named         BodyID         // names a batch that was sent separately; Kind and Body are then that batch's
+	Named         BodyID         // identifies a body that was sent separately; Kind and Body then describe that body
 	Staged        logstore.Place // location of Body, if it is staged in the log
 }
 
@@ -100,7 +100,7 @@ func BeginChunk(b []byte, k Kind, writer string, epoch, incarnation uint64) []by
 // proposals would later be skipped as duplicates.
 func RaiseVersion(chunk []byte, version int) { chunk[0] = max(chunk[0], byte(version)) }
 
-// FinishChunk gives a chunk its number and its checksum.
+// FinishChunk sets a chunk's number and checksum.
 func FinishChunk(b []byte, number uint64) {
 	binary.LittleEndian.PutUint64(b[16:], number)
 	binary.LittleEndian.PutUint32(b[4:], chunkSum(b))
@@ -137,7 +137,7 @@ func ParseChunk(b []byte) (c Chunk, err error) {
 	return c, err
 }
 
-// checkChunk verifies the checksum, and that the header is whole.
+// checkChunk verifies the checksum, and that the header is complete.
 func checkChunk(b []byte) error {
 	if len(b) < ChunkHeader {
 		return fmt.Errorf("%w: %d bytes is too short for the header", ErrBadChunk, len(b))

@@ -11,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Keys of the log that this package owns. They are changed by chunks only, on every node in the
-// same way.
+// These are the log keys that this package owns. Only chunks change them, so they change in the
+// same way on every node.
 const (
 	MemberPrefix = "cluster/n/" // + name: Member as JSON
 	WriterPrefix = "cluster/w/" // + name: the writer's progress (Writer.Encode)
@@ -79,7 +79,7 @@ type Roster struct {
 	Writers map[string]*Writer
 	Members map[string]Member
 	pieces  map[string]pieces
-	// reread is the number of each writer's last chunk that was read again.
+	// reread holds the number of each writer's last chunk that was reread.
 	reread map[string]uint64
 }
 
@@ -138,7 +138,7 @@ const (
 	Accepted verdict = iota
 	Repeated         // a duplicate
 	Early            // an earlier chunk is missing, so the writer must resend
-	Expired          // its epoch is over, or not begun
+	Expired          // the chunk's epoch has ended, or has not begun
 )
 
 func (v verdict) String() string {
@@ -217,7 +217,7 @@ func (r *Roster) join(c *Chunk) ([]logstore.Op, error) {
 		m.ID = r.idFor(c.Writer)
 	}
 	var ops []logstore.Op
-	if was := r.Members[c.Writer].Server; was != "" && was != m.Server { // its disk was lost
+	if was := r.Members[c.Writer].Server; was != "" && was != m.Server { // the node has lost its disk
 		ops = append(ops, logstore.Put(ServerPrefix+was, []byte(c.Writer)))
 	}
 	r.Members[c.Writer] = m
@@ -341,9 +341,9 @@ func (r *Roster) Clone() *Roster {
 	return c
 }
 
-// AllAre reports whether every node is known to satisfy able. Offline members count, because they
-// will follow the replicated log or copy a log. It returns false until the given number of founding
-// nodes has joined.
+// AllAre reports whether every node is known to satisfy the predicate able. Offline members count,
+// because they will follow the replicated log or copy a log. It returns false until the given
+// number of founding nodes has joined.
 func (r *Roster) AllAre(able func(Member) bool, founders int) bool {
 	for _, m := range r.Members {
 		if !able(m) {
