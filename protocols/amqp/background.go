@@ -3,13 +3,13 @@ package amqp
 import "github.com/polylog-broker/polylog/protocols/amqp/wire"
 
 // A change of a queue, exchange or binding waits for the disk. It runs in the background, so that
-// the connection's other channels go on and their changes share the sync. The next frame of its own
-// channel waits for it.
+// the connection's other channels continue and their changes share the fsync. The next frame on the
+// same channel waits for it.
 
 // perform runs a method and sends the reply that it returns. The method must use neither the frame
 // nor any state that the connection's reader owns.
 func (ch *channel) perform(id wire.MethodID, noWait bool, method func() (wire.Method, error)) error {
-	// A client that wants no reply cannot tell when its other channels may rely on the change.
+	// A client that sets no-wait cannot know when its other channels may rely on the change.
 	if noWait || len(ch.c.channels) == 1 {
 		ok, err := method()
 		return ch.answer(err, noWait, ok)
@@ -49,8 +49,8 @@ func (ch *channel) awaitBackground() error {
 	return <-outcome
 }
 
-// finishBackground is awaitBackground, and tells the client of a failure. Its own error ends the
-// connection.
+// finishBackground is like awaitBackground, but reports a failure to the client. An error from
+// finishBackground itself closes the connection.
 func (ch *channel) finishBackground() error {
 	if err := ch.awaitBackground(); err != nil && !ch.closing {
 		return ch.c.onChannel(ch, err)

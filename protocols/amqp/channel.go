@@ -11,42 +11,44 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// channel is one channel. The connection's reader owns it, but for what says otherwise.
+// channel is an AMQP channel. The connection's reader owns all fields, unless a comment says
+// otherwise.
 type channel struct {
 	c      *connection
 	id     uint16
 	ledger amqpconn.Ledger
 
 	hasPublished bool
-	closing      bool // channel.close was sent: frames are dropped until it is answered
+	closing      bool // channel.close was sent, so frames are dropped until close-ok arrives
 	content      content
 	tx           *amqpconn.Transaction // nil until tx.select
-	outcome      chan error            // of the method that runs in the background, nil: there is none
+	outcome      chan error            // receives the result of the background method; nil if there is none
 	putOff       *putOff               // nil unless a request waits for uploads
 
-	// Listings read confirming, transactional, prefetch and consumers; connection.show locks changes.
+	// Listings read confirming, transactional, prefetch and consumers, so changes go through
+	// connection.show.
 	transactional bool
-	confirming    bool          // confirm.select
-	sequence      atomic.Uint64 // of the last message published since
+	confirming    bool          // set by confirm.select
+	sequence      atomic.Uint64 // sequence number of the last message published in confirm mode
 	answered      atomic.Uint64 // the last sequence number that was confirmed or refused
-	lastQueue     string        // declared last: what an empty name stands for
-	prefetch      int           // of consumers to come, 0: no limit
+	lastQueue     string        // the last declared queue, which an empty queue name refers to
+	prefetch      int           // applies to new consumers; 0 means no limit
 	consumers     map[string]*consumer
 	replies       replyConsumer
-	unsynced      bool // it acknowledged something since its last durable reply
+	unsynced      bool // the channel has acknowledged messages since its last durable reply
 	requeues      amqpconn.Requeues
-	order         amqpconn.Order // of its publishes
+	order         amqpconn.Order // orders the channel's publishes
 
-	// out orders what is written for the channel: the order of delivery tags is that of their frames,
-	// and nothing follows a close.
+	// out serializes the channel's output, so that delivery tags are in frame order and nothing
+	// follows a close.
 	out       sync.Mutex
-	silent    bool              // nothing more is written but the close; out guards it, and what follows
+	silent    bool              // only the close may still be written; out guards this field and the following ones
 	converter message.Converter //
 	delivered message.Delivered
-	size      atomic.Int64 // of the deliveries' frames lately, on average, in bytes
+	size      atomic.Int64 // moving average of the deliveries' size in bytes
 
-	// lastDue is the place of its last run in confirmer.dues, from 1. The publisher's goroutine owns
-	// it.
+	// lastDue is the 1-based index of the channel's last run in confirmer.dues. The publisher's
+	// goroutine owns it.
 	lastDue int
 	// refusal says why a message failed when it was routed again. The publisher's goroutine sets it.
 	refusal atomic.Pointer[exception]
@@ -63,11 +65,11 @@ func newChannel(c *connection, id uint16) *channel {
 	return ch
 }
 
-// propertiesRoom is what a header frame has besides the properties: frame, class, weight and size
-// of the body.
+// propertiesRoom is the size of a header frame without its properties: the frame overhead, class,
+// weight and body size.
 const propertiesRoom = wire.FrameOverhead + 12
 
-// take acts on one frame.
+// take handles one frame.
 func (ch *channel) take(f wire.Frame) error {
 	switch f.Type {
 	case wire.FrameMethod:
@@ -81,7 +83,7 @@ func (ch *channel) take(f wire.Frame) error {
 		if ch.content.state != contentNone {
 			return explainIf(raise(wire.UnexpectedFrame, "expected the content of basic.publish, got %v", id), id)
 		}
-		if id == wire.BasicPublishID { // the usual one first, and without what explainIf costs
+		if id == wire.BasicPublishID { // check the most common method first, and avoid the cost of explainIf
 			if err := ch.publish(args); err != nil {
 				return explainIf(err, id)
 			}
@@ -104,12 +106,12 @@ func (ch *channel) take(f wire.Frame) error {
 	return raise(wire.FrameErrorCode, "unknown frame type %d", f.Type)
 }
 
-// takeClosing acts on a method that comes after channel.close was sent.
+// takeClosing handles a method that arrives after channel.close was sent.
 func (ch *channel) takeClosing(id wire.MethodID, args []byte) error {
 	switch id {
 	case wire.ChannelCloseOkID:
 		ch.forget()
-	case wire.ChannelCloseID: // it crossed ours; ours is still to be answered
+	case wire.ChannelCloseID: // the client's close crossed ours, which still needs its close-ok
 		ch.c.out.End((&wire.ChannelCloseOk{}).AppendFrame(ch.c.out.Begin(), ch.id))
 		return ch.c.out.Await()
 	}
@@ -126,7 +128,7 @@ func (ch *channel) write(m wire.Method) {
 }
 
 // reply answers a synchronous method, once the channel's earlier acknowledgements are on the disk.
-// It blocks while the client's answers pile up, so no further request is read from that client.
+// It blocks while the client's output is backed up, so no further request is read from that client.
 func (ch *channel) reply(m wire.Method) error {
 	if err := ch.syncAcks(); err != nil {
 		return err
@@ -135,7 +137,7 @@ func (ch *channel) reply(m wire.Method) error {
 	return ch.c.out.Await()
 }
 
-// syncAcks waits until what the channel acknowledged so far is on the disk.
+// syncAcks waits until the channel's acknowledgements so far are on disk.
 func (ch *channel) syncAcks() error {
 	if !ch.unsynced {
 		return nil
@@ -154,7 +156,7 @@ func (ch *channel) syncAcks() error {
 	return ch.c.MakeDurable()
 }
 
-// silence makes sure that nothing more is delivered or confirmed.
+// silence stops all further deliveries and confirms.
 func (ch *channel) silence() {
 	ch.ledger.Close()
 	ch.out.Lock()
@@ -162,7 +164,7 @@ func (ch *channel) silence() {
 	ch.out.Unlock()
 }
 
-// fail ends the channel for an error: channel.close, after the confirms that are due.
+// fail closes the channel with an error. It sends the pending confirms first.
 func (ch *channel) fail(e *exception) error {
 	ch.c.s.counts.channelErrors.Add(1)
 	ch.c.s.o.Logf("connection %s: closing channel %d: %v", ch.c.Name, ch.id, e)
@@ -184,9 +186,9 @@ func (ch *channel) fail(e *exception) error {
 	return ch.c.out.Await()
 }
 
-// drop cancels a consumer after the settlements so far, and logs any error. If isOutOfTouch holds
-// for the error, the caller must end the connection, because the consumer stays until its channel
-// closes.
+// drop cancels a consumer after the settlements so far, and logs any error. If
+// amqpconn.IsUnavailable is true for the error, the caller must end the connection, because the
+// consumer stays until its channel closes.
 func (ch *channel) drop(tag string, c *consumer) error {
 	ch.remove(tag)
 	err := c.Queue.Load().CancelAfter(ch.c.Waits, func() error { return ch.c.beforeLeaving(c) })
@@ -196,7 +198,6 @@ func (ch *channel) drop(tag string, c *consumer) error {
 	return err
 }
 
-// remove forgets a consumer.
 func (ch *channel) remove(tag string) {
 	ch.ledger.Dismiss(&ch.consumers[tag].Consumer)
 	ch.c.show(func() { delete(ch.consumers, tag) })
@@ -230,27 +231,26 @@ func (ch *channel) forget() {
 	ch.c.s.counts.channels.Add(-1)
 }
 
-// expired is told by the queue that a message was held longer than its consumer timeout, and went
-// back.
+// expired is called by the queue when a message exceeded its consumer timeout and was requeued.
 func (ch *channel) expired(q *queue.Queue, from *queue.Consumer) {
 	ch.c.Post(func() error {
 		if ch.closing || ch.c.channels[ch.id] != ch {
 			return nil
 		}
-		if ch.c.s.o.TimeoutClosesChannel { // clients may look for RabbitMQ's words
+		if ch.c.s.o.TimeoutClosesChannel { // clients may match RabbitMQ's error text
 			return ch.c.onChannel(ch, raise(wire.PreconditionFailed,
 				"delivery acknowledgement on channel %d timed out, because of the consumer timeout of queue '%s'", ch.id, q.Topic().Name))
 		}
 		if from != nil && ch.c.can.consumerCancel {
 			for tag, c := range ch.consumers {
 				if c.Queue.Load() == from {
-					if err := ch.drop(tag, c); amqpconn.IsUnavailable(err) { // after any other, the client is told anyway
+					if err := ch.drop(tag, c); amqpconn.IsUnavailable(err) { // after any other error, the client is still notified
 						return ch.c.onChannel(ch, err)
 					}
 					ch.write(&wire.BasicCancel{ConsumerTag: []byte(tag), NoWait: true})
 				}
 			}
-			return nil // if it was cancelled before, there is nothing more to tell
+			return nil // a consumer that was already cancelled needs no notification
 		}
 		return ch.c.onChannel(ch, raise(wire.PreconditionFailed,
 			"a delivery of queue '%s' on channel %d was not acknowledged within the queue's consumer timeout", q.Topic().Name, ch.id))

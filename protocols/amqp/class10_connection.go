@@ -7,7 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// general acts on a method of channel 0.
+// general handles a method on channel 0.
 func (c *connection) general(id wire.MethodID, args []byte) error {
 	switch id {
 	case wire.ConnectionCloseID:

@@ -5,13 +5,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// openChannel opens a channel that is not open.
+// openChannel handles channel.open.
 func (c *connection) openChannel(id uint16, args []byte) error {
 	var m wire.ChannelOpen
 	if err := m.Decode(args); err != nil {
 		return err
 	}
-	// RabbitMQ counts the channels and takes any number. aio-pika's numbers climb without bound.
+	// RabbitMQ limits the number of channels, but accepts any channel number. aio-pika's numbers grow
+	// without bound.
 	if len(c.channels) >= int(c.channelMax) {
 		return raise(wire.NotAllowed, "number of channels opened (%d) has reached the negotiated channel_max (%d)", len(c.channels), c.channelMax)
 	}
@@ -26,7 +27,7 @@ func (c *connection) openChannel(id uint16, args []byte) error {
 	return ch.reply(&wire.ChannelOpenOk{})
 }
 
-// method acts on a method of an open channel, other than basic.publish.
+// method handles a method on an open channel, other than basic.publish.
 func (ch *channel) method(id wire.MethodID, args []byte) error {
 	switch id.Class() {
 	case wire.ClassChannel:
@@ -49,7 +50,7 @@ func (ch *channel) method(id wire.MethodID, args []byte) error {
 	return ch.unknown(id)
 }
 
-// unknown is the answer to a method that is not one, or not one that clients send.
+// unknown returns the error for an unknown method, or for one that clients may not send.
 func (ch *channel) unknown(id wire.MethodID) error {
 	if wire.New(id) == nil {
 		return raise(wire.NotImplemented, "unknown %v", id)
@@ -66,7 +67,7 @@ func (ch *channel) classChannel(id wire.MethodID, args []byte) error {
 		if err := m.Decode(args); err != nil {
 			return err
 		}
-		// Deliveries that are under way may still come before the answer, none after it (1.5.2.6).
+		// Deliveries in flight may still precede the response, but none may follow it (1.5.2.6).
 		if err := ch.ledger.Stop(!m.Active, ch.c.s.o.Store.Available); err != nil {
 			return err
 		}
@@ -107,8 +108,8 @@ func (ch *channel) close() error {
 	return ch.c.out.Await()
 }
 
-// classAccess answers what clients of AMQP 0-8 ask for, as RabbitMQ does: there are no realms, and
-// every ticket is taken.
+// classAccess handles the access class of AMQP 0-8. As in RabbitMQ, there are no realms, and every
+// ticket is accepted.
 func (ch *channel) classAccess(id wire.MethodID, args []byte) error {
 	if id != wire.AccessRequestID {
 		return ch.unknown(id)

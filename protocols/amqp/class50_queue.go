@@ -54,8 +54,8 @@ func (ch *channel) classQueue(id wire.MethodID, args []byte) error {
 	return ch.unknown(id)
 }
 
-// bindQueue binds or unbinds a queue. If both name and key are empty, both stand for the queue that
-// was declared last (1.7.2.3).
+// bindQueue binds or unbinds a queue. If both name and key are empty, both default to the queue
+// that was declared last (1.7.2.3).
 func (ch *channel) bindQueue(change bindingChange, name, source, key, arguments []byte) (err error) {
 	b := exchange.Binding{Source: string(source), Key: string(key)}
 	if b.Source == "" {
@@ -75,8 +75,8 @@ func (ch *channel) bindQueue(change bindingChange, name, source, key, arguments 
 	return ch.changeBinding(change, b, arguments)
 }
 
-// queueName returns the queue that a method is about: an empty name is the queue that was declared
-// last on the channel (1.7.2.1).
+// queueName returns the queue that a method refers to. An empty name means the channel's last
+// declared queue (1.7.2.1).
 func (ch *channel) queueName(name []byte) (string, error) {
 	if len(name) > 0 {
 		return string(name), nil
@@ -87,7 +87,7 @@ func (ch *channel) queueName(name []byte) (string, error) {
 	return ch.lastQueue, nil
 }
 
-// drawName draws a name that nobody has.
+// drawName generates a unique random name.
 func drawName(prefix string) string {
 	var b [16]byte
 	rand.Read(b[:]) // crypto/rand does not fail
@@ -141,7 +141,7 @@ func (c *connection) queueInfo(name string) (string, error) {
 	return string(info), err
 }
 
-// clamp brings a count into the four bytes that it has on the wire.
+// clamp limits a count to the 32 bits that it has on the wire.
 func clamp(n int64) uint32 { return uint32(min(max(n, 0), 1<<32-1)) }
 
 func (ch *channel) purge(m *wire.QueuePurge) error {

@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
-// consume acts on basic.consume. no-local is taken and has no effect, as with RabbitMQ.
+// consume handles basic.consume. As in RabbitMQ, no-local is accepted and ignored.
 func (ch *channel) consume(m *wire.BasicConsume) error {
 	c := ch.c
 	name, err := ch.queueName(m.Queue)
@@ -34,12 +34,12 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	if err := cmp.Or(c.settled(), ch.admitConsumer(len(m.Arguments))); err != nil {
 		return err
 	}
-	isReply := name == replyToName // its queue is the channel's own, and needs no right
+	isReply := name == replyToName // the reply queue is the channel's own, and needs no permission
 	if isReply {
 		if name, err = ch.declareReplyQueue(tag, m.NoAck); err != nil {
 			return err
 		}
-		args = message.Table{} // RabbitMQ ignores them too
+		args = message.Table{} // RabbitMQ ignores the arguments too
 	}
 	q, err := c.s.o.Queues.Find(c.vhost, name, c.owner)
 	if err != nil {
@@ -82,12 +82,13 @@ func originOf(q *queue.Queue) message.Origin {
 	return message.Origin{Topic: t.Name, Retained: !t.IsQueue(), Counted: q.Counted(), Exclusive: t.Owner != ""}
 }
 
-// cancel acts on basic.cancel. Delivered messages stay with the channel until they are settled. An
-// unknown tag is no error.
+// cancel handles basic.cancel. Delivered messages stay with the channel until they are settled. An
+// unknown tag is not an error.
 func (ch *channel) cancel(m *wire.BasicCancel) error {
 	tag := string(m.ConsumerTag)
 	if to := ch.consumers[tag]; to != nil {
-		// An auto-delete queue is deleted with its consumer, and may take an exchange along.
+		// An auto-delete queue is deleted with its consumer, which may delete an auto-delete exchange
+		// too.
 		if err := ch.c.awaitRouted(); err != nil {
 			return err
 		}
@@ -101,14 +102,14 @@ func (ch *channel) cancel(m *wire.BasicCancel) error {
 	return ch.reply(&wire.BasicCancelOk{ConsumerTag: m.ConsumerTag})
 }
 
-// got is a message on its way from a queue to the client.
+// got is the response to a basic.get that is being prepared.
 type got struct {
 	lease queue.Lease
 	wire.BasicGetOk
 	content []byte // header and body frames
 }
 
-// get acts on basic.get.
+// get handles basic.get.
 func (ch *channel) get(m *wire.BasicGet) error {
 	c := ch.c
 	name, err := ch.queueName(m.Queue)

@@ -13,7 +13,7 @@ func (ch *channel) classConfirm(id wire.MethodID, args []byte) error {
 	if ch.tx != nil {
 		return raise(wire.PreconditionFailed, "cannot switch from tx to confirm mode")
 	}
-	ch.c.show(func() { ch.confirming = true }) // a second one changes nothing
+	ch.c.show(func() { ch.confirming = true }) // a second confirm.select changes nothing
 	if m.NoWait {
 		return nil
 	}

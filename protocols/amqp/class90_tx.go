@@ -18,7 +18,7 @@ func (ch *channel) classTx(id wire.MethodID, args []byte) error {
 	if err := wire.New(id).Decode(args); err != nil {
 		return err
 	}
-	defer ch.c.countReceived() // a transaction counts until it is stored
+	defer ch.c.countReceived() // a transaction counts against the memory budget until it is stored
 	switch {
 	case id == wire.TxSelectID:
 		return ch.selectTx()
@@ -66,7 +66,7 @@ func (ch *channel) commitTx(tx *amqpconn.Transaction) error {
 	if err := c.settled(); err != nil {
 		return err
 	}
-	if e := ch.refusal.Load(); e != nil { // of a publish before tx.select
+	if e := ch.refusal.Load(); e != nil { // the refusal of a publish before tx.select
 		return e
 	}
 	r, err := c.publisher.RouteTx(tx.Published.Len(), tx.Published.All)
@@ -86,7 +86,7 @@ func (ch *channel) commitTx(tx *amqpconn.Transaction) error {
 		ch.sendBack(m)
 	}
 	err = c.settler.Conclude(tx)
-	if err == nil { // the messages count from tx.commit, because the client has not waited before
+	if err == nil { // confirm latency is measured from tx.commit, because the client has not waited before that
 		c.s.counts.confirmTimes.Add(c.Arrived.Elapsed(), tx.Published.Len())
 	}
 	return err

@@ -20,59 +20,59 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// connection is one client. Its reader, the goroutine of Handle, owns all fields but those that say
-// otherwise.
+// connection is one client connection. Its reader, the goroutine that runs Handle, owns all fields
+// unless a comment says otherwise.
 type connection struct {
 	amqpconn.Conn
 
 	s    *Server
 	sock net.Conn
-	// owner names the connection among all there ever were on all nodes: exclusive queues belong to
-	// it.
+	// owner identifies the connection uniquely, across all nodes and restarts. It is the owner of
+	// exclusive queues.
 	owner string
 
-	in     *stream.Reader // below frames
+	in     *stream.Reader // the source of frames
 	frames *wire.Reader
 	out    *stream.Writer
 	pulse  *amqpconn.Pulse
 
-	frameMax   int // agreed on; a frame's bytes in whole
+	frameMax   int // negotiated maximum size of a whole frame
 	channelMax uint16
 	identity   access.Identity
 	vhost      string
 	can        capabilities
-	heartbeat  time.Duration // agreed on, 0: none
+	heartbeat  time.Duration // negotiated interval; 0 means no heartbeats
 	opened     bool
-	handedOver []byte // what was read from a client that asks for AMQP 1.0
+	handedOver []byte // the bytes already read from a client that asks for AMQP 1.0
 
-	channels map[uint16]*channel // changes through show
-	last     *channel            // that the last frame was for
-	hasOwn   bool                // it declared an exclusive queue
+	channels map[uint16]*channel // changed only through show
+	last     *channel            // the channel of the last frame
+	hasOwn   bool                // the connection has declared an exclusive queue
 
-	// provisional says that a published message may still be routed again.
+	// provisional means that a published message may still be routed again.
 	provisional bool
-	// passesUploads says that the present request need not wait for the uploads that are under way.
+	// passesUploads means that the current request does not have to wait for the uploads in progress.
 	passesUploads bool
-	awaiting      sync.WaitGroup // the goroutines of requests that are put off
+	awaiting      sync.WaitGroup // counts the goroutines of deferred requests
 
 	publisher amqpconn.Publisher[origin]
 	settler   amqpconn.Settler
 	inflow    pendingInflow
 
-	route       exchange.Route // scratch of publish
+	route       exchange.Route // scratch space for publish
 	rewritten   []byte         // scratch for properties with a direct reply-to
 	properties  message.Properties
-	taken       []amqpconn.Entry // scratch of acknowledgements
-	unfinished  int              // bytes of messages that are half received, over all channels
+	taken       []amqpconn.Entry // scratch space for acknowledgements
+	unfinished  int              // bytes of partly received messages, over all channels
 	uncommitted int              // bytes of messages in the transactions of all channels
-	reserved    int              // full sizes of the half-received messages that have reserved memory
+	reserved    int              // total size of the partly received messages that have reserved memory
 
-	getting *budget.Account // of the answer to basic.get, until the writer has it
+	getting *budget.Account // counts a basic.get response until the writer has it
 
-	mu sync.Mutex // guards what changes through show
+	mu sync.Mutex // guards the fields that change through show
 }
 
-// capabilities are what the client announced that it understands.
+// capabilities holds the extensions that the client has announced.
 type capabilities struct {
 	consumerCancel bool // consumer_cancel_notify
 	blocked        bool // connection.blocked
@@ -98,7 +98,7 @@ func newConnection(s *Server, sock net.Conn) *connection {
 	return c
 }
 
-// socketReader reads from the connection's socket for as long as nothing else is to be done.
+// socketReader reads from the connection's socket until an event interrupts it.
 type socketReader connection
 
 func (r *socketReader) Read(p []byte) (int, error) {
@@ -107,7 +107,7 @@ func (r *socketReader) Read(p []byte) (int, error) {
 	return c.Receive(p)
 }
 
-// errClosed means that the client was told goodbye, and there is nothing more to say.
+// errClosed means that the closing handshake is complete.
 var errClosed = errors.New("the connection was closed cleanly")
 
 // run serves the connection until it ends.
@@ -126,7 +126,7 @@ func (c *connection) run() {
 		c.SetSilence(2 * c.heartbeat)
 		err = c.serve()
 		c.flushInflow()
-		if errors.Is(err, errClosed) { // while the connection is listed, because this can be blocked
+		if errors.Is(err, errClosed) { // flush while the connection is still listed, because the flush can block
 			flushErr = c.publisher.Flush()
 		}
 		c.s.o.Clients.Remove(&c.Listed)
@@ -138,7 +138,7 @@ func (c *connection) run() {
 	var told *exception
 	writeErr := c.out.Err()
 	if errors.As(err, &told) && writeErr != nil && errors.Is(told.cause, writeErr) {
-		err = writeErr // a reply has found the socket broken, which is no failure of the broker
+		err = writeErr // a reply found the socket broken, which is not a broker failure
 	}
 	switch {
 	case errors.Is(err, errClosed):
@@ -146,16 +146,16 @@ func (c *connection) run() {
 	case errors.As(err, &told):
 		why = told.requeueReason()
 		c.sayGoodbye(told)
-	case errors.Is(writeErr, os.ErrDeadlineExceeded): // closeSocket says it
+	case errors.Is(writeErr, os.ErrDeadlineExceeded): // closeSocket logs this
 	case writeErr != nil:
 		c.s.o.Logf("connection %s: lost: %v", c.Name, writeErr)
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.opened:
 		c.s.counts.heartbeatsMissed.Add(1)
 		c.s.o.Logf("connection %s: closed after missed heartbeats: nothing received from the client for %v (two intervals)", c.Name, 2*c.heartbeat)
-	case errors.Is(err, io.EOF) && !c.opened: // a port scan, a health check
+	case errors.Is(err, io.EOF) && !c.opened: // probably a port scan or a health check
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.s.o.Logf("connection %s: closed, the handshake did not complete within %v", c.Name, c.s.limits.HandshakeTimeout)
-	case errors.Is(err, amqpconn.ErrEvents): // the broker shuts down, and the client is not in yet
+	case errors.Is(err, amqpconn.ErrEvents): // the broker is shutting down, and the handshake is not complete
 	case errors.Is(err, errLogged):
 	case errors.Is(err, errRefused):
 		c.s.o.log.Warnf("connection %s: %v", c.Name, err)
@@ -172,8 +172,8 @@ func (c *connection) run() {
 	c.closeSocket(err)
 }
 
-// closeSocket writes what waits and closes. A client that may still be sending gets a moment to
-// read it: a socket that is closed with unread bytes takes what was written back.
+// closeSocket flushes the output and closes the socket. A client that may still be sending gets a
+// moment to read, because closing a socket with unread input discards the unsent output.
 func (c *connection) closeSocket(err error) {
 	if !c.CloseWriter() {
 		return
@@ -181,8 +181,8 @@ func (c *connection) closeSocket(err error) {
 	if !errtype.Is[*exception](err) && !errors.Is(err, errClosed) && !errors.Is(err, errRefused) {
 		return
 	}
-	// After close-ok the client closes first, as with RabbitMQ. amqp091-go takes an earlier end of the
-	// stream for a failure, and its Close can then hang.
+	// After close-ok the client closes first, as with RabbitMQ. amqp091-go treats an earlier end of
+	// the stream as a failure, and its Close can then hang.
 	if half, ok := c.sock.(interface{ CloseWrite() error }); ok && (errors.Is(err, errClosed) || half.CloseWrite() == nil) {
 		c.linger()
 	}
@@ -206,7 +206,7 @@ func (c *connection) linger() {
 // handshake.
 const lingerMax = time.Second
 
-// serve reads frames and acts on them until the connection ends.
+// serve reads and handles frames until the connection ends.
 func (c *connection) serve() error {
 	for {
 		f, err := c.frames.Next()
@@ -228,7 +228,7 @@ func (c *connection) serve() error {
 	}
 }
 
-// take acts on one frame. The error ends the connection.
+// take handles one frame. An error ends the connection.
 func (c *connection) take(f wire.Frame) error {
 	if f.Channel == 0 {
 		return c.takeGeneral(f)
@@ -255,7 +255,7 @@ func (c *connection) take(f wire.Frame) error {
 	return c.onChannel(ch, ch.take(f))
 }
 
-// onChannel turns an error of a channel into what the client is told: most end the channel, some
+// onChannel reports a channel's error to the client. Most errors close the channel, and some close
 // the connection.
 func (c *connection) onChannel(ch *channel, err error) error {
 	if err == nil || errors.Is(err, errClosed) || c.out.Err() != nil {
@@ -268,7 +268,7 @@ func (c *connection) onChannel(ch *channel, err error) error {
 	return ch.fail(e)
 }
 
-// takeGeneral acts on a frame of channel 0, which belongs to the connection as a whole.
+// takeGeneral handles a frame on channel 0, which belongs to the whole connection.
 func (c *connection) takeGeneral(f wire.Frame) error {
 	switch f.Type {
 	case wire.FrameHeartbeat:
@@ -299,7 +299,7 @@ func explainIf(err error, id wire.MethodID) error {
 	return e
 }
 
-// takeUnopened acts on a frame of a channel that is not open.
+// takeUnopened handles a frame on a channel that is not open.
 func (c *connection) takeUnopened(f wire.Frame) error {
 	switch f.Type {
 	case wire.FrameMethod:
@@ -318,7 +318,7 @@ func (c *connection) takeUnopened(f wire.Frame) error {
 	case id == wire.ChannelOpenID:
 		return explainIf(c.openChannel(f.Channel, args), id)
 	case id == wire.ChannelCloseOkID:
-		return nil // to a close of ours that crossed one of the client's
+		return nil // this answers our close, which crossed the client's
 	case wire.New(id) == nil:
 		return explainIf(raise(wire.NotImplemented, "unknown %v", id), id)
 	case id.Class() == wire.ClassConnection:

@@ -12,25 +12,25 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// consumer is one consumer of a channel: the sink of its queue's messages. The queue's goroutine
-// calls it.
+// consumer is one of a channel's consumers, and the sink for its queue's messages. The queue's
+// goroutine calls it.
 type consumer struct {
-	amqpconn.Consumer // of the channel's ledger
+	amqpconn.Consumer // the consumer's entry in the channel's ledger
 
 	ch     *channel
 	tag    []byte
 	origin message.Origin // the part that is the same for all deliveries
 	source *queue.Queue
-	needs  access.Right // on the source, for as long as it consumes
+	needs  access.Right // the permission on the source that the consumer must keep
 }
 
 const (
 	sizeAtFirst = 4 << 10 // the assumed size of a delivery, until one was measured
 	sizeLeast   = 128     // the smallest size that is assumed for a delivery
-	framesAbout = 512     // what method, header and frames of most take beside the body
+	framesAbout = 512     // typical size of a delivery's method, header and framing
 )
 
-// Reserve sets aside credit for messages, as far as there is room for them in the writer.
+// Reserve reserves credit for messages, up to the space in the writer.
 func (c *consumer) Reserve(n int) int {
 	if n = min(n, c.portion()); n == 0 {
 		return 0
@@ -38,7 +38,8 @@ func (c *consumer) Reserve(n int) int {
 	return c.ch.ledger.Reserve(&c.Consumer, n)
 }
 
-// Credit returns what Reserve would, and leaves the channel's credit to its other consumers.
+// Credit returns the credit that Reserve would grant, without taking it from the channel's other
+// consumers.
 func (c *consumer) Credit(n int) int {
 	if n = min(n, c.portion()); n == 0 {
 		return 0
@@ -52,7 +53,7 @@ func (c *consumer) SharesPrefetch() bool { return c.ch.ledger.SharesPrefetch(&c.
 // IsClosing reports whether the consumer or its channel is ending.
 func (c *consumer) IsClosing() bool { return c.ch.ledger.IsClosedTo(&c.Consumer) }
 
-// portion returns for how many messages the writer has room.
+// portion returns how many messages fit in the writer.
 func (c *consumer) portion() int {
 	if !c.isAllowed() { // the connection's reader may be too busy to cancel the consumer
 		return 0
@@ -60,7 +61,7 @@ func (c *consumer) portion() int {
 	return c.ch.c.Portion(&c.Consumer, int(c.ch.size.Load()))
 }
 
-// Release gives credit back.
+// Release returns unused credit.
 func (c *consumer) Release(n int) { c.ch.ledger.Release(&c.Consumer, n) }
 
 // Deliver writes messages to the client. Each is in the ledger before its first byte is written.
@@ -95,7 +96,7 @@ func (c *consumer) Deliver(ds []queue.Delivery) int {
 	return len(ds)
 }
 
-// appendDelivery appends the frames of one delivery. The channel's out is held.
+// appendDelivery appends the frames of one delivery. The caller holds channel.out.
 func (c *consumer) appendDelivery(b []byte, d *queue.Delivery, tag uint64) []byte {
 	ch := c.ch
 	ch.convert(d, c.origin)
@@ -105,10 +106,11 @@ func (c *consumer) appendDelivery(b []byte, d *queue.Delivery, tag uint64) []byt
 	return wire.AppendContent(m.AppendFrame(b, ch.id), ch.id, ch.delivered.Properties, ch.delivered.Body, ch.c.frameMax)
 }
 
-// convert makes ch.delivered what the client gets of a message. The channel's out is held.
+// convert converts a message to the form that the client gets, in ch.delivered. The caller holds
+// channel.out.
 func (ch *channel) convert(d *queue.Delivery, o message.Origin) {
 	if err := ch.converter.ToAMQP(d.Record, d.Timestamp, d.Origin(o), &ch.delivered); err != nil {
-		panic("amqp: a queue's name is not a valid routing key: " + err.Error()) // names are short strings: they came in as such, or Kafka bounds them
+		panic("amqp: a queue's name is not a valid routing key: " + err.Error()) // names fit in short strings, because they arrived as such or Kafka limits them
 	}
 }
 
@@ -123,7 +125,8 @@ func (c *consumer) Failed(err error) {
 	})
 }
 
-// Cancelled tells the client that its queue was deleted, if it understands that.
+// Cancelled tells the client that its queue was deleted, if the client supports consumer cancel
+// notifications.
 func (c *consumer) Cancelled(string) {
 	ch := c.ch
 	ch.c.Post(func() error {

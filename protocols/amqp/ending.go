@@ -11,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// sayGoodbye ends the connection for an error: connection.close, then frames are dropped until the
-// client answers.
+// sayGoodbye closes the connection with an error. It sends connection.close, and drops frames until
+// the client responds.
 func (c *connection) sayGoodbye(e *exception) {
 	if e.code != wire.ConnectionForced {
 		c.s.counts.connectionErrors.Add(1)
@@ -22,7 +22,7 @@ func (c *connection) sayGoodbye(e *exception) {
 		logf = c.s.o.log.Errorf
 	}
 	logf("connection %s: closing: %v", c.Name, e)
-	c.publisher.Flush() // it has told the publisher's channels
+	c.publisher.Flush() // Flush reports its errors to the publishing channels
 	for _, ch := range c.channels {
 		ch.silence()
 	}
@@ -46,7 +46,7 @@ func (c *connection) sayGoodbye(e *exception) {
 		switch id, _, _ := wire.SplitMethod(f.Payload); id {
 		case wire.ConnectionCloseOkID:
 			return
-		case wire.ConnectionCloseID: // it crossed ours
+		case wire.ConnectionCloseID: // the client's close crossed ours
 			c.write(&wire.ConnectionCloseOk{})
 		}
 	}
@@ -73,8 +73,8 @@ func (c *connection) answerClose(flushErr error) error {
 	return e
 }
 
-// requeueReason says why the messages of a connection or a channel come back that the exception
-// ends. The broker's own troubles do not count against a message's delivery limit.
+// requeueReason returns the requeue reason for the messages of a connection or channel that an
+// exception closes. The broker's own failures do not count against a message's delivery limit.
 func (e *exception) requeueReason() queue.Why {
 	if e.code == wire.ConnectionForced || e.code == wire.InternalError || e.blameless {
 		return queue.BrokerClosed
@@ -82,11 +82,11 @@ func (e *exception) requeueReason() queue.Why {
 	return queue.ChannelClosed
 }
 
-// takeDown gives back all that the connection has. Nothing is delivered to it any more when it
+// takeDown releases all of the connection's resources. Nothing is delivered to it after takeDown
 // returns.
 func (c *connection) takeDown(why queue.Why) {
 	for _, ch := range c.channels {
-		ch.awaitBackground() // nobody is left to tell
+		ch.awaitBackground() // there is no client left to report an error to
 		ch.silence()
 	}
 	_ = c.settler.Barrier.Abandon() // answerClose reports the error
@@ -98,8 +98,8 @@ func (c *connection) takeDown(why queue.Why) {
 		ch.release(why)
 		unsynced = unsynced || ch.unsynced
 	}
-	// After what the channels held has gone back: on a full disk this takes long, and what has gone
-	// back can make room.
+	// This comes after the requeues, because it takes long on a full disk, and requeued messages can
+	// be consumed to free space.
 	if why == queue.ConnectionLost {
 		c.GiveUp()
 	}
@@ -120,9 +120,9 @@ func (c *connection) takeDown(why queue.Why) {
 	c.show(func() { c.channels = nil })
 }
 
-// cancelConsumers takes all consumers of some channels away, many at a time: each has to hear from
-// the other nodes. Nothing is delivered any more to those that could be cancelled. The caller
-// releases the channels afterwards.
+// cancelConsumers cancels all consumers of some channels. It cancels many concurrently, because
+// each needs a round trip to the other nodes. Nothing more is delivered to the consumers that were
+// cancelled successfully. The caller releases the channels afterwards.
 func (c *connection) cancelConsumers(chs ...*channel) {
 	var leaving []*consumer
 	for _, ch := range chs {

@@ -18,17 +18,17 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// exception is an error that the client is told, with connection.close or channel.close as its code
-// demands.
+// exception is an error that is sent to the client, with connection.close or channel.close
+// depending on its code.
 type exception struct {
 	code   wire.Code
-	text   string        // behind the code's name
-	method wire.MethodID // that it is about; 0: none
-	// desynced: what follows in the stream of bytes cannot be understood.
+	text   string        // the reply text after the code's name
+	method wire.MethodID // the method that caused the error, or 0
+	// desynced means that the rest of the byte stream cannot be parsed.
 	desynced bool
-	// blameless says that the broker is in trouble, although the code is one of a client's mistakes.
+	// blameless means that the broker is at fault, although the code is that of a client error.
 	blameless bool
-	// cause is the error that explain did not know, and took for the broker's own failure.
+	// cause is an error that explain did not recognize, and treated as the broker's own failure.
 	cause error
 }
 
@@ -37,8 +37,8 @@ func (e *exception) Error() string { return fmt.Sprintf("%d %s - %s", uint16(e.c
 // replyTextMax is the length of a short string.
 const replyTextMax = 255
 
-// replyText returns the text of the close method. It is always UTF-8, also when it quotes a name
-// that is not or has to be cut, because clients decode it.
+// replyText returns the text of the close method. It is always valid UTF-8, because clients decode
+// it. That holds even if it quotes an invalid name, or is truncated.
 func (e *exception) replyText() []byte {
 	text := strings.ToValidUTF8(e.code.String()+" - "+e.text, "\uFFFD")
 	if len(text) > replyTextMax {
@@ -52,8 +52,8 @@ func raise(code wire.Code, format string, args ...any) error {
 	return &exception{code: code, text: fmt.Sprintf(format, args...)}
 }
 
-// explain is the one table from errors of the views and the codec to reply codes. Any other error
-// is the broker's own failure.
+// explain maps the errors of the views and the codec to reply codes. Any other error is the
+// broker's own failure.
 func explain(err error) *exception {
 	var known *exception
 	if errors.As(err, &known) {
@@ -80,7 +80,7 @@ func explain(err error) *exception {
 		return &exception{code: wire.AccessRefused, text: text}
 	case errtype.Is[*exchange.InequivalentError](err), errtype.Is[*exchange.ArgumentError](err), errtype.Is[*exchange.InUseError](err), errtype.Is[*exchange.TypeError](err):
 		return &exception{code: wire.PreconditionFailed, text: text}
-	case errors.Is(err, budget.ErrFull): // as RabbitMQ answers at its limit of queues
+	case errors.Is(err, budget.ErrFull): // the same response as RabbitMQ's at its queue limit
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case errtype.Is[*message.TooLargeError](err), errtype.Is[*publish.FullError](err), errtype.Is[*publish.OverflowError](err), errtype.Is[*topic.ImportError](err),
 		errtype.Is[*publish.SchemaError](err), errtype.Is[*topic.MisfitError](err):

@@ -7,39 +7,39 @@ import (
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
-// Figures are what the front-end has done since it was made, and what it has now.
+// Figures holds the front-end's statistics: counters since it was created, and current values.
 type Figures struct {
-	Connections int64 // open now
-	Channels    int64 // open now
-	Consumers   int64 // now
+	Connections int64 // currently open
+	Channels    int64 // currently open
+	Consumers   int64 // currently active
 
-	Accepted          int64 // connections ever
+	Accepted          int64 // connections accepted in total
 	HandshakesFailed  int64 // connections that ended before connection.open-ok
-	LoginsRefused     int64 // of these, for the user, the password or the virtual host
+	LoginsRefused     int64 // failed handshakes due to the user, the password or the virtual host
 	HeartbeatsMissed  int64 // connections closed because the client was silent
-	SlowClients       int64 // connections closed because the client took nothing
+	SlowClients       int64 // connections closed because the client did not read
 	ConnectionErrors  int64 // connection.close sent for an error
 	ChannelErrors     int64 // channel.close sent for an error
 	BytesRead         int64
 	BytesWritten      int64
-	Published         int64 // messages taken from publishers
+	Published         int64 // messages received from publishers
 	Confirmed         int64 // basic.ack to publishers, counted in messages
 	Refused           int64 // basic.nack to publishers, counted in messages
-	Unroutable        int64 // messages that no queue was for
+	Unroutable        int64 // messages that were routed to no queue
 	Unbound           int64 // unroutable messages that were dropped; see exchange.ExpectsQueue
-	Returned          int64 // of these, sent back with basic.return
+	Returned          int64 // unroutable messages that were sent back with basic.return
 	Delivered         int64 // messages sent to consumers
 	Got               int64 // messages sent in answer to basic.get
 	GotNothing        int64 // basic.get on an empty queue
 	Acknowledged      int64 // messages acknowledged by consumers
-	Requeued          int64 // messages that consumers gave back
-	Rejected          int64 // messages rejected for good
+	Requeued          int64 // messages that consumers requeued
+	Rejected          int64 // messages rejected without requeue
 	PublishCommits    int64 // transactions that published
 	SettleCommits     int64 // transactions that acknowledged, requeued or rejected
-	PublishersBlocked int64 // times that a connection's publishing had to wait for room on the disk
+	PublishersBlocked int64 // times that a connection's publishing had to wait for disk space
 }
 
-// counters are the figures that only grow, and those that are counted up and down.
+// counters holds the atomic counters and gauges behind Figures.
 type counters struct {
 	amqpconn.Counters
 	amqpconn.SettleCounters
@@ -53,7 +53,7 @@ type counters struct {
 	confirmTimes timing.Histogram
 }
 
-// Figures returns the figures.
+// Figures returns the front-end's current statistics.
 func (s *Server) Figures() Figures {
 	c := &s.counts
 	return Figures{

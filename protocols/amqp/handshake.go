@@ -15,13 +15,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// nameShown is how many bytes of a client's name for its connection stand in the log.
+// nameShown is how many bytes of a client's connection name are logged.
 const nameShown = 100
 
 // errRefused means that the client was refused too early in the handshake for a clean close.
 var errRefused = errors.New("the client was refused")
 
-// handshake brings the connection from its first byte to connection.open-ok (4.2.2, 2.2.4).
+// handshake runs the connection from its first byte to connection.open-ok (4.2.2, 2.2.4).
 func (c *connection) handshake() error {
 	c.sock.SetReadDeadline(time.Now().Add(c.s.limits.HandshakeTimeout)) // the read fails too
 	if err := c.version(); err != nil {
@@ -61,7 +61,7 @@ func (c *connection) handshake() error {
 	return nil
 }
 
-// version10 ends the protocol headers of AMQP 1.0.
+// version10 is the suffix of AMQP 1.0's protocol headers.
 const version10 = "\x01\x00\x00"
 
 // version reads the protocol header. A client with an unsupported version of AMQP gets the header
@@ -77,7 +77,7 @@ func (c *connection) version() error {
 	case string(got[:4]) == wire.Header0091[:4] && string(got[5:]) == version10 && c.s.o.HandOver != nil:
 		c.handedOver = bytes.Clone(got)
 		c.in.SetMax(c.in.Buffered())
-		rest, _ := c.in.Take(c.in.Buffered()) // it reads nothing, so it cannot fail
+		rest, _ := c.in.Take(c.in.Buffered()) // this reads only buffered bytes, so it cannot fail
 		c.handedOver = append(c.handedOver, rest...)
 		return errRefused
 	case string(got[:4]) == wire.Header0091[:4]:
@@ -87,7 +87,7 @@ func (c *connection) version() error {
 	return fmt.Errorf("its first bytes are not an AMQP header: %q", got)
 }
 
-// await reads the method that must come now.
+// await reads the method that must come next.
 func (c *connection) await(m wire.Method) error {
 	for {
 		f, err := c.frames.Next()
@@ -118,7 +118,7 @@ func (c *connection) await(m wire.Method) error {
 	}
 }
 
-// login checks who the client is.
+// login authenticates the client.
 func (c *connection) login(start *wire.ConnectionStartOk) error {
 	properties, _, err := message.ParseTable(start.ClientProperties)
 	if err != nil {
@@ -146,8 +146,8 @@ func (c *connection) login(start *wire.ConnectionStartOk) error {
 
 func (c *connection) isPresent() bool { return c.IsStillConnected(c.frames.Await) }
 
-// tune agrees on limits: the lower of what both sides offer, where 0 offers no limit (4.2.3, 4.9).
-// The heartbeat is the client's choice, as with RabbitMQ.
+// tune negotiates the limits. Each is the lower of both sides' offers, where 0 means no limit
+// (4.2.3, 4.9). As in RabbitMQ, the client chooses the heartbeat.
 func (c *connection) tune() error {
 	l := &c.s.limits
 	c.write(&wire.ConnectionTune{ChannelMax: uint16(l.ChannelMax), FrameMax: uint32(l.FrameMax), Heartbeat: uint16(l.Heartbeat / time.Second)})
@@ -176,8 +176,8 @@ func (c *connection) tune() error {
 	return nil
 }
 
-// capabilitiesServed are told to clients, under the names that RabbitMQ uses. They say what works
-// here.
+// capabilitiesServed lists the supported extensions under RabbitMQ's names. They are announced to
+// clients.
 var capabilitiesServed = []string{
 	"publisher_confirms", "basic.nack", "consumer_cancel_notify", "connection.blocked", "authentication_failure_close", "per_consumer_qos",
 	"exchange_exchange_bindings", "direct_reply_to", "consumer_priorities",
@@ -190,7 +190,7 @@ const (
 	dialectVersion = "3.13.0"
 )
 
-// properties is the table of connection.start that says what the broker is.
+// properties returns the server properties for connection.start.
 func (s *Server) properties() []byte {
 	var b message.TableBuilder
 	b.OpenTable("capabilities")
@@ -208,7 +208,7 @@ func (s *Server) properties() []byte {
 	b.Text("information", "This is Polylog, which speaks RabbitMQ's dialect. Licensed under the Apache License 2.0")
 	t, err := b.Table()
 	if err != nil {
-		panic("amqp: the server's properties are not a valid table: " + err.Error()) // names and texts are short and ours
+		panic("amqp: the server's properties are not a valid table: " + err.Error()) // the names and values are short constants
 	}
 	return t.Bytes()
 }

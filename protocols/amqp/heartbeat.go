@@ -13,13 +13,13 @@ func (c *connection) startPulse(interval time.Duration) *amqpconn.Pulse {
 	return c.StartPulse(interval/2, wire.HeartbeatFrame, c.publisher.Rest)
 }
 
-// restWithoutHeartbeats makes a publisher that has no pulse free its buffers when it is idle.
+// restWithoutHeartbeats makes a publisher without heartbeats free its buffers when it is idle.
 func (c *connection) restWithoutHeartbeats() {
 	if c.pulse == nil {
 		c.pulse = c.StartPulse(amqpconn.RestEvery, nil, c.publisher.Rest)
 	}
 }
 
-// NoteAlive keeps the writer from giving up a client that sends, or whose frames are not being
-// read.
+// NoteAlive keeps the writer from timing out a client that is still sending, or whose frames the
+// broker is not reading.
 func (c *connection) NoteAlive() { c.out.Alive(2 * c.heartbeat) }

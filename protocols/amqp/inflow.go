@@ -8,14 +8,14 @@ import (
 // Inflow describes the messages that publishers have sent.
 type Inflow struct {
 	Publishers  int64 // open channels that have published
-	WithConfirm int64 // messages
-	Routed      int64 // their copies in queues
+	WithConfirm int64 // messages published in confirm mode
+	Routed      int64 // copies of the published messages in queues
 	BodyBytes   int64
 	Sizes       [len(stream.SizeBounds)]SizeBucket
 }
 
-// SizeBucket counts the messages whose body is larger than that of the bucket before, up to a
-// bound.
+// SizeBucket counts the messages whose body size is above the previous bucket's bound, and at most
+// this bucket's.
 type SizeBucket struct{ UpTo, Messages int64 }
 
 // pendingInflow is what a connection has published since its last read from the socket.
@@ -43,7 +43,7 @@ func (c *connection) flushInflow() {
 	}
 }
 
-// Inflow returns the counts since the server was made.
+// Inflow returns the counts since the server was created.
 func (s *Server) Inflow() Inflow {
 	c := s.o.Inflow
 	f := Inflow{Publishers: c.Publishers.Load(), WithConfirm: c.WithConfirm.Load(), Routed: c.Routed.Load(), BodyBytes: c.BodyBytes.Load()}

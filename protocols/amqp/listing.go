@@ -7,7 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// register shows an opened connection to operators. The error is a limit's refusal.
+// register adds an open connection to the list that operators see. It fails if a connection limit
+// is reached.
 func (c *connection) register() error {
 	l, about := &c.Listed, c.Listed.About()
 	about.Heartbeat, about.ChannelMax, about.FrameMax = c.heartbeat, int32(c.channelMax), int32(c.frameMax)
@@ -37,7 +38,8 @@ func (c *connection) describeChannels() []stream.Channel {
 	return all
 }
 
-// describe takes one lock at a time, so it has no part in their order.
+// describe describes the channel. It holds only one lock at a time, so it is outside the lock
+// order.
 func (ch *channel) describe() stream.Channel {
 	c, l := ch.c, &ch.ledger
 	c.mu.Lock()
@@ -45,7 +47,7 @@ func (ch *channel) describe() stream.Channel {
 	consumers := slices.Collect(maps.Values(ch.consumers))
 	c.mu.Unlock()
 
-	answered := ch.answered.Load() // before the sequence, which is never lower
+	answered := ch.answered.Load() // load this before the sequence number, which is never lower
 	d.Unconfirmed = int(ch.sequence.Load() - answered)
 
 	for _, to := range consumers {

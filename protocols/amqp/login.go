@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// errLogged means that a login was refused, and that the log has the reason already.
+// errLogged means that a login was refused, and that the reason is already logged.
 var errLogged = fmt.Errorf("%w during authentication", errRefused)
 
 var errOtherName = errors.New("the secret belongs to another user")
@@ -29,7 +29,7 @@ func (c *connection) authenticate(mechanism string, response []byte) (err error)
 		return nil
 	}
 	c.s.counts.loginsRefused.Add(1)
-	if errors.Is(err, access.ErrUndecided) { // clients take 403 or a closed socket as final
+	if errors.Is(err, access.ErrUndecided) { // clients treat 403 or a closed socket as final
 		return explainIf(raise(wire.InternalError, "%v; try again", access.ErrUndecided), wire.ConnectionStartOkID)
 	}
 	if !c.can.authFailure {
@@ -54,12 +54,12 @@ func (c *connection) checkPassword(user, password string, present func() bool) (
 	}
 	err := stream.Login(c.s.o.Auth, user, password, c.sock.RemoteAddr(), present)
 	if err != nil {
-		c.s.o.log.Warnf("connection %s: login refused: %v", c.Name, err) // the name may be a misplaced password
+		c.s.o.log.Warnf("connection %s: login refused: %v", c.Name, err) // do not log the name, which may be a misplaced password
 	}
 	return access.Identity{Name: user}, err
 }
 
-// enter gives the connection the rights that an identity has in its vhost.
+// enter gives the connection the permissions that an identity has in its vhost.
 func (c *connection) enter(id access.Identity) (err error) {
 	p := access.Unrestricted(id.Name, c.vhost)
 	if logins := c.s.o.Logins; logins != nil {
@@ -79,15 +79,15 @@ func (c *connection) enter(id access.Identity) (err error) {
 	return nil
 }
 
-// renew replaces the connection's password or token (connection.update-secret). The rights of a new
-// token replace those of the former one.
+// renew replaces the connection's password or token (connection.update-secret). A new token's
+// permissions replace those of the old one.
 func (c *connection) renew(secret string) error {
 	id, err := c.checkPassword(c.identity.Name, secret, func() bool { return true })
 	switch {
 	case errors.Is(err, access.ErrUndecided):
 		return access.ErrUndecided
 	case err != nil:
-		return access.ErrCredentials // the log has the cause, which may tell about the issuer
+		return access.ErrCredentials // the cause is only logged, because it may reveal details about the issuer
 	case id.Name != c.identity.Name:
 		return errOtherName
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// converterKept is the size of a delivery up to which a channel reuses its converter.
+// converterKept is the maximum delivery size after which a channel keeps its converter's memory.
 const converterKept = 1 << 20
 
 // Evicted drops bodies and transactions at once, because a silent client will not answer the close.
@@ -24,8 +24,9 @@ func (c *connection) received() int { return budget.ForIncoming(c.reserved + c.u
 
 func (c *connection) countReceived() { c.SetReceived(c.received()) }
 
-// growBody makes room for n more bytes of a body of several frames. The whole body is reserved once
-// the connection has sent more than a small amount, so announcing a message reserves nothing.
+// growBody makes room for n more bytes of a body that spans several frames. The whole body is
+// reserved once the connection has sent more than a small amount, so announcing a message reserves
+// nothing.
 func (ch *channel) growBody(n int) error {
 	c, t := ch.c, &ch.content
 	need := len(t.body) + n
@@ -51,8 +52,9 @@ func (ch *channel) chargeTx() error {
 	return ch.c.AwaitMemory(ch.c.received())
 }
 
-// forgetDelivered drops the channel's pointers into the queue's read buffer after a delivery of so
-// many bytes, so that an idle channel keeps no large message in memory. The channel's out is held.
+// forgetDelivered drops the channel's pointers into the queue's read buffer after a delivery of the
+// given size, so that an idle channel keeps no large message in memory. The caller holds
+// channel.out.
 func (ch *channel) forgetDelivered(bytes int) {
 	ch.delivered = message.Delivered{}
 	if bytes > converterKept {
@@ -73,10 +75,10 @@ func (c *connection) TellUnblocked() {
 }
 
 const (
-	// usualCount is how many channels a connection, and how many consumers a channel, may have
-	// although the broker's state is at its limit. So clients can still drain and delete queues.
+	// usualCount is how many channels per connection, and consumers per channel, are allowed even when
+	// the broker's state is at its memory limit. That lets clients still drain and delete queues.
 	usualCount = 4
-	// A channel and a consumer take about so much memory.
+	// These are the approximate memory sizes of a channel and a consumer.
 	channelBytes, consumerBytes = 2 << 10, 1 << 10
 )
 

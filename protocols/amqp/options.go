@@ -16,13 +16,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
-// Authenticator says who may come in. Its methods may be called from any goroutine.
+// Authenticator authenticates clients. It must be safe for concurrent use.
 type Authenticator interface {
 	// Login checks a user's password. The error is logged; the client is told only that it was
 	// refused.
 	Login(user, password string, remote net.Addr) error
-	// OpenVhost checks that there is this virtual host and that the user may use it. The client is
-	// told the error.
+	// OpenVhost checks that a virtual host exists and that the user may use it. The error is sent to
+	// the client.
 	OpenVhost(user, vhost string) error
 }
 
@@ -31,50 +31,52 @@ type Options struct {
 	Store  *logstore.Store
 	Router *exchange.Router
 	Queues *queue.View
-	// Logins admits clients and gives them their rights. Without it Auth admits them, with all rights.
+	// Logins authenticates clients and provides their permissions. If it is nil, Auth authenticates
+	// them, and they have all permissions.
 	Logins access.Logins
 	Auth   Authenticator
 	Limits Limits
 	Quotas *quota.Table // nil: no client is throttled
-	// Clients shows the connections to operators, and may refuse one. It may be nil.
+	// Clients lists the connections for operators, and may refuse a connection. It may be nil.
 	Clients *stream.Registry
 	Inflow  *stream.Inflow // counts what is published; may be nil
 	// HandOver serves a connection that asks for AMQP 1.0, and gets the bytes that were read from it.
-	// If it is nil, such a client is told that 0-9-1 is spoken.
+	// If it is nil, such a client gets the protocol header of 0-9-1.
 	HandOver func(sock net.Conn, read []byte)
 	// TimeoutClosesChannel makes a consumer timeout close the channel, as RabbitMQ did until 4.2.
 	// Otherwise the consumer is cancelled.
 	TimeoutClosesChannel bool
 
-	Node    string           // names the broker in what clients are told, and this one among those of a cluster
-	Epoch   uint64           // of the node in its cluster: two starts of it have different ones
-	Version string           // of the broker; clients get it in the server properties
+	Node    string           // this node's name, which clients see and which is unique within a cluster
+	Epoch   uint64           // the node's epoch in its cluster, which differs between two starts
+	Version string           // the broker's version, which clients get in the server properties
 	Now     func() time.Time // default time.Now
-	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may be
+	// nil.
 	Logger *slog.Logger
 	Logf   func(format string, args ...any)
 	log    logging.Printer // writes to Logger or Logf
 }
 
-// Limits bound what a connection may ask for. A zero field stands for its default.
+// Limits holds the limits of one connection. A zero field means its default.
 type Limits struct {
-	FrameMax         int           // bytes of a frame, 4096 to 16 MiB; default 131072
-	ChannelMax       int           // channels of a connection, 1 to 65535; default 2047
-	Heartbeat        time.Duration // that is offered to clients, whole seconds up to 65535; default 60 s; negative: none
-	MessageMax       int           // bytes of a message's body, up to 63 MiB; default 16 MiB
-	PublishBytes     int           // published and not yet committed, beyond which the connection is not read on; default 4 MiB
-	WriteBytes       int           // waiting to be written, beyond which nothing more is delivered; default 1 MiB
-	UnackedMax       int           // messages that a channel may hold unacknowledged when it has set no prefetch; default 262144
+	FrameMax         int           // maximum frame size, 4096 to 16 MiB; default 131072
+	ChannelMax       int           // channels per connection, 1 to 65535; default 2047
+	Heartbeat        time.Duration // offered to clients, in whole seconds up to 65535; default 60 s; negative disables it
+	MessageMax       int           // maximum body size, up to 63 MiB; default 16 MiB
+	PublishBytes     int           // uncommitted bytes above which the connection is not read; default 4 MiB
+	WriteBytes       int           // unwritten bytes above which nothing more is delivered; default 1 MiB
+	UnackedMax       int           // unacknowledged messages per channel without a prefetch; default 262144
 	HandshakeTimeout time.Duration // from the first byte to connection.open-ok; default 10 s
-	WriteTimeout     time.Duration // in which a silent client must take the next 256 KiB; default 60 s
-	CloseTimeout     time.Duration // in which a client must answer connection.close; default 5 s
+	WriteTimeout     time.Duration // time for a silent client to read the next 256 KiB; default 60 s
+	CloseTimeout     time.Duration // time for a client to answer connection.close; default 5 s
 }
 
 const (
 	frameMaxMost   = 16 << 20
-	messageMaxMost = 63 << 20 // a transaction must hold it
-	// frameMaxBeforeTune bounds frames until the peers have agreed on more: enough for
-	// client properties and a token of 64 KiB.
+	messageMaxMost = 63 << 20 // a message must fit in one transaction
+	// frameMaxBeforeTune limits frames until the frame size is negotiated. It is enough for client
+	// properties and a token of 64 KiB.
 	frameMaxBeforeTune = 72 << 10
 )
 

@@ -11,23 +11,23 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// publication is a message with how it was published.
+// publication is a message with the arguments of its basic.publish.
 type publication struct {
 	message.Published
 	ch        *channel
 	mandatory bool
 }
 
-// content is the message that is being received on a channel: method, header, then as much body as
-// was announced.
+// content is the message that a channel is receiving: a method, a header, and then the announced
+// body.
 type content struct {
 	state      contentState
 	mandatory  bool
-	names      []byte // exchange and routing key, copied: the frames that bring them are gone when the body comes
+	names      []byte // a copy of the exchange and routing key, because their frame is gone when the body arrives
 	exchange   int    // length of the exchange's name in names
 	properties []byte
-	left       uint64 // of the body
-	body       []byte // what has come of a body of several frames
+	left       uint64 // body bytes that are still expected
+	body       []byte // the received part of a body that spans several frames
 	reserved   int    // bytes of the body in connection.reserved
 }
 
@@ -35,19 +35,18 @@ type contentState uint8
 
 const (
 	contentNone   contentState = iota
-	contentHeader              // the header is due
-	contentBody                // body is due
+	contentHeader              // the header frame is expected next
+	contentBody                // a body frame is expected next
 )
 
 const (
-	bodyKept       = 64 << 10 // the memory for a body of several frames is kept for the next one up to this size
-	propertiesKept = 4 << 10  // likewise
-	// unfinishedMax is how many messages of the largest size, counted in bytes, the channels of a
-	// connection may have half received.
+	bodyKept       = 64 << 10 // a body buffer up to this size is reused for the next message
+	propertiesKept = 4 << 10  // a properties buffer up to this size is reused too
+	// unfinishedMax limits a connection's partly received messages, as a multiple of the maximum
+	// message size.
 	unfinishedMax = 8
 )
 
-// reset forgets the message.
 func (t *content) reset() {
 	t.state = contentNone
 	if cap(t.body) > bodyKept {
@@ -59,7 +58,7 @@ func (t *content) reset() {
 	}
 }
 
-// forgetContent forgets the message that is being received.
+// forgetContent discards the message that is being received.
 func (ch *channel) forgetContent() {
 	ch.c.unfinished -= len(ch.content.body)
 	ch.content.reset()
@@ -69,7 +68,7 @@ func (ch *channel) forgetContent() {
 	}
 }
 
-// publish acts on basic.publish.
+// publish handles basic.publish.
 func (ch *channel) publish(args []byte) error {
 	var m wire.BasicPublish
 	if err := m.Decode(args); err != nil {
@@ -84,7 +83,7 @@ func (ch *channel) publish(args []byte) error {
 	return nil
 }
 
-// contentHeader acts on a header frame.
+// contentHeader handles a header frame.
 func (ch *channel) contentHeader(payload []byte) error {
 	t := &ch.content
 	if t.state != contentHeader {
@@ -111,7 +110,7 @@ func (ch *channel) contentHeader(payload []byte) error {
 	return nil
 }
 
-// due names what must come next.
+// due names the frame that must come next.
 func (t *content) due() string {
 	if t.state == contentBody {
 		return "body frame"
@@ -119,7 +118,7 @@ func (t *content) due() string {
 	return "method"
 }
 
-// contentBody acts on a body frame. A body that comes in one frame is not copied before it is
+// contentBody handles a body frame. A body that comes in one frame is not copied before it is
 // stored.
 func (ch *channel) contentBody(payload []byte) error {
 	t := &ch.content
@@ -152,7 +151,7 @@ func (ch *channel) contentBody(payload []byte) error {
 	return err
 }
 
-// published takes a message that is complete.
+// published handles a completely received message.
 func (ch *channel) published(properties, body []byte) error {
 	c, t := ch.c, &ch.content
 	if err := c.AwaitPublishDelay(); err != nil {
@@ -176,12 +175,12 @@ func (ch *channel) published(properties, body []byte) error {
 	c.s.counts.published.Add(1)
 	ch.countPublished(&m, to)
 	switch {
-	case ch.tx != nil: // the route has only shown that the message is valid; the commit routes again
+	case ch.tx != nil: // this routing only validates the message; the commit routes it again
 		return ch.publishInTx(&m)
 	case len(to.Queues) > 0:
 	case m.mandatory:
 		ch.sendBack(&to.Message)
-		if err := c.out.Await(); err != nil { // a client that does not take its returns is not read on
+		if err := c.out.Await(); err != nil { // stop reading from a client that does not read its returns
 			return err
 		}
 	}
@@ -213,8 +212,8 @@ func (ch *channel) checkProperties(raw []byte) ([]byte, error) {
 	return raw, nil
 }
 
-// findRoute routes a message into c.route. The route keeps its version only if it is provisional:
-// it may be outdated, and the commit has to check it.
+// findRoute routes a message into c.route. The route keeps its version only if it may be outdated,
+// in which case the commit must check it.
 func (c *connection) findRoute(m *publication) error {
 	router, to := c.s.o.Router, &c.route
 	err := router.Route(c.vhost, &m.Published, to)
@@ -222,7 +221,7 @@ func (c *connection) findRoute(m *publication) error {
 		if err == nil && !to.Missed && (len(to.Queues) > 0 || !m.mandatory) {
 			return nil
 		}
-		// Another node may have just answered that the exchange, binding or queue exists.
+		// Another node may have just told the client that the exchange, binding or queue exists.
 		if err := router.CatchUp(context.Background()); err != nil {
 			return err
 		}

@@ -8,8 +8,8 @@ import (
 )
 
 // replyToName is the pseudo-queue of RabbitMQ's direct reply-to. Consuming from it creates a hidden
-// queue that lives as long as the consumer, and requests carry that queue's name. So a reply is
-// routed like any message, from any node.
+// queue that lives as long as the consumer, and requests carry that queue's name. A reply is
+// therefore routed like any message, from any node.
 const replyToName = topic.ReplyToName
 
 // replyConsumer is a channel's consumer of direct replies. The zero value means that there is no
@@ -52,7 +52,8 @@ func isReplyName(name string) bool {
 }
 
 // probeReplyName answers queue.declare of a reply name, and creates nothing. Clients declare the
-// pseudo-queue to learn that it is served, and a reply-to to learn that the requester still waits.
+// pseudo-queue to check that it is supported, and a reply-to name to check that the requester is
+// still waiting.
 func (ch *channel) probeReplyName(m *wire.QueueDeclare) (err error) {
 	if c, name := ch.c, string(m.Queue); name != replyToName {
 		_, err = c.s.o.Queues.Declare(c.Waits, queue.Declaration{Namespace: c.vhost, Name: name, Passive: true})

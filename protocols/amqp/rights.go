@@ -28,13 +28,13 @@ func (c *connection) RecheckConsumers() error {
 }
 
 // recheckConsumers cancels the consumers that are no longer allowed. A client that does not
-// understand a cancel loses the channel instead, because it would wait for ever.
+// understand a cancel loses the channel instead, because it would wait forever.
 func (ch *channel) recheckConsumers() error {
 	for tag, to := range ch.consumers {
 		err := ch.c.Rights().Allow(to.needs, access.Topic(to.source.Topic()))
 		switch {
 		case err == nil:
-			to.Wake() // it may have been refused credit while the right was gone
+			to.Wake() // the consumer may have been refused credit while it lacked the permission
 		case !ch.c.can.consumerCancel, errors.Is(err, access.ErrUndecided):
 			return err
 		default:
@@ -54,6 +54,6 @@ func (c *consumer) isAllowed() bool {
 	if p.MayUse(c.needs, c.source.Topic()) {
 		return true
 	}
-	c.ch.c.RightsChanged() // the queue's settings may have changed, and not the table
+	c.ch.c.RightsChanged() // the queue's settings may have changed, even if the access table has not
 	return false
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// external is the mechanism by which a client logs in with its certificate.
+// external is the SASL mechanism with which a client logs in by certificate.
 const external = "EXTERNAL"
 
-// mechanisms returns what the client may log in with, separated by spaces (connection.start).
+// mechanisms returns the SASL mechanisms for connection.start, separated by spaces.
 func (c *connection) mechanisms() string {
 	if c.certificateName() != "" {
 		return "PLAIN AMQPLAIN " + external
@@ -19,7 +19,7 @@ func (c *connection) mechanisms() string {
 	return "PLAIN AMQPLAIN"
 }
 
-// credentials reads the response of a client to a mechanism with a password.
+// credentials parses a client's response to a password-based mechanism.
 func (c *connection) credentials(mechanism string, response []byte) (user, password string, err error) {
 	switch mechanism {
 	case "PLAIN": // RFC 4616: authorization identity, NUL, user, NUL, password

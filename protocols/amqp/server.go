@@ -12,17 +12,18 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// Server serves AMQP connections. Its methods may be called from any goroutine.
+// Server serves AMQP connections. It is safe for concurrent use.
 type Server struct {
 	o       Options
 	limits  Limits
 	counts  counters
-	serial  atomic.Uint64 // of connections, which makes their names unique
+	serial  atomic.Uint64 // counts connections, to make their names unique
 	roster  *stream.Roster[*connection]
 	orphans amqpconn.Orphans
 
 	gatherAcksFor time.Duration // 0 on a single node
-	// refillPatience says how long a publisher waits after a commit that took so long; nil: never.
+	// refillPatience returns how long a publisher waits for more messages after a commit of the given
+	// duration. If it is nil, publishers never wait.
 	refillPatience func(commit time.Duration) time.Duration
 }
 
@@ -57,8 +58,8 @@ func (s *Server) Handle(sock net.Conn) {
 	}
 }
 
-// serve is Handle. If the client asks for AMQP 1.0, it leaves the socket open and returns the bytes
-// that it has read.
+// serve implements Handle. If the client asks for AMQP 1.0, it leaves the socket open and returns
+// the bytes that it has read.
 func (s *Server) serve(sock net.Conn) (read []byte) {
 	c := newConnection(s, sock)
 	if !s.roster.Enter(c) {
@@ -73,10 +74,10 @@ func (s *Server) serve(sock net.Conn) (read []byte) {
 	return c.handedOver
 }
 
-// Drain ends all connections: each confirms what it has taken, sends connection.close with 320
-// CONNECTION_FORCED and waits for the answer. When ctx ends, the sockets are closed without it. New
-// connections are refused. It returns when all are gone; the error is the context's, if some had to
-// be cut off.
+// Drain closes all connections, and refuses new ones. Each connection confirms the messages that it
+// has received, sends connection.close with 320 CONNECTION_FORCED, and waits for the response. When
+// ctx ends, the remaining sockets are closed immediately. Drain returns when all connections are
+// gone, with the context's error if any had to be closed by force.
 func (s *Server) Drain(ctx context.Context) error {
 	defer s.orphans.Drop()
 	return s.roster.Drain(ctx, func(c *connection) { c.Force("the broker is shutting down") }, (*connection).Cut)

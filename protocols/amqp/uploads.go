@@ -7,27 +7,29 @@ import (
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
-// A request waits for earlier publishes, and those for direct queues wait for an upload. The reader
-// puts such a request off, so that the other channels go on. The next frame of its own channel
-// waits for it.
+// A request waits for earlier publishes, and publishes to direct queues wait for an upload. The
+// reader defers such a request, so that the other channels continue. The next frame on the same
+// channel waits for it.
 
-// putOffMax bounds the bytes of a request that is put off, because no budget counts them.
+// putOffMax limits the size of a deferred request, because no budget counts it.
 const putOffMax = 4 << 10
 
-// putOff is a request that waits for uploads.
+// putOff is a deferred request, which waits for uploads.
 type putOff struct {
 	id    wire.MethodID
 	args  []byte
 	await func() (ended bool)
 }
 
-// request acts on a method other than basic.publish, now or after the uploads that it follows.
+// request handles a method other than basic.publish, either now or after the uploads that precede
+// it.
 func (ch *channel) request(id wire.MethodID, args []byte) error {
 	c := ch.c
 	var of *amqpconn.Order
 	switch id {
 	case wire.ChannelCloseID, wire.TxCommitID:
-		// They cannot show the messages of other channels, but a commit's acks must follow those.
+		// These methods cannot reveal other channels' messages, but a commit's acks must follow those
+		// messages.
 		if id == wire.ChannelCloseID || ch.tx == nil || ch.tx.Deliveries == 0 {
 			of = &ch.order
 		}
@@ -42,7 +44,7 @@ func (ch *channel) request(id wire.MethodID, args []byte) error {
 	if await == nil || len(c.channels) == 1 || len(args) > putOffMax || !wantsReply(id, args) {
 		return ch.methodPast(await == nil, id, args)
 	}
-	if id == wire.ChannelCloseID { // the client drops what is delivered from now on
+	if id == wire.ChannelCloseID { // the client discards any further deliveries
 		c.cancelConsumers(ch)
 	}
 	r := &putOff{id, bytes.Clone(args), await}
@@ -59,7 +61,7 @@ func (ch *channel) request(id wire.MethodID, args []byte) error {
 	return nil
 }
 
-// resume acts on the request that the channel has put off, if any. Its error ends the connection.
+// resume handles the channel's deferred request, if any. Its error closes the connection.
 func (ch *channel) resume() error {
 	r := ch.putOff
 	if r == nil {
@@ -72,7 +74,8 @@ func (ch *channel) resume() error {
 	return ch.c.onChannel(ch, explainIf(ch.methodPast(r.await(), r.id, r.args), r.id))
 }
 
-// methodPast acts on a method, which waits for no upload if those that it follows have ended.
+// methodPast handles a method. The method waits for no upload if the uploads that preceded it have
+// finished.
 func (ch *channel) methodPast(ended bool, id wire.MethodID, args []byte) error {
 	ch.c.passesUploads = ended
 	defer func() { ch.c.passesUploads = false }()
@@ -87,8 +90,8 @@ func (c *connection) flushPublishes(passesUploads bool) error {
 	return c.publisher.Flush()
 }
 
-// wantsReply reports whether the client waits for the answer to a request. One that does not cannot
-// tell when its other channels may rely on the request.
+// wantsReply reports whether the client waits for a request's response. A client that does not wait
+// cannot know when its other channels may rely on the request.
 func wantsReply(id wire.MethodID, args []byte) bool {
 	m := wire.New(id)
 	if m == nil || m.Decode(args) != nil {

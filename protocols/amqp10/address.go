@@ -13,9 +13,9 @@ import (
 
 const (
 	managementAddress = "/management"
-	// topicExchange has the topics of JMS, and those of the form /topic/KEY.
+	// topicExchange is the exchange for JMS topics, and for addresses of the form /topic/KEY.
 	topicExchange = message.TopicExchange
-	// drawnPrefix begins the names that the broker draws for queues, in 0-9-1 too.
+	// drawnPrefix is the prefix of server-generated queue names, as in AMQP 0-9-1.
 	drawnPrefix = "amq.gen-"
 	// nameMax bounds names and routing keys, as in AMQP 0-9-1.
 	nameMax = 255
@@ -26,13 +26,13 @@ type address struct {
 	exchange string // empty for a queue
 	key      string // the routing key, or the queue's name
 	declares bool   // a missing queue is declared
-	// isTopic says that a message without a subscriber counts as sent, as JMS requires.
+	// isTopic means that a message without a subscriber counts as sent, as JMS requires.
 	isTopic bool
 	// bySubject says that each message's subject is its routing key, as in RabbitMQ 3's /exchange/X.
 	bySubject bool
 
 	feed      string // the topic to which a receiver binds the queue, if the name has one
-	isGuess   bool   // the client has not said what it means, and nothing makes the name a topic
+	isGuess   bool   // the client did not say whether the name is a queue or a topic, and nothing marks it as a topic
 	isBoth    bool   // the topic's messages also go to the queue of its name
 	mayChange bool   // the meaning depends on the queues and subscriptions that exist
 }
@@ -41,8 +41,8 @@ func topicAddress(key string) address {
 	return address{exchange: topicExchange, key: key, isTopic: true}
 }
 
-// isTemporary reports whether an address names a queue that ends with its client. Only the broker
-// draws such names, so a missing queue will never come back.
+// isTemporary reports whether an address names a queue that is deleted with its client. Only the
+// broker generates such names, so a missing queue will never come back.
 func (a address) isTemporary() bool {
 	return a.isQueue() && (strings.HasPrefix(a.key, drawnPrefix) || topic.IsReplyName(a.key))
 }
@@ -54,7 +54,7 @@ func isTopic(t *wire.Terminus) bool {
 	return slices.Contains(t.Capabilities, "topic") || slices.Contains(t.Capabilities, "temporary-topic")
 }
 
-// parseAddress reads the address of a source, a target or a message as it is written.
+// parseAddress parses the address of a source, a target or a message, without resolving it.
 func parseAddress(text string, isTopic bool) (address, error) {
 	a, ok := splitAddress(text, isTopic)
 	switch {

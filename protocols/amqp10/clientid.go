@@ -15,18 +15,19 @@ import (
 // (AMQP Enforcing Connection Uniqueness 1.0), and the registry of clients keeps the ids.
 const (
 	capabilitySole = "sole-connection-for-container"
-	// propertySolePolicy is 0 to refuse the new connection, which is the only policy that is served.
+	// propertySolePolicy is 0 to refuse the new connection, which is the only supported policy.
 	propertySolePolicy = "sole-connection-enforcement-policy"
-	// drawnIDPrefix begins the id that a JMS library draws if the application sets none.
+	// drawnIDPrefix is the prefix of the id that a JMS library generates if the application sets none.
 	drawnIDPrefix = "ID:"
 
-	// soleIdle is the idle timeout that a client with such an id is told, so that it sends often.
-	// After twice that silence it gives way to a new connection, which is probably its own.
+	// soleIdle is the idle timeout that is announced to a client with an exclusive id, so that it
+	// sends often. After twice that much silence, it is replaced by a new connection, which is
+	// probably its own.
 	soleIdle = 5 * time.Second
 )
 
-// claimID notes the id that the registry is to keep for the connection, if the client asks for
-// that. A drawn id is unique anyway, and could only lock its own client out.
+// claimID records the exclusive id that the client requests, for the registry. A generated id is
+// unique anyway, and reserving it could only lock out its own client.
 func (c *connection) claimID(open *wire.Open) {
 	policy, _ := open.Properties.Get(propertySolePolicy).Uint()
 	if slices.Contains(open.Desired, capabilitySole) && policy == 0 && !strings.HasPrefix(open.ContainerID, drawnIDPrefix) {
@@ -44,8 +45,8 @@ func (c *connection) idleTimeout() time.Duration {
 	return min(cmp.Or(heartbeat, c.srv.soleIdle), c.srv.soleIdle)
 }
 
-// isSilent reports whether the client seems to be gone. The frames of a blocked one may wait
-// unread. Any goroutine may call it.
+// isSilent reports whether the client seems to be gone. A blocked client does not count, because
+// its frames may be waiting unread. Any goroutine may call it.
 func (c *connection) isSilent() bool {
 	return timing.Instant(c.alive.Load()).Elapsed() > 2*c.idleTimeout() && !c.Listed.Blocked.Load()
 }

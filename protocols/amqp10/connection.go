@@ -14,7 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// connection is one client. Its reader owns all fields but those that say otherwise.
+// connection is one client connection. Its reader owns all fields, unless a comment says otherwise.
 type connection struct {
 	amqpconn.Conn
 
@@ -28,7 +28,7 @@ type connection struct {
 	streamed atomic.Int64 // see ledger
 	alive    atomic.Int64 // the timing.Instant of the last NoteAlive
 
-	early   []byte // was read before the connection was handed over
+	early   []byte // bytes that were read before the connection was handed over
 	in      *stream.Reader
 	inMax   uint32 // the largest frame that the client may send
 	decoder wire.Decoder
@@ -36,33 +36,33 @@ type connection struct {
 	pulse   *amqpconn.Pulse
 
 	frameMax   int    // the largest frame that the client is sent; fixed once the connection is open
-	channelMax uint16 // the highest number of a session
+	channelMax uint16 // the highest session number
 	identity   access.Identity
 	vhost      string
 	opened     bool
 	isQpidJMS  bool
-	isJMS      bool // Qpid JMS, or its sibling for .NET
+	isJMS      bool // the client is Qpid JMS, or its .NET counterpart
 
-	sessions map[uint16]*session // changes through show
-	last     *session            // that the last frame was for
+	sessions map[uint16]*session // changed only through show
+	last     *session            // the session of the last frame
 	hasOwn   bool                // the connection has declared an exclusive queue
-	trusts   bool                // the client has sent a message for which it wants no outcome
+	trusts   bool                // the client has sent a pre-settled message
 	doubt    *wire.Error         // why the client's outcomes may not be on disk
 
-	replyLinks int // that have a queue for direct replies
+	replyLinks int // number of links that have a queue for direct replies
 
 	publisher    amqpconn.Publisher[origin]
 	intake       intake
 	consuming    consuming
 	transactions transactions
 
-	// passesUploads says that the present request need not wait for the uploads that are under way.
+	// passesUploads means that the current request does not have to wait for the uploads in progress.
 	passesUploads bool
-	awaiting      sync.WaitGroup // the goroutines of requests that are put off
+	awaiting      sync.WaitGroup // counts the goroutines of deferred requests
 
-	unfinished int // bytes of messages that are half received, over all links
+	unfinished int // bytes of partly received messages, over all links
 
-	mu sync.Mutex // guards what changes through show
+	mu sync.Mutex // guards the fields that change through show
 }
 
 func newConnection(s *Server, sock net.Conn, read []byte) *connection {
@@ -101,7 +101,7 @@ func (c *connection) run() {
 	c.end(err)
 }
 
-// serve reads frames and acts on them until the connection ends.
+// serve reads and handles frames until the connection ends.
 func (c *connection) serve() error {
 	for {
 		f, err := c.nextFrame(wire.FrameAMQP)
@@ -127,7 +127,7 @@ type frame struct {
 	body         []byte // has the performative and the payload
 }
 
-// nextFrame returns the next frame that is no heartbeat. After ErrEvents it can be called again.
+// nextFrame returns the next frame that is not a heartbeat. After ErrEvents it can be called again.
 func (c *connection) nextFrame(typ uint8) (f frame, err error) {
 	for {
 		b, err := c.in.Peek(wire.FrameHeaderSize)
@@ -152,7 +152,7 @@ func (c *connection) nextFrame(typ uint8) (f frame, err error) {
 	}
 }
 
-// take acts on one frame. The error ends the connection.
+// take handles one frame. An error ends the connection.
 func (c *connection) take(f frame) error {
 	switch p := f.performative.(type) {
 	case *wire.Close:
@@ -167,7 +167,7 @@ func (c *connection) take(f frame) error {
 		}
 		return errClosed
 	case *wire.Begin:
-		if s := c.sessions[f.channel]; s != nil { // its end may be put off
+		if s := c.sessions[f.channel]; s != nil { // the session's end may be deferred
 			if err := s.resume(); err != nil {
 				return err
 			}

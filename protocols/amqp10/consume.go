@@ -20,12 +20,13 @@ import (
 // distributionCopy is the distribution mode of a source whose messages stay in their queue.
 const distributionCopy = "copy"
 
-// defaultOutcome is what becomes of a message that its consumer leaves without an outcome.
+// defaultOutcome is the outcome of a message that its consumer leaves without an outcome.
 var defaultOutcome = wire.State{Kind: wire.Released}
 
 var servedOutcomes = []string{"amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list"}
 
-// attachAttempts bounds how often an attach begins again because its subscription's queue has gone.
+// attachAttempts limits how often an attach is retried because its subscription's queue was
+// deleted.
 const attachAttempts = 32
 
 // attachConsumer begins a link on which the client receives.
@@ -54,7 +55,7 @@ func (l *link) attachConsumer(a *wire.Attach) error {
 		Role: wire.Sender, SendMode: a.SendMode, ReceiveMode: a.ReceiveMode, Source: &source, Target: a.Target,
 		InitialDeliveryCount: wire.Some(0),
 	}
-	if !c.fits(l.named(reply)) { // a link that cannot be answered must not begin or replace a subscription
+	if !c.fits(l.named(reply)) { // a link whose attach cannot be answered must not create or replace a subscription
 		return c.errAttachSize()
 	}
 	to, err := l.consume(a, sel)
@@ -87,7 +88,7 @@ func (l *link) attachConsumer(a *wire.Attach) error {
 	return nil
 }
 
-// consume finds or makes the queue of an attach, and returns the link's consumer of it.
+// consume finds or creates the queue of an attach, and returns the link's consumer.
 func (l *link) consume(a *wire.Attach, sel selection) (*consumer, error) {
 	c := l.s.c
 	name, err := l.sourceQueue(a.Source, &sel)
@@ -100,9 +101,9 @@ func (l *link) consume(a *wire.Attach, sel selection) (*consumer, error) {
 	}
 	copies := a.Source.DistributionMode == distributionCopy
 	if isTopic(&a.Source.Terminus) && !strings.HasPrefix(a.Source.Address, "/") {
-		copies = false // JMS asks for copies of a topic's messages, and the queue holds those
+		copies = false // JMS asks for copies of a topic's messages, and the subscription's queue already holds copies
 	}
-	if copies && q.Streams(sel.arguments) && !isTopic(&a.Source.Terminus) { // a browser shows what is there
+	if copies && q.Streams(sel.arguments) && !isTopic(&a.Source.Terminus) { // a browser shows the queue's current messages
 		if sel, err = selectionOf(a, "first"); err != nil {
 			return nil, err
 		}
@@ -116,7 +117,7 @@ func (l *link) consume(a *wire.Attach, sel selection) (*consumer, error) {
 }
 
 // findSource returns the queue of a name. For a subscription that is the queue whose definition the
-// link has checked, because a later one of the name may have another.
+// link has checked, because a later queue of the same name may have a different definition.
 func (l *link) findSource(name string) (*queue.Queue, error) {
 	if l.subscription != nil {
 		return l.subscription.queue, nil
@@ -170,7 +171,7 @@ func (s *session) holder() *queue.Holder {
 	return o.holder
 }
 
-// expired detaches a link whose message has gone back after the queue's consumer timeout.
+// expired detaches a link whose message was requeued after the queue's consumer timeout.
 func (s *session) expired(q *queue.Queue, of *queue.Consumer) {
 	s.mu.Lock()
 	to := s.outgoing.consumers[of]
@@ -180,8 +181,8 @@ func (s *session) expired(q *queue.Queue, of *queue.Consumer) {
 	}
 }
 
-// fail has the reader detach the link, whose messages then go back for the given reason. Any
-// goroutine may call it.
+// fail makes the reader detach the link, whose messages are then requeued for the given reason. It
+// is safe for concurrent use.
 func (to *consumer) fail(err error, why queue.Why) {
 	to.s.c.Post(func() error {
 		to.blame = &why
@@ -200,7 +201,7 @@ func errDeleted(q *queue.Queue) error {
 	return &queue.GoneError{Namespace: t.Namespace, Name: t.Name}
 }
 
-// Failed detaches a link that has met damage in the log.
+// Failed detaches a link that has encountered corruption in the log.
 func (to *consumer) Failed(err error) {
 	to.fail(raise(wire.InternalError, "the broker's log is damaged: %v", err), queue.BrokerClosed)
 }
@@ -215,18 +216,18 @@ func (to *consumer) recheck() error {
 		to.blame = new(queue.BrokerClosed)
 		return err
 	}
-	to.wake() // it may have been refused credit while the right was gone
+	to.wake() // the consumer may have been refused credit while it lacked the permission
 	return nil
 }
 
 // release ends the deliveries, and requeues the link's unsettled messages. The client's earlier
-// outcomes are on disk when it returns, unless the connection is lost or has a doubt.
+// outcomes are on disk when it returns, unless the connection is lost or doubtOutcomes was called.
 func (to *consumer) release(why queue.Why) {
 	s, c := to.s, to.s.c
 	if to.blame != nil {
 		why = *to.blame
 	} else if why == queue.ChannelClosed && (!s.silent || s.leaves) {
-		why = queue.Nacked // a client that leaves in order may only have prefetched the messages
+		why = queue.Nacked // a client that leaves cleanly may only have prefetched the messages
 	}
 	to.cancel()
 	if err := cmp.Or(s.barrier.Abandon(), c.PublishFailure()); err != nil {
@@ -239,11 +240,11 @@ func (to *consumer) release(why queue.Why) {
 		s.mu.Unlock()
 		return s.awaitSettled()
 	}
-	if to.source.Topic().AutoDelete || s.requeues.MayRefusePublishes() { // the queue may go, or fill up
+	if to.source.Topic().AutoDelete || s.requeues.MayRefusePublishes() { // the queue may be deleted, or fill up
 		c.publisher.AwaitEarlier()
 	}
 	// A successor needs the requeued messages first. Other queues get them afterwards, or an
-	// auto-delete queue could make dead letters of them just before it goes.
+	// auto-delete queue could dead-letter them just before it is deleted.
 	flush := s.awaitSettled
 	if about := to.of.Describe(); about.SingleActive || about.Waiting {
 		flush = giveBack
@@ -271,8 +272,9 @@ func (to *consumer) release(why queue.Why) {
 	}
 }
 
-// doubtOutcomes ends a connection whose outcomes may not be on disk. Until then no detach, end or
-// close is answered without an error, because that answer tells the client that they are.
+// doubtOutcomes closes a connection whose outcomes may not be on disk. Until it is closed, every
+// detach, end or close is answered with an error, because a normal response tells the client that
+// its outcomes are on disk.
 func (c *connection) doubtOutcomes(cause error) {
 	if c.doubt == nil {
 		doubt := explain(raise(wire.ConnectionForced, "settled messages may be delivered again: %s", explain(cause).Description))

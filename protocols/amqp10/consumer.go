@@ -17,11 +17,11 @@ import (
 const (
 	sizeAtFirst   = 4 << 10   // the assumed size of a delivery, until one was measured
 	sizeLeast     = 128       // the smallest size that is assumed for a delivery
-	sectionsAbout = 384       // what the frames and sections of most messages take beside the body
+	sectionsAbout = 384       // typical size of a message's frames and sections, without the body
 	converterKept = 256 << 10 // after a larger delivery, the session drops its converter's memory
 )
 
-// consumer is a link on which the client receives: the sink of its queue's messages.
+// consumer is a link on which the client receives. It is the sink for its queue's messages.
 //
 // Its messages are always claimed, even if the link sends them settled. The broker then settles
 // each one when it has written it, so a link that ends loses none that it has not sent.
@@ -31,29 +31,29 @@ type consumer struct {
 	source  *queue.Queue
 	of      *queue.Consumer
 	origin  message.Origin // the part that is the same for all deliveries
-	needs   access.Right   // on the source, for as long as the link lasts
-	sizeMax uint64         // of a message that the client takes; 0: any
-	blame   *queue.Why     // replaces the reason for which the link's messages go back; reader only
+	needs   access.Right   // the permission on the source that the link must keep
+	sizeMax uint64         // the largest message that the client accepts; 0 means no limit
+	blame   *queue.Why     // overrides the requeue reason of the link's messages; only the reader uses it
 
 	sieve               sieve
 	presettles, browses bool
 
-	ctx    context.Context // ends with the link
+	ctx    context.Context // is cancelled when the link ends
 	cancel context.CancelFunc
-	woken  chan struct{} // holds one token: a drain may go on
+	woken  chan struct{} // signalled when a drain may continue
 
-	// The session's lock guards the rest.
+	// The session's lock guards the remaining fields.
 	credit    linkCredit
 	granted   uint32 // the credit of the client's last flow
-	reserved  int    // of the credit, for a take that is under way
+	reserved  int    // credit that is reserved for a claim in progress
 	stalled   int    // messages that wait for the session's window
 	unsettled int    // messages whose leases have not ended
-	size      int    // of a delivery, as estimated
+	size      int    // estimated size of a delivery
 	broken    bool   // a message was too large, and the link is about to be detached
-	// rolledBack has for partitions of a stream the offset behind the last message that a transaction
-	// has settled in vain. The messages before it come again as redeliveries.
+	// rolledBack holds, for each partition of a stream, the offset after the last message that a
+	// rolled-back transaction had settled. The messages before it are sent again as redeliveries.
 	rolledBack  map[int]int64
-	notingGroup bool // noteGroup has left work for the reader, or has just done so
+	notingGroup bool // noteGroup has recently posted work for the reader
 	draining
 }
 
@@ -66,7 +66,7 @@ func newConsumer(l *link, q *queue.Queue, a *wire.Attach) *consumer {
 	return to
 }
 
-// wake makes the queue ask again. It does not block, and takes no lock.
+// wake makes the queue ask for credit again. It does not block, and takes no lock.
 func (to *consumer) wake() {
 	to.of.Wake()
 	select {
@@ -75,7 +75,7 @@ func (to *consumer) wake() {
 	}
 }
 
-// Reserve sets link credit aside, as far as the session and the writer have room.
+// Reserve reserves link credit, up to the space in the session's window and the writer.
 func (to *consumer) Reserve(n int) int {
 	s, c, o := to.s, to.s.c, &to.s.outgoing
 	allowed := to.isAllowed()
@@ -97,7 +97,7 @@ func (to *consumer) Reserve(n int) int {
 		return 0
 	}
 	room := 0
-	// A message that is on its way back comes before those that wait behind it.
+	// A message that is being requeued must be delivered before the messages behind it.
 	if s.remoteWindow > 0 && len(o.stalled) == 0 && o.settler.goingBack == 0 {
 		room = s.writerRoom()
 	}
@@ -110,7 +110,7 @@ func (to *consumer) Reserve(n int) int {
 	return n
 }
 
-// IsClosing is isOver for the queue, which does not hold the session's lock.
+// IsClosing is like isOver, for the queue, which does not hold the session's lock.
 func (to *consumer) IsClosing() bool {
 	to.s.mu.Lock()
 	defer to.s.mu.Unlock()
@@ -127,11 +127,11 @@ func (to *consumer) isAllowed() bool {
 	if p.MayUse(to.needs, to.source.Topic()) && (b == nil || to.s.c.srv.o.Router.MayRead(p, *b)) {
 		return true
 	}
-	to.s.c.RightsChanged() // the queue's settings may have changed, and not the table
+	to.s.c.RightsChanged() // the queue's settings may have changed, even if the access table has not
 	return false
 }
 
-// Release gives credit back.
+// Release returns unused credit.
 func (to *consumer) Release(n int) {
 	to.s.mu.Lock()
 	defer to.s.mu.Unlock()
@@ -168,26 +168,26 @@ func (to *consumer) Deliver(ds []queue.Delivery) int {
 		c.Meter.Charge(quota.Fetch, float64(bytes))
 		c.srv.counts.delivered.Add(int64(sent))
 		if !to.browses {
-			to.source.CountDeliveries(topic.Delivered, ds[:sent]) // a queue's consumer passes none over
+			to.source.CountDeliveries(topic.Delivered, ds[:sent]) // a queue's consumer skips no messages
 		}
 	}
 	to.answerFlow()
 	return took
 }
 
-// appendDeliveries appends the frames of messages, up to one that the client cannot get. The
-// session's lock and the writer's are held.
+// appendDeliveries appends the frames of messages, and stops at one that the client cannot receive.
+// The caller holds the session's lock and the writer's.
 func (to *consumer) appendDeliveries(b []byte, ds []queue.Delivery) (_ []byte, took, bytes int, err error) {
 	o := &to.s.outgoing
 	var m message.Delivered10
 	for i := range ds {
 		d := &ds[i]
 		origin := d.Origin(to.origin)
-		origin.Acquired, origin.Failed = d.Acquired, d.Failed // the header has them in every queue
+		origin.Acquired, origin.Failed = d.Acquired, d.Failed // the header has these counters for every type of queue
 		if d.Redelivered {
 			origin.Acquired = max(d.Acquired, 1) // after a crash, the count may be unknown
 		}
-		if d.Interrupted { // JMS knows a redelivery only by its delivery-count
+		if d.Interrupted { // JMS detects a redelivery only by its delivery-count
 			origin.Failed++
 		}
 		at := queue.Position{Partition: int(d.Partition), Offset: d.Offset}
@@ -219,8 +219,8 @@ func (to *consumer) appendDeliveries(b []byte, ds []queue.Delivery) (_ []byte, t
 	return b, len(ds), bytes, nil
 }
 
-// noteGroup has the reader tell the queue of a message with a group-id, at most once a second. The
-// session's lock is held.
+// noteGroup makes the reader notify the queue of a message with a group-id, at most once a second.
+// The caller holds the session's lock.
 func (to *consumer) noteGroup() {
 	if to.notingGroup {
 		return
@@ -239,9 +239,9 @@ func (to *consumer) noteGroup() {
 	})
 }
 
-// consuming has the sessions of a connection that wait for its writer or its quota.
+// consuming holds the sessions of a connection that wait for its writer or its quota.
 type consuming struct {
-	mu      sync.Mutex // a leaf
+	mu      sync.Mutex // a leaf lock
 	starved map[*session]struct{}
 }
 
@@ -260,7 +260,8 @@ func (g *consuming) forget(s *session) {
 	delete(g.starved, s)
 }
 
-// writerRoom returns how many bytes the session may add. If that is none, drained will wake it.
+// writerRoom returns how many bytes the session may add. If the result is 0, drained will wake the
+// session.
 func (s *session) writerRoom() int {
 	c := s.c
 	if pause := c.Meter.Pause(quota.Fetch); pause > 0 {
@@ -272,7 +273,7 @@ func (s *session) writerRoom() int {
 		return room
 	}
 	c.consuming.starve(s)
-	return c.out.Room() // room may have come before the session was listed
+	return c.out.Room() // space may have become free before the session was listed
 }
 
 // drained wakes the consumers that have waited for the writer or the quota.
@@ -288,7 +289,8 @@ func (c *connection) drained() {
 	}
 }
 
-// wakeWaiting wakes the consumers that had credit and were refused. The session's lock is held.
+// wakeWaiting wakes the consumers that had credit but got no messages for lack of space. The
+// session's lock is held.
 func (s *session) wakeWaiting() {
 	for to := range s.outgoing.waiting {
 		to.wake()

@@ -10,13 +10,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// The conditions of part 4 of the specification.
+// These are the error conditions of part 4 of the specification.
 const (
 	unknownTransaction = "amqp:transaction:unknown-id"
 	rolledBack         = "amqp:transaction:rollback"
 )
 
-// The descriptors of the requests to a coordinator.
+// These are the descriptors of the requests to a coordinator.
 const codeDeclare, codeDischarge = 0x31, 0x32
 
 var requestCodes = map[string]uint64{"amqp:declare:list": codeDeclare, "amqp:discharge:list": codeDischarge}
@@ -30,8 +30,8 @@ var errXA = raise(wire.NotImplemented, "distributed transactions (XA) are not su
 // back when the link ends.
 type coordinator struct {
 	inbound
-	open    int  // transactions
-	rejects bool // the client understands the outcome rejected; otherwise an error ends the link
+	open    int  // number of open transactions
+	rejects bool // the client supports the outcome "rejected"; otherwise an error ends the link
 }
 
 func (l *link) attachCoordinator(a *wire.Attach) error {
@@ -106,7 +106,7 @@ func (k *coordinator) discharge(id []byte, fails bool) error {
 	if isBrokers(e) {
 		return err // the end of the connection requeues what the commit has not settled
 	}
-	if errtype.Is[*logstore.DiskFullError](err) { // the broker's trouble says nothing about the messages
+	if errtype.Is[*logstore.DiskFullError](err) { // the broker's failure says nothing about the messages
 		tx.rollBack(queue.BrokerClosed)
 	} else {
 		tx.rollBack(queue.Rejected)

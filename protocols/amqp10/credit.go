@@ -6,8 +6,8 @@ import "github.com/polylog-broker/polylog/protocols/amqp10/wire"
 // wraps.
 type linkCredit struct{ count, left uint32 }
 
-// grant takes the credit of a flow, less the transfers that the client had not seen when it wrote
-// it.
+// grant applies the credit of a flow, minus the transfers that the client had not seen when it sent
+// the flow.
 func (c *linkCredit) grant(f *wire.Flow) {
 	if f.LinkCredit.Set {
 		unseen := c.count - f.DeliveryCount.Value
@@ -15,20 +15,20 @@ func (c *linkCredit) grant(f *wire.Flow) {
 	}
 }
 
-// spend counts a message. The client may have taken its credit back since it was reserved.
+// spend counts a message. The client may have withdrawn its credit since it was reserved.
 func (c *linkCredit) spend() {
 	c.count++
 	c.left -= min(c.left, 1)
 }
 
-// draining is what a consumer owes in answer to the client's last flow.
+// draining tracks the response that a consumer must send to the client's last flow.
 type draining struct {
 	drain    bool // the client wants its credit used up at once
 	echo     bool // the client wants the link's state
 	drained  bool // nothing more is ready for the drain
 	flows    int  // counts the client's flows
-	asking   bool // runDrain runs
-	heldBack bool // Reserve has refused for a reason that passes, and wake will follow
+	asking   bool // runDrain is running
+	heldBack bool // Reserve has refused for a temporary reason, and wake will follow
 }
 
 func (to *consumer) flow(f *wire.Flow) error {
@@ -49,8 +49,8 @@ func (to *consumer) flow(f *wire.Flow) error {
 	return nil
 }
 
-// answerFlow tells the client the link's state if it has asked, and if no transfer is left to
-// precede that. The session's lock is held.
+// answerFlow sends the link's state if the client has requested it, once all earlier transfers are
+// sent. The caller holds the session's lock.
 func (to *consumer) answerFlow() {
 	drained := to.drain && (to.drained || to.credit.left == 0)
 	if !drained && !to.echo || to.reserved > 0 || to.stalled > 0 || to.isOver() {
@@ -67,14 +67,14 @@ func (to *consumer) answerFlow() {
 	to.drain, to.echo = false, false
 }
 
-// runDrain asks the queue for all that is ready, until the client's last drain can be answered.
+// runDrain asks the queue for all ready messages, until the client's last drain can be answered.
 func (to *consumer) runDrain() {
 	s := to.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for to.drain && !to.drained && to.ctx.Err() == nil {
 		flows := to.flows
-		to.heldBack = s.outgoing.settler.goingBack > 0 // those messages are about to be ready
+		to.heldBack = s.outgoing.settler.goingBack > 0 // the messages being requeued are about to be ready
 		if to.heldBack {
 			s.outgoing.waiting[to] = struct{}{}
 		}

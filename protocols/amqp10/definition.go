@@ -10,7 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The arguments in which the queue of a durable or shared subscription keeps its definition.
+// These are the queue arguments that store the definition of a durable or shared subscription.
 const (
 	argShared   = "x-subscription-shared"
 	argExchange = queue.ArgSubscriptionExchange
@@ -27,7 +27,8 @@ type definition struct {
 	noLocal, shared bool
 }
 
-// definitionOf reports false for a queue that is no subscription.
+// definitionOf returns a queue's subscription definition, or false if the queue is not a
+// subscription.
 func definitionOf(t *topic.Topic) (d definition, ok bool) {
 	arguments, err := queue.ArgumentsOf(t)
 	text := func(name string) string {
@@ -44,8 +45,8 @@ func definitionOf(t *topic.Topic) (d definition, ok bool) {
 	return d, err == nil && d.exchange != ""
 }
 
-// arguments returns those of the subscription's queue. The vhost's default type must not apply,
-// because only a classic queue keeps a second consumer out.
+// arguments returns the arguments of the subscription's queue. The vhost's default type must not
+// apply, because only a classic queue can exclude a second consumer.
 func (d definition) arguments() (message.Table, error) {
 	var b message.TableBuilder
 	b.Text("x-queue-type", "classic")

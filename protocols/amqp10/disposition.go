@@ -7,10 +7,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// outcome is what becomes of a message in its queue.
+// outcome is the effect of a delivery state on the message in its queue.
 type outcome struct {
 	kind outcomeKind
-	why  queue.Why // of a requeue
+	why  queue.Why // the reason for a requeue
 }
 
 type outcomeKind uint8
@@ -34,7 +34,7 @@ func outcomeOf(state *wire.State) outcome {
 	return outcome{requeued, queue.Nacked}
 }
 
-// disposition acts on the client's outcome for a range of deliveries, which may belong to several
+// disposition handles the client's outcome for a range of deliveries, which may belong to several
 // links. Ids that are unknown or settled have no effect.
 func (s *session) disposition(d *wire.Disposition) error {
 	switch {
@@ -109,8 +109,8 @@ func annotationsOf(state *wire.State) (message.Table, error) {
 	return annotations.Clone(), nil
 }
 
-// takeUnsettled removes a range of deliveries from the ledger, and the caller ends their leases.
-// The error says why a transaction cannot settle all of the range.
+// takeUnsettled removes a range of deliveries from the ledger. The caller must end their leases.
+// The error says why a transaction cannot settle the whole range.
 func (s *session) takeUnsettled(first, last uint32) ([]unsettled, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

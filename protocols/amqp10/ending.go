@@ -13,10 +13,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// lingerMax is how long the broker keeps a socket for a client that was told goodbye.
+// lingerMax is how long the broker keeps a socket open after it has sent close.
 const lingerMax = time.Second
 
-// end takes the connection down after the error that has ended its handshake or its reading.
+// end closes the connection after the error that ended its handshake or its read loop.
 func (c *connection) end(err error) {
 	switch {
 	case errors.Is(err, errClosed):
@@ -67,7 +67,7 @@ func (c *connection) logLoss(err error) {
 	}
 }
 
-// sayGoodbye tells the outcomes of what was published, and then sends close with an error.
+// sayGoodbye sends the outcomes of the published messages, and then close with an error.
 func (c *connection) sayGoodbye(e *wire.Error) {
 	if e.Condition != wire.ConnectionForced {
 		c.srv.counts.connectionErrors.Add(1)
@@ -97,7 +97,7 @@ func (c *connection) awaitClose() {
 	}
 }
 
-// takeDown gives back all that the connection has. No session writes a frame when it has returned.
+// takeDown releases all of the connection's resources. No session writes a frame after it returns.
 func (c *connection) takeDown(why queue.Why) {
 	for _, s := range c.sessions {
 		s.silence()
@@ -105,7 +105,8 @@ func (c *connection) takeDown(why queue.Why) {
 	for _, s := range c.sessions {
 		s.release(why)
 	}
-	// This follows the requeues, which take long on a full disk and can make room.
+	// This follows the requeues, because it takes long on a full disk, and requeued messages can be
+	// consumed to free space.
 	if why == queue.ConnectionLost || c.waitsInVain() {
 		c.GiveUp()
 	}
@@ -121,21 +122,20 @@ func (c *connection) takeDown(why queue.Why) {
 	c.show(func() { c.sessions = nil })
 }
 
-// waitsInVain reports whether the publisher of an ending connection is blocked, and has only
-// messages that want an outcome. The client gets none any more, so it knows that they may not be
-// stored.
+// waitsInVain reports whether a closing connection's publisher is blocked, and holds only messages
+// that expect an outcome. The client will get no outcome, so it knows that they may not be stored.
 func (c *connection) waitsInVain() bool {
 	return !c.trusts && c.publisher.IsBlocked()
 }
 
-// closeSocket writes what waits. A client that was told goodbye gets a moment to read it, because
-// closing a socket with unread bytes takes back what was written.
+// closeSocket flushes the output and closes the socket. A client that was sent close gets a moment
+// to read it, because closing a socket with unread input discards the unsent output.
 func (c *connection) closeSocket(told bool) {
 	if !c.CloseWriter() {
 		return
 	}
 	if half, ok := c.sock.(interface{ CloseWrite() error }); ok && told && !c.IsGone() && half.CloseWrite() == nil {
 		c.IgnoreEvents(time.Now().Add(lingerMax))
-		io.Copy(io.Discard, c.sock) // any end of it will do
+		io.Copy(io.Discard, c.sock) // the result does not matter
 	}
 }

@@ -5,7 +5,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// countUnroutable counts messages that no queue was for. The publishers of some get released.
+// countUnroutable counts messages that were routed to no queue. Some of their publishers get the
+// outcome "released".
 func (s *Server) countUnroutable(all, released int64) {
 	if all > 0 {
 		s.counts.unroutable.Add(all)
@@ -14,7 +15,7 @@ func (s *Server) countUnroutable(all, released int64) {
 	}
 }
 
-// countUnroutableOf counts those messages of a commit that no queue was for.
+// countUnroutableOf counts a commit's messages that were routed to no queue.
 func (s *Server) countUnroutableOf(receipts []receipt) {
 	var all, released int64
 	for i := range receipts {

@@ -21,12 +21,12 @@ import (
 // descriptionMax bounds the text of an error, so that it fits into the smallest frame.
 const descriptionMax = 350
 
-// raise returns a *wire.Error, which the client is told as it is.
+// raise returns a *wire.Error, which is sent to the client unchanged.
 func raise(condition, format string, args ...any) error {
 	return wire.Errorf(condition, format, args...)
 }
 
-// explain turns any error into the one that the client is told.
+// explain converts any error to the one that is sent to the client.
 func explain(err error) *wire.Error {
 	e := wire.Error{Condition: conditionOf(err), Description: err.Error()}
 	if known, ok := errors.AsType[*wire.Error](err); ok {
@@ -53,8 +53,8 @@ func describeFull(name string) amqptype.Value {
 	return amqptype.MustParse(amqptype.EndMap(b, mark))
 }
 
-// conditionOf is the one table from errors of the views to conditions. An error that is not in it
-// is the broker's own failure.
+// conditionOf maps the errors of the views to conditions. Any other error is the broker's own
+// failure.
 func conditionOf(err error) string {
 	switch {
 	case errtype.Is[*topic.UnknownError](err), errtype.Is[*exchange.UnknownError](err), errtype.Is[*access.NotFoundError](err):
@@ -91,14 +91,14 @@ func conditionOf(err error) string {
 	return wire.InternalError
 }
 
-// isBrokers reports whether an error is the broker's trouble rather than the client's. Such an
-// error closes the connection, so that the client tries another node.
+// isBrokers reports whether an error is the broker's fault rather than the client's. Such an error
+// closes the connection, so that the client tries another node.
 func isBrokers(e *wire.Error) bool {
 	return e.Condition == wire.ConnectionForced || e.Condition == wire.InternalError
 }
 
 // closeIfFull turns a full disk into an error that closes the connection, because rejecting the
-// message would be final. Routing meets a full disk when it must create a topic or shard.
+// message would be final. Routing encounters a full disk when it must create a topic or shard.
 func closeIfFull(err error) error {
 	if errtype.Is[*logstore.DiskFullError](err) {
 		return raise(wire.ConnectionForced, "the broker's disk is full; send the message again later")
@@ -106,8 +106,8 @@ func closeIfFull(err error) error {
 	return err
 }
 
-// requeueReason says why messages come back after an error, which may be nil. The broker's own
-// troubles do not count against a message's delivery limit.
+// requeueReason returns the requeue reason for messages after an error, which may be nil. The
+// broker's own failures do not count against a message's delivery limit.
 func requeueReason(e *wire.Error) queue.Why {
 	if e != nil && isBrokers(e) {
 		return queue.BrokerClosed

@@ -9,8 +9,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// The filter expressions by which the reader of a stream chooses messages, as in RabbitMQ 4.1. They
-// look at the sections that the reader would get, so they also work on records of other protocols.
+// This file implements the filter expressions with which a stream's reader selects messages, as in
+// RabbitMQ 4.1. They are evaluated on the sections that the reader would get, so they also work on
+// records of other protocols.
 const (
 	filterProperties            = "amqp:properties-filter"
 	filterApplicationProperties = "amqp:application-properties-filter"
@@ -25,11 +26,11 @@ var propertyNames = []string{
 	"absolute-expiry-time", "creation-time", "group-id", "group-sequence", "reply-to-group-id",
 }
 
-// expression is conditions that a message must all meet.
+// expression is a set of conditions that a message must all meet.
 type expression []condition
 
 type condition struct {
-	field int // of the properties section; negative for an application property
+	field int // index in the properties section; negative for an application property
 	name  string
 	want  amqptype.Value
 }
@@ -58,7 +59,8 @@ func (e expression) matches(head *message.Head10) bool {
 	return !slices.ContainsFunc(e, func(c condition) bool { return !c.holds(head.Properties, head.ApplicationProperties) })
 }
 
-// holds tries one condition. Null stands for any value, but an application property must be there.
+// holds evaluates one condition. Null matches any value, but an application property must be
+// present.
 func (c *condition) holds(properties, application amqptype.Value) bool {
 	if c.field < 0 {
 		got := application.Get(c.name)
@@ -71,7 +73,8 @@ func (c *condition) holds(properties, application amqptype.Value) bool {
 	return isLike(fields.Next(), c.want)
 }
 
-// isLike compares integers of any width, and texts with "&p:PREFIX", "&s:SUFFIX" or "&&" for "&".
+// isLike compares integers of any width, and strings with the patterns "&p:PREFIX" and "&s:SUFFIX".
+// "&&" escapes "&".
 func isLike(got, want amqptype.Value) bool {
 	if pattern, ok := want.Text(); ok {
 		text, ok := got.Text()
@@ -93,7 +96,7 @@ func isLike(got, want amqptype.Value) bool {
 		agree(got, want, amqptype.Value.Bool) || agree(got, want, amqptype.Value.Timestamp)
 }
 
-// agree reports whether two values can both be read in one way, and are equal then.
+// agree reports whether two values can both be decoded by the same function, and are then equal.
 func agree[T comparable](a, b amqptype.Value, read func(amqptype.Value) (T, bool)) bool {
 	x, okA := read(a)
 	y, okB := read(b)

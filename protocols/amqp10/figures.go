@@ -7,10 +7,10 @@ import (
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
-// Figures are what the front-end has now, and what it has done since it was made.
+// Figures holds the front-end's statistics: current values, and counters since it was created.
 type Figures struct {
-	Connections, Sessions, Links int64 // now
-	Publishers, Consumers        int64 // links, now
+	Connections, Sessions, Links int64 // currently open
+	Publishers, Consumers        int64 // currently attached links
 
 	HandshakesFailed  int64 // connections that ended before they were open
 	LoginsRefused     int64 // connections refused for their user, password or vhost
@@ -21,7 +21,7 @@ type Figures struct {
 	LinkErrors        int64 // links refused or detached with an error
 	BytesRead         int64
 	BytesWritten      int64
-	Published         int64 // messages taken from publishers
+	Published         int64 // messages received from publishers
 	Confirmed         int64 // messages with the outcome accepted
 	Refused           int64 // messages with the outcome rejected
 	Unroutable        int64 // messages that were routed to no queue
@@ -29,8 +29,8 @@ type Figures struct {
 	Returned          int64 // unroutable messages with the outcome released
 	Delivered         int64 // messages sent to consumers
 	Acknowledged      int64 // messages that consumers accepted
-	Requeued          int64 // messages that consumers gave back
-	Rejected          int64 // messages that consumers rejected for good
+	Requeued          int64 // messages that consumers requeued
+	Rejected          int64 // messages that consumers rejected
 	PublishCommits    int64 // transactions of the log that published
 	SettleCommits     int64 // transactions of the log that settled
 	PublishersBlocked int64 // times that a connection's publishing had to wait
@@ -48,7 +48,7 @@ type counters struct {
 	confirmTimes timing.Histogram
 }
 
-// Figures returns the figures.
+// Figures returns the front-end's current statistics.
 func (s *Server) Figures() Figures {
 	c := &s.counts
 	return Figures{

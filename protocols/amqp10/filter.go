@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/selector"
 )
 
-// RabbitMQ's filters for streams, and the link property that gives a consumer its priority.
+// These are RabbitMQ's stream filters, and the link property that sets a consumer's priority.
 const (
 	filterOffset     = "rabbitmq:stream-offset-spec"
 	filterValues     = "rabbitmq:stream-filter"
@@ -20,7 +20,8 @@ const (
 	propertyPriority = "rabbitmq:priority"
 )
 
-// The filters that have a numeric descriptor. Selectors and no-local are Apache's, which JMS uses.
+// These filters have a numeric descriptor. Selectors and no-local are Apache's filters, which JMS
+// uses.
 const (
 	filterSelector = "apache.org:selector-filter:string"
 	filterNoLocal  = "apache.org:no-local-filter:list"
@@ -35,21 +36,21 @@ var filterCodes = map[string]uint64{
 	filterProperties: codePropertiesFilter, filterApplicationProperties: codeApplicationFilter,
 }
 
-// streamArguments has the consumer argument that each of these filters stands for.
+// streamArguments maps each of these filters to its consumer argument.
 var streamArguments = map[string]string{
 	filterOffset: "x-stream-offset", filterValues: "x-stream-filter", filterUnfiltered: "x-stream-match-unfiltered",
 }
 
 // selection is what the filters and properties of an attach ask for.
 type selection struct {
-	arguments  message.Table // of the consumer
+	arguments  message.Table // the consumer's arguments
 	streamOnly string        // a filter that only the reader of a stream may have, if there is one
 	sieve
-	selector, sql string // as the client has written them; empty for none
+	selector, sql string // as the client wrote them; empty if absent
 	noLocal       bool
 }
 
-// sieve is the filters that a link tries on each message. The zero value passes all.
+// sieve holds the filters that a link applies to each message. The zero value passes every message.
 type sieve struct {
 	expression expression
 	selectors  []*selector.Selector
@@ -72,7 +73,7 @@ func (v *sieve) passes(s *session) bool {
 		!slices.ContainsFunc(v.selectors, func(each *selector.Selector) bool { return !each.Selects(o.selectable) })
 }
 
-// size returns about the bytes of memory that the selectors hold.
+// size returns the approximate memory size of the selectors.
 func (v *sieve) size() (n int) {
 	for _, each := range v.selectors {
 		n += each.Size()
@@ -130,8 +131,8 @@ func (sel *selection) checkFor(name string, streams, browses bool) error {
 	return nil
 }
 
-// selectionOf refuses the filters that are not served, because ignoring one would deliver the wrong
-// messages. A start that is not empty stands in for a missing offset filter.
+// selectionOf refuses the filters that are not supported, because ignoring one would deliver the
+// wrong messages. If start is not empty, it is the default for a missing offset filter.
 func selectionOf(a *wire.Attach, start string) (sel selection, err error) {
 	var b message.TableBuilder
 	for key, filter := range a.Source.Filter.Entries() {
@@ -183,7 +184,7 @@ func selectionOf(a *wire.Attach, start string) (sel selection, err error) {
 	return sel, nil
 }
 
-// lastMillis is the end of the year 9999, the last that RFC 3339 has.
+// lastMillis is the end of the year 9999, the latest time that RFC 3339 can express.
 const lastMillis = 253402300799999
 
 // addArgument adds a filter's value, and reports false if no argument has its type. The queue
@@ -194,7 +195,7 @@ func addArgument(b *message.TableBuilder, name string, v amqptype.Value, mayNest
 	} else if n, ok := v.Int(); ok {
 		b.Int64(name, n)
 	} else if ms, ok := v.Timestamp(); ok {
-		// A table's timestamps have only seconds.
+		// A table's timestamps have a resolution of one second.
 		b.Text(name, time.UnixMilli(min(max(ms, 0), lastMillis)).UTC().Format(time.RFC3339Nano))
 	} else if on, ok := v.Bool(); ok {
 		b.Bool(name, on)

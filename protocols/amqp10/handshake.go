@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	// frameMaxBeforeOpen has room for a token of 64 KiB.
+	// frameMaxBeforeOpen is enough for a token of 64 KiB.
 	frameMaxBeforeOpen = 72 << 10
-	// nameShown is how many bytes of a name that a client has chosen stand in the log.
+	// nameShown is how many bytes of a client-chosen name are logged.
 	nameShown = 100
 
 	vhostPrefix  = "vhost:"
@@ -37,10 +37,10 @@ const (
 // capabilities are offered to every client.
 var capabilities = []string{"ANONYMOUS-RELAY", "LINK_PAIR_V1_0", "DELAYED_DELIVERY", "SHARED-SUBS"}
 
-// errRefused means that the client was turned away before there was a connection to close.
+// errRefused means that the client was refused before there was a connection to close.
 var errRefused = errors.New("the client was refused")
 
-// handshake brings the connection from its first byte to the answer to open.
+// handshake runs the connection from its first byte to the response to open.
 func (c *connection) handshake() error {
 	c.sock.SetReadDeadline(time.Now().Add(c.srv.limits.HandshakeTimeout)) // the read fails too
 	if err := c.negotiate(); err != nil {
@@ -92,7 +92,7 @@ func (c *connection) negotiate() error {
 	return fmt.Errorf("%w: its protocol header after the login is %q", errRefused, header)
 }
 
-// await reads the performative that must come now.
+// await reads the performative that must come next.
 func await[P wire.Performative](c *connection, typ uint8, name string) (p P, err error) {
 	f, err := c.nextFrame(typ)
 	if err != nil {
@@ -106,14 +106,14 @@ func await[P wire.Performative](c *connection, typ uint8, name string) (p P, err
 }
 
 // isBareProton reports whether an open has the defaults of Proton's C library, and names no
-// product. RabbitMQ's Python client sends such a one. It answers every close by connecting again
-// without end, and raises an error only if the socket is closed, which is how RabbitMQ refuses a
-// vhost.
+// product. RabbitMQ's Python client sends such an open. It responds to every close by reconnecting
+// forever, and raises an error only if the socket is closed, which is how RabbitMQ refuses a vhost.
 func isBareProton(open *wire.Open) bool {
 	return open.Properties.Len() == 0 && open.MaxFrameSize == 32<<10 && open.ChannelMax == 1<<15-1
 }
 
-// admit agrees on limits, and lets the client into its vhost. The client is told a *wire.Error.
+// admit negotiates the limits, and authorizes the client for its vhost. A *wire.Error is sent to
+// the client.
 func (c *connection) admit(open *wire.Open) error {
 	limits := &c.srv.limits
 	if obstacle := upgrade.Obstacle(c.srv.o.Store, revision.AMQP10); obstacle != "" {
@@ -130,7 +130,7 @@ func (c *connection) admit(open *wire.Open) error {
 	}
 	c.Listed.SetAbout(about)
 	c.sender = message.Sender{Connection: c.owner, Client: open.ContainerID}
-	if len(open.ContainerID) > nameMax { // each delayed message stores it
+	if len(open.ContainerID) > nameMax { // each delayed message stores the container id
 		c.sender.Client = fmt.Sprintf("%x", sha256.Sum256([]byte(open.ContainerID)))
 	}
 	product, _ := open.Properties.Get("product").Text()
@@ -175,7 +175,7 @@ func (c *connection) describeClient(open *wire.Open) stream.About {
 			b.Text(string(k), string(v))
 		}
 	}
-	if t, err := b.Table(); err == nil { // it fails for a name that is too long to show
+	if t, err := b.Table(); err == nil { // this fails for a name that is too long to show
 		about.Properties = t.Bytes()
 	}
 	return about

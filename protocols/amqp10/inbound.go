@@ -10,33 +10,33 @@ import (
 )
 
 const (
-	// firstCredit is what a link gets while the size of its messages is unknown. A link that does not
+	// firstCredit is a link's credit while the size of its messages is unknown. A link that does not
 	// publish always gets this much.
 	firstCredit = 256
 	// A publishing link gets credit for half of the publish buffer, but within these bounds.
 	creditMin, creditMax = 2, amqpconn.GatheredMax / 2
-	// messageOverhead is what a message counts beside its bytes, so that empty ones are bounded too.
+	// messageOverhead is added to each message's size, so that empty messages are limited too.
 	messageOverhead = 64
-	// unfinishedMax is how many messages of the largest size the links of a connection may have half
-	// sent, counted in bytes.
+	// unfinishedMax limits a connection's partly received messages, as a multiple of the maximum
+	// message size.
 	unfinishedMax = 8
 )
 
-// inbound is the broker's end of a link on which the client sends. It gives credit, and joins
-// frames to messages.
+// inbound is the broker's end of a link on which the client sends. It grants credit, and
+// reassembles messages from frames.
 type inbound struct {
 	l         *link
-	take      func(d *arrival, payload []byte) error // gets each message; an error detaches the link
-	check     func() error                           // of the client's rights; may be nil
-	ended     func(why queue.Why)                    // follows the end of the link; may be nil
+	take      func(d *arrival, payload []byte) error // is called for each message; an error detaches the link
+	check     func() error                           // checks the client's permissions; may be nil
+	ended     func(why queue.Why)                    // is called after the link ends; may be nil
 	publishes bool                                   // the messages go to the connection's publisher
 
 	// count is the delivery-count, and limit its value when the credit is used up. Listings read them.
 	count, limit atomic.Uint32
 	granted      uint32 // the credit after the last grant
-	bytes        int    // of the messages since the last grant
+	bytes        int    // size of the messages since the last grant
 
-	arriving bool // a message is half received
+	arriving bool // a message is partly received
 	arrival  arrival
 	partial  []byte
 }
@@ -44,7 +44,7 @@ type inbound struct {
 // arrival is a delivery from the client.
 type arrival struct {
 	id      uint32
-	settled bool   // the client wants no outcome
+	settled bool   // the delivery is pre-settled, so the client wants no outcome
 	txn     []byte // the id of its transaction, or nil
 }
 
@@ -104,7 +104,7 @@ func (in *inbound) release(why queue.Why) {
 }
 
 func (in *inbound) credit() uint32 {
-	count := in.count.Load() // before the limit, which is never lower
+	count := in.count.Load() // load this before the limit, which is never lower
 	return in.limit.Load() - count
 }
 
@@ -113,7 +113,7 @@ func (in *inbound) sendFlow() {
 }
 
 // grant renews the link's credit, or notes that the link waits for room in the publisher. Credit is
-// never taken back, because some clients miscount then.
+// never withdrawn, because some clients miscount then.
 func (in *inbound) grant() {
 	c, credit := in.l.s.c, firstCredit
 	if in.publishes {
@@ -137,7 +137,7 @@ func (in *inbound) grant() {
 	in.granted, in.bytes = in.credit(), 0
 }
 
-// transfer acts on a frame. A message that comes in one frame is not copied.
+// transfer handles a transfer frame. A message that comes in one frame is not copied.
 func (in *inbound) transfer(t *wire.Transfer, payload []byte) error {
 	if err := in.identify(t); err != nil {
 		return err
@@ -168,7 +168,7 @@ func (in *inbound) transfer(t *wire.Transfer, payload []byte) error {
 	return nil
 }
 
-// identify notes which delivery a frame belongs to. A new one uses up credit.
+// identify notes which delivery a frame belongs to. A new delivery uses up credit.
 func (in *inbound) identify(t *wire.Transfer) error {
 	d := &in.arrival
 	switch {
@@ -227,7 +227,7 @@ func (in *inbound) forgetPartial() {
 	}
 }
 
-// settle tells the outcome of a delivery at once, if the client wants one.
+// settle immediately sends a delivery's outcome, if the client wants one.
 func (in *inbound) settle(d *arrival, outcome wire.State) {
 	if !d.settled {
 		outcome.TxnID = d.txn

@@ -13,32 +13,32 @@ import (
 type unsettled struct {
 	lease    queue.Lease // zero for a stream's message
 	consumer *consumer
-	at       queue.Position // of a stream's message
-	number   int64          // of its delivery, once it is in the ledger
+	at       queue.Position // the position of a stream's message
+	number   int64          // the delivery's number, once it is in the ledger
 }
 
 func (u *unsettled) isStreamed() bool { return u.lease == queue.Lease{} }
 
-// ledger numbers a session's deliveries, and has those that wait for the client's outcome. The
-// messages of browsers need none, and are not kept.
+// ledger numbers a session's deliveries, and holds those that wait for the client's outcome. A
+// browser's messages need no outcome, and are not kept.
 type ledger struct {
-	sent    int64       // deliveries so far; a delivery id is the low half of such a number
-	entries []unsettled // ascending; those that were taken have only their number
+	sent    int64       // number of deliveries so far; a delivery id is the low 32 bits of such a number
+	entries []unsettled // in ascending order; a removed entry keeps only its number
 	taken   int
 	// streamed counts the messages of streams in all ledgers of the connection.
 	streamed *atomic.Int64
-	// skipped spans the messages of streams that were not entered, because too many were unsettled.
+	// skipped is the range of stream messages that were not recorded, because too many were unsettled.
 	// It is nil if there are none.
 	skipped  *numbers
-	returned []numbers // that the broker has taken back; ascending and apart
+	returned []numbers // deliveries that the broker has requeued; ascending and disjoint
 }
 
-// numbers is a range of deliveries, with both ends.
+// numbers is an inclusive range of delivery numbers.
 type numbers struct{ from, to int64 }
 
 func (n numbers) overlaps(other numbers) bool { return n.from <= other.to && other.from <= n.to }
 
-// returnedMax bounds the ranges of returned deliveries. Beyond it the oldest ones are joined.
+// returnedMax limits the ranges of requeued deliveries. Beyond it, the oldest ranges are merged.
 const returnedMax = 256
 
 // ledgerKept bounds the entries whose memory an empty ledger keeps.
@@ -50,8 +50,8 @@ func (g *ledger) nextID() uint32 {
 	return uint32(g.sent - 1)
 }
 
-// enter adds the delivery that got the last id. A stream's messages do not stop their link when
-// they stay unsettled, so a connection's ledgers take them only up to a limit.
+// enter records the delivery that got the last id. Unsettled stream messages do not stop their
+// link, so a connection's ledgers record them only up to a limit.
 func (g *ledger) enter(u unsettled, limit int) {
 	u.number = g.sent - 1
 	if u.isStreamed() && g.streamed.Add(1) > int64(limit) {
@@ -92,12 +92,12 @@ func (g *ledger) take(dst []unsettled, first, last uint32) []unsettled {
 	return dst
 }
 
-// leased drops the messages of streams, whose outcomes change nothing.
+// leased removes the stream messages from a list, because their outcomes have no effect.
 func leased(entries []unsettled) []unsettled {
 	return slices.DeleteFunc(entries, func(u unsettled) bool { return u.isStreamed() })
 }
 
-// takeOf removes the deliveries of a link that ends, and returns those that go back to a queue.
+// takeOf removes the deliveries of a link that ends, and returns those that must be requeued.
 func (g *ledger) takeOf(to *consumer) (all []unsettled) {
 	for i := 0; i < len(g.entries) && (len(all) < to.unsettled || to.origin.Streamed); i++ {
 		if g.entries[i].consumer == to {
@@ -110,8 +110,8 @@ func (g *ledger) takeOf(to *consumer) (all []unsettled) {
 	return all
 }
 
-// returnStreamed takes back what a link has read from a position of its stream on, and will read
-// again.
+// returnStreamed removes a link's deliveries from a stream position on, because the link will read
+// them again.
 func (g *ledger) returnStreamed(to *consumer, from queue.Position) {
 	var all []unsettled
 	for i, e := range g.entries {
@@ -123,8 +123,7 @@ func (g *ledger) returnStreamed(to *consumer, from queue.Position) {
 	g.noteReturned(all)
 }
 
-// noteReturned remembers deliveries that go back to their queue although the client has not said
-// so.
+// noteReturned remembers deliveries that are requeued without an outcome from the client.
 func (g *ledger) noteReturned(entries []unsettled) {
 	if len(entries) == 0 {
 		return
@@ -147,12 +146,12 @@ func (g *ledger) noteReturned(entries []unsettled) {
 	g.returned = slices.Clone(joined[excess:])
 }
 
-// hasReturned reports whether one of the deliveries with these ids may have gone back.
+// hasReturned reports whether one of the deliveries with these ids may have been requeued.
 func (g *ledger) hasReturned(first, last uint32) bool {
 	return slices.ContainsFunc(g.returned, g.numbersOf(first, last).overlaps)
 }
 
-// hasSkipped reports whether one of the deliveries with these ids may never have been entered.
+// hasSkipped reports whether one of the deliveries with these ids may never have been recorded.
 func (g *ledger) hasSkipped(first, last uint32) bool {
 	return g.skipped != nil && g.skipped.overlaps(g.numbersOf(first, last))
 }
@@ -167,7 +166,7 @@ func (g *ledger) remove(i int) (u unsettled) {
 	return u
 }
 
-// compact drops the taken entries once they are the majority.
+// compact drops the removed entries once they are the majority.
 func (g *ledger) compact() {
 	if 2*g.taken <= len(g.entries) {
 		return

@@ -7,30 +7,30 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// link is an AMQP link. The broker answers with the client's handle.
+// link is an AMQP link. The broker uses the same handle as the client.
 type link struct {
 	s        *session
 	handle   uint32
 	name     string
-	address  string            // of the broker's end, for listings; set with end
+	address  string            // the address of the broker's end, for listings; set together with end
 	end      endpoint          // nil if the link was refused
 	answered bool              // the client was told that the link is accepted
-	ownQueue string            // the queue that ends with the link, if any
-	binding  *exchange.Binding // if the link subscribes to an exchange; fixed once it has its end
+	ownQueue string            // the queue that is deleted with the link, if any
+	binding  *exchange.Binding // set if the link subscribes to an exchange; immutable once end is set
 	// subscription is nil unless the link's subscription is durable or shared.
 	subscription *subscription
-	// silent says that the link has ended, and nothing more is written for it. The session's lock
-	// guards it, but the reader, which alone sets it, reads it without.
+	// silent means that the link has ended, and nothing more is written for it. The session's lock
+	// guards it. Only the reader sets it, so the reader may read it without the lock.
 	silent bool
 }
 
 // endpoint is the broker's end of a link. The reader calls its methods, and holds no lock.
 type endpoint interface {
-	// flow acts on the link's part of a flow frame. An error detaches the link.
+	// flow handles the link's part of a flow frame. An error detaches the link.
 	flow(f *wire.Flow) error
-	// recheck follows a change of rights. An error detaches the link.
+	// recheck is called after a permission change. An error detaches the link.
 	recheck() error
-	// release gives back what the link holds. It is called once, when the link is silent.
+	// release releases the link's resources. It is called once, after the link is silenced.
 	release(why queue.Why)
 }
 
@@ -80,8 +80,8 @@ func (l *link) connect(a *wire.Attach) error {
 	return l.attachPublisher(a)
 }
 
-// refusal returns the attach that has no terminus at the broker's end, which says that a detach
-// follows.
+// refusal returns an attach without a terminus at the broker's end, which tells the client that a
+// detach follows.
 func refusal(a *wire.Attach) *wire.Attach {
 	reply := &wire.Attach{Role: !a.Role, SendMode: a.SendMode, ReceiveMode: a.ReceiveMode}
 	if reply.Role == wire.Sender {
@@ -122,8 +122,8 @@ func (l *link) fail(err error) error {
 	return nil
 }
 
-// detach ends the link with an error, unless it has ended. The handle stays in use until the client
-// answers. Only the reader calls it.
+// detach ends the link with an error, unless it has already ended. The handle stays in use until
+// the client answers. Only the reader calls it.
 func (l *link) detach(err error) {
 	if l.silent {
 		return
@@ -135,7 +135,7 @@ func (l *link) detach(err error) {
 	l.s.send(&wire.Detach{Handle: l.handle, Closed: true, Error: c.fitting(e)})
 }
 
-// detach acts on the client's detach.
+// detach handles the client's detach.
 func (s *session) detach(d *wire.Detach) error {
 	l, err := s.link(d.Handle)
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// register shows the connection to operators. The error is a limit's refusal.
+// register adds the connection to the list that operators see. It fails if a connection limit is
+// reached.
 func (c *connection) register() error {
 	l := &c.Listed
 	l.Protocol, l.User, l.Vhost, l.Conn = "AMQP 1-0", c.identity.Name, c.vhost, c.sock
@@ -34,7 +35,7 @@ func (c *connection) describeSessions() []stream.Channel {
 	c.mu.Unlock()
 	all := make([]stream.Channel, len(sessions))
 	for i, s := range sessions {
-		// The channels of 0-9-1 begin at 1, and the API relies on that.
+		// AMQP 0-9-1's channels are numbered from 1, and the API relies on that.
 		all[i] = stream.Channel{Number: int(s.channel) + 1, Confirm: true, Unconfirmed: int(s.unconfirmed.Load())}
 		s.describeLinks(&all[i])
 		s.describeConsumers(&all[i])
@@ -42,7 +43,8 @@ func (c *connection) describeSessions() []stream.Channel {
 	return all
 }
 
-// describeLinks takes one lock at a time, so it has no part in their order.
+// describeLinks describes the session's links. It holds only one lock at a time, so it is outside
+// the lock order.
 func (s *session) describeLinks(d *stream.Channel) {
 	var links []*link
 	s.c.mu.Lock()

@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// errLogged means that a login was refused, and that the log has the reason already.
+// errLogged means that a login was refused, and that the reason is already logged.
 var errLogged = fmt.Errorf("%w during authentication", errRefused)
 
 var errOtherName = errors.New("the token belongs to another user")
@@ -36,7 +36,7 @@ func (c *connection) login() error {
 	if err := c.authenticate(init.Mechanism, init.Response); err != nil {
 		c.srv.counts.loginsRefused.Add(1)
 		outcome := wire.SASLOutcome{Code: wire.SASLAuth}
-		if errors.Is(err, access.ErrUndecided) { // clients never try wrong credentials again
+		if errors.Is(err, access.ErrUndecided) { // clients never retry after wrong credentials
 			outcome.Code = wire.SASLSysTemp
 		}
 		c.write(&outcome)
@@ -68,8 +68,8 @@ func (c *connection) authenticate(mechanism string, response []byte) (err error)
 	return err
 }
 
-// loginAsGuest admits a client without credentials exactly where the well-known ones would admit
-// it.
+// loginAsGuest admits a client without credentials wherever guest's default credentials would be
+// admitted.
 func (c *connection) loginAsGuest() (err error) {
 	client := c.client()
 	client.LocalOnly = true
@@ -88,8 +88,7 @@ func (c *connection) isPresent() bool {
 	})
 }
 
-// enter gives the connection the rights that an identity has in its vhost, and follows their
-// changes.
+// enter gives the connection an identity's permissions in its vhost, and watches them for changes.
 func (c *connection) enter(id access.Identity) error {
 	p, err := c.srv.o.Logins.Table().Enter(id, c.vhost, "")
 	if err != nil {
@@ -100,7 +99,7 @@ func (c *connection) enter(id access.Identity) error {
 	return nil
 }
 
-// renew replaces the connection's token or password. The new rights replace the former ones.
+// renew replaces the connection's token or password. The new permissions replace the old ones.
 func (c *connection) renew(secret string) error {
 	client := access.Client{Protocol: "amqp10", Remote: c.sock.RemoteAddr()}
 	id, err := c.srv.o.Logins.Password(c.identity.Name, secret, client)
@@ -108,7 +107,7 @@ func (c *connection) renew(secret string) error {
 	case errors.Is(err, access.ErrUndecided):
 		return raise(wire.InternalError, "%v; try again", access.ErrUndecided)
 	case err != nil:
-		err = access.ErrCredentials // the log has the cause, which may tell about the issuer
+		err = access.ErrCredentials // the cause is only logged, because it may reveal details about the issuer
 	case id.Name != c.identity.Name:
 		err = errOtherName
 	default:

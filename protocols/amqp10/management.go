@@ -18,7 +18,7 @@ const (
 	repliesWaitingMax = 16 << 10
 )
 
-// The descriptors of the sections of a reply.
+// These are the descriptors of a reply's sections.
 const (
 	propertiesSection            = 0x73
 	applicationPropertiesSection = 0x74
@@ -30,7 +30,7 @@ type replies struct {
 	l       *link
 	credit  linkCredit
 	waiting [][]byte
-	bytes   int // of waiting
+	bytes   int // total size of the waiting replies
 }
 
 func (l *link) attachManagement(a *wire.Attach) error {
@@ -76,7 +76,7 @@ func (l *link) takeRequest(payload []byte) error {
 			return err
 		}
 		if isForbidden(err) {
-			// RabbitMQ ends the session, and its clients make their security exceptions of that.
+			// RabbitMQ ends the session, and its clients turn that into their security exceptions.
 			return sessionError{e}
 		}
 		answer = reply{statusOf(err, e), amqptype.AppendString(nil, validText(e.Description))}

@@ -6,14 +6,14 @@ import (
 )
 
 const (
-	// usualCount is how many sessions a connection, and how many links a session, may have although
-	// the broker's state is at its limit. So clients can still drain and delete queues.
+	// usualCount is how many sessions per connection, and links per session, are allowed even when the
+	// broker's state is at its memory limit. That lets clients still drain and delete queues.
 	usualCount = 4
-	// A session and a link take about so much memory.
+	// These are the approximate memory sizes of a session and a link.
 	sessionBytes, linkBytes = 2 << 10, 2 << 10
 )
 
-// received returns the memory that the messages need which the reader holds.
+// received returns the memory of the messages that the reader holds.
 func (c *connection) received() int { return budget.ForIncoming(c.unfinished + c.transactions.bytes) }
 
 func (c *connection) countReceived() { c.SetReceived(c.received()) }

@@ -14,7 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
-// Options are what the front-end needs.
+// Options configures the front-end.
 type Options struct {
 	Store  *logstore.Store
 	Router *exchange.Router
@@ -22,31 +22,31 @@ type Options struct {
 	Logins access.Logins
 	Limits Limits
 	Quotas *quota.Table // nil: no client is throttled
-	// Clients shows the connections to operators, and may refuse one. It may be nil.
+	// Clients lists the connections for operators, and may refuse a connection. It may be nil.
 	Clients *stream.Registry
 	Inflow  *stream.Inflow // counts what is published; may be nil
 
 	Node    string           // the name of this node
 	Epoch   uint64           // differs between two starts of a node in a cluster
-	Version string           // of the broker
+	Version string           // the broker's version
 	Now     func() time.Time // default time.Now
 	Logger  *slog.Logger     // may be nil
 	log     logging.Printer
 }
 
-// Limits bound what a connection may ask for. They are those of AMQP 0-9-1, whose front-end checks
-// their ranges. A zero field stands for its default.
+// Limits holds the limits of one connection. They are the same as for AMQP 0-9-1, whose front-end
+// checks their ranges. A zero field means its default.
 type Limits struct {
-	FrameMax         int           // bytes of a frame
-	ChannelMax       int           // sessions of a connection
-	Heartbeat        time.Duration // a client may be silent for twice as long; negative: for ever
-	MessageMax       int           // bytes of a message with all its sections
-	PublishBytes     int           // that are published and not yet committed
-	WriteBytes       int           // waiting to be written, beyond which nothing more is delivered
+	FrameMax         int           // maximum frame size
+	ChannelMax       int           // sessions per connection
+	Heartbeat        time.Duration // a client may be silent for twice this long; negative disables the timeout
+	MessageMax       int           // maximum size of a message with all its sections
+	PublishBytes     int           // limit on the bytes that are published but not committed
+	WriteBytes       int           // unwritten bytes above which nothing more is delivered
 	UnackedMax       int           // deliveries that a session may leave unsettled
 	HandshakeTimeout time.Duration // from the protocol header to open
-	WriteTimeout     time.Duration // in which a silent client must take the next 256 KiB
-	CloseTimeout     time.Duration // in which a client must answer close
+	WriteTimeout     time.Duration // time for a silent client to read the next 256 KiB
+	CloseTimeout     time.Duration // time for a client to answer close
 }
 
 func (l Limits) withDefaults() Limits {

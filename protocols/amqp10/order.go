@@ -6,10 +6,10 @@ import "github.com/polylog-broker/polylog/viewlayer/exchange"
 // overtake with a visible result (docs/internals/amqp.md#the-order-of-requests). Only the reader
 // calls the methods in this file.
 
-// settled waits until all that the connection has published and settled so far is committed.
+// settled waits until the connection's publishes and outcomes so far are committed.
 func (c *connection) settled() error { return c.settledPast(c.passesUploads) }
 
-// settledPast is settled, but may leave out the publishes that wait for an upload.
+// settledPast is like settled, but may skip the publishes that wait for an upload.
 func (c *connection) settledPast(uploads bool) error {
 	if err := c.flush(uploads); err != nil {
 		return err
@@ -36,7 +36,7 @@ func (s *session) beforeRequeue() {
 	}
 }
 
-// noteRequeues remembers the queues to which an outcome returns its messages.
+// noteRequeues remembers the queues to which an outcome requeues its messages.
 func (s *session) noteRequeues(how outcome, entries []unsettled) {
 	if how.kind != requeued {
 		return

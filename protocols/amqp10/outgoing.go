@@ -11,50 +11,50 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/selector"
 )
 
-// outgoing is the side of a session that sends messages. The session's lock guards it.
+// outgoing holds the sending state of a session. The session's lock guards it.
 type outgoing struct {
 	holder     *queue.Holder // nil until a consumer is attached
 	consumers  map[*queue.Consumer]*consumer
-	waiting    map[*consumer]struct{} // they have credit, and were refused for another reason
+	waiting    map[*consumer]struct{} // consumers that have credit, but were refused for another reason
 	converter  message.AMQP10
 	selectable *selector.Message // nil until a link has a filter
 
 	ledger    ledger
 	settler   settler
-	unsettled int         // messages whose leases have not ended, wherever they are
+	unsettled int         // messages whose leases have not ended, whether in the ledger or not
 	written   []unsettled // pre-settled messages, until afterSending
 
-	stalled      []transmission // they wait for the client's window, in order
+	stalled      []transmission // messages that wait for the client's window, in order
 	stalledBytes int
-	stalling     *budget.Account // of stalled
+	stalling     *budget.Account // counts the memory of stalled
 }
 
-// transmission is a message on its way into frames.
+// transmission is a message that is being written as frames.
 type transmission struct {
 	l       *link
-	to      *consumer // nil for a reply of the broker's own
+	to      *consumer // nil for the broker's own reply
 	lease   queue.Lease
 	at      queue.Position
 	settled bool
 	begun   bool
-	rest    [3][]byte // of the payload
-	held    int       // bytes of its copy, if it is stalled
+	rest    [3][]byte // the unsent parts of the payload
+	held    int       // size of the message's copy, if it is stalled
 }
 
 func (t *transmission) size() int { return len(t.rest[0]) + len(t.rest[1]) + len(t.rest[2]) }
 
 func (t *transmission) entry() unsettled { return unsettled{lease: t.lease, consumer: t.to, at: t.at} }
 
-// transmitSettled sends a message of the broker's own. The caller has spent the link's credit, and
-// holds the session's lock.
+// transmitSettled sends one of the broker's own messages, pre-settled. The caller has spent the
+// link's credit, and holds the session's lock.
 func (s *session) transmitSettled(l *link, payload []byte) {
 	if !s.silent && !l.silent {
 		s.c.out.End(s.appendOrHold(s.c.out.Begin(), &transmission{l: l, settled: true, rest: [3][]byte{payload}}))
 	}
 }
 
-// appendOrHold appends the frames that the client's window has room for, and keeps a copy of the
-// rest. The session's lock and the writer's are held.
+// appendOrHold appends the frames that fit in the client's window, and keeps a copy of the rest.
+// The caller holds the session's lock and the writer's.
 func (s *session) appendOrHold(b []byte, t *transmission) []byte {
 	o, done := &s.outgoing, false
 	if len(o.stalled) == 0 {
@@ -121,15 +121,15 @@ func (s *session) afterSending() {
 	o.written = o.written[:0]
 }
 
-// windowOpened goes on sending after a flow.
+// windowOpened resumes sending after a flow.
 func (s *session) windowOpened() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sendStalled()
 }
 
-// sendStalled writes what has waited for the client's window, and then lets the consumers go on.
-// The session's lock is held.
+// sendStalled writes the messages that waited for the client's window, and then wakes the
+// consumers. The caller holds the session's lock.
 func (s *session) sendStalled() {
 	o := &s.outgoing
 	for len(o.stalled) > 0 && s.remoteWindow > 0 && !s.silent {
@@ -163,8 +163,8 @@ func (s *session) sendStalled() {
 	}
 }
 
-// dropStalled forgets the stalled messages of a link, or with nil those of all links. It returns
-// the ones that are not in the ledger. The session's lock is held.
+// dropStalled discards the stalled messages of a link, or of all links if it is nil. It returns
+// those that are not in the ledger. The caller holds the session's lock.
 func (s *session) dropStalled(l *link) (unsent []unsettled) {
 	s.outgoing.deleteStalled(func(t *transmission) bool {
 		if l != nil && t.l != l {
@@ -178,8 +178,8 @@ func (s *session) dropStalled(l *link) (unsent []unsettled) {
 	return unsent
 }
 
-// withdrawStalled forgets the unsent messages that the link will read again from its stream, and
-// gives their credit back. The session's lock is held.
+// withdrawStalled discards the unsent messages that the link will read again from its stream, and
+// returns their credit. The caller holds the session's lock.
 func (to *consumer) withdrawStalled(from queue.Position) {
 	to.s.outgoing.deleteStalled(func(t *transmission) bool {
 		if t.to != to || t.begun || t.at.Partition != from.Partition || t.at.Offset < from.Offset {
@@ -192,7 +192,7 @@ func (to *consumer) withdrawStalled(from queue.Position) {
 	to.answerFlow()
 }
 
-// deleteStalled forgets the stalled messages for which f reports true.
+// deleteStalled discards the stalled messages for which f returns true.
 func (o *outgoing) deleteStalled(f func(*transmission) bool) {
 	if len(o.stalled) == 0 {
 		return

@@ -14,12 +14,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// An address without a leading slash may mean a queue or a topic. A topic that is taken for a new
-// queue starves its subscribers, so this file weighs all that the client and the broker know. The
-// rule is: a queue that a client has asked for or consumed from has the name. Otherwise subscribers
-// make it a topic, whether or not Kafka, MQTT or an earlier message has put the name into the log.
+// An address without a leading slash may mean a queue or a topic. A topic that is mistaken for a
+// new queue starves its subscribers, so this file uses everything that the client and the broker
+// know. The name means a queue if a client has asked for that queue or consumed from it. Otherwise
+// it means a topic if it has subscribers, whether or not Kafka, MQTT or an earlier message has
+// created that name in the log.
 
-// kind is what a client says of a plain name, beside the name itself.
+// kind is what a client indicates about a plain name, apart from the name itself.
 type kind uint8
 
 const (
@@ -46,10 +47,10 @@ type naming struct {
 	text     string
 	kind     kind
 	isSource bool
-	key      keying // of the message
+	key      keying // the source of the message's key
 }
 
-// keying says where the key of a message's record comes from. MQTT takes that key for further
+// keying says where the key of a message's record comes from. MQTT treats that key as further
 // levels of its topic.
 type keying uint8
 
@@ -69,19 +70,19 @@ func keyingOf(s *message.Sections) keying {
 	return noKey
 }
 
-// earlier is what the same link has made of a name before.
+// earlier is how the same link resolved a name before.
 type earlier uint8
 
 const (
 	unseen earlier = iota
 	wasQueue
-	wasTopic // the name stays a topic while its subscribers are away
+	wasTopic // the name stays a topic while its subscribers are offline
 )
 
 const virtualTopics = "VirtualTopic."
 
-// resolve returns what an address means now. A name that is in use as it is written keeps its
-// meaning, whatever its form says.
+// resolve returns what an address means now. A name that is already in use literally keeps its
+// meaning, whatever its form suggests.
 func (c *connection) resolve(n naming, before earlier) (address, error) {
 	a, err := parseAddress(n.text, n.kind == saysTopic)
 	if err != nil || strings.HasPrefix(n.text, "/") {
@@ -93,7 +94,7 @@ func (c *connection) resolve(n naming, before earlier) (address, error) {
 	}
 	a.mayChange, meant.mayChange = true, true
 	a.isGuess = a.isQueue() && (n.kind == unsaid || n.kind == hintsTopic)
-	// An older node reads every name as it is written, and senders and receivers must agree.
+	// An older node takes every name literally, and senders and receivers must agree.
 	if !c.srv.o.Store.AllHaveRevision(revision.LinkQueues) {
 		return a, nil
 	}
@@ -119,8 +120,8 @@ func (c *connection) resolve(n naming, before earlier) (address, error) {
 	return meant, nil
 }
 
-// weigh decides between a queue and the topic of its name, for a client that has not said which it
-// means. isTopic says that the name's form or the link's past speaks for the topic.
+// weigh chooses between a queue and the topic of the same name, for a client that has not said
+// which it means. isTopic means that the name's form or the link's history suggests the topic.
 func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, error) {
 	names, name := c.names(), asQueue.key
 	stored := names.Find(name)
@@ -135,7 +136,7 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 	if n.isSource {
 		right = access.Take
 	}
-	if err := c.Rights().Await(func(p *access.Principal) { // a missing answer must not choose the address
+	if err := c.Rights().Await(func(p *access.Principal) { // a missing answer from the login backend must not decide the address
 		if stored == nil {
 			p.May(access.Create|right, access.QueueNamed(name))
 		} else {
@@ -147,8 +148,8 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 	}); err != nil {
 		return asQueue, err
 	}
-	// A new queue would delete what sessions have yet to read, and lock devices out of its level.
-	// So the name becomes what it would be if a device had published first.
+	// A new queue would delete messages that MQTT sessions have not read, and lock devices out of its
+	// level. The name therefore becomes what it would be if a device had published first.
 	if stored == nil && !isTopic && isFirstLevel(name) && names.IsLevelOfFilter(name) &&
 		c.Rights().May(access.Create|right, access.QueueNamed(name)) {
 		var err error
@@ -190,7 +191,7 @@ func isFirstLevel(name string) bool {
 // to the log's topic of that name. MQTT's subscribers of a first level may read that topic.
 func hasOtherReaders(names *exchange.Names, t *topic.Topic, key keying) bool {
 	sessionsRead := isFirstLevel(t.Name) && (t.IsMQTT() || key != noKey && !t.IsClosedToMQTT())
-	// A sender who only names a group still means the subscribers of the very name.
+	// A sender that only sets a group still means the subscribers of exactly that name.
 	return names.HasBindings(t.Name) || !sessionsRead && names.HasSubscribers(t.Name) || key == groupKey && names.IsExactFilter(t.Name)
 }
 
@@ -198,7 +199,7 @@ func mayPublishToTopic(p *access.Principal, key string) bool {
 	return p.May(access.Publish, access.Exchange(topicExchange)) && p.MayUseKey(access.Publish, topicExchange, key)
 }
 
-// isInUse reports whether the log has the name of an address, or a subscription that of its topic.
+// isInUse reports whether an address's name exists in the log, or its topic has a subscription.
 func (c *connection) isInUse(a address) bool {
 	names := c.names()
 	if a.isQueue() {
@@ -216,7 +217,7 @@ func (c *connection) preferBoundQueue(a address) address {
 	return a
 }
 
-// read returns what a plain name means by its form, as Artemis and ActiveMQ Classic have them.
+// read interprets a plain name by its form, following Artemis and ActiveMQ Classic.
 func (n naming) read() (address, error) {
 	name, k := cutScheme(n.text, n.kind)
 	if name == "" || name != n.text && strings.ContainsAny(name, ",?") || strings.Contains(name, ",topic://") {
@@ -224,7 +225,7 @@ func (n naming) read() (address, error) {
 			"the address %.*q must name one queue or topic; lists of destinations and options are not supported", nameShown, n.text)
 	}
 	switch of, q, _ := strings.Cut(name, "::"); {
-	case of == "" || q == "" || k == saysTopic: // a topic's own name may have two colons
+	case of == "" || q == "" || k == saysTopic: // a topic's own name may contain two colons
 	case q == of: // Artemis's full name of a plain queue
 		return address{key: q, declares: true}, nil
 	default:
@@ -271,7 +272,7 @@ func asPattern(name string) string {
 	return name
 }
 
-// meetTopic has a queue warn if a client may have meant the topic of the same name.
+// meetTopic makes a queue warn if a client may have meant the topic of the same name.
 func (c *connection) meetTopic(a address) {
 	if !a.isGuess && !a.isBoth || !c.names().HasSubscribers(a.key) {
 		return
@@ -281,8 +282,8 @@ func (c *connection) meetTopic(a address) {
 	}
 }
 
-// meetQueue is called for a message that has found no subscriber. A receiver that has not said what
-// it means may wait for it in a queue of the topic's name, which then warns.
+// meetQueue is called for a message that has found no subscriber. A receiver that did not say what
+// it meant may be waiting in a queue with the topic's name, and that queue then warns.
 func (c *connection) meetQueue(a address) {
 	if !a.isTopic || c.names().Find(a.key) == nil {
 		return

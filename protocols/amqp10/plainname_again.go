@@ -8,15 +8,15 @@ import (
 )
 
 // A sender to a name in use does not wait for its node to catch up, so the node may not have heard
-// of the name's first subscriber. The commit then routes the message and weighs its name again.
+// of the name's first subscriber. The commit then routes the message and resolves its name again.
 
-// guess is what a message keeps of its address until then.
+// guess holds the parts of a message's address that the commit needs for that.
 type guess struct {
-	isQueue bool // the client has not said what it means, and the node has chosen the queue
+	isQueue bool // the client did not say what it meant, and the node has chosen the queue
 	key     keying
 }
 
-// guess returns the guess for the message that is in the intake.
+// guess returns the guess for the message that is being published.
 func (p *producer) guess() guess {
 	if !p.target.isGuess || !p.target.isQueue() {
 		return guess{}
@@ -24,7 +24,7 @@ func (p *producer) guess() guess {
 	return guess{isQueue: true, key: keyingOf(&p.l.s.c.intake.sections)}
 }
 
-// makeProvisional has the commit check the bindings, which other routes to a queue do not need.
+// makeProvisional makes the commit check the bindings, which other routes to a queue do not need.
 func (c *connection) makeProvisional(g guess, m *message.Published) error {
 	o, t := &c.srv.o, &c.intake
 	if !g.isQueue || !o.Store.IsFollowing() || len(t.route.Queues) != 1 || o.Queues.IsTaken(t.route.Queues[0]) {
@@ -38,8 +38,8 @@ func (c *connection) makeProvisional(g guess, m *message.Published) error {
 	return nil
 }
 
-// weighAgain addresses a message to the subscribers too if weigh would do so by now, and reports
-// whether it has. Any goroutine may call it.
+// weighAgain also addresses a message to the subscribers if weigh would now do so, and reports
+// whether it did. It is safe for concurrent use.
 func (c *connection) weighAgain(g guess, m *message.Published) bool {
 	o := &c.srv.o
 	if !g.isQueue || !o.Store.AllHaveRevision(revision.LinkQueues) {

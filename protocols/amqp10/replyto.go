@@ -11,15 +11,15 @@ import (
 )
 
 // RabbitMQ's direct reply-to is a dynamic source with this capability. As in 0-9-1, it is a hidden
-// queue that needs no right, so a reply is routed like any message, from any node.
+// queue that needs no permission, so a reply is routed like any message, from any node.
 const capabilityVolatile = "rabbitmq:volatile-queue"
 
 func asksForReplies(src *wire.Source) bool {
 	return src.Dynamic && slices.Contains(src.Capabilities, capabilityVolatile)
 }
 
-// replyLinksMax bounds a connection's links for direct replies. Their queues need no right and do
-// not count towards max-queues, so max-connections bounds them with this number.
+// replyLinksMax limits a connection's links for direct replies. Their queues need no permission and
+// do not count toward max-queues, so only this limit and max-connections bound them.
 const replyLinksMax = 256
 
 // declareReplyQueue declares the queue for direct replies, which ends with the link.
@@ -37,8 +37,8 @@ func (l *link) declareReplyQueue() (name string, err error) {
 	return name, err
 }
 
-// describeReplyQueue tells a responder that its requester, of any connection, still waits. It shows
-// nothing of that connection's messages.
+// describeReplyQueue tells a responder that its requester, on any connection, is still waiting. It
+// reveals nothing about that connection's messages.
 func (c *connection) describeReplyQueue(name string) (reply, error) {
 	_, err := c.srv.o.Queues.Declare(c.Waits, queue.Declaration{Namespace: c.vhost, Name: name, Passive: true})
 	if err != nil && !errtype.Is[*queue.LockedError](err) {

@@ -13,20 +13,21 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// Server serves AMQP 1.0 connections. Its methods may be called from any goroutine.
+// Server serves AMQP 1.0 connections. It is safe for concurrent use.
 type Server struct {
 	o       Options
 	limits  Limits
 	counts  counters
-	serial  atomic.Uint64 // of connections, which makes their names unique
+	serial  atomic.Uint64 // counts connections, to make their names unique
 	roster  *stream.Roster[*connection]
 	orphans amqpconn.Orphans
 
-	shadowedLog loglimit.Limiter // of receivers whose topic has the name of a queue
+	shadowedLog loglimit.Limiter // limits the warnings about receivers whose topic has the name of a queue
 
 	soleIdle      time.Duration
 	gatherAcksFor time.Duration // 0 on a single node
-	// refillPatience says how long a publisher waits after a commit that took so long; nil: never.
+	// refillPatience returns how long a publisher waits for more messages after a commit of the given
+	// duration. If it is nil, publishers never wait.
 	refillPatience func(commit time.Duration) time.Duration
 }
 
@@ -50,7 +51,7 @@ func New(o Options) (*Server, error) {
 }
 
 // Handle serves one connection until it ends, and closes it. The caller passes the bytes that it
-// has read from the socket already, and gives them up.
+// has already read from the socket, and must not use them afterwards.
 func (s *Server) Handle(sock net.Conn, read []byte) {
 	c := newConnection(s, sock, read)
 	if !s.roster.Enter(c) {
@@ -63,9 +64,9 @@ func (s *Server) Handle(sock net.Conn, read []byte) {
 	c.run()
 }
 
-// Drain ends all connections and refuses new ones. Each tells the outcomes of what it has taken,
-// closes with amqp:connection:forced and waits for the answer. When ctx ends, Drain cuts off the
-// remaining connections and returns the context's error.
+// Drain closes all connections and refuses new ones. Each connection sends the outcomes of the
+// messages that it has received, closes with amqp:connection:forced, and waits for the response.
+// When ctx ends, Drain closes the remaining sockets and returns the context's error.
 func (s *Server) Drain(ctx context.Context) error {
 	defer s.orphans.Drop()
 	return s.roster.Drain(ctx, func(c *connection) { c.Force("the broker is shutting down") }, (*connection).Cut)

@@ -14,38 +14,38 @@ const (
 	// incomingWindow is the number of transfer frames that a client may send ahead. It is renewed as
 	// frames are read, because link credit and the socket bound the memory.
 	incomingWindow = 1 << 20
-	// handleMax is the highest handle of a link.
+	// handleMax is the highest link handle.
 	handleMax = 4095
 )
 
-// session is an AMQP session. The broker answers on the client's channel number.
+// session is an AMQP session. The broker uses the same channel number as the client.
 type session struct {
 	c         *connection
 	channel   uint16
 	handleMax uint32
-	links     map[uint32]*link // changes through connection.show
-	last      *link            // that the last transfer was for
+	links     map[uint32]*link // changed only through connection.show
+	last      *link            // the link of the last transfer
 	released  bool
 	leaves    bool // the client has ended the session or the connection without an error
 	requeues  amqpconn.Requeues
-	order     amqpconn.Order // of its publishes
+	order     amqpconn.Order // orders the session's publishes
 	barrier   amqpconn.Barrier
 	putOff    *putOff // nil unless a request waits for uploads
 
 	nextIncomingID atomic.Uint32 // the transfer-id of the client's next frame
 	sinceWindow    int           // transfer frames since the reader renewed the window
-	unconfirmed    atomic.Int64  // published messages whose outcome is due
+	unconfirmed    atomic.Int64  // published messages whose outcome is not sent yet
 
-	// mu orders the session's frames, and guards what follows. Only the reader sets silent, so it
-	// reads that field without the lock.
+	// mu orders the session's frames, and guards the following fields. Only the reader sets silent, so
+	// it reads that field without the lock.
 	mu             sync.Mutex
 	silent         bool   // the session has ended, and nothing more is written for it
 	nextOutgoingID uint32 // the transfer-id of the broker's next frame
-	remoteWindow   uint32 // transfer frames that the client still takes
+	remoteWindow   uint32 // transfer frames that the client still accepts
 	outgoing       outgoing
 }
 
-// begin acts on a begin frame.
+// begin handles a begin frame.
 func (c *connection) begin(channel uint16, b *wire.Begin) error {
 	switch {
 	case channel > c.channelMax:
@@ -75,7 +75,7 @@ func (c *connection) begin(channel uint16, b *wire.Begin) error {
 	return nil
 }
 
-// take acts on a frame of the session. The caller passes the error to fail.
+// take handles a frame of the session. The caller passes the error to fail.
 func (s *session) take(f frame) error {
 	if end, ends := f.performative.(*wire.End); ends {
 		s.leaves = end.Error == nil
@@ -83,7 +83,7 @@ func (s *session) take(f frame) error {
 		s.forget()
 		return nil
 	}
-	if s.silent { // the frame has crossed the broker's end
+	if s.silent { // the frame crossed the broker's end frame
 		s.c.transactions.doom(transactionOf(f), errCrossed)
 		return nil
 	}
@@ -113,7 +113,7 @@ func (s *session) perform(f frame) error {
 		return s.transfer(p, f.payload)
 	case *wire.Disposition:
 		if p.Role == wire.Sender {
-			return nil // the broker settles first, so it has forgotten these deliveries
+			return nil // the broker settles first, so it no longer tracks these deliveries
 		}
 		return s.disposition(p)
 	case *wire.Flow:
@@ -145,7 +145,8 @@ func (s *session) fail(err error) error {
 	return nil
 }
 
-// end gives back what the session holds, and sends end. The session stays until the client's end.
+// end releases the session's resources, and sends end. The session remains until the client's end
+// arrives.
 func (s *session) end(e *wire.Error) {
 	if s.silent {
 		return
@@ -164,8 +165,9 @@ func (s *session) end(e *wire.Error) {
 	}
 }
 
-// unstored returns the error for the client's end if a message of the session is dropped or still
-// blocked. For pre-settled messages, a clean end is the client's only sign of success.
+// unstored returns the error for the response to the client's end, if a message of the session is
+// dropped or still blocked. For pre-settled messages, a clean end is the client's only sign of
+// success.
 func (s *session) unstored() *wire.Error {
 	err := s.barrier.Loss()
 	if err == nil && s.c.trusts {
@@ -186,7 +188,7 @@ func (s *session) forget() {
 	c.srv.o.Clients.CloseChannel(&c.Listed)
 }
 
-// silence stops the frames of the session.
+// silence stops all further frames of the session.
 func (s *session) silence() {
 	s.mu.Lock()
 	s.silent = true
@@ -208,7 +210,7 @@ func (s *session) release(why queue.Why) {
 
 func (s *session) flow(f *wire.Flow) error {
 	s.mu.Lock()
-	// Frames that the client has not counted yet use up its window. The first one has the id 0.
+	// Frames that the client has not counted yet use up its window. The first frame has the id 0.
 	inFlight := s.nextOutgoingID - f.NextIncomingID.Value
 	s.remoteWindow = f.IncomingWindow - min(inFlight, f.IncomingWindow)
 	s.mu.Unlock()
@@ -244,7 +246,7 @@ func (s *session) transfer(t *wire.Transfer, payload []byte) (err error) {
 	}
 	if l.silent {
 		s.c.transactions.doom(t.State.TxnID, errCrossed)
-		return nil // the frame has crossed the broker's detach
+		return nil // the frame crossed the broker's detach
 	}
 	in, ok := l.end.(*inbound)
 	if !ok {

@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
-// runEvents does the work that was posted, and turns its error into what the client is told.
+// runEvents runs the posted work, and converts its error to the one that is sent to the client.
 func (c *connection) runEvents() error {
 	if err := c.RunEvents(); err != nil {
 		return explain(err)
@@ -30,20 +30,20 @@ func (r *socketReader) Read(p []byte) (int, error) {
 		return n, nil
 	}
 	c.flushInflow()
-	if err := c.out.Await(); err != nil { // a client that takes no answers is not read on
+	if err := c.out.Await(); err != nil { // stop reading from a client that does not read its responses
 		return 0, err
 	}
 	return c.Receive(p)
 }
 
-// NoteAlive keeps the broker from giving up a client that sends, or whose frames are not being
-// read.
+// NoteAlive keeps the broker from timing out a client that is still sending, or whose frames the
+// broker is not reading.
 func (c *connection) NoteAlive() {
 	c.alive.Store(int64(timing.Now()))
 	c.out.Alive(2 * c.srv.limits.Heartbeat)
 }
 
-// A pulse beats at most and at least so often, whatever idle timeout the client has.
+// These are the limits of the heartbeat interval, whatever the client's idle timeout.
 const pulseMin, pulseMax = 25 * time.Millisecond, 30 * time.Second
 
 // startPulse sends empty frames to a client with this idle timeout, which is 0 if it has none.

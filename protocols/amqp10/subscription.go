@@ -15,7 +15,7 @@ import (
 )
 
 // A durable or shared subscription of JMS is a queue with a binding. The queue's name says whose
-// subscription it is, and its arguments say what it was made for, so no other state exists.
+// subscription it is, and its arguments hold its definition, so no other state exists.
 //
 // A link declares the queue, consumes, and only then binds. A queue is replaced only while it has
 // no consumer, so the binding cannot reach the queue of a subscription that another link has
@@ -25,13 +25,12 @@ import (
 type subscription struct {
 	subscriptionID
 	definition
-	// recovered says that the attach had no source. Such a link makes and changes nothing.
+	// recovered means that the attach had no source. Such a link creates and changes nothing.
 	recovered bool
-	queue     *queue.Queue // that has the name; its definition is checked before it is read
+	queue     *queue.Queue // the queue with the subscription's name; its definition is checked before it is read
 }
 
-// errReplaced means that the queue of a subscription was deleted, and the attach has to begin
-// again.
+// errReplaced means that the queue of a subscription was deleted, and the attach must be retried.
 var errReplaced = raise(wire.ResourceLocked, "other clients keep changing the subscription; try again")
 
 // isDurable reports whether a source asks to outlive its link.
@@ -39,8 +38,8 @@ func isDurable(src *wire.Source) bool { return src.Durable > 0 || src.ExpiryPoli
 
 func isShared(src *wire.Source) bool { return slices.Contains(src.Capabilities, capabilityShared) }
 
-// recoverSubscription gives an attach without a source that of the durable subscription which has
-// the link's name. JMS unsubscribes by closing such a link.
+// recoverSubscription handles an attach without a source, by using the source of the durable
+// subscription with the link's name. JMS unsubscribes by closing such a link.
 func (l *link) recoverSubscription(a *wire.Attach) error {
 	c := l.s.c
 	id := l.subscriptionID(slices.Contains(a.Desired, capabilityGlobal), a.Desired)
@@ -87,7 +86,8 @@ func (l *link) describeSubscription(a address, src *wire.Source, sel *selection)
 }
 
 // openSubscription returns the queue of a durable or shared subscription, which it declares or
-// replaces if needed. It checks the rights and the binding first, so a refusal destroys nothing.
+// replaces if needed. It checks the permissions and the binding first, so a refusal destroys
+// nothing.
 func (l *link) openSubscription(a address, src *wire.Source, sel *selection) (string, error) {
 	if err := l.describeSubscription(a, src, sel); err != nil {
 		return "", err
@@ -137,9 +137,9 @@ func (l *link) allowBinding() error {
 	return router.CheckBinding(c.Waits, *l.binding)
 }
 
-// declareSubscription declares the queue of the link's subscription. In a cluster that of a
-// volatile one is durable too: a transient queue would end with its node while other nodes have
-// consumers.
+// declareSubscription declares the queue of the link's subscription. In a cluster, even a volatile
+// subscription's queue is durable, because a transient queue would be deleted with its node while
+// other nodes have consumers.
 func (l *link) declareSubscription() (*queue.Queue, error) {
 	c, sub, name := l.s.c, l.subscription, l.binding.Destination
 	arguments, err := sub.arguments()
@@ -155,7 +155,7 @@ func (l *link) declareSubscription() (*queue.Queue, error) {
 }
 
 // deleteSubscription deletes the queue of the link's subscription with its messages, unless the
-// queue is in use. The purpose is for the error.
+// queue is in use. purpose is used in the error message.
 func (l *link) deleteSubscription(purpose string) error {
 	c, sub := l.s.c, l.subscription
 	if err := c.Rights().Allow(access.Delete, access.Topic(sub.queue.Topic())); err != nil {
@@ -168,7 +168,7 @@ func (l *link) deleteSubscription(purpose string) error {
 	return err
 }
 
-// bindSubscription makes the binding of a subscription that the link has begun to consume.
+// bindSubscription creates the binding of a subscription, after the link has started to consume.
 func (l *link) bindSubscription() error {
 	if c := l.s.c; l.subscription != nil && !l.subscription.recovered {
 		return c.srv.o.Router.Bind(c.Waits, *l.binding)
@@ -183,7 +183,7 @@ func (l *link) mayTryAgain(err error) bool {
 		(errors.Is(err, errReplaced) || errtype.Is[*queue.GoneError](err) || errtype.Is[*topic.UnknownError](err))
 }
 
-// explain puts the error of a consumer in the words of its subscription, which may be nil.
+// explain rewords a consumer's error in terms of its subscription, which may be nil.
 func (sub *subscription) explain(err error) error {
 	if sub != nil && errtype.Is[*queue.ExclusiveError](err) {
 		return raise(wire.ResourceLocked, "%v has a subscriber already: %v", sub.subscriptionID, err)
@@ -191,8 +191,8 @@ func (sub *subscription) explain(err error) error {
 	return err
 }
 
-// unsubscribe follows the client's closing of a link, which ends a durable subscription. A client
-// that wants to keep the subscription detaches without closing.
+// unsubscribe deletes a durable subscription when the client closes its link. A client that wants
+// to keep the subscription detaches without closing.
 func (l *link) unsubscribe() error {
 	if l.subscription == nil || l.subscription.volatile {
 		return nil
@@ -204,15 +204,15 @@ func (c *connection) mayUnsubscribe(name string) bool {
 	return c.srv.o.Queues.Allow(c.Rights(), access.Delete, name) == nil
 }
 
-// mayOnlyUnsubscribe reports whether an attach without a source has failed for a right that ending
-// its subscription does not need. Else a user who has lost a topic could not stop its queue from
-// growing.
+// mayOnlyUnsubscribe reports whether an attach without a source has failed for a permission that
+// unsubscribing does not need. Otherwise a user who has lost access to a topic could not stop its
+// queue from growing.
 func (l *link) mayOnlyUnsubscribe(err error) bool {
 	sub := l.subscription
 	return sub != nil && sub.recovered && errtype.Is[*access.RefusedError](err) && l.s.c.mayUnsubscribe(sub.queueName())
 }
 
-// unreadable is the end of a link that may be closed, but gets its refusal if it asks for messages.
+// unreadable is the endpoint of a link that may be closed, but is refused if it asks for messages.
 type unreadable struct{ refusal error }
 
 func (u unreadable) flow(f *wire.Flow) error {

@@ -9,23 +9,23 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 )
 
-// The capabilities of a source by which JMS asks for a shared subscription, and for one without a
-// client id.
+// With these source capabilities, JMS asks for a shared subscription, and for one without a client
+// id.
 const capabilityShared, capabilityGlobal = "shared", "global"
 
-// readableMax bounds the readable part of a queue's name, so that Kafka has room for it and a
-// digest.
+// readableMax bounds the readable part of a queue's name, so that it and a digest fit in a Kafka
+// topic name.
 const readableMax = 200
 
-// subscriptionID is what tells a subscription from all others of its vhost.
+// subscriptionID identifies a subscription within its vhost.
 type subscriptionID struct {
 	client, name string
-	global       bool // it belongs to no client id
-	volatile     bool // it ends with its last consumer
+	global       bool // the subscription belongs to no client id
+	volatile     bool // the subscription is deleted with its last consumer
 }
 
 // subscriptionID returns the id of the durable subscription that the link names. The links of a
-// shared subscription differ behind a bar, because AMQP wants their names to be unique.
+// shared subscription have different suffixes after a "|", because AMQP requires unique link names.
 func (l *link) subscriptionID(shared bool, capabilities []string) subscriptionID {
 	id := subscriptionID{client: l.s.c.sender.Client, name: l.name}
 	if shared {
@@ -39,8 +39,8 @@ func (l *link) subscriptionID(shared bool, capabilities []string) subscriptionID
 
 var escapeClient = strings.NewReplacer("%", "%25", ".", "%2E")
 
-// queueName returns the name of the subscription's queue, which no other subscription has. Stored
-// subscriptions are found by it, so the form must never change.
+// queueName returns the unique name of the subscription's queue. Stored subscriptions are found by
+// this name, so its format must never change.
 func (id subscriptionID) queueName() string {
 	kind, rest := "client", escapeClient.Replace(id.client)+"."+id.name
 	if id.global {

@@ -25,7 +25,7 @@ func (p *producer) noteFound() {
 	p.known[maphash.String(knownSeed, p.target.key)] = struct{}{}
 }
 
-// target is an address with its names as messages carry them.
+// target is an address, with its names in the form that messages use.
 type target struct {
 	address
 	exchangeBytes, keyBytes []byte
@@ -33,7 +33,7 @@ type target struct {
 
 func newTarget(a address) target { return target{a, []byte(a.exchange), []byte(a.key)} }
 
-// aim makes what an address means now the producer's target.
+// aim resolves an address, and makes the result the producer's target.
 func (p *producer) aim(c *connection, n naming) error {
 	hash := maphash.String(knownSeed, n.text) + uint64(n.kind)
 	a, err := c.resolve(n, p.resolved[hash])
@@ -66,11 +66,11 @@ func (p *producer) isOutdated() bool {
 	return t.mayChange && (!t.isQueue() || t.isGuess && p.l.s.c.names().HasSubscribers(t.key))
 }
 
-// The values of the annotation x-opt-jms-dest that mean a topic, and that of Artemis's
-// x-opt-routing-type.
+// These are the values of the annotation x-opt-jms-dest that mean a topic, and the equivalent value
+// of Artemis's x-opt-routing-type.
 const jmsTopic, jmsTemporaryTopic, multicast = 1, 3, 0
 
-// kindOfMessage returns what a message's annotations say of its address.
+// kindOfMessage returns what a message's annotations indicate about its address.
 func kindOfMessage(s *message.Sections) kind {
 	dest, hasDest := s.MessageAnnotations.Get("x-opt-jms-dest").Int()
 	if dest == jmsTopic || dest == jmsTemporaryTopic {
@@ -79,7 +79,7 @@ func kindOfMessage(s *message.Sections) kind {
 		return saysQueue
 	}
 	routing, hasRouting := s.MessageAnnotations.Get("x-opt-routing-type").Int()
-	words, hasWords := s.MessageAnnotations.Get("x-opt-to-type").Text() // of older JMS clients
+	words, hasWords := s.MessageAnnotations.Get("x-opt-to-type").Text() // older JMS clients use this annotation
 	switch {
 	case hasRouting && routing == multicast, bytes.Contains(words, []byte("topic")):
 		return hintsTopic
@@ -89,9 +89,9 @@ func kindOfMessage(s *message.Sections) kind {
 	return unsaid
 }
 
-// kindOfDestination returns what a relay's message says of its address, and whether that may be
-// the name of a new queue. A message that the broker has delivered before still has the annotation
-// for its former address, unless a JMS client has sent it on.
+// kindOfDestination returns what a relay's message indicates about its address, and whether that
+// may be the name of a new queue. A message that the broker has delivered before still has the
+// annotation for its former address, unless a JMS client has forwarded it.
 func (p *producer) kindOfDestination(s *message.Sections) (_ kind, mayDeclare bool) {
 	k := kindOfMessage(s)
 	if k == unsaid {
@@ -106,7 +106,7 @@ func (p *producer) kindOfDestination(s *message.Sections) (_ kind, mayDeclare bo
 	return p.kind, k != saysTopic
 }
 
-// aimAt gives the producer the target of a message.
+// aimAt sets the producer's target from a message's address.
 func (p *producer) aimAt(s *message.Sections) error {
 	n, mayDeclare := p.named, true
 	if p.relays {
@@ -128,7 +128,7 @@ func (p *producer) aimAt(s *message.Sections) error {
 	case t.declares && !mayDeclare:
 		t.declares, p.named = false, naming{}
 	case t.declares && t.isGuess && c.names().Find(t.key) == nil && c.names().HasSubscribers(t.key):
-		// The subscribers get the message that declares the queue too.
+		// The subscribers also get the message that declares the queue.
 		if err := c.openTarget(t.address); err != nil {
 			return err
 		}

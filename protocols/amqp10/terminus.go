@@ -15,14 +15,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// drawName returns a name that nobody has.
+// drawName generates a unique random name.
 func drawName(prefix string) string {
 	var b [16]byte
 	rand.Read(b[:]) // crypto/rand does not fail
 	return prefix + base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// declare declares a queue in the connection's vhost, if the client may.
+// declare declares a queue in the connection's vhost, if the client has the permission.
 func (c *connection) declare(d queue.Declaration) (queue.Status, error) {
 	d.Namespace, d.Owner = c.vhost, c.owner
 	if err := c.srv.o.Queues.AllowDeclare(c.Rights(), &d); err != nil {
@@ -49,7 +49,7 @@ func (c *connection) findQueue(a address, why queue.Purpose) error {
 }
 
 // sourceQueue returns the queue that a receiver reads. A dynamic source gets a queue that ends with
-// the link. The caller checks the right to consume.
+// the link. The caller checks the permission to consume.
 func (l *link) sourceQueue(src *wire.Source, sel *selection) (name string, err error) {
 	if asksForReplies(src) {
 		return l.declareReplyQueue()
@@ -86,8 +86,9 @@ func (c *connection) feedOf(a address) exchange.Binding {
 	return exchange.Binding{Namespace: c.vhost, Source: topicExchange, Destination: a.key, Key: a.feed}
 }
 
-// bindFeed binds a queue to the topic in its name, if the broker has declared it for that. Each
-// receiver looks, because a sender or a crash may have left the queue without its binding.
+// bindFeed binds a queue to the topic in its name, if the broker declared the queue for that topic.
+// Each receiver checks this, because a sender or a crash may have left the queue without its
+// binding.
 func (c *connection) bindFeed(a address) error {
 	if a.feed == "" {
 		return nil
@@ -101,7 +102,7 @@ func (c *connection) bindFeed(a address) error {
 		return nil
 	}
 	if err := o.Router.AllowBinding(c.Waits, c.Rights(), c.feedOf(a)); errtype.Is[*access.RefusedError](err) && strings.Contains(a.key, "::") {
-		// The name may be that of an ordinary queue, which needs no such right.
+		// The name may be that of an ordinary queue, which needs no such permission.
 		o.log.Warnf("connection %s: cannot bind the queue %.*q to the topic that its name refers to: %v", c.Name, nameShown, a.key, err)
 		return nil
 	} else if err != nil {
@@ -118,8 +119,8 @@ func (c *connection) declarationOf(a address, why queue.Purpose) queue.Declarati
 	return queue.Declaration{Namespace: c.vhost, Name: a.key, Durable: true, Purpose: why}
 }
 
-// checkNewSource refuses a receiver of a missing queue for what would refuse it once the queue is
-// declared, so that the refusal leaves no queue behind.
+// checkNewSource runs, for a missing queue, the checks that could refuse its receiver. A refusal
+// then leaves no queue behind.
 func (c *connection) checkNewSource(a address, src *wire.Source, sel *selection) error {
 	queues, d := c.srv.o.Queues, c.declarationOf(a, queue.ForLink)
 	if _, err := queues.Find(c.vhost, a.key, c.owner); !errtype.Is[*topic.UnknownError](err) {
@@ -136,7 +137,7 @@ func (c *connection) checkNewSource(a address, src *wire.Source, sel *selection)
 	return cmp.Or(queues.Allow(c.Rights(), needs, a.key), err, sel.checkFor(a.key, streams, browses))
 }
 
-// subscribe binds a queue of the link's own to an exchange.
+// subscribe binds the link's own queue to an exchange.
 func (l *link) subscribe(a address, src *wire.Source, sel *selection) (name string, err error) {
 	if name, err = l.declareOwnQueue(&src.Terminus, queue.ForSubscription); err != nil {
 		return "", err
@@ -160,7 +161,7 @@ func (l *link) declareOwnQueue(t *wire.Terminus, why queue.Purpose) (name string
 	}
 	prefix := drawnPrefix
 	if why == queue.ForSubscription {
-		prefix += "jms." // so that a policy can tell it from the temporary queues
+		prefix += "jms." // so that a policy can distinguish it from temporary queues
 	}
 	name = drawName(prefix)
 	if _, err := l.s.c.declare(queue.Declaration{Name: name, Exclusive: true, ServerNamed: true, Purpose: why}); err != nil {
@@ -170,7 +171,7 @@ func (l *link) declareOwnQueue(t *wire.Terminus, why queue.Purpose) (name string
 	return name, nil
 }
 
-// deleteOwnQueue follows the end of a link whose connection goes on.
+// deleteOwnQueue deletes the link's queue when the link ends and its connection stays open.
 func (l *link) deleteOwnQueue() {
 	c, name := l.s.c, l.ownQueue
 	if name == "" {

@@ -19,7 +19,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The statuses of replies, as in HTTP.
+// These are the statuses of replies, as in HTTP.
 const (
 	statusOK         = "200"
 	statusCreated    = "201"
@@ -30,7 +30,7 @@ const (
 	statusConflict   = "409"
 )
 
-// isForbidden reports whether an error is about the client's rights or credentials.
+// isForbidden reports whether an error is about the client's permissions or credentials.
 func isForbidden(err error) bool {
 	e, isRaised := errors.AsType[*wire.Error](err)
 	return errtype.Is[*access.RefusedError](err) || isRaised && e.Condition == wire.UnauthorizedAccess
@@ -49,7 +49,8 @@ func statusOf(err error, e *wire.Error) string {
 	return statusBadRequest
 }
 
-// manage serves a request to the management node, with the rights that 0-9-1 asks for.
+// manage serves a request to the management node, with the same permissions that AMQP 0-9-1
+// requires.
 func (c *connection) manage(method, target string, body amqptype.Value) (reply, error) {
 	path, query, _ := strings.Cut(target, "?")
 	resource, rest, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
@@ -65,7 +66,7 @@ func (c *connection) manage(method, target string, body amqptype.Value) (reply, 
 	if below != "" {
 		route += "/" + below
 	}
-	if query != "" && route != "GET /bindings" { // it may be a condition, such as if-empty
+	if query != "" && route != "GET /bindings" { // the query may be a condition, such as if-empty
 		return reply{}, raise(wire.NotImplemented, "the request %.*q takes no query", nameShown, method+" "+path)
 	}
 	if resource != "auth" {
@@ -134,7 +135,7 @@ func readBody(body amqptype.Value, fields map[string]any) (err error) {
 	return nil
 }
 
-// validText returns a text that a string may hold. AMQP 0-9-1 takes any bytes as a name.
+// validText converts a name to valid UTF-8, because AMQP 0-9-1 accepts any bytes as a name.
 func validText(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
 
 func appendText(dst []byte, name, text string) []byte {
@@ -269,7 +270,8 @@ func (c *connection) postBinding(body amqptype.Value) error {
 	return c.srv.o.Router.Bind(c.Waits, b)
 }
 
-// findBindings returns the bindings that have the ends and the key in a query, with any arguments.
+// findBindings returns the bindings with the source, destination and key in a query, whatever their
+// arguments.
 func (c *connection) findBindings(query url.Values) ([]exchange.Binding, error) {
 	wanted, err := c.allowedBinding(bindingEnds{query.Get("src"), query.Get("dstq"), query.Get("dste"), query.Get("key")})
 	if err == nil && c.srv.o.Store.IsFollowing() {
@@ -306,8 +308,8 @@ func (c *connection) getBindings(query string) (reply, error) {
 	return reply{statusOK, amqptype.EndList(b, list)}, err
 }
 
-// argumentsID tells the bindings with the same ends and key apart. It is empty without arguments,
-// and clients count on that.
+// argumentsID distinguishes the bindings with the same source, destination and key. It is empty
+// without arguments, and clients rely on that.
 func argumentsID(arguments message.Table) string {
 	if arguments.IsEmpty() {
 		return ""
@@ -321,7 +323,7 @@ func (c *connection) deleteBinding(location string) error {
 	values := url.Values{}
 	for part := range strings.SplitSeq(location, ";") {
 		name, escaped, _ := strings.Cut(part, "=")
-		value, _ := url.PathUnescape(escaped) // manage has checked the whole
+		value, _ := url.PathUnescape(escaped) // manage has validated the whole path
 		values.Set(name, value)
 	}
 	found, err := c.findBindings(values)

@@ -7,11 +7,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// emptiedStep is how often a subscription without a binding looks whether its queue is empty.
+// emptiedStep is how often a subscription without a binding checks whether its queue is empty.
 const emptiedStep = time.Second
 
 // watchBinding detaches a subscription to an exchange once nothing more can arrive, and the client
-// has settled all that did. The link's queue ends with it, so an earlier detach would lose
+// has settled every message. The queue is deleted with the link, so an earlier detach would lose
 // messages.
 func (to *consumer) watchBinding(exchange string) {
 	router := to.s.c.srv.o.Router

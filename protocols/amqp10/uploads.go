@@ -6,22 +6,22 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 )
 
-// A request waits for earlier publishes, and those for direct queues wait for an upload. The reader
-// puts such a request off, so that the other sessions go on. Flows of its own session are kept
-// behind it, because clients give credit without waiting for the attach's answer. Any other frame
-// of the session waits for it.
+// A request waits for earlier publishes, and publishes to direct queues wait for an upload. The
+// reader defers such a request, so that the other sessions continue. Flows of the same session are
+// queued behind it, because clients grant credit without waiting for the attach response. Any other
+// frame of the session waits for it.
 
-// putOffMax bounds the bytes of a session's frames that are put off, because no budget counts them.
+// putOffMax limits the size of a session's deferred frames, because no budget counts them.
 const putOffMax = 4 << 10
 
-// putOff is a request that waits for uploads, and the flows behind it.
+// putOff is a deferred request, which waits for uploads, with the flows that follow it.
 type putOff struct {
 	frames []frame
 	bytes  int
 	await  func() (ended bool)
 }
 
-// request acts on a frame of the session, now or after the uploads that it follows. The error ends
+// request handles a session's frame, either now or after the uploads that precede it. An error ends
 // the connection.
 func (s *session) request(f frame) error {
 	if r := s.putOff; r != nil {
@@ -43,7 +43,7 @@ func (s *session) request(f frame) error {
 		return s.takePast(await == nil, f)
 	}
 	if _, ends := f.performative.(*wire.End); ends {
-		s.releaseConsumers() // the client drops what is delivered from now on
+		s.releaseConsumers() // the client discards any further deliveries
 	}
 	s.putOff = r
 	c.awaiting.Go(func() {
@@ -58,8 +58,8 @@ func (s *session) request(f frame) error {
 	return nil
 }
 
-// uploadsBefore reports whether a frame is a request that waits for publishes. The function waits
-// for the uploads that it must follow, and is nil if there are none.
+// uploadsBefore reports whether a frame is a request that waits for publishes. The returned
+// function waits for the uploads that precede the request, and is nil if there are none.
 func (s *session) uploadsBefore(f frame) (await func() (ended bool), waits bool) {
 	publisher := &s.c.publisher
 	if s.silent {
@@ -78,7 +78,7 @@ func (s *session) uploadsBefore(f frame) (await func() (ended bool), waits bool)
 		if p.Role == wire.Receiver {
 			return publisher.Uploads(nil), true
 		}
-	case *wire.Detach: // it cannot show the messages of other sessions, and neither can an end
+	case *wire.Detach: // neither a detach nor an end can reveal other sessions' messages
 		if l := s.links[p.Handle]; l != nil && l.publishes() {
 			return publisher.Uploads(&s.order), true
 		}
@@ -96,12 +96,12 @@ func (r *putOff) add(f frame) bool {
 		return false
 	}
 	f.body = bytes.Clone(f.body)
-	f.performative, f.payload, _ = new(wire.Decoder).Decode(f.body) // it was decoded before
+	f.performative, f.payload, _ = new(wire.Decoder).Decode(f.body) // the frame was already decoded once
 	r.frames, r.bytes = append(r.frames, f), r.bytes+len(f.body)
 	return true
 }
 
-// resume acts on the frames that the session has put off, if any. The error ends the connection.
+// resume handles the session's deferred frames, if any. An error ends the connection.
 func (s *session) resume() error {
 	r := s.putOff
 	if r == nil {
@@ -119,14 +119,15 @@ func (s *session) resume() error {
 	return nil
 }
 
-// takePast acts on a request, which waits for no upload if those that it follows have ended.
+// takePast handles a request. The request waits for no upload if the uploads that preceded it have
+// finished.
 func (s *session) takePast(ended bool, f frame) error {
 	s.c.passesUploads = ended
 	defer func() { s.c.passesUploads = false }()
 	return s.fail(s.take(f))
 }
 
-// releaseConsumers ends the deliveries of a session whose orderly end is put off.
+// releaseConsumers stops the deliveries of a session whose clean end is deferred.
 func (s *session) releaseConsumers() {
 	for _, l := range s.links {
 		if _, consumes := l.end.(*consumer); consumes {

@@ -23,11 +23,11 @@ import (
 
 // Produce (0): v0 to v13.
 //
-// v0 to v2 carry record formats that are not taken; every partition is answered
-// UNSUPPORTED_VERSION. They are listed because librdkafka compresses only for a broker that lists
-// them (KAFKA-18659); Kafka does the same since 4.0. v3 brings record batches (KIP-98), v5 the log
-// start offset, v7 zstd (KIP-110), v8 messages to errors (KIP-467), v9 is flexible, v10 names the
-// current leader in errors, v12 has implicit transactions, v13 topic ids (KIP-516).
+// v0 to v2 carry unsupported record formats, so every partition gets UNSUPPORTED_VERSION. They are
+// listed because librdkafka compresses only for a broker that lists them (KAFKA-18659); Kafka does
+// the same since 4.0. v3 brings record batches (KIP-98), v5 the log start offset, v7 zstd
+// (KIP-110), v8 error messages (KIP-467), v9 is flexible, v10 names the current leader in errors,
+// v12 has implicit transactions, v13 topic ids (KIP-516).
 
 // produced is one partition of a produce request.
 type produced struct {
@@ -38,14 +38,14 @@ type produced struct {
 	// duplicate is set when the batch is in the log already.
 	duplicate *producer.Duplicate
 
-	// These are set for an idempotent batch.
-	preceding *produced         // the producer's batch before it in the partition, in the same write
-	begun     *logstore.Txn     // the last attempt that has accepted its sequence
-	decision  producer.Decision // of that attempt
+	// These fields are set for an idempotent batch.
+	preceding *produced         // the producer's previous batch for the partition in the same write
+	begun     *logstore.Txn     // the last attempt that accepted the batch's sequence number
+	decision  producer.Decision // the decision in that attempt
 }
 
-// produce appends the batches that can be appended and answers, when the client wants an answer,
-// once they are durable.
+// produce appends the valid batches. If the client expects a response, it responds once they are
+// durable.
 func (c *call) produce() {
 	req := c.req.(*kmsg.ProduceRequest)
 	resp := req.ResponseKind().(*kmsg.ProduceResponse)
@@ -55,14 +55,14 @@ func (c *call) produce() {
 	c.conn.submit(newProduceWrite(checkedProduce{c, req, resp, parts}, isQuick), isQuick)
 }
 
-// mayAwaitDisk reports whether a queue may have to be measured for the batch, which waits until its
-// earlier messages are readable.
+// mayAwaitDisk reports whether the batch may require measuring a queue, which waits until the
+// queue's earlier messages are readable.
 func mayAwaitDisk(p produced) bool {
 	return p.Topic.IsRouted() || p.Topic.Overflow == topic.RejectPublish
 }
 
-// directBytes returns the bytes that a request has for the bucket, if they may be uploaded at
-// present, and else 0. The requests that come during its upload can share the next one.
+// directBytes returns the size of a request's batches for the bucket, or 0 if they cannot be
+// uploaded now. Requests that arrive during an upload can share the next one.
 func (c *call) directBytes(parts []produced) (bytes int) {
 	for i := range parts {
 		if parts[i].MayGoDirect() && parts[i].Batch.Len() >= direct.BatchMin {
@@ -75,21 +75,21 @@ func (c *call) directBytes(parts []produced) (bytes int) {
 	return bytes
 }
 
-// answer answers a request whose batches have their outcomes, once transaction seq is durable.
+// answer responds to a request whose batches have their outcomes, once transaction seq is durable.
 func (r checkedProduce) answer(seq uint64) {
 	c, resp, parts := r.call, r.resp, r.parts
 	c.conn.retries.note(r, c.server.opts.Now)
 	switch {
 	case r.req.Acks == 0:
 		if err := firstError(resp); err != nil {
-			c.hangUp(err) // the protocol has no other way to say it
+			c.hangUp(err) // with acks=0, closing the connection is the only way to report an error
 			return
 		}
 		c.unconfirmed = seq
 		c.respondNothing()
 	case slices.ContainsFunc(parts, func(p produced) bool { return p.duplicate != nil }):
 		c.conn.work.Go(func() {
-			c.locate(parts) // which waits for what came before to be durable
+			c.locate(parts) // locate waits until the earlier writes are durable
 			c.answerDurable(seq, parts, resp)
 		})
 	default:
@@ -97,8 +97,8 @@ func (r checkedProduce) answer(seq uint64) {
 	}
 }
 
-// produceContext ends when the client wants to know, where the order is made by several nodes. On a
-// single one it is a matter of microseconds.
+// produceContext returns a context with the client's timeout in a cluster. On a single node,
+// ordering takes only microseconds, so no timeout is needed.
 func (c *call) produceContext(req *kmsg.ProduceRequest) (context.Context, context.CancelFunc) {
 	if !c.server.isClustered() || req.TimeoutMillis <= 0 {
 		return c.conn.ctx, func() {}
@@ -106,10 +106,10 @@ func (c *call) produceContext(req *kmsg.ProduceRequest) (context.Context, contex
 	return context.WithTimeout(c.conn.ctx, time.Duration(req.TimeoutMillis)*time.Millisecond)
 }
 
-// answerDurable answers when transaction seq is durable; 0 is none.
+// answerDurable responds once transaction seq is durable. 0 means that there is no transaction.
 func (c *call) answerDurable(seq uint64, parts []produced, resp *kmsg.ProduceResponse) {
 	if seq == 0 {
-		c.confirmed = confirmedRecords(parts) // duplicates
+		c.confirmed = confirmedRecords(parts) // all confirmed records are duplicates
 		c.respond(resp)
 		return
 	}
@@ -134,7 +134,7 @@ func confirmedRecords(parts []produced) (n int) {
 	return n
 }
 
-// fail makes err the partition's answer.
+// fail sets err as the partition's result.
 func (p *produced) fail(err error) {
 	if p.out.ErrorCode == codeNone {
 		p.countRefusal(err)
@@ -149,7 +149,7 @@ func failProduced(out *kmsg.ProduceResponseTopicPartition, err error) {
 	}
 }
 
-// firstError returns what is wrong with the request when no answer is wanted.
+// firstError returns the request's first error, for a client that expects no response.
 func firstError(resp *kmsg.ProduceResponse) error {
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
@@ -166,7 +166,7 @@ func firstError(resp *kmsg.ProduceResponse) error {
 	return nil
 }
 
-// checkProduce fills in the answer with what is wrong, and returns the partitions that can be
+// checkProduce records the request's errors in the response, and returns the partitions that can be
 // appended to.
 func (c *call) checkProduce(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse, now int64) []produced {
 	all := 0
@@ -235,7 +235,7 @@ func (c *call) findWritable(rt *kmsg.ProduceRequestTopic) (*topic.Topic, error) 
 	return t, err
 }
 
-// newAppender returns what stores the producers' batches.
+// newAppender returns the appender that stores the producers' batches.
 func (s *Server) newAppender() *publish.Appender {
 	// withScratch could deadlock here, because measuring a limited queue takes scratch memory too.
 	reserve := func(bytes int64) func() {
@@ -245,7 +245,7 @@ func (s *Server) newAppender() *publish.Appender {
 	return &publish.Appender{Store: s.opts.Store, Gate: s.opts.Gate, Router: s.opts.Router, Now: s.opts.Now, Reserve: reserve}
 }
 
-// noteOutcome fills in the answer for a batch that the appender has seen.
+// noteOutcome fills in the response for a batch that the appender has processed.
 func (p *produced) noteOutcome() {
 	p.preceding, p.begun, p.decision = nil, nil, producer.Decision{}
 	if p.Err != nil {
@@ -267,7 +267,7 @@ func (p *produced) Begin(ctx context.Context, txn *logstore.Txn) (repeated bool,
 	}
 	d, err := c.judge(p, txn)
 	if (isGap(err) || errors.Is(err, errOvertakes)) && c.server.isClustered() {
-		// Another node may have stored the batch before, and this node may not know it yet.
+		// Another node may have stored the previous batch, and this node may not have applied it yet.
 		if err = c.server.catchUp(ctx); err == nil {
 			d, err = c.judge(p, txn)
 		}
@@ -285,8 +285,8 @@ func (p *produced) Begin(ctx context.Context, txn *logstore.Txn) (repeated bool,
 
 func (p *produced) transactionalID() *string { return p.call.req.(*kmsg.ProduceRequest).TransactionID }
 
-// joinTransaction fills an empty txn with what makes a transactional batch part of its producer's
-// transaction.
+// joinTransaction fills an empty txn with the conditions and operations that add a transactional
+// batch to its producer's transaction.
 func (p *produced) joinTransaction(ctx context.Context, txn *logstore.Txn) error {
 	c, b := p.call, p.Batch
 	if !b.Transactional() {
@@ -299,8 +299,8 @@ func (p *produced) joinTransaction(ctx context.Context, txn *logstore.Txn) error
 	}
 	err := transactions.Write(ctx, txn, from, transaction.Partition{Topic: p.Topic, Index: p.Partition}, c.adding(12))
 	if r := p.relocation(); err == nil && len(r.To) > 0 {
-		// The conditions for the named partition still keep a late batch out, but its readers need
-		// not wait for records that lie elsewhere.
+		// The conditions for the named partition still reject a late batch, but that partition's readers
+		// need not wait for records that are stored elsewhere.
 		txn.Do = nil
 		err = transactions.WriteRelocated(ctx, txn, from, r)
 	}
@@ -314,13 +314,15 @@ func (p *produced) joinTransaction(ctx context.Context, txn *logstore.Txn) error
 	return err
 }
 
-// relocation has no partitions unless priorities move records out of the named one.
+// relocation returns where a batch's records are moved. It has no partitions unless priorities move
+// records out of the named partition.
 func (p *produced) relocation() transaction.Relocation {
 	t, partitions := p.Relocated()
 	return transaction.Relocation{Named: p.Shard, Sequence: p.Batch.BaseSequence(), Topic: t, To: partitions}
 }
 
-// judge decides on a batch by what is known of its producer here, and by the batches that txn has.
+// judge decides whether to accept a batch, based on its producer's known state and on the batches
+// in txn.
 func (c *call) judge(p *produced, txn *logstore.Txn) (d producer.Decision, err error) {
 	b := p.Batch
 	_, next, err := c.server.opts.Store.Bounds(p.Shard)
@@ -340,7 +342,7 @@ func (c *call) judge(p *produced, txn *logstore.Txn) (d producer.Decision, err e
 	return d, err
 }
 
-// admitProducer asks the quota once for all partitions that a connection's producer writes to.
+// admitProducer checks the quota once for all partitions that a connection's producer writes to.
 func (c *call) admitProducer(id int64) error {
 	transactions := c.server.opts.Transactions
 	if last := c.conn.admitted.Load(); transactions == nil || last != nil && *last == id {
@@ -363,8 +365,8 @@ func (p *produced) precedingIn(txn *logstore.Txn) producer.Decision {
 	return producer.Decision{}
 }
 
-// awaitsRetry reports whether a failed batch must be stored before this one. The connection's
-// retries do not know the failures of the current write yet.
+// awaitsRetry reports whether a failed batch must be stored before this one. The connection's retry
+// state does not include the current write's failures yet.
 func (p *produced) awaitsRetry() bool {
 	for e := p.preceding; e != nil; e = e.preceding {
 		if b := e.Batch; e.Err != nil && isRetried(produceRule.code(e.Err), b) && producer.SequenceAfter(p.Batch.BaseSequence(), b.BaseSequence()) {
@@ -380,7 +382,7 @@ func isGap(err error) bool {
 	return gap
 }
 
-// placed fills in the answer for a batch that has its place.
+// placed fills in the response for a batch that was appended.
 func (c *call) placed(p *produced, base int64) {
 	b := p.Batch
 	if b.ProducerID() >= 0 {
@@ -393,7 +395,7 @@ func (c *call) placed(p *produced, base int64) {
 	f.producedBytes.Add(int64(b.Len()))
 }
 
-// describe fills in where a batch is.
+// describe fills in a batch's offset in the response.
 func (c *call) describe(p *produced, base int64) {
 	p.out.BaseOffset = base
 	if p.Batch.LogAppendTime() {
@@ -404,7 +406,7 @@ func (c *call) describe(p *produced, base int64) {
 	}
 }
 
-// locate fills in where the originals of duplicates are. It may wait for the disk.
+// locate fills in the offsets of the originals of duplicate batches. It may wait for the disk.
 func (c *call) locate(parts []produced) {
 	for i := range parts {
 		p := &parts[i]
@@ -421,7 +423,7 @@ func (c *call) locate(parts []produced) {
 		}
 		c.describe(p, base)
 		if p.Batch.LogAppendTime() {
-			p.out.LogAppendTime = -1 // that of the original is not known
+			p.out.LogAppendTime = -1 // the original's append time is not known
 		}
 	}
 }
@@ -433,11 +435,12 @@ func (p *produced) checkOriginal(base int64) error {
 	if !p.Batch.Transactional() || p.isInOpenTransaction(base) {
 		return nil
 	}
-	// Clients abort after this code, and go on in a new epoch.
+	// Clients abort after this code, and continue in a new epoch.
 	return batchErrorf(codeUnknownProducerID, "the sequence %d was used in an earlier transaction", p.Batch.BaseSequence())
 }
 
-// isInOpenTransaction judges the original of a duplicate, which is at base unless it was relocated.
+// isInOpenTransaction reports whether a duplicate's original is in an open transaction. The
+// original is at base, unless it was relocated.
 func (p *produced) isInOpenTransaction(base int64) bool {
 	opts, id := &p.call.server.opts, p.Batch.ProducerID()
 	if r := p.relocation(); len(r.To) > 0 {

@@ -16,7 +16,7 @@ import (
 // offset by time, v2 has the isolation level, v4 the leader epoch (KIP-320), v6 is flexible, v7
 // asks for the largest timestamp (KIP-734), v8 for the earliest local offset (KIP-405), v9 for the
 // latest tiered one (KIP-1005), v10 has a timeout for tiered storage, v11 asks for the earliest
-// that waits to be tiered (KIP-1023).
+// offset that is waiting to be tiered (KIP-1023).
 
 // These timestamps ask for a special offset, and not for a time.
 const (
@@ -28,11 +28,11 @@ const (
 	timeEarliestPending = -6
 )
 
-// timeSince is the version that brought a special timestamp.
+// timeSince maps each special timestamp to the version that introduced it.
 var timeSince = map[int64]int16{timeLatest: 0, timeEarliest: 0, timeMax: 7, timeEarliestLocal: 8, timeLatestTiered: 9, timeEarliestPending: 11}
 
-// listOffsets answers with offsets. Looking for a time walks the shard's index, so a request that
-// asks for that leaves the reading goroutine.
+// listOffsets responds with offsets. A search by time walks the shard's index, so such a request
+// runs on another goroutine.
 func (c *call) listOffsets() {
 	req := c.req.(*kmsg.ListOffsetsRequest)
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
@@ -59,7 +59,7 @@ func (c *call) listOffsets() {
 	var unsure error
 	c.conn.readAfter(func() {
 		if catchesUp {
-			unsure = c.server.catchUp(c.conn.ctx) // what was acknowledged, by whatever node, is counted
+			unsure = c.server.catchUp(c.conn.ctx) // include the records that any node has acknowledged
 		}
 	}, func() {
 		if !catchesUp {
@@ -83,7 +83,7 @@ func (c *call) startSearch() bool {
 	}
 }
 
-// fillOffsets fills in the answer. If unsure is not nil, it says why this node may be behind.
+// fillOffsets fills in the response. If unsure is not nil, it says why this node may be behind.
 func (c *call) fillOffsets(req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse, seen map[fetchKey]int, unsure error) {
 	var remote []timeSearch
 	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, len(req.Topics))
@@ -102,7 +102,7 @@ func (c *call) fillOffsets(req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsR
 			case rp.Timestamp < 0 && (!special || c.version < since):
 				po.ErrorCode = codeUnsupportedVersion
 			case unsure != nil && rp.Timestamp != timeEarliest:
-				po.ErrorCode = codeNotLeaderOrFollower // the client looks for a better one
+				po.ErrorCode = codeNotLeaderOrFollower // the client then looks for another leader
 			default:
 				c.fillOffset(rt.Topic, rp, po, &remote)
 			}
@@ -111,7 +111,7 @@ func (c *call) fillOffsets(req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsR
 	c.searchRemote(remote)
 }
 
-// fillOffset answers for one partition, or adds its search to remote.
+// fillOffset fills in the response for one partition, or adds its search to remote.
 func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition, remote *[]timeSearch) {
 	t, err := c.conn.find(access.Describe, name)
 	var sh logstore.Shard
@@ -182,16 +182,16 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 		if c.server.opts.Store.LocalFrom(sh) > b.first {
 			*remote = append(*remote, timeSearch{search, finish})
 		} else {
-			_ = search() // the answer has the error
+			_ = search() // the response already has the error
 		}
 		return
 	}
 	finish(err)
 }
 
-// maxTime returns the first of the records with the largest timestamp. Timestamps mostly ascend, so
-// it begins with that of the last batch; while there is a later one it goes on in growing steps,
-// and then closes in. Two looks are the rule, some sixty the most.
+// maxTime returns the first record with the largest timestamp. Timestamps mostly ascend, so it
+// starts with the last batch's timestamp. While a later record exists, it advances in growing
+// steps, and then bisects. That usually takes two searches, and at most about sixty.
 func (c *call) maxTime(sh logstore.Shard, b bounds) (offset, timestamp int64, found bool, err error) {
 	store := c.server.opts.Store
 	look := func(ts int64) (bool, error) {
@@ -216,7 +216,7 @@ func (c *call) maxTime(sh logstore.Shard, b bounds) (offset, timestamp int64, fo
 	if ok, err := look(start); err != nil {
 		return 0, 0, false, err
 	} else if !ok {
-		// The header claims more than its records have, or they are gone.
+		// The header's timestamp is later than any of its records', or the records were deleted.
 		if ok, err = look(0); err != nil || !ok {
 			return 0, 0, false, err
 		}
@@ -229,7 +229,7 @@ func (c *call) maxTime(sh logstore.Shard, b bounds) (offset, timestamp int64, fo
 			break
 		}
 	}
-	for none := timestamp + step; none > timestamp+1; { // nothing is at none or later
+	for none := timestamp + step; none > timestamp+1; { // no record has the timestamp none or a later one
 		middle := timestamp + (none-timestamp)/2
 		ok, err := look(middle)
 		if err != nil {
@@ -239,5 +239,5 @@ func (c *call) maxTime(sh logstore.Shard, b bounds) (offset, timestamp int64, fo
 			none = middle
 		}
 	}
-	return offset, timestamp, true, nil // every look finds the first record that is late enough, so also the first with the largest time
+	return offset, timestamp, true, nil // each search finds the first record at or after its time, so this is the first with the largest time
 }

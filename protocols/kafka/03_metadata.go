@@ -12,12 +12,12 @@ import (
 // Metadata (3): v0 to v13.
 //
 // v1 has the controller and distinguishes all topics (null) from none (empty), which v0 cannot; v2
-// the cluster id, v4 whether topics may be made, v7 the leader epoch, v8 the operations that are
-// allowed (KIP-430), v9 is flexible, v10 has topic ids (KIP-516), v12 looks topics up by them, v13
-// has an error for all.
+// the cluster id, v4 whether topics may be created, v7 the leader epoch, v8 the authorized
+// operations (KIP-430), v9 is flexible, v10 has topic ids (KIP-516), v12 looks topics up by them,
+// v13 has a top-level error.
 
-// metadata answers with the brokers and their topics. Topics that are missing are made when the
-// request and the broker allow it, which waits for the disk, elsewhere.
+// metadata responds with the brokers and their topics. It creates missing topics if the request and
+// the broker allow that. Creating waits for the disk, so it runs on another goroutine.
 func (c *call) metadata() {
 	req := c.req.(*kmsg.MetadataRequest)
 	resp, missing, err := c.readMetadata(req)
@@ -56,7 +56,7 @@ func (c *call) readMetadata(req *kmsg.MetadataRequest) (resp *kmsg.MetadataRespo
 		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port, Rack: textOrNull(b.Rack)})
 	}
 	resp.ClusterID = &c.server.opts.ClusterID
-	resp.ControllerID = c.nodes.ids[0] // any node does what only a controller does in Kafka
+	resp.ControllerID = c.nodes.ids[0] // any node can do what only the controller does in Kafka
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = c.conn.clusterOperations()
 	}
@@ -83,7 +83,7 @@ func (c *call) readMetadata(req *kmsg.MetadataRequest) (resp *kmsg.MetadataRespo
 	return resp, missing, nil
 }
 
-// listTopics adds all topics that are listed.
+// listTopics adds all topics that the client may see.
 func (c *call) listTopics(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) error {
 	topics, err := c.conn.listed()
 	if err != nil {
@@ -96,7 +96,7 @@ func (c *call) listTopics(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse
 	return nil
 }
 
-// addMetadata adds a topic that was asked for, and reports whether it could be made.
+// addMetadata adds a requested topic, and reports whether it is missing and may be created.
 func (c *call) addMetadata(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse, name string, id [16]byte, byID bool) (missing bool) {
 	var t *topic.Topic
 	var err error

@@ -15,11 +15,11 @@ import (
 // OffsetCommit (8): v2 to v10.
 //
 // v2 to v4 say how long the offsets are kept, v6 adds the leader epoch (KIP-320), v7 static members
-// (KIP-345), v8 is flexible, v9 is for groups of the newer protocol too (KIP-848), v10 has topic
-// ids instead of names (KIP-848). v0 and v1 kept offsets elsewhere.
+// (KIP-345), v8 is flexible, v9 supports the new group protocol (KIP-848), v10 has topic ids
+// instead of names (KIP-848). v0 and v1 kept offsets elsewhere.
 
-// offsetCommit moves a group's bookmarks, those of the partitions that exist, and answers once that
-// is durable.
+// offsetCommit commits a group's offsets in the partitions that exist, and responds once that is
+// durable.
 func (c *call) offsetCommit() {
 	req := c.req.(*kmsg.OffsetCommitRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
@@ -30,7 +30,7 @@ func (c *call) offsetCommit() {
 	if req.Version <= 4 && req.RetentionTimeMillis >= 0 {
 		move.Retention = time.Duration(min(req.RetentionTimeMillis, retentionMax)) * time.Millisecond
 	}
-	var out []*kmsg.OffsetCommitResponseTopicPartition // of each bookmark
+	var out []*kmsg.OffsetCommitResponseTopicPartition // the response entry of each offset
 	resp.Topics = make([]kmsg.OffsetCommitResponseTopic, len(req.Topics))
 	for i := range req.Topics {
 		in, to := &req.Topics[i], &resp.Topics[i]
@@ -63,7 +63,7 @@ func (c *call) offsetCommit() {
 	c.conn.submit(&offsetsWrite{[]checkedCommit{{c, move, resp, out}}, len(out)}, !c.server.isClustered())
 }
 
-// answer takes the results of group.Coordinator.Commit.
+// answer responds with the results of group.Coordinator.Commit.
 func (r checkedCommit) answer(refused []error, err error) {
 	c, resp, out := r.call, r.resp, r.out
 	if err != nil {
@@ -94,8 +94,8 @@ func (c *connection) forGroups(clientID string) group.Connection {
 	return group.Connection{ClientID: clientID, Host: host, Serial: c.serial, Opened: c.opened}
 }
 
-// commitPatience is how long a commit may take where several nodes agree on it. It is shorter than
-// any client waits, so that a commit is over before the client tries again or goes on.
+// commitPatience is the timeout of an offset commit in a cluster. It is shorter than any client's
+// timeout, so that a commit has ended before the client retries or continues.
 const commitPatience = 5 * time.Second
 
 func (c *call) commitContext() (context.Context, context.CancelFunc) {
@@ -105,7 +105,7 @@ func (c *call) commitContext() (context.Context, context.CancelFunc) {
 	return c.conn.ctx, func() {}
 }
 
-// retentionMax bounds what a client may ask for, in milliseconds: a hundred years.
+// retentionMax limits the retention that a client may request, in milliseconds: a hundred years.
 const retentionMax = 100 * 365 * 24 * 3600 * 1000
 
 // namedTopic finds the topic that a request names, by its id or its name.

@@ -14,13 +14,13 @@ import (
 //
 // v2 takes null for all topics and has an error for the group, v5 has leader epochs (KIP-320), v6
 // is flexible, v7 can ask for stable offsets (KIP-447), v8 has several groups (KIP-709), v9 members
-// of the newer protocol (KIP-848), v10 topic ids instead of names (KIP-848). v0 kept offsets
+// of the new group protocol (KIP-848), v10 topic ids instead of names (KIP-848). v0 kept offsets
 // elsewhere.
 //
 // An offset is stable when no open transaction may move it.
 
-// offsetFetch tells how far groups have read, once what it tells is durable. Every node answers,
-// because librdkafka does not ask again after NOT_COORDINATOR.
+// offsetFetch responds with groups' committed offsets, once those are durable. Every node responds,
+// because librdkafka does not retry after NOT_COORDINATOR.
 func (c *call) offsetFetch() {
 	req := c.req.(*kmsg.OffsetFetchRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
@@ -61,7 +61,7 @@ func (c *call) offsetFetch() {
 	})
 }
 
-// withoutRepeatedOffsets removes the repeated questions for a partition, or for all of a group.
+// withoutRepeatedOffsets removes duplicate requests for a partition, or for a whole group.
 func withoutRepeatedOffsets(asked []kmsg.OffsetFetchRequestGroup) []kmsg.OffsetFetchRequestGroup {
 	whole, parts := named[string]{}, map[string]named[fetchKey]{}
 	return slices.DeleteFunc(asked, func(g kmsg.OffsetFetchRequestGroup) bool {
@@ -76,14 +76,14 @@ func withoutRepeatedOffsets(asked []kmsg.OffsetFetchRequestGroup) []kmsg.OffsetF
 	})
 }
 
-// flattenOffsets moves the only group's answer to the top level, as versions before 8 expect.
+// flattenOffsets moves the only group's result to the top level, as versions before 8 expect.
 func flattenOffsets(version int16, resp *kmsg.OffsetFetchResponse) {
 	g := resp.Groups[0]
 	resp.Groups, resp.ErrorCode = nil, g.ErrorCode
 	for _, t := range g.Topics {
 		out := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
-			if version < 2 && g.ErrorCode != codeNone { // there is no place for it above
+			if version < 2 && g.ErrorCode != codeNone { // version 1 has no top-level error
 				p.ErrorCode = g.ErrorCode
 			}
 			out.Partitions = append(out.Partitions, kmsg.OffsetFetchResponseTopicPartition{Partition: p.Partition, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch,
@@ -93,12 +93,12 @@ func flattenOffsets(version int16, resp *kmsg.OffsetFetchResponse) {
 	}
 }
 
-// fetchOffsets fills in the answer for a group; unsure is why it is not known whether what this
-// node has is what there is.
+// fetchOffsets fills in the response for a group. If unsure is not nil, it says why this node may
+// be behind.
 func (c *call) fetchOffsets(asked *kmsg.OffsetFetchRequestGroup, out *kmsg.OffsetFetchResponseGroup, unsure error) {
 	out.Group = asked.Group
 	if c.req.(*kmsg.OffsetFetchRequest).RequireStable {
-		defer c.refuseUnstable(out, c.server.opts.Groups.Pending(c.conn.namespace, asked.Group)) // which is read before the offsets
+		defer c.refuseUnstable(out, c.server.opts.Groups.Pending(c.conn.namespace, asked.Group)) // the pending offsets are read before the committed ones
 	}
 	err := c.conn.allowGroup(access.Describe, asked.Group)
 	if err == nil && unsure == nil && c.version >= 9 && text(asked.MemberID) != "" && asked.MemberEpoch >= 0 {
@@ -133,8 +133,8 @@ func (c *call) refuseUnstable(out *kmsg.OffsetFetchResponseGroup, pending map[gr
 	}
 }
 
-// refusedOffsets names the partitions that were asked for, in a version that has no other place for
-// an error.
+// refusedOffsets adds an error to each requested partition, for a version that has no top-level
+// error.
 func refusedOffsets(version int16, asked *kmsg.OffsetFetchRequestGroup) (topics []kmsg.OffsetFetchResponseGroupTopic) {
 	if version >= 2 {
 		return nil
@@ -149,7 +149,7 @@ func refusedOffsets(version int16, asked *kmsg.OffsetFetchRequestGroup) (topics 
 	return topics
 }
 
-// allOffsets are the bookmarks of the group in the topics that the client sees.
+// allOffsets returns the group's committed offsets in the topics that the client may see.
 func (c *call) allOffsets(name string) ([]kmsg.OffsetFetchResponseGroupTopic, error) {
 	all, err := c.server.opts.Groups.FetchAll(c.conn.namespace, name)
 	if err != nil {
@@ -161,7 +161,7 @@ func (c *call) allOffsets(name string) ([]kmsg.OffsetFetchResponseGroupTopic, er
 		if current == nil || current.ID != b.Topic {
 			if current, err = c.server.opts.Topics.FindID(b.Topic); err != nil || !c.conn.sees(current) {
 				current = nil
-				continue // the bookmark of a topic that is gone is forgotten at the next sweep
+				continue // the next sweep deletes the offsets of a deleted topic
 			}
 			topics = append(topics, kmsg.OffsetFetchResponseGroupTopic{Topic: topic.KafkaName(current.Name), TopicID: current.ID})
 		}
@@ -171,7 +171,7 @@ func (c *call) allOffsets(name string) ([]kmsg.OffsetFetchResponseGroupTopic, er
 	return topics, nil
 }
 
-// theseOffsets are the bookmarks that are asked for.
+// theseOffsets returns the requested committed offsets.
 func (c *call) theseOffsets(asked *kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetFetchResponseGroupTopic, error) {
 	topics := make([]kmsg.OffsetFetchResponseGroupTopic, len(asked.Topics))
 	var missing []group.TopicPartition
@@ -200,7 +200,7 @@ func (c *call) theseOffsets(asked *kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetF
 				c.noteSkip(asked.Group, t, stored, b)
 			}
 			out.Partitions[j] = fetchedOffset(b, found)
-			if err != nil && (c.version >= 10 || isDenied(err)) { // by name, a topic that is not there just has no offsets
+			if err != nil && (c.version >= 10 || isDenied(err)) { // when requested by name, a missing topic simply has no offsets
 				out.Partitions[j].ErrorCode = c.code(err)
 			}
 		}
@@ -213,7 +213,7 @@ func (c *call) theseOffsets(asked *kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetF
 	return topics, c.server.opts.Groups.ExpectReset(ctx, c.conn.namespace, asked.Group, c.clientID, c.conn.host(), missing)
 }
 
-// fetchedOffset is a bookmark as it is answered; one that is not there has the offset -1.
+// fetchedOffset converts a committed offset for the response. A missing offset is -1.
 func fetchedOffset(b group.Bookmark, found bool) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := kmsg.OffsetFetchResponseGroupTopicPartition{Partition: b.Partition, Offset: -1, LeaderEpoch: -1, Metadata: new(string)}
 	if found {

@@ -10,18 +10,18 @@ import (
 
 // FindCoordinator (10): v0 to v6.
 //
-// v1 adds the type of the key, v3 is flexible, v4 asks for several keys at once (KIP-699), v5 knows
-// an error of transactions (KIP-890), v6 share groups (KIP-932).
+// v1 adds the type of the key, v3 is flexible, v4 asks for several keys at once (KIP-699), v5 adds
+// a transaction error (KIP-890), v6 share groups (KIP-932).
 
-// The key types of FindCoordinator.
+// These are the key types of FindCoordinator.
 const (
 	coordinatesGroup = 0
 	coordinatesTxn   = 1
 )
 
-// findCoordinator names the node that coordinates a group or a transactional id. Share groups, and
-// types of key that do not exist, are answered INVALID_REQUEST. A node without a majority names
-// none until it has left its clients to the other brokers.
+// findCoordinator responds with the node that coordinates a group or a transactional id. Share
+// groups and unknown key types get INVALID_REQUEST. A node without a majority names no coordinator
+// until it has handed its clients to the other brokers.
 func (c *call) findCoordinator() {
 	if !c.server.isCutOff() {
 		c.conn.awaitEarlierReads()

@@ -12,11 +12,11 @@ import (
 // JoinGroup (11): v0 to v9.
 //
 // v1 adds the rebalance timeout, v4 gives a new member its id before it joins (KIP-394), v5 has
-// static members (KIP-345), v6 is flexible, v7 answers the protocol type and null protocols
+// static members (KIP-345), v6 is flexible, v7 returns the protocol type and null protocols
 // (KIP-559), v8 takes a reason (KIP-800), v9 can tell a leader to leave the assignment as it is
 // (KIP-814).
 
-// joinGroup makes the client a member. The answer comes when the group has gathered.
+// joinGroup adds the client to a group. It responds when the group's members have rejoined.
 func (c *call) joinGroup() {
 	req := c.req.(*kmsg.JoinGroupRequest)
 	session := time.Duration(req.SessionTimeoutMillis) * time.Millisecond
@@ -36,7 +36,7 @@ func (c *call) joinGroup() {
 			return
 		}
 		join.Unreadable = append(join.Unreadable, unreadable...)
-		join.Protocols = append(join.Protocols, group.Protocol{Name: p.Name, Metadata: append([]byte{}, p.Metadata...)}) // kept longer than the request
+		join.Protocols = append(join.Protocols, group.Protocol{Name: p.Name, Metadata: append([]byte{}, p.Metadata...)}) // copied, because the group keeps it longer than the request
 	}
 	c.park()
 	c.server.opts.Groups.Join(join, func(res group.JoinResult, err error) { c.joined(req, res, err) })

@@ -9,7 +9,7 @@ import (
 // LeaveGroup (13): v0 to v5. v3 lets several members leave at once, static ones by their instance
 // id (KIP-345), v4 is flexible, v5 takes reasons (KIP-800).
 
-// leaveGroup takes members out of their group.
+// leaveGroup removes members from their group.
 func (c *call) leaveGroup() {
 	req := c.req.(*kmsg.LeaveGroupRequest)
 	resp := req.ResponseKind().(*kmsg.LeaveGroupResponse)

@@ -6,11 +6,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
-// SyncGroup (14): v0 to v5. v3 has static members (KIP-345), v4 is flexible, v5 says and answers
-// the protocol and its type (KIP-559).
+// SyncGroup (14): v0 to v5. v3 has static members (KIP-345), v4 is flexible, v5 has the protocol
+// and its type in the request and the response (KIP-559).
 
-// syncGroup brings the leader's assignments, and answers each member with its own once the disk has
-// them.
+// syncGroup stores the leader's assignments, and sends each member its own once they are durable.
 func (c *call) syncGroup() {
 	req := c.req.(*kmsg.SyncGroupRequest)
 	sync := &group.SyncRequest{
@@ -18,7 +17,7 @@ func (c *call) syncGroup() {
 		ProtocolType: text(req.ProtocolType), Protocol: text(req.Protocol),
 	}
 	for _, a := range req.GroupAssignment {
-		sync.Assignments = append(sync.Assignments, group.Assignment{MemberID: a.MemberID, Assignment: append([]byte{}, a.MemberAssignment...)}) // kept longer than the request
+		sync.Assignments = append(sync.Assignments, group.Assignment{MemberID: a.MemberID, Assignment: append([]byte{}, a.MemberAssignment...)}) // copied, because the group keeps it longer than the request
 	}
 	c.park()
 	c.server.opts.Groups.Sync(sync, func(res group.SyncResult, err error) {

@@ -7,9 +7,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
-// DescribeGroups (15): v0 to v6. v3 can ask for what the client may do (KIP-430), v4 has static
-// members (KIP-345), v5 is flexible, v6 answers an error for a group that does not exist
-// (KIP-1043), which before is one in state Dead.
+// DescribeGroups (15): v0 to v6. v3 can request the authorized operations (KIP-430), v4 has static
+// members (KIP-345), v5 is flexible, v6 returns an error for a missing group (KIP-1043), which
+// earlier versions show in the state Dead.
 
 // notAsked is the value of AuthorizedOperations if the client has not asked for that field.
 const notAsked = -1 << 31
@@ -50,8 +50,8 @@ func (c *call) describeGroups() {
 	c.respond(resp)
 }
 
-// inClassicTerms lets older tools show a consumer group with the new protocol. They know neither
-// its two states of change nor share groups.
+// inClassicTerms lets older tools show a consumer group with the new protocol. Those tools know
+// neither its two rebalancing states nor share groups.
 //
 // DEVIATES: Kafka calls such a consumer group Dead.
 func inClassicTerms(d group.Description) group.Description {

@@ -12,8 +12,8 @@ import (
 // ListGroups (16): v0 to v5. v3 is flexible, v4 has states and filters by them (KIP-518), v5 types
 // (KIP-848).
 
-// listGroups lists the groups that the client may describe, in the states and of the types that it
-// asks for. No filter means all.
+// listGroups lists the groups that the client may describe, filtered by state and type. An empty
+// filter matches all groups.
 func (c *call) listGroups() {
 	req := c.req.(*kmsg.ListGroupsRequest)
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
@@ -28,8 +28,8 @@ func (c *call) listGroups() {
 	c.respond(resp)
 }
 
-// asksFor reports whether the filter wants the name, in whatever case it is written; an empty
-// filter wants all.
+// asksFor reports whether a filter matches a name, ignoring case. An empty filter matches every
+// name.
 func asksFor(filter []string, name string) bool {
 	return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(f, name) })
 }

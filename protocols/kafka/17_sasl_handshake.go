@@ -2,11 +2,11 @@ package kafka
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// SaslHandshake (17): v0 to v1. After v0 the SASL messages come bare, after v1 in SaslAuthenticate
-// (KIP-152).
+// SaslHandshake (17): v0 to v1. After v0 the SASL messages follow without Kafka headers, and after
+// v1 they are sent in SaslAuthenticate (KIP-152).
 
 // saslHandshake begins a login, or a re-authentication (KIP-368). A client that names a mechanism
-// which is not served may try another one.
+// that is not supported may try another one.
 func (c *call) saslHandshake() {
 	req := c.req.(*kmsg.SASLHandshakeRequest)
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)

@@ -11,12 +11,12 @@ import (
 // ApiVersions (18): v0 to v4. v1 adds the throttle time, v3 is flexible and names the client's
 // software (KIP-511), v4 lets features begin at version 0.
 
-// features are those of Kafka's that clients ask for (KIP-584). Level 0 means off.
+// features lists the Kafka features that clients check (KIP-584). Level 0 means disabled.
 var features = []kmsg.ApiVersionsResponseSupportedFeature{
 	{Name: "group.version", MaxVersion: 1}, {Name: "share.version", MaxVersion: 2}, {Name: "streams.version"}, {Name: "transaction.version", MaxVersion: 2},
 }
 
-// finalizedFeatures returns the features that are on.
+// finalizedFeatures returns the features that are enabled.
 func (s *Server) finalizedFeatures() (on []kmsg.ApiVersionsResponseFinalizedFeature) {
 	managed := s.opts.Groups.ServesManaged()
 	served := map[string]bool{"group.version": managed, "share.version": managed && s.opts.Queues != nil, "transaction.version": s.servesTransactions()}
@@ -44,7 +44,7 @@ func (s *Server) offeredVersions() []kmsg.ApiVersionsResponseApiKey {
 	})
 }
 
-// apiVersions answers with the table.
+// apiVersions responds with the supported versions.
 func (c *call) apiVersions() {
 	req := c.req.(*kmsg.ApiVersionsRequest)
 	resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
@@ -64,9 +64,9 @@ func (c *call) apiVersions() {
 	c.respond(resp)
 }
 
-// unsupportedVersion answers a version that is not served in the format of v0, which every client
-// can read. It lists only ApiVersions, so that the client asks again (KIP-511): v0 has no features,
-// and a client that settled for it would also never name its software.
+// unsupportedVersion responds to an unsupported version in the format of v0, which every client can
+// read. It lists only ApiVersions, so that the client asks again (KIP-511). v0 has no features, and
+// a client that stayed with it would also never name its software.
 func (c *call) unsupportedVersion() {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.ErrorCode = codeUnsupportedVersion

@@ -17,20 +17,20 @@ import (
 
 // CreateTopics (19): v0 to v7.
 //
-// v1 can validate only and says what is wrong, v4 leaves the number of partitions to the broker
-// (KIP-464), v5 is flexible and tells what was made (KIP-525), v6 may be throttled (KIP-599), v7
-// tells the topic's id (KIP-516).
+// v1 can validate only and has error messages, v4 leaves the number of partitions to the broker
+// (KIP-464), v5 is flexible and returns the topic's settings (KIP-525), v6 may be throttled
+// (KIP-599), v7 returns the topic's id (KIP-516).
 
-// topicWish is what a client wants a topic to be.
+// topicWish is a client's request for one topic.
 type topicWish struct {
-	name       string // as Kafka knows it
+	name       string // the topic's Kafka name
 	partitions int
-	factor     int // 0: the default
+	factor     int // 0 means the default
 	config     map[string]string
 	implicit   topic.Implicit
 }
 
-// wishError is a wish that this broker cannot fulfil.
+// wishError is a request that this broker cannot fulfil.
 type wishError struct {
 	code int16
 	what string
@@ -38,8 +38,7 @@ type wishError struct {
 
 func (e *wishError) Error() string { return e.what }
 
-// createTopics makes topics, all at once: each has to reach the disk, and together they need it
-// once.
+// createTopics creates topics concurrently, so that they share one fsync.
 func (c *call) createTopics() {
 	req := c.req.(*kmsg.CreateTopicsRequest)
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
@@ -52,7 +51,7 @@ func (c *call) createTopics() {
 		rt := &req.Topics[i]
 		n := count[rt.Topic]
 		if n == 0 {
-			continue // its error is in the answer already
+			continue // the response already has this topic's error
 		}
 		count[rt.Topic] = 0
 		out := kmsg.NewCreateTopicsResponseTopic()
@@ -100,9 +99,9 @@ func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTo
 		c.meter.Charge(quota.Partitions, float64(wish.partitions))
 		c.server.warnOfFactor(nodes, wish.name, wish.factor)
 		c.server.warnOfMinimum(nodes, wish.name, wish.config[minInSyncName])
-		wish.factor = t.ReplicationFactor() // it is not stored during an upgrade
+		wish.factor = t.ReplicationFactor() // the factor is not stored during an upgrade
 	}
-	spec, _ := wish.spec(c.conn.namespace) // the creation has checked it
+	spec, _ := wish.spec(c.conn.namespace) // creating the topic has already validated the spec
 	created := spec.Preview()
 	if !c.conn.principal().May(access.DescribeConfigs, access.Topic(created)) {
 		out.ConfigErrorCode = codeTopicAuthorizationFailed
@@ -114,7 +113,7 @@ func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTo
 	}
 }
 
-// wish reads a request for one topic; ids are the existing brokers.
+// wish parses the request for one topic. ids are the existing brokers.
 func (s *Server) wish(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicWish, error) {
 	w := topicWish{name: rt.Topic, partitions: int(rt.NumPartitions), config: map[string]string{}}
 	for _, rc := range rt.Configs {
@@ -166,7 +165,7 @@ func assigned(rt *kmsg.CreateTopicsRequestTopic, ids []int32, w *topicWish) erro
 	return nil
 }
 
-// checkReplicas checks that a partition is assigned to existing brokers, to none of them twice.
+// checkReplicas checks that a partition is assigned to distinct brokers that exist.
 func checkReplicas(partition int32, replicas, brokers []int32) error {
 	for i, id := range replicas {
 		if !slices.Contains(brokers, id) || slices.Contains(replicas[:i], id) {
@@ -179,7 +178,7 @@ func checkReplicas(partition int32, replicas, brokers []int32) error {
 	return nil
 }
 
-// spec returns the wish in the words of the catalog.
+// spec converts the request to the catalog's Spec.
 func (w topicWish) spec(namespace string) (topic.Spec, error) {
 	name, err := topic.FromKafkaName(w.name)
 	return topic.Spec{
@@ -188,7 +187,7 @@ func (w topicWish) spec(namespace string) (topic.Spec, error) {
 	}, err
 }
 
-// spec returns the spec of a wish, if the client may create such a topic.
+// spec returns the Spec of a request, if the client may create such a topic.
 func (c *connection) spec(w topicWish) (topic.Spec, error) {
 	spec, err := w.spec(c.namespace)
 	if err == nil {
@@ -197,7 +196,7 @@ func (c *connection) spec(w topicWish) (topic.Spec, error) {
 	return spec, err
 }
 
-// mayCreate returns the error that create would, as far as it can be told before.
+// mayCreate returns the error that create would return, as far as that is known in advance.
 func (c *connection) mayCreate(w topicWish) error {
 	spec, err := c.spec(w)
 	if err != nil {
@@ -219,7 +218,7 @@ func (c *connection) mayCreate(w topicWish) error {
 	return &topic.ExistsError{Topic: t}
 }
 
-// create makes a topic that keeps what is read from it. It waits for the disk.
+// create creates a topic that retains its records after they are read. It waits for the disk.
 func (c *connection) create(ctx context.Context, w topicWish) (*topic.Topic, error) {
 	spec, err := c.spec(w)
 	if err != nil {
@@ -236,8 +235,9 @@ func (c *connection) create(ctx context.Context, w topicWish) (*topic.Topic, err
 	return t, err
 }
 
-// allowAdoption checks that the client may take over a device's topic. The error is not that the
-// topic exists, because an application would ignore that and share its records with the devices.
+// allowAdoption checks that the client may take over a device's topic. The error is not
+// TOPIC_ALREADY_EXISTS, because an application would ignore that and share its records with the
+// devices.
 func (c *connection) allowAdoption(t *topic.Topic) error {
 	p := c.principal()
 	if err := p.Allow(p.RightsToAdopt(t), access.Topic(t)); err != nil {
@@ -247,16 +247,16 @@ func (c *connection) allowAdoption(t *topic.Topic) error {
 	return nil
 }
 
-// warnOfCollision says so when a name differs from that of another topic only by '.' and '_', which
-// Kafka's own tools then cannot tell apart in their metrics.
-// DEVIATES: Kafka refuses the name. Queues have such names side by side, so it is allowed here.
+// warnOfCollision warns if a name differs from another topic's only by '.' and '_', which Kafka's
+// own tools cannot distinguish in their metrics. DEVIATES: Kafka rejects the name. Such queue names
+// exist side by side, so it is allowed here.
 func (c *connection) warnOfCollision(name string) {
 	if other, found := c.server.opts.Topics.FindColliding(c.namespace, name); found {
 		c.server.opts.log.Warnf("kafka: the new topic '%s' and topic '%s' have the same name in metrics, where '.' and '_' are equivalent", name, other)
 	}
 }
 
-// mostParallel bounds the transactions that one request has under way at a time.
+// mostParallel limits the concurrent transactions of one request.
 const mostParallel = 64
 
 // inParallel calls f with 0 to n-1, many at a time, so that they share a sync of the log.

@@ -17,9 +17,10 @@ import (
 
 // DeleteTopics (20): v0 to v6.
 //
-// v4 is flexible, v5 says what is wrong, v6 names topics by name or id (KIP-516).
+// v4 is flexible, v5 has error messages, v6 names topics by name or id (KIP-516).
 
-// deleteTopics deletes topics with their records, and with what consumers and queues keep for them.
+// deleteTopics deletes topics with their records, and the state that consumers and queues keep for
+// them.
 func (c *call) deleteTopics() {
 	req := c.req.(*kmsg.DeleteTopicsRequest)
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
@@ -95,7 +96,7 @@ func (c *connection) deleteTopic(t *topic.Topic) error {
 	return errProtected
 }
 
-// toDelete returns the topic to delete; n is how often the request has it.
+// toDelete returns the topic to delete. n is how many times the request names it.
 func (c *call) toDelete(rt *kmsg.DeleteTopicsRequestTopic, n int) (t *topic.Topic, err error) {
 	switch {
 	case n > 1:
@@ -127,7 +128,7 @@ const terraformClient = "terraform-provider-kafka"
 
 // checkNoReplacement refuses a deletion that an older node may have caused. Such a node reports
 // fewer replicas while a member is down, and cannot change a factor, so Terraform replaces every
-// topic. A pinned member cannot be told from an older one.
+// topic. A pinned member cannot be distinguished from an older one.
 func (c *call) checkNoReplacement() error {
 	obstacle := upgrade.Obstacle(c.server.opts.Store, revision.ReplicationFactors)
 	if c.clientID != terraformClient || obstacle == "" {
@@ -141,7 +142,7 @@ func (c *call) checkNoReplacement() error {
 }
 
 // checkNoPriorities refuses a deletion that message priorities may have caused. They add
-// partitions, and Terraform replaces a topic that has more partitions than its files say.
+// partitions, and Terraform replaces a topic that has more partitions than its configuration says.
 func (c *call) checkNoPriorities(t *topic.Topic) error {
 	p := t.Priorities
 	if c.clientID != terraformClient || p == nil || len(p.Of) < 2 || slices.Min(p.Of) == slices.Max(p.Of) {

@@ -14,7 +14,7 @@ import (
 // upToHighWatermark is the offset that asks to delete all records.
 const upToHighWatermark = -1
 
-// deleteRecords moves the start of partitions forward, and answers once that is durable.
+// deleteRecords moves the start of partitions forward, and responds once that is durable.
 func (c *call) deleteRecords() {
 	req := c.req.(*kmsg.DeleteRecordsRequest)
 	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)

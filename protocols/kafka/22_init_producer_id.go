@@ -13,7 +13,7 @@ import (
 
 // InitProducerID (22): v0 to v5.
 //
-// v2 is flexible, v3 lets a transactional producer go on with its id (KIP-360), v4 fences it by
+// v2 is flexible, v3 lets a transactional producer continue with its id (KIP-360), v4 fences it by
 // PRODUCER_FENCED (KIP-588), v5 is for transactions v2 (KIP-890).
 
 // initProducerID answers with a producer id and an epoch, which may have to wait for the disk.
@@ -60,12 +60,13 @@ func (c *call) initSession(req *kmsg.InitProducerIDRequest) (s transaction.Sessi
 		return s, codeInvalidRequest
 	}
 	err = c.withCoordinator(func(_ context.Context, tc *transaction.Coordinator) (err error) {
-		// The abort of a large transaction has no deadline, because it would begin again each time.
+		// Aborting a large transaction has no deadline, because each retry would start from the
+		// beginning.
 		s, err = tc.Init(c.conn.ctx, p, time.Duration(req.TransactionTimeoutMillis)*time.Millisecond)
 		return err
 	})
 	if errorCode = c.coordinatorCode(err, 4); errorCode == codeUnsupportedVersion || errorCode == codeInvalidTransactionTimeout {
-		c.server.complain("kafka: refused the transactional id %.128q: %v", p.ID, err) // the answer has no text
+		c.server.complain("kafka: refused the transactional id %.128q: %v", p.ID, err) // log the reason, because the response has no error message
 	}
 	return s, errorCode
 }

@@ -9,11 +9,11 @@ import (
 
 // OffsetForLeaderEpoch (23): v0 to v4.
 //
-// v1 answers with the epoch, v2 has the epoch that the client knows (KIP-320), v3 the replica that
-// asks, v4 is flexible. Consumers ask it after a change of leader, to see whether records that they
-// have read were taken back.
+// v1 returns the epoch, v2 has the epoch that the client knows (KIP-320), v3 the replica that asks,
+// v4 is flexible. Consumers send it after a leader change, to detect whether records that they have
+// read were truncated.
 
-// offsetForLeaderEpoch answers where an epoch ends.
+// offsetForLeaderEpoch responds with the end offset of an epoch.
 func (c *call) offsetForLeaderEpoch() {
 	req := c.req.(*kmsg.OffsetForLeaderEpochRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
@@ -23,8 +23,8 @@ func (c *call) offsetForLeaderEpoch() {
 	})
 }
 
-// fillEpochEnds fills in the answer. If unsure is not nil, it says why this node may be behind. An
-// end that is too low would tell the consumer that records were taken back.
+// fillEpochEnds fills in the response. If unsure is not nil, it says why this node may be behind.
+// An end that is too low would tell the consumer that records were truncated.
 func (c *call) fillEpochEnds(req *kmsg.OffsetForLeaderEpochRequest, resp *kmsg.OffsetForLeaderEpochResponse, unsure error) {
 	resp.Topics = make([]kmsg.OffsetForLeaderEpochResponseTopic, len(req.Topics))
 	for i := range req.Topics {

@@ -10,14 +10,14 @@ import (
 
 // AddPartitionsToTxn (24): v0 to v3.
 //
-// v2 knows PRODUCER_FENCED, v3 is flexible. Later versions are for requests between brokers.
+// v2 adds PRODUCER_FENCED, v3 is flexible. Later versions are for requests between brokers.
 
 // addPartitionsToTxn adds all partitions to the producer's transaction, or none.
 func (c *call) addPartitionsToTxn() {
 	req := c.req.(*kmsg.AddPartitionsToTxnRequest)
 	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
 	var partitions []transaction.Partition
-	var good []*int16 // the error codes of partitions
+	var good []*int16 // the error codes of the valid partitions
 	failed := false
 	resp.Topics = make([]kmsg.AddPartitionsToTxnResponseTopic, len(req.Topics))
 	for i, rt := range req.Topics {
@@ -50,8 +50,9 @@ func (c *call) addPartitionsToTxn() {
 	c.addToTransaction(c.producer(req.TransactionalID, req.ProducerID, req.ProducerEpoch), partitions, answer)
 }
 
-// addToTransaction answers once the addition is durable. After a crash the producer would otherwise
-// write to partitions that its transaction does not have.
+// addToTransaction adds partitions or a group to a transaction, and responds once that is durable.
+// Otherwise, after a crash, the producer would write to partitions that its transaction does not
+// have.
 func (c *call) addToTransaction(p transaction.Producer, partitions []transaction.Partition, answer func(code int16)) {
 	const fencedSince = 2
 	err := c.withCoordinator(func(ctx context.Context, tc *transaction.Coordinator) error { return tc.Add(ctx, p, partitions) })

@@ -4,7 +4,7 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // AddOffsetsToTxn (25): v0 to v4.
 //
-// v2 knows PRODUCER_FENCED, v3 is flexible, v4 knows TRANSACTION_ABORTABLE (KIP-890).
+// v2 adds PRODUCER_FENCED, v3 is flexible, v4 knows TRANSACTION_ABORTABLE (KIP-890).
 
 // addOffsetsToTxn opens the producer's transaction, so that TxnOffsetCommit can follow.
 func (c *call) addOffsetsToTxn() {

@@ -11,8 +11,8 @@ import (
 
 // EndTxn (26): v0 to v5.
 //
-// v2 knows PRODUCER_FENCED, v3 is flexible, v4 knows TRANSACTION_ABORTABLE, and v5 gives the
-// producer a new epoch with each transaction (KIP-890).
+// v2 adds PRODUCER_FENCED, v3 is flexible, v4 adds TRANSACTION_ABORTABLE, and v5 gives the producer
+// a new epoch with each transaction (KIP-890).
 
 // endTxn commits or aborts, and answers once that is durable.
 func (c *call) endTxn() {
@@ -23,7 +23,7 @@ func (c *call) endTxn() {
 		Commit:   req.Commit, Bump: c.version >= 5, Appender: c.server.appender,
 	}
 	inTime := func() error {
-		if end.Bump { // the epoch tells the transactions apart
+		if end.Bump { // the epoch distinguishes the transactions
 			return nil
 		}
 		return c.conn.checkProducer(end.Session)
@@ -45,7 +45,7 @@ func (c *call) endTxn() {
 		}
 		resp.ProducerID, resp.ProducerEpoch, resp.ErrorCode = s.ProducerID, s.Epoch, c.coordinatorCode(err, 2)
 		switch resp.ErrorCode {
-		case codePolicyViolation, codeMessageTooLarge, codeInvalidRecord: // the answer has no text
+		case codePolicyViolation, codeMessageTooLarge, codeInvalidRecord: // log the reason, because the response has no error message
 			c.server.complain("kafka: transaction %.128q cannot commit: %v", end.ID, err)
 			if c.version >= 4 {
 				resp.ErrorCode = codeTransactionAbortable

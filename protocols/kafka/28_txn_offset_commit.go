@@ -25,7 +25,7 @@ func (c *call) txnOffsetCommit() {
 		Namespace: c.conn.namespace, Group: req.Group, MemberID: req.MemberID, InstanceID: text(req.InstanceID),
 		Generation: req.Generation, Retention: -1, By: c.conn.forGroups(c.conn.clientID),
 	}
-	var codes []*int16 // of each bookmark
+	var codes []*int16 // the error code of each offset
 	resp.Topics = make([]kmsg.TxnOffsetCommitResponseTopic, len(req.Topics))
 	for i, rt := range req.Topics {
 		out := make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(rt.Partitions))

@@ -10,8 +10,9 @@ import (
 
 // DeleteAcls (31): v0 to v3. v1 has prefixed patterns (KIP-290), v2 is flexible.
 
-// deleteACLs deletes what any filter matches in one transaction, so that a client never has an
-// allow without the deny that was to go with it. The first filter that matches an ACL reports it.
+// deleteACLs deletes the ACLs that match any filter in one transaction, so that a client never
+// keeps an allow whose deny was already deleted. Each deleted ACL is reported under the first
+// filter that matches it.
 func (c *call) deleteACLs() {
 	req := c.req.(*kmsg.DeleteACLsRequest)
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)

@@ -14,23 +14,23 @@ import (
 
 // DescribeConfigs (32): v0 to v4.
 //
-// v1 tells where a value comes from and what it hides (KIP-226), v3 adds the type and a text
-// (KIP-569), v4 is flexible.
+// v1 returns a value's source and synonyms (KIP-226), v3 adds the type and documentation (KIP-569),
+// v4 is flexible.
 
-// config is a configuration of a topic or of the broker.
+// config is one setting of a topic or of the broker.
 type config struct {
 	name, value string
 	kind        kmsg.ConfigType
 	ofTopic     bool
 	ofGroup     bool
-	set         bool   // the topic has a value of its own
+	set         bool   // the value is set on the topic itself
 	inherits    bool   // the topic has an inherited value, which its own value overrides
 	inherited   string // see topic.Topic.Inherited
-	standard    string // the value of a topic that has no other
+	standard    string // the default value
 	synonym     string // the broker setting that standard comes from; may be empty
 	about       string
-	writable    bool              // it is a broker's setting that clients can change
-	dynamic     kmsg.ConfigSource // of a broker's setting that a client has changed
+	writable    bool              // this is a broker setting that clients can change
+	dynamic     kmsg.ConfigSource // the source of a broker setting that a client has changed
 }
 
 var configTypes = [...]kmsg.ConfigType{
@@ -57,8 +57,7 @@ func (s *Server) topicConfigs(t *topic.Topic, nodes *replication) []config {
 	return all
 }
 
-// brokerConfigs are what clients may want to know of the broker, under the names that Kafka has for
-// it.
+// brokerConfigs returns the broker settings that clients may need, under Kafka's names.
 func (s *Server) brokerConfigs(nodes *replication) []config {
 	d, l := s.opts.Defaults, s.opts.Limits
 	number := func(name string, n int, about string) config {
@@ -80,32 +79,32 @@ func (s *Server) brokerConfigs(nodes *replication) []config {
 	return append(all, s.dynamicConfigs(s.brokerName())...)
 }
 
-// Where a value comes from.
+// These are the sources of a value.
 const (
 	sourceTopic   = kmsg.ConfigSource(1) // set for the topic
 	sourceBroker  = kmsg.ConfigSource(4) // the broker's own
 	sourceDefault = kmsg.ConfigSource(5)
 	sourceGroup   = kmsg.ConfigSource(8)
 
-	// sourceInherited is the only source that Terraform and topic operators leave alone, and that
+	// sourceInherited is the only source that Terraform and topic operators do not change, and that
 	// MirrorMaker still copies.
 	sourceInherited = kmsg.ConfigSourceDynamicDefaultBrokerConfig
 )
 
-// Kinds of resource that have configurations here.
+// These are the kinds of resources that have settings here.
 const (
 	resourceTopic  = kmsg.ConfigResourceType(2)
 	resourceBroker = kmsg.ConfigResourceType(4)
 	resourceGroup  = kmsg.ConfigResourceType(32)
 )
 
-// resource is what has configurations.
+// resource identifies an object that has settings.
 type resource struct {
 	kind kmsg.ConfigResourceType
 	name string
 }
 
-// describeConfigs tells the configurations of topics and of the broker.
+// describeConfigs responds with the settings of topics and of the broker.
 func (c *call) describeConfigs() {
 	req := c.req.(*kmsg.DescribeConfigsRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
@@ -114,7 +113,7 @@ func (c *call) describeConfigs() {
 		rr := &req.Resources[i]
 		key := resource{rr.ResourceType, rr.ResourceName}
 		if seen[key] {
-			continue // a short request would have a long answer
+			continue // skip duplicates, or a short request could cause a huge response
 		}
 		seen[key] = true
 		out := kmsg.NewDescribeConfigsResponseResource()
@@ -146,7 +145,7 @@ func (c *call) configsOf(rr *kmsg.DescribeConfigsRequestResource, nodes *replica
 			return nil, err
 		}
 		return c.server.topicConfigs(t, nodes), nil
-	case rr.ResourceType == resourceBroker && rr.ResourceName == "": // what clients have set for all brokers
+	case rr.ResourceType == resourceBroker && rr.ResourceName == "": // the values that clients have set for all brokers
 		return c.server.dynamicConfigs(""), nil
 	case rr.ResourceType == resourceBroker && rr.ResourceName == c.server.brokerName():
 		return c.server.brokerConfigs(nodes), nil
@@ -172,8 +171,8 @@ func (cf *config) source() kmsg.ConfigSource {
 	return sourceDefault
 }
 
-// describe returns the configuration's entry in the answer. MirrorMaker leaves a read-only setting
-// out of a topic's copy, so only those are marked that a real Kafka would refuse.
+// describe returns the setting's entry in the response. MirrorMaker omits read-only settings from a
+// topic's copy, so only those that a real Kafka would reject are marked as read-only.
 func (cf *config) describe(req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	out := kmsg.NewDescribeConfigsResponseResourceConfig()
 	out.Name, out.Value, out.ReadOnly, out.ConfigType = cf.name, &cf.value, !cf.ofTopic && !cf.ofGroup && !cf.writable, cf.kind

@@ -9,7 +9,8 @@ import (
 
 // DescribeLogDirs (35): v0 to v5.
 //
-// v2 is flexible, v3 has an error for all, v4 the volume's size (KIP-827), v5 cordoned directories.
+// v2 is flexible, v3 has a top-level error, v4 the volume's size (KIP-827), v5 cordoned
+// directories.
 
 // describeLogDirs answers with the one directory of this node and the local sizes of partitions. As
 // in Kafka, partitions that do not exist are left out. It reads indexes, so it waits like a search
@@ -36,7 +37,7 @@ func (c *call) addSizes(dir *kmsg.DescribeLogDirsResponseDir, asked []kmsg.Descr
 		for _, p := range partitions {
 			if sh, ok := t.Partition(p); ok && !seen[fetchKey{id: t.ID, partition: p}] {
 				seen[fetchKey{id: t.ID, partition: p}] = true
-				if size, err := c.server.opts.Store.LocalSize(c.conn.ctx, sh); err == nil { // else it was just deleted
+				if size, err := c.server.opts.Store.LocalSize(c.conn.ctx, sh); err == nil { // otherwise the topic was just deleted
 					out.Partitions = append(out.Partitions, kmsg.DescribeLogDirsResponseDirTopicPartition{Partition: p, Size: size})
 				}
 			}

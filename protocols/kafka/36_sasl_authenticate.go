@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// SaslAuthenticate (36): v0 to v2. v1 tells the session's lifetime (KIP-368), v2 is flexible.
+// SaslAuthenticate (36): v0 to v2. v1 returns the session's lifetime (KIP-368), v2 is flexible.
 
 // saslAuthenticate answers one SASL message. A login with a token lasts until the token expires,
 // and any other as long as its connection.
@@ -19,7 +19,7 @@ func (c *call) saslAuthenticate() {
 	if l.exchange == nil {
 		resp.ErrorCode, resp.ErrorMessage = codeIllegalSASLState, textOrNull("SaslAuthenticate requires a preceding SaslHandshake")
 	} else if resp.SASLAuthBytes, l.failure = c.conn.step(req.SASLAuthBytes); errors.Is(l.failure, access.ErrUndecided) {
-		c.conn.fail(l.failure) // clients take every error code as final, but retry after a disconnect
+		c.conn.fail(l.failure) // clients treat every error code as final, but retry after a disconnect
 	} else if l.failure != nil {
 		resp.ErrorCode, resp.ErrorMessage = codeSASLAuthenticationFailed, errorMessage(l.failure)
 	} else if l.exchange == nil {

@@ -6,10 +6,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// DeleteGroups (42): v0 to v3. v2 is flexible, v3 has messages to errors.
+// DeleteGroups (42): v0 to v3. v2 is flexible, v3 has error messages.
 
-// deleteGroups removes groups without members, with their bookmarks, and answers once that is
-// durable.
+// deleteGroups deletes groups without members, with their committed offsets, and responds once that
+// is durable.
 func (c *call) deleteGroups() {
 	req := c.req.(*kmsg.DeleteGroupsRequest)
 	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)

@@ -8,8 +8,9 @@ import (
 
 // ElectLeaders (43): v0 to v2. v1 adds unclean elections (KIP-460), v2 is flexible.
 
-// electLeaders answers that no election is needed: the leader of a partition is always alive, and
-// is its first replica. A request for all partitions lists only those that needed one, as in Kafka.
+// electLeaders responds that no election is needed, because a partition's leader is always alive
+// and is its first replica. As in Kafka, a request for all partitions lists only those that needed
+// an election.
 func (c *call) electLeaders() {
 	req := c.req.(*kmsg.ElectLeadersRequest)
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)

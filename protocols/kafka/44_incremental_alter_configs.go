@@ -32,7 +32,8 @@ type alteration struct {
 	replace      bool // settings that the request does not name are reset
 }
 
-// alterAll changes the settings of each resource, and returns one result for each distinct one.
+// alterAll changes the settings of each resource, and returns one result for each distinct
+// resource.
 func (c *call) alterAll(resources []kmsg.IncrementalAlterConfigsRequestResource, how alteration) []kmsg.IncrementalAlterConfigsResponseResource {
 	count := map[resource]int{}
 	var asked []*kmsg.IncrementalAlterConfigsRequestResource

@@ -41,7 +41,7 @@ func (c *call) alterPartitionReassignments() {
 		asked[rt.Topic], total = append(asked[rt.Topic], rt.Partitions...), total+len(rt.Partitions)
 	}
 	c.conn.work.Go(func() {
-		// Another node may just have created the topic. Clients retry only the error for all topics.
+		// Another node may just have created the topic. Clients retry only on the top-level error.
 		if err := c.server.catchUp(c.conn.ctx); err != nil {
 			resp.ErrorCode, resp.ErrorMessage, resp.Topics = c.code(err), errorMessage(err), nil
 		}
@@ -51,7 +51,7 @@ func (c *call) alterPartitionReassignments() {
 			parts := asked[out.Topic]
 			for j, err := range c.reassign(nodes, out.Topic, parts, resp.AllowReplicationFactorChange) {
 				result := kmsg.AlterPartitionAssignmentsResponseTopicPartition{Partition: parts[j].Partition, ErrorCode: c.code(err)}
-				if total <= topic.PartitionsMax && len(out.Topic) <= 255 { // bounds the size of the answer
+				if total <= topic.PartitionsMax && len(out.Topic) <= 255 { // limits the size of the response
 					result.ErrorMessage = errorMessage(err)
 				}
 				out.Partitions = append(out.Partitions, result)
@@ -97,7 +97,7 @@ func hashAssignment(parts []reassignment) (sum uint64) {
 		}
 		sum += xxhash.Sum64(b)
 	}
-	return sum | 1 // 0 stands for no assignment
+	return sum | 1 // 0 means no assignment
 }
 
 // checkReassignment returns the result of one reassignment on its own. That is errPartialFactor for

@@ -10,13 +10,13 @@ import (
 
 // OffsetDelete (47): v0 (KIP-496).
 
-// offsetDelete removes bookmarks of a group in topics that no member reads, and answers once that
-// is durable.
+// offsetDelete deletes a group's committed offsets in topics that no member reads, and responds
+// once that is durable.
 func (c *call) offsetDelete() {
 	req := c.req.(*kmsg.OffsetDeleteRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	var what []group.Removal
-	var out []*kmsg.OffsetDeleteResponseTopicPartition // of each removal
+	var out []*kmsg.OffsetDeleteResponseTopicPartition // the response entry of each removal
 	resp.Topics = make([]kmsg.OffsetDeleteResponseTopic, len(req.Topics))
 	for i := range req.Topics {
 		in, to := &req.Topics[i], &resp.Topics[i]

@@ -80,7 +80,7 @@ func matchesQuota(req *kmsg.DescribeClientQuotasRequest, e quota.Entity) bool {
 	return !req.Strict || e == quota.Entity{}
 }
 
-// quotaName reads a name of the protocol, where null stands for the default.
+// quotaName parses an entity name, where null means the default.
 func quotaName(name *string) quota.Name {
 	if name == nil {
 		return quota.Name{Match: quota.Default}

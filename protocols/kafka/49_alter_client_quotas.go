@@ -20,7 +20,8 @@ func (c *connection) isOpenBroker() bool {
 	return logins == nil || c.isAnonymous() && !logins.Table().IsUsed()
 }
 
-// operator is the need of requests about all vhosts that an open broker serves to everybody.
+// operator requires the administrator tag, unless the broker is open to everyone. It guards
+// requests that concern all vhosts.
 func operator(c *call) error {
 	if c.conn.isOpenBroker() {
 		return nil
@@ -28,8 +29,8 @@ func operator(c *call) error {
 	return c.conn.principal().AllowTag(access.TagAdministrator)
 }
 
-// alterClientQuotas sets and removes quotas, and answers once they are durable. It makes its own
-// check, because clients find their answers by the entity.
+// alterClientQuotas sets and removes quotas, and answers once they are durable. It checks the
+// permission itself, because clients look up their results by entity.
 func (c *call) alterClientQuotas() {
 	req := c.req.(*kmsg.AlterClientQuotasRequest)
 	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)

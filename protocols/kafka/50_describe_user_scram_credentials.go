@@ -11,8 +11,8 @@ import (
 // scramMechanisms holds the mechanisms by Kafka's numbers.
 var scramMechanisms = map[int8]access.Mechanism{1: access.SCRAMSHA256, 2: access.SCRAMSHA512}
 
-// describeSCRAM answers with the mechanisms and rounds of the verifiers that the log holds: those
-// of the named users, or of all who have one.
+// describeSCRAM responds with the mechanisms and iteration counts of the stored verifiers, for the
+// named users or for all users that have one.
 func (c *call) describeSCRAM() {
 	req := c.req.(*kmsg.DescribeUserSCRAMCredentialsRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)

@@ -9,15 +9,15 @@ import (
 
 // AlterUserScramCredentials (51): v0 (KIP-554).
 
-// credentialChange is what a request changes of one user. A nil verifier is a deletion.
+// credentialChange holds a request's changes to one user. A nil verifier is a deletion.
 type credentialChange struct {
 	verifiers map[access.Mechanism]*access.Verifier
 	err       error
 }
 
-// alterSCRAM sets and deletes verifiers, for each user all or none. It creates a user that does not
-// exist, without rights. It makes its own check, because the answer names users, not the request's
-// items.
+// alterSCRAM sets and deletes verifiers, atomically for each user. It creates a missing user,
+// without permissions. It checks the permission itself, because the response lists users and not
+// the request's items.
 func (c *call) alterSCRAM() {
 	req := c.req.(*kmsg.AlterUserSCRAMCredentialsRequest)
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
@@ -53,7 +53,7 @@ func (c *call) alterSCRAM() {
 	})
 }
 
-// add notes an upsertion, or a deletion if up is nil.
+// add records an upsert, or a deletion if up is nil.
 func (ch *credentialChange) add(m access.Mechanism, up *kmsg.AlterUserSCRAMCredentialsRequestUpsertion) error {
 	switch _, twice := ch.verifiers[m]; {
 	case m == "":

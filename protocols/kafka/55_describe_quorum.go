@@ -14,14 +14,14 @@ const metadataTopic = "__cluster_metadata"
 // Quorum is the state of the replicated log, which Kafka's tools know as the metadata quorum.
 type Quorum struct {
 	Leader int32
-	End    int64 // of the log
+	End    int64 // the end of the replicated log
 	Voters []Voter
 }
 
 // Voter is a member of the cluster, alive or not.
 type Voter struct {
 	ID      int32
-	End     int64 // how far it has the log
+	End     int64 // the member's position in the replicated log
 	HeardAt int64 // Unix ms
 }
 
@@ -34,7 +34,7 @@ func (s *Server) quorum(ctx context.Context) (Quorum, error) {
 	return Quorum{self.ID, self.End, []Voter{self}}, nil
 }
 
-// describeQuorum answers with the members of the cluster and how far each has the log.
+// describeQuorum responds with the cluster's members and their positions in the replicated log.
 func (c *call) describeQuorum() {
 	req := c.req.(*kmsg.DescribeQuorumRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)

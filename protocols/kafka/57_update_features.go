@@ -10,7 +10,7 @@ import (
 // UpdateFeatures (57): v0 to v2 (KIP-584). v1 can validate only, v2 has one result for all
 // features.
 
-// updateFeatures accepts the levels that are in force. A feature is at its highest level as soon as
+// updateFeatures accepts the current feature levels. A feature is at its highest level as soon as
 // all nodes serve it, so there is nothing to raise, and it cannot be lowered.
 func (c *call) updateFeatures() {
 	req := c.req.(*kmsg.UpdateFeaturesRequest)

@@ -4,7 +4,7 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // DescribeCluster (60): v0 to v2. v1 can ask for controllers (KIP-919), v2 for fenced brokers.
 
-// The kinds of node that a client can ask for.
+// These are the kinds of nodes that a client can ask for.
 const (
 	endpointBrokers     = 1
 	endpointControllers = 2

@@ -20,7 +20,7 @@ func (c *call) describeProducers() {
 			for _, p := range rt.Partitions {
 				key, po := fetchKey{name: rt.Topic, partition: p}, kmsg.DescribeProducersResponseTopicPartition{Partition: p}
 				if seen[key] {
-					continue // a short request would have a long answer
+					continue // skip duplicates, or a short request could cause a huge response
 				}
 				if behind != nil {
 					po.ErrorCode = codeNotLeaderOrFollower

@@ -22,7 +22,7 @@ func (c *call) describeTransactions() {
 		seen := map[string]bool{}
 		for _, id := range req.TransactionalIDs {
 			if seen[id] {
-				continue // a short request would have a long answer
+				continue // skip duplicates, or a short request could cause a huge response
 			}
 			seen[id] = true
 			out, err := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id}, cmp.Or(c.conn.allowTransaction(access.Describe, id), behind)
@@ -46,7 +46,7 @@ func (c *call) describeTransaction(tc *transaction.Coordinator, out *kmsg.Descri
 	}
 	out.State, out.TimeoutMillis, out.StartTimestamp = s.State, int32(s.Timeout.Milliseconds()), s.Started
 	out.ProducerID, out.ProducerEpoch = s.ProducerID, s.Epoch
-	index := map[topic.ID]int{} // into out.Topics
+	index := map[topic.ID]int{} // indexes into out.Topics
 	for _, p := range s.Partitions {
 		if t, err := c.server.opts.Topics.FindID(p.Topic.ID); err != nil || !c.conn.sees(t) {
 			continue

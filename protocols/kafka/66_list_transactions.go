@@ -49,7 +49,7 @@ func (c *call) listTransactions() {
 	})
 }
 
-// transactionFilter returns the request's filter, and names its unknown states in the answer.
+// transactionFilter returns the request's filter, and lists its unknown states in the response.
 func (c *call) transactionFilter(req *kmsg.ListTransactionsRequest, resp *kmsg.ListTransactionsResponse) (func(transaction.Status) bool, error) {
 	states := map[string]bool{}
 	for _, s := range req.StateFilters {

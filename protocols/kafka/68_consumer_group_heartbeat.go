@@ -49,14 +49,14 @@ func (c *call) consumerGroupHeartbeat() {
 	})
 }
 
-// rightsVersion changes whenever the rights of a connection may have.
+// rightsVersion changes whenever a connection's permissions may have changed.
 type rightsVersion struct {
 	who        *access.Principal
 	generation uint64
 }
 
-// memberHeartbeat passes the heartbeat of a managed group's member on. It tells a new epoch or
-// assignment only when that is durable.
+// memberHeartbeat forwards the heartbeat of a managed group's member. It returns a new epoch or
+// assignment only once that is durable.
 func (c *call) memberHeartbeat(beat *group.HeartbeatRequest, encode func(group.HeartbeatResult) kmsg.Response) {
 	beat.Namespace, beat.ClientID, beat.Host = c.conn.namespace, c.conn.clientID, c.conn.host()
 	var res group.HeartbeatResult
@@ -73,7 +73,7 @@ func (c *call) memberHeartbeat(beat *group.HeartbeatRequest, encode func(group.H
 	}
 	for i := 0; err == nil && i < len(beat.Unreadable); i++ {
 		if _, hidden := c.conn.find(access.Describe, beat.Unreadable[i]); isDenied(hidden) {
-			err = hidden // an assignment would tell the topic's id and partitions
+			err = hidden // an assignment would reveal the topic's id and partitions
 		}
 	}
 	if err == nil {

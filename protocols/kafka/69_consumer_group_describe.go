@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// ConsumerGroupDescribe (69): v0 and v1 (KIP-848). v1 tells each member's protocol (KIP-1099).
+// ConsumerGroupDescribe (69): v0 and v1 (KIP-848). v1 returns each member's protocol (KIP-1099).
 
 // consumerGroupDescribe describes the groups that use the new protocol. A classic group is "not
 // found", and clients then ask DescribeGroups.

@@ -19,8 +19,7 @@ const (
 	resourceClientMetrics = kmsg.ConfigResourceType(16)
 )
 
-// listConfigResources names the topics, the brokers, and the groups that have settings of their
-// own.
+// listConfigResources names the topics, the brokers, and the groups that have their own settings.
 func (c *call) listConfigResources() {
 	req := c.req.(*kmsg.ListConfigResourcesRequest)
 	resp := req.ResponseKind().(*kmsg.ListConfigResourcesResponse)

@@ -11,7 +11,7 @@ import (
 
 // DescribeTopicPartitions (75): v0 (KIP-966).
 
-// pagePartitionsMax bounds the partitions of one answer, like Kafka's
+// pagePartitionsMax bounds the partitions of one response, like Kafka's
 // max.request.partition.size.limit.
 const pagePartitionsMax = 2000
 

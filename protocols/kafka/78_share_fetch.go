@@ -18,21 +18,21 @@ import (
 )
 
 // ShareFetch (78): v1 and v2 (KIP-932). v2 can renew locks (KIP-1222), and can ask for no more than
-// MaxRecords (KIP-1206), which every answer here keeps to.
+// MaxRecords (KIP-1206), which every response here respects.
 
-// shareResponseMax bounds the records of an answer while memory is not tight.
+// shareResponseMax limits the records in a response while memory is not tight.
 const shareResponseMax = 8 << 20
 
-// shareFetch is a request on its way to an answer.
+// shareFetch holds the state of a share fetch until it is answered.
 type shareFetch struct {
 	*call
 	req      *kmsg.ShareFetchRequest
 	session  *shareSession
 	terms    group.ShareTerms
-	parts    map[topic.ID]map[int32]bool // to fetch from
+	parts    map[topic.ID]map[int32]bool // the partitions to fetch from
 	results  map[fetchKey]*kmsg.ShareFetchResponseTopicPartition
 	acquired []queue.Acquired
-	acked    []*kmsg.ShareFetchResponseTopicPartition // whose acknowledgements are ordered, and wait for the disk
+	acked    []*kmsg.ShareFetchResponseTopicPartition // the partitions whose acknowledgements are ordered but not yet durable
 
 	successors *layout // set by redirect
 }
@@ -104,7 +104,7 @@ func (f *shareFetch) begin() (err error) {
 	return err
 }
 
-// result returns the answer for a partition, and adds it if need be.
+// result returns a partition's entry in the response, and adds it if necessary.
 func (f *shareFetch) result(id topic.ID, part int32) *kmsg.ShareFetchResponseTopicPartition {
 	key := fetchKey{id: id, partition: part}
 	if f.results[key] == nil {
@@ -149,15 +149,15 @@ func failAcknowledgement(r *kmsg.ShareFetchResponseTopicPartition, err error) {
 	r.AcknowledgeErrorCode, r.AcknowledgeErrorMessage = leaderRule.code(err), errorMessage(err)
 }
 
-// acquire takes records from the session's partitions. A change of the client's rights or a stop of
-// the broker ends its wait.
+// acquire takes records from the session's partitions. A permission change or a shutdown ends its
+// wait.
 func (f *shareFetch) acquire() {
 	if successors := f.conn.successors(); successors != nil {
 		f.redirect(successors)
 		return
 	}
 	if f.server.isCutOff() {
-		f.slowDown() // the next leader may be cut off too, and name this node
+		f.slowDown() // the next leader may be partitioned too, and redirect the client back here
 		for id, parts := range f.parts {
 			for part := range parts {
 				f.fail(id, part, errCutOff)
@@ -222,14 +222,14 @@ func (f *shareFetch) noteSent(a *queue.Acquired) {
 	f.server.figures.fetchedBytes.Add(int64(len(a.Batches)))
 }
 
-// subscribe has the session read the partitions that the client may read. It reports whether
-// those are all. The other partitions get their errors.
+// subscribe makes the session read the partitions that the client may read, and reports whether it
+// may read all of them. The other partitions get their errors.
 func (f *shareFetch) subscribe() (all bool) {
 	ctx, cancel := f.commitContext()
 	defer cancel()
 	topics, failed := map[topic.ID]queue.ShareTopic{}, map[topic.ID]error{}
 	if f.req.ShareSessionEpoch == openingEpoch {
-		f.server.catchUp(ctx) // a node that lags misses the group or a topic, and says so
+		f.server.catchUp(ctx) // after a failure, a lagging node reports the group or topic as missing
 	}
 	for id, parts := range f.parts {
 		t, err := f.conn.sharedTopic(f.session.key.group, id)

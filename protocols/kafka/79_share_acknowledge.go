@@ -15,8 +15,9 @@ import (
 
 type ackBatch = kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
 
-// verdicts are by Kafka's type of acknowledgement. Type 0 says that an offset has no record. Only
-// offsets with records are acquired here, so it rejects a record that the client could not read.
+// verdicts is indexed by Kafka's acknowledgement type. Type 0 means that an offset has no record.
+// Only offsets with records are acquired here, so type 0 rejects a record that the client could not
+// read.
 var verdicts = [...]queue.Verdict{queue.Reject, queue.Accept, queue.Release, queue.Reject, queue.Renew}
 
 // shareAcknowledge settles, releases or renews records, and answers once that is durable.
@@ -88,7 +89,8 @@ func (c *call) acknowledge(s *shareSession, parts []queue.PartitionAcknowledgeme
 
 func renews(a queue.Acknowledgement) bool { return slices.Contains(a.Verdicts, queue.Renew) }
 
-// acknowledgements reads the acknowledgements for one partition. Invalid ones become its error.
+// acknowledgements reads the acknowledgements for one partition. Invalid ones become the
+// partition's error.
 func acknowledgements(id topic.ID, part int32, batches []ackBatch, mayRenew bool) queue.PartitionAcknowledgements {
 	ranges, err := acknowledgedRanges(batches, mayRenew)
 	return queue.PartitionAcknowledgements{Topic: id, Partition: part, Ranges: ranges, Err: err}

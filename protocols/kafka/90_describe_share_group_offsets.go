@@ -11,9 +11,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// DescribeShareGroupOffsets (90): v0 and v1 (KIP-932). v1 tells the lag (KIP-1226).
+// DescribeShareGroupOffsets (90): v0 and v1 (KIP-932). v1 returns the lag (KIP-1226).
 
-// describeShareGroupOffsets tells how far share groups have settled their partitions.
+// describeShareGroupOffsets responds with how far share groups have settled their partitions.
 func (c *call) describeShareGroupOffsets() {
 	req := c.req.(*kmsg.DescribeShareGroupOffsetsRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
@@ -37,8 +37,8 @@ func (c *call) describeShareGroupOffsets() {
 	})
 }
 
-// sharePositions returns none for a name that is no share group's. behind says why this node could
-// not catch up with the others.
+// sharePositions returns a share group's positions, or none if the name is not a share group's.
+// behind says why this node could not catch up with the others.
 func (c *call) sharePositions(ctx context.Context, name string, behind error) (map[topic.ID][]queue.SharePosition, error) {
 	if err := cmp.Or(c.conn.allowShareGroup(access.Describe, name), behind); err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func (c *call) sharePositions(ctx context.Context, name string, behind error) (m
 	return c.server.opts.Queues.SharePositions(ctx, c.conn.namespace, name)
 }
 
-// describePositions answers for the partitions that are asked for; nil asks for all.
+// describePositions fills in the response for the requested partitions. nil means all partitions.
 func (c *call) describePositions(asked []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, positions map[topic.ID][]queue.SharePosition) (topics []kmsg.DescribeShareGroupOffsetsResponseGroupTopic) {
 	if asked == nil {
 		for id, parts := range positions {
@@ -72,7 +72,7 @@ func (c *call) describePositions(asked []kmsg.DescribeShareGroupOffsetsRequestGr
 			p := kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{Partition: part, StartOffset: -1, Lag: -1}
 			if known := positions[out.TopicID]; part >= 0 && int(part) < len(known) {
 				p.StartOffset, p.Lag = known[part].Start, known[part].Lag
-			} else if isDenied(err) { // a topic that does not exist just has no offsets
+			} else if isDenied(err) { // a missing topic simply has no offsets
 				p.ErrorCode, p.ErrorMessage = c.code(err), errorMessage(err)
 			}
 			out.Partitions = append(out.Partitions, p)

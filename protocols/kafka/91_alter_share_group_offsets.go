@@ -14,7 +14,7 @@ import (
 
 // AlterShareGroupOffsets (91): v0 (KIP-932).
 
-// alterShareGroupOffsets makes a share group without members read from other offsets.
+// alterShareGroupOffsets resets the offsets of a share group without members.
 func (c *call) alterShareGroupOffsets() {
 	req := c.req.(*kmsg.AlterShareGroupOffsetsRequest)
 	resp := req.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse)
@@ -46,14 +46,15 @@ func (c *call) alterShareGroupOffsets() {
 	})
 }
 
-// concernsTopic reports whether a reset's error leaves the group's other topics free to be reset.
+// concernsTopic reports whether a reset's error concerns only one topic, so that the group's other
+// topics can still be reset.
 func concernsTopic(err error) bool {
 	return errtype.Is[*queue.MoveError](err) || errtype.Is[*queue.InternalError](err) ||
 		errtype.Is[*queue.LockedError](err) || errtype.Is[*topic.UnknownIDError](err)
 }
 
-// changeShareGroup runs change beside the connection, once this node has caught up. It responds
-// with resp, or refuses the whole request with change's error.
+// changeShareGroup runs change on another goroutine, once this node has caught up. It responds with
+// resp, or refuses the whole request with change's error.
 func (c *call) changeShareGroup(resp kmsg.Response, change func(context.Context) error) {
 	c.conn.work.Go(func() {
 		ctx, cancel := c.commitContext()

@@ -11,7 +11,7 @@ import (
 
 // DeleteShareGroupOffsets (92): v0 (KIP-932).
 
-// deleteShareGroupOffsets makes a share group without members forget how far it has read topics.
+// deleteShareGroupOffsets deletes the offsets in some topics of a share group without members.
 func (c *call) deleteShareGroupOffsets() {
 	req := c.req.(*kmsg.DeleteShareGroupOffsetsRequest)
 	resp := req.ResponseKind().(*kmsg.DeleteShareGroupOffsetsResponse)

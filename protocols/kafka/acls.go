@@ -11,7 +11,7 @@ import (
 )
 
 // The ACL requests see and change the ACLs of the client's vhost. They do not show RabbitMQ's
-// permissions, although these count too.
+// permissions, although those apply too.
 
 const userPrefix = "User:"
 
@@ -30,8 +30,9 @@ var (
 	}
 )
 
-// administrator needs that tag. Until the log holds a user or a grant, a client without a login
-// gets the answer of a Kafka without an authorizer, which tools such as MirrorMaker pass over.
+// administrator requires the administrator tag. Until the log holds a user or a grant, an anonymous
+// client gets the same error as from a Kafka without an authorizer, which tools such as MirrorMaker
+// ignore.
 func administrator(c *call) error {
 	if c.conn.isOpenBroker() {
 		return &wishError{codeSecurityDisabled, "log in as a user with the tag " + access.TagAdministrator}
@@ -79,7 +80,8 @@ func principalName(principal string) (name string, ok bool) {
 	return strings.CutPrefix(principal, userPrefix)
 }
 
-// hostName returns an ACL's host as clients' addresses are written. Java spells out all of IPv6.
+// hostName normalizes an ACL's host to the form of clients' addresses. Java writes IPv6 addresses
+// in full.
 func hostName(host string) (name string, ok bool) {
 	if address, err := netip.ParseAddr(host); err == nil {
 		return address.Unmap().String(), true
@@ -125,7 +127,7 @@ func ParseACL(vhost string, in *kmsg.CreateACLsRequestCreation) (access.ACL, err
 	return a, &wishError{codeInvalidRequest, wrong}
 }
 
-// aclFilter returns the test for the ACLs that a filter names (KIP-290).
+// aclFilter returns the predicate for the ACLs that a filter selects (KIP-290).
 func (c *call) aclFilter(f kmsg.DeleteACLsRequestFilter) (func(access.ACL) bool, error) {
 	if c.version == 0 {
 		f.ResourcePatternType = kmsg.ACLResourcePatternTypeLiteral
@@ -151,7 +153,7 @@ func matchesPattern(pattern kmsg.ACLResourcePatternType, name *string, a access.
 		return named && !a.Prefixed
 	case kmsg.ACLResourcePatternTypePrefixed:
 		return named && a.Prefixed
-	case kmsg.ACLResourcePatternTypeMatch: // all that apply to the resource
+	case kmsg.ACLResourcePatternTypeMatch: // all ACLs that apply to the resource
 		return named || a.Prefixed && strings.HasPrefix(*name, a.Name) || !a.Prefixed && a.Name == access.Everyone
 	}
 	return named

@@ -2,8 +2,7 @@ package kafka
 
 import "sync"
 
-// allowance is an amount that many share and wait for in turn, so that a large wish is not passed
-// over by small ones for ever.
+// allowance is a weighted FIFO semaphore, so that small requests cannot starve a large one.
 type allowance struct {
 	mu      sync.Mutex
 	size    int64
@@ -18,8 +17,8 @@ type allowanceWish struct {
 
 func newAllowance(size int64) *allowance { return &allowance{size: size, left: size} }
 
-// take waits for n, or for all there is if n is more, and returns how much that was. It gives up
-// when done is closed.
+// take acquires n units, or the whole capacity if n is larger, and returns how many it acquired. It
+// gives up when done is closed.
 func (a *allowance) take(n int64, done <-chan struct{}) (int64, bool) {
 	a.mu.Lock()
 	n = min(n, a.size)
@@ -45,12 +44,12 @@ func (a *allowance) take(n int64, done <-chan struct{}) (int64, bool) {
 			return 0, false
 		}
 	}
-	a.left += n // it came at the same moment
+	a.left += n // the units were granted at the same moment
 	a.serve()
 	return 0, false
 }
 
-// give returns what take gave.
+// give releases the units that take returned.
 func (a *allowance) give(n int64) {
 	a.mu.Lock()
 	a.left += n
@@ -58,7 +57,8 @@ func (a *allowance) give(n int64) {
 	a.mu.Unlock()
 }
 
-// serve lets those on whose turn there is enough go on. The lock is held.
+// serve wakes the waiters at the front of the queue for which there are enough units. The caller
+// holds the lock.
 func (a *allowance) serve() {
 	for len(a.waiting) > 0 && a.left >= a.waiting[0].n {
 		a.left -= a.waiting[0].n

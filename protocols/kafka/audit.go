@@ -13,8 +13,9 @@ import (
 	"github.com/polylog-broker/polylog/internal/audit"
 )
 
-// Administrative requests and their responses have a common shape: a list of named items with
-// error codes. So one function derives the audit events of all of them, and handlers need no code.
+// Administrative requests and their responses have a common shape: a list of named items with error
+// codes. One function therefore derives the audit events for all of them, and the handlers need no
+// audit code.
 
 func isAudited(req kmsg.Request) bool {
 	switch kmsg.Key(req.Key()) {

@@ -8,13 +8,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
-// badRecordsMax bounds the records that the answer to one request names. Compression lets a short
-// request have millions of them.
+// badRecordsMax limits the records that one response lists as invalid. With compression, a short
+// request can hold millions of them.
 const badRecordsMax = 16 << 10
 
-// listBadRecords walks a batch again that the topic has refused for one record, and names all such
-// records in the answer (KIP-467). The producer can then send the others again. It returns the
-// batch's error: as in Kafka, a bad timestamp comes before other faults.
+// listBadRecords rescans a batch that the topic has rejected because of one record, and lists all
+// invalid records in the response (KIP-467). The producer can then resend the others. It returns
+// the batch's error. As in Kafka, a bad timestamp takes precedence over other faults.
 func (s *Server) listBadRecords(p *produced, b record.Batch, now int64, first error) error {
 	if !isBadRecord(first) {
 		return first
@@ -35,7 +35,7 @@ func (s *Server) listBadRecords(p *produced, b record.Batch, now int64, first er
 		return nil
 	}
 	if err := s.checkRecords(b, record.Limits{Dense: true, Each: list}); err != nil && !isBadRecord(err) {
-		p.out.ErrorRecords = nil // the batch is damaged, so its other records are no better
+		p.out.ErrorRecords = nil // the batch is corrupt, so its other records are not valid either
 		return err
 	}
 	return worst

@@ -21,15 +21,14 @@ func batchErrorf(code int16, format string, args ...any) error {
 	return &batchError{code, fmt.Sprintf(format, args...)}
 }
 
-// zstdSince is the version of Produce that may carry zstd, fetched with the version that
-// zstdReadSince is (KIP-110).
+// zstdSince is the first Produce version that may carry zstd. zstdReadSince is the equivalent for
+// Fetch (KIP-110).
 const zstdSince = 7
 
-// checkBatch holds the records of a partition to what a producer may send: exactly one batch of
-// format v2, whole, intact, no larger than the topic takes, a record at every offset, and every
-// record readable. Records are walked, and decompressed for that, since what is damaged here would
-// be damage of the log later. The batch is stamped with now if the topic has log append time, and
-// becomes p.Batch.
+// checkBatch validates a partition's records. They must be exactly one complete and intact batch of
+// format v2, within the topic's size limit, with a readable record at every offset. It decompresses
+// and checks every record, because corrupt input would later look like corruption of the log. The
+// batch gets the time now if the topic uses log append time, and is stored in p.Batch.
 func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) error {
 	t := p.Topic
 	if len(raw) == 0 {
@@ -79,7 +78,7 @@ func (s *Server) checkBatch(p *produced, raw []byte, version int16, now int64) e
 	return nil
 }
 
-// checkRecords walks the records. The memory for decompression comes out of the server's allowance.
+// checkRecords checks every record. The memory for decompression comes from the server's allowance.
 func (s *Server) checkRecords(b record.Batch, limits record.Limits) error {
 	return publish.Validate(b, limits, func(bytes int, work func() error) error {
 		return s.withScratch(context.Background(), bytes, work)

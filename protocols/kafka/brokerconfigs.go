@@ -21,7 +21,7 @@ import (
 
 const (
 	backoffName = "log.cleaner.backoff.ms"
-	// backoffPrefix is followed by the broker's id, or by nothing for all brokers.
+	// backoffPrefix is followed by the broker's id, or by nothing for the setting of all brokers.
 	backoffPrefix = "kafka/backoff/"
 
 	backoffMin, backoffMax = 100, 86_400_000
@@ -61,7 +61,7 @@ func (s *Server) dynamicSettings() []dynamicSetting {
 	return all
 }
 
-// CleanerBackoff returns Options.CleanerBackoff, or what a client has put in its place.
+// CleanerBackoff returns Options.CleanerBackoff, unless a client has overridden it.
 func (s *Server) CleanerBackoff() time.Duration {
 	if cf := s.dynamicConfig(s.backoffSetting(), s.brokerName()); cf.dynamic != 0 {
 		if millis, err := strconv.Atoi(cf.value); err == nil {

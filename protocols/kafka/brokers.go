@@ -10,15 +10,15 @@ import (
 )
 
 // Broker is a node that clients can use. All nodes have all records and serve every partition, so
-// leadership says only whom a client asks first.
+// leadership only decides which node a client asks first.
 type Broker struct {
 	ID   int32
 	Host string
 	Port int32
-	Rack string // empty: none
+	Rack string // empty if the node has no rack
 }
 
-// brokers returns the live nodes, by their ids, as the client behind the connection reaches them.
+// brokers returns the live nodes in id order, with the addresses for the connection's client.
 func (s *Server) brokers(conn net.Conn) []Broker {
 	if s.opts.Brokers != nil {
 		return s.opts.Brokers(conn)
@@ -27,21 +27,21 @@ func (s *Server) brokers(conn net.Conn) []Broker {
 	return []Broker{{ID: s.opts.NodeID, Host: host, Port: port}}
 }
 
-// isClustered reports whether other nodes change the same log, so that what is here may be a little
-// behind.
+// isClustered reports whether other nodes write to the same log, so that this node may lag
+// slightly.
 func (s *Server) isClustered() bool { return s.opts.Brokers != nil }
 
-// layout is who leads what. It is made for one answer.
+// layout holds the leaders and coordinators for one response.
 type layout struct {
-	epoch   int32 // of all leaders
+	epoch   int32 // the epoch of all leaders
 	brokers []Broker
-	ids     []int32 // of those that lead, ascending
+	ids     []int32 // the brokers that lead partitions, in ascending order
 	topics  *topic.Catalog
 
-	coordinators []int32 // ids, and the brokers that are unreachable
+	coordinators []int32 // ids, plus the brokers that are unreachable
 
 	mu    sync.Mutex
-	dealt map[topic.ID][]int32 // the leaders of the topics that were asked for; see leaders.go
+	dealt map[topic.ID][]int32 // the leaders of the requested topics; see leaders.go
 }
 
 func (s *Server) layout(conn net.Conn) *layout {
@@ -56,9 +56,9 @@ func (s *Server) layout(conn net.Conn) *layout {
 	return l
 }
 
-// advisedLayout is the layout that clients are told. A node that is cut off leads nothing in it,
-// but stays a broker: the others may be dead, and librdkafka can deadlock when it reaches no
-// broker. Every node serves every partition, so such advice needs no agreement and no new epoch.
+// advisedLayout returns the layout that is sent to clients. A partitioned node leads nothing in it,
+// but stays a broker, because the others may be dead and librdkafka can deadlock when it reaches no
+// broker. Every node serves every partition, so this needs no agreement and no new epoch.
 func (s *Server) advisedLayout(conn net.Conn) *layout {
 	l, successors := s.layout(conn), s.takenOverBy()
 	ids := slices.DeleteFunc(slices.Clone(l.ids), func(id int32) bool { return !slices.Contains(successors, id) })
@@ -77,7 +77,7 @@ func (s *Server) advisedLayout(conn net.Conn) *layout {
 // has reports whether the broker can lead or coordinate.
 func (l *layout) has(id int32) bool { return slices.Contains(l.ids, id) }
 
-// coordinator returns who coordinates a group.
+// coordinator returns the broker that coordinates a group.
 func (l *layout) coordinator(namespace, key string) Broker {
 	id := group.CoordinatorOf(l.coordinators, namespace, key)
 	return l.brokers[slices.IndexFunc(l.brokers, func(b Broker) bool { return b.ID == id })]

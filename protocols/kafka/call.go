@@ -10,14 +10,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
-// call is one request on its way to an answer. Its place in the connection's queue is the place of
-// its answer.
+// call is one request until it is answered. Its position in the connection's queue determines the
+// order of its response.
 //
 // It is answered exactly once, by respond, respondParts, respondNothing or hangUp, from any
-// goroutine. req, with everything that it points to, is the handler's until then; of a Produce
-// request the records are not to be touched after the answer.
+// goroutine. Until then, the handler owns req and everything that it points to. The records of a
+// Produce request must not be used after the response.
 type call struct {
-	clientID string // unlike the connection's, it may be read on any goroutine
+	clientID string // unlike the connection's client id, this may be read on any goroutine
 
 	server  *Server
 	conn    *connection
@@ -27,40 +27,40 @@ type call struct {
 	req     kmsg.Request
 
 	correlation int32
-	badRecords  int        // that the answer to Produce names
-	nodes       *placement // of the answer to Metadata
-	frame       *frame     // what req was decoded from; nil: nobody's to give back
-	held        int64      // bytes of the request
-	extents     []extent   // of a fetch answer, one for each nil among parts
+	badRecords  int        // number of invalid records that the Produce response lists
+	nodes       *placement // used for the Metadata response
+	frame       *frame     // the memory that req was decoded from; nil if it is not pooled
+	held        int64      // size of the request
+	extents     []extent   // used for a Fetch response, one for each nil among parts
 
 	began timing.Instant // when the request was read
 
-	// Only Produce sets these, before it answers.
-	confirmed   int    // records
-	unconfirmed uint64 // the transaction with the records, if the client wants no answer
+	// Only Produce sets these fields, before it responds.
+	confirmed   int    // number of confirmed records
+	unconfirmed uint64 // the transaction with the records, if the client expects no response
 
 	isRunning bool // connection.running counts the call until it is answered
 
-	// Guarded by conn.mu: the answer.
+	// These fields hold the response. conn.mu guards them.
 	answered bool
-	size     int64    // bytes of memory
-	parked   bool     // it may take as long as others like; a drain does not wait for it
-	head     *[]byte  // the answer as one piece, from answerBuffers
-	parts    [][]byte // or in several
-	release  func()   // gives back what parts point to; nil: nothing to do
+	size     int64    // memory size of the response
+	parked   bool     // the response waits for other clients, so a drain does not wait for it
+	head     *[]byte  // the response in one piece, from answerBuffers
+	parts    [][]byte // the response in several pieces, used instead of head
+	release  func()   // frees the memory of parts; may be nil
 }
 
-// answerBuffers are the memory that answers are encoded into.
+// answerBuffers pools the buffers that responses are encoded into.
 var answerBuffers = sync.Pool{New: func() any { b := make([]byte, 0, 512); return &b }}
 
-// keepBuffer is the largest buffer that is kept for another answer.
+// keepBuffer is the largest buffer that is returned to the pool.
 const keepBuffer = 256 << 10
 
 // begin returns a buffer that holds the response header, with room for the size.
 func (c *call) begin(flexible bool) *[]byte {
 	b := answerBuffers.Get().(*[]byte)
 	*b = binary.BigEndian.AppendUint32(append((*b)[:0], 0, 0, 0, 0), uint32(c.correlation))
-	// KIP-511: the answer to ApiVersions keeps header v0, so that a client can read it whatever
+	// KIP-511: the response to ApiVersions keeps header v0, so that a client can read it whatever
 	// version it asked with.
 	if flexible && c.api.key != int16(kmsg.ApiVersions) {
 		*b = append(*b, 0) // no tagged fields
@@ -68,7 +68,7 @@ func (c *call) begin(flexible bool) *[]byte {
 	return b
 }
 
-// respond answers. The version of resp is set to that of the request.
+// respond sends a response. It sets the version of resp to that of the request.
 func (c *call) respond(resp kmsg.Response) {
 	c.audit(resp)
 	resp.SetVersion(c.version)
@@ -86,24 +86,24 @@ func (c *call) respond(resp kmsg.Response) {
 	c.conn.answer(c, b, nil, int64(cap(*b)), nil)
 }
 
-// respondParts answers with a frame, size included, that lies in several places, of memory of size
-// bytes. release is called when they have been written or never will be.
+// respondParts sends a response frame, including its length prefix, that consists of several parts.
+// size is their memory size. release is called once they are written or discarded.
 func (c *call) respondParts(parts [][]byte, size int, release func()) {
 	c.conn.answer(c, nil, parts, int64(size), release)
 }
 
-// respondNothing is for a request that wants no answer.
+// respondNothing completes a request that expects no response.
 func (c *call) respondNothing() { c.conn.answer(c, nil, nil, 0, nil) }
 
-// hangUp closes the connection instead of answering. It is for errors that the protocol cannot
-// express in an answer.
+// hangUp closes the connection instead of responding. It is for errors that the protocol cannot
+// express in a response.
 func (c *call) hangUp(err error) {
 	c.conn.fail(err)
 	c.conn.answer(c, nil, nil, 0, nil)
 }
 
-// park says that the answer waits for what other clients do (a join for the other members), so that
-// a drain does not wait for it.
+// park marks a call whose response waits for other clients, such as a join that waits for the other
+// members. A drain does not wait for such a call.
 func (c *call) park() {
 	c.conn.mu.Lock()
 	c.parked = true

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// catchUp returns when what was readable on any node before the call is readable here. With several
-// nodes that costs a way through the order, a few milliseconds; the error is about a majority that
-// cannot be reached, or the context's.
+// catchUp waits until everything that was readable on any node before the call is readable here. In
+// a cluster, that takes a round trip through the replicated log, which is a few milliseconds. It
+// fails if there is no majority, or if the context ends.
 func (s *Server) catchUp(ctx context.Context) error {
 	if !s.isClustered() {
 		return nil
@@ -15,7 +15,8 @@ func (s *Server) catchUp(ctx context.Context) error {
 	return s.opts.Store.CatchUp(ctx)
 }
 
-// whenCaughtUp calls f after catchUp: at once on a single node, else on another goroutine.
+// whenCaughtUp calls f after catchUp: immediately on a single node, and otherwise on another
+// goroutine.
 func (c *call) whenCaughtUp(f func(error)) {
 	if !c.server.isClustered() {
 		f(nil)
@@ -24,8 +25,8 @@ func (c *call) whenCaughtUp(f func(error)) {
 	c.conn.work.Go(func() { f(c.server.catchUp(c.conn.ctx)) })
 }
 
-// readCaughtUp is whenCaughtUp for overlapping requests, whose reads must keep their order. If the
-// node cannot catch up, the read is delayed by pause.
+// readCaughtUp is like whenCaughtUp, for overlapping requests whose reads must keep their order. If
+// the node cannot catch up, the read is delayed by pause.
 func (c *call) readCaughtUp(pause time.Duration, read func(error)) {
 	if !c.server.isClustered() {
 		read(nil)
@@ -42,7 +43,8 @@ func (c *call) readCaughtUp(pause time.Duration, read func(error)) {
 // unsurePause is how long slowDown waits.
 const unsurePause = 250 * time.Millisecond
 
-// slowDown delays an answer of a node without a majority after which clients ask again at once.
+// slowDown delays a response from a node without a majority, because clients retry immediately
+// after such a response.
 func (c *call) slowDown() { c.sleep(unsurePause) }
 
 // sleep waits, and reports false if the broker stops or the connection ends first.

@@ -10,9 +10,9 @@ import (
 // isClaims reports whether t is __claims, the one topic that has records about all vhosts.
 func isClaims(t *topic.Topic) bool { return t.Internal && t.Name == queue.IndexTopic }
 
-// readClaims is Store.Read without the records of vhosts that the client may not enter. They look
-// like deleted records. It reads on until it finds another one, because kafka-go cannot be led
-// across a gap by an empty batch.
+// readClaims is like Store.Read, but omits the records of vhosts that the client may not access.
+// They look like deleted records. It keeps reading until it finds a visible record, because an
+// empty batch cannot move kafka-go across a gap.
 func (r *fetchReader) readClaims(sh logstore.Shard, from int64, most int, buf *logstore.Buffer) (logstore.Chunk, error) {
 	for {
 		chunk, err := r.conn.server.opts.Store.Read(sh, from, most, buf)
@@ -39,7 +39,7 @@ func (r *fetchReader) readClaims(sh logstore.Shard, from int64, most int, buf *l
 }
 
 func (c *connection) filterClaims(b record.Batch) (out record.Batch, kept int, err error) {
-	it := b.Iter(nil) // moves in step with Filter, which asks once for each record
+	it := b.Iter(nil) // advances in step with Filter, which calls its predicate once for each record
 	return b.Filter(func(int64) bool {
 		it.Next()
 		vhost, err := queue.IndexNamespace(it.Record().Value)

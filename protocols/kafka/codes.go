@@ -1,6 +1,6 @@
 package kafka
 
-// Error codes of the protocol, those that this broker answers with.
+// These are the protocol's error codes that this broker returns.
 const (
 	codeUnknownServerError                 int16 = -1
 	codeNone                               int16 = 0

@@ -8,20 +8,21 @@ import (
 	"github.com/polylog-broker/polylog/protocols/kafka/wire"
 )
 
-// What a decoded request takes, as a multiple of its bytes: claimed is the worst while it is
-// decoded (an array that claims as many elements as bytes are left), real is the worst that is left
-// of it when it turned out to be well-formed (an array of the smallest elements that there are).
+// These are the worst-case memory sizes of a decoded request, as multiples of its encoded size. The
+// claimed factor applies during decoding, to an array that claims as many elements as there are
+// bytes left. The real factor applies to a well-formed request, with an array of the smallest
+// possible elements.
 const (
 	claimedPerByte = 50
 	realPerByte    = 10
 )
 
-// decode reads a request from its body, and returns how many bytes it holds. Like Kafka, it ignores
-// bytes behind the request: librdkafka sends some with Metadata and AlterUserScramCredentials.
+// decode reads a request from its body, and returns its memory size. Like Kafka, it ignores
+// trailing bytes, because librdkafka sends some with Metadata and AlterUserScramCredentials.
 func (c *connection) decode(req kmsg.Request, body []byte) (held int64, err error) {
 	if req.Key() == int16(kmsg.Produce) {
-		// Its records make it long and are not decoded, its arrays are checked before. So it needs no
-		// allowance.
+		// A Produce request needs no allowance. Its records are not decoded, and its arrays are checked
+		// first.
 		arrays, err := wire.CheckProduce(body, req.GetVersion())
 		if err != nil {
 			return 0, err

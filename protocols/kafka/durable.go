@@ -7,31 +7,30 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// durability answers requests when what they did, or saw, is durable. It waits for all of a
-// server's requests together: each time the log has made a group durable, all that were in it are
-// answered, at the cost of one empty transaction instead of one for each.
+// durability responds to requests once the writes that they made or saw are durable. It waits for
+// all of a server's requests together. Each time the log completes a group commit, all requests in
+// that group are answered, at the cost of one empty transaction instead of one each.
 type durability struct {
 	store   *logstore.Store
 	mu      sync.Mutex
 	pending []waiter
-	waiting int    // goroutines that wait for the log
-	round   uint64 // of the empty transaction that was made last
+	waiting int    // number of goroutines that wait for the log
+	round   uint64 // the number of the latest empty transaction
 }
 
-// waiter is a request that waits.
+// waiter is a request that waits for durability.
 type waiter struct {
-	seq    uint64 // of the transaction that it waits for
-	round  uint64 // when it came; what an empty transaction of a later round covers includes what it waits for
+	seq    uint64 // the transaction that the request waits for
+	round  uint64 // the round in which the request arrived; any later round's empty transaction covers it
 	answer func(error)
 }
 
-// mostWaiting is how many goroutines wait for the log at a time: one for the group that is being
-// written and one for the group that is being gathered. So when a group has become durable, one of
-// them wakes.
+// mostWaiting is how many goroutines wait for the log concurrently: one for the group commit that
+// is being written, and one for the next. Whenever a group becomes durable, one of them wakes.
 const mostWaiting = 2
 
-// await calls answer, on another goroutine, when the transaction with number seq and all before it
-// are durable, or with the error that is in the way of that. It must not block.
+// await calls answer on another goroutine once transaction seq and all earlier ones are durable, or
+// with the error that prevents that. answer must not block.
 func (d *durability) await(seq uint64, answer func(error)) {
 	d.mu.Lock()
 	d.pending = append(d.pending, waiter{seq, d.round, answer})
@@ -45,8 +44,8 @@ func (d *durability) await(seq uint64, answer func(error)) {
 	}
 }
 
-// awaitAll is await for everything that is ordered by now, whoever ordered it. The number lets the
-// group that is being gathered answer it; a later round would take one more sync.
+// awaitAll is like await, for everything that any client has ordered so far. Using the sequence
+// number lets the next group commit complete it, whereas a later round would need another fsync.
 func (d *durability) awaitAll(answer func(error)) { d.await(d.store.LastSeq(), answer) }
 
 func (d *durability) run() {
@@ -62,8 +61,8 @@ func (d *durability) run() {
 		round := d.round
 		d.mu.Unlock()
 		err := d.store.AwaitDurable(context.Background())
-		// Others of the same group came after that transaction had its place. They need not wait for
-		// another.
+		// Other requests in the same group were ordered after the empty transaction, and need not wait
+		// for another one.
 		durable := d.store.DurableSeq()
 		ready = d.take(round, durable, ready[:0])
 		for i, w := range ready {
@@ -77,8 +76,8 @@ func (d *durability) run() {
 	}
 }
 
-// take takes out of pending what the transaction of the round covers, and what is known to be
-// durable by its number.
+// take removes the pending requests that the round's transaction covers, or whose sequence number
+// is known to be durable.
 func (d *durability) take(round, durable uint64, dst []waiter) []waiter {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -6,8 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// countRefusal counts the records of a batch that is answered with an error. A batch that was not
-// read counts as one record. Full queues and schemas count their refusals themselves.
+// countRefusal counts the records of a rejected batch. A batch that was not parsed counts as one
+// record. Full queues and schemas count their refusals themselves.
 func (p *produced) countRefusal(err error) {
 	if errtype.Is[*publish.OverflowError](err) || errtype.Is[*publish.SchemaError](err) {
 		return

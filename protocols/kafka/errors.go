@@ -21,8 +21,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// requestError means that bytes are not a request that is served, and that its sender cannot be
-// answered in a way it would understand.
+// requestError means that the input is not a supported request, and that the sender would not
+// understand a response.
 type requestError struct{ what string }
 
 func (e *requestError) Error() string { return e.what }
@@ -31,14 +31,14 @@ func requestErrorf(format string, args ...any) error {
 	return &requestError{fmt.Sprintf(format, args...)}
 }
 
-// errorCode is a row of the table from the views' errors to Kafka's codes.
+// errorCode is a row of the table that maps the views' errors to Kafka's codes.
 type errorCode struct {
 	name string // package.Type or package.ErrName
 	is   func(error) bool
 	code int16
 }
 
-// onType is the row for an error type.
+// onType returns the row for an error type.
 func onType[T error](code int16) errorCode {
 	t := reflect.TypeFor[T]()
 	if t.Kind() == reflect.Pointer {
@@ -47,7 +47,7 @@ func onType[T error](code int16) errorCode {
 	return errorCode{t.String(), func(err error) bool { _, ok := errors.AsType[T](err); return ok }, code}
 }
 
-// onValue is the row for an error that is one value; name is package.ErrName.
+// onValue returns the row for a sentinel error. name is package.ErrName.
 func onValue(name string, target error, code int16) errorCode {
 	return errorCode{name, func(err error) bool { return errors.Is(err, target) }, code}
 }
@@ -166,9 +166,9 @@ var errorCodes = []errorCode{
 	onValue("record.ErrCRC", record.ErrCRC, codeCorruptMessage),
 	onValue("record.ErrTruncated", record.ErrTruncated, codeCorruptMessage),
 
-	// Last, since they may be around any of the others.
+	// These come last, because they may wrap any of the others.
 	onType[*logstore.UnknownOutcomeError](codeRequestTimedOut),
-	onType[*logstore.UnavailableError](codeNotEnoughReplicas), // behind the one before, which it may be the cause of
+	onType[*logstore.UnavailableError](codeNotEnoughReplicas), // after the previous row, because this error may be its cause
 	onValue("context.DeadlineExceeded", context.DeadlineExceeded, codeRequestTimedOut),
 	onValue("context.Canceled", context.Canceled, codeNotLeaderOrFollower),
 }

@@ -6,33 +6,33 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// The bulk of a large fetch answer is not held in memory. It is located when the answer is made,
-// and read from the files piece by piece while the answer is written.
+// The bulk of a large fetch response is not held in memory. It is located when the response is
+// built, and read from the files in pieces while the response is written.
 
 const (
-	// Partitions are streamed once an answer has streamAfter bytes, or if the client takes more than
-	// streamAbove of one. A small answer is cheaper to read at once.
+	// Partitions are streamed once a response has streamAfter bytes, or if the client accepts more
+	// than streamAbove bytes from one partition. A small response is cheaper to read at once.
 	streamAfter = 256 << 10
 	streamAbove = 2 << 20
-	// zstdReadSince is the first version of Fetch that may be answered with zstd (KIP-110). Batches
-	// for older clients must be read before the answer begins.
+	// zstdReadSince is the first version of Fetch whose responses may contain zstd (KIP-110). Batches
+	// for older clients must be read before the response begins.
 	zstdReadSince = 10
 )
 
-// extent is batches that are streamed, with what gives them their leader epochs.
+// extent holds batches that are streamed, with the source of their leader epochs.
 type extent struct {
 	*logstore.Extent
 	epochs epoch.History
 }
 
-// stream tries to answer a partition with an extent of at most so many bytes.
+// stream tries to serve a partition with an extent, up to a size limit.
 func (r *fetchReader) stream(from int64, most int, res *fetchResult) bool {
 	if r.version < zstdReadSince || r.bytes < streamAfter && most <= streamAbove {
 		return false
 	}
 	m, store := &r.memory, r.conn.server.opts.Store
 	if r.committed && transaction.HasAborted(store, res.shard) {
-		return false // only the batches' headers tell which transactions to name
+		return false // only the batches' headers show which aborted transactions to list
 	}
 	e := store.Locate(res.shard, from, most, m.buffer())
 	if e == nil {
@@ -50,7 +50,7 @@ func (r *fetchReader) stream(from int64, most int, res *fetchResult) bool {
 	return true
 }
 
-// addExtent writes the batches of an extent. The answer's length is already promised, so a failed
+// addExtent writes the batches of an extent. The response's length is already sent, so a failed
 // read ends the connection.
 func (w *answerWriter) addExtent(e extent) error {
 	buf := readBuffers.Get().(*logstore.Buffer)

@@ -26,11 +26,11 @@ type watches struct {
 	byKey    map[fetchKey]*partitionWatch
 	byTopic  map[string]int // the number of watches for each topic name
 	grown    chan struct{}  // capacity 1; wakes the fetch that waits
-	answered time.Time      // the last fetch
+	answered time.Time      // when the last fetch was answered
 
 	scan    uint64    // counts the scans
 	scanned time.Time // when a fetch last began with a scan
-	// These are what the current scan is based on.
+	// The current scan is based on these fields.
 	topics      uint64 // a position in the journal of topics
 	principal   *access.Principal
 	permissions uint64
@@ -143,7 +143,7 @@ func (f *fetch) beginWatching(mayWait bool) {
 		w.byKey, w.byTopic, w.grown = map[fetchKey]*partitionWatch{}, map[string]int{}, make(chan struct{}, 1)
 	}
 	select {
-	case <-w.grown: // the marks say the same
+	case <-w.grown: // the marks carry the same information
 	default:
 	}
 	now := time.Now()

@@ -6,24 +6,24 @@ import (
 	"github.com/polylog-broker/polylog/logstore/timing"
 )
 
-// Figures are what a Server did since it was made, and what it has now.
+// Figures holds a Server's statistics: counters since it was created, and current values.
 type Figures struct {
-	Connections      int64 // open now
+	Connections      int64 // current number
 	ConnectionsTotal int64
 	Requests         int64
-	RequestErrors    int64 // connections ended because of what their client sent
-	BytesIn          int64 // of requests
-	BytesOut         int64 // of answers
+	RequestErrors    int64 // connections closed because of an invalid request
+	BytesIn          int64 // size of the requests
+	BytesOut         int64 // size of the responses
 	ProducedBatches  int64
 	ProducedRecords  int64
-	ProducedBytes    int64 // of batches
-	FetchedBytes     int64 // of batches
+	ProducedBytes    int64 // size of the produced batches
+	FetchedBytes     int64 // size of the produced batches
 	FetchesWaited    int64 // fetches that had to wait for records
-	FetchSessions    int64 // held now
-	FetchEvictions   int64 // sessions that had to make room
+	FetchSessions    int64 // current number
+	FetchEvictions   int64 // sessions that were evicted to make room
 }
 
-// figures are the counters behind Figures.
+// figures holds the counters behind Figures.
 type figures struct {
 	connections, connectionsTotal, requests, requestErrors, bytesIn, bytesOut    atomic.Int64
 	producedBatches, producedRecords, producedBytes, fetchedBytes, fetchesWaited atomic.Int64
@@ -31,7 +31,7 @@ type figures struct {
 	confirmTimes timing.Histogram
 }
 
-// Figures returns the server's figures.
+// Figures returns the server's current statistics.
 func (s *Server) Figures() Figures {
 	f := &s.figures
 	sessions, evicted := s.sessions.counts()
@@ -52,5 +52,5 @@ func (s *Server) Figures() Figures {
 	}
 }
 
-// ConfirmTimes returns how long messages have waited for the answer to Produce.
+// ConfirmTimes returns how long messages have waited for their Produce response.
 func (s *Server) ConfirmTimes() timing.Counts { return s.figures.confirmTimes.Counts() }

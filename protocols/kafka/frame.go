@@ -5,8 +5,9 @@ import (
 	"sync"
 )
 
-// frame is the memory of one request, size field excluded. That of Produce requests is used again,
-// since it is large and nothing keeps parts of it; that of the others is left to those who do.
+// frame is the memory of one request, without its size field. The frames of Produce requests are
+// pooled, because they are large and nothing keeps references into them. Other frames are left to
+// the garbage collector.
 type frame struct{ bytes []byte }
 
 // spareFrames has a pool for each power of two. The budget counts the size of a request, so a small
@@ -15,17 +16,17 @@ var spareFrames [22]sync.Pool
 
 func sparesFor(size int) *sync.Pool { return &spareFrames[bits.Len(uint(min(size, trustedFrame)))] }
 
-// trustedFrame is how much memory is set aside on the word of a client that so much will come.
-// Beyond it, memory grows with what came. It is also how much is read at a time, and so must come
-// within a stall's time.
+// trustedFrame is how much memory is allocated based only on the size that a client announces.
+// Beyond it, memory grows with the received bytes. It is also the amount that is read at a time,
+// which must arrive within the stall timeout.
 const trustedFrame = 1 << 20
 
-// largestSpareFrame is the largest frame that is kept for another request.
+// largestSpareFrame is the largest frame that is returned to the pool.
 const largestSpareFrame = 4 << 20
 
 func takeFrame(size int) *frame {
 	if size < 4<<10 {
-		return &frame{bytes: make([]byte, 0, size)} // it may share memory with nothing and be kept by its request
+		return &frame{bytes: make([]byte, 0, size)} // this frame is not pooled, so its request may keep references into it
 	}
 	f, _ := sparesFor(size).Get().(*frame)
 	if f == nil || cap(f.bytes) < min(size, trustedFrame) {
@@ -35,8 +36,8 @@ func takeFrame(size int) *frame {
 	return f
 }
 
-// grow makes room for the next part of a frame that will have size bytes, adds it to bytes, and
-// returns how long it is.
+// grow extends bytes by the next part of a frame whose final length is size, and returns that
+// part's length.
 func (f *frame) grow(size int) int {
 	at := len(f.bytes)
 	if at == cap(f.bytes) {
@@ -47,7 +48,7 @@ func (f *frame) grow(size int) int {
 	return n
 }
 
-// giveBack lets another request use the memory.
+// giveBack returns the frame to the pool.
 func (f *frame) giveBack() {
 	if cap(f.bytes) >= 4<<10 && cap(f.bytes) <= largestSpareFrame {
 		sparesFor(cap(f.bytes)).Put(f)

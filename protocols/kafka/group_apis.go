@@ -7,7 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
-// groupAPIs are the requests about groups and their bookmarks.
+// groupAPIs are the requests about groups and their committed offsets.
 func groupAPIs() []api {
 	return []api{
 		{8, 2, 10, (*call).offsetCommit, onGroup(access.Read)},
@@ -33,9 +33,9 @@ func groupAPIs() []api {
 	}
 }
 
-// afterOrder calls answer when all that the log has ordered by now is durable, or with what is in
-// the way of that. The view orders and does not wait, so that the reading goroutine goes on; a
-// client is told only what a crash does not take back.
+// afterOrder calls answer once everything that the log has ordered so far is durable, or with the
+// error that prevents that. The view orders its writes without waiting, so that the reading
+// goroutine continues. A client is told only what would survive a crash.
 func (c *call) afterOrder(answer func(error)) {
 	c.server.durable.awaitAll(func(err error) {
 		if err != nil {
@@ -45,7 +45,7 @@ func (c *call) afterOrder(answer func(error)) {
 	})
 }
 
-// text returns the string, "" for null.
+// text returns the string, or "" for null.
 func text(s *string) string {
 	if s == nil {
 		return ""
@@ -61,8 +61,8 @@ func textOrNull(s string) *string {
 	return &s
 }
 
-// host is the client's address as group members are described: a slash and the address, as Kafka
-// has it.
+// host returns the client's address in the form that Kafka shows for group members: a slash
+// followed by the address.
 func (c *connection) host() string {
 	host, _, err := net.SplitHostPort(c.remote)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 // topic that retains its records costs a fetch one comparison.
 
 const (
-	// grouplessAfter spares a short look at a queue, and a member whose group this node learns of
-	// late.
+	// grouplessAfter is how long a consumer must read before it is reported. That excludes a brief
+	// look at a queue, and a member whose group this node learns about late.
 	grouplessAfter = 2 * time.Second
 	// grouplessEvery is the pause after which a consumer without a group is looked up again.
 	grouplessEvery = 30 * time.Second
@@ -25,10 +25,10 @@ func isOwnCommand(clientID string) bool {
 	return clientID == "polylog-probe" || clientID == "polylog-import"
 }
 
-// queueReading is what a connection has found out about its reading of one queue.
+// queueReading holds what a connection knows about its reading of one queue.
 type queueReading struct {
 	isMember   bool
-	since, due time.Time // of the first look, and of the next
+	since, due time.Time // times of the first lookup and of the next one
 }
 
 // findGroupless looks up the client's membership for the queues of a fetch, where that is due.
@@ -55,7 +55,7 @@ func (c *call) findGroupless(results []fetchResult) {
 	}
 	c.whenCaughtUp(func(err error) {
 		if err != nil {
-			return // the group may be stored on the other nodes
+			return // the group may be stored on the other nodes, so do not report it
 		}
 		for _, t := range groups.WithoutMember(conn.namespace, clientID, lasting) {
 			groups.NoteGroupless(t, cmp.Or(clientID, conn.host()), reading[t.ID])
@@ -63,8 +63,8 @@ func (c *call) findGroupless(results []fetchResult) {
 	})
 }
 
-// dueQueues returns the queues of a fetch that are to be looked up now. They count as those of a
-// member until the caller finds otherwise.
+// dueQueues returns the queues of a fetch whose lookup is due. The client counts as a member for
+// them until the caller finds otherwise.
 func (c *connection) dueQueues(results []fetchResult) (due []*topic.Topic, now time.Time) {
 	for i := range results {
 		t := results[i].topic

@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// leader returns who leads a partition. Every node gives every client the same answer, as long as
-// they know of the same live nodes and partitions.
+// leader returns a partition's leader. Every node gives every client the same result, as long as
+// they know the same live nodes and partitions.
 //
 // The partitions of a queue with priorities have one leader. A share consumer asks each leader for
 // its own partitions, and would otherwise get low priorities while higher ones wait.
@@ -23,7 +23,7 @@ func (l *layout) leader(id topic.ID, partition int32) int32 {
 	return l.leaderOf(t, partition)
 }
 
-// leaderOf is leader for a topic that the caller has looked up.
+// leaderOf is like leader, for a topic that the caller has looked up.
 func (l *layout) leaderOf(t *topic.Topic, partition int32) int32 {
 	if len(l.ids) == 1 {
 		return l.ids[0]
@@ -50,10 +50,11 @@ const seatsMax = 16
 // dealLeaders returns the leader of each partition of a topic. The brokers' shares differ by at
 // most one. ids are ascending, and key is a hash of the topic.
 //
-// Nothing is stored, so it replays how a cluster comes to have these brokers: it begins with the
-// ids 1 to 3, the next ids join, and then the missing ones leave. No step moves more partitions
-// than it must. So only a broker's own partitions move when it joins or leaves a cluster that lacks
-// no other. The first three take turns, so that among them a new partition moves no older one.
+// Nothing is stored, so it replays how a cluster would have reached this set of brokers: it starts
+// with the ids 1 to 3, the next ids join, and then the missing ones leave. No step moves more
+// partitions than necessary. When a broker joins or leaves an otherwise complete cluster, only its
+// own partitions therefore move. The first three brokers alternate, so that among them a new
+// partition moves no older one.
 func dealLeaders(ids []int32, key uint64, partitions int) []int32 {
 	joined := []int32{1, 2, 3}
 	leaders := slices.Repeat(electFirst(joined, key, len(joined)), partitions/len(joined)+1)[:partitions]
@@ -78,8 +79,8 @@ func electFirst(ids []int32, key uint64, n int) (winners []int32) {
 }
 
 // rebalance gives each of the brokers its share of the partitions, with the fewest moves. The key
-// decides which brokers get one more, and which partitions stay. So small topics are spread too,
-// and so is partition 0.
+// decides which brokers get one more, and which partitions stay. That spreads small topics too, and
+// so is partition 0.
 func rebalance(leaders, ids []int32, key uint64) {
 	room := slices.Repeat([]int{len(leaders) / len(ids)}, len(ids))
 	for _, id := range electFirst(ids, key, len(leaders)%len(ids)) {

@@ -17,16 +17,16 @@ func (c *connection) isLibrdkafka() bool {
 		strings.HasPrefix(about.Product, "confluent-kafka")
 }
 
-// listedBrokers returns the brokers of an answer to Metadata.
+// listedBrokers returns the brokers for a Metadata response.
 //
-// Since 2.10, librdkafka ends its thread for a broker that an answer leaves out. A transactional
-// producer still takes that thread for its group's coordinator, and send_offsets_to_transaction
-// waits for it for ever. So such producers are also told of the brokers that are away.
+// Since 2.10, librdkafka ends its thread for a broker that a response omits. A transactional
+// producer still uses that thread for its group's coordinator, and send_offsets_to_transaction
+// waits for it forever. Such producers are therefore also told about the brokers that are down.
 //
-// Nobody else should be, because admin clients ask each listed broker for its groups, and kafkajs
-// fails to find a coordinator if it picks a broker that is down. A producer's requests allow the
-// creation of their topics by default, but so do those of librdkafka's admin client. So a topic of
-// the request must also be one that transactions write.
+// Other clients must not be told, because admin clients ask each listed broker for its groups, and
+// kafkajs fails to find a coordinator if it picks a broker that is down. A producer's requests
+// allow the creation of their topics by default, but so do those of librdkafka's admin client. The
+// request must therefore also name a topic that transactions write to.
 func (c *call) listedBrokers(req *kmsg.MetadataRequest) []Broker {
 	serving, recent := c.nodes.brokers, c.server.opts.RecentBrokers
 	if recent == nil || len(req.Topics) == 0 || !req.AllowAutoTopicCreation || !c.conn.isLibrdkafka() {

@@ -6,7 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// register shows a client to operators at its first login. The error is a limit's refusal.
+// register adds a client to the list that operators see, at its first login. It fails if a
+// connection limit is reached.
 func (c *connection) register(p *access.Principal) error {
 	l := &c.shown
 	l.Protocol, l.User, l.Vhost, l.Conn = "Kafka", p.Name(), p.Vhost(), c.net
@@ -28,7 +29,7 @@ func (c *connection) setClientID(id string) {
 	}
 }
 
-// setSoftware notes what ApiVersions says of the client (KIP-511).
+// setSoftware records the client's software from ApiVersions (KIP-511).
 func (c *connection) setSoftware(name, version string) {
 	about := c.shown.About()
 	about.Product, about.Version = name, version

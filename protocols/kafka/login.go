@@ -17,25 +17,26 @@ import (
 // other request but ApiVersions logs in with it. Any other client is admitted at its first such
 // request: by its certificate, or as anonymous.
 
-// loginBytesMax bounds a request of a client that has not logged in. It has room for a token of
-// 64 KiB.
+// loginBytesMax bounds a request of a client that has not logged in. It is enough for a token of 64
+// KiB.
 const loginBytesMax = 72 << 10
 
-// account is who a client is. It does not change once the client has logged in.
+// account identifies a client's user. It does not change once the client has logged in.
 type account struct{ vhost, user string }
 
-// login is the state of a connection's login. The reading goroutine owns all but principal.
+// login is the state of a connection's login. The reading goroutine owns all fields except
+// principal.
 type login struct {
 	principal atomic.Pointer[access.Principal] // nil before the login; re-authentication replaces it
 	withSASL  bool
-	exchange  saslExchange // the SASL exchange under way, or nil
-	bare      bool         // its messages come without Kafka's headers (SaslHandshake v0)
+	exchange  saslExchange // the SASL exchange in progress, or nil
+	bare      bool         // the exchange's messages have no Kafka headers (SaslHandshake v0)
 	deadline  *time.Timer  // ends the connection if the login takes too long; may be nil
 	unwatch   func()       // may be nil
-	failure   error        // ends the connection once the client has been told
+	failure   error        // ends the connection once the error response is sent
 }
 
-// loginError ends the connection of a client that has not logged in. It has been logged.
+// loginError ends the connection of a client that has not logged in. The error is already logged.
 type loginError struct{ error }
 
 // isLoginRequest reports whether a request is served before the login.
@@ -43,7 +44,7 @@ func isLoginRequest(key int16) bool {
 	return key == int16(kmsg.ApiVersions) || key == int16(kmsg.SASLHandshake) || key == int16(kmsg.SASLAuthenticate)
 }
 
-// principal returns the rights of a client that has logged in.
+// principal returns the permissions of a client that has logged in.
 func (c *connection) principal() *access.Principal { return c.login.principal.Load() }
 
 func (c *connection) isAnonymous() bool {
@@ -65,7 +66,7 @@ func (c *connection) startDeadline() {
 	}
 }
 
-// stopWatching stops the deadline, and the watch on the principal's rights.
+// stopWatching stops the deadline, and the watch on the principal's permissions.
 func (l *login) stopWatching() {
 	if l.deadline != nil {
 		l.deadline.Stop()
@@ -76,7 +77,7 @@ func (l *login) stopWatching() {
 	l.deadline, l.unwatch = nil, nil
 }
 
-// requireLogin runs before a request is read. It admits a client that does without SASL.
+// requireLogin runs before a request is read. It admits a client that does not use SASL.
 func (c *connection) requireLogin(key int16) error {
 	switch {
 	case isLoginRequest(key):
@@ -111,7 +112,7 @@ var (
 	errOtherUser  = errors.New("a connection must re-authenticate as the same user, in the same vhost")
 )
 
-// enter gives the connection the rights of an identity in a vhost.
+// enter gives the connection the permissions of an identity in a vhost.
 func (c *connection) enter(id access.Identity, vhost string) error {
 	table := c.server.opts.Logins.Table()
 	if c.principal() != nil && c.account != (account{vhost, id.Name}) {
@@ -136,7 +137,7 @@ func (c *connection) become(p *access.Principal) error {
 	c.login.principal.Store(p)
 	if c.server.opts.Logins != nil {
 		c.login.unwatch = p.Watch(c.reviewSoon)
-		c.reviewSoon() // a change may have come before Watch, and a new token may give less
+		c.reviewSoon() // a change may have happened before Watch, and a new token may grant less
 	}
 	return nil
 }

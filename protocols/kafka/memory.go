@@ -8,16 +8,16 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
-// accounts are what a connection holds of the broker's memory budget.
+// accounts holds a connection's accounts in the broker's memory budget.
 type accounts struct {
-	receiving *budget.Account     // the request that the reading goroutine has
-	fetching  *budget.Reservation // the records that the running fetch has read
+	receiving *budget.Account     // counts the request that is being read
+	fetching  *budget.Reservation // counts the records that the running fetch has read
 
-	// connection.mu guards these.
-	requests   *budget.Account // that are not answered
-	answers    *budget.Account // that are not written
-	unanswered int64           // bytes of the requests
-	unwritten  int64           // bytes of the answers
+	// connection.mu guards these fields.
+	requests   *budget.Account // counts the unanswered requests
+	answers    *budget.Account // counts the unwritten responses
+	unanswered int64           // size of the unanswered requests
+	unwritten  int64           // size of the unwritten responses
 }
 
 func (c *connection) openAccounts() {
@@ -32,7 +32,7 @@ func (c *connection) openAccounts() {
 	}
 }
 
-// add changes the bytes of requests and answers. The caller holds connection.mu.
+// add adjusts the sizes of the requests and responses. The caller holds connection.mu.
 func (a *accounts) add(requests, answers int64) {
 	a.unanswered += requests
 	a.unwritten += answers
@@ -40,8 +40,8 @@ func (a *accounts) add(requests, answers int64) {
 	a.answers.Set(int(a.unwritten))
 }
 
-// isFull reports whether memory is tight and the connection must finish what it has before it
-// reads on. The caller holds connection.mu.
+// isFull reports whether memory is tight and the connection must finish its requests before it
+// reads more. The caller holds connection.mu.
 func (a *accounts) isFull(usual int) bool {
 	return a.unanswered >= int64(a.requests.Window(usual)) || a.unwritten >= int64(a.answers.Window(usual))
 }
@@ -66,7 +66,8 @@ func (c *connection) reserve(key int16, size int) error {
 	return nil
 }
 
-// withScratch runs work that may take so many bytes, within kafka.decoding_memory and the budget.
+// withScratch runs work that may need the given memory, within kafka.decoding_memory and the
+// budget.
 func (s *Server) withScratch(ctx context.Context, bytes int, work func() error) error {
 	taken, ok := s.decode.take(int64(bytes), ctx.Done())
 	if !ok {

@@ -13,11 +13,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// A consumer gets no error when it passes records that a queue has removed, so the broker counts
-// them. A consumer passes them in two places: in a fetch, and when it asks for its group's offset.
+// A consumer gets no error when it skips records that a queue has deleted, so the broker counts
+// them. That happens in two places: in a fetch, and when the consumer requests its group's offset.
 
-// watermarks remember up to which offset the misses of a reader are counted, so that a repeated
-// request counts none again. The zero value is empty.
+// watermarks holds the offset up to which each reader's misses are counted, so that a repeated
+// request does not count them again. The zero value is empty.
 type watermarks[K comparable] struct {
 	mu   sync.Mutex
 	ends map[K]int64
@@ -41,27 +41,27 @@ func (w *watermarks[K]) raise(key K, end int64) (before int64) {
 	return before
 }
 
-// miss is the removed records that the answer for one partition passes.
+// miss describes the deleted records that the response for one partition skips.
 type miss struct{ records, end int64 }
 
-// findMiss notes the removed records below end, given the batches of the answer. Without batches,
-// it asks the log.
+// findMiss records the deleted records below end, given the response's batches. Without batches, it
+// checks the log.
 func (r *fetchReader) findMiss(t *fetchTarget, end int64, batches []record.Batch, res *fetchResult) {
 	if !res.topic.MayHaveHoles() || res.topic.Compacts() {
 		return
 	}
 	store, from := r.conn.server.opts.Store, max(t.offset, r.conn.missed.get(res.shard))
-	if res.topic.MovedTo != "" { // its holes were settled before the move, and only retention removes more
+	if res.topic.MovedTo != "" { // a moved queue's holes were settled before the move, and only retention deletes more
 		res.miss = miss{transaction.Removed(store, res.shard, from, min(end, res.first)), end}
 		return
 	}
 	res.miss = miss{end: end}
-	for _, b := range batches { // their records may have been removed since they were read
+	for _, b := range batches { // the batches' records may have been deleted since they were read
 		base, next := b.BaseOffset(), b.LastOffset()+1
 		res.miss.records += transaction.Removed(store, res.shard, from, base)
 		if holes := next - base - int64(b.Count()); base >= from {
 			res.miss.records += holes
-		} else if holes > 0 { // they may lie before from
+		} else if holes > 0 { // the holes may be before from
 			res.miss.records += transaction.Removed(store, res.shard, from, next)
 		}
 		from = max(from, next)
@@ -74,7 +74,7 @@ func (c *connection) asConsumer() string {
 	return "the Kafka consumer at " + strings.TrimPrefix(c.host(), "/")
 }
 
-// noteMisses counts the misses of an answer that is sent.
+// noteMisses counts the misses of a response that is being sent.
 func (r *fetchReader) noteMisses(results []fetchResult) {
 	for i := range results {
 		if res := &results[i]; res.miss.records > 0 {
@@ -113,8 +113,9 @@ type groupShard struct {
 	shard logstore.Shard
 }
 
-// noteSkip counts the removed records between a group's stored offset and the one that it is told.
-// A tool that watches a running group is left out: the members may have read those records.
+// noteSkip counts the deleted records between a group's stored offset and the offset that is
+// returned. It ignores a tool that monitors a running group, because the members may have read
+// those records.
 func (c *call) noteSkip(name string, t *topic.Topic, stored, told group.Bookmark) {
 	if told.Offset <= stored.Offset || t.Compacts() {
 		return

@@ -36,7 +36,7 @@ func (f *fetch) catchUpForNewReaders() {
 			if isNew == nil {
 				isNew = make([]bool, len(f.targets))
 			}
-			isNew[i], t.watch = true, nil // so it is read, even if the growth is not marked yet
+			isNew[i], t.watch = true, nil // forces a read, even if the growth is not marked yet
 		}
 	}
 	if isNew == nil {
@@ -53,9 +53,9 @@ func (f *fetch) catchUpForNewReaders() {
 
 func (r *fetchReader) isUnsure(target int) bool { return target < len(r.unsure) && r.unsure[target] }
 
-// hideEnd keeps a client from taking the end of this node's log for the end of the partition. Local
-// records stay readable, but clients stop at the record before the high watermark, so that is
-// raised by one. A fetch with no records left is refused.
+// hideEnd keeps a client from mistaking the end of this node's log for the end of the partition.
+// Local records stay readable, but clients stop at the record before the high watermark, so the
+// high watermark is raised by one. A fetch with no records left is refused.
 func (r *fetchResult) hideEnd(offset int64) {
 	switch {
 	case r.code != codeNone:

@@ -14,16 +14,17 @@ import (
 )
 
 // offsetsTopic is where Kafka stores committed offsets, and where lag monitors such as Burrow read
-// them. Here it is a copy of what OffsetFetch answers. It is created when a client first asks for
+// them. Here it is a copy of what OffsetFetch returns. It is created when a client first asks for
 // it, so a broker without such a monitor does not pay for it.
 const offsetsTopic = "__consumer_offsets"
 
 const (
-	offsetsInterval    = time.Second // the shortest pause between two rounds of MirrorOffsets
+	offsetsInterval    = time.Second // minimum interval between two rounds of MirrorOffsets
 	offsetsPauseFactor = 20          // the pause is at least this many times as long as a comparison
 )
 
-// createOffsetsTopic creates the topic for the client's vhost, if the client may read it then.
+// createOffsetsTopic creates the topic for the client's vhost, if the client would be allowed to
+// read it.
 func (c *connection) createOffsetsTopic() (*topic.Topic, error) {
 	spec := topic.Spec{
 		Namespace: c.namespace, Name: offsetsTopic, Partitions: 1, AckPolicy: topic.Retain,

@@ -20,11 +20,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// Options are what a Server works with. Fields without a default or a meaning for nil must be set.
+// Options configures a Server. Fields without a default or a meaning for nil are required.
 type Options struct {
 	Store  *logstore.Store
 	Topics *topic.Catalog
-	// Defaults are what holds for a topic whose configuration does not say; zero stands for
+	// Defaults applies to the settings that a topic does not set. The zero value means
 	// topic.StandardDefaults.
 	Defaults topic.Defaults
 
@@ -33,44 +33,46 @@ type Options struct {
 	Gate      publish.Gate   // applies the length limits of queues; nil if there are no queues
 	Router    publish.Router // serves the topic setting route.exchange; nil if there are no exchanges
 
-	// Queues hands out the records of share groups. Without it they are refused.
+	// Queues hands out the records of share groups. If it is nil, share groups are refused.
 	Queues *queue.View
 
-	// Transactions coordinates transactional producers. Without it they are refused.
+	// Transactions coordinates transactional producers. If it is nil, they are refused.
 	Transactions *transaction.Coordinator
 	// Quotas throttles clients. Without it no quota can be set.
 	Quotas *quota.Table
 	// Epochs gives records their leader epochs. Without it all have epoch 0.
 	Epochs *epoch.Epochs
 	// CleanerBackoff is the pause between two rounds of retention and compaction. If it is set,
-	// clients can change it, and the owner asks Server.CleanerBackoff.
+	// clients can change it, and the server's owner must read it from Server.CleanerBackoff.
 	CleanerBackoff time.Duration
 
-	// Logins checks who a client is, and holds the rights. Without it there are no logins, and every
-	// client may do everything in its vhost.
+	// Logins authenticates clients, and holds their permissions. If it is nil, there are no logins,
+	// and every client may do everything in its vhost.
 	Logins access.Logins
-	// Clients shows the connections to operators, and may refuse one. It may be nil.
+	// Clients lists the connections for operators, and may refuse a connection. It may be nil.
 	Clients *stream.Registry
-	// Anonymous reports whether the client behind conn may do without a login. Default: none may,
-	// if Logins is set. When its answers change, call Server.ReviewAnonymous.
+	// Anonymous reports whether the client on conn may skip authentication. By default no client may,
+	// if Logins is set. Call Server.ReviewAnonymous when its results change.
 	Anonymous func(conn net.Conn) bool
 	// Vhost returns the vhost of a client whose login names none. Default: "/".
 	Vhost func(conn net.Conn) string
 
-	ClusterID string // the same for the life of the data
+	ClusterID string // stays the same for the lifetime of the data
 	NodeID    int32
-	// Advertise returns the address that the client behind conn reaches this node by.
+	// Advertise returns this node's address for the client on conn.
 	Advertise func(conn net.Conn) (host string, port int32)
-	// Brokers returns the live nodes, by ascending id, at least one, as the client behind conn reaches
-	// them. nil: there is only this node. Groups.Mine must go by the same nodes (group.CoordinatorOf).
+	// Brokers returns at least one live node, in ascending id order, with the addresses for the client
+	// on conn. If it is nil, there is only this node. Groups.Mine must use the same nodes
+	// (group.CoordinatorOf).
 	Brokers func(conn net.Conn) []Broker
-	// Successors returns the ids of the brokers that take this node's partitions and groups while it
-	// is cut off from them, and else none. nil: there are never any.
+	// Successors returns the ids of the brokers that take over this node's partitions and groups while
+	// it is partitioned from them. Otherwise it returns none. It may be nil.
 	Successors func() []int32
-	// Unreachable returns the ids of brokers that may hang or be cut off. They keep their groups, but
-	// clients are told of other leaders for their partitions. nil: there are never any.
+	// Unreachable returns the ids of the brokers that may be hung or partitioned. They keep their
+	// groups, but clients are given other leaders for their partitions. It may be nil.
 	Unreachable func() []int32
-	// RecentBrokers is Brokers with the nodes that have stopped or failed lately. It may be nil.
+	// RecentBrokers is like Brokers, but includes the nodes that have recently stopped or failed. It
+	// may be nil.
 	RecentBrokers func(conn net.Conn) []Broker
 	// Members returns the ids of all brokers, including those that are down. Default: the live ones.
 	Members func() []int32
@@ -80,13 +82,13 @@ type Options struct {
 	// LeaderEpoch returns a number that grows whenever Brokers changes. Clients follow a redirect only
 	// to a leader with a later epoch than they know. Default: the current one of Epochs.
 	LeaderEpoch func() int32
-	// Quorum returns the state of the cluster's replicated log. nil: there is only this node.
+	// Quorum returns the state of the cluster's replicated log. If it is nil, there is only this node.
 	Quorum func(context.Context) (Quorum, error)
 	// Dir is the data directory, as DescribeLogDirs names it. It may be empty.
 	Dir string
 
-	AutoCreate bool // a topic that a client asks for and that does not exist is made, if the request allows it too
-	Partitions int  // of a topic whose creator names no number; default 1
+	AutoCreate bool // create a missing topic that a client asks for, if the request allows that too
+	Partitions int  // partitions of a topic whose creator gives no number; default 1
 
 	ProtectQueues bool // DeleteTopics refuses queues and streams
 	// ReplayWindow is how long until-read topics keep read records. A search for an older time is
@@ -95,7 +97,8 @@ type Options struct {
 
 	Limits Limits
 	Now    func() time.Time // default time.Now
-	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may be
+	// nil.
 	Logger *slog.Logger
 	Logf   func(format string, args ...any)
 	log    logging.Printer // writes to Logger or Logf
@@ -104,18 +107,19 @@ type Options struct {
 	readerIdle time.Duration // after this long without a fetch, a reader counts as new; default readerIdle
 }
 
-// Limits bound what one client can make the broker hold. Zero stands for the default.
+// Limits bounds the resources that one client can make the broker hold. A zero field means its
+// default.
 type Limits struct {
-	RequestBytes      int           // size of a Produce request; default 100 MiB
-	SmallRequestBytes int           // size of any other; default 4 MiB
+	RequestBytes      int           // maximum size of a Produce request; default 100 MiB
+	SmallRequestBytes int           // maximum size of any other request; default 4 MiB
 	ResponseBytes     int           // records in a Fetch response, unless a single batch is larger; default 55 MiB
-	Inflight          int           // requests of a connection that wait for their answer; default 1000
-	ConnectionBytes   int           // of requests and answers that a connection has in flight, beyond which it is not read from; default 128 MiB
-	DecodingBytes     int           // memory of all requests that are being decoded, at the worst that they can claim; default 1 GiB
-	IdleTimeout       time.Duration // without a request and with none in flight; default 10 min
-	StallTimeout      time.Duration // in the middle of a request, or with an answer that is not read; default 1 min
+	Inflight          int           // unanswered requests per connection; default 1000
+	ConnectionBytes   int           // size of a connection's requests and responses in flight above which it is not read; default 128 MiB
+	DecodingBytes     int           // worst-case memory of all requests that are being decoded; default 1 GiB
+	IdleTimeout       time.Duration // time without a request, while none is in flight; default 10 min
+	StallTimeout      time.Duration // time in the middle of a request, or with an unread response; default 1 min
 	LoginTimeout      time.Duration // for a login or re-authentication with SASL; default 10 s
-	FetchSessions     int           // of all connections together; default 1000
+	FetchSessions     int           // limit for all connections together; default 1000
 }
 
 func orDefault[T int | time.Duration](v *T, d T) {

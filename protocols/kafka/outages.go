@@ -7,49 +7,49 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A node loses its majority, stops, times out or hands a group over, and a moment later all is well
-// again. Clients expect few codes from each request, and give up for good on any other, even if
-// Kafka calls it retriable. So each request has a rule, which follows the sources of librdkafka,
-// Java's client, franz-go, Sarama and kafkajs.
+// Many failures are brief: a node loses its majority, stops, times out or hands a group over.
+// Clients expect only a few error codes from each request, and give up permanently on any other,
+// even if Kafka calls it retriable. Each request therefore has a rule, which is based on the source
+// code of librdkafka, the Java client, franz-go, Sarama and kafkajs.
 
-// outageCodes are the codes of errors.go for failures that pass.
+// outageCodes lists the codes in errors.go that mean a temporary failure.
 var outageCodes = []int16{
 	codeNotLeaderOrFollower, codeRequestTimedOut, codeNotEnoughReplicas, codeKafkaStorageError, codeCoordinatorNotAvailable, codeNotCoordinator,
 }
 
-// outageRule says what a request is told of a failure that passes.
+// outageRule says how a request reports a temporary failure.
 type outageRule struct {
-	// codes are those that clients repeat the request after. The first stands for all other
-	// outageCodes. A request that needs no other node has none.
+	// codes lists the codes after which clients retry the request. Any outage code that is not listed
+	// is replaced by the first. The list is empty for a request that needs no other node.
 	codes []int16
-	// isHeld makes the request wait for a majority first. librdkafka repeats no request of its admin
-	// client, whatever the code.
+	// isHeld makes the request wait for a majority first. librdkafka's admin client never retries,
+	// whatever the code.
 	isHeld bool
 }
 
 func (r outageRule) held() outageRule { return outageRule{r.codes, true} }
 
 var (
-	// Producers repeat all of these. After REQUEST_TIMED_OUT the batch may be stored.
+	// Producers retry after all of these codes. After REQUEST_TIMED_OUT, the batch may be stored.
 	produceRule = outageRule{codes: []int16{codeNotEnoughReplicas, codeNotLeaderOrFollower, codeRequestTimedOut, codeKafkaStorageError}}
-	// Java's consumer throws on any other code of a fetch, and librdkafka resets its position on any
-	// other of ListOffsets.
+	// The Java consumer throws on any other code from Fetch, and librdkafka resets its position on any
+	// other code from ListOffsets.
 	leaderRule = outageRule{codes: []int16{codeNotLeaderOrFollower, codeKafkaStorageError}}
 	// kafkajs asks for metadata again only after this code.
 	metadataRule = outageRule{codes: []int16{codeLeaderNotAvailable}}
 	// Java's consumer throws on COORDINATOR_LOAD_IN_PROGRESS from Heartbeat and SyncGroup.
 	coordinatorRule = outageRule{codes: []int16{codeCoordinatorNotAvailable, codeNotCoordinator}}
-	// librdkafka repeats an OffsetFetch only after the first code. After any other it keeps its
-	// partitions and reads nothing. So every node answers, and NOT_COORDINATOR is only for a request
-	// that names a member, which librdkafka's does not.
+	// librdkafka retries an OffsetFetch only after the first code. After any other code, it keeps its
+	// partitions and reads nothing. Every node therefore responds, and NOT_COORDINATOR is only for a
+	// request that names a member, which librdkafka's does not.
 	loadingRule = outageRule{codes: []int16{codeCoordinatorLoadInProgress, codeNotCoordinator}}
-	// A change that may have been made gets REQUEST_TIMED_OUT, because its repetition could fail on
-	// its own result. A full disk is no reason to look for another controller.
+	// A change that may have been made gets REQUEST_TIMED_OUT, because a retry could fail on the first
+	// attempt's result. A full disk is no reason to look for another controller.
 	controllerRule = outageRule{codes: []int16{codeNotController, codeRequestTimedOut, codeKafkaStorageError}, isHeld: true}
 	localRule      = outageRule{}
 )
 
-// outageRules has a row for each request that is served.
+// outageRules has a row for each request that is supported.
 var outageRules = map[kmsg.Key]outageRule{
 	kmsg.Produce:  produceRule,
 	kmsg.Metadata: metadataRule,
@@ -118,7 +118,7 @@ var outageRules = map[kmsg.Key]outageRule{
 	kmsg.UpdateFeatures:               localRule,
 }
 
-// code returns what a request with this rule is told of err.
+// code returns the error code for err under this rule.
 func (r outageRule) code(err error) int16 {
 	c := code(err)
 	if len(r.codes) > 0 && slices.Contains(outageCodes, c) && !slices.Contains(r.codes, c) {
@@ -127,7 +127,7 @@ func (r outageRule) code(err error) int16 {
 	return c
 }
 
-// code returns what this request is told of err.
+// code returns the error code for err in this request.
 func (c *call) code(err error) int16 {
 	if err == nil {
 		return codeNone
@@ -143,7 +143,8 @@ func (c *call) outageRule() outageRule {
 			return loadingRule
 		}
 	case *kmsg.OffsetFetchRequest:
-		// Java's client and Sarama would keep asking a node that loads, for as long as it is cut off.
+		// The Java client and Sarama would keep retrying a node that reports that it is loading, for as
+		// long as it is partitioned.
 		if c.server.isCutOff() && !c.conn.isLibrdkafka() {
 			return coordinatorRule
 		}
@@ -151,12 +152,12 @@ func (c *call) outageRule() outageRule {
 	return outageRules[kmsg.Key(c.api.key)]
 }
 
-// holdPause is the time between two looks for a majority.
+// holdPause is the interval between checks for a majority.
 const holdPause = 50 * time.Millisecond
 
 // hold waits for a majority if the request's rule says so. The connection is not read meanwhile, so
-// its requests keep their order. Requests that follow each other share one wait, or those behind
-// them would be carried out long after their client has given up.
+// its requests keep their order. Consecutive requests share one wait, or the later ones would run
+// long after their client has given up.
 func (c *call) hold() {
 	s := c.server
 	if !s.isClustered() || !outageRules[kmsg.Key(c.api.key)].isHeld || s.opts.Store.Available() == nil {

@@ -10,13 +10,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// redirectQuiet is how long no client must have been redirected before Redirect returns. It
-// outlasts the pause that clients make between retries.
+// redirectQuiet is how long Redirect waits after the last redirected client. It outlasts the
+// clients' retry backoff.
 const redirectQuiet = time.Second
 
-// Redirect moves clients to the other brokers before Drain. From the call on, Produce and Fetch are
-// answered NOT_LEADER_OR_FOLLOWER with the new leader (KIP-951). Options.Brokers must no longer
-// name this node. Redirect returns when clients have stopped coming, or ctx ends.
+// Redirect moves clients to the other brokers before Drain. From then on, Produce and Fetch get
+// NOT_LEADER_OR_FOLLOWER with the new leader (KIP-951). Options.Brokers must no longer name this
+// node. Redirect returns when no more clients arrive, or ctx ends.
 func (s *Server) Redirect(ctx context.Context) {
 	s.redirect.Do(func() { close(s.redirecting) })
 	for s.figures.connections.Load() > 0 {
@@ -48,7 +48,7 @@ func (c *connection) successors() *layout {
 
 var errCutOff = &wishError{codeNotLeaderOrFollower, "this broker is cut off from the others"}
 
-// takenOverBy returns the brokers that go on while this node is cut off from them.
+// takenOverBy returns the brokers that continue while this node is partitioned from them.
 func (s *Server) takenOverBy() []int32 {
 	if s.opts.Successors == nil {
 		return nil
@@ -56,11 +56,12 @@ func (s *Server) takenOverBy() []int32 {
 	return s.opts.Successors()
 }
 
-// isCutOff reports whether this node leaves its clients to others. Its refusals name no leader: it
-// knows no later epoch than its clients, so they have to ask for metadata.
+// isCutOff reports whether this node is partitioned and leaves its clients to the other nodes. Its
+// errors name no leader, because it knows no later epoch than its clients, so they must request
+// metadata.
 func (s *Server) isCutOff() bool { return len(s.takenOverBy()) > 0 }
 
-// redirectProduce refuses the partitions of a request and names their leaders.
+// redirectProduce rejects the partitions of a request, and names their leaders.
 func (l *layout) redirectProduce(parts []produced, resp *kmsg.ProduceResponse) {
 	for _, p := range parts {
 		p.fail(batchErrorf(codeNotLeaderOrFollower, "%v", errDrain))
@@ -71,12 +72,12 @@ func (l *layout) redirectProduce(parts []produced, resp *kmsg.ProduceResponse) {
 	}
 }
 
-// fetchLeader names a partition's leader in a fetch response.
+// fetchLeader returns a partition's leader for a fetch response.
 func (l *layout) fetchLeader(t topic.ID, partition int32) *wire.Leader {
 	return &wire.Leader{ID: l.leader(t, partition), Epoch: l.epoch}
 }
 
-// endpoints names the brokers in a fetch response.
+// endpoints returns the brokers for a fetch response.
 func (l *layout) endpoints() []wire.Endpoint {
 	all := make([]wire.Endpoint, len(l.brokers))
 	for i, b := range l.brokers {
@@ -85,9 +86,9 @@ func (l *layout) endpoints() []wire.Endpoint {
 	return all
 }
 
-// checkEpoch judges the leader epoch that a client knows (-1: none, KIP-320). In a cluster every
-// epoch since the last restore is good: all nodes serve all partitions, and a new leader never
-// truncates the log.
+// checkEpoch validates a client's leader epoch (KIP-320), where -1 means none. In a cluster, every
+// epoch since the last restore is valid, because all nodes serve all partitions and a new leader
+// never truncates the log.
 func (s *Server) checkEpoch(known int32) int16 {
 	switch current := s.opts.Epochs.Current(); {
 	case known == -1 || known >= current && s.isClustered():

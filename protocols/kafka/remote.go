@@ -8,18 +8,19 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// This file has what requests do about records in the bucket. A request that waits for the bucket
-// holds up neither its other partitions nor other clients.
+// This file handles requests for records in the bucket. A request that waits for the bucket blocks
+// neither its other partitions nor other clients.
 
 const (
-	// mostWatched bounds the downloads that wake one fetch. It finds others when it reads again.
+	// mostWatched bounds the downloads that wake one fetch. The fetch finds any others when it reads
+	// again.
 	mostWatched = 16
 	// mostSearchingRemote bounds the searches by time that may wait for the bucket.
 	mostSearchingRemote = 16
 )
 
-// noteCold reports whether a read has only started a download. The partition is then answered
-// without records, unless the download ends while the fetch waits.
+// noteCold reports whether a read has only started a download. The partition's response then has no
+// records, unless the download finishes while the fetch waits.
 func (r *fetchReader) noteCold(err error) bool {
 	notYet, is := errors.AsType[*logstore.NotYetError](err)
 	if !is {
@@ -49,7 +50,7 @@ func (f *fetch) watchDownloads(ended chan struct{}) (stop func()) {
 	return func() { close(stopped) }
 }
 
-// tieredOffset answers the timestamps of ListOffsets that ask where the bucket ends.
+// tieredOffset resolves the special ListOffsets timestamps that ask where the bucket's records end.
 func (s *Server) tieredOffset(t *topic.Topic, partition int32, b bounds, asked int64) (offset int64, found bool, err error) {
 	floor := s.opts.Store.Floor(t.Shards[partition])
 	moves, _ := t.Tiering(s.opts.Defaults)
@@ -67,15 +68,15 @@ func (s *Server) tieredOffset(t *topic.Topic, partition int32, b bounds, asked i
 
 // timeSearch is a search by time in one partition of a ListOffsets request.
 type timeSearch struct {
-	// run fills in the partition's answer, and returns the error that it has put there.
+	// run fills in the partition's response, and returns the error that it has put there.
 	run func() error
-	// fail answers with the error of another search.
+	// fail fills in the response with the error of another search.
 	fail func(error)
 }
 
-// searchRemote runs the searches that may wait for the bucket, side by side. The caller has the
-// turn of startSearch, which it gives to local searches meanwhile. After one failure of the bucket,
-// the searches that have not begun get the same error at once.
+// searchRemote concurrently runs the searches that may wait for the bucket. The caller holds a slot
+// from startSearch, which is released for local searches meanwhile. After one bucket failure, the
+// searches that have not started get the same error immediately.
 func (c *call) searchRemote(searches []timeSearch) {
 	if len(searches) == 0 {
 		return

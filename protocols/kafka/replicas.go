@@ -12,17 +12,17 @@ import (
 
 // Kafka's tools read the number of replicas as configuration, and the ISR as health. Every node
 // stores every topic, so any member can be listed as a replica. The lists are chosen so that a
-// failure never changes their length, and shows in the ISR at every factor above 1.
+// failure never changes their length, and is visible in the ISR at every factor above 1.
 
 const minInSyncName = "min.insync.replicas"
 
-// replication describes the cluster's copies for one answer. It is never changed.
+// replication is an immutable description of the cluster's replicas for one response.
 type replication struct {
 	// members are the ids of all brokers, ascending. As in Kafka, brokers that are down count, so
 	// that applications can create topics during a rolling restart.
 	members         []int32
 	holders, inSync []int32 // see Options.Replication
-	copies          int     // of the replicated log
+	copies          int     // number of replicas of the replicated log
 	defaultFactor   int
 }
 
@@ -73,7 +73,7 @@ func (s *Server) warnOfFactor(r *replication, name string, factor int) {
 	}
 }
 
-// warnOfMinimum is warnOfFactor for a value of min.insync.replicas, which may be empty.
+// warnOfMinimum is like warnOfFactor, for a value of min.insync.replicas, which may be empty.
 func (s *Server) warnOfMinimum(r *replication, name, value string) {
 	if n, err := strconv.Atoi(value); err == nil && n > r.majority() {
 		s.complain("kafka: topic %q has %s=%d, which is not enforced: a write waits for %d of %d replicas; see cluster.replicas",
@@ -81,8 +81,9 @@ func (s *Server) warnOfMinimum(r *replication, name, value string) {
 	}
 }
 
-// replicaSet is the replicas of a partition. The leader is the first of all and of inSync. In all,
-// it is followed by the offline replicas, and then by the others that are out of sync.
+// replicaSet holds a partition's replicas. The leader comes first in both the fields all and
+// inSync. In all, it is followed by the offline replicas, and then by the other replicas that are
+// out of sync.
 type replicaSet struct{ all, inSync, offline []int32 }
 
 // cut returns the set of the first n replicas. It allocates nothing (BenchmarkAllMetadata).
@@ -91,11 +92,11 @@ func (s *replicaSet) cut(n int) replicaSet {
 	return replicaSet{s.all[:n], s.inSync[:max(n-outOfSync, 1)], s.offline[:min(n-1, len(s.offline))]}
 }
 
-// placement is a layout with the replicas of each partition. It is made for one answer.
+// placement is a layout with the replicas of each partition. It is built for one response.
 type placement struct {
 	*layout
 	*replication
-	sets []replicaSet // all members, for each leader in layout.ids
+	sets []replicaSet // a set of all members for each leader in layout.ids
 }
 
 func (s *Server) placement(conn net.Conn) *placement {
@@ -121,7 +122,7 @@ func (p *placement) replicas(t *topic.Topic, partition int32) replicaSet {
 	return p.sets[slices.Index(p.ids, leader)].cut(p.factor(t))
 }
 
-// The order of the followers in a list of replicas.
+// These ranks order the followers in a list of replicas.
 const (
 	rankOffline = iota
 	rankOutOfSync

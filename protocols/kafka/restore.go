@@ -41,7 +41,7 @@ func (c *call) resetOf(t *topic.Topic, partition int32) group.ExpectedReset {
 	return c.server.opts.Groups.ExpectedReset(&c.conn.resets, c.clientID, c.conn.host(), group.TopicPartition{Topic: t.ID, Partition: partition})
 }
 
-// notePositions records that the client has found its position in the partitions of a fetch.
+// notePositions records that the client has a valid position in the partitions of a fetch.
 func (f *fetch) notePositions() {
 	if !f.call.server.opts.Groups.MayExpectResets() {
 		return
@@ -64,9 +64,10 @@ func (c *call) fencingStreams(err error) error {
 	return err
 }
 
-// deferringRestore hides the code of transaction.ErrRestored from the requests that add offsets,
-// below a version. librdkafka renews its producer ID only after that error from another request, so
-// it would abort and retry forever. The offsets are not stored, and the commit gets the error.
+// deferringRestore hides the code of transaction.ErrRestored from the older versions of the
+// requests that add offsets. librdkafka renews its producer ID only after that error from another
+// request, so it would abort and retry forever. The offsets are not stored, and the commit gets the
+// error.
 func (c *call) deferringRestore(code, below int16) int16 {
 	if code == codeUnknownProducerID && c.version < below {
 		return codeNone
@@ -92,7 +93,7 @@ func (s *Server) gapAt(sh logstore.Shard, offset int64) (_ logstore.Range, found
 	return epoch.GapAt(s.opts.Store, sh, offset)
 }
 
-// reportedEnd returns the end offset that clients are told, given the offset of the next record. It
+// reportedEnd returns the end offset that clients get, given the offset of the next record. It
 // hides a restore's gap until a record follows it, because many tools wait for the record before
 // the end.
 func (s *Server) reportedEnd(sh logstore.Shard, next int64) int64 {
@@ -108,9 +109,9 @@ func (s *Server) reportedEnd(sh logstore.Shard, next int64) int64 {
 	return gap.From
 }
 
-// endFor is reportedEnd for one client. Kafka Streams sees the gap in its changelogs, because it
-// trusts its local state without a fetch unless the end lies beyond that state. It asks for the end
-// with its admin client. The changelogs of its joins are not compacted.
+// endFor is like reportedEnd, for one client. Kafka Streams sees the gap in its changelogs, because
+// it trusts its local state without a fetch unless the end lies beyond that state. It asks for the
+// end with its admin client. The changelogs of its joins are not compacted.
 func (s *Server) endFor(clientID string, t *topic.Topic, sh logstore.Shard, next int64) int64 {
 	end := s.reportedEnd(sh, next)
 	if end < next && isChangelog(t) && (strings.HasSuffix(clientID, "-admin") || restoresStreamsState(clientID)) {
@@ -120,8 +121,8 @@ func (s *Server) endFor(clientID string, t *topic.Topic, sh logstore.Shard, next
 }
 
 // checkLostState handles a fetch inside a gap, whose client has read records that a restore has
-// lost. Kafka Streams gets the error on which it rebuilds its state. Other consumers might answer
-// that error by skipping new records, so the operator is told if they read a table.
+// lost. Kafka Streams gets the error on which it rebuilds its state. Other consumers might react to
+// that error by skipping new records, so the operator is notified instead if they read a table.
 func (r *fetchReader) checkLostState(offset int64, res *fetchResult) (code int16) {
 	s, t := r.conn.server, res.topic
 	gap, found := s.gapAt(res.shard, offset)
@@ -140,7 +141,7 @@ func (r *fetchReader) checkLostState(offset int64, res *fetchResult) (code int16
 	}
 	// A tool that shows the newest records counts back from the end, and can land in the gap too.
 	const browsed = 1000
-	isTable := t.Compacts() || strings.HasSuffix(r.clientID, "-global-consumer") // of Kafka Streams
+	isTable := t.Compacts() || strings.HasSuffix(r.clientID, "-global-consumer") // the suffix is that of Kafka Streams
 	if isTable && gap.To-offset > min(browsed, offset-gap.From) {
 		s.opts.Topics.NoteIncident(topic.IncidentLostState, t.Namespace, t.Name, 1, func() string {
 			return fmt.Sprintf("%.128q at %s", r.clientID, r.conn.host())
@@ -157,8 +158,8 @@ func (r *fetchReader) resumesAfterAbortedTail(offset int64, beginsGap bool, res 
 	if c.server.opts.Epochs.Current() == 0 || !isChangelog(res.topic) || !restoresStreamsState(r.clientID) || c.changelogs[res.shard] {
 		return false
 	}
-	// Valid exactly-once state ends before a marker, so any abort is evidence enough. The questions
-	// follow an aborted record's life: open, aborted, removed.
+	// Valid exactly-once state ends before a marker, so any abort is evidence enough. The checks
+	// follow the states of an aborted record: open, aborted, removed.
 	if beginsGap && offset > 0 {
 		if transaction.Stable(store, res.shard, res.first, offset) < offset || transaction.HasAborted(store, res.shard) {
 			return true
@@ -187,7 +188,7 @@ func restoresStreamsState(clientID string) bool {
 func (s *Server) skipCompactedTail(sh logstore.Shard, offset int64) int64 {
 	next, _ := s.opts.Store.NextLive(sh, offset) // it fails only if the topic was deleted meanwhile
 	if gap, found := s.gapAt(sh, next); found {
-		if first, _, _ := s.opts.Store.Bounds(sh); first <= offset { // retention's losses stay visible
+		if first, _, _ := s.opts.Store.Bounds(sh); first <= offset { // records lost to retention must stay visible as a gap
 			return gap.To
 		}
 	}

@@ -11,23 +11,24 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/producer"
 )
 
-// retries are the batches of idempotent producers that failed on one connection and that the
-// client will send again. A batch in flight behind a failed one gets errOvertakes. If the partition
-// does not know the producer, it would be stored first, and the retry would then be refused as out
-// of order, or never sent: librdkafka takes the later answer for both. The goroutine that commits
-// the connection's writes owns the retries.
+// retries tracks the idempotent batches that failed on one connection and that the client will
+// resend. A batch in flight behind a failed one gets errOvertakes. Otherwise, if the partition does
+// not know the producer, the later batch would be stored first. The retry would then be rejected as
+// out of order, or never be sent, because librdkafka applies the later response to both. The
+// goroutine that commits the connection's writes owns this state.
 type retries struct {
 	due  map[retryKey]retry
 	seed maphash.Seed
 	// until is when all retries are forgotten. It is zero until a batch has overtaken the last
 	// failure, because a node may stall for any time before it reads that batch.
 	until time.Time
-	// isIncomplete says that a failure has found no room, so any producer may owe its first batch.
+	// isIncomplete means that a failure could not be recorded for lack of space, so any producer may
+	// still have to resend its first batch.
 	isIncomplete bool
 }
 
 // errOvertakes has a code after which clients send the same batch again. After
-// OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka sends all that is unconfirmed under a new epoch, and a
+// OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka resends all unconfirmed batches under a new epoch, and a
 // batch that was stored although it timed out would be stored twice.
 var errOvertakes = batchErrorf(codeNotEnoughReplicas, "an earlier batch of the producer has failed, and must be sent again first")
 
@@ -38,7 +39,7 @@ type retry struct {
 	sequence int32
 }
 
-// retryKey names a producer's sequences in a partition, which need not exist.
+// retryKey identifies a producer's sequence numbers in a partition, which need not exist.
 type retryKey struct {
 	topic     uint64 // a hash, because the name in a request can be of any length
 	producer  int64
@@ -47,9 +48,9 @@ type retryKey struct {
 
 const (
 	// retryWait outlasts the batches in flight behind a failed one. It is well below the clients'
-	// delivery timeouts, so a client that has dropped the failed batch loses no further one.
+	// delivery timeouts, so a client that has dropped the failed batch loses no further batch.
 	retryWait = 10 * time.Second
-	// retriesMax bounds a connection's retries to some 200 KiB.
+	// retriesMax bounds a connection's retries to about 200 KiB.
 	retriesMax = 4096
 )
 

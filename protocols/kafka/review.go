@@ -11,20 +11,20 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
-// Each request is checked when it arrives. This file ends what outlasts a request when its right is
-// taken away: the connection, a fetch that waits, and the membership in a group. A member that can
-// still read some of its topics stays.
+// Each request is authorized when it arrives. This file ends the things that outlast a request when
+// their permission is revoked: the connection, a waiting fetch, and a group membership. A member
+// that can still read some of its topics stays.
 
-// membershipsMax bounds the members that a connection remembers. Clients have one. A forgotten
-// member that loses its right stays in its group until its session times out.
+// membershipsMax bounds the members that a connection remembers. Clients normally have one. A
+// forgotten member that loses its permission stays in its group until its session times out.
 const membershipsMax = 64
 
 type membership struct{ group, memberID string }
 
-// reviews is what a connection needs to check its rights again.
+// reviews holds the state that a connection needs to recheck its permissions.
 type reviews struct {
 	planned atomic.Bool
-	changed chan struct{} // room for one: wakes the fetch that waits
+	changed chan struct{} // signalled to wake a waiting fetch
 
 	mu      sync.Mutex
 	members map[membership]struct{}
@@ -79,7 +79,7 @@ func (c *connection) review() {
 }
 
 // reviewMember tells the group which of its topics a member may not read now, and reports whether
-// the member still has the rights that it needed to join.
+// the member still has the permissions that it needed to join.
 func (c *connection) reviewMember(m membership) bool {
 	if !c.principal().Assuming().May(access.Read, access.Group(m.group)) {
 		return false
@@ -95,9 +95,9 @@ func (c *connection) reviewMember(m membership) bool {
 	return err == nil && (len(names) == 0 || groups.SetUnreadable(c.namespace, m.group, m.memberID, unreadable) == nil)
 }
 
-// allowSubscription returns those of a member's topics that the client may not read. They stop only
-// themselves, because a client may have found them by a pattern. A member that could read nothing
-// is refused.
+// allowSubscription returns those of a member's topics that the client may not read. They do not
+// block the member's other topics, because a client may have found them by a pattern. A member that
+// could read nothing is refused.
 func (c *connection) allowSubscription(names []string) (unreadable []string, denied error) {
 	for _, name := range names {
 		if err := c.allowReading(name); err != nil {
@@ -110,7 +110,7 @@ func (c *connection) allowSubscription(names []string) (unreadable []string, den
 	return nil, denied
 }
 
-// allowReading checks the right on a topic that need not exist.
+// allowReading checks the permission on a topic that need not exist.
 func (c *connection) allowReading(name string) error {
 	if _, err := c.find(access.Read, name); isDenied(err) {
 		return err
@@ -118,7 +118,7 @@ func (c *connection) allowReading(name string) error {
 	return nil
 }
 
-// noteMember remembers that a member speaks on this connection.
+// noteMember records that a member uses this connection.
 func (c *connection) noteMember(groupName, memberID string) {
 	if c.server.opts.Logins == nil {
 		return
@@ -134,6 +134,6 @@ func (c *connection) noteMember(groupName, memberID string) {
 	}
 	r.mu.Unlock()
 	if !known {
-		c.reviewSoon() // a right may have gone while the member joined, or while it was not connected
+		c.reviewSoon() // a permission may have been revoked while the member joined, or while it was not connected
 	}
 }

@@ -16,25 +16,25 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// need is the check that a request must pass before its handler runs. Its error refuses the whole
-// request, in the request's own format.
+// need is the authorization check that a request must pass before its handler runs. Its error
+// rejects the whole request, in the request's own format.
 type need func(*call) error
 
 // noLogin is for the requests by which a client logs in (see isLoginRequest).
 func noLogin(*call) error { return nil }
 
-// anyLogin is for requests that tell and change nothing inside a vhost.
+// anyLogin is for requests that reveal and change nothing inside a vhost.
 func anyLogin(*call) error { return nil }
 
 // perItem is for requests whose handler checks each topic, group, transactional id or user.
 func perItem(*call) error { return nil }
 
-// onGroup needs a right on the group that the request names in its field Group.
+// onGroup requires a permission on the group in the request's Group field.
 func onGroup(right access.Right) need {
 	return func(c *call) error { return c.conn.allowGroup(right, c.field("Group")) }
 }
 
-// onTransaction needs the right to use the request's transactional id.
+// onTransaction requires the permission to use the request's transactional id.
 func onTransaction(c *call) error {
 	return c.conn.allowTransaction(access.Put, c.field("TransactionalID"))
 }
@@ -46,7 +46,7 @@ func onTransactionAndGroup(c *call) error {
 	return onGroup(access.Read)(c)
 }
 
-// onCluster needs a right on the broker as a whole.
+// onCluster requires a permission on the whole broker.
 func onCluster(right access.Right) need {
 	return func(c *call) error { return c.conn.principal().Allow(right, access.Cluster()) }
 }
@@ -64,13 +64,13 @@ func (c *connection) allowTransaction(right access.Right, id string) error {
 	return c.principal().Allow(right, access.TransactionalID(id))
 }
 
-// isDenied reports whether err says that the client lacks a right.
+// isDenied reports whether err says that the client lacks a permission.
 func isDenied(err error) bool {
 	_, denied := errors.AsType[*access.RefusedError](err)
 	return denied
 }
 
-// deniedCode returns the code for a missing right on a kind of resource.
+// deniedCode returns the code for a missing permission on a kind of resource.
 func deniedCode(kind access.Kind) int16 {
 	switch kind {
 	case access.KindGroup:
@@ -83,8 +83,8 @@ func deniedCode(kind access.Kind) int16 {
 	return codeTopicAuthorizationFailed
 }
 
-// deniedMessage words a refusal for Kafka clients. It leaves out the resource's name, and whether a
-// topic is a queue, because the client may not be allowed to know either.
+// deniedMessage returns the text of a permission error for Kafka clients. It omits the resource's
+// name, and whether a topic is a queue, because the client may not be allowed to know either.
 func deniedMessage(e *access.RefusedError) string {
 	text := fmt.Sprintf("user '%s' lacks the right to %v on the %s", e.User, e.Right, e.Resource.Kind)
 	if e.Advice != "" && !strings.HasSuffix(e.Advice, "lacks the right "+e.Right.String()) {
@@ -93,14 +93,14 @@ func deniedMessage(e *access.RefusedError) string {
 	return text
 }
 
-// routingRefusal is the refusal of a record's way through route.exchange. Its text names the key,
-// because the client has the right on the topic that it has produced to.
+// routingRefusal is a permission error from routing a record through route.exchange. Its text names
+// the key, because the client does have the permission on the topic that it produced to.
 type routingRefusal struct{ error }
 
 func (e routingRefusal) Error() string { return "route.exchange: " + e.error.Error() }
 func (e routingRefusal) Unwrap() error { return e.error }
 
-// asProducer returns a context in which records are routed with the client's rights.
+// asProducer returns a context in which records are routed with the client's permissions.
 func (c *connection) asProducer(ctx context.Context) context.Context {
 	return exchange.WithProducer(ctx, c.principal())
 }
@@ -118,7 +118,7 @@ func (p *produced) checker(now int64) func(index, timestamp int64, rec record.Re
 	return p.CheckingClaims(opts.Store, from, rules)
 }
 
-// operationRights holds the right that each of Kafka's operations needs.
+// operationRights holds the permission that each of Kafka's operations needs.
 var operationRights = map[kmsg.ACLOperation]access.Right{
 	kmsg.ACLOperationRead: access.Read, kmsg.ACLOperationWrite: access.Put, kmsg.ACLOperationCreate: access.Create,
 	kmsg.ACLOperationDelete: access.Delete, kmsg.ACLOperationAlter: access.Alter, kmsg.ACLOperationAlterConfigs: access.AlterConfigs,
@@ -126,7 +126,7 @@ var operationRights = map[kmsg.ACLOperation]access.Right{
 	kmsg.ACLOperationClusterAction: access.ClusterAction, kmsg.ACLOperationIdempotentWrite: access.IdempotentWrite,
 }
 
-// The rights that Kafka reports for each kind of resource.
+// These are the operations that Kafka reports for each kind of resource.
 const (
 	describingRights = access.Describe | access.DescribeConfigs
 	groupRights      = describingRights | access.Read | access.Delete | access.AlterConfigs
@@ -135,7 +135,7 @@ const (
 )
 
 // operations returns what the client may do with a resource, as bits numbered by the operations'
-// codes (KIP-430). Only the rights in served count.
+// codes (KIP-430). Only the permissions in served are checked.
 func (c *connection) operations(r access.Resource, served access.Right) (bits int32) {
 	_ = c.principal().Await(func(p *access.Principal) { // in an outage, the bits show what is known
 		for _, right := range operationRights {
@@ -161,9 +161,10 @@ func (c *connection) groupOperations(name string) int32 {
 	return c.operations(access.Group(name), groupRights)
 }
 
-// clusterOperations includes Create for a client that may create any topic. Alter and AlterConfigs
-// go by the tag that their requests need here, whatever an ACL says. Tools show or hide their
-// buttons by these three. As in Kafka, a client without Describe is told of no operation.
+// clusterOperations returns the client's authorized operations on the cluster. It includes Create
+// for a client that may create any topic. Alter and AlterConfigs depend on the tag that their
+// requests need here, whatever an ACL says. Tools show or hide their buttons based on these three.
+// As in Kafka, a client without Describe gets no operations.
 func (c *connection) clusterOperations() int32 {
 	p := c.principal()
 	if !p.May(access.Describe, access.Cluster()) {

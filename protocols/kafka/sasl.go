@@ -24,14 +24,14 @@ var mechanisms = []string{mechanismPlain, string(access.SCRAMSHA256), string(acc
 // connection.failed.authentication.delay.ms.
 const failedLoginDelay = 100 * time.Millisecond
 
-// saslExchange is the broker's side of a SASL mechanism. It answers one message of the client. The
-// identity is nil until the client has proved it.
+// saslExchange is the broker's side of a SASL mechanism. It responds to one client message. The
+// identity is nil until the client is authenticated.
 type saslExchange func(message []byte) (answer []byte, id *access.Identity, vhost string, err error)
 
-// malformedError means that a SASL message has the wrong form. The client may be told why.
+// malformedError means that a SASL message has the wrong form. Its text may be sent to the client.
 type malformedError struct{ error }
 
-// newExchange returns the exchange of a mechanism, or nil if it is not served.
+// newExchange returns the exchange of a mechanism, or nil if it is not supported.
 func (c *connection) newExchange(mechanism string) saslExchange {
 	switch m := access.Mechanism(mechanism); {
 	case mechanism == mechanismPlain:
@@ -60,8 +60,8 @@ func (c *connection) plain(message []byte) ([]byte, *access.Identity, string, er
 	return nil, &id, vhost, err
 }
 
-// bearer refuses a token at once. RFC 7628 has a further round for that, which some clients take
-// for success.
+// bearer handles OAUTHBEARER, and rejects an invalid token immediately. RFC 7628 has an additional
+// round for that, which some clients mistake for success.
 func (c *connection) bearer(message []byte) ([]byte, *access.Identity, string, error) {
 	b, err := wire.ParseBearer(message)
 	if err != nil {
@@ -86,8 +86,8 @@ func (c *connection) scram(m access.Mechanism) saslExchange {
 	}
 }
 
-// step passes a message to the exchange under way, and logs the client in after the last one. The
-// error is fit for the client, whose connection must then end.
+// step passes a message to the current exchange, and logs the client in after the last message. The
+// error may be sent to the client, whose connection must then end.
 func (c *connection) step(message []byte) (answer []byte, err error) {
 	answer, id, vhost, err := c.login.exchange(message)
 	switch logins := c.server.opts.Logins; {
@@ -119,8 +119,8 @@ func (c *connection) step(message []byte) (answer []byte, err error) {
 	return answer, nil
 }
 
-// readBare reads and answers one SASL message after SaslHandshake v0. Such a message has only its
-// length before it, and a failure can be told only by closing the connection.
+// readBare reads and answers one SASL message after SaslHandshake v0. Such a message has only a
+// length prefix, and a failure can be reported only by closing the connection.
 func (c *connection) readBare() error {
 	c.extend(c.server.opts.Limits.StallTimeout)
 	var head [4]byte

@@ -14,9 +14,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Server serves Kafka connections that somebody else accepts.
+// Server serves Kafka connections that the caller accepts.
 type Server struct {
-	turnstile *turnstile.Turnstile // of busy producers
+	turnstile *turnstile.Turnstile // gives busy producers turns
 
 	opts      Options
 	table     *apiTable
@@ -25,12 +25,12 @@ type Server struct {
 	appender  *publish.Appender
 	memory    *budget.Budget
 	sessions  *fetchSessions
-	journal   *topic.Journal // tells fetches of changed topics
+	journal   *topic.Journal // tells fetches which topics have changed
 	shares    shareSessions
 	durable   durability
 	skipped   watermarks[groupShard]
-	searching chan struct{} // holds who looks for a time
-	// searchingRemote holds the searches that may wait for the bucket.
+	searching chan struct{} // semaphore for searches by time
+	// searchingRemote is a semaphore for the searches that may wait for the bucket.
 	searchingRemote chan struct{}
 
 	txnConnections txnConnections
@@ -39,18 +39,16 @@ type Server struct {
 
 	redirecting chan struct{} // closed when Redirect begins
 	redirect    sync.Once
-	redirected  chan struct{} // room for one: a client was redirected
+	redirected  chan struct{} // signalled when a client was redirected
 
 	draining chan struct{} // closed when Drain begins
 	drain    sync.Once
 	roster   *stream.Roster[*connection]
 }
 
-// mostSearching bounds the requests that look for times in the log at once; each walks indexes, on
-// a processor of its own.
+// mostSearching limits the concurrent searches by time. Each one walks indexes and occupies a CPU.
 const mostSearching = 4
 
-// New returns a Server.
 func New(opts Options) *Server {
 	opts.setDefaults()
 	s := &Server{
@@ -90,9 +88,9 @@ func (s *Server) Handle(nc net.Conn) {
 	c.serve()
 }
 
-// Drain takes no more requests, answers those that it has, and closes all connections. Kafka has no
-// farewell: clients see the end of the connection and go where the metadata then leads them. When
-// ctx ends first, it closes what is left and returns the context's error.
+// Drain stops reading requests, answers the pending ones, and closes all connections. Kafka has no
+// closing handshake, so clients see the connection end and then follow the metadata. If ctx ends
+// first, Drain closes the remaining connections and returns the context's error.
 func (s *Server) Drain(ctx context.Context) error {
 	s.drain.Do(func() { close(s.draining) })
 	defer s.journal.Close()

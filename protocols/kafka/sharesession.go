@@ -15,23 +15,23 @@ import (
 )
 
 // A share session holds what one member of a share group has acquired at this node (KIP-932). Its
-// requests are numbered, and may come by any connection of the same user. It ends with the
-// connection that opened it, and its records are then available to others at once.
+// requests are numbered, and may arrive on any connection of the same user. It ends with the
+// connection that opened it, and its records are then immediately available to other members.
 
 const (
 	openingEpoch = 0
 	closingEpoch = -1
 
-	shareSessionsMax = 64 // of a connection; clients have one
+	shareSessionsMax = 64 // per connection; clients normally have one
 	sharePartsMax    = 100_000
-	sharePartsFree   = 32  // a session gets so many when memory is full too, so that workers can go on
-	sharePartBytes   = 256 // about the memory of a session's partition
+	sharePartsFree   = 32  // a session gets this many partitions even when memory is full, so that workers can continue
+	sharePartBytes   = 256 // approximate memory size of a session's partition
 	memberIDMax      = 256
 )
 
 var errManyShareParts = &wishError{codeInvalidRequest, fmt.Sprintf("a share session can have at most %d partitions", sharePartsMax)}
 
-// onShareGroup needs a right on the group that the request names in its field GroupID.
+// onShareGroup requires a permission on the group in the request's GroupID field.
 func onShareGroup(right access.Right) need {
 	return func(c *call) error {
 		var name string
@@ -47,7 +47,8 @@ func onShareGroup(right access.Right) need {
 	}
 }
 
-// allowShareGroup is allowGroup, and also refuses if this broker has no queues to serve it with.
+// allowShareGroup is like allowGroup, but also fails if this broker has no queue view to serve
+// share groups.
 func (c *connection) allowShareGroup(right access.Right, name string) error {
 	err := c.allowGroup(right, name)
 	if err == nil && c.server.opts.Queues == nil {
@@ -65,7 +66,7 @@ type shareSession struct {
 	*queue.ShareSession
 	key shareKey
 
-	// shareSessions.mu guards these.
+	// shareSessions.mu guards these fields.
 	conn   *connection
 	unbind context.CancelFunc // stops waiting for the end of conn
 	next   int32              // the epoch of the next request
@@ -74,14 +75,15 @@ type shareSession struct {
 	parts map[topic.ID]map[int32]bool
 }
 
-// shareSessions are the sessions of a server. The zero value has none.
+// shareSessions holds a server's share sessions. The zero value is empty.
 type shareSessions struct {
 	mu     sync.Mutex
 	byKey  map[shareKey]*shareSession
 	counts map[*connection]int
 }
 
-// shareSession returns the session of a request. After closingEpoch it is no longer found.
+// shareSession returns the session of a request. A request with closingEpoch also removes the
+// session.
 func (c *call) shareSession(group, member string, epoch int32) (*shareSession, error) {
 	if group == "" || member == "" || len(member) > memberIDMax {
 		return nil, &wishError{codeInvalidRequest, fmt.Sprintf("the request must name a group, and a member id of at most %d bytes", memberIDMax)}
@@ -105,7 +107,8 @@ func (c *call) shareSession(group, member string, epoch int32) (*shareSession, e
 	return s, nil
 }
 
-// open begins a session. If the member has one, that begins again and keeps its records.
+// open starts a session. If the member already has one, that session restarts and keeps its
+// records.
 func (all *shareSessions) open(c *connection, key shareKey) (*shareSession, error) {
 	s := all.byKey[key]
 	if all.counts[c] >= shareSessionsMax && (s == nil || s.conn != c) {
@@ -152,17 +155,17 @@ func (all *shareSessions) forgetIfBound(s *shareSession, c *connection) bool {
 	return bound
 }
 
-// closeShareSession releases the records of a session that was forgotten.
+// closeShareSession releases the records of a session that was removed.
 func (c *connection) closeShareSession(s *shareSession, why queue.Why) {
 	if c.isDraining() {
 		why = queue.BrokerClosed
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), commitPatience)
 	defer cancel()
-	s.Close(ctx, why) // the sweep of the queues repeats what fails
+	s.Close(ctx, why) // the queues' sweep retries a failure
 }
 
-// change adds partitions to a session and removes others, and returns those that it has then.
+// change adds partitions to a session and removes others, and returns the resulting partitions.
 func (all *shareSessions) change(s *shareSession, wanted map[fetchKey]bool, memory *budget.Budget) (map[topic.ID]map[int32]bool, error) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -209,7 +212,7 @@ func (all *shareSessions) change(s *shareSession, wanted map[fetchKey]bool, memo
 }
 
 // sharedTopic finds a topic that the client may read with a share group. The group with the name of
-// a queue removes its messages, and so needs the right that an AMQP consumer needs.
+// a queue removes its messages, and so needs the permission that an AMQP consumer needs.
 func (c *connection) sharedTopic(group string, id topic.ID) (*topic.Topic, error) {
 	t, err := c.findID(access.Read, id)
 	if err == nil && queue.Competes(t, group) {

@@ -7,20 +7,20 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
-// A client that exceeds a quota gets its answer at once, with a throttle time. Its connection is
-// not read during that time, so a client that ignores the time waits as well (KIP-219).
+// A client that exceeds a quota gets its response immediately, with a throttle time. Its connection
+// is not read during that time, so a client that ignores the time waits as well (KIP-219).
 
 // throttle is the state of a connection's quotas. It belongs to the reading goroutine.
 type throttle struct {
 	meter  *quota.Meter  // nil before the login
-	worked time.Duration // on the previous request, and not charged yet
+	worked time.Duration // time spent on the previous request that is not charged yet
 }
 
 func pauseOf(m *quota.Meter) time.Duration {
 	return m.Pause(quota.Produce, quota.Fetch, quota.Work, quota.Partitions)
 }
 
-// throttleMillis returns the throttle time for the call's answer.
+// throttleMillis returns the throttle time for the call's response.
 func (c *call) throttleMillis() int32 { return int32(pauseOf(c.meter).Milliseconds()) }
 
 // meterFor returns the meter of a request. It is called before the connection takes the client id.
@@ -54,8 +54,8 @@ func (c *connection) pauseReading(d time.Duration) error {
 	}
 }
 
-// run runs the call's handler. Its time is charged with the next request, whose answer can still
-// name the throttle time.
+// run runs the call's handler. Its time is charged with the next request, whose response can still
+// carry the throttle time.
 func (c *call) run() {
 	c.hold()
 	if !c.meter.Limits(quota.Work) {

@@ -43,13 +43,13 @@ func (c *call) producer(id string, producerID int64, epoch int16) transaction.Pr
 	return transaction.Producer{Namespace: c.conn.namespace, ID: id, Session: transaction.Session{ProducerID: producerID, Epoch: epoch}}
 }
 
-// adding returns how a request adds to a transaction, given the version that brought KIP-890.
+// adding returns how a request adds to a transaction, given the version that introduced KIP-890.
 func (c *call) adding(implicitSince int16) transaction.Adding {
 	return transaction.Adding(c.version >= implicitSince)
 }
 
-// coordinatorCode is code for a request of a transactional producer. fencedSince is the request's
-// first version that knows PRODUCER_FENCED (KIP-588).
+// coordinatorCode is like code, for a transactional producer's request. fencedSince is the
+// request's first version with PRODUCER_FENCED (KIP-588).
 func (c *call) coordinatorCode(err error, fencedSince int16) int16 {
 	err = c.fencingStreams(err)
 	if errors.Is(err, transaction.ErrFenced) && c.version >= fencedSince {

@@ -7,21 +7,22 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// A producer whose EndTxn times out gives up the connection, repeats the request on a new one and
+// A producer whose EndTxn times out closes the connection, retries the request on a new one and
 // begins its next transaction. The first request may still arrive, and without KIP-890 only its
 // connection shows that it is not meant for that transaction. The new connection may have gone to
 // another node, if the brokers have changed meanwhile.
 
-// errLateEnd closes the connection, because a producer that does still use it then retries on a
-// new one. After an error code it would retry on the same connection for ever.
+// errLateEnd closes the connection, because a producer that still uses it then retries on a new
+// one. After an error code it would retry on the same connection forever.
 var errLateEnd = errors.New("rejected EndTxn on an old connection: the producer may have moved to a newer one")
 
-// txnSessionsKept is how many producers are remembered at least, and half as many as at most.
+// txnSessionsKept is the minimum number of producers that are remembered. The maximum is twice
+// that.
 const txnSessionsKept = 1 << 15
 
-// presence says that a client was on a connection at a time.
+// presence records that a client was on a connection at a time.
 type presence struct {
-	serial      int64 // is higher for a connection that the server has accepted later
+	serial      int64 // higher for a connection that the server accepted later
 	leaderEpoch int32 // Options.LeaderEpoch at that time
 }
 
@@ -32,7 +33,8 @@ type txnConnections struct {
 	recent, older map[transaction.Session]presence
 }
 
-// noteProducer is called before a request that begins or ends a transaction is answered.
+// noteProducer records a producer's connection. Call it before responding to a request that begins
+// or ends a transaction.
 func (c *connection) noteProducer(s transaction.Session) {
 	t, now := &c.server.txnConnections, presence{c.accepted.serial, c.server.opts.LeaderEpoch()}
 	t.mu.Lock()

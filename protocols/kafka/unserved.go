@@ -7,11 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A request or version that Kafka defines and that is not served gets an error in its own format.
-// A closed connection would look like a network failure, which clients retry for minutes.
+// A request or version that Kafka defines and that is not supported gets an error in its own
+// format. A closed connection would look like a network failure, which clients retry for minutes.
 
-// unservedBytesMax bounds a request that is decoded only to be refused. Its answer has an entry for
-// each of its items, and is many times as large.
+// unservedBytesMax bounds a request that is decoded only to be refused. Its response has an entry
+// for each of its items, and is many times as large.
 const unservedBytesMax = 64 << 10
 
 // unservedAPI returns the handler that refuses a request. It returns an error if the request's
@@ -28,14 +28,14 @@ func unservedAPI(key, version int16, size int) (*api, error) {
 	return &api{key, version, version, (*call).refuse, anyLogin}, nil
 }
 
-// refuse answers a request that is not served.
+// refuse responds to an unsupported request.
 func (c *call) refuse() {
 	r := refusal{codeUnsupportedVersion, fmt.Sprintf("%s v%d is not supported", kmsg.NameForKey(c.api.key), c.version)}
 	c.server.complain("kafka: refused a request of %s (client id %q): %s", c.conn.remote, c.conn.clientID, r.message)
 	c.respondWith(r)
 }
 
-// respondWith refuses the request, and each of its items.
+// respondWith rejects the request and each of its items with an error.
 func (c *call) respondWith(r refusal) {
 	resp := c.req.ResponseKind()
 	r.fill(reflect.ValueOf(resp).Elem(), reflect.ValueOf(c.req).Elem())
@@ -49,7 +49,8 @@ type refusal struct {
 	message string
 }
 
-// fill makes the struct out the refusal of in, which is a struct or the name or number of an item.
+// fill fills the struct out with the error response for in, which is a struct or an item's name or
+// number.
 func (r *refusal) fill(out, in reflect.Value) {
 	if d, ok := out.Addr().Interface().(interface{ Default() }); ok {
 		d.Default()
@@ -94,8 +95,8 @@ func listsErrors(t reflect.Type) bool {
 	return false
 }
 
-// itemsFor returns the list of a request that a list of its response answers: that of the same
-// name, or else the first one that is not empty.
+// itemsFor returns the request's list that corresponds to a list in its response. That is the list
+// of the same name, or else the first one that is not empty.
 func itemsFor(name string, in reflect.Value) reflect.Value {
 	if same := in.FieldByName(name); same.Kind() == reflect.Slice {
 		return same

@@ -8,10 +8,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// api is one request that is served, in all its versions from minVersion to maxVersion. The handler
-// runs on the goroutine that reads the connection, request after request, and blocks no longer than
-// it takes to get a place in the order of the log; what waits longer goes on elsewhere and answers
-// from there.
+// api is one supported request type, with its versions from minVersion to maxVersion. The handler
+// runs on the connection's reading goroutine, one request at a time. It may block only until its
+// write is ordered in the log. Anything that waits longer continues on another goroutine, and
+// responds from there.
 type api struct {
 	key, minVersion, maxVersion int16
 	handler                     func(*call)
@@ -20,7 +20,7 @@ type api struct {
 
 func (a *api) serves(version int16) bool { return a.minVersion <= version && version <= a.maxVersion }
 
-// apis is all that is served. The answer to ApiVersions is this table.
+// apis lists all supported requests. The ApiVersions response is built from this table.
 func apis() []api {
 	return slices.Concat([]api{
 		{0, 0, 13, (*call).produce, perItem},
@@ -62,7 +62,7 @@ func apis() []api {
 // apiTable finds an api by its key.
 type apiTable struct {
 	list  []api
-	byKey []*api // index is the key; nil: not served
+	byKey []*api // indexed by key; nil if the request is not supported
 }
 
 func newAPITable(list []api) *apiTable {
@@ -74,7 +74,7 @@ func newAPITable(list []api) *apiTable {
 	return t
 }
 
-// find returns the api with the key, nil if it is not served.
+// find returns the api with the key, or nil if it is not supported.
 func (t *apiTable) find(key int16) *api {
 	if key < 0 || int(key) >= len(t.byKey) {
 		return nil
@@ -82,7 +82,7 @@ func (t *apiTable) find(key int16) *api {
 	return t.byKey[key]
 }
 
-// versions is the table as ApiVersions tells it.
+// versions returns the table in the form of an ApiVersions response.
 func (t *apiTable) versions() []kmsg.ApiVersionsResponseApiKey {
 	keys := make([]kmsg.ApiVersionsResponseApiKey, len(t.list))
 	for i, a := range t.list {

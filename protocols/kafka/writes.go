@@ -10,14 +10,15 @@ import (
 )
 
 // A commit in a cluster takes a round trip through the replicated log. A client that sends without
-// waiting would overrun a connection that commits each request alone. So the reading goroutine only
-// checks such requests, and those that arrive during one commit share the next. Commits do not
-// overlap, because the replicated log lets a small one overtake a large one.
+// waiting would overrun a connection that commits each request alone. The reading goroutine
+// therefore only validates such requests, and those that arrive during one commit share the next.
+// Commits do not overlap, because the replicated log lets a small one overtake a large one.
 
-// A client with a limit on its requests sends the next ones together, when it has its answers. If
-// the first began an upload alone, the others would wait for two. librdkafka has five requests with
-// one partition each, and would get half its rate. So after an upload during which requests came,
-// the next commit gathers them for a part of that time.
+// A client that limits its requests in flight sends the next ones together, once it has its
+// responses. If the first one started an upload alone, the others would wait for two uploads.
+// librdkafka has five requests in flight with one partition each, and would get half its
+// throughput. After an upload during which requests arrived, the next commit therefore waits for a
+// fraction of that upload's duration.
 const (
 	gatherShare = 8
 	gatherMax   = 10 * time.Millisecond
@@ -25,32 +26,33 @@ const (
 
 // pendingWrite is one or more requests of a kind that are committed together.
 type pendingWrite interface {
-	// absorb adds the single request that follows, or reports false.
+	// absorb merges the next single request into this write, or returns false.
 	absorb(next pendingWrite) bool
-	// commit commits the requests, and has them answered.
+	// commit commits the requests, and sends their responses.
 	commit()
-	// refuse answers the requests with an error.
+	// refuse responds to the requests with an error.
 	refuse(err error)
-	// isAnswered reports whether the client waits for answers, and so repeats what has none.
+	// isAnswered reports whether the client waits for responses, and therefore retries requests that
+	// get none.
 	isAnswered() bool
 }
 
 // writes are a connection's requests that wait for their commit. connection.mu guards the fields.
 type writes struct {
 	waiting  []pendingWrite
-	running  bool // a goroutine commits them
-	deserted bool // the client will get no more answers
-	overlaps bool // a request has come during a commit, since the last one ended
+	running  bool // a goroutine is committing the writes
+	deserted bool // the client will get no more responses
+	overlaps bool // a request has arrived during a commit since the last commit ended
 	// gather is how long the next commit waits for more requests.
 	gather time.Duration
 	// done lets the reading goroutine wait until nothing is running.
 	done sync.WaitGroup
-	// producer belongs to the commit that is under way, and needs no lock.
+	// producer belongs to the commit in progress, and needs no lock.
 	producer direct.Producer
 }
 
-// isFull reports whether the next commit takes no more requests, so that reading on would only take
-// memory.
+// isFull reports whether the next commit accepts no more requests, so that reading more would only
+// use memory.
 func (w *writes) isFull() bool { return len(w.waiting) > 1 }
 
 // submit commits a request after all earlier ones. The reading goroutine does that itself if the
@@ -79,7 +81,7 @@ func (c *connection) submit(next pendingWrite, isQuick bool) {
 	}
 }
 
-// commitTimed commits, and decides how long the next commit gathers.
+// commitTimed commits, and decides how long the next commit waits for more requests.
 func (c *connection) commitTimed(next pendingWrite) {
 	w, began := &c.writes, time.Now()
 	next.commit()
@@ -110,7 +112,7 @@ func (c *connection) commitWaiting() {
 		w.waiting = slices.Delete(w.waiting, 0, 1)
 		c.mu.Unlock()
 		wake(c.room)
-		// A client that has gone may have repeated the requests elsewhere, and sent newer ones.
+		// A client that has disconnected may have retried the requests elsewhere, and sent newer ones.
 		if c.ctx.Err() != nil || deserted && next.isAnswered() {
 			next.refuse(context.Canceled)
 		} else {
@@ -119,7 +121,7 @@ func (c *connection) commitWaiting() {
 	}
 }
 
-// finishWrites waits for the writes of a connection that is read no more.
+// finishWrites waits for the writes of a connection that is no longer read.
 func (c *connection) finishWrites(deserted bool) {
 	c.mu.Lock()
 	c.writes.deserted = deserted

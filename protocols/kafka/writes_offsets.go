@@ -10,15 +10,15 @@ import (
 // offsetsTogether bounds the offsets of the requests that share a commit. They fit one transaction.
 const offsetsTogether = 4096
 
-// checkedCommit is an OffsetCommit request with the partitions that exist, and its answer so far.
+// checkedCommit is an OffsetCommit request with the partitions that exist, and its response so far.
 type checkedCommit struct {
 	call *call
 	move *group.CommitRequest
 	resp *kmsg.OffsetCommitResponse
-	out  []*kmsg.OffsetCommitResponseTopicPartition // of each offset in move
+	out  []*kmsg.OffsetCommitResponseTopicPartition // the response entry of each offset in move
 }
 
-// offsetsWrite is consecutive offset commits of one member in one generation.
+// offsetsWrite holds consecutive offset commits of one member in one generation.
 type offsetsWrite struct {
 	requests []checkedCommit
 	offsets  int
@@ -47,8 +47,8 @@ func (w *offsetsWrite) refuse(err error) {
 
 func (w *offsetsWrite) commit() { commitOffsets(w.requests) }
 
-// commitOffsets commits the requests as one. The group may refuse that because of one partition, so
-// each half is then tried by itself.
+// commitOffsets commits the requests together. The group may reject that because of one partition,
+// and each half is then tried separately.
 func commitOffsets(requests []checkedCommit) {
 	c, all := requests[0].call, *requests[0].move
 	for _, r := range requests[1:] {

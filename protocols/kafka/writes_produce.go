@@ -15,15 +15,15 @@ const (
 	// produceBytes bounds the requests that share a commit. A node writes a transaction of up to 1 MiB
 	// once, and a larger one twice.
 	produceBytes = 1<<20 - 16<<10
-	// bytesPerBatch counts for a batch beside its records. It keeps the conditions of many small
-	// batches within what a transaction may have.
+	// bytesPerBatch is added to each batch's size. It keeps the conditions of many small batches
+	// within a transaction's limit.
 	bytesPerBatch = 1 << 10
 	// directFactor is how many more bytes share a commit if they go to the bucket. The connection
 	// then waits for an upload each time, and the transaction has only their stubs.
 	directFactor = 8
 )
 
-// checkedProduce is a request, its answer so far, and the batches that have passed the checks.
+// checkedProduce holds a request, its response so far, and its valid batches.
 type checkedProduce struct {
 	call  *call
 	req   *kmsg.ProduceRequest
@@ -31,7 +31,7 @@ type checkedProduce struct {
 	parts []produced
 }
 
-// produceWrite is consecutive produce requests with the same acks and timeout.
+// produceWrite holds consecutive produce requests with the same acks and timeout.
 type produceWrite struct {
 	requests []checkedProduce
 	bytes    int
@@ -61,8 +61,8 @@ func (w *produceWrite) absorb(next pendingWrite) bool {
 	if r.req.Acks != first.Acks || r.req.TimeoutMillis != first.TimeoutMillis {
 		return false
 	}
-	// A refusal without an answer closes the connection. Any other must be among the retries before
-	// the next sequence is judged.
+	// With acks=0, a rejection closes the connection. Any other rejection must be recorded in retries
+	// before the next sequence number is checked.
 	if w.refusals && (!w.isAnswered() || slices.ContainsFunc(r.parts, isIdempotent)) {
 		return false
 	}
@@ -84,7 +84,7 @@ func (w *produceWrite) parts(yield func(*produced) bool) {
 func (w *produceWrite) commit() {
 	c := w.requests[0].call.conn
 	c.retries.expire(c.server.opts.Now())
-	if l := c.successors(); l != nil && w.isAnswered() { // Without an answer, a refusal would be a loss.
+	if l := c.successors(); l != nil && w.isAnswered() { // With acks=0, a redirect would lose the records.
 		for _, r := range w.requests {
 			l.redirectProduce(r.parts, r.resp)
 		}
@@ -109,7 +109,7 @@ func (w *produceWrite) answer(seq uint64) {
 	}
 }
 
-// store stores the batches and fills in their answers. It returns the number of the last
+// store stores the batches and fills in their responses. It returns the number of the last
 // transaction, or 0 if nothing was appended.
 func (w *produceWrite) store() (seq uint64) {
 	first := w.requests[0]

@@ -14,18 +14,19 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// authenticatorLogins admits clients by an Authenticator, and gives them all rights in their vhost.
+// authenticatorLogins admits clients by an Authenticator, and gives them all permissions in their
+// vhost.
 type authenticatorLogins struct {
 	users  Authenticator
-	secret string // makes the salts of SCRAM
+	secret string // the secret from which SCRAM salts are derived
 }
 
 // accountBytesMax is the length of the longest vhost and user name, with a colon between them.
 const accountBytesMax = 2*255 + 1
 
-// split reads a user name, which may be "vhost:user" as in RabbitMQ. Both parts may contain
-// colons, so it takes the first reading that names a user with access to the vhost: the last colon
-// separates, then an earlier one, then none.
+// split reads a user name, which may be "vhost:user" as in RabbitMQ. Both parts may contain colons,
+// so it takes the first reading that names a user with access to the vhost: it tries the last colon
+// as the separator, then earlier ones, and then no separator.
 func (l authenticatorLogins) split(name string, _ access.Client) account {
 	whole, last := account{topic.DefaultNamespace, name}, strings.LastIndexByte(name, ':')
 	if last < 0 {
@@ -72,7 +73,7 @@ func (l authenticatorLogins) enter(id access.Identity, vhost, _ string) (*access
 	return access.Unrestricted(id.Name, vhost), nil
 }
 
-// passwordExchange is a SCRAM exchange whose keys are derived from a clear password.
+// passwordExchange is a SCRAM exchange whose keys are derived from a plain text password.
 type passwordExchange struct {
 	server *scram.ServerConversation
 	admit  func() (access.Identity, error)
@@ -83,7 +84,7 @@ func (l authenticatorLogins) scram(m access.Mechanism, c access.Client, userOf f
 	hash := scram.HashGeneratorFcn(m.Hash())
 	server, _ := hash.NewServer(func(sent string) (scram.StoredCredentials, error) {
 		var known bool
-		// An unknown user gets a random password, so that the exchange does not tell which users exist.
+		// An unknown user gets a random password, so that the exchange does not reveal which users exist.
 		user = userOf(sent)
 		if password, known = l.users.Password(user); !known {
 			password = rand.Text()

@@ -19,7 +19,7 @@ const (
 	blockRetry = 250 * time.Millisecond
 )
 
-// store publishes the packets, and waits for room if the client uses QoS 0.
+// store publishes the packets, and waits for disk or quota space if the client uses QoS 0.
 func (c *connection) store(packets []session.Incoming) error {
 	s := c.session.Load()
 	err := s.Publish(packets)

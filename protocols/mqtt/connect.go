@@ -18,7 +18,7 @@ func (c *connection) connect() error {
 	if err != nil {
 		return err
 	}
-	c.in.keep() // the packet is still needed after those of an enhanced authentication
+	c.in.keep() // the packet is still needed after the packets of an enhanced authentication
 	var p wire.Connect
 	err = p.Decode(f)
 	c.decoder.Version = p.Version
@@ -75,7 +75,7 @@ func (c *connection) addResponseInformation(ack *wire.Connack) {
 	}
 }
 
-// negotiate notes the client's limits, and returns the properties that tell it the server's.
+// negotiate records the client's limits, and returns the properties with the server's limits.
 func (c *connection) negotiate(p *wire.Connect) (told wire.Properties) {
 	l := &c.server.opts.Limits
 	told = told.AddInt(wire.ReceiveMaximum, uint32(l.ReceiveMax)).
@@ -118,8 +118,8 @@ func (c *connection) request(p *wire.Connect) session.Request {
 	r := session.Request{
 		Namespace: c.account.vhost, ClientID: c.client, CleanStart: p.CleanStart, Expiry: c.expiry,
 		SendMax: int(sendMax), Sink: c, IsBridge: p.Bridge,
-		// A PINGREQ is not read during an upload, and clients give its answer one keep alive. It may
-		// stand behind several writes, so each gets a quarter of that.
+		// A PINGREQ is not read during an upload, and clients wait one keep alive for its response. It
+		// may be queued behind several writes, so each upload gets a quarter of that time.
 		UploadPatience: c.patience / 6,
 	}
 	if p.Version == wire.V5 {

@@ -19,43 +19,44 @@ import (
 )
 
 const (
-	writeBytes   = 128 << 10 // when so much waits for a client, its session falls behind
+	writeBytes   = 128 << 10 // when this much output is waiting for a client, its session falls behind
 	connectBytes = 512 << 10 // bounds a packet before the client has logged in
 )
 
-// connection is one client. Its fields belong to the goroutine that reads, unless they say
-// otherwise.
+// connection is one client connection. Its fields belong to the reading goroutine, unless a comment
+// says otherwise.
 type connection struct {
 	server  *Server
 	conn    net.Conn
 	in      input
 	out     *stream.Writer
 	decoder wire.Decoder
-	arrived timing.Instant // of the last read, which completed the packets that are being handled
-	heard   bool           // a whole packet has come since the last read
-	due     time.Time      // of the next packet; zero: never
+	arrived timing.Instant // time of the last read, which completed the packets that are being handled
+	heard   bool           // a complete packet has arrived since the last read
+	due     time.Time      // deadline for the next packet; zero means none
 
-	receiving *budget.Account // of a large packet, until it is stored
+	receiving *budget.Account // counts a large packet until it is stored
 
-	// CONNECT sets these.
+	// CONNECT sets these fields.
 	session     atomic.Pointer[session.Session]
 	client      string
 	account     account
 	meter       *quota.Meter  // the session uses it too
-	method      string        // of enhanced authentication
+	method      string        // the method of enhanced authentication
 	patience    time.Duration // one and a half times the keep alive
-	expiry      uint32        // of the session, in seconds
-	packetMax   int           // that the client accepts
+	expiry      uint32        // the session's expiry interval, in seconds
+	packetMax   int           // the largest packet that the client accepts
 	explainAcks bool          // the client wants reason strings in acknowledgements
 	bridge      bool          // the client is a broker of version 3, which lacks subscription options
 
-	challenge *challenge // a re-authentication that is under way
+	challenge *challenge // a re-authentication in progress
 	aliases   map[uint32][]byte
 	batch     *batch           // publishes that are not stored yet
-	effort    turnstile.Effort // of the present turn
+	effort    turnstile.Effort // the work done in the current turn
 	noWill    bool
 	usesQoS0  bool // the client has published with QoS 0; see blocked.go
-	// subscribed says that the last packet was a SUBSCRIBE, whose retained messages come first.
+	// subscribed means that the last packet was a SUBSCRIBE, whose retained messages must be sent
+	// first.
 	subscribed bool
 
 	outgoing outgoing      // belongs to the session
@@ -63,7 +64,7 @@ type connection struct {
 
 	mu       sync.Mutex
 	reason   error         // why the server ends the connection
-	lastRead time.Time     // until when it still reads then
+	lastRead time.Time     // until when the server keeps reading after that
 	cutoff   *time.Timer   // closes a connection that does not end by itself
 	ended    chan struct{} // see ending
 }
@@ -92,8 +93,8 @@ func (o output) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Close follows a failed write. It leaves the socket open: a client that has closed its end may
-// have sent a DISCONNECT before, which withdraws its will.
+// Close is called after a failed write. It leaves the socket open, because a client that has closed
+// its end may have sent a DISCONNECT first, which withdraws its will.
 func (o output) Close() error {
 	o.c.Disconnect(errGone)
 	return nil
@@ -107,8 +108,8 @@ func (c *connection) wake() {
 
 // serve handles packets, and returns why the connection ends.
 //
-// An idle client waits in read. The frames from Server.Handle down to there are kept small, because
-// Go halves a stack only when less than a quarter of it is in use.
+// An idle client waits in read. The stack frames from Server.Handle down to read are kept small,
+// because Go halves a stack only when less than a quarter of it is in use.
 func (c *connection) serve() error {
 	err := aside(c.connect)
 	for size := 0; err == nil; {
@@ -127,7 +128,7 @@ func aside(f func() error) error {
 	return <-done
 }
 
-// handleBuffered handles the whole packets that were read, and returns the size of the next one.
+// handleBuffered handles the complete packets that were read, and returns the size of the next one.
 func (c *connection) handleBuffered() (size int, err error) {
 	for err == nil {
 		var f wire.Frame
@@ -143,7 +144,7 @@ func (c *connection) handleBuffered() (size int, err error) {
 	if err == nil {
 		c.wake()
 	}
-	return size, cmp.Or(c.flush(), err) // the publishes before a bad packet count
+	return size, cmp.Or(c.flush(), err) // the publishes before a bad packet are still stored
 }
 
 func (c *connection) handle(f wire.Frame) error {
@@ -191,8 +192,8 @@ func (c *connection) next() (wire.Frame, error) {
 	}
 }
 
-// isPresent reports whether the client is still connected after its login has waited, or has left
-// packets behind: it may publish and disconnect without waiting for CONNACK.
+// isPresent reports whether the client is still connected after its login has waited, or has sent
+// packets before leaving. A client may publish and disconnect without waiting for CONNACK.
 func (c *connection) isPresent() bool {
 	if len(c.in.pending()) > 0 {
 		return true
@@ -204,7 +205,7 @@ func (c *connection) isPresent() bool {
 	return n > 0 || err == nil || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// read reads once, towards a packet of this size.
+// read reads once, for a packet of this size.
 func (c *connection) read(size int) error {
 	if err := c.reserve(size); err != nil {
 		return err
@@ -222,8 +223,8 @@ func (c *connection) read(size int) error {
 	return nil
 }
 
-// prepareRead waits while the client lets answers pile up, and sets the deadline. It returns the
-// reason if the server is ending the connection.
+// prepareRead waits while the client's output is backed up, and sets the read deadline. It returns
+// the reason if the server is ending the connection.
 func (c *connection) prepareRead() (ending error) {
 	_ = c.out.Await() // after a failure, output.Close has ended the connection
 	if c.heard && c.patience > 0 {
@@ -255,7 +256,7 @@ type packet interface {
 
 func (c *connection) write(p packet) { c.answer(p.Append(c.out.Begin(), c.decoder.Version)) }
 
-// answer ends the writing of one packet other than PUBLISH.
+// answer finishes writing one packet other than PUBLISH.
 func (c *connection) answer(out []byte) {
 	c.out.End(out)
 	c.server.answers.Add(1)

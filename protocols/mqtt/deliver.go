@@ -10,7 +10,7 @@ import (
 
 const (
 	propertiesKept = 1 << 10 // bytes of scratch memory that a connection keeps
-	aliasBytes     = 5       // the most that an alias adds to a packet, longer lengths included
+	aliasBytes     = 5       // the most that an alias adds to a packet, including longer length fields
 )
 
 // outgoing is what a connection remembers between deliveries.
@@ -52,7 +52,8 @@ func (c *connection) Send(d session.Delivery) bool {
 	return true
 }
 
-// abbreviate gives the first topics of a connection an alias each, and uses it from then on.
+// abbreviate assigns an alias to each of a connection's first topics, and uses the alias from then
+// on.
 func (o *outgoing) abbreviate(p *wire.Publish) {
 	alias := o.aliases[string(p.Topic)]
 	switch {

@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// lastWords is how long the server reads on after it has decided to end a connection. The
+	// lastWords is how long the server keeps reading after it has decided to end a connection. The
 	// acknowledgements and the DISCONNECT of a client that has just reconnected may still be unread.
 	lastWords = 20 * time.Millisecond
-	// farewell is how long a client has to take its last packets.
+	// farewell is how long a client has to read its last packets.
 	farewell = 2 * time.Second
 )
 
@@ -69,7 +69,7 @@ func (c *connection) end(cause error) {
 	c.server.opts.Clients.Remove(&c.listed)
 	c.Disconnect(cause)
 	c.releaseInput()
-	c.cutoff.Stop() // the time that the log takes is not the client's
+	c.cutoff.Stop() // time spent waiting for the log does not count against the client
 	s := c.session.Load()
 	if s != nil {
 		s.Close(c.expiry, !c.noWill)
@@ -102,7 +102,7 @@ func (c *connection) tell(cause error, connected bool) {
 		switch code {
 		case wire.QuotaExceeded, wire.BadUserNameOrPassword:
 			logf = c.server.opts.log.Warnf
-		case wire.UnspecifiedError: // the client is told that the log says why
+		case wire.UnspecifiedError: // the client is told that the reason is in the log
 			logf = c.server.opts.log.Errorf
 		}
 		logf("closing the connection of client %.64q from %v: %v", c.client, c.conn.RemoteAddr(), cause)
@@ -116,7 +116,7 @@ func (c *connection) tell(cause error, connected bool) {
 }
 
 // linger reads until the client closes or pauses. Closing a socket with unread input resets the
-// connection, and the client could lose the packet that tells it the reason.
+// connection, and the client could lose the packet with the reason.
 func (c *connection) linger() {
 	const pause = 500 * time.Millisecond
 	half, ok := c.conn.(interface{ CloseWrite() error })

@@ -14,14 +14,14 @@ import (
 )
 
 var (
-	errGone         = errors.New("the client has disconnected") // so it is told nothing
+	errGone         = errors.New("the client has disconnected") // the client gets no reason code
 	errShuttingDown = wire.Errorf(wire.ServerShuttingDown, "the broker is stopping")
 	errSilent       = wire.Errorf(wire.KeepAliveTimeout, "keep alive timeout: no packet received for 1.5 times the interval")
 	errEmptyFilter  = wire.Errorf(wire.MalformedPacket, "a topic filter is empty")
 	errCredentials  = wire.Errorf(wire.BadUserNameOrPassword, "the user name or the password is wrong")
 )
 
-// loggedError is a refusal that the table of permissions has logged, at its bounded rate.
+// loggedError is a refusal that the access table has already logged, at its limited rate.
 type loggedError struct{ error }
 
 func (e loggedError) Unwrap() error { return e.error }
@@ -90,7 +90,7 @@ func explain(err error) (wire.Code, string) {
 	return wire.UnspecifiedError, "the broker has failed; its log says why"
 }
 
-// connackCode replaces the codes that CONNACK lacks, or that clients take for a redirection.
+// connackCode replaces the codes that CONNACK lacks, or that clients mistake for a redirection.
 func connackCode(code wire.Code) wire.Code {
 	if code == wire.UseAnotherServer || !code.AllowedIn(wire.CONNACK) {
 		return wire.ServerUnavailable

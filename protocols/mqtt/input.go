@@ -7,11 +7,11 @@ import (
 )
 
 const (
-	calmBytes = 256       // the buffer of an idle connection
-	busyBytes = 512 << 10 // the most that is read, and so stored, at once, except for a larger packet
-	calmReads = 16        // after so many reads the buffer shrinks to what they needed
+	calmBytes = 256       // the buffer size of an idle connection
+	busyBytes = 512 << 10 // the most that is read and stored at once, except for a larger packet
+	calmReads = 16        // after this many reads, the buffer shrinks to the size that they needed
 
-	shrinkAfter = 30 * time.Second // a large buffer shrinks when the client has been idle so long
+	shrinkAfter = 30 * time.Second // a large buffer shrinks after the client has been idle this long
 )
 
 // input is a connection's read buffer. It starts much smaller than a stream.Reader, because most
@@ -19,13 +19,13 @@ const (
 type input struct {
 	buf         []byte
 	from, to    int             // buf[from:to] is read and not handled
-	reads, peak int             // since the last look at the size: the number of reads, and the highest fill
-	account     *budget.Account // of the buffer, up to busyBytes
+	reads, peak int             // the number of reads and the highest fill level since the last resize check
+	account     *budget.Account // counts the buffer, up to busyBytes
 }
 
 func (in *input) pending() []byte { return in.buf[in.from:in.to] }
 
-// take takes a packet of this size, and reports false if it has not arrived whole.
+// take consumes a packet of this size, or returns false if it has not completely arrived.
 func (in *input) take(size int) bool {
 	whole := size <= in.to-in.from
 	if whole {
@@ -34,12 +34,13 @@ func (in *input) take(size int) bool {
 	return whole
 }
 
-// room returns where to read the rest of a packet of this size. Earlier packets become invalid. The
-// buffer grows only as it fills up, so a length that a client merely claims costs nothing.
+// room returns the space into which the rest of a packet of this size is read. Earlier packets
+// become invalid. The buffer grows only as it fills up, so a length that a client merely claims
+// costs nothing.
 func (in *input) room(size int) []byte {
 	rest, want := in.pending(), max(len(in.buf), calmBytes)
 	switch {
-	case 3*in.to >= 2*want && want < max(busyBytes, size): // a WebSocket never fills it to the end
+	case 3*in.to >= 2*want && want < max(busyBytes, size): // a WebSocket read never fills the buffer completely
 		want = min(4*want, max(busyBytes, size))
 	case in.reads >= calmReads:
 		if 4*in.peak < want {
@@ -58,7 +59,7 @@ func (in *input) room(size int) []byte {
 }
 
 // afford returns how much of the wanted buffer the connection may have. A reserved packet of this
-// size always has room. Anything more is optional, and the budget may refuse it.
+// size always fits. Anything more is optional, and the budget may refuse it.
 func (in *input) afford(want, size int) int {
 	needed := budget.Small
 	if len(in.pending()) >= budget.Small {
@@ -70,7 +71,7 @@ func (in *input) afford(want, size int) int {
 	return min(want, needed)
 }
 
-// add notes that n bytes were read into the room.
+// add records that n bytes were read into the buffer.
 func (in *input) add(n int) {
 	in.to += n
 	in.reads, in.peak = in.reads+1, max(in.peak, in.to)
@@ -81,7 +82,7 @@ func (in *input) canShrink() bool { return len(in.buf) > calmBytes && in.from ==
 // calm shrinks the buffer at the next read, if the last read was small.
 func (in *input) calm() { in.reads, in.peak = calmReads, in.to }
 
-// keep gives up the buffer, so that the packets in it stay valid.
+// keep replaces the buffer with a new one, so that the packets in the old one stay valid.
 func (in *input) keep() {
 	rest := in.pending()
 	in.buf = make([]byte, max(len(rest), calmBytes))

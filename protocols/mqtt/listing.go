@@ -12,7 +12,8 @@ import (
 // protocolNames are RabbitMQ's names for the versions over WebSocket. Those over TCP lack "Web ".
 var protocolNames = map[wire.Version]string{wire.V31: "Web MQTT 3-1", wire.V311: "Web MQTT 3-1-1", wire.V5: "Web MQTT 5-0"}
 
-// register shows a client that has logged in to operators. The error is a limit's refusal.
+// register adds an authenticated client to the list that operators see. It fails if a connection
+// limit is reached.
 func (c *connection) register(p *access.Principal) error {
 	l := &c.listed
 	l.Protocol, l.User, l.Vhost, l.Conn = protocolNames[c.decoder.Version], p.Name(), p.Vhost(), c.conn

@@ -10,13 +10,13 @@ import (
 // loadMinutes are the periods of the moving averages under $SYS/broker/load.
 var loadMinutes = [...]float64{1, 5, 15}
 
-// counter is a figure that only grows, with its topics under $SYS/broker and $SYS/broker/load.
+// counter is a counter, with its topics under $SYS/broker and $SYS/broker/load.
 type counter struct {
 	topic, loadTopic string
 	value            int64
 }
 
-// load is the exponential moving averages of a counter's growth per minute.
+// load holds the exponential moving averages of a counter's growth per minute.
 type load struct {
 	value    int64
 	averages [len(loadMinutes)]float64

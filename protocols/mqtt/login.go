@@ -18,12 +18,12 @@ type account struct{ vhost, user string }
 type logins interface {
 	// split reads a user name, which may be "vhost:user" as in RabbitMQ.
 	split(name string, c access.Client) account
-	// password takes the name as it was sent, and returns its vhost too.
+	// password checks a password. It takes the user name as it was sent, and also returns its vhost.
 	password(name, password string, c access.Client) (access.Identity, string, error)
 	certificate(name string, c access.Client) (access.Identity, error)
 	anonymous(c access.Client) access.Identity
 	scram(m access.Mechanism, c access.Client, user func(sent string) string) access.Conversation
-	// refusal turns the error of a login into what the client is told.
+	// refusal converts a login's error to the one that is sent to the client.
 	refusal(err error) error
 	enter(id access.Identity, vhost, clientID string) (*access.Principal, error)
 }
@@ -82,7 +82,7 @@ func (c *connection) asClient() access.Client {
 	return access.Client{Protocol: "mqtt", Remote: c.conn.RemoteAddr(), Present: c.isPresent, SASLprep: true}
 }
 
-// tableLogins admits clients whose rights are in the table of permissions.
+// tableLogins authenticates clients whose permissions are in the access table.
 type tableLogins struct{ logins access.Logins }
 
 func (l tableLogins) split(name string, c access.Client) account {
@@ -117,7 +117,7 @@ func (l tableLogins) enter(id access.Identity, vhost, clientID string) (*access.
 	if errors.Is(err, access.ErrUndecided) {
 		return nil, l.refusal(err)
 	}
-	if err != nil { // the same answer for a vhost that does not exist
+	if err != nil { // the response is the same for a vhost that does not exist
 		return nil, loggedError{wire.Errorf(wire.NotAuthorized, "user %q has no access to vhost %.255q", id.Name, vhost)}
 	}
 	return p, nil

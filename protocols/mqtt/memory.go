@@ -9,7 +9,7 @@ import (
 
 var errEvicted = wire.Errorf(wire.QuotaExceeded, "%v", budget.ErrEvicted)
 
-// openAccounts makes the connection count what it holds in the broker's memory budget.
+// openAccounts creates the connection's accounts in the broker's memory budget.
 func (c *connection) openAccounts() {
 	b, evict := c.server.opts.Memory, func() { c.Disconnect(errEvicted) }
 	c.receiving, c.in.account = b.Account(budget.Incoming, evict), b.Account(budget.Spare, nil)
@@ -26,7 +26,7 @@ func (c *connection) releaseInput() {
 // reserve waits until the budget has granted memory for the packet that is being read. It reserves
 // nothing until budget.Small bytes have arrived, so a header that announces a large size is free.
 func (c *connection) reserve(size int) error {
-	if c.in.from > 0 { // the packet that was reserved is stored
+	if c.in.from > 0 { // the reserved packet has been stored
 		c.receiving.Set(0)
 	}
 	need := budget.ForIncoming(size)
@@ -38,7 +38,7 @@ func (c *connection) reserve(size int) error {
 		return c.setReadDeadline() // returns the reason
 	}
 	if !c.due.IsZero() {
-		c.due = c.due.Add(time.Since(began)) // the wait is not the client's silence
+		c.due = c.due.Add(time.Since(began)) // the wait does not count as the client's silence
 	}
 	return nil
 }

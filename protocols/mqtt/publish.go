@@ -24,7 +24,7 @@ const (
 	batchMax        = 1024 // packets in one transaction
 )
 
-// batch is the PUBLISH and PUBREL packets of one read. They point into the read buffer.
+// batch holds the PUBLISH and PUBREL packets of one read. They point into the read buffer.
 type batch struct {
 	packets []session.Incoming
 	user    []record.RecordHeader
@@ -33,7 +33,7 @@ type batch struct {
 	acks []heldAck
 }
 
-// heldAck is a PUBACK, PUBREC or PUBCOMP that follows so many packets of a batch.
+// heldAck is a PUBACK, PUBREC or PUBCOMP with the number of the batch's packets that precede it.
 type heldAck struct {
 	after     int
 	kind      wire.Type
@@ -41,7 +41,7 @@ type heldAck struct {
 	isRefusal bool
 }
 
-// confirmed counts the messages of an answered batch whose PUBACK or PUBREC is no refusal.
+// confirmed counts the messages of an answered batch whose PUBACK or PUBREC is not a refusal.
 func (b *batch) confirmed() (n int) {
 	for i := range b.packets {
 		if in := &b.packets[i]; in.Message.QoS > 0 && in.Err == nil {
@@ -108,7 +108,7 @@ func (c *connection) resolveAlias(p *wire.Publish) error {
 		}
 		name := p.Topic
 		if len(name) > session.NameMax || !message.IsMQTTTopic(name) {
-			name = []byte("#") // it is refused in the same way, and takes no memory
+			name = []byte("#") // this name is rejected in the same way, and needs no memory
 		}
 		if len(name) > max(usualTopicBytes, len(c.aliases[alias])) {
 			if err := c.server.opts.Memory.AdmitState(len(name)); err != nil {
@@ -170,7 +170,7 @@ func (c *connection) appendAnswer(out []byte, in *session.Incoming) ([]byte, err
 		ack.Type = wire.PUBREC
 	}
 	if in.Missed && in.Message.QoS == 1 && c.decoder.Version == wire.V5 {
-		// The client may repeat the message for the queue. With QoS 2, subscribers would get it twice.
+		// The client may resend the message for the queue. With QoS 2, subscribers would get it twice.
 		in.Err = session.ErrQueueFull
 		if in.Misfit != nil {
 			in.Err = in.Misfit

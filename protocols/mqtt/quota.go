@@ -7,9 +7,11 @@ import (
 )
 
 // MQTT has no throttle time. A client that publishes more than its user's quota is not read for a
-// while, and the session of one that gets more falls behind, as that of a slow client does.
+// while. If a client receives more than its quota, its session falls behind, like that of a slow
+// client.
 
-// awaitQuota stores and answers what was published, and waits while the client is over its quota.
+// awaitQuota stores and acknowledges the published messages, and waits while the client is over its
+// quota.
 func (c *connection) awaitQuota() error {
 	if err := c.flush(); err != nil {
 		return err
@@ -27,7 +29,8 @@ func (c *connection) awaitQuota() error {
 }
 
 // awaitPublishDelay waits until consumers have had time to reconnect after a restore. If the
-// connection ends first, a QoS 0 message goes ahead, because the client would not resend it.
+// connection ends first, a QoS 0 message is stored without waiting, because the client would not
+// resend it.
 func (c *connection) awaitPublishDelay(isAcknowledged bool) error {
 	delay := c.meter.PublishDelay()
 	if delay == 0 {

@@ -18,7 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
-// Authenticator knows the users.
+// Authenticator checks users' credentials.
 type Authenticator interface {
 	// Login checks a user's password, and whether the user may come from this address.
 	Login(user, password string, remote net.Addr) error
@@ -31,17 +31,17 @@ type Authenticator interface {
 // Anonymous says which clients may connect without a user name.
 type Anonymous string
 
-// Any other value admits none.
+// Any other value admits no anonymous client.
 const (
-	AnonymousLocal Anonymous = "local" // those on this machine
+	AnonymousLocal Anonymous = "local" // admits clients on this machine
 	AnonymousAll   Anonymous = "all"
 )
 
 // Options configure a Server.
 type Options struct {
 	Sessions *session.View
-	// Logins admits clients, and its table has their rights; Sessions must have that table too.
-	// Without Logins, Auth admits them, and they have all rights in their vhost.
+	// Logins authenticates clients, and its table holds their permissions. Sessions must use the same
+	// table. If Logins is nil, Auth authenticates them, and they have all permissions in their vhost.
 	Logins    access.Logins
 	Auth      Authenticator
 	Anonymous Anonymous
@@ -49,19 +49,20 @@ type Options struct {
 	Limits    Limits
 	Memory    *budget.Budget   // nil: no limit
 	Quotas    *quota.Table     // nil: no client is throttled
-	Clients   *stream.Registry // shows the connections to operators, and may refuse one; may be nil
-	Version   string           // of the broker
-	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	Clients   *stream.Registry // lists the connections for operators, and may refuse one; may be nil
+	Version   string           // the broker's version
+	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may be
+	// nil.
 	Logger *slog.Logger
 	Logf   func(format string, args ...any)
 	log    logging.Printer // writes to Logger or Logf
 }
 
-// Limits bound what a client may ask for. Zero stands for the default.
+// Limits holds the limits of one client. A zero field means its default.
 type Limits struct {
-	PacketMax        int           // bytes; default 16 MiB
-	ReceiveMax       int           // unacknowledged publishes of a client; default 1024
-	KeepAliveMax     time.Duration // for version 5, which can be told; default: no limit
+	PacketMax        int           // in bytes; default 16 MiB
+	ReceiveMax       int           // unacknowledged publishes per client; default 1024
+	KeepAliveMax     time.Duration // applies only to version 5, in which the server can announce it; default: no limit
 	SessionExpiryMax time.Duration // default: no limit
 	ConnectTimeout   time.Duration // default 10 s
 	WriteTimeout     time.Duration // default 1 min
@@ -69,7 +70,7 @@ type Limits struct {
 
 // Server serves the connections that it is handed. Its methods may be called from any goroutine.
 type Server struct {
-	turnstile *turnstile.Turnstile // of busy publishers
+	turnstile *turnstile.Turnstile // gives busy publishers turns
 
 	opts    Options
 	roster  *stream.Roster[*connection]
@@ -98,8 +99,8 @@ func New(o Options) *Server {
 	}
 }
 
-// Handle serves a connection until it ends, and closes it. A read deadline that passes must leave
-// the connection usable.
+// Handle serves a connection until it ends, and closes it. An expired read deadline must leave the
+// connection usable.
 func (s *Server) Handle(conn net.Conn) {
 	c := newConnection(s, conn)
 	if !s.roster.Enter(c) {
@@ -110,21 +111,21 @@ func (s *Server) Handle(conn net.Conn) {
 	c.end(c.serve())
 }
 
-// Drain disconnects all clients, and cuts off those that are left when ctx ends.
+// Drain disconnects all clients, and closes the remaining sockets when ctx ends.
 func (s *Server) Drain(ctx context.Context) error {
 	return s.roster.Drain(ctx, func(c *connection) { c.Disconnect(errShuttingDown) }, (*connection).cut)
 }
 
-// Figures are what the server and its sessions have done since the start.
+// Figures holds the statistics of the server and its sessions since startup.
 type Figures struct {
 	session.Figures
-	Refused                 int64 // CONNECT packets
+	Refused                 int64 // refused CONNECT packets
 	Violations              int64 // connections ended for a malformed packet or a protocol error
 	KeepAlivesMissed        int64
 	BytesRead, BytesWritten int64
 }
 
-// Figures returns the server's figures.
+// Figures returns the server's current statistics.
 func (s *Server) Figures() Figures {
 	return Figures{
 		Figures: s.opts.Sessions.Figures(), Refused: s.refused.Load(), Violations: s.violations.Load(),

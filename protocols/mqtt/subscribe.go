@@ -19,7 +19,7 @@ func (c *connection) subscribe(f wire.Frame) error {
 			return errEmptyFilter
 		}
 		if c.bridge {
-			w.NoLocal, w.RetainAsPublished = true, true // an echo would circle between the brokers
+			w.NoLocal, w.RetainAsPublished = true, true // an echo would loop between the brokers
 		}
 		wishes[i] = session.Subscription{
 			Filter: string(w.Filter), ID: id, QoS: w.QoS, NoLocal: w.NoLocal,
@@ -87,7 +87,7 @@ func (c *connection) unsubscribe(f wire.Frame) error {
 	return c.writeWithin(&ack)
 }
 
-// writeWithin writes an answer, unless it is larger than the client accepts.
+// writeWithin writes a response, unless it is larger than the client accepts.
 func (c *connection) writeWithin(p packet) error {
 	b := p.Append(nil, c.decoder.Version)
 	if len(b) > c.packetMax {

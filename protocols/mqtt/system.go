@@ -10,8 +10,8 @@ import (
 // systemEvery is Mosquitto's default interval.
 const systemEvery = 10 * time.Second
 
-// PublishSystem sends this node's $SYS topics to their subscribers, and returns when it is due
-// again.
+// PublishSystem sends this node's $SYS topics to their subscribers, and returns the delay before
+// the next call.
 func (s *Server) PublishSystem() (next time.Duration) {
 	s.loads.sample(s.counters(s.Figures()))
 	if s.opts.Sessions.HasSystemSubscribers() {
@@ -20,7 +20,7 @@ func (s *Server) PublishSystem() (next time.Duration) {
 	return systemEvery
 }
 
-// systemMessages returns the figures under the names that dashboards know from Mosquitto.
+// systemMessages returns the statistics under the names that dashboards know from Mosquitto.
 func (s *Server) systemMessages() (messages []message.MQTT) {
 	add := func(name string, value any) {
 		messages = append(messages,

@@ -6,8 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
 
-// emptiedStep is how often a subscription that has lost its binding looks whether it has had all
-// that came before.
+// emptiedStep is how often a subscription that has lost its binding checks whether it has received
+// all earlier messages.
 const emptiedStep = time.Second
 
 // bind binds the queue or feed of a subscription. The loss of the binding ends the subscription,
@@ -21,8 +21,8 @@ func (c *connection) bind(sub *subscription, b exchange.Binding) error {
 	return nil
 }
 
-// endUnbound ends a subscription once it has had the messages that were routed to it, because its
-// queue may go with it. It does not wait while a binding brings more.
+// endUnbound ends a subscription once it has received the messages that were routed to it, because
+// its queue may be deleted with it. It does not wait while another binding brings more.
 func (sub *subscription) endUnbound() {
 	c := sub.c
 	for !sub.isEmptied() && !c.s.o.Router.IsBound(sub.source.Topic()) {
@@ -34,7 +34,7 @@ func (sub *subscription) endUnbound() {
 		"or this node has lost track of the bindings")
 }
 
-// isEmptied delivers what it can. It reports whether that was all, or whether the queue has failed.
+// isEmptied delivers the ready messages. It reports whether none are left, or the queue has failed.
 func (sub *subscription) isEmptied() bool {
 	c, refusals := sub.c, sub.refusals.Load()
 	// The last message that was routed is readable only when it is durable.
@@ -44,7 +44,7 @@ func (sub *subscription) isEmptied() bool {
 	if sub.refusals.Load() != refusals {
 		return false
 	}
-	if sub.ownName != "" || sub.origin.Streamed { // a stream keeps what its reader has had
+	if sub.ownName != "" || sub.origin.Streamed { // a stream keeps the messages that its reader has received
 		return true
 	}
 	ready, err := sub.source.Ready()

@@ -17,7 +17,8 @@ const (
 	versionsServed = "1.0,1.1,1.2"
 	// heartbeatMin is RabbitMQ's shortest interval.
 	heartbeatMin = time.Second
-	// heartbeatsMissedMax is the longest that RabbitMQ waits, which gives up after two to three.
+	// heartbeatsMissedMax is the number of missed heartbeats after which a client counts as dead.
+	// RabbitMQ gives up after two to three.
 	heartbeatsMissedMax = 3
 )
 
@@ -31,7 +32,7 @@ func (c *connection) connect(f *wire.Frame) error {
 	if err != nil {
 		return err
 	}
-	if version == wire.V10 { // it has no heartbeats, and some clients offer them all the same
+	if version == wire.V10 { // STOMP 1.0 has no heartbeats, although some clients offer them
 		incoming = 0
 	}
 	c.vhost = topic.DefaultNamespace
@@ -60,7 +61,7 @@ func (c *connection) connect(f *wire.Frame) error {
 		return c.encoder.End(b, start, nil)
 	})
 	c.SetSilence(c.silence)
-	if outgoing > 0 { // twice in each interval, because some clients give up after a single one
+	if outgoing > 0 { // send twice per interval, because some clients give up after a single silent interval
 		c.pulse = c.StartPulse(outgoing/2, c.encoder.Heartbeat(), c.publisher.Rest)
 	}
 	return nil
@@ -103,7 +104,8 @@ func agreeOnHeartbeats(f *wire.Frame) (incoming, outgoing time.Duration, err err
 	return incoming, outgoing, err
 }
 
-// enter logs the client in, gives it its rights in the vhost, and shows it to operators.
+// enter authenticates the client, gives it its permissions in the vhost, and adds it to the list
+// that operators see.
 func (c *connection) enter(login, passcode string, heartbeat time.Duration) error {
 	o := &c.s.o
 	id, err := c.authenticate(login, passcode)
@@ -127,7 +129,7 @@ func (c *connection) enter(login, passcode string, heartbeat time.Duration) erro
 	l.Aliases = p.Aliases
 	l.Close, l.Channels = c.CloseForOperator, c.describe
 	if err = o.Clients.Add(l); err == nil {
-		err = o.Clients.OpenChannel(l) // operators find consumers in channels, also with RabbitMQ
+		err = o.Clients.OpenChannel(l) // as in RabbitMQ, operators find consumers under channels
 	}
 	if err != nil {
 		return refuse(badConnect, "%v", err)
@@ -137,7 +139,7 @@ func (c *connection) enter(login, passcode string, heartbeat time.Duration) erro
 
 func (c *connection) authenticate(login, passcode string) (id access.Identity, err error) {
 	o := &c.s.o
-	// The frame lies in the read buffer, and nothing of it is needed after the login.
+	// The frame is in the read buffer, and none of it is needed after the login.
 	peek := func() error { _, err := c.in.peek(); return err }
 	client := access.Client{Protocol: "stomp", Vhost: c.vhost, Remote: c.sock.RemoteAddr(), Present: func() bool { return c.IsStillConnected(peek) }}
 	switch certified := access.CertificateName(c.sock); {
@@ -148,7 +150,7 @@ func (c *connection) authenticate(login, passcode string) (id access.Identity, e
 		// RabbitMQ decodes escapes in CONNECT, and the specification does not. Clients follow either.
 		user, password := wire.Unescape(login), wire.Unescape(passcode)
 		hasEscapes := user != login || password != passcode
-		client.LocalOnly = hasEscapes // a directory counts failures, so it gets only RabbitMQ's reading
+		client.LocalOnly = hasEscapes // a directory counts failed logins, so it gets only RabbitMQ's interpretation
 		id, err = o.Logins.Password(login, passcode, client)
 		if err != nil && !errors.Is(err, access.ErrUndecided) && hasEscapes {
 			client.LocalOnly = false
@@ -162,7 +164,7 @@ func (c *connection) authenticate(login, passcode string) (id access.Identity, e
 	if errors.Is(err, access.ErrUndecided) {
 		return id, undecided()
 	}
-	if err != nil { // the log has the cause
+	if err != nil { // the cause is already logged
 		return id, &refusal{summary: badConnect, detail: fmt.Sprintf("Access refused for user '%.255s'", login), isLogged: true}
 	}
 	return id, nil

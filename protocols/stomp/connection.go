@@ -18,7 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// connection is one client. Its reader owns the fields that do not say otherwise.
+// connection is one client connection. Its reader owns all fields, unless a comment says otherwise.
 type connection struct {
 	amqpconn.Conn
 
@@ -28,42 +28,43 @@ type connection struct {
 	parser  wire.Parser
 	out     *stream.Writer
 	pulse   *amqpconn.Pulse
-	session string // names the connection among all that there ever were
+	session string // identifies the connection uniquely, across all nodes and restarts
 
-	// These do not change after CONNECT.
+	// These fields do not change after CONNECT.
 	encoder wire.Encoder
 	vhost   string
-	silence time.Duration // after which the client counts as dead; 0: never
+	silence time.Duration // time without input after which the client counts as dead; 0 means no limit
 	holder  *queue.Holder // nil until the client is connected
 
 	publisher amqpconn.Publisher[origin]
 	settler   amqpconn.Settler
 	sending   *sending // nil until the first SEND
-	hasOwn    bool     // it has declared an exclusive queue
+	hasOwn    bool     // the connection has declared an exclusive queue
 
-	autoDeleted  recentNames // auto-delete queues that it has used, and that a SEND must not revive
+	autoDeleted  recentNames // auto-delete queues that the connection has used, which a SEND must not recreate
 	lastRejected time.Time   // when a rejected frame was last logged
 
 	due      []string // receipts that wait for the disk, see receipts.go
 	unsynced bool     // a SEND, ACK or NACK has come since the last receipt
 	// failure says why a message was not stored. Any goroutine may set it, and no receipt follows.
 	failure atomic.Pointer[refusal]
-	// untold is the first refusal of a message without a receipt. It takes the next receipt's place.
+	// untold is the first refusal of a message that requested no receipt. It is reported instead of
+	// the next receipt.
 	untold   atomic.Pointer[refusal]
 	requeues amqpconn.Requeues
 
-	serial       uint64                   // of the last subscription
-	settling     map[uint64]*subscription // those whose messages the client settles, also ended ones
-	taken        []amqpconn.Entry         // scratch of settle
+	serial       uint64                   // number of the last subscription
+	settling     map[uint64]*subscription // the subscriptions whose messages the client settles, including ended ones
+	taken        []amqpconn.Entry         // scratch space for settle
 	transactions map[string]*transaction
-	uncommitted  int // bytes in the transactions
-	reserved     int // for the body that is being received
+	uncommitted  int // total size of the open transactions
+	reserved     int // memory reserved for the body that is being received
 
 	listing       sync.Mutex // guards the changes of subscriptions, which operators read
 	subscriptions map[subscriptionKey]*subscription
 
-	writing sync.Mutex // is held to append frames
-	silent  bool       // only the last frame is still written; writing guards it
+	writing sync.Mutex // held while frames are appended
+	silent  bool       // only the final frame may still be written; writing guards this field
 }
 
 // messageTransport is a socket that carries messages, and not a stream of bytes.
@@ -96,7 +97,7 @@ func newConnection(s *Server, sock net.Conn) *connection {
 	return c
 }
 
-// drawName returns a name that nobody has.
+// drawName generates a unique random name.
 func drawName(prefix string) string {
 	var b [16]byte
 	rand.Read(b[:]) // crypto/rand does not fail
@@ -128,7 +129,7 @@ func (c *connection) run() {
 	c.end(c.serve())
 }
 
-// serve acts on frames, and returns why the connection ends.
+// serve handles frames, and returns why the connection ends.
 func (c *connection) serve() error {
 	for {
 		f, err := c.next()
@@ -154,7 +155,8 @@ func (c *connection) serve() error {
 	}
 }
 
-// next reads a frame. After amqpconn.ErrEvents it goes on where it was.
+// next reads a frame. After amqpconn.ErrEvents it can be called again, and continues the same
+// frame.
 func (c *connection) next() (*wire.Frame, error) {
 	for {
 		b, err := c.in.peek()
@@ -172,7 +174,7 @@ func (c *connection) next() (*wire.Frame, error) {
 	}
 }
 
-// refuseFrame returns the error that a frame ends the connection with.
+// refuseFrame returns the error with which an invalid frame ends the connection.
 func (c *connection) refuseFrame(f *wire.Frame, err error) error {
 	if errtype.Is[disconnect](err) || c.IsGone() || c.out.Err() != nil {
 		return err
@@ -229,7 +231,7 @@ func idOf(f *wire.Frame, name string) (id string, found bool, err error) {
 	return string(value), found, nil
 }
 
-// take acts on a frame.
+// take handles a frame.
 func (c *connection) take(f *wire.Frame) error {
 	switch isConnect := f.Command == wire.Connect || f.Command == wire.Stomp; {
 	case isConnect && c.holder == nil:
@@ -324,5 +326,5 @@ func (c *connection) NoteAlive() { c.out.Alive(c.silence) }
 // TellBlocked does nothing, because STOMP has no frame for it.
 func (c *connection) TellBlocked(string) {}
 
-// TellUnblocked does nothing either.
+// TellUnblocked does nothing, like TellBlocked.
 func (c *connection) TellUnblocked() {}

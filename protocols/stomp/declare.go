@@ -18,8 +18,8 @@ import (
 // subscriptionPrefix begins the name of a subscription's own queue.
 const subscriptionPrefix = "stomp-subscription-"
 
-// queueArguments are the headers that RabbitMQ makes arguments of, and whether each is a number. A
-// further one would make a declaration differ from a queue that was imported.
+// queueArguments lists the headers that RabbitMQ turns into queue arguments, and whether each is a
+// number. Adding another would make a declaration differ from an imported queue.
 var queueArguments = map[string]bool{
 	"x-message-ttl": true, "x-expires": true, "x-max-length": true, "x-max-length-bytes": true, "x-max-priority": true,
 	"x-stream-max-segment-size-bytes": true, "x-stream-filter-size-bytes": true,
@@ -31,7 +31,7 @@ var queueArguments = map[string]bool{
 func declarationOf(f *wire.Frame, to destination) (d queue.Declaration, err error) {
 	flag := func(name string, otherwise bool) bool { return flagOf(f, name, otherwise) }
 	d.Durable = to.prefix == queuePrefix
-	if f.Command != wire.Send { // there it describes the message
+	if f.Command != wire.Send { // in a SEND, this header describes the message
 		d.Durable = flag("persistent", d.Durable)
 	}
 	d.Durable = flag("durable", d.Durable)
@@ -60,7 +60,7 @@ func declarationOf(f *wire.Frame, to destination) (d queue.Declaration, err erro
 // redeclarationOf returns how to declare the queue of a SEND if it is gone by the commit.
 func redeclarationOf(f *wire.Frame, to destination) queue.Declaration {
 	d, err := declarationOf(f, to)
-	if err != nil { // the queue exists, so nothing has looked at these headers
+	if err != nil { // the queue exists, so these headers were never validated
 		return queue.Declaration{Name: to.key, Durable: true}
 	}
 	return d
@@ -72,13 +72,14 @@ func isSameDeclaration(a, b *queue.Declaration) bool {
 		bytes.Equal(a.Arguments.Bytes(), b.Arguments.Bytes())
 }
 
-// declare declares a queue in the connection's vhost, if the client may.
+// declare declares a queue in the connection's vhost, if the client has the permission.
 func (c *connection) declare(d queue.Declaration) error {
 	c.hasOwn = c.hasOwn || d.Exclusive
 	return c.declareWithin(c.Waits, d)
 }
 
-// declareWithin is declare for any goroutine. The reader has seen to hasOwn.
+// declareWithin is like declare, but may be called from any goroutine. The reader must already have
+// set hasOwn.
 func (c *connection) declareWithin(ctx context.Context, d queue.Declaration) error {
 	d.Namespace, d.Owner = c.vhost, c.owner()
 	if err := c.s.o.Queues.AllowDeclare(c.Rights(), &d); err != nil {

@@ -20,9 +20,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// subscription is the sink of a queue's messages. Each has a ledger of its own, because the mode
-// client settles the earlier messages of one subscription. Its plain fields do not change once its
-// queue knows it.
+// subscription is the sink of a queue's messages. Each has its own ledger, because the ack mode
+// "client" settles the earlier messages of one subscription. Its plain fields do not change once
+// its queue knows it.
 type subscription struct {
 	amqpconn.Consumer
 	ledger amqpconn.Ledger
@@ -34,24 +34,24 @@ type subscription struct {
 	source *queue.Queue
 	origin message.Origin // the part that is the same for all deliveries
 
-	isOfTopic, hasSlashes bool // of its destination
+	isOfTopic, hasSlashes bool // properties of the subscription's destination
 
-	needs   access.Right                     // on the source, or on ownName
-	ownName string                           // of the queue that a reader of a feed has in place of one
-	binding atomic.Pointer[exchange.Binding] // that it reads, if it subscribes to an exchange
+	needs   access.Right                     // the permission that it needs on the source, or on ownName
+	ownName string                           // for a feed's reader, the name that its own queue would have had
+	binding atomic.Pointer[exchange.Binding] // set if it subscribes to an exchange
 
-	size atomic.Int64 // of its recent frames, on average
+	size atomic.Int64 // moving average of its frame sizes
 
-	refusals atomic.Int64 // how often Reserve has given nothing
+	refusals atomic.Int64 // how many times Reserve has granted no credit
 
-	// These belong to the reader.
-	hasEnded bool   // by UNSUBSCRIBE
+	// These fields belong to the reader.
+	hasEnded bool   // ended by UNSUBSCRIBE
 	unwatch  func() // nil unless it watches its binding
 }
 
 const (
 	sizeAtFirst = 4 << 10 // the assumed size of a frame, until one was measured
-	headAbout   = 256     // what most frames take beside their bodies
+	headAbout   = 256     // typical size of a frame without its body
 )
 
 func (c *connection) newSubscription(req *request, q *queue.Queue) *subscription {
@@ -80,7 +80,7 @@ func (sub *subscription) count(delta int64) {
 // IsClosing reports whether the subscription or its connection is ending.
 func (sub *subscription) IsClosing() bool { return sub.ledger.IsClosedTo(&sub.Consumer) }
 
-// allow returns an error unless the client has the rights for the subscription.
+// allow returns an error unless the client has the permissions for the subscription.
 func (sub *subscription) allow() error {
 	p, resource := sub.c.Rights(), access.Topic(sub.source.Topic())
 	if sub.ownName != "" {
@@ -93,7 +93,7 @@ func (sub *subscription) allow() error {
 	return err
 }
 
-// isAllowed is allow without its wait and its line in the log. Any goroutine may call it.
+// isAllowed is like allow, but neither waits nor logs. It is safe for concurrent use.
 func (sub *subscription) isAllowed() bool {
 	p := sub.c.Rights()
 	if b := sub.binding.Load(); b != nil && !sub.c.s.o.Router.MayRead(p, *b) {
@@ -111,12 +111,12 @@ func (c *connection) RecheckConsumers() error {
 		if err := sub.allow(); err != nil {
 			return sub.ended(explain(err))
 		}
-		sub.Wake() // it may have been refused credit while the right was gone
+		sub.Wake() // the subscription may have been refused credit while it lacked the permission
 	}
 	return nil
 }
 
-// Reserve sets aside credit for messages, as far as the writer has room for them.
+// Reserve reserves credit for messages, up to the space in the writer.
 func (sub *subscription) Reserve(n int) int {
 	n = sub.reserve(n)
 	if n == 0 {
@@ -137,11 +137,11 @@ func (sub *subscription) reserve(n int) int {
 	return sub.ledger.Reserve(&sub.Consumer, min(n, portion))
 }
 
-// Release gives credit back.
+// Release returns unused credit.
 func (sub *subscription) Release(n int) { sub.ledger.Release(&sub.Consumer, n) }
 
 // renderer is the memory for turning records into frames. Subscriptions share a few, so that an
-// idle one has none.
+// idle subscription holds none.
 type renderer struct {
 	converter  message.Converter
 	delivered  message.Delivered
@@ -151,7 +151,7 @@ type renderer struct {
 
 var renderers = sync.Pool{New: func() any { return new(renderer) }}
 
-// rendererKept is the size of a delivery after which its renderer is not used again.
+// rendererKept is the delivery size above which a renderer is not reused.
 const rendererKept = 1 << 20
 
 // Deliver writes messages to the client. Each is in the ledger before its first byte is written.
@@ -200,7 +200,7 @@ func (sub *subscription) Deliver(ds []queue.Delivery) int {
 func (sub *subscription) appendMessage(b []byte, r *renderer, d *queue.Delivery, tag uint64) []byte {
 	c, v, m, start := sub.c, sub.c.encoder.Version, &r.delivered, len(b)
 	if err := r.converter.ToAMQP(d.Record, d.Timestamp, d.Origin(sub.origin), m); err != nil {
-		panic("stomp: a queue's name is not a valid routing key: " + err.Error()) // names came in as such, or Kafka bounds them
+		panic("stomp: a queue's name is not a valid routing key: " + err.Error()) // names are valid routing keys, because they arrived as such or Kafka limits them
 	}
 	b = c.encoder.Begin(b, wire.Message)
 	if sub.key.kind != byDestination {
@@ -219,13 +219,13 @@ func (sub *subscription) appendMessage(b []byte, r *renderer, d *queue.Delivery,
 		b = append(strconv.AppendInt(append(b, message.HeaderStreamOffset+":"...), d.Offset, 10), '\n')
 		b = append(strconv.AppendInt(append(b, message.HeaderPartition+":"...), int64(d.Partition), 10), '\n')
 	}
-	if r.properties.Parse(m.Properties) == nil { // the converter makes no others
+	if r.properties.Parse(m.Properties) == nil { // the converter produces only valid properties
 		b = r.appendProperties(b, v, sub.origin.Streamed, sub.key.kind == byTempQueue)
 	}
 	return c.encoder.End(b, start, m.Body)
 }
 
-// EndsWhenOvertaken has the queue view cancel a reader of a stream that would skip removed records.
+// EndsWhenOvertaken makes the queue view cancel a stream's reader that would skip deleted records.
 func (sub *subscription) EndsWhenOvertaken() {}
 
 // Cancelled ends the connection, because STOMP cannot end one subscription.
@@ -239,7 +239,7 @@ func (sub *subscription) Cancelled(reason string) {
 	})
 }
 
-// Failed ends a subscription that has met damage in the log.
+// Failed ends a subscription that has encountered corruption in the log.
 func (sub *subscription) Failed(err error) {
 	sub.Cancelled("the broker's log is damaged: " + err.Error())
 }
@@ -251,7 +251,7 @@ func (sub *subscription) ended(why *refusal) *refusal {
 	return &r
 }
 
-// timedOut ends a connection whose message has gone back after its queue's consumer timeout.
+// timedOut ends a connection whose message was requeued after its queue's consumer timeout.
 func (c *connection) timedOut(q *queue.Queue, _ *queue.Consumer) {
 	c.Post(func() error {
 		return refuseAs(preconditionFailed,

@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// The beginnings of RabbitMQ's destinations.
+// These are the prefixes of RabbitMQ's destinations.
 const (
 	queuePrefix    = "/queue/"
 	amqQueuePrefix = "/amq/queue/"
@@ -23,7 +23,7 @@ var prefixes = []string{topicPrefix, queuePrefix, exchangePrefix, amqQueuePrefix
 // nameMax bounds an exchange's name and a routing key, which are short strings of AMQP.
 const nameMax = 255
 
-// destination is a parsed header destination.
+// destination is a parsed "destination" header.
 type destination struct {
 	text     string // as the client wrote it
 	prefix   string
@@ -78,7 +78,7 @@ func destinationOf(f *wire.Frame) (d destination, err error) {
 	return d, nil
 }
 
-// unescape knows only the slash, as RabbitMQ does.
+// unescape decodes only the escape of a slash, as RabbitMQ does.
 func unescape(name string) string { return strings.ReplaceAll(name, "%2F", "/") }
 
 // appendDestination appends the destination of a delivered message.

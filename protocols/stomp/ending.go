@@ -13,16 +13,16 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// disconnect ends a connection at the client's wish. It has the receipt of the DISCONNECT.
+// disconnect is a client's request to end its connection. It holds the receipt of the DISCONNECT.
 type disconnect receipt
 
 func (disconnect) Error() string { return "the client has disconnected" }
 
-// lingerMax is how long the broker reads on after its last frame. Closing a socket with unread
-// bytes would take that frame back.
+// lingerMax is how long the broker keeps reading after its last frame. Closing a socket with unread
+// input would discard that frame.
 const lingerMax = 2 * time.Second
 
-// end tells the client why its connection ends, and gives back all that the connection has.
+// end tells the client why its connection ends, and releases the connection's resources.
 func (c *connection) end(cause error) {
 	c.flushCounts()
 	c.parser.Forget()
@@ -37,7 +37,7 @@ func (c *connection) end(cause error) {
 	switch {
 	case isClean:
 		why = queue.ChannelClosed
-		c.cancelAll() // first, so that no message without acknowledgement is taken and not sent
+		c.cancelAll() // this comes first, so that no auto-acknowledged message is taken from its queue but not sent
 	case isRefusal:
 		why = r.requeueReason()
 		c.sayGoodbye(r)
@@ -48,8 +48,8 @@ func (c *connection) end(cause error) {
 	}
 	c.fallSilent(nil)
 	c.takeDown(why)
-	stopClosing()                   // a slow reader has the writer's time for its messages and the ERROR
-	c.s.o.Clients.Remove(&c.Listed) // so late that an operator can end a wait for the disk
+	stopClosing()                   // a slow reader gets the write timeout to read its messages and the ERROR
+	c.s.o.Clients.Remove(&c.Listed) // remove the listing only now, so that an operator can end a wait for the disk
 	if isClean && leaves.wanted {
 		c.out.End(c.appendReceipt(c.out.Begin(), leaves.id))
 	}
@@ -119,7 +119,7 @@ func (c *connection) holdsMessages() bool {
 // client held messages, because an operator will then look for the cause of their redelivery.
 func (c *connection) logLoss(cause error, held bool) {
 	switch writeErr := c.out.Err(); {
-	case errors.Is(writeErr, os.ErrDeadlineExceeded): // CloseWriter says it
+	case errors.Is(writeErr, os.ErrDeadlineExceeded): // CloseWriter logs this
 	case errors.Is(cause, io.EOF) && !held: // a port scan, or a browser whose page was closed
 	case writeErr == nil && errors.Is(cause, os.ErrDeadlineExceeded) && c.holder != nil:
 		c.s.counts.heartbeatsMissed.Add(1)
@@ -131,7 +131,8 @@ func (c *connection) logLoss(cause error, held bool) {
 	}
 }
 
-// takeDown ends the subscriptions, requeues the unsettled messages, and stores the last ones sent.
+// takeDown ends the subscriptions, requeues the unsettled messages, and commits the client's last
+// publishes.
 func (c *connection) takeDown(why queue.Why) {
 	defer c.publisher.Release()
 	if c.holder == nil {
@@ -147,7 +148,7 @@ func (c *connection) takeDown(why queue.Why) {
 	c.cancelAll()
 	c.settler.Finish()
 	warn(c.holder.Close(c.Waits, why), "cannot requeue its messages yet; will retry")
-	// On a full disk the rest takes long, and what has gone back can make room.
+	// On a full disk, the rest takes long, and requeued messages can be consumed to free space.
 	if why == queue.ConnectionLost {
 		c.GiveUp()
 	}

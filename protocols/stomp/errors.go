@@ -18,7 +18,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Values of an ERROR's header message. They are RabbitMQ's, where it has one for the cause.
+// These are the values of an ERROR's "message" header. They are RabbitMQ's, if it has one for the
+// cause.
 const (
 	badCommand         = "Bad command"
 	badConnect         = "Bad CONNECT"
@@ -43,14 +44,14 @@ const (
 	resourceLocked     = "resource_locked"
 )
 
-// refusal is an error that the client is told in an ERROR frame.
+// refusal is an error that is sent to the client in an ERROR frame.
 type refusal struct {
 	summary, detail       string
-	receipt, subscription *string // the ids that it is about, if any
+	receipt, subscription *string // the ids that the error refers to, if any
 
-	isEarlier bool // it is about an earlier frame than the one that the reader has
+	isEarlier bool // the error is about an earlier frame than the reader's current one
 	isLogged  bool
-	blameless bool // the broker is in trouble, and not the client
+	blameless bool // the broker is at fault, and not the client
 }
 
 func (r *refusal) Error() string { return r.summary + ": " + r.detail }
@@ -65,13 +66,13 @@ func (r *refusal) leavesOpen() bool {
 	return false
 }
 
-// body returns the cause. It is always UTF-8 without a NUL, also where it quotes the client.
+// body returns the cause. It is always UTF-8 without a NUL, even where it quotes the client.
 func (r *refusal) body() []byte {
 	return []byte(strings.ReplaceAll(strings.ToValidUTF8(r.detail, "\uFFFD"), "\x00", "\uFFFD"))
 }
 
-// requeueReason says why the connection's messages come back. The broker's own troubles do not
-// count against a message's delivery limit.
+// requeueReason returns the requeue reason for the connection's messages. The broker's own failures
+// do not count against a message's delivery limit.
 func (r *refusal) requeueReason() queue.Why {
 	if r.blameless {
 		return queue.BrokerClosed
@@ -83,13 +84,13 @@ func refuse(summary, format string, args ...any) *refusal {
 	return &refusal{summary: summary, detail: fmt.Sprintf(format, args...)}
 }
 
-// refuseAs returns a refusal in the words of an AMQP reply code, as RabbitMQ passes those on.
+// refuseAs returns a refusal with the text of an AMQP reply code, as RabbitMQ does.
 func refuseAs(code, text string) *refusal {
 	return &refusal{summary: code, detail: strings.ToUpper(code) + " - " + text, blameless: code == connectionForced || code == internalError}
 }
 
-// explain is the one table from the errors of the views and the codec to what the client is told.
-// Any other error is the broker's own failure.
+// explain maps the errors of the views and the codec to the error that the client gets. Any other
+// error is the broker's own failure.
 func explain(err error) *refusal {
 	if known, ok := errors.AsType[*refusal](err); ok {
 		return known

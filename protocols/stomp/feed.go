@@ -13,11 +13,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// copyingTypes are the exchanges that give a message to each of two equal bindings. The others
-// choose one, so their subscribers share the work and need a binding each.
+// copyingTypes lists the exchange types that route a message to both of two equal bindings. The
+// other types choose one, so their subscribers share the work and each needs its own binding.
 var copyingTypes = []exchange.Type{exchange.Topic, exchange.Fanout, exchange.Direct, exchange.Headers}
 
-// mayShare reports whether a subscriber would get from a feed what its own queue d would give it.
+// mayShare reports whether a feed would give a subscriber the same messages as its own queue d.
 func (c *connection) mayShare(req *request, d queue.Declaration) bool {
 	o := &c.s.o
 	if req.mode != ackAuto || d.Durable || !d.AutoDelete || !d.Arguments.IsEmpty() || !req.arguments.IsEmpty() || !o.Store.AllHaveRevision(revision.Feeds) {
@@ -32,9 +32,9 @@ func (c *connection) mayShare(req *request, d queue.Declaration) bool {
 	return !slices.ContainsFunc(o.Router.Policies().Of(c.vhost).Match(policy.Classic, d.Name).Keys(), governs)
 }
 
-// openFeed subscribes to the feed of a binding. The client needs the rights for the queue own,
-// which it does not get, so that permissions mean what they mean in RabbitMQ. It returns
-// nil without an error if the feed cannot be used.
+// openFeed subscribes to the feed of a binding. The client needs the permissions for its own queue,
+// although that queue is not created, so that permissions mean what they mean in RabbitMQ. It
+// returns nil without an error if the feed cannot be used.
 func (c *connection) openFeed(req *request, own queue.Declaration, b *exchange.Binding) (*subscription, error) {
 	o := &c.s.o
 	if err := c.Rights().Allow(access.Create|access.Consume, access.QueueNamed(own.Name)); err != nil {
@@ -46,13 +46,13 @@ func (c *connection) openFeed(req *request, own queue.Declaration, b *exchange.B
 	}
 	var arguments message.TableBuilder
 	arguments.Text("x-queue-type", "stream")
-	// In a cluster a transient queue would end with its node, while other nodes have readers.
+	// In a cluster a transient queue would be deleted with its node, while other nodes have readers.
 	d := queue.Declaration{Namespace: c.vhost, Name: name, Durable: o.Store.IsFollowing(), AutoDelete: true, Purpose: feed.Purpose}
 	if d.Arguments, err = arguments.Table(); err != nil {
 		return nil, err
 	}
 	if _, err := o.Queues.Declare(c.Waits, d); errtype.Is[*queue.InequivalentError](err) || errtype.Is[*queue.LockedError](err) {
-		return nil, nil // an operator has made a queue of that name
+		return nil, nil // an operator has created a queue of that name
 	} else if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// textProperties are the headers that stand for properties with a text.
+// textProperties lists the headers that map to string properties.
 var textProperties = [...]struct {
 	header string
 	flag   uint16
@@ -25,7 +25,7 @@ var textProperties = [...]struct {
 	{"app-id", message.FlagAppID, func(p *message.Properties) *[]byte { return &p.AppID }},
 }
 
-// propertiesOf turns the headers of a SEND into properties, which share the frame and the builder.
+// propertiesOf turns the headers of a SEND into properties, which alias the frame and the builder.
 func propertiesOf(f *wire.Frame, p *message.Properties, headers *message.TableBuilder) (err error) {
 	*p = message.Properties{}
 	headers.Reset()
@@ -65,7 +65,7 @@ func propertiesOf(f *wire.Frame, p *message.Properties, headers *message.TableBu
 	return err
 }
 
-// parseFlag reads a boolean in any case, because Python clients write True and False. As in
+// parseFlag reads a boolean ignoring case, because Python clients write True and False. As in
 // RabbitMQ, any other value means the default.
 func parseFlag(value []byte, otherwise bool) bool {
 	return bytes.EqualFold(value, []byte("true")) || otherwise && !bytes.EqualFold(value, []byte("false"))
@@ -84,7 +84,7 @@ func numberOf(h wire.Header, bits int) (uint64, error) {
 	return n, nil
 }
 
-// setText makes a header a property, or else a header of the message.
+// setText stores a header as a property if there is one, or else as a message header.
 func setText(h wire.Header, p *message.Properties, headers *message.TableBuilder) error {
 	for i := range textProperties {
 		if row := &textProperties[i]; string(h.Name) == row.header {
@@ -158,7 +158,7 @@ func (r *renderer) appendValue(b []byte, v wire.Version, name []byte, value mess
 	return b
 }
 
-// canCarry is false for a text with a byte for which the version has no escape.
+// canCarry reports whether a version's escapes can represent every byte of a text.
 func canCarry(v wire.Version, text []byte) bool {
 	return bytes.IndexByte(text, 0) < 0 && (v != wire.V11 || bytes.IndexByte(text, '\r') < 0)
 }
@@ -170,13 +170,14 @@ func appendIfPossible[N string | []byte](b []byte, v wire.Version, name N, value
 	return wire.AppendHeader(b, v, name, value)
 }
 
-// frameHeaders belong to the frame. No message may bring them, also where its frame has none.
+// frameHeaders lists the headers that belong to the frame. A message may not supply them, even if
+// its frame has none.
 var frameHeaders = [...]string{
 	"destination", "subscription", "message-id", "ack", "redelivered", "content-length", "receipt", "receipt-id", "transaction", "user-id",
 }
 
-// isTaken reports whether a client could take a message's header for one of the frame, or for a
-// property that the message has. Some clients trim names, or ignore their case.
+// isTaken reports whether a client could mistake a message's header for one of the frame's, or for
+// one of the message's properties. Some clients trim names, or ignore their case.
 func isTaken(name []byte, p *message.Properties, isStreamed bool) bool {
 	if len(name) == 0 || isPadded(name) {
 		return true

@@ -7,18 +7,19 @@ import (
 )
 
 const (
-	// readMax is the most that a stream.Reader buffers of its own accord.
+	// readMax is the most that a stream.Reader buffers without being asked for more.
 	readMax = 64 << 10
 	// calmBytes is enough for a client that only subscribes.
 	calmBytes = 512
 )
 
-// input is the bytes that the parser has yet to get. Most clients are idle subscribers, so it has a
-// stream.Reader, whose smallest buffer is far larger, only after a read has filled its own.
+// input holds the bytes that the parser has not consumed yet. Most clients are idle subscribers, so
+// it uses a small buffer. It switches to a stream.Reader, whose smallest buffer is far larger, only
+// after a read has filled that buffer.
 type input struct {
 	socket io.Reader
 	calm   [calmBytes]byte
-	rest   []byte // of calm
+	rest   []byte // the unconsumed part of calm
 	busy   *stream.Reader
 }
 
@@ -27,7 +28,7 @@ func (in *input) peek() ([]byte, error) {
 	for len(in.rest) == 0 && in.busy == nil {
 		n, err := in.socket.Read(in.calm[:])
 		in.rest = in.calm[:n]
-		if n == 0 && err != nil { // an error that comes with bytes comes again
+		if n == 0 && err != nil { // an error that accompanies data is returned again by the next read
 			return nil, err
 		}
 		if n == calmBytes {
@@ -43,7 +44,7 @@ func (in *input) peek() ([]byte, error) {
 	return in.busy.Peek(min(in.busy.Buffered(), readMax))
 }
 
-// discard takes bytes that peek has returned.
+// discard consumes bytes that peek has returned.
 func (in *input) discard(n int) {
 	if len(in.rest) > 0 {
 		in.rest = in.rest[n:]

@@ -11,11 +11,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The publisher's goroutine writes the receipt of a SEND, so that the reader goes on meanwhile. The
-// reader writes the other receipts before it next reads from the socket, so that they share a sync.
-// Each side waits for the other's earlier receipts, which keeps all in the order of their frames.
+// The publisher's goroutine writes the receipt of a SEND, so that the reader continues meanwhile.
+// The reader writes the other receipts before it next reads from the socket, so that they share a
+// sync. Each side waits for the other's earlier receipts, which keeps all in the order of their
+// frames.
 
-// receipt is a frame's header receipt.
+// receipt is a frame's "receipt" header.
 type receipt struct {
 	id     string
 	wanted bool
@@ -27,7 +28,7 @@ func (c *connection) appendReceipt(b []byte, id string) []byte {
 	return c.encoder.End(b, start, nil)
 }
 
-// owe notes the receipt of a frame that the reader has acted on.
+// owe records the receipt of a frame that the reader has handled.
 func (c *connection) owe(r receipt) {
 	if r.wanted {
 		c.due = append(c.due, r.id)
@@ -42,7 +43,7 @@ func (c *connection) writeDueReceipts() error {
 }
 
 // sync waits until all frames so far are on the disk, and writes their receipts. It blocks while
-// answers pile up, so that no further frame is read from a client that takes none.
+// the output is backed up, so that no further frame is read from a client that does not read.
 func (c *connection) sync() error {
 	due := c.due
 	c.due = nil
@@ -85,14 +86,14 @@ func (c *connection) settled() error {
 // origin is what the publisher remembers of a SEND.
 type origin struct {
 	receipt string
-	queue   *sentQueue // nil unless the commit must find it
-	// followsUnsynced says that earlier frames may not be on the disk. The message's own commit does
-	// not see to that if the message has no queue.
+	queue   *sentQueue // nil unless the commit must check that the queue exists
+	// followsUnsynced means that earlier frames may not be on disk. The message's own commit does not
+	// ensure that if the message has no queue.
 	followsUnsynced bool
 	// followsHeld says that earlier ACKs wait for earlier messages. If the reader waited for those
-	// ACKs, each message would need an fsync of its own.
+	// ACKs, each message would need its own fsync.
 	followsHeld bool
-	isInvalid   bool // by the bindings at its commit
+	isInvalid   bool // the message was invalid under the bindings at its commit
 }
 
 // originOf prepares the receipt of a SEND, if it wants one.
@@ -207,7 +208,7 @@ func (f *confirmer) Declared(o *outcome) *topic.Topic {
 
 func (*confirmer) Returns(origin, bool) bool { return false }
 
-// Reroute routes a message by the bindings of now, and declares its /queue if that has gone.
+// Reroute routes a message by the current bindings, and declares its /queue if that was deleted.
 func (f *confirmer) Reroute(o *outcome, m *message.Published, to *exchange.Route) error {
 	to.Publisher = f.Rights()
 	err := f.s.o.Router.Route(f.vhost, m, to)
@@ -221,8 +222,8 @@ func (f *confirmer) Reroute(o *outcome, m *message.Published, to *exchange.Route
 	return err
 }
 
-// Refused marks a message that was accepted by outdated bindings. Committed ends the connection for
-// it, after the receipts of the earlier messages.
+// Refused marks a message that was accepted based on outdated bindings. Committed ends the
+// connection for it, after the receipts of the earlier messages.
 func (f *confirmer) Refused(o *outcome, why error) error {
 	o.Refusal, o.From.isInvalid = why, true
 	return nil

@@ -12,20 +12,20 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// sending is the memory of a connection that sends. A SEND to the same destination as the last one
-// allocates nothing but for its receipt and for long headers.
+// sending holds the state of a connection that sends. A SEND to the same destination as the
+// previous one allocates nothing, except for its receipt and for long headers.
 type sending struct {
 	last       destination
-	names      []byte // its exchange and key
+	names      []byte // the last destination's exchange and key
 	properties message.Properties
 	headers    message.TableBuilder
 	encoded    []byte
 	message    message.Published
 	route      exchange.Route
 	order      amqpconn.Order
-	queue      *sentQueue // of the last SEND that had one
+	queue      *sentQueue // the queue of the last SEND that had one
 
-	// These count what was sent since the last read from the socket.
+	// These fields count what was sent since the last read from the socket.
 	sent      int64
 	exchanges exchange.Tally
 }
@@ -61,7 +61,7 @@ func (c *connection) send(f *wire.Frame, r receipt) error {
 	c.Charge(quota.Produce, len(s.names)+len(m.Properties)+len(m.Body))
 	s.sent++
 	s.exchanges.AddRouted(c.s.o.Router, c.vhost, m, to)
-	if tx != nil { // the route has only shown that the message is valid; the commit routes again
+	if tx != nil { // this routing only validates the message; the commit routes it again
 		if !c.autoDeleted.has(s.last.key) {
 			tx.noteQueue(f, s.last)
 		}
@@ -90,7 +90,7 @@ func (s *sending) forgetMessage() {
 	}
 }
 
-// compose makes the message of a SEND.
+// compose builds the message of a SEND.
 func (c *connection) compose(f *wire.Frame) (err error) {
 	s, p := c.sending, &c.sending.properties
 	if text, _ := f.Get("destination"); len(text) == 0 || string(text) != s.last.text {
@@ -120,7 +120,7 @@ func (c *connection) compose(f *wire.Frame) (err error) {
 	return nil
 }
 
-// findRoute routes the message, and declares the queue of a /queue destination that has none.
+// findRoute routes the message, and declares the queue of a /queue destination if it is missing.
 func (c *connection) findRoute(f *wire.Frame) error {
 	s := c.sending
 	if err := c.route(); err != nil || s.last.prefix != queuePrefix {
@@ -154,7 +154,7 @@ func queueIn(to *exchange.Route, name string) *topic.Topic {
 	return nil
 }
 
-// sentQueue is the queue of a /queue destination, and how to declare it again. It never changes.
+// sentQueue is the queue of a /queue destination, and how to declare it again. It is immutable.
 type sentQueue struct {
 	topic       *topic.Topic
 	declaration queue.Declaration
@@ -168,7 +168,7 @@ func (c *connection) queueOf(f *wire.Frame) *sentQueue {
 		return nil
 	}
 	t, d := queueIn(&s.route, s.last.key), redeclarationOf(f, s.last)
-	if t == nil || t.AutoDelete { // the queue is gone already, or must not be revived
+	if t == nil || t.AutoDelete { // the queue is already gone, or must not be recreated
 		return nil
 	}
 	if s.queue == nil || s.queue.topic != t || !isSameDeclaration(&s.queue.declaration, &d) {
@@ -177,8 +177,8 @@ func (c *connection) queueOf(f *wire.Frame) *sentQueue {
 	return s.queue
 }
 
-// route routes the message. The route keeps its version only if it is provisional: it may be
-// outdated, and the commit has to check it.
+// route routes the message. The route keeps its version only if it may be outdated, in which case
+// the commit must check it.
 func (c *connection) route() error {
 	o, m, to := &c.s.o, &c.sending.message, &c.sending.route
 	err := o.Router.Route(c.vhost, m, to)
@@ -186,7 +186,7 @@ func (c *connection) route() error {
 		if err == nil && !to.Missed {
 			return nil
 		}
-		// Another node may have just answered that the exchange or the queue exists.
+		// Another node may have just told the client that the exchange or the queue exists.
 		if err := o.Router.CatchUp(c.Waits); err != nil {
 			return err
 		}

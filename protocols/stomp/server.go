@@ -31,18 +31,18 @@ type Options struct {
 	Limits    Limits
 
 	Node    string
-	Epoch   uint64 // of the node in its cluster
-	Version string // of the broker
+	Epoch   uint64 // the node's epoch in its cluster
+	Version string // the broker's version
 	Now     func() time.Time
 	Logger  *slog.Logger
 }
 
-// Limits are those of AMQP. None may be zero.
+// Limits holds the same limits as for AMQP. None may be zero.
 type Limits struct {
-	MessageMax   int // bytes of a body
-	PublishBytes int // sent and not yet committed
-	WriteBytes   int // waiting to be written, beyond which nothing more is delivered
-	UnackedMax   int // of a subscription without prefetch-count
+	MessageMax   int // maximum body size
+	PublishBytes int // limit on the bytes that are sent but not committed
+	WriteBytes   int // unwritten bytes above which nothing more is delivered
+	UnackedMax   int // applies to a subscription without prefetch-count
 
 	HandshakeTimeout, WriteTimeout, CloseTimeout time.Duration
 }
@@ -56,7 +56,6 @@ type Server struct {
 	orphans amqpconn.Orphans
 }
 
-// New returns a server.
 func New(o Options) *Server {
 	return &Server{o: o, log: logging.To(o.Logger, nil), roster: stream.NewRoster[*connection]()}
 }
@@ -73,16 +72,16 @@ func (s *Server) Handle(sock net.Conn) {
 }
 
 // Drain ends all connections with an ERROR, after the receipts that are due, and refuses new ones.
-// When ctx ends, it cuts off those that are left, and returns the context's error.
+// When ctx ends, it closes the remaining sockets, and returns the context's error.
 func (s *Server) Drain(ctx context.Context) error {
 	defer s.orphans.Drop()
 	return s.roster.Drain(ctx, func(c *connection) { c.Force("the broker is shutting down") }, (*connection).Cut)
 }
 
-// Figures are what the front-end has now, and what it has done since it was made.
+// Figures holds the front-end's statistics: current values, and counters since it was created.
 type Figures struct {
 	Connections, Subscriptions int64
-	FeedSubscriptions          int64 // those of the subscriptions that share a stream
+	FeedSubscriptions          int64 // subscriptions that share a stream
 
 	LoginsRefused, Errors, HeartbeatsMissed, SlowClients int64
 	BytesRead, BytesWritten                              int64
@@ -102,7 +101,7 @@ type counters struct {
 	confirmTimes timing.Histogram
 }
 
-// Figures returns the figures.
+// Figures returns the server's current statistics.
 func (s *Server) Figures() Figures {
 	c := &s.counts
 	return Figures{

@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
-// ackMode is the header ack of a SUBSCRIBE.
+// ackMode is the "ack" header of a SUBSCRIBE.
 type ackMode uint8
 
 const (
@@ -20,7 +20,7 @@ const (
 var ackModes = map[string]ackMode{"": ackAuto, "auto": ackAuto, "client": ackCumulative, "client-individual": ackIndividual}
 
 // appendMessageID appends SESSION.SUBSCRIPTION.TAG. With the session, an id from before a reconnect
-// can settle no other message.
+// cannot settle a different message.
 func (c *connection) appendMessageID(b []byte, serial, tag uint64) []byte {
 	b = strconv.AppendUint(append(append(b, c.session...), '.'), serial, 10)
 	return strconv.AppendUint(append(b, '.'), tag, 10)
@@ -46,7 +46,7 @@ func (c *connection) settle(f *wire.Frame, r receipt) error {
 	}
 	id, _ := f.Get(header)
 	serial, tag, ok := c.parseMessageID(id)
-	if second, found := f.Get(other); found && !ok { // the first may be a copied header of the message
+	if second, found := f.Get(other); found && !ok { // the first header may have been copied from the message
 		serial, tag, ok = c.parseMessageID(second)
 		id = second
 	}
@@ -59,7 +59,7 @@ func (c *connection) settle(f *wire.Frame, r receipt) error {
 		if f.Command == wire.Nack && !flagOf(f, "requeue", true) {
 			how = amqpconn.Rejected
 		} else if f.Command == wire.Nack {
-			how = amqpconn.Refused // STOMP has no other way to tell of a failure
+			how = amqpconn.Refused // STOMP has no other way to report a failure
 		}
 		if err := c.settleTag(sub, tag, how, tx); err != nil {
 			return err
@@ -73,7 +73,7 @@ func (c *connection) settleTag(sub *subscription, tag uint64, how amqpconn.Settl
 	var isOpen bool
 	c.taken, isOpen = sub.ledger.Take(tag, sub.mode == ackCumulative, c.taken[:0])
 	switch {
-	case tx != nil && !isOpen: // the commit must not pass for having settled the message
+	case tx != nil && !isOpen: // the commit must not appear to have settled the message
 		return refuseAs(preconditionFailed, "the transaction settles a message that is settled already")
 	case tx != nil:
 		tx.settles[sub], tx.requeues = true, tx.requeues || how.GoesBack()
@@ -102,7 +102,7 @@ func (c *connection) settleTag(sub *subscription, tag uint64, how amqpconn.Settl
 func (c *connection) forgetIfSettled(sub *subscription) {
 	sub.hasEnded = true
 	_, err := c.s.o.Store.Live(sub.source.Topic().Shards[0])
-	// A transaction that is aborted gives its messages back to the ledger.
+	// An aborted transaction returns its messages to the ledger.
 	if isDeleted := err != nil; isDeleted || sub.origin.Streamed || sub.ledger.Unsettled() == 0 && !c.isInTransaction(sub) {
 		delete(c.settling, sub.serial)
 	}

@@ -16,7 +16,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// subscriptionKey is how a client names a subscription. One without an id goes by its destination.
+// subscriptionKey identifies a subscription for its client. A subscription without an id is
+// identified by its destination.
 type subscriptionKey struct {
 	kind keyKind
 	name string
@@ -46,12 +47,12 @@ type request struct {
 	from      destination
 	mode      ackMode
 	prefetch  int
-	arguments message.Table // of the consumer
+	arguments message.Table // the consumer's arguments
 	hasOffset bool
 	selector  string
 }
 
-// subscribe acts on SUBSCRIBE. No message comes before the receipt.
+// subscribe acts on SUBSCRIBE. The receipt is sent before any message.
 func (c *connection) subscribe(f *wire.Frame, r receipt) error {
 	req, err := requestOf(f)
 	if err != nil {
@@ -82,7 +83,7 @@ func (c *connection) subscribe(f *wire.Frame, r receipt) error {
 	return nil
 }
 
-// attemptsMax bounds how often a subscription begins again because its queue has gone.
+// attemptsMax limits how often a subscription is retried because its queue was deleted.
 const attemptsMax = 32
 
 func isGone(err error) bool {
@@ -90,10 +91,11 @@ func isGone(err error) bool {
 }
 
 const (
-	// usualSubscriptions is how many a connection may have although the broker's state is at its
-	// limit, so that clients can still drain queues.
+	// usualSubscriptions is how many subscriptions a connection may have even when the broker's state
+	// is at its memory limit, so that clients can still drain queues.
 	usualSubscriptions = 4
-	// subscriptionBytes is about the memory of one, with the goroutine that delivers to it.
+	// subscriptionBytes is the approximate memory size of a subscription, including the goroutine that
+	// delivers to it.
 	subscriptionBytes = 8 << 10
 )
 
@@ -155,8 +157,8 @@ func requestOf(f *wire.Frame) (_ *request, err error) {
 
 const argOffset = "x-stream-offset"
 
-// addOffset turns the header x-stream-offset into the consumer's argument. The queue view judges
-// what is neither offset=N, offset=PARTITION:N,... nor timestamp=SECONDS.
+// addOffset turns the header x-stream-offset into the consumer's argument. The queue view validates
+// any value that is neither offset=N, offset=PARTITION:N,... nor timestamp=SECONDS.
 func addOffset(b *message.TableBuilder, text string) (err error) {
 	number := func(digits string) int64 {
 		n, wrong := strconv.ParseUint(digits, 10, 63)
@@ -185,7 +187,7 @@ func addOffset(b *message.TableBuilder, text string) (err error) {
 	return err
 }
 
-// open finds or makes the queue of a request, and consumes from it.
+// open finds or creates the queue of a request, and consumes from it.
 func (c *connection) open(f *wire.Frame, req *request) (*subscription, error) {
 	if req.from.prefix == amqQueuePrefix {
 		return c.consume(req, req.from.key)
@@ -197,14 +199,15 @@ func (c *connection) open(f *wire.Frame, req *request) (*subscription, error) {
 	if req.from.exchange != "" {
 		return c.openExchange(f, req, d)
 	}
-	// A declaration could make a queue of the topic that the client only wants to read.
+	// A declaration could turn a topic into a queue, although the client only wants to read it.
 	if q, err := c.s.o.Queues.Find(c.vhost, d.Name, c.owner()); err == nil && req.hasOffset && q.Streams(req.arguments) {
 		return c.consume(req, d.Name)
 	}
 	return c.declareAndConsume(req, d)
 }
 
-// declareAndConsume first checks what would refuse the consumer, so that a refusal leaves no queue.
+// declareAndConsume declares a queue and consumes from it. It first runs the checks that could
+// refuse the consumer, so that a refusal leaves no queue behind.
 func (c *connection) declareAndConsume(req *request, d queue.Declaration) (*subscription, error) {
 	queues := c.s.o.Queues
 	d.Namespace = c.vhost
@@ -221,7 +224,7 @@ func (c *connection) declareAndConsume(req *request, d queue.Declaration) (*subs
 			return nil, err
 		}
 	} else if err == nil && req.hasOffset && req.from.exchange == "" {
-		return c.consume(req, d.Name) // it refuses, and no topic is adopted
+		return c.consume(req, d.Name) // consume refuses this case, and no topic is adopted
 	}
 	if err := c.declare(d); err != nil {
 		return nil, err
@@ -229,10 +232,10 @@ func (c *connection) declareAndConsume(req *request, d queue.Declaration) (*subs
 	return c.consume(req, d.Name)
 }
 
-// checkFor refuses what a reader of a queue or of a stream cannot have.
+// checkFor rejects the headers that do not apply to a queue's consumer, or to a stream's reader.
 func (req *request) checkFor(name string, streams bool) error {
 	switch {
-	case req.hasOffset && !streams: // ignoring it would take away the messages that the client wants to read
+	case req.hasOffset && !streams: // ignoring the offset would consume the messages that the client only wants to read
 		return refuseAs(preconditionFailed, fmt.Sprintf("%s needs a stream or a topic that keeps its messages, but '%s' is a queue", argOffset, name))
 	case streams && req.mode != ackAuto && req.prefetch == 0:
 		return refuseAs(preconditionFailed, fmt.Sprintf("prefetch-count is not set for stream queue '%s'", name))
@@ -240,8 +243,8 @@ func (req *request) checkFor(name string, streams bool) error {
 	return nil
 }
 
-// openExchange subscribes to an exchange, through a feed or through a queue of the subscription's
-// own. It binds last, because an auto-delete queue is only safe once it has its consumer.
+// openExchange subscribes to an exchange, through a feed or through the subscription's own queue.
+// It binds last, because an auto-delete queue is only safe once it has its consumer.
 func (c *connection) openExchange(f *wire.Frame, req *request, d queue.Declaration) (sub *subscription, err error) {
 	router, isNamed := c.s.o.Router, f.Text("x-queue-name") != ""
 	switch {
@@ -298,7 +301,7 @@ func (c *connection) dropEarlierSelectors(t *topic.Topic, present *exchange.Bind
 	return nil
 }
 
-// consume makes a subscription the consumer of a queue, if the client may.
+// consume makes a subscription the consumer of a queue, if the client has the permission.
 func (c *connection) consume(req *request, name string) (*subscription, error) {
 	queues := c.s.o.Queues
 	q, err := queues.Find(c.vhost, name, c.owner())
@@ -340,7 +343,7 @@ func (c *connection) attach(sub *subscription, arguments message.Table) error {
 	return nil
 }
 
-// remove takes a subscription out of the connection.
+// remove removes a subscription from the connection.
 func (c *connection) remove(sub *subscription) {
 	sub.ledger.Dismiss(&sub.Consumer)
 	if sub.unwatch != nil {
@@ -352,7 +355,7 @@ func (c *connection) remove(sub *subscription) {
 	sub.count(-1)
 }
 
-// tempQueue returns the queue that a reply-to of /temp-queue stands for. At its first use it
+// tempQueue returns the queue that a reply-to of /temp-queue refers to. At its first use it
 // declares the queue, and subscribes.
 func (c *connection) tempQueue(replyTo []byte) (name []byte, err error) {
 	sub := c.subscriptions[subscriptionKey{byTempQueue, string(replyTo)}]
@@ -370,7 +373,7 @@ func (c *connection) tempQueue(replyTo []byte) (name []byte, err error) {
 	return []byte(sub.origin.Topic), nil
 }
 
-// unsubscribe acts on UNSUBSCRIBE. The client may still settle the messages that it has got.
+// unsubscribe acts on UNSUBSCRIBE. The client may still settle the messages that it has received.
 func (c *connection) unsubscribe(f *wire.Frame) error {
 	key, err := keyOf(f)
 	if err != nil {
@@ -380,7 +383,7 @@ func (c *connection) unsubscribe(f *wire.Frame) error {
 	switch {
 	case sub == nil && isDurable(f):
 		return refuse(noSubscription, "subscribe to '%.255s' first; only then can UNSUBSCRIBE delete its queue", key.name)
-	case sub == nil: // Spring also passes on those whose SUBSCRIBE it has held back
+	case sub == nil: // Spring also forwards an UNSUBSCRIBE whose SUBSCRIBE it has held back
 		return nil
 	}
 	deletes := isDurable(f) && sub.isDurableOf(f)
@@ -403,7 +406,7 @@ func (c *connection) unsubscribe(f *wire.Frame) error {
 }
 
 // isDurableOf reports whether an UNSUBSCRIBE names the subscription's queue. As in RabbitMQ, only
-// that of a /topic can be deleted.
+// the queue of a /topic subscription can be deleted this way.
 func (sub *subscription) isDurableOf(f *wire.Frame) bool {
 	b, name := sub.binding.Load(), sub.origin.Topic
 	if b == nil || !sub.isOfTopic {
@@ -413,8 +416,9 @@ func (sub *subscription) isDurableOf(f *wire.Frame) bool {
 	return name == released || name == newer || name == f.Text("x-queue-name")
 }
 
-// beforeLeaving waits for the client's earlier work that the end of some subscriptions must not
-// overtake. An auto-delete queue goes with its last consumer, and a closing connection requeues.
+// beforeLeaving waits for the client's earlier requests that ending some subscriptions must not
+// overtake. An auto-delete queue is deleted with its last consumer, and a closing connection
+// requeues its messages.
 func (c *connection) beforeLeaving(leaving ...*subscription) error {
 	for _, sub := range leaving {
 		if c.requeues.MayRefusePublishes() || sub.source.Topic().AutoDelete {

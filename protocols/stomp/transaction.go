@@ -16,10 +16,10 @@ const transactionsMax = 256
 // transaction is an open transaction. The end of its connection aborts it.
 type transaction struct {
 	amqpconn.Transaction
-	receipts []string // of its messages, which are on the disk only after the commit
+	receipts []string // the receipts of its messages, which are on disk only after the commit
 	settles  map[*subscription]bool
-	queues   map[string]queue.Declaration // of its /queue destinations
-	requeues bool                         // those follow the commit, and need a sync of their own
+	queues   map[string]queue.Declaration // the declarations of its /queue destinations
+	requeues bool                         // it has requeues, which follow the commit and need their own fsync
 	// isIncomplete says that one of its frames was rejected. Committing the rest would not be atomic.
 	isIncomplete bool
 }
@@ -103,7 +103,7 @@ func (c *connection) declareMissing(tx *transaction) error {
 	return nil
 }
 
-// finish runs the end of the transaction that a frame names, and forgets the transaction.
+// finish commits or aborts the transaction that a frame names, and then removes it.
 func (c *connection) finish(f *wire.Frame, end func(*transaction) error) error {
 	tx, err := c.transactionOf(f)
 	if err != nil {
@@ -164,8 +164,8 @@ func (c *connection) commit(f *wire.Frame) error {
 }
 
 // cutWithoutMajority closes the connection if the node loses the cluster's majority before stop. A
-// commit that settles messages would wait for it in silence, and keep the client from other nodes.
-// No ERROR is sent, because the commit may still take effect.
+// commit that settles messages would wait silently for the majority, and keep the client from
+// failing over. No ERROR is sent, because the commit may still take effect.
 func (c *connection) cutWithoutMajority() (stop func()) {
 	var isOver atomic.Bool
 	var look func()

@@ -18,7 +18,8 @@ type Client struct {
 	// Aliases returns further names of the user, whose limits apply too. It may be nil.
 	Aliases func() []string
 
-	// SoleID is an id that no other connection of the user in the vhost may have, or empty.
+	// SoleID is an exclusive id, which no other connection of the user in the vhost may have. It may
+	// be empty.
 	SoleID string
 	// IsSilent reports whether a client with a SoleID seems to be gone, so that another may take the
 	// id. It does not block, and any goroutine may call it.
@@ -32,22 +33,22 @@ type Client struct {
 	Channels func() []Channel
 
 	BytesRead, BytesWritten atomic.Int64
-	Blocked                 atomic.Bool // the broker has stopped its publishing
-	AcksBlocked             atomic.Bool // its acks wait for a blocked publish
+	Blocked                 atomic.Bool // the broker has blocked the client's publishing
+	AcksBlocked             atomic.Bool // the client's acks wait for a blocked publish
 
 	about    atomic.Pointer[About]
 	channels atomic.Int32 // changes with the registry's lock held
-	place    int          // in the registry, from 1; the registry's lock guards it
+	place    int          // 1-based index in the registry; the registry's lock guards it
 }
 
-// About is what a client has said of itself, and what it has agreed on with the broker.
+// About holds what a client has reported about itself, and what it has negotiated with the broker.
 type About struct {
 	Name             string // AMQP's connection_name, or the client id
-	Product, Version string // of Kafka's client software
+	Product, Version string // the Kafka client's software
 	Container        string // the container-id of AMQP 1.0
 	Properties       []byte // AMQP's field table
 
-	Heartbeat            time.Duration // or MQTT's keep alive; 0: none
+	Heartbeat            time.Duration // or MQTT's keep alive; 0 means none
 	ChannelMax, FrameMax int32
 }
 
@@ -56,8 +57,8 @@ const (
 	propertiesKept = 4 << 10
 )
 
-// SetAbout keeps a copy of a. It cuts long texts and drops large properties, so that a client
-// cannot make the broker hold much for as long as it is connected.
+// SetAbout keeps a copy of a. It truncates long strings and drops large properties, so that a
+// client cannot make the broker hold much for as long as it is connected.
 func (c *Client) SetAbout(a About) {
 	for _, text := range []*string{&a.Name, &a.Product, &a.Version, &a.Container} {
 		if len(*text) > textKept {
@@ -89,7 +90,7 @@ type Channel struct {
 	Prefetch, GlobalPrefetch    int
 	Unacknowledged, Unconfirmed int
 	Consumers                   []Consumer
-	Links                       []Link // of a session of AMQP 1.0; nil for a channel of 0-9-1
+	Links                       []Link // the links of an AMQP 1.0 session; nil for an AMQP 0-9-1 channel
 }
 
 // Link describes a link of AMQP 1.0.
@@ -103,8 +104,8 @@ type Link struct {
 type Consumer struct {
 	Tag, Queue               string
 	Exclusive, NoAck         bool
-	SingleActive, Waiting    bool // of a queue with a single active consumer: it is that one, or not
+	SingleActive, Waiting    bool // for a queue with a single active consumer, whether this consumer is active or waiting
 	Prefetch, Unacknowledged int
-	Timeout                  time.Duration // 0: none
+	Timeout                  time.Duration // 0 means none
 	Arguments                []byte        // a field table
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// writeDeadline decides when a write that the peer does not take fails. The deadline is moved while
-// the write waits, because a TLS connection cannot write again after a timeout.
+// writeDeadline decides when a write fails because the peer does not read. The deadline is extended
+// while the write waits, because a TLS connection cannot write again after a timeout.
 //
 // It has its own lock, so that the connection's reader never waits for goroutines that append.
 type writeDeadline struct {
@@ -15,7 +15,7 @@ type writeDeadline struct {
 	patience time.Duration
 
 	mu    sync.Mutex
-	due   time.Time // when patience with the current write ends; zero between writes
+	due   time.Time // when the current write's timeout expires; zero between writes
 	alive time.Time // until when the peer counts as alive
 }
 
@@ -27,7 +27,7 @@ func (d *writeDeadline) write(p []byte) error {
 	return err
 }
 
-// windDown lets the peer count as alive for at most patience from now.
+// windDown makes the peer count as alive for at most patience from now.
 func (d *writeDeadline) windDown() {
 	d.mu.Lock()
 	alive := d.alive

@@ -9,21 +9,21 @@ var SizeBounds = [...]int{100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_
 // Inflow counts what the publishers of both versions of AMQP have sent.
 type Inflow struct {
 	Publishers  atomic.Int64 // open channels that have published, and links that publish
-	WithConfirm atomic.Int64 // messages
-	Routed      atomic.Int64 // their copies in queues
+	WithConfirm atomic.Int64 // messages published with confirms
+	Routed      atomic.Int64 // copies of the published messages in queues
 	BodyBytes   atomic.Int64
 	Sizes       [len(SizeBounds)]atomic.Int64
 }
 
 // PendingInflow is what a connection has published since its last read from the socket. Counting
-// there keeps the processors from contending for the shared counters at each message.
+// per connection keeps the CPUs from contending for the shared counters at each message.
 type PendingInflow struct {
 	Messages                       int64
 	withConfirm, routed, bodyBytes int64
 	sizes                          [len(SizeBounds)]int32
 }
 
-// Add counts a message that was routed to so many queues.
+// Add counts a message, and the number of queues that it was routed to.
 func (p *PendingInflow) Add(bodyBytes, queues int, withConfirm bool) {
 	if withConfirm {
 		p.withConfirm++
@@ -36,7 +36,7 @@ func (p *PendingInflow) Add(bodyBytes, queues int, withConfirm bool) {
 	p.Messages, p.routed, p.bodyBytes = p.Messages+1, p.routed+int64(queues), p.bodyBytes+int64(bodyBytes)
 }
 
-// Flush moves the counts to the sums.
+// Flush adds the counts to the shared totals.
 func (p *PendingInflow) Flush(sums *Inflow) {
 	sums.WithConfirm.Add(p.withConfirm)
 	sums.Routed.Add(p.routed)

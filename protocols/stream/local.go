@@ -14,8 +14,8 @@ func IsLocal(remote net.Addr, near func(net.Addr) bool) bool {
 	return false
 }
 
-// IsLocalClient is IsLocal for a connection. A client that an HTTP proxy has forwarded is never
-// local, even if the proxy runs on this machine.
+// IsLocalClient is like IsLocal, for a connection. A client that an HTTP proxy has forwarded is
+// never local, even if the proxy runs on this machine.
 func IsLocalClient(conn net.Conn, near func(net.Addr) bool) bool {
 	if web, is := conn.(interface{ IsForwarded() bool }); is && web.IsForwarded() {
 		return false

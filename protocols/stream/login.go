@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// PresenceWait is how long a read may wait that only finds out whether the client has disconnected.
+// PresenceWait is the timeout of a read that only checks whether the client has disconnected.
 const PresenceWait = time.Millisecond
 
 // authenticator checks passwords.
@@ -19,7 +19,8 @@ type patientAuthenticator interface {
 	LoginWhile(user, password string, remote net.Addr, present func() bool) error
 }
 
-// Login checks a password with a's method LoginWhile if it has one, and else with Login.
+// Login checks a password with the authenticator's LoginWhile method if it has one, and otherwise
+// with its Login method.
 func Login(a authenticator, user, password string, remote net.Addr, present func() bool) error {
 	if patient, is := a.(patientAuthenticator); is {
 		return patient.LoginWhile(user, password, remote, present)

@@ -7,31 +7,31 @@ import (
 )
 
 const (
-	calmBytes = 4 << 10  // the buffer of a connection on which little happens
-	busyBytes = 64 << 10 // the buffer of one whose reads fill the smaller one: fewer reads, each for many frames
-	calmReads = 64       // after so many reads the buffer becomes as small as would have done for them
+	calmBytes = 4 << 10  // the buffer size of a quiet connection
+	busyBytes = 64 << 10 // the buffer size once a read fills the small buffer, so that each read gets many frames
+	calmReads = 64       // after this many reads, the buffer shrinks to the size that they needed
 
-	// calmPause is the wait for a read after which earlier reads no longer count. So an idle
-	// client's first heartbeat, or an interrupted read, shrinks the buffer.
+	// calmPause is the wait for a read after which the sizes of earlier reads no longer count. An idle
+	// client's first heartbeat, or an interrupted read, therefore shrinks the buffer.
 	calmPause = time.Second
 )
 
-// TooLongError means that more was asked for at once than the reader may hold.
+// TooLongError means that the caller asked for more bytes at once than the reader may hold.
 type TooLongError struct{ Bytes, Max int }
 
 func (e *TooLongError) Error() string {
 	return fmt.Sprintf("cannot read %d bytes at once; the limit is %d", e.Bytes, e.Max)
 }
 
-// Reader reads from a connection. The bytes that it returns lie in its buffer. A Reader belongs to
+// Reader reads from a connection. The bytes that it returns alias its buffer. A Reader belongs to
 // one goroutine.
 type Reader struct {
 	src      io.Reader
 	buf      []byte
-	from, to int // buf[from:to] is read and not taken
+	from, to int // buf[from:to] is read but not consumed
 	max      int
-	reads    int // since the size of the buffer was last looked at
-	peak     int // the largest read or piece of these
+	reads    int // reads since the last resize check
+	peak     int // the largest read or requested size among those
 }
 
 // NewReader returns a reader that holds at most max bytes, or busyBytes if that is more.
@@ -42,13 +42,13 @@ func NewReader(src io.Reader, max int) *Reader {
 // SetMax sets how many bytes Peek may be asked for from now on.
 func (r *Reader) SetMax(max int) { r.max = max }
 
-// Buffered returns how many bytes can be taken without reading.
+// Buffered returns how many bytes can be consumed without reading.
 func (r *Reader) Buffered() int { return r.to - r.from }
 
-// Peek returns the next n bytes without taking them, and reads as far as needed. They are valid
-// until the next Peek or Take. An end before the first byte is io.EOF, one inside is
-// io.ErrUnexpectedEOF; other errors are the source's, and after one that was temporary Peek can be
-// called again. It is a *TooLongError if n is over the bound.
+// Peek returns the next n bytes without consuming them, and reads as much as needed. The bytes are
+// valid until the next Peek or Take. It returns io.EOF if the input ends before the first byte,
+// io.ErrUnexpectedEOF if it ends later, and a *TooLongError if n exceeds the limit. Other errors
+// come from the source, and Peek can be called again after a temporary one.
 func (r *Reader) Peek(n int) ([]byte, error) {
 	if n > r.max {
 		return nil, &TooLongError{n, r.max}
@@ -64,7 +64,7 @@ func (r *Reader) Peek(n int) ([]byte, error) {
 	return r.buf[r.from : r.from+n], nil
 }
 
-// Take is Peek, and the bytes are taken.
+// Take is like Peek, but consumes the bytes.
 func (r *Reader) Take(n int) ([]byte, error) {
 	b, err := r.Peek(n)
 	if err == nil {
@@ -73,7 +73,7 @@ func (r *Reader) Take(n int) ([]byte, error) {
 	return b, err
 }
 
-// Discard takes n bytes that were peeked at.
+// Discard consumes n bytes that Peek has returned.
 func (r *Reader) Discard(n int) {
 	if n > r.to-r.from {
 		panic(fmt.Sprintf("stream: cannot discard %d bytes, only %d are buffered", n, r.to-r.from))
@@ -97,7 +97,7 @@ func (r *Reader) fill(n int) error {
 		if k > 0 {
 			r.reads++
 			r.peak = max(r.peak, n, k)
-			return nil // an error that came along comes again
+			return nil // an error that accompanies data is returned again by the next read
 		}
 		if err != nil {
 			return err
@@ -106,8 +106,8 @@ func (r *Reader) fill(n int) error {
 	return io.ErrNoProgress
 }
 
-// makeRoom makes the buffer fit for reading on. It grows to at most twice what has arrived, however
-// long the piece is said to be.
+// makeRoom prepares the buffer for the next read. The buffer grows to at most twice the received
+// bytes, however long the peer says that the data is.
 func (r *Reader) makeRoom(n int) {
 	have, size := r.to-r.from, len(r.buf)
 	switch {

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// Registry holds the clients of all front-ends of a node that have logged in. The zero value is
-// empty, and its methods may be called from any goroutine. A nil registry admits every client and
-// holds none.
+// Registry holds the authenticated clients of all of a node's front-ends. The zero value is empty,
+// and it is safe for concurrent use. A nil registry admits every client and holds none.
 type Registry struct {
-	// Admit may refuse a new connection or channel; the client is told the error. here includes the
-	// new one. Admit may block. It is set before the first client comes, and may be nil.
+	// Admit may refuse a new connection or channel, with an error that is sent to the client. here
+	// includes the new one. Admit may block. It must be set before the first client connects, and may
+	// be nil.
 	Admit func(c *Client, isChannel bool, here Counts) error
 
 	mu      sync.Mutex
@@ -24,13 +24,14 @@ type Registry struct {
 
 type usage struct{ connections, channels int }
 
-// Counts are what the limits of a user and of a vhost are compared with.
+// Counts holds the numbers that the limits of a user and of a vhost apply to.
 type Counts struct{ VhostConnections, UserConnections, UserChannels int }
 
 // Churn counts the connections and channels since the start.
 type Churn struct{ ConnectionsOpened, ConnectionsClosed, ChannelsOpened, ChannelsClosed int64 }
 
-// Add takes a client in, unless another has its SoleID, which is ErrIDInUse, or Admit refuses it.
+// Add registers a client. It fails with ErrIDInUse if another client has its SoleID, or if Admit
+// refuses it.
 func (r *Registry) Add(c *Client) error {
 	if r == nil {
 		return nil
@@ -60,7 +61,7 @@ func (r *Registry) admit(c *Client, isChannel bool, here Counts) error {
 	return r.Admit(c, isChannel, here)
 }
 
-// Remove takes a client out with its channels, if it is in.
+// Remove unregisters a client and its channels, if it is registered.
 func (r *Registry) Remove(c *Client) {
 	if r == nil {
 		return
@@ -145,7 +146,7 @@ func (r *Registry) Counts(user, vhost string) Counts {
 	return r.counts(user, vhost)
 }
 
-// Clients returns the clients in no order.
+// Clients returns the clients in no particular order.
 func (r *Registry) Clients() []*Client {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -5,16 +5,15 @@ import (
 	"sync"
 )
 
-// Roster is the connections that a server serves, and how they all end. Its methods may be called
-// from any goroutine.
+// Roster tracks a server's connections, so that they can all be closed. It is safe for concurrent
+// use.
 type Roster[C comparable] struct {
 	mu       sync.Mutex
 	members  map[C]struct{}
 	draining bool
-	empty    chan struct{} // closed when draining and the last one is gone
+	empty    chan struct{} // closed when the last connection has left during a drain
 }
 
-// NewRoster returns an empty roster.
 func NewRoster[C comparable]() *Roster[C] {
 	return &Roster[C]{members: map[C]struct{}{}, empty: make(chan struct{})}
 }
@@ -31,7 +30,7 @@ func (r *Roster[C]) Enter(c C) bool {
 	return true
 }
 
-// Leave takes a connection out.
+// Leave removes a connection.
 func (r *Roster[C]) Leave(c C) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -41,9 +40,9 @@ func (r *Roster[C]) Leave(c C) {
 	}
 }
 
-// Drain takes in nobody any more, says farewell to all and returns when they have left. When ctx
-// ends first it cuts off those that are left, and returns the context's error once they have left
-// too. Neither farewell nor cut may block or call the roster.
+// Drain stops admitting connections, calls farewell for each one, and waits until they have left.
+// If ctx ends first, it calls cut for the remaining ones, and returns the context's error once they
+// have left too. Neither farewell nor cut may block or call the roster.
 func (r *Roster[C]) Drain(ctx context.Context, farewell, cut func(C)) error {
 	r.mu.Lock()
 	if !r.draining {
@@ -66,7 +65,7 @@ func (r *Roster[C]) Drain(ctx context.Context, farewell, cut func(C)) error {
 	return ctx.Err()
 }
 
-// Each calls f for every connection, under the same conditions as Drain calls what it is given.
+// Each calls f for every connection. f must not block or call the roster.
 func (r *Roster[C]) Each(f func(C)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -10,15 +10,15 @@ type soleID struct{ user, vhost, id string }
 
 func (c *Client) soleID() soleID { return soleID{c.User, c.Vhost, c.SoleID} }
 
-// ContestID reports whether a client of this node keeps an id that a new connection wants. A client
-// that is silent loses the id, and is closed.
+// ContestID reports whether a client of this node holds an id that a new connection requests. A
+// silent client loses the id, and is closed.
 func (r *Registry) ContestID(user, vhost, id string) (isKept bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.contest(soleID{user, vhost, id})
 }
 
-// contest is ContestID with the lock held.
+// contest is like ContestID, for a caller that holds the lock.
 func (r *Registry) contest(id soleID) (isKept bool) {
 	holder := r.byID[id]
 	if holder == nil {
@@ -32,7 +32,8 @@ func (r *Registry) contest(id soleID) (isKept bool) {
 	return false
 }
 
-// takeID reports false if another client keeps the client's id. The lock is held.
+// takeID reserves a client's id, or returns false if another client holds it. The caller holds the
+// lock.
 func (r *Registry) takeID(c *Client) bool {
 	if c.SoleID == "" {
 		return true

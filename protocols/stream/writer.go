@@ -10,48 +10,48 @@ import (
 )
 
 const (
-	pieceBytes = 256 << 10 // written at a time: the peer must take this much within the patience, and the count of what waits is that exact
-	keepBytes  = 4 << 20   // a buffer up to this size is kept for the next who writes
+	pieceBytes = 256 << 10 // size of one write; the peer must read this much within the timeout, and Waiting has this granularity
+	keepBytes  = 4 << 20   // a buffer up to this size is returned to the pool
 )
 
 // ErrWriterClosed is what Await returns once the writer is closed.
 var ErrWriterClosed = errors.New("the writer is closed")
 
-// bufferPool holds write buffers, so that only connections with something to say have one.
+// bufferPool holds write buffers, so that only connections with pending output have one.
 var bufferPool = sync.Pool{New: func() any { b := make([]byte, 0, calmBytes); return &b }}
 
-// Writer gathers what goroutines append and writes it to a connection from a goroutine of its own.
-// Any goroutine may use it.
+// Writer buffers the output of any number of goroutines, and writes it to a connection from its own
+// goroutine. It is safe for concurrent use.
 type Writer struct {
 	conn     net.Conn
 	limit    int
 	deadline writeDeadline
 	drained  func()
 	done     chan struct{}
-	lazy     bool // the goroutine ends whenever nothing waits
+	lazy     bool // the goroutine exits whenever no output is pending
 
 	mu       sync.Mutex
-	work     sync.Cond // the writing goroutine waits here for something to do
+	work     sync.Cond // the writing goroutine waits here for output
 	room     sync.Cond // Await waits here
-	buf      *[]byte   // gathered; nil: nothing is
-	inserts  []insert  // into buf
-	inserted int       // their bytes
-	flying   int       // bytes in the connection's hands
-	wanted   bool      // somebody was told that there is no room
+	buf      *[]byte   // the pending output; nil if there is none
+	inserts  []insert  // the uncopied parts that are inserted into buf
+	inserted int       // total size of the inserts
+	flying   int       // bytes that are being written
+	wanted   bool      // a caller was told that there is no room
 	ceiling  int       // Await blocks when more bytes wait; 0 until Await finds the limit exceeded
-	resting  bool      // a lazy writer has no goroutine now
+	resting  bool      // a lazy writer currently has no goroutine
 	closing  bool
 	err      error // why nothing is written any more
 
-	account   *budget.Account // of the buffers and the inserts; nil: they are not counted
+	account   *budget.Account // counts the buffers and the inserts; nil if they are not counted
 	flyingCap int             // capacity of the buffer that is being written
 }
 
-// NewWriter returns a writer whose limit, in bytes, is what Room and Await measure by, and starts
-// its goroutine, which ends with Close. A peer that takes less than pieceBytes within patience, and
-// is not Alive, is given up: the connection is closed and what waits is dropped. drained, if not
-// nil, is called from that goroutine when at most half of limit waits and somebody was refused
-// since; it must not block.
+// NewWriter returns a writer and starts its goroutine, which ends with Close. limit is the size in
+// bytes that Room and Await compare with. If the peer reads less than pieceBytes within patience,
+// and is not Alive, the connection is closed and the pending output is dropped. If drained is not
+// nil, the goroutine calls it when a caller was refused and at most half of limit is pending. It
+// must not block.
 func NewWriter(conn net.Conn, limit int, patience time.Duration, drained func()) *Writer {
 	w := NewLazyWriter(conn, limit, patience, drained)
 	w.lazy = false
@@ -59,8 +59,8 @@ func NewWriter(conn net.Conn, limit int, patience time.Duration, drained func())
 	return w
 }
 
-// NewLazyWriter is NewWriter for a connection that is mostly idle: the goroutine, and its stack,
-// exist only while something waits.
+// NewLazyWriter is like NewWriter, for a connection that is mostly idle. The goroutine, and its
+// stack, exist only while output is pending.
 func NewLazyWriter(conn net.Conn, limit int, patience time.Duration, drained func()) *Writer {
 	w := &Writer{conn: conn, limit: limit, deadline: writeDeadline{conn: conn, patience: patience}, drained: drained, done: make(chan struct{})}
 	w.work.L, w.room.L = &w.mu, &w.mu
@@ -69,7 +69,7 @@ func NewLazyWriter(conn net.Conn, limit int, patience time.Duration, drained fun
 }
 
 // Charge makes the writer count its memory in an account, and offer less Room while memory is
-// tight. It is called before the first write.
+// tight. Call it before the first write.
 func (w *Writer) Charge(a *budget.Account) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -102,8 +102,8 @@ func (w *Writer) Begin() []byte {
 	return *w.buf
 }
 
-// End unlocks the writer and hands over what was appended since Begin. b is Begin's buffer,
-// possibly moved by append. After an error, or Close, it is dropped.
+// End unlocks the writer, and queues what was appended since Begin. b is Begin's buffer, possibly
+// reallocated by append. After an error or Close, the output is dropped.
 func (w *Writer) End(b []byte) {
 	if w.err != nil || w.closing {
 		b = b[:len(*w.buf)]
@@ -123,14 +123,14 @@ func (w *Writer) End(b []byte) {
 	}
 }
 
-// insert is bytes that are written at a position of the buffer without being copied into it.
+// insert holds bytes that are written at a position in the buffer without being copied into it.
 type insert struct {
 	at    int
 	bytes []byte
 }
 
-// EndWith is End for a buffer that is not empty, followed by bytes that never change. These are not
-// copied, so many writers can wait with one large message.
+// EndWith is like End, for a non-empty buffer that is followed by immutable bytes. Those bytes are
+// not copied, so many writers can share one large message.
 func (w *Writer) EndWith(b, constant []byte) {
 	if w.err == nil && !w.closing {
 		w.inserts, w.inserted = append(w.inserts, insert{len(b), constant}), w.inserted+len(constant)
@@ -144,7 +144,7 @@ func (w *Writer) Write(p []byte) {
 	w.End(append(w.Begin(), p...))
 }
 
-// waiting is what was handed over and not yet taken by the connection. The lock is held.
+// waiting returns the queued bytes that are not written yet. The caller holds the lock.
 func (w *Writer) waiting() int {
 	if w.buf == nil {
 		return w.flying
@@ -172,17 +172,18 @@ func (w *Writer) Room() int {
 	return left
 }
 
-// Alive records a sign of life from the peer. The peer is not given up for the longer of d and the
-// writer's patience from now, even if it takes nothing. Close cuts that time to the patience.
+// Alive records a sign of life from the peer. The peer is not timed out for the longer of d and the
+// writer's patience, even if it reads nothing. Close shortens that time to the patience.
 func (w *Writer) Alive(d time.Duration) {
 	w.deadline.set(&w.deadline.alive, time.Now().Add(max(d, w.deadline.patience)))
 }
 
-// Await blocks while answers pile up, until half of limit waits. It returns the error that ended
-// the writing, or ErrWriterClosed.
+// Await blocks while the output is backed up, until at most half of limit is pending. It returns
+// the error that stopped the writer, or ErrWriterClosed.
 //
-// Deliveries alone can exceed the limit, and a caller that blocks hears no signs of life. So Await
-// blocks only when another limit of bytes was added since it first found the limit exceeded.
+// Deliveries alone can exceed the limit, and a blocked caller would miss the peer's heartbeats.
+// Await therefore blocks only when another limit of bytes was added since it first found the limit
+// exceeded.
 func (w *Writer) Await() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -207,8 +208,8 @@ func (w *Writer) Err() error {
 	return w.err
 }
 
-// Close takes nothing more, and returns when what was handed over is written or the peer was given
-// up. The connection stays open if all went well.
+// Close stops accepting output, and waits until the pending output is written or the peer has timed
+// out. The connection stays open unless the write failed.
 func (w *Writer) Close() error {
 	w.deadline.windDown()
 	w.mu.Lock()
@@ -263,7 +264,7 @@ func (w *Writer) run() {
 	close(w.done)
 }
 
-// flush writes b. The lock is held before and after, and not while it writes.
+// flush writes b. The caller holds the lock, which is released during the write.
 func (w *Writer) flush(b []byte) {
 	for len(b) > 0 && w.err == nil {
 		n := min(len(b), pieceBytes)

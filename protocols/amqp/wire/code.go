@@ -5,7 +5,7 @@ import "fmt"
 // Code is a reply code, of connection.close, channel.close or basic.return.
 type Code uint16
 
-// The reply codes of the specification (1.3) and RabbitMQ.
+// These are the reply codes of the specification (1.3) and of RabbitMQ.
 const (
 	Success            Code = 200
 	ContentTooLarge    Code = 311
@@ -35,7 +35,7 @@ var codeNames = map[Code]string{
 	UnexpectedFrame: "UNEXPECTED_FRAME", ResourceError: "RESOURCE_ERROR", NotAllowed: "NOT_ALLOWED", NotImplemented: "NOT_IMPLEMENTED", InternalError: "INTERNAL_ERROR",
 }
 
-// String gives the name as reply texts begin with it.
+// String returns the code's name, with which reply texts begin.
 func (c Code) String() string {
 	if n, ok := codeNames[c]; ok {
 		return n

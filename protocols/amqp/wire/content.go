@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// contentHeader is what a content header has before its properties: class, weight, length of the
-// body.
+// contentHeader is the size of a content header before its properties: the class, the weight and
+// the body size.
 const contentHeader = 12
 
 // Header is a content header.
@@ -14,12 +14,12 @@ type Header struct {
 	Class    uint16
 	Weight   uint16 // always zero (4.2.6.1)
 	BodySize uint64
-	// Properties are the flags and what they announce, as on the wire.
+	// Properties holds the property flags and the properties, as on the wire.
 	Properties []byte
 }
 
-// ParseHeader reads the payload of a header frame. The properties are a view of it and are not
-// looked at.
+// ParseHeader reads the payload of a header frame. The properties alias the payload, and are not
+// validated.
 func ParseHeader(payload []byte) (Header, error) {
 	if len(payload) < contentHeader+2 {
 		return Header{}, &SyntaxError{"a content header", fmt.Sprintf("it has %d bytes, but needs %d", len(payload), contentHeader+2)}
@@ -32,8 +32,8 @@ func ParseHeader(payload []byte) (Header, error) {
 	}, nil
 }
 
-// AppendContent appends the header frame of a content of class basic and its body in frames of at
-// most frameMax bytes; 0: one frame.
+// AppendContent appends the header frame and the body frames of a message. Each frame has at most
+// frameMax bytes. If frameMax is 0, the body is one frame.
 func AppendContent(dst []byte, channel uint16, properties, body []byte, frameMax int) []byte {
 	at := len(dst)
 	dst = beginFrame(dst, FrameHeader, channel)

@@ -8,7 +8,6 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// The types of frames.
 const (
 	FrameMethod    byte = 1
 	FrameHeader    byte = 2
@@ -17,27 +16,28 @@ const (
 )
 
 const (
-	// FrameOverhead is what a frame has besides its payload. The frame-max that peers agree on
-	// includes it (4.2.3).
+	// FrameOverhead is a frame's size without its payload. The negotiated frame-max includes it
+	// (4.2.3).
 	FrameOverhead = frameHeader + 1
-	// FrameMin is the frame-max that every peer must take (4.2.3: frame-min-size).
+	// FrameMin is the frame-max that every peer must accept (4.2.3: frame-min-size).
 	FrameMin = 4096
 
 	frameHeader = 7
 	frameEnd    = 0xCE
 )
 
-// Header0091 is what a client sends first, and what a server answers to any other (4.2.2).
+// Header0091 is the protocol header that a client sends first. A server responds with it to any
+// other header (4.2.2).
 const Header0091 = "AMQP\x00\x00\x09\x01"
 
-// Header09 is the header of AMQP 0-9. Some clients of 0-9-1 (aioamqp) send it, and RabbitMQ takes
+// Header09 is the header of AMQP 0-9. Some clients of 0-9-1 (aioamqp) send it, and RabbitMQ accepts
 // it.
 const Header09 = "AMQP\x01\x01\x00\x09"
 
-// HeartbeatFrame is the whole frame.
+// HeartbeatFrame is a complete heartbeat frame.
 var HeartbeatFrame = []byte{FrameHeartbeat, 0, 0, 0, 0, 0, 0, frameEnd}
 
-// Frame is one frame. Its payload is a view of what it was read from.
+// Frame is one frame. Its payload aliases the input.
 type Frame struct {
 	Type    byte
 	Channel uint16
@@ -47,7 +47,8 @@ type Frame struct {
 // ErrShort means that the input ends within a frame.
 var ErrShort = errors.New("the input ends within a frame")
 
-// FrameError means that the bytes are no frame, or one that is too long: 501 FRAME_ERROR.
+// FrameError means that the bytes are not a valid frame, or that the frame is too long (501
+// FRAME_ERROR).
 type FrameError struct {
 	Type    byte
 	Channel uint16
@@ -58,7 +59,8 @@ func (e *FrameError) Error() string {
 	return fmt.Sprintf("frame of type %d on channel %d: %s", e.Type, e.Channel, e.What)
 }
 
-// frameLength returns the length of the frame whose header h is, in whole. max bounds it.
+// frameLength returns the total length of the frame with the header h. It fails if that exceeds
+// max.
 func frameLength(h []byte, max int) (int, error) {
 	n := binary.BigEndian.Uint32(h[3:])
 	if int64(n)+FrameOverhead > int64(max) {
@@ -67,7 +69,7 @@ func frameLength(h []byte, max int) (int, error) {
 	return int(n) + FrameOverhead, nil
 }
 
-// frameOf makes a Frame of the bytes of one in whole.
+// frameOf returns the Frame for the bytes of one complete frame.
 func frameOf(b []byte) (Frame, error) {
 	f := Frame{b[0], binary.BigEndian.Uint16(b[1:]), b[frameHeader : len(b)-1 : len(b)-1]}
 	if end := b[len(b)-1]; end != frameEnd {
@@ -76,8 +78,8 @@ func frameOf(b []byte) (Frame, error) {
 	return f, nil
 }
 
-// ParseFrame returns the frame at the beginning of b and its length in whole. max is the frame-max
-// that was agreed on. The error is ErrShort if more bytes are needed, else a *FrameError.
+// ParseFrame returns the frame at the beginning of b and its total length. max is the negotiated
+// frame-max. The error is ErrShort if more bytes are needed, else a *FrameError.
 func ParseFrame(b []byte, max int) (Frame, int, error) {
 	if len(b) < frameHeader {
 		return Frame{}, 0, ErrShort
@@ -99,7 +101,7 @@ type Reader struct {
 	max int
 }
 
-// NewReader returns a reader of frames of at most max bytes in whole.
+// NewReader returns a reader for frames with a total length of at most max bytes.
 func NewReader(r *stream.Reader, max int) *Reader {
 	fr := &Reader{r: r}
 	fr.SetMax(max)
@@ -112,7 +114,7 @@ func (r *Reader) SetMax(max int) {
 	r.r.SetMax(max)
 }
 
-// Buffered returns how many bytes of what follows have arrived already.
+// Buffered returns how many further bytes have already arrived.
 func (r *Reader) Buffered() int { return r.r.Buffered() }
 
 // Await waits until a byte of the next frame has arrived. Earlier frames become invalid.
@@ -121,12 +123,11 @@ func (r *Reader) Await() error {
 	return err
 }
 
-// Raw takes n bytes that are no frame: the protocol header.
+// Raw reads n bytes that are not a frame, such as the protocol header.
 func (r *Reader) Raw(n int) ([]byte, error) { return r.r.Take(n) }
 
-// Next returns the next frame, valid until Next is called again. After an error of the connection
-// that was temporary (a deadline) it can be called again; after a *FrameError the connection has no
-// more frames.
+// Next returns the next frame, which is valid until the next call. It can be called again after a
+// temporary error, such as a timeout, but not after a *FrameError.
 func (r *Reader) Next() (Frame, error) {
 	h, err := r.r.Peek(frameHeader)
 	if err != nil {

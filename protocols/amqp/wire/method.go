@@ -30,7 +30,7 @@ type Method interface {
 // SyntaxError means that the arguments of a method, or a content header, do not decode: 502
 // SYNTAX_ERROR.
 type SyntaxError struct {
-	In   string // what does not decode
+	In   string // the part that failed to decode
 	What string
 }
 

@@ -8,8 +8,8 @@ import (
 // shortStringMax is the longest string that a length octet allows.
 const shortStringMax = 255
 
-// arguments reads the fields of a method one after another. After what does not decode it gives
-// zeros, and end tells.
+// arguments reads a method's fields one after another. After a decoding error it returns zeros, and
+// end reports the error.
 type arguments struct {
 	rest   []byte
 	failed string
@@ -68,7 +68,7 @@ func (a *arguments) table() []byte {
 	return a.take(4 + uint64(binary.BigEndian.Uint32(a.rest)))
 }
 
-// end returns what was wrong with the fields of the method; bytes that are left over are.
+// end returns the first decoding error. Leftover bytes are an error too.
 func (a *arguments) end(id MethodID) error {
 	if a.failed == "" && len(a.rest) == 0 {
 		return nil
@@ -94,7 +94,7 @@ func appendLongString(dst, s []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(dst, uint32(len(s))), s...)
 }
 
-// appendTable appends a field table that has its length with it; nil is an empty one.
+// appendTable appends a field table that includes its length. nil is an empty table.
 func appendTable(dst, table []byte) []byte {
 	if len(table) == 0 {
 		return append(dst, 0, 0, 0, 0)

@@ -11,7 +11,7 @@ type Open struct {
 	ContainerID, Hostname string
 	MaxFrameSize          uint32
 	ChannelMax            uint16
-	IdleTimeout           uint32   // in milliseconds; 0 is none
+	IdleTimeout           uint32   // in milliseconds; 0 means none
 	Offered, Desired      []string // capabilities
 	Properties            amqptype.Value
 }
@@ -51,7 +51,7 @@ func (p *Close) AppendTo(dst []byte) []byte {
 
 // Begin begins a session.
 type Begin struct {
-	RemoteChannel                                  Optional // set in an answer
+	RemoteChannel                                  Optional // set in a response
 	NextOutgoingID, IncomingWindow, OutgoingWindow uint32
 	HandleMax                                      uint32
 	Offered, Desired                               []string // capabilities

@@ -2,7 +2,7 @@ package wire
 
 import "strings"
 
-// The numeric descriptors of the composite types.
+// These are the numeric descriptors of the composite types.
 const (
 	codeOpen           = 0x10
 	codeBegin          = 0x11

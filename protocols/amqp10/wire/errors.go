@@ -7,7 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// The conditions of errors.
+// These are the error conditions.
 const (
 	InternalError         = "amqp:internal-error"
 	NotFound              = "amqp:not-found"

@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// symbolsMax bounds a list of capabilities or mechanisms. A string takes sixteen times the memory
-// of an empty symbol.
+// symbolsMax limits a list of capabilities or mechanisms, because a Go string takes sixteen times
+// the memory of an encoded empty symbol.
 const symbolsMax = 256
 
 // Optional is a number that may be absent.
@@ -25,7 +25,7 @@ type fields struct {
 	it        amqptype.Iter
 	code      uint64
 	read      int
-	mandatory bool // the next field is
+	mandatory bool // the next field is mandatory
 	err       *Error
 }
 
@@ -37,7 +37,7 @@ func fieldsOf(v amqptype.Value, code uint64) fields {
 	return f
 }
 
-// expect fails unless the field that was read last is null or what the caller wants.
+// expect fails unless the last field read is null or has the expected type.
 func (f *fields) expect(v amqptype.Value, ok bool, want string) {
 	if !ok && !v.IsNull() && f.err == nil {
 		f.err = Errorf(DecodeError, "field %d of %s is a %v that is not a valid %s", f.read, typeName(f.code), v.Kind(), want)

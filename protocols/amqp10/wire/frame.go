@@ -6,7 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// The protocol headers, with which each side begins a layer.
+// These are the protocol headers, with which each side starts a layer.
 const (
 	HeaderAMQP = "AMQP\x00\x01\x00\x00"
 	HeaderSASL = "AMQP\x03\x01\x00\x00"
@@ -19,7 +19,6 @@ const (
 	MinMaxFrameSize = 512
 )
 
-// The types of frames.
 const (
 	FrameAMQP = 0
 	FrameSASL = 1
@@ -51,7 +50,8 @@ func BeginFrame(dst []byte, typ uint8, channel uint16) (out []byte, mark int) {
 	return append(dst, 0, 0, 0, 0, FrameHeaderSize/4, typ, byte(channel>>8), byte(channel)), len(dst)
 }
 
-// EndFrame sets the size of a frame, of which the caller will write more bytes than dst has.
+// EndFrame sets a frame's size. The caller may write additional bytes of the frame that are not in
+// dst.
 func EndFrame(dst []byte, mark, more int) []byte {
 	binary.BigEndian.PutUint32(dst[mark:], uint32(len(dst)-mark+more))
 	return dst
@@ -71,7 +71,7 @@ func AppendFrame(dst []byte, channel uint16, p Performative) []byte {
 	return EndFrame(dst, mark, 0)
 }
 
-// Performative is what a frame's body begins with. Empty strings, nil slices and null values in it
+// Performative is the first part of a frame's body. Empty strings, nil slices and null values in it
 // are encoded as absent.
 type Performative interface {
 	AppendTo(dst []byte) []byte
@@ -85,8 +85,8 @@ type Decoder struct {
 }
 
 // Decode returns the performative of a body and the payload that follows a transfer. A *Transfer,
-// *Flow or *Disposition shares the body and is valid until the next call; the others have memory of
-// their own. The error is an *Error.
+// *Flow or *Disposition aliases the body and is valid until the next call. The other types own
+// their memory. The error is an *Error.
 func (d *Decoder) Decode(body []byte) (p Performative, payload []byte, err error) {
 	if p, payload = d.decodeUsual(body); p != nil {
 		return p, payload, nil

@@ -9,20 +9,19 @@ import (
 // Role is the end of a link that sends a frame.
 type Role bool
 
-// The roles.
 const (
 	Sender   Role = false
 	Receiver Role = true
 )
 
-// The modes in which a sender settles.
+// These are the sender's settle modes.
 const (
 	SendUnsettled = 0
 	SendSettled   = 1
 	SendMixed     = 2
 )
 
-// The modes in which a receiver settles.
+// These are the receiver's settle modes.
 const (
 	ReceiveFirst  = 0
 	ReceiveSecond = 1
@@ -39,7 +38,7 @@ type Attach struct {
 	Unsettled             amqptype.Value
 	IncompleteUnsettled   bool
 	InitialDeliveryCount  Optional
-	MaxMessageSize        uint64   // 0 is no limit
+	MaxMessageSize        uint64   // 0 means no limit
 	Offered, Desired      []string // capabilities
 	Properties            amqptype.Value
 }
@@ -87,10 +86,10 @@ func (p *Detach) AppendTo(dst []byte) []byte {
 	return amqptype.EndFields(p.Error.appendTo(dst), mark)
 }
 
-// Terminus is what the source and the target of a link both have.
+// Terminus holds the fields that a link's source and target have in common.
 type Terminus struct {
 	Address        string
-	HasAddress     bool // tells an empty address from none; encoding needs it only for that
+	HasAddress     bool // distinguishes an empty address from none; encoding needs it only for that
 	Durable        uint32
 	ExpiryPolicy   string // empty for the default, which is session-end
 	Timeout        uint32 // in seconds
@@ -157,7 +156,7 @@ func (s *Source) appendTo(dst []byte) []byte {
 // Target is where the messages of a link go.
 type Target struct {
 	Terminus
-	Coordinator bool // of transactions, which has only capabilities
+	Coordinator bool // the target is a transaction coordinator, which has only capabilities
 }
 
 func (f *fields) target() *Target {

@@ -11,7 +11,7 @@ const (
 	SASLOK      = 0
 	SASLAuth    = 1 // the credentials are wrong
 	SASLSys     = 2 // the server has failed
-	SASLSysTemp = 4 // the server has failed for the time being
+	SASLSysTemp = 4 // the server has failed temporarily
 )
 
 // SASLMechanisms is the server's offer.
@@ -46,7 +46,7 @@ func decodeSASL(f *fields) Performative {
 	case codeSASLChallenge:
 		return &SASLChallenge{f.required().ownBinary()}
 	case codeSASLResponse:
-		return &SASLResponse{f.ownBinary()} // some clients encode an empty one as null
+		return &SASLResponse{f.ownBinary()} // some clients encode an empty response as null
 	case codeSASLOutcome:
 		return &SASLOutcome{uint8(f.required().number(math.MaxUint8, 0)), f.ownBinary()}
 	}

@@ -9,10 +9,10 @@ import (
 // StateKind is the type of a delivery's state.
 type StateKind uint8
 
-// The states. All but the first two are outcomes.
+// These are the delivery states. All but the first two are outcomes.
 const (
 	NoState  StateKind = 0
-	Received StateKind = codeReceived // its place in the message is not kept, as no link is resumed
+	Received StateKind = codeReceived // its position in the message is not kept, because links are never resumed
 	Accepted StateKind = codeAccepted
 	Rejected StateKind = codeRejected
 	Released StateKind = codeReleased
@@ -26,8 +26,8 @@ type State struct {
 	Error                             *Error // with Rejected
 	DeliveryFailed, UndeliverableHere bool   // with Modified
 	Annotations                       amqptype.Value
-	// TxnID is the transaction that was Declared. With any other kind it makes the state part of
-	// that transaction.
+	// TxnID is the id of the transaction that was Declared. With any other kind, it makes the state
+	// part of that transaction.
 	TxnID []byte
 }
 

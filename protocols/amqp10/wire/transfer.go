@@ -6,7 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// Flow tells the state of a session's windows, and with a Handle that of a link's credit.
+// Flow carries the state of a session's windows and, with a Handle, of a link's credit.
 type Flow struct {
 	NextIncomingID                                 Optional
 	IncomingWindow, NextOutgoingID, OutgoingWindow uint32
@@ -85,7 +85,7 @@ func (p *Transfer) AppendTo(dst []byte) []byte {
 	return amqptype.EndFields(dst, mark)
 }
 
-// Disposition tells the state of the deliveries from First to Last.
+// Disposition carries the state of the deliveries from First to Last.
 type Disposition struct {
 	Role        Role
 	First, Last uint32

@@ -2,11 +2,11 @@ package wire
 
 import "encoding/binary"
 
-// Each message costs a transfer and a disposition, and clients encode those in a few ways only.
-// This file decodes these ways in one pass. Everything else, and every error, is left to the
-// general decoder.
+// Each message needs a transfer and a disposition, and clients encode those in only a few ways.
+// This file decodes those common encodings in one pass. Everything else, including every error, is
+// left to the general decoder.
 
-// The format codes that usual frames have.
+// These are the format codes in the common encodings.
 const (
 	formatNull   = 0x40
 	formatTrue   = 0x41

@@ -2,8 +2,8 @@ package amqpconn
 
 import "time"
 
-// A node of a cluster gathers acknowledgements. Each commit is an entry of the replicated log that
-// every node syncs, and no client waits for it (docs/internals/amqp.md#ack-batching).
+// A cluster node batches acknowledgements, because each commit is an entry of the replicated log
+// that every node fsyncs, and no client waits for it (docs/internals/amqp.md#ack-batching).
 const (
 	// GatherAcksFor is how long an acknowledgement waits for others.
 	GatherAcksFor = 10 * time.Millisecond

@@ -7,7 +7,7 @@
 // (rights.go) and quota (quota.go), and accounts for traffic (socket.go) and memory (memory.go).
 //
 // A Publisher batches a connection's messages (publisher.go) and commits them (commit.go). The
-// front-end turns the resulting receipts into confirms or dispositions.
+// front-end turns the results into confirms or dispositions.
 //
 // A Ledger tracks numbered deliveries (ledger.go) and consumer credit (credit.go, consumer.go). A
 // Settler passes acknowledgements to the queues (settler.go) and commits client transactions
@@ -98,7 +98,7 @@ type Conn struct {
 	dialect   Dialect
 	rights    rights
 	receiving *budget.Account // memory for partially received messages and open transactions
-	received  atomic.Int64    // what the reader has last asked of receiving
+	received  atomic.Int64    // the size that the reader last requested from receiving
 	blocked   blockage
 	progress  progress
 

@@ -10,31 +10,31 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
-// Consumer is the credit of one consumer. A protocol's queue.Sink embeds it, and sets the exported
-// fields before the queue knows the sink.
+// Consumer holds the credit of one consumer. A protocol's queue.Sink embeds it, and sets the
+// exported fields before it passes the sink to the queue.
 type Consumer struct {
 	NoAck bool
-	Limit int                            // its prefetch, 0: none
+	Limit int                            // the consumer's prefetch; 0 means no limit
 	Queue atomic.Pointer[queue.Consumer] // nil until Consume has returned
 
-	starved bool // it is in the connection's list, whose lock guards it
+	starved bool // the consumer is in Conn.starved; that list's lock guards this field
 
-	// The consumer's ledger guards these.
+	// The consumer's ledger guards these fields.
 	ready  bool          // the client knows of the consumer
-	used   int           // of Limit: reserved and unacknowledged
-	full   bool          // it was refused for its own prefetch
-	inLine *list.Element // its place in the ledger's line
+	used   int           // reserved and unacknowledged deliveries, which count against Limit
+	full   bool          // the consumer was refused credit because of its own prefetch
+	inLine *list.Element // the consumer's entry in the ledger's waiting list
 }
 
-// Wake makes the queue ask again.
+// Wake makes the queue ask for credit again.
 func (c *Consumer) Wake() {
 	if q := c.Queue.Load(); q != nil {
 		q.Wake()
 	}
 }
 
-// Portion returns for how many deliveries of a size the writer and the quota have room. After 0,
-// Drained wakes the consumer.
+// Portion returns how many deliveries of a given size fit in the writer and the quota. If it
+// returns 0, Drained later wakes the consumer.
 func (c *Conn) Portion(to *Consumer, size int) int {
 	if pause := c.Meter.Pause(quota.Fetch); pause > 0 {
 		c.starve(to)
@@ -44,7 +44,8 @@ func (c *Conn) Portion(to *Consumer, size int) int {
 	room := c.out.Room()
 	if room <= 0 {
 		c.starve(to)
-		// Room may have come between the two, and nobody would tell.
+		// Check again, because space may have become free before the consumer was listed, and nothing
+		// would wake it.
 		if room = c.out.Room(); room <= 0 {
 			return 0
 		}
@@ -61,7 +62,7 @@ func (c *Conn) starve(to *Consumer) {
 	}
 }
 
-// Forget takes a consumer that has ended out of those that Drained wakes.
+// Forget removes an ended consumer from those that Drained wakes.
 func (c *Conn) Forget(ended *Consumer) {
 	c.starving.Lock()
 	defer c.starving.Unlock()
@@ -86,9 +87,10 @@ func (c *Conn) Drained() {
 // cancelledAtOnce bounds the goroutines that cancel consumers.
 const cancelledAtOnce = 64
 
-// CancelBeforeClose cancels consumers whose holders are about to be closed, many at a time: each
-// has to hear from the other nodes. If their settlements could not be flushed, they leave with
-// their holders. A failure is logged, and the sweep does what is left.
+// CancelBeforeClose cancels consumers whose holders are about to be closed. It cancels many
+// concurrently, because each needs a round trip to the other nodes. If their settlements could not
+// be flushed, they are removed together with their holders. A failure is logged, and the sweep
+// cleans up.
 func (c *Conn) CancelBeforeClose(all []*queue.Consumer, flushErr error) {
 	logstore.InParallel(nil, cancelledAtOnce, len(all), func(i int) {
 		var err error

@@ -3,11 +3,12 @@ package amqpconn
 import "time"
 
 // A consumer that was refused credit waits either for its own prefetch or for the channel's limits.
-// Only a settlement of its own deliveries wakes the first kind. The second kind stands in line, and
-// the ledger wakes as many as the channel has room for.
+// In the first case, only a settlement of its own deliveries wakes it. In the second case it joins
+// a waiting list, and the ledger wakes as many consumers as the channel has credit for.
 
-// recheckAfter is how long the channel's room may stay unused while consumers stand in line. A
-// woken consumer whose queue has run empty never asks for credit, and nothing else would tell.
+// recheckAfter is how long the channel's credit may stay unused while consumers are waiting. A
+// woken consumer whose queue has become empty never asks for credit, and nothing else would reveal
+// that.
 const recheckAfter = time.Millisecond
 
 // room returns how many more deliveries the channel's limits allow. The lock is held.
@@ -22,7 +23,7 @@ func (l *Ledger) room() int {
 	return room
 }
 
-// Reserve sets aside credit for up to n messages to a consumer and returns for how many.
+// Reserve reserves credit for up to n messages to a consumer, and returns how many it granted.
 func (l *Ledger) Reserve(c *Consumer, n int) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -35,14 +36,15 @@ func (l *Ledger) Reserve(c *Consumer, n int) int {
 	return n
 }
 
-// Credit returns what Reserve would, and sets nothing aside.
+// Credit returns the credit that Reserve would grant, without reserving it.
 func (l *Ledger) Credit(c *Consumer, n int) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.credit(c, n)
 }
 
-// credit has a consumer without credit woken when some comes. The lock is held.
+// credit returns a consumer's available credit. If there is none, the consumer is woken when some
+// becomes available. The caller holds the lock.
 func (l *Ledger) credit(c *Consumer, n int) int {
 	if !c.ready || l.closed {
 		return 0
@@ -65,7 +67,7 @@ func (l *Ledger) credit(c *Consumer, n int) int {
 	return n
 }
 
-// Release gives back what was reserved and not used.
+// Release returns credit that was reserved but not used.
 func (l *Ledger) Release(c *Consumer, n int) {
 	l.mu.Lock()
 	l.unreserve(c, n)
@@ -82,8 +84,7 @@ func (l *Ledger) unreserve(c *Consumer, n int) {
 	l.recheckSoon()
 }
 
-// Free gives back the credit of entries that were taken, and appends to dst the consumers that can
-// use it.
+// Free returns the credit of removed entries, and appends the consumers that can use it to dst.
 func (l *Ledger) Free(es []Entry, dst []*Consumer) []*Consumer {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,7 +103,7 @@ func (l *Ledger) Free(es []Entry, dst []*Consumer) []*Consumer {
 	return l.nextInLine(l.room(), dst)
 }
 
-// nextInLine moves up to n consumers from the line to dst. The lock is held.
+// nextInLine moves up to n consumers from the waiting list to dst. The lock is held.
 func (l *Ledger) nextInLine(n int, dst []*Consumer) []*Consumer {
 	for ; n > 0 && l.line.Len() > 0; n-- {
 		c := l.line.Remove(l.line.Front()).(*Consumer)
@@ -113,7 +114,8 @@ func (l *Ledger) nextInLine(n int, dst []*Consumer) []*Consumer {
 	return dst
 }
 
-// recheckSoon schedules recheck if consumers stand in line though there is room. The lock is held.
+// recheckSoon schedules recheck if consumers are waiting although there is credit. The lock is
+// held.
 func (l *Ledger) recheckSoon() {
 	if l.line.Len() > 0 && !l.rechecking && l.room() > 0 {
 		l.rechecking = true
@@ -121,8 +123,8 @@ func (l *Ledger) recheckSoon() {
 	}
 }
 
-// recheck offers unused room to the next in line. It doubles their number each time, so that it
-// passes thousands of consumers of empty queues in a few rounds.
+// recheck offers unused credit to the next waiting consumers. It doubles their number each time, so
+// that it gets past thousands of consumers of empty queues in a few rounds.
 func (l *Ledger) recheck() {
 	var woken []*Consumer
 	l.mu.Lock()
@@ -135,7 +137,7 @@ func (l *Ledger) recheck() {
 	wake(woken)
 }
 
-// change changes the channel's limits under the lock and wakes the whole line.
+// change changes the channel's limits under the lock, and wakes all waiting consumers.
 func (l *Ledger) change(f func()) {
 	l.mu.Lock()
 	f()
@@ -144,10 +146,10 @@ func (l *Ledger) change(f func()) {
 	wake(woken)
 }
 
-// SetPrefetch sets the limit of all consumers together. 0 means none.
+// SetPrefetch sets the prefetch of all consumers together. 0 means no limit.
 func (l *Ledger) SetPrefetch(limit int) { l.change(func() { l.limit = limit }) }
 
-// Admit lets deliveries to a consumer begin.
+// Admit allows deliveries to a consumer to start.
 func (l *Ledger) Admit(c *Consumer) {
 	l.mu.Lock()
 	if !c.ready {

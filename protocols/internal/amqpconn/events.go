@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// ErrEvents means that another goroutine has left work for the reader.
+// ErrEvents means that another goroutine has posted work for the reader.
 var ErrEvents = errors.New("the read was interrupted by pending events")
 
-// Post leaves work for the reader, and wakes it. It does not block. The work's error ends the
+// Post queues work for the reader, and wakes it. It does not block. An error from the work ends the
 // connection.
 func (c *Conn) Post(f func() error) {
 	c.mu.Lock()
@@ -18,8 +18,8 @@ func (c *Conn) Post(f func() error) {
 	c.mu.Unlock()
 }
 
-// Receive reads from the socket, or returns ErrEvents if there is work for the reader, which calls
-// it. The budget learns how long the client takes to send.
+// Receive reads from the socket, or returns ErrEvents if work was posted. Only the reader calls it.
+// It reports to the budget how long the client takes to send.
 //
 // If a client without heartbeats becomes idle, Receive also returns ErrEvents once, so that the
 // reader can shrink its buffer.
@@ -66,7 +66,7 @@ func (c *Conn) NoteActivity() {
 	c.dialect.NoteAlive()
 }
 
-// RunEvents does the posted work, up to the first error. The reader calls it.
+// RunEvents runs the posted work, up to the first error. The reader calls it.
 func (c *Conn) RunEvents() error {
 	c.mu.Lock()
 	events := c.events
@@ -91,7 +91,7 @@ func (c *Conn) IgnoreEvents(deadline time.Time) {
 	c.sock.SetReadDeadline(deadline) // the read fails too
 }
 
-// SetSilence sets after which time without a byte the client counts as dead. 0 means never.
+// SetSilence sets how long the client may send nothing before it counts as dead. 0 means no limit.
 func (c *Conn) SetSilence(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -12,10 +12,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// Ledger is a channel's account of what its client has not acknowledged, and of what it may be
-// sent. Delivery tags ascend over all consumers and gets of the channel, so the unacknowledged lie
-// in an ordered run and are found by their place; settled ones in the middle of it leave holes,
-// which are closed when they are the most of it. Any goroutine may use it.
+// Ledger tracks a channel's unacknowledged deliveries and its credit. It is safe for concurrent
+// use.
+//
+// Delivery tags ascend across all consumers and gets of the channel, so the entries are in a sorted
+// slice and are found by position. Settled entries in the middle leave holes, which are compacted
+// once they are the majority.
 type Ledger struct {
 	// Holder has the leases of the entries. It belongs to the reader.
 	Holder *queue.Holder
@@ -23,24 +25,24 @@ type Ledger struct {
 	hasFailed atomic.Bool
 
 	mu      sync.Mutex
-	nextTag uint64 // 1 at first
+	nextTag uint64 // starts at 1
 	run     []Entry
 	head    int // run[head:] is in use
-	live    int // entries of it that are not settled
+	live    int // number of unsettled entries in run
 
-	most     int  // live and reserved together may be so many
-	reserved int  // set aside for consumers, over all queues
-	limit    int  // of all consumers together (basic.qos with global), 0: none
-	used     int  // of it
+	most     int  // limit on live plus reserved
+	reserved int  // credit reserved for consumers, over all queues
+	limit    int  // prefetch of all consumers together (basic.qos with global); 0 means no limit
+	used     int  // the used part of limit
 	admitted int  // consumers that get credit
-	stopped  bool // by the client's channel.flow
+	stopped  bool // the client has stopped deliveries with channel.flow
 	closed   bool // nothing is delivered any more
 
-	calm sync.Cond // nothing is reserved
+	calm sync.Cond // signalled when nothing is reserved
 
-	line        list.List // of the consumers that wait for the channel's limits; see credit.go
+	line        list.List // the consumers that wait for the channel's limits; see credit.go
 	rechecking  bool      // recheck is scheduled
-	wokenInVain int       // by recheck, since a consumer last took credit
+	wokenInVain int       // consumers woken by recheck since a consumer last took credit
 }
 
 // Entry is one delivered message. consumer is nil if it came from basic.get.
@@ -51,14 +53,15 @@ type Entry struct {
 	settled  bool
 }
 
-// Init comes before all other methods. The ledger holds at most so many deliveries.
+// Init must be called before any other method. Its argument limits the deliveries that the ledger
+// holds.
 func (l *Ledger) Init(most int) {
 	l.nextTag, l.most = 1, most
 	l.calm.L = &l.mu
 }
 
-// Stop holds deliveries back, or lets them go on. When it has returned after stopping, nothing is
-// delivered. It waits for those that are under way, as long as the broker is available.
+// Stop stops or resumes deliveries. After a stop has returned, nothing is delivered. It waits for
+// the deliveries in progress, as long as the broker is available.
 func (l *Ledger) Stop(on bool, available func() error) (err error) {
 	l.change(func() {
 		l.stopped = on
@@ -72,15 +75,15 @@ func (l *Ledger) Stop(on bool, available func() error) (err error) {
 	return err
 }
 
-// waitFor waits on a condition, at most for some time.
+// waitFor waits on a condition variable, with a timeout.
 func waitFor(c *sync.Cond, d time.Duration) {
 	t := time.AfterFunc(d, c.Broadcast)
 	c.Wait()
 	t.Stop()
 }
 
-// Enter gives tags to messages for which room was reserved and returns the first. It is false if
-// the channel takes no more.
+// Enter assigns tags to messages whose credit was reserved, and returns the first tag. It returns
+// false if the channel accepts no more deliveries.
 func (l *Ledger) Enter(c *Consumer, ds []queue.Delivery) (first uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,7 +105,7 @@ func (l *Ledger) Enter(c *Consumer, ds []queue.Delivery) (first uint64, ok bool)
 	return first, true
 }
 
-// EnterGot gives a tag to a message that was taken with basic.get, which no prefetch counts.
+// EnterGot assigns a tag to a message from basic.get, which does not count against any prefetch.
 func (l *Ledger) EnterGot(lease queue.Lease, noAck bool) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -121,8 +124,8 @@ func (l *Ledger) place(tag uint64) int {
 	if len(in) == 0 || tag < in[0].tag {
 		return l.head
 	}
-	// Tags ascend by at least one, so the entry lies no further than the distance of the tags; without
-	// holes it lies exactly there.
+	// Tags ascend by at least one, so the difference between the tags bounds the entry's index.
+	// Without holes, it is exactly the index.
 	guess := len(in)
 	if d := tag - in[0].tag; d < uint64(len(in)) {
 		if in[d].tag == tag {
@@ -133,9 +136,9 @@ func (l *Ledger) place(tag uint64) int {
 	return l.head + sort.Search(guess, func(i int) bool { return in[i].tag >= tag })
 }
 
-// Take removes the entry of a tag, or with multiple all up to it (tag 0: all there are), and
-// appends them to dst in order. It is false if there is no such entry: the tag is unknown, or
-// settled already. Their credit stays used until Free.
+// Take removes the entry of a tag, and appends it to dst. With multiple, it removes all entries up
+// to the tag, in order, and tag 0 means all entries. It returns false if the tag is unknown or
+// already settled. The entries' credit stays in use until Free.
 func (l *Ledger) Take(tag uint64, multiple bool, dst []Entry) ([]Entry, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -176,7 +179,7 @@ func (l *Ledger) takeUpTo(end int, dst []Entry) []Entry {
 	return dst
 }
 
-// Restore puts back entries that were taken and whose credit was not freed.
+// Restore puts back removed entries whose credit was not freed.
 func (l *Ledger) Restore(es []Entry) {
 	if len(es) == 0 {
 		return
@@ -188,10 +191,10 @@ func (l *Ledger) Restore(es []Entry) {
 	l.head, l.live = 0, len(l.run)
 }
 
-// tidyMin is the length of a run below which its holes do not matter.
+// tidyMin is the length of run below which its holes do not matter.
 const tidyMin = 64
 
-// tidy moves the head over settled entries and closes holes, if there are more of them than
+// tidy advances the head past settled entries, and compacts the holes if they outnumber the
 // entries.
 func (l *Ledger) tidy() {
 	for l.head < len(l.run) && l.run[l.head].settled {
@@ -219,7 +222,7 @@ func (l *Ledger) tidy() {
 	l.run, l.head = kept, 0
 }
 
-// Close makes the ledger take nothing more.
+// Close makes the ledger refuse further deliveries.
 func (l *Ledger) Close() {
 	l.mu.Lock()
 	l.closed = true
@@ -233,11 +236,12 @@ func (l *Ledger) Unsettled() int {
 	return l.live
 }
 
-// Fail says that the channel is about to close for a publish that the publisher had accepted. The
-// close would have requeued the channel's messages, so acks that follow the publish do that too.
+// Fail records that the channel is about to close because of a publish that the publisher had
+// accepted. The close would have requeued the channel's messages, so acks that follow the publish
+// requeue them too.
 func (l *Ledger) Fail() { l.hasFailed.Store(true) }
 
-// HasIssued reports whether a delivery has had the tag.
+// HasIssued reports whether a tag was ever assigned to a delivery.
 func (l *Ledger) HasIssued(tag uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

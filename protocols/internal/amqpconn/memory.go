@@ -12,7 +12,7 @@ import (
 // blockedAfter is how long a publisher waits for memory before it counts as blocked.
 const blockedAfter = time.Second
 
-// openAccounts makes the connection count what it holds in the broker's memory budget.
+// openAccounts creates the connection's accounts in the broker's memory budget.
 func (c *Conn) openAccounts() {
 	b := c.o.Store.Memory()
 	c.receiving = b.Account(budget.Incoming, func() { c.Post(c.dialect.Evicted) })
@@ -22,7 +22,8 @@ func (c *Conn) openAccounts() {
 	}))
 }
 
-// SetReceived tells the budget what the reader holds, and does not wait. The reader calls it.
+// SetReceived tells the budget how much memory the reader holds, without waiting. The reader calls
+// it.
 func (c *Conn) SetReceived(bytes int) {
 	c.received.Store(int64(bytes))
 	c.receiving.Set(bytes)
@@ -30,14 +31,14 @@ func (c *Conn) SetReceived(bytes int) {
 
 // holdsUpOthers reports whether a publisher must fail instead of waiting for its vhost's storage
 // quota, because a shutdown waits for it, or other clients wait for its memory. A full disk affects
-// all vhosts, but a quota must not. gathered is the memory of its messages outside the reader.
+// all vhosts, but a quota must not. gathered is the memory of the publisher's buffered messages.
 func (c *Conn) holdsUpOthers(cause error, gathered int) bool {
 	b := c.o.Store.Memory()
 	holdsMemory := max(gathered, int(c.received.Load())) > budget.Small && b.IsTight(budget.Incoming) && b.Figures().Waiting > 0
 	return errtype.Is[*vhostquota.Error](cause) && (holdsMemory || c.forced.Load() != nil)
 }
 
-// AwaitMemory is SetReceived that waits until the budget has granted the memory. The client
+// AwaitMemory is like SetReceived, but waits until the budget has granted the memory. The client
 // counts as alive meanwhile, because its heartbeats are not read.
 func (c *Conn) AwaitMemory(bytes int) error {
 	c.received.Store(int64(bytes))

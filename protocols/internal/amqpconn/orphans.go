@@ -5,18 +5,20 @@ import (
 	"time"
 )
 
-// A client without confirms considers a message sent once its socket has taken it, and may have
+// A client without confirms considers a message sent once its socket has accepted it, and may have
 // acknowledged the job on another connection, as Celery does. RabbitMQ stores such a message when
-// the alarm ends, even if the client has left. So a blocked lane outlives its connection.
+// the alarm ends, even if the client has left. A blocked committer therefore outlives its
+// connection, as an orphan.
 
 const (
-	// orphansMax bounds the goroutines. The memory budget bounds their messages.
+	// orphansMax limits the orphans' goroutines. The memory budget limits their messages.
 	orphansMax = 4096
 	// orphanRetryEvery is longer than RetryEvery, because no client waits.
 	orphanRetryEvery = 500 * time.Millisecond
 )
 
-// Orphans tracks a server's blocked lanes whose clients have left. The zero value is ready for use.
+// Orphans tracks a server's blocked committers whose clients have left. The zero value is ready for
+// use.
 type Orphans struct {
 	mu      sync.Mutex
 	count   int
@@ -24,7 +26,8 @@ type Orphans struct {
 	running sync.WaitGroup
 }
 
-// add returns the channel that Drop closes, or nil if there are too many orphans.
+// add registers an orphan. It returns the channel that Drop closes, or nil if there are too many
+// orphans.
 func (o *Orphans) add() <-chan struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -46,7 +49,7 @@ func (o *Orphans) remove() {
 	o.running.Done()
 }
 
-// Drop gives up the messages that are still blocked. It follows the end of all connections.
+// Drop discards the messages that are still blocked. Call it after all connections have ended.
 func (o *Orphans) Drop() {
 	o.mu.Lock()
 	if o.stop != nil {
@@ -79,11 +82,12 @@ func (p *lane[T]) awaitRetry(reason string, cause error) bool {
 	}
 }
 
-// isOrphan needs the lock, except on the lane's goroutine.
+// isOrphan reports whether the committer has outlived its connection. The caller holds the lock,
+// unless it is the committer's goroutine.
 func (p *lane[T]) isOrphan() bool { return p.dropOrphan != nil }
 
-// becomeOrphan keeps the lane running if it has messages that nobody will send again. For the
-// connection the lane has failed, so that the reader stops waiting and requeues its jobs.
+// becomeOrphan keeps the committer running if it has messages that nobody will resend. The
+// connection sees the committer as failed, so that the reader stops waiting and requeues its jobs.
 func (p *lane[T]) becomeOrphan(cause error) bool {
 	p.mu.Lock()
 	if p.lastUnwanted > p.commits && p.c.forced.Load() == nil {
@@ -104,7 +108,7 @@ func (p *lane[T]) becomeOrphan(cause error) bool {
 	return true
 }
 
-// finishOrphan commits the last gathering, unless the blocked one has failed. The lock is held.
+// finishOrphan commits the last batch, unless the blocked one has failed. The lock is held.
 func (p *lane[T]) finishOrphan(err error) {
 	if err == nil && p.filling.count() > 0 {
 		err = p.commitNext()

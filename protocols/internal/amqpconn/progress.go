@@ -7,30 +7,30 @@ import (
 	"sync/atomic"
 )
 
-// The lanes of a Publisher.
+// A Publisher has these two committers.
 const (
 	plainLane = iota
 	uploadLane
 	laneCount
 )
 
-// mark is a position in a connection's publishes: a number of messages for each lane.
+// mark is a position in a connection's publishes: a message count for each committer.
 type mark [laneCount]int64
 
-// progress tracks how far a connection's publishes have come, and releases the settlements that its
-// barriers hold. Its lock guards the barriers too, and is taken before a settler's lock.
+// progress tracks the progress of a connection's publishes, and releases the settlements that its
+// barriers hold. Its lock guards the barriers too, and is acquired before a settler's lock.
 type progress struct {
 	mu        sync.Mutex
 	changed   sync.Cond
-	done      mark             // the messages that are in the log, or whose refusal the client was told
-	blocked   [laneCount]error // why a lane waits for the disk or for a majority
-	err       error            // why a lane has dropped messages; it ends the connection
+	done      mark             // the messages that are in the log, or whose refusal was sent to the client
+	blocked   [laneCount]error // why a committer waits for the disk or for a majority
+	err       error            // why a committer has dropped messages; this ends the connection
 	holding   []*Barrier
 	isStalled *atomic.Bool // shows operators whether a barrier is stalled
 }
 
-// advance records that a lane's messages between two counts are done. It does nothing while an
-// earlier message is not.
+// advance records that a committer's messages between two counts are done. It does nothing while an
+// earlier message is unfinished.
 func (p *progress) advance(lane int, from, to int64) {
 	p.update(func() {
 		if p.done[lane] >= from {
@@ -39,8 +39,8 @@ func (p *progress) advance(lane int, from, to int64) {
 	})
 }
 
-// conclude records that a lane has reported the outcomes of its first n messages. An error means
-// that the lane has stopped.
+// conclude records that a committer has reported the outcomes of its first n messages. An error
+// means that the committer has stopped.
 func (p *progress) conclude(lane int, n int64, err error) {
 	p.update(func() { p.done[lane], p.err = max(p.done[lane], n), cmp.Or(p.err, err) })
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// PropertyError refuses a message for one of its properties, in RabbitMQ's words.
+// PropertyError rejects a message because of one of its properties, with RabbitMQ's error text.
 type PropertyError struct{ text string }
 
 func (e *PropertyError) Error() string { return e.text }

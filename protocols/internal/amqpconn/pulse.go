@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// RestEvery is how often a publisher without heartbeats gives back the memory that it has not used.
+// RestEvery is how often a connection without heartbeats frees its unused memory.
 const RestEvery = 30 * time.Second
 
 // Pulse sends heartbeats, and notices a lost client while the reader waits for something else.
@@ -16,7 +16,7 @@ type Pulse struct {
 }
 
 // StartPulse writes the heartbeat frame at each beat, and then calls rest, which frees unused
-// memory. It cuts the connection off once the writer has failed.
+// memory. It closes the connection once the writer has failed.
 func (c *Conn) StartPulse(every time.Duration, heartbeat []byte, rest func()) *Pulse {
 	p := new(Pulse)
 	beat := func() {
@@ -29,7 +29,7 @@ func (c *Conn) StartPulse(every time.Duration, heartbeat []byte, rest func()) *P
 			c.Cut()
 			return
 		}
-		if c.out.Waiting() == 0 { // a client that takes nothing needs no further sign of life
+		if c.out.Waiting() == 0 { // a client that is not reading needs no further heartbeat
 			c.out.Write(heartbeat)
 		}
 		rest()
@@ -41,7 +41,7 @@ func (c *Conn) StartPulse(every time.Duration, heartbeat []byte, rest func()) *P
 	return p
 }
 
-// Stop ends a pulse, which may be nil. No heartbeat is written when it has returned.
+// Stop ends a pulse, which may be nil. No heartbeat is written after it returns.
 func (p *Pulse) Stop() {
 	if p == nil {
 		return

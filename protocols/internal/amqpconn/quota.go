@@ -7,9 +7,10 @@ import (
 )
 
 // AMQP has no throttle time. A connection that publishes more than its user's quota is not read for
-// a while, and the consumers of one that gets more are given nothing.
+// a while. A connection that consumes more than its quota gets no deliveries for a while.
 
-// Charge counts bytes that the reader has taken or sent. The reader pauses before the next frame.
+// Charge counts bytes that the reader has received or sent. The reader pauses before the next
+// frame.
 func (c *Conn) Charge(kind quota.Kind, bytes int) {
 	if c.Meter.Charge(kind, float64(bytes)) {
 		c.overQuota = append(c.overQuota, kind)
@@ -19,8 +20,8 @@ func (c *Conn) Charge(kind quota.Kind, bytes int) {
 // IsOverQuota reports whether the reader must call AwaitQuota before the next frame.
 func (c *Conn) IsOverQuota() bool { return len(c.overQuota) > 0 }
 
-// AwaitQuota waits until what was charged fits the quota. After each step of the wait it notes that
-// the client is alive, and runs the events.
+// AwaitQuota waits until the charged bytes fit the quota. After each step of the wait, it notes
+// that the client is alive and runs the posted work.
 func (c *Conn) AwaitQuota(runEvents func() error) error {
 	for pause := c.Meter.Pause(c.overQuota...); pause > 0; pause = c.Meter.Pause(c.overQuota...) {
 		if !c.Pause(min(pause, quota.Step)) {
@@ -37,7 +38,8 @@ func (c *Conn) AwaitQuota(runEvents func() error) error {
 
 // AwaitPublishDelay blocks the connection until consumers have had time to reconnect after a
 // restore. The reader calls it before it routes a message, and cannot run events at that point. If
-// the client is gone, its messages go ahead, because waiting would only lose them.
+// the client is gone, its messages are stored without waiting, because waiting would only lose
+// them.
 func (c *Conn) AwaitPublishDelay() error {
 	delay := c.Meter.PublishDelay()
 	if delay == 0 || c.IsGone() {

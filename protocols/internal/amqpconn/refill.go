@@ -4,34 +4,36 @@ import "time"
 
 // A publisher that limits its unconfirmed messages sends more as soon as it gets confirms. If the
 // next commit began at once, it would miss those messages. The publisher's window would stay split
-// over two commits, and each message would wait for both. So a node of a cluster waits until the
+// over two commits, and each message would wait for both. A cluster node therefore waits until the
 // window is full again (docs/internals/amqp.md#the-publishers-window).
 
 const (
 	// refillMax bounds the wait.
 	refillMax = 5 * time.Millisecond
-	// RefillBytes is the memory of a gathering with about 256 KiB of messages. A larger commit costs
-	// more for its bytes than for its round trip.
+	// RefillBytes is the memory of a batch with about 256 KiB of messages. A larger commit's cost is
+	// dominated by its bytes, and not by its round trip.
 	RefillBytes = 1 << 20
 	// missesMax bounds the back-off: a publisher that does not wait for confirms pays one wait in 128.
 	missesMax = 8
 )
 
-// RefillPatience gives the client half as long as a commit took. A whole commit would gain nothing.
+// RefillPatience gives the client half of a commit's duration. Waiting for a whole commit would
+// gain nothing.
 func RefillPatience(commit time.Duration) time.Duration { return min(commit/2, refillMax) }
 
-// refill is what a connection has learned of its client's window. The publisher's lock guards it.
+// refill holds what a connection has learned about its client's confirm window. The publisher's
+// lock guards it.
 type refill struct {
-	awaited     int // messages that end the current wait; 0: there is none
-	unconfirmed int // messages, when the last commit ended
-	misses      int // waits that held messages back in vain, less those that succeeded
+	awaited     int // number of messages that ends the current wait; 0 if not waiting
+	unconfirmed int // unconfirmed messages when the last commit ended
+	misses      int // waits that delayed messages without benefit, minus successful waits
 	skips       int // commits until the next wait
 }
 
 // window notes how many messages are unconfirmed at the end of a commit. It returns how many the
 // next commit should wait for, or 0.
 func (l *refill) window(unconfirmed int) int {
-	most := max(unconfirmed, l.unconfirmed) // a client may wait for all confirms before it goes on
+	most := max(unconfirmed, l.unconfirmed) // a client may wait for all confirms before it continues
 	l.unconfirmed = unconfirmed
 	if l.skips > 0 {
 		l.skips--
@@ -90,7 +92,8 @@ func (p *lane[T]) stopAwaitingWindow() {
 	}
 }
 
-// awaitIdle waits for the goroutine, which then waits for no more messages. The lock is held.
+// awaitIdle waits until the committer's goroutine is idle. That goroutine stops waiting for more
+// messages meanwhile. The caller holds the lock.
 func (p *lane[T]) awaitIdle() {
 	p.hurried++
 	p.stopAwaitingWindow()

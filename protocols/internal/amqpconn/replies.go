@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// In a cluster, a small gathering of only direct replies bypasses the log. Each reply takes a round
-// trip, so one commit is faster for a larger gathering.
+// In a cluster, a small batch that has only direct replies bypasses the log. Each reply needs a
+// round trip, so one commit is faster for a larger batch.
 const (
 	repliesMax    = 16
 	replyBytesMax = 64 << 10
@@ -28,8 +28,8 @@ func (g *gathering[T]) noteReply(m *message.Published, to *exchange.Route) {
 	}
 }
 
-// sendReplies delivers a gathering's direct replies until one is refused, and leaves the rest in
-// the gathering. It reports whether none is left. The lane's earlier commits must have ended.
+// sendReplies delivers a batch's direct replies until one is refused, and leaves the rest in the
+// batch. It reports whether none is left. The committer's earlier commits must have ended.
 func (p *lane[T]) sendReplies(g *gathering[T], wait logstore.Durability) (sentAll bool, err error) {
 	if len(g.replyQueues) != g.count() || g.bytes() > replyBytesMax {
 		return false, nil
@@ -41,7 +41,7 @@ func (p *lane[T]) sendReplies(g *gathering[T], wait logstore.Durability) (sentAl
 	}
 	for m, i := range g.spool.All {
 		done, err := p.o.Queues.SendReply(g.replyQueues[i], m, storeCopy)
-		// A conflict means that the queue was deleted, which the usual commit tells the publisher.
+		// A conflict means that the queue was deleted, which the normal commit reports to the publisher.
 		if err != nil && !errors.Is(err, logstore.ErrConflict) {
 			return false, err
 		}
@@ -52,7 +52,7 @@ func (p *lane[T]) sendReplies(g *gathering[T], wait logstore.Durability) (sentAl
 	return true, nil
 }
 
-// dropSentReplies removes the first n messages of a gathering, and keeps their receipts.
+// dropSentReplies removes the first n messages of a batch, and keeps their results.
 func (p *lane[T]) dropSentReplies(g *gathering[T], n int32) error {
 	if n == 0 {
 		return nil

@@ -12,8 +12,8 @@ import (
 // publish to any queue waits.
 const requeuedKept = 8
 
-// Requeues says when a channel's requeues and publishes must wait for each other, because they are
-// committed apart (docs/internals/amqp.md#the-order-of-requests). Only the reader uses it.
+// Requeues decides when a channel's requeues and publishes must wait for each other, because they
+// are committed separately (docs/internals/amqp.md#the-order-of-requests). Only the reader uses it.
 type Requeues struct {
 	// queues lists the queues whose requeues may not be ordered yet. A list that is longer than
 	// requeuedKept means all queues.
@@ -38,7 +38,7 @@ func (r *Requeues) Note(l queue.Lease) {
 	}
 }
 
-// NoteEntries is Note for entries of a ledger.
+// NoteEntries is like Note, for the entries of a ledger.
 func (r *Requeues) NoteEntries(es []Entry) {
 	for i := range es {
 		r.Note(es[i].lease)

@@ -8,18 +8,18 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// rights follows the principal of a connection.
+// rights tracks the principal of a connection.
 type rights struct {
 	principal    atomic.Pointer[access.Principal]
 	stopWatching func()      // belongs to the reader; nil before the vhost is open
-	recheckDue   atomic.Bool // the reader has yet to look at a change of rights
-	cutDue       atomic.Bool // the principal has lost the vhost, and a timer will end the connection
+	recheckDue   atomic.Bool // the reader has not handled a permission change yet
+	cutDue       atomic.Bool // the principal has lost access to the vhost, and a timer will end the connection
 }
 
 // Rights returns the principal, or nil before the vhost is open.
 func (c *Conn) Rights() *access.Principal { return c.rights.principal.Load() }
 
-// Adopt makes p the principal, and follows the changes of its rights. The reader calls it.
+// Adopt makes p the principal, and watches its permissions for changes. The reader calls it.
 func (c *Conn) Adopt(p *access.Principal) {
 	c.StopWatchingRights()
 	c.rights.principal.Store(p)
@@ -36,7 +36,7 @@ func (c *Conn) StopWatchingRights() {
 	}
 }
 
-// RightsChanged has the reader check the connection again.
+// RightsChanged makes the reader check the connection's permissions again.
 func (c *Conn) RightsChanged() {
 	if !c.rights.recheckDue.Swap(true) {
 		c.Post(c.recheck)
@@ -49,7 +49,8 @@ func (c *Conn) RightsChanged() {
 	}
 }
 
-// recheck closes a connection that has lost its vhost, and otherwise ends what has lost a right.
+// recheck closes a connection that has lost access to its vhost. Otherwise it ends the consumers
+// and links that have lost a permission.
 func (c *Conn) recheck() error {
 	c.rights.recheckDue.Store(false)
 	if err := c.checkPrincipal(); err != nil {
@@ -69,7 +70,7 @@ func (c *Conn) checkPrincipal() error {
 	return nil
 }
 
-// Force has the reader close the connection, and tell the client the reason.
+// Force makes the reader close the connection, and tell the client the reason.
 func (c *Conn) Force(reason string) {
 	c.forced.Store(&reason)
 	c.Post(func() error { return c.dialect.Forced(reason) })
@@ -81,8 +82,8 @@ func (c *Conn) CloseForOperator(reason string) {
 	c.cutLater(func() bool { return true })
 }
 
-// cutLater cuts the connection off if the reader has not ended it in time, and that is still
-// wanted. The reader may be waiting for room on the disk, or for a client that does not read.
+// cutLater closes the socket if the reader has not ended the connection in time, and the reason
+// still applies. The reader may be waiting for disk space, or for a client that does not read.
 func (c *Conn) cutLater(isWanted func() bool) {
 	time.AfterFunc(2*c.o.CloseTimeout, func() {
 		if isWanted() && c.Waits.Err() == nil {

@@ -24,7 +24,7 @@ func (c *Conn) Open(drained func()) *stream.Writer {
 	return c.out
 }
 
-// CloseWriter sends the rest of the output, and reports whether the socket has taken it.
+// CloseWriter flushes the output, and reports whether all of it was written to the socket.
 func (c *Conn) CloseWriter() bool {
 	err := c.out.Close()
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -34,8 +34,9 @@ func (c *Conn) CloseWriter() bool {
 	return err == nil
 }
 
-// IsStillConnected reports whether the client has stayed while its login waited. That wait does not
-// count for the handshake's timeout. The reader calls it, with a peek that waits for one byte.
+// IsStillConnected reports whether the client stayed connected while its login waited. That wait
+// does not count toward the handshake timeout. The reader calls it, with a peek function that waits
+// for one byte.
 func (c *Conn) IsStillConnected(peek func() error) bool {
 	c.sock.SetReadDeadline(time.Now().Add(stream.PresenceWait)) // the read fails too
 	err := peek()
@@ -47,7 +48,7 @@ func (c *Conn) noteRead(bytes int) {
 	c.Arrived = timing.Now()
 	c.o.Counters.BytesRead.Add(int64(bytes))
 	c.Listed.BytesRead.Add(int64(bytes))
-	c.dialect.NoteAlive() // a client behind a slow handler sends, but does not read
+	c.dialect.NoteAlive() // a client with a slow handler sends, but does not read
 }
 
 type countedWrites struct {

@@ -10,7 +10,7 @@ type Spool[T any] struct {
 }
 
 type spoolEntry[T any] struct {
-	lengths [4]int // of the exchange, the routing key, the properties and the body
+	lengths [4]int // lengths of the exchange, the routing key, the properties and the body
 	due     int64
 	sender  *message.Sender
 	note    T
@@ -30,7 +30,8 @@ func (s *Spool[T]) Add(m *message.Published, note T) {
 // Len returns the number of messages.
 func (s *Spool[T]) Len() int { return len(s.entries) }
 
-// All iterates over the messages in order, with their notes. Each is valid until the next one.
+// All iterates over the messages in order, with their notes. Each message is valid until the next
+// iteration.
 func (s *Spool[T]) All(yield func(*message.Published, T) bool) {
 	rest := s.bytes
 	var m message.Published

@@ -13,20 +13,20 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// Transaction is what a client has published and settled since it began one. It is in memory only,
-// so dropping it rolls the messages back. The reader owns it.
+// Transaction holds what a client has published and settled in its current transaction. It is in
+// memory only, so dropping it rolls the messages back. The reader owns it.
 type Transaction struct {
-	Published  Spool[bool] // with the flag mandatory
-	Bytes      int         // of Published, as the limits count them
-	Deliveries int         // that it settles
+	Published  Spool[bool] // each with its mandatory flag
+	Bytes      int         // size of Published, as the limits count it
+	Deliveries int         // number of deliveries that the transaction settles
 
-	// settled holds the deliveries that were taken out of each ledger. They count against the prefetch
+	// settled holds the deliveries that were removed from each ledger. They count against the prefetch
 	// until the commit.
 	settled []takenFrom
-	places  map[*Ledger]int // in settled, except for the first
+	places  map[*Ledger]int // each ledger's index in settled, except for the first ledger
 }
 
-// takenFrom is the entries of one ledger, by how they end. basic.recover is not transactional.
+// takenFrom holds one ledger's entries, by settlement. basic.recover is not transactional.
 type takenFrom struct {
 	ledger  *Ledger
 	entries [Recovered][]Entry
@@ -35,13 +35,13 @@ type takenFrom struct {
 const (
 	// TxDeliveriesMax bounds the deliveries that one transaction settles.
 	TxDeliveriesMax = 1 << 18
-	// txMessageOverhead is what a message counts beside its bytes, so that empty ones are bounded too.
+	// txMessageOverhead is added to each message's size, so that empty messages are limited too.
 	txMessageOverhead = 64
 	// UncommittedMax bounds the bytes in all transactions of a connection.
 	UncommittedMax = 128 << 20
 )
 
-// TxLimitError means that a transaction cannot take more.
+// TxLimitError means that a transaction has reached a size limit.
 type TxLimitError struct {
 	format string
 	limit  int
@@ -92,7 +92,8 @@ func (tx *Transaction) RollBack() {
 	}
 }
 
-// leases returns the leases of the deliveries that end in one way, and the number of deliveries.
+// leases returns the leases of the deliveries with one kind of settlement, and the number of those
+// deliveries.
 func (tx *Transaction) leases(how Settlement) (all []queue.Lease, n int64) {
 	for _, t := range tx.settled {
 		all, n = appendLeases(all, t.entries[how]), n+int64(len(t.entries[how]))
@@ -100,7 +101,7 @@ func (tx *Transaction) leases(how Settlement) (all []queue.Lease, n int64) {
 	return all, n
 }
 
-// Routed is the messages of a transaction after routing.
+// Routed holds a transaction's messages after routing.
 type Routed struct {
 	Returns Spool[struct{}] // unroutable and mandatory
 	Dropped int64           // unroutable and not mandatory
@@ -110,7 +111,7 @@ type Routed struct {
 }
 
 // RouteTx routes a transaction's messages by the current bindings. Each of the count messages comes
-// with its flag mandatory.
+// with its mandatory flag.
 func (p *Publisher[T]) RouteTx(count int, published iter.Seq2[*message.Published, bool]) (*Routed, error) {
 	c, router := p.plain.c, p.plain.o.Router
 	vhost, nowMillis := c.Rights().Vhost(), p.plain.o.Now().UnixMilli()
@@ -177,9 +178,9 @@ func (s *Settler) Commit(h *queue.Holder, tx *Transaction, r *Routed) error {
 	return nil
 }
 
-// Conclude requeues what a committed transaction gives back. That may follow the commit, because a
-// crash in between requeues too. The credit is freed last, or later messages would overtake the
-// requeued ones.
+// Conclude requeues the messages that a committed transaction has nacked. That may follow the
+// commit, because a crash in between requeues them too. The credit is freed last, or later messages
+// would overtake the requeued ones.
 func (s *Settler) Conclude(tx *Transaction) error {
 	for _, t := range tx.settled {
 		s.Add(t.ledger, Nacked, t.entries[Nacked])

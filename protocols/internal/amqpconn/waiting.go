@@ -12,10 +12,10 @@ import (
 // RetryEvery is how often a commit is repeated while the disk is full or the majority is missing.
 const RetryEvery = 100 * time.Millisecond
 
-// GiveUp ends all waiting for memory, for room on the disk, or for a majority of the cluster.
+// GiveUp abandons the connection, which cancels all waits for memory, disk space or a majority.
 func (c *Conn) GiveUp() { c.goneOnce.Do(func() { close(c.gone) }) }
 
-// IsGone reports whether the connection is given up.
+// IsGone reports whether the connection was abandoned.
 func (c *Conn) IsGone() bool {
 	select {
 	case <-c.gone:
@@ -25,7 +25,7 @@ func (c *Conn) IsGone() bool {
 	}
 }
 
-// Cut gives the connection up, and closes it without a word.
+// Cut abandons the connection, and closes its socket without a closing handshake.
 func (c *Conn) Cut() {
 	c.GiveUp()
 	c.sock.Close()
@@ -47,7 +47,7 @@ func (c *Conn) watchMajority() {
 	c.EndWaits()
 }
 
-// Pause waits, and reports false if the connection is given up meanwhile.
+// Pause waits for a duration, and returns false if the connection is abandoned meanwhile.
 func (c *Conn) Pause(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -59,8 +59,8 @@ func (c *Conn) Pause(d time.Duration) bool {
 	}
 }
 
-// AwaitBucket repeats a transaction's commit while the bucket withholds a message that it rejects.
-// The client counts as alive meanwhile, because its heartbeats are not read.
+// AwaitBucket retries a transaction's commit while a message that it rejects cannot be read from
+// the bucket. The client counts as alive meanwhile, because its heartbeats are not read.
 func (c *Conn) AwaitBucket(commit func() error) error {
 	for {
 		err := commit()
@@ -81,7 +81,8 @@ type blockage struct {
 	reasons int
 }
 
-// Block shows the client and operators that publishing waits, until each Block has had its Unblock.
+// Block tells the client and operators that publishing is blocked, until every Block has a matching
+// Unblock.
 func (c *Conn) Block(reason string) {
 	c.o.Counters.PublishersBlocked.Add(1)
 	c.blocked.mu.Lock()

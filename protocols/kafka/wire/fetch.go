@@ -5,20 +5,20 @@ import (
 	"slices"
 )
 
-// FetchPartition is what a fetch response says of a partition.
+// FetchPartition is a partition's entry in a fetch response.
 type FetchPartition struct {
 	Partition     int32
 	ErrorCode     int16
 	HighWatermark int64
 	Unstable      int64 // how far the last stable offset lies below HighWatermark
 	LogStart      int64
-	Records       [][]byte  // batches; they go into the answer as they lie
-	Streamed      int       // bytes of further batches, which the caller writes in the place of a nil part
-	Leader        *Leader   // nil: not named
+	Records       [][]byte  // the batches, which are sent without copying
+	Streamed      int       // size of further batches, which the caller writes in place of a nil part
+	Leader        *Leader   // nil if the response names no leader
 	Aborted       []Aborted // nil is sent as null
 }
 
-// Aborted is an aborted transaction that has records in the answer.
+// Aborted is an aborted transaction that has records in the response.
 type Aborted struct{ ProducerID, FirstOffset int64 }
 
 // size returns how many bytes of records there are.
@@ -30,26 +30,26 @@ func (p *FetchPartition) size() int {
 	return n
 }
 
-// FetchTopic is what a fetch response says of a topic.
+// FetchTopic is a topic's entry in a fetch response.
 type FetchTopic struct {
 	Name       string   // sent up to v12
 	ID         [16]byte // sent from v13
 	Partitions []FetchPartition
 }
 
-// FetchResponse is the answer to a fetch of version 4 to 18.
+// FetchResponse is the response to a fetch of version 4 to 18.
 type FetchResponse struct {
 	Correlation int32
 	ErrorCode   int16
 	SessionID   int32
 	Topics      []FetchTopic
-	Endpoints   []Endpoint // of the leaders that partitions name
+	Endpoints   []Endpoint // the addresses of the leaders that partitions name
 
 	ThrottleMillis int32
 }
 
-// Encode encodes a whole frame, size included, as parts of which those between the records lie in
-// dst, which is appended to and returned.
+// Encode encodes a whole frame, including its size, as a list of parts. The parts between the
+// records are appended to dst, which is also returned.
 //
 //	size int32, correlation int32; v12: tags
 //	throttle int32; v7: error int16, session int32
@@ -65,7 +65,7 @@ type FetchResponse struct {
 func (r *FetchResponse) Encode(version int16, dst []byte, parts [][]byte) ([]byte, [][]byte) {
 	flexible := version >= 12
 	start, records := len(dst), 0
-	var cuts []int // where in dst the records of partitions with records belong
+	var cuts []int // the positions in dst at which records are inserted
 	dst = append(dst, 0, 0, 0, 0)
 	dst = binary.BigEndian.AppendUint32(dst, uint32(r.Correlation))
 	dst = appendTags(dst, flexible)
@@ -129,7 +129,7 @@ func (p *FetchPartition) append(dst []byte, version int16) []byte {
 	return dst
 }
 
-// interleave appends dst[start:], cut at cuts, and the records between.
+// interleave appends the pieces of dst[start:] between the cuts, with the records in between.
 func (r *FetchResponse) interleave(dst []byte, start int, cuts []int, parts [][]byte) [][]byte {
 	parts = slices.Grow(parts, 2*len(cuts)+1)
 	for i := range r.Topics {

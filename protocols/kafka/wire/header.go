@@ -21,7 +21,7 @@ type Header struct {
 	Key         int16
 	Version     int16
 	Correlation int32
-	ClientID    string // empty also when it is null
+	ClientID    string // also empty if it is null
 }
 
 // ParseHeaderStart decodes what all request headers begin with. The rest depends on the version:
@@ -37,9 +37,9 @@ func ParseHeaderStart(b []byte) (Header, error) {
 	}, nil
 }
 
-// ParseHeaderRest decodes what follows ParseHeaderStart's part of b and returns the body. The
-// client id is a plain nullable string in header v1 and v2; v2, of a flexible request, has tagged
-// fields behind it (KIP-482), of which none is known and all are skipped.
+// ParseHeaderRest decodes the rest of the header after ParseHeaderStart, and returns the body. The
+// client id is a plain nullable string in header v1 and v2. Header v2, which flexible requests use,
+// is followed by tagged fields (KIP-482), which are all skipped.
 func (h *Header) ParseHeaderRest(b []byte, flexible bool, lastClientID string) (body []byte, err error) {
 	b = b[HeaderMin:]
 	if len(b) < 2 {
@@ -51,7 +51,7 @@ func (h *Header) ParseHeaderRest(b []byte, flexible bool, lastClientID string) (
 	case n < -1 || n > len(b):
 		return nil, errorf("the client id claims %d bytes, %d are left", n, len(b))
 	case n > 0:
-		h.ClientID = lastClientID // as a rule it is the same again, and costs nothing
+		h.ClientID = lastClientID // the id is usually unchanged, so this avoids an allocation
 		if string(b[:n]) != lastClientID {
 			h.ClientID = string(b[:n])
 		}

@@ -10,7 +10,7 @@ type Endpoint struct {
 	ID   int32
 	Host string
 	Port int32
-	Rack string // empty: none
+	Rack string // empty if the broker has no rack
 }
 
 // appendLeaderTags appends the tagged fields of a partition. l may be nil.

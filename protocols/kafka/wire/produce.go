@@ -2,19 +2,19 @@ package wire
 
 import "math"
 
-// MaxProduceParts bounds the topics and partitions of one produce request. A batch for each of so
-// many partitions would be far over any request's size; what stays below takes some MiB of memory
+// MaxProduceParts limits the topics and partitions of one produce request. A batch for each of that
+// many partitions would far exceed any request size, and a request within the limit takes a few MiB
 // once decoded.
 const MaxProduceParts = 1 << 16
 
 var errParts = errorf("a produce request has more than %d topics and partitions", MaxProduceParts)
 
-// producePartBytes is what a topic or partition takes once decoded, for accounting.
+// producePartBytes is the memory size of a decoded topic or partition, for accounting.
 const producePartBytes = 80
 
-// CheckProduce walks the body of a produce request of version 0 to 13, of which it needs only the
-// lengths, and returns how much memory its arrays will take. A body that claims more than it has is
-// an *Error. Bytes behind the request are ignored.
+// CheckProduce validates the lengths in the body of a produce request of version 0 to 13, and
+// returns how much memory its arrays will take. A body that claims more than it has is an *Error.
+// Trailing bytes are ignored.
 func CheckProduce(body []byte, version int16) (arrayBytes int64, err error) {
 	flexible := version >= 9
 	r := Reader{b: body}

@@ -2,7 +2,7 @@ package wire
 
 import "encoding/binary"
 
-// Reader walks the primitive types of the protocol. Its first error stays; after it everything
+// Reader reads the protocol's primitive types. It keeps its first error, after which everything
 // reads as zero.
 type Reader struct {
 	b   []byte
@@ -16,7 +16,7 @@ func (r *Reader) fail(format string, args ...any) {
 	r.b = nil
 }
 
-// Skip passes over n bytes of what, which a message for people names.
+// Skip skips n bytes. what names them in an error message.
 func (r *Reader) Skip(n int, what string) {
 	if n < 0 || n > len(r.b) {
 		r.fail("%s takes %d bytes, %d are left", what, n, len(r.b))
@@ -25,7 +25,6 @@ func (r *Reader) Skip(n int, what string) {
 	r.b = r.b[n:]
 }
 
-// Int16 reads an INT16.
 func (r *Reader) Int16(what string) int16 {
 	if len(r.b) < 2 {
 		r.fail("truncated before %s", what)
@@ -36,7 +35,6 @@ func (r *Reader) Int16(what string) int16 {
 	return v
 }
 
-// Int32 reads an INT32.
 func (r *Reader) Int32(what string) int32 {
 	if len(r.b) < 4 {
 		r.fail("truncated before %s", what)
@@ -58,7 +56,6 @@ func (r *Reader) Uvarint(what string) uint32 {
 	return uint32(v)
 }
 
-// SkipTags passes over tagged fields.
 func (r *Reader) SkipTags() {
 	for n := r.Uvarint("the count of tagged fields"); n > 0 && r.err == nil; n-- {
 		r.Uvarint("a tag")

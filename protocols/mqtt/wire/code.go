@@ -6,7 +6,7 @@ import "fmt"
 // SUBACK translate them to and from the return codes of the older versions.
 type Code byte
 
-// The reason codes. Success also means "normal disconnection" and "granted QoS 0".
+// These are the reason codes. Success also means "normal disconnection" and "granted QoS 0".
 const (
 	Success                             Code = 0x00
 	GrantedQoS1                         Code = 0x01
@@ -131,7 +131,6 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Code.String() + ": " + e.Text }
 
-// Errorf returns an *Error.
 func Errorf(code Code, format string, args ...any) error {
 	return &Error{code, fmt.Sprintf(format, args...)}
 }

@@ -2,7 +2,7 @@ package wire
 
 import "slices"
 
-// The connect flags (3.1.2.3).
+// These are the connect flags (3.1.2.3).
 const (
 	connectReserved   = 1 << 0
 	connectCleanStart = 1 << 1
@@ -154,8 +154,8 @@ var returnCodes = []Code{
 	ServerUnavailable, BadUserNameOrPassword, NotAuthorized,
 }
 
-// ReturnCode returns the code that stands for c in a CONNACK before version 5. If there is none,
-// as for a malformed packet, the server closes the connection without a CONNACK.
+// ReturnCode returns the code that corresponds to c in a CONNACK before version 5. If there is
+// none, as for a malformed packet, the server closes the connection without a CONNACK.
 func (c Code) ReturnCode() (code byte, exists bool) {
 	switch c {
 	case Banned, BadAuthenticationMethod:

@@ -5,7 +5,6 @@ import "fmt"
 // Version is the protocol level that CONNECT names.
 type Version byte
 
-// The versions of the protocol.
 const (
 	V31  Version = 3
 	V311 Version = 4
@@ -27,7 +26,7 @@ func (v Version) String() string {
 // Type is the type of a control packet (2.1.2).
 type Type byte
 
-// The packet types, spelled as in the specification.
+// These are the packet types, spelled as in the specification.
 const (
 	CONNECT Type = iota + 1
 	CONNACK
@@ -71,9 +70,9 @@ const (
 	onlyFromServer typeSet = 1<<CONNACK | 1<<SUBACK | 1<<UNSUBACK | 1<<PINGRESP
 )
 
-// The limits of the encoding, in bytes.
+// These are the limits of the encoding, in bytes.
 const (
-	MaxFieldSize  = 1<<16 - 1 // of a string or of binary data
+	MaxFieldSize  = 1<<16 - 1 // applies to a string or to binary data
 	MaxPacketSize = 5 + maxVarint
 )
 
@@ -88,7 +87,7 @@ type Frame struct {
 	body       []byte
 }
 
-// Decoder holds the settings by which the packets of one connection are judged.
+// Decoder holds the settings with which one connection's packets are validated.
 type Decoder struct {
 	// Version is the version that CONNECT named. While it is zero, only CONNECT is accepted.
 	// Once it is set, CONNECT is refused.
@@ -100,7 +99,7 @@ type Decoder struct {
 }
 
 // Split returns the packet at the start of b, and its size. A size over len(b) means that the
-// packet is incomplete: the frame is empty, and the caller needs at least size bytes to go on.
+// packet is incomplete: the frame is empty, and the caller needs at least size bytes to continue.
 func (d Decoder) Split(b []byte) (f Frame, size int, err error) {
 	if len(b) == 0 {
 		return Frame{}, 2, nil
@@ -193,7 +192,8 @@ func beginPacket(b []byte, t Type) (_ []byte, body int) {
 	return append(b, byte(t)<<4|t.flags(), 0), len(b) + 2
 }
 
-// endPacket writes the length into the fixed header, and moves the body if one byte is too few.
+// endPacket writes the length into the fixed header, and moves the body if the length needs more
+// than one byte.
 func endPacket(b []byte, body int) []byte {
 	length := len(b) - body
 	if extra := varintSize(length) - 1; extra > 0 {

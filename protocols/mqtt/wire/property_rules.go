@@ -5,7 +5,7 @@ import "fmt"
 // PropertyID names a property of version 5 (2.2.2.2).
 type PropertyID byte
 
-// The properties. All times are in seconds.
+// These are the properties. All times are in seconds.
 const (
 	PayloadFormat                   PropertyID = 0x01
 	MessageExpiry                   PropertyID = 0x02

@@ -1,6 +1,6 @@
 package wire
 
-// The flags of PUBLISH (3.3.1). The QoS is in the two bits between them.
+// These are the flags of PUBLISH (3.3.1). The QoS is in the two bits between them.
 const (
 	flagRetain = 1 << 0
 	flagDup    = 1 << 3

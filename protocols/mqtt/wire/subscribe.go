@@ -5,14 +5,13 @@ import "bytes"
 // RetainHandling says when a subscription is sent the retained messages (3.8.3.1).
 type RetainHandling byte
 
-// The values of RetainHandling.
 const (
 	SendRetained RetainHandling = iota
 	SendRetainedIfNew
 	SendNoRetained
 )
 
-// The flags in the options of a subscription (3.8.3.1).
+// These are the flags in a subscription's options (3.8.3.1).
 const (
 	optionNoLocal           = 1 << 2
 	optionRetainAsPublished = 1 << 3

@@ -26,7 +26,7 @@ func main() {
 
 // field is one field of a method in Go.
 type field struct {
-	name     string // "" for a reserved one
+	name     string // "" for a reserved field
 	wireType string
 }
 

@@ -8,8 +8,7 @@ type class struct {
 }
 
 // method is one method. Its fields are "name type" in the order of the wire; a name of "_" is a
-// reserved field, which is sent as zero and not looked at. Bits that follow one another share
-// octets.
+// reserved field, which is sent as zero and ignored. Consecutive bits share octets.
 type method struct {
 	id      uint16
 	name    string
