@@ -9,8 +9,8 @@ import (
 	"strconv"
 )
 
-// writeAddresses writes where each protocol is served as a JSON object, like {"amqp":
-// "127.0.0.1:5672", "pid": "4711"}. The file appears whole, when connections are accepted; a
+// writeAddresses writes the address of each protocol to a file as a JSON object, such as {"amqp":
+// "127.0.0.1:5672", "pid": "4711"}. The file appears atomically once connections are accepted. A
 // program that starts a broker on free ports (port 0) waits for it.
 func writeAddresses(name string, addresses map[string]string) error {
 	full := map[string]string{"pid": strconv.Itoa(os.Getpid())}
@@ -24,7 +24,7 @@ func writeAddresses(name string, addresses map[string]string) error {
 	return writeWhole(name, append(text, '\n'))
 }
 
-// writeWhole makes a file that is never seen half written.
+// writeWhole writes a file atomically.
 func writeWhole(name string, text []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+"-*")
 	if err != nil {
@@ -36,7 +36,7 @@ func writeWhole(name string, text []byte) error {
 		err = os.Rename(f.Name(), name)
 	}
 	if err != nil {
-		os.Remove(f.Name()) // it may be left over
+		os.Remove(f.Name()) // the temporary file may still exist
 		return fmt.Errorf("writing %s: %w", name, err)
 	}
 	return nil

@@ -38,8 +38,9 @@ func planKafkaListeners(c *config.Config) (plans []listenerPlan) {
 	return plans
 }
 
-// publishListeners adds the listeners' addresses to the description of this member. The first Kafka
-// listener is also the entry "kafka", even if it has TLS: that entry makes a member a broker.
+// publishListeners adds the listeners' addresses to this member's description. The first Kafka
+// listener is also published as "kafka", even if it uses TLS, because only members with that entry
+// count as Kafka brokers.
 func (g *Gateway) publishListeners(serves map[string]string) {
 	for _, l := range g.listeners {
 		serves[l.name] = g.publishedFor(l)
@@ -54,8 +55,8 @@ func (g *Gateway) publishedFor(l *listener) string {
 	return cmp.Or(l.plan.kafka.Advertise, g.published(l.ln.Addr()))
 }
 
-// checkAdvertisedHost warns if the clients of a TLS listener are sent to a host that the
-// certificate does not name. Their first connection succeeds, so the cause is hard to see there.
+// checkAdvertisedHost warns if a TLS listener advertises a host that its certificate does not
+// cover. Clients cannot easily diagnose that, because their bootstrap connection succeeds.
 func (g *Gateway) checkAdvertisedHost(l *listener) {
 	if l.plan.protocol != "kafka" || g.node == nil && l.plan.kafka.Advertise == "" {
 		return
@@ -67,7 +68,7 @@ func (g *Gateway) checkAdvertisedHost(l *listener) {
 }
 
 // kafkaListenerOf returns the listener that accepted a connection. A wrapper around the connection
-// could carry it, but would hide the socket's vectored writes.
+// could carry the listener, but would hide the socket's vectored writes.
 func (g *Gateway) kafkaListenerOf(conn net.Conn) (found listenerPlan) {
 	local := conn.LocalAddr().(*net.TCPAddr)
 	for _, l := range g.listeners {
@@ -82,8 +83,9 @@ func (g *Gateway) kafkaListenerOf(conn net.Conn) (found listenerPlan) {
 	return found
 }
 
-// brokers returns the nodes of a cluster at the addresses of the listener that the client came by.
-// A node without a listener of that name is given at its first one, with TLS if the client has it.
+// brokers returns the cluster's nodes, with their addresses for the listener that the client
+// connected to. If a node has no listener of that name, its first listener is used, preferring TLS
+// if the client uses TLS.
 func (g *Gateway) brokers(conn net.Conn) []kafka.Broker { return g.asBrokers(g.kafkaMembers(), conn) }
 
 func (g *Gateway) asBrokers(members []cluster.Member, conn net.Conn) (all []kafka.Broker) {
@@ -96,7 +98,6 @@ func (g *Gateway) asBrokers(members []cluster.Member, conn net.Conn) (all []kafk
 	return all
 }
 
-// brokerIDs returns the numbers of the brokers.
 func (g *Gateway) brokerIDs() (ids []int32) {
 	for _, m := range g.kafkaMembers() {
 		ids = append(ids, m.ID)
@@ -104,7 +105,7 @@ func (g *Gateway) brokerIDs() (ids []int32) {
 	return ids
 }
 
-// advertiser returns the function that tells a client the address of a single node.
+// advertiser returns the function that chooses a single node's advertised address for a client.
 func (g *Gateway) advertiser() func(net.Conn) (host string, port int32) {
 	warn := sync.OnceFunc(func() {
 		g.log.Warn("a Kafka client on another machine was told the container's address, which it may not reach: set kafka.advertise")
@@ -112,7 +113,8 @@ func (g *Gateway) advertiser() func(net.Conn) (host string, port int32) {
 	return func(conn net.Conn) (string, int32) {
 		configured, origin := g.kafkaListenerOf(conn).kafka.Advertise, g.bridges.Origin(conn.RemoteAddr())
 		if encrypted, is := conn.(*certs.Conn); is && configured == "" && encrypted.ServerName() != "" {
-			// The client has just verified the certificate for this name, and may not for an IP address.
+			// The client has just verified the certificate for this name. Verification for an IP address
+			// might fail.
 			_, port := split(conn.LocalAddr().String())
 			return encrypted.ServerName(), port
 		}
@@ -123,9 +125,9 @@ func (g *Gateway) advertiser() func(net.Conn) (host string, port int32) {
 	}
 }
 
-// advertise returns the configured address, or else the local address of the client's connection.
-// A client on a container's host gets the published port, because it cannot reach the container's
-// address where the engine is rootless or runs in a virtual machine.
+// advertise returns the configured address, or else the local address of the client's connection. A
+// client on a container's host gets the published port, because it cannot reach the container's
+// address if the container engine is rootless or runs in a virtual machine.
 func advertise(configured string, local net.Addr, origin container.Origin) (host string, port int32) {
 	if configured != "" {
 		return split(configured)

@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// amqpOptions is what the configuration says of AMQP.
+// amqpOptions builds the AMQP server's options from the configuration.
 func amqpOptions(c *config.Config) amqp.Options {
 	return amqp.Options{
 		Node: c.Node, TimeoutClosesChannel: c.Queue.TimeoutAction == "close",
@@ -24,7 +24,7 @@ func amqpOptions(c *config.Config) amqp.Options {
 	}
 }
 
-// amqpFront serves both versions of AMQP. The server for 0-9-1 takes each connection, and hands it
+// amqpFront serves both versions of AMQP. The 0-9-1 server accepts each connection, and hands it
 // over if its protocol header asks for 1.0.
 type amqpFront struct {
 	*amqp.Server
@@ -53,7 +53,6 @@ func (g *Gateway) amqpTraffic() *traffic {
 	}
 }
 
-// newAMQP makes the AMQP front-ends.
 func (g *Gateway) newAMQP() (*amqpFront, error) {
 	o := g.plan.amqp
 	o.Store, o.Router, o.Queues, o.Logins = g.store, g.views.router, g.views.queues, g.views.logins
@@ -80,17 +79,19 @@ func (g *Gateway) newAMQP() (*amqpFront, error) {
 	return &amqpFront{s, v1}, nil
 }
 
-// Drain drains the connections of both versions at the same time.
+// Drain drains the connections of both versions concurrently.
 func (f *amqpFront) Drain(ctx context.Context) error {
 	other := make(chan error)
 	go func() { other <- f.v1.Drain(ctx) }()
 	return errors.Join(f.Server.Drain(ctx), <-other)
 }
 
-// Figures returns the sums of both versions. A session of 1.0 counts as a channel.
+// Figures returns the statistics of both versions, added up. An AMQP 1.0 session counts as a
+// channel.
 func (f *amqpFront) Figures() amqp.Figures { return f.figuresWith(f.v1.Figures()) }
 
-// figuresWith is Figures with one reading of 1.0's, which the caller can subtract again.
+// figuresWith is like Figures, but uses the given AMQP 1.0 statistics, so that the caller can
+// subtract exactly those.
 func (f *amqpFront) figuresWith(v1 amqp10.Figures) amqp.Figures {
 	sum := f.Server.Figures()
 	sum.Connections += v1.Connections

@@ -14,7 +14,7 @@ type anonymousAccess struct {
 	key   string // the setting that controls the access
 }
 
-// isDefault reports whether the operator has left the choice to the broker.
+// isDefault reports whether the operator has left the setting at its default.
 func (a anonymousAccess) isDefault(c *config.Config) bool {
 	return c.Set()[a.key] == "" || a.key == "kafka.anonymous" && c.Kafka.Anonymous == "auto"
 }

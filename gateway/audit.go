@@ -51,7 +51,8 @@ func (g *Gateway) asTask(ctx context.Context, name string) context.Context {
 	return audit.Trail{Log: g.audit, Actor: audit.Actor{User: name, Protocol: audit.Broker}}.Attach(ctx)
 }
 
-// trailOf returns the audit trail of a request. user may be the setting whose secret it has sent.
+// trailOf returns the audit trail of a request. If the request authenticated with a secret, user is
+// the name of that setting.
 func (g *Gateway) trailOf(r *http.Request, user string) audit.Trail {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
 	return audit.Trail{Log: g.audit, Actor: audit.Actor{User: user, Address: host, Protocol: audit.HTTP}}

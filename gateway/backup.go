@@ -11,10 +11,11 @@ import (
 )
 
 const (
-	// StaleHeader says why a backup may lack messages that other nodes have confirmed.
+	// StaleHeader is the response header that explains why a backup may lack messages that other nodes
+	// have confirmed.
 	StaleHeader = "Polylog-Stale"
-	// BackupStall is how long either side of a backup waits for the other. While a backup lasts, the
-	// log keeps the files that it would otherwise remove.
+	// BackupStall is how long either side of a backup waits for the other. The timeout matters because
+	// the log cannot remove old files during a backup.
 	BackupStall = 2 * time.Minute
 	// backupCatchUp is how long a backup waits for the replicated log. It is long enough for an
 	// election.
@@ -29,17 +30,17 @@ func (g *Gateway) serveBackup(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(StaleHeader, err.Error())
 	}
 	snapshot, err := g.store.Snapshot(r.Context())
-	g.trailOf(r, "http.secret").Record(audit.Event{Action: "backup"}, err) // an aborted download has data too
+	g.trailOf(r, "http.secret").Record(audit.Event{Action: "backup"}, err) // even an aborted download has exposed data
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	defer snapshot.Close() // it only releases files
+	defer snapshot.Close() // Close only unpins files
 	g.outdateBackup(r.Context())
 	w.Header().Set("Content-Type", "application/x-tar")
 	if err := snapshot.WriteArchive(stallWriter{w}); err != nil {
 		g.log.Warn("a backup was aborted", zap.String("client", r.RemoteAddr), zap.Error(err))
-		panic(http.ErrAbortHandler) // the client must not see a regular end
+		panic(http.ErrAbortHandler) // the client must not mistake this for a complete response
 	}
 	g.log.Info("a backup was sent", zap.String("client", r.RemoteAddr), zap.Int("files", len(snapshot.Files)))
 }

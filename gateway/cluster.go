@@ -42,7 +42,7 @@ func startPeer(o Options) (*cluster.Peer, error) {
 	return peer, withDirectoryAdvice(dir, err)
 }
 
-// membershipError means that this node's membership has ended, and that it can join again.
+// membershipError means that this node's membership has ended, and that the node can rejoin.
 type membershipError struct{ err error }
 
 func (e *membershipError) Error() string {
@@ -50,7 +50,7 @@ func (e *membershipError) Error() string {
 }
 func (e *membershipError) Unwrap() error { return e.err }
 
-// clusterOptions is what the configuration says of the cluster.
+// clusterOptions builds the cluster's options from the configuration.
 func clusterOptions(c *config.Config) cluster.Options {
 	k := &c.Cluster
 	dir, err := filepath.Abs(c.Data)
@@ -64,10 +64,10 @@ func clusterOptions(c *config.Config) cluster.Options {
 	}
 }
 
-// joinCluster opens the log as a node of the cluster, and makes this process a member. Sockets are
-// open already, so that their addresses can be told.
+// joinCluster opens the log as a node of the cluster, and makes this process a member. The
+// listening sockets must already be open, because the join announces their addresses.
 func (g *Gateway) joinCluster(ctx context.Context) error {
-	if fault := g.opts.peer.Fault(); fault != nil { // it waits here, where HTTP tells why
+	if fault := g.opts.peer.Fault(); fault != nil { // wait here, where the HTTP server can report the cause
 		return errors.Join(fault, g.opts.peer.AwaitRoom(ctx))
 	}
 	dir, err := filepath.Abs(g.plan.store.Dir)
@@ -100,12 +100,12 @@ func (g *Gateway) joinCluster(ctx context.Context) error {
 	}
 	_, err = g.node.Join(ctx, m)
 	g.now = g.node.Now
-	g.settling.Store(len(g.opts.Config.Cluster.NATS) == 0) // no node holds a copy of an external NATS
+	g.settling.Store(len(g.opts.Config.Cluster.NATS) == 0) // with external NATS, no node holds a replica
 	return err
 }
 
-// published is how others than this machine reach a socket: a socket on all addresses is reached
-// where the other nodes reach this one.
+// published returns the address at which other machines reach a socket. For a socket on all
+// interfaces, that is the host at which the other nodes reach this node.
 func (g *Gateway) published(a net.Addr) string {
 	host, port, err := net.SplitHostPort(a.String())
 	if err != nil {
@@ -125,7 +125,7 @@ func (g *Gateway) published(a net.Addr) string {
 	return net.JoinHostPort(host, port)
 }
 
-// brokerID is this node's number among them.
+// brokerID returns this node's Kafka broker id.
 func (g *Gateway) brokerID() int32 {
 	for _, m := range g.node.Members() {
 		if m.Name == g.opts.Config.Node {
@@ -135,7 +135,7 @@ func (g *Gateway) brokerID() int32 {
 	return 0
 }
 
-// isOver reports whether this node's part in the cluster has ended by itself.
+// isOver reports whether this node's cluster membership has ended unexpectedly.
 func (g *Gateway) isOver() bool {
 	if g.node == nil {
 		return false
@@ -148,19 +148,19 @@ func (g *Gateway) isOver() bool {
 	}
 }
 
-// leads reports whether this node does what one node does for all.
+// leads reports whether this node runs the cluster-wide maintenance tasks.
 func (g *Gateway) leads() bool { return g.node == nil || g.node.Leads() }
 
 const (
-	reapEvery  = 5 * time.Second // though nothing seems to have changed
-	idleLeader = time.Second     // between two looks whether this node leads now
+	reapEvery  = 5 * time.Second // interval of the checks for failed nodes when no change was signalled
+	idleLeader = time.Second     // interval at which a follower checks whether it has become the leader
 )
 
-// canLead reports whether this node leads, and can commit.
+// canLead reports whether this node is the leader and can commit.
 func (g *Gateway) canLead() bool { return g.leads() && g.store.Available() == nil }
 
-// ifLeading makes a round that only the leader does. Another node calls rest in its place, which
-// may be nil.
+// ifLeading wraps a round so that only the leader runs it. Other nodes call rest instead, which may
+// be nil.
 func (g *Gateway) ifLeading(round round, rest func()) round {
 	return func(ctx context.Context) (time.Duration, error) {
 		if !g.canLead() {
@@ -173,9 +173,9 @@ func (g *Gateway) ifLeading(round round, rest func()) round {
 	}
 }
 
-// mindMembers reacts to changes of the members: groups move to the live nodes, and the leader
-// requeues the messages that lost nodes held. Each job has its own goroutine, because one may wait
-// for the replicated log while the other must not.
+// mindMembers reacts to membership changes: groups move to the live nodes, and the leader requeues
+// the messages that failed nodes held. Each job has its own goroutine, because one may wait for the
+// replicated log while the other must not.
 func (g *Gateway) mindMembers(ctx context.Context) {
 	reap := make(chan struct{}, 1)
 	g.loops.Go(func() { g.reapWhen(ctx, reap) })
@@ -197,7 +197,7 @@ func (g *Gateway) mindMembers(ctx context.Context) {
 	}
 }
 
-// reapWhen brings back what nodes held that are gone, when it is told to, and now and then.
+// reapWhen requeues the messages that failed nodes held, when signalled and also periodically.
 func (g *Gateway) reapWhen(ctx context.Context, told <-chan struct{}) {
 	t := time.NewTicker(reapEvery)
 	defer t.Stop()
@@ -217,11 +217,11 @@ func (g *Gateway) reapWhen(ctx context.Context, told <-chan struct{}) {
 	}
 }
 
-// suspendEvery is the pause between two looks for silent nodes. It is that of the heartbeats, so an
-// idle node does not wake for it.
+// suspendEvery is the interval between checks for silent nodes. It equals the heartbeat interval,
+// so that an idle node does not wake up more often.
 const suspendEvery = 250 * time.Millisecond
 
-// suspendSilent ends the dealing of messages to nodes that may be dead. Every node does so, because
+// suspendSilent stops dispatching messages to nodes that may be dead. Every node does so, because
 // the leader may be the dead one.
 func (g *Gateway) suspendSilent(ctx context.Context) error {
 	if g.store.Available() != nil {
@@ -241,14 +241,14 @@ func (g *Gateway) clusterHandler() http.Handler {
 		w.Header().Set("Content-Type", "application/json")
 		e := json.NewEncoder(w)
 		e.SetIndent("", "  ")
-		e.Encode(g.node.Status(r.Context())) // the client is gone
+		e.Encode(g.node.Status(r.Context())) // it fails only if the client is gone
 	})
 	mux.HandleFunc("GET /cluster/hash", func(w http.ResponseWriter, _ *http.Request) {
-		// Nodes that have applied the same entries of the replicated log have the same hash. It
-		// costs a walk over all keys and shards.
+		// Nodes that have applied the same entries of the replicated log have the same hash. Computing
+		// the hash reads all keys and shards.
 		seq, hash := g.store.Hash()
 		w.Header().Set("Content-Type", "application/json")
-		fmt.Fprintf(w, "{\"seq\": %d, \"hash\": \"%016x\"}\n", seq, hash) // the client is gone
+		fmt.Fprintf(w, "{\"seq\": %d, \"hash\": \"%016x\"}\n", seq, hash) // it fails only if the client is gone
 	})
 	mux.HandleFunc("DELETE /cluster/{node}", func(w http.ResponseWriter, r *http.Request) {
 		trail := g.trailOf(r, "cluster.secret")
@@ -276,7 +276,7 @@ func (g *Gateway) clusterHandler() http.Handler {
 		if why == nil && !g.opened.Load() {
 			why = errors.New("this node is starting and has not joined the cluster yet")
 		}
-		if why != nil { // Waiting may tell the operator how to fix it
+		if why != nil { // the text of Waiting may tell the operator how to fix the problem
 			http.Error(w, why.Error()+"\n"+g.opts.peer.Waiting(), http.StatusServiceUnavailable)
 			return
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 )
 
-// serveCommand answers and logs an operator's calls while the node serves clients. A call needs
-// http.secret, or a login.
+// serveCommand serves and logs an operator's requests while the node serves clients. A request
+// needs http.secret or a login.
 func (g *Gateway) serveCommand(w http.ResponseWriter, r *http.Request) {
 	caller, err := g.callerOf(r)
 	if err == nil {
@@ -31,7 +31,7 @@ func (g *Gateway) serveCommand(w http.ResponseWriter, r *http.Request) {
 	polylog.ServeCommand(g.stats, caller, w, r.WithContext(g.trailOf(r, caller.Name()).Attach(r.Context())))
 }
 
-// callerOf checks the secret or the login of a command.
+// callerOf authenticates a command by its secret or its login.
 func (g *Gateway) callerOf(r *http.Request) (c httpcall.Caller, err error) {
 	secret := g.opts.Config.HTTP.Secret
 	_, _, hasPassword := r.BasicAuth()

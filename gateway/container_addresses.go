@@ -9,16 +9,17 @@ import (
 	"github.com/polylog-broker/polylog/gateway/container"
 )
 
-// guessPlan says what a broker in a container may conclude from a client's address.
+// guessPlan says which clients a broker in a container treats as local, based on their address.
 type guessPlan struct {
 	enabled   bool
-	guest     bool // the default user may come from the host and from neighboring containers
-	anonymous bool // MQTT clients without a user name may come from there
+	guest     bool // the default user may connect from the host and from neighboring containers
+	anonymous bool // MQTT clients without a user name may connect from those addresses too
 }
 
-// planGuess lets every setting win. An operator who has set users wants passwords for MQTT too.
-// An address that a proxy names may belong to a bridge of another machine, so it proves nothing.
-// If the replaced broker required a login, guest's well-known password must not satisfy it.
+// planGuess decides which container addresses count as local. Explicit settings take precedence. If
+// the operator has configured users, MQTT requires passwords too. An address reported by a proxy is
+// never trusted, because it may belong to another machine's bridge. If the replaced broker required
+// a login, guest's well-known password must not satisfy it.
 func planGuess(c *config.Config) guessPlan {
 	set := c.Set()
 	guest := c.Container.Guess && set["users"] == "" && len(c.Proxy.From) == 0 && oldLoginSource(c) == "" && !c.OldImage.IsRestricted
@@ -27,8 +28,8 @@ func planGuess(c *config.Config) guessPlan {
 	return guessPlan{enabled: c.Container.Guess, guest: guest && !hasFiles, anonymous: guest && set["mqtt.anonymous"] == ""}
 }
 
-// discoverBridges looks at the container's network, if that is wanted, and logs what follows from
-// it.
+// discoverBridges inspects the container's network, if that is enabled, and logs which clients
+// count as local.
 func (g *Gateway) discoverBridges() {
 	if !g.plan.guess.enabled {
 		return
@@ -43,7 +44,8 @@ func (g *Gateway) discoverBridges() {
 	}
 }
 
-// nearIf returns the test for clients that count as local beside those on the loopback, or nil.
+// nearIf returns the predicate for clients that count as local in addition to loopback clients, or
+// nil.
 func (g *Gateway) nearIf(allowed bool) func(net.Addr) bool {
 	if !allowed {
 		return nil
@@ -51,7 +53,7 @@ func (g *Gateway) nearIf(allowed bool) func(net.Addr) bool {
 	return func(remote net.Addr) bool { return g.bridges.IsNear(remote) && !g.lacksOldFiles.Load() }
 }
 
-// nearAnonymousIf is nearIf for clients without a login.
+// nearAnonymousIf is like nearIf, for clients without a login.
 func (g *Gateway) nearAnonymousIf(allowed bool) func(net.Addr) bool {
 	near := g.nearIf(allowed)
 	if near == nil {

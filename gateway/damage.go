@@ -9,9 +9,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// healthOrDamage is the answer of /healthz. Damage does not make a single node unready, because it
-// still serves all other messages. A member of a cluster heals by itself, and a restart would only
-// disturb that.
+// healthOrDamage returns the result of /healthz. Corruption does not make a single node unready,
+// because the node still serves all other messages. A cluster member repairs itself, and a restart
+// would only interrupt the repair.
 func (g *Gateway) healthOrDamage() error {
 	if err := g.health(); err != nil || !g.opened.Load() || g.node != nil {
 		return err
@@ -22,8 +22,8 @@ func (g *Gateway) healthOrDamage() error {
 	return nil
 }
 
-// viewsError returns why the views could not be opened. If damage is the cause, a member of a
-// cluster first waits until it has healed its log or has decided to replace it, and starts again.
+// viewsError returns why the views could not be opened. If corruption is the cause, a cluster
+// member first waits until it has repaired its log or has decided to replace it, and then restarts.
 func (g *Gateway) viewsError(ctx context.Context, err error) error {
 	switch {
 	case !errtype.Is[*logstore.CorruptError](err):

@@ -13,16 +13,18 @@ import (
 )
 
 const (
-	// definitionsAuthor is who the log says has made the changes of the setting definitions.
+	// definitionsAuthor is the author that is logged for changes from the file in the setting
+	// "definitions".
 	definitionsAuthor = "the setting definitions"
-	// definitionsRetry is the pause before a node of a cluster tries the import again.
+	// definitionsRetry is the delay before a cluster node retries the import.
 	definitionsRetry = time.Second
 )
 
-// loadDefinitions imports the file of the setting definitions, before clients are served. A node of
-// a cluster that cannot finish now goes on in the background: the import needs all members to have
-// joined and to be upgraded, and they may be waiting for this node to become ready. So does a
-// node at a full disk or a quota, because only its clients can make room.
+// loadDefinitions imports the file in the setting "definitions" before clients are served. If a
+// cluster node cannot finish now, it continues in the background: the import needs all members to
+// have joined and upgraded, and they may be waiting for this node to become ready. The import also
+// continues in the background at a full disk or a quota, because only the node's clients can free
+// space.
 func (g *Gateway) loadDefinitions(ctx, loops context.Context) error {
 	file := g.opts.Config.Definitions
 	if file == "" {

@@ -19,8 +19,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// withDirectoryAdvice adds the remedy to an error that says that the data directory cannot be used.
-// It returns other errors as they are.
+// withDirectoryAdvice adds the remedy to an error about an unusable data directory. It returns
+// other errors unchanged.
 func withDirectoryAdvice(dir string, err error) error {
 	const another = "name another directory with --data"
 	switch {
@@ -31,7 +31,7 @@ func withDirectoryAdvice(dir string, err error) error {
 	case errors.Is(err, fs.ErrPermission):
 		remedy := "make that user the owner of " + dir + " and its files"
 		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-			// An existing directory gets no command to paste: it may be one of the system's.
+			// Suggest no command for an existing directory, because it may be a system directory.
 			quoted := "'" + strings.ReplaceAll(dir, "'", `'\''`) + "'"
 			remedy = fmt.Sprintf("create it with: sudo install -d -m 700 -o %d %s", os.Geteuid(), quoted)
 		}
@@ -41,12 +41,13 @@ func withDirectoryAdvice(dir string, err error) error {
 	return err
 }
 
-// lockedError names the process that has the data directory, as a node of a cluster or alone.
+// lockedError returns an error that names the process that holds the data directory's lock.
 func lockedError(dir string) error {
 	return &LockedError{dir, cmp.Or(lockHolder(cluster.OrderDir(dir)), lockHolder(dir))}
 }
 
-// detach takes a cluster's log out of its order, before a single node writes to it.
+// detach disconnects a cluster node's log from its replicated log, before a single node writes to
+// it.
 func (g *Gateway) detach(ctx context.Context, dir string) error {
 	if !g.opts.Config.Cluster.ServeAlone && cluster.IsAttached(g.store) {
 		return fmt.Errorf("the log in %s belongs to a cluster, and a standalone broker would not replicate its "+
@@ -65,15 +66,16 @@ func (g *Gateway) detach(ctx context.Context, dir string) error {
 	return nil
 }
 
-// These bound the search below a data directory, which may be the root of a large tree.
+// These constants limit the search below a data directory, which may be the root of a large tree.
 const (
 	searchDepth   = 4
 	searchFolders = 500
-	searchEntries = 1000 // of each folder
+	searchEntries = 1000 // per folder
 )
 
-// checkNotAboveALog refuses to begin an empty log above a backup. `cp -R` puts a backup too deep if
-// the data directory exists. Any other log there may be another broker's, and is only named.
+// checkNotAboveALog refuses to create an empty log in a directory that contains a backup. `cp -R`
+// copies a backup one level too deep if the data directory exists. Any other log below the
+// directory may be another broker's, so it is only mentioned.
 func checkNotAboveALog(dir string, log *zap.Logger) error {
 	if logstore.CheckHoldsLog(dir) == nil {
 		return nil
@@ -88,7 +90,7 @@ func checkNotAboveALog(dir string, log *zap.Logger) error {
 	return nil
 }
 
-// logsBelow returns the folders with a log, the nearest first.
+// logsBelow returns the subfolders that hold a log, nearest first.
 func logsBelow(dir string) (logs []string) {
 	level, left := []string{dir}, searchFolders
 	for range searchDepth {
@@ -111,14 +113,15 @@ func logsBelow(dir string) (logs []string) {
 	return logs
 }
 
-// foldersIn leaves out links, and what a node has set aside.
+// foldersIn lists a directory's subfolders, except symbolic links and folders that a node has set
+// aside.
 func foldersIn(dir string) (folders []string) {
 	d, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
 		return nil // the log reports a data directory that cannot be read
 	}
 	defer d.Close()                        // nothing was written
-	entries, _ := d.ReadDir(searchEntries) // it returns those before an error
+	entries, _ := d.ReadDir(searchEntries) // ReadDir returns the entries that it read before an error
 	for _, e := range entries {
 		if e.IsDir() && !strings.HasPrefix(e.Name(), datadir.AsidePrefix) {
 			folders = append(folders, filepath.Join(dir, e.Name()))

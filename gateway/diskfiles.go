@@ -13,24 +13,26 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// measuredFilesMax bounds the time of a measurement if the data directory holds a foreign tree.
+// measuredFilesMax limits how long a measurement takes if the data directory holds many unrelated
+// files.
 const measuredFilesMax = 200_000
 
 func (g *Gateway) diskFiles() *stats.DiskFiles {
 	c, log := g.opts.Config, g.store.Stats()
 	f := measureDirectory(c.Data)
-	f.Size, _ = vfs.DiskSize(c.Data) // 0 stands for unknown
+	f.Size, _ = vfs.DiskSize(c.Data) // 0 means unknown
 	f.Written, f.SealedLive, f.OpenMax = log.CopyBytes-log.CheckpointBytes, log.LiveBytes, c.Storage.SegmentBytes
 	f.IsFull = log.DiskFull && g.node == nil // in a cluster, it may be another node's disk
 	return f
 }
 
-// measureDirectory sums the disk space of the files, by their names in
-// docs/internals/log-format.md.
+// measureDirectory sums the disk space of the files by kind. See docs/internals/log-format.md for
+// their names.
 func measureDirectory(dir string) *stats.DiskFiles {
 	f, linked, files := new(stats.DiskFiles), map[uint64]bool{}, 0
-	// A file that goes away meanwhile takes no space, so errors are passed over. The walk comes to
-	// the segments first, so a segment counts as one although the replicated log has a link to it.
+	// Errors are ignored, because a file that is deleted meanwhile takes no space. The walk visits the
+	// segments first, so a segment counts as a segment even if the replicated log has a hard link to
+	// it.
 	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
 		if files++; files > measuredFilesMax {
 			return fs.SkipAll
@@ -55,7 +57,8 @@ func measureDirectory(dir string) *stats.DiskFiles {
 	return f
 }
 
-// partOf returns the sum to which a file belongs. Its name is relative to the data directory.
+// partOf returns the total that a file counts toward. The file's name is relative to the data
+// directory.
 func partOf(f *stats.DiskFiles, name string) *int64 {
 	top, _, isNested := strings.Cut(name, "/")
 	switch order := cluster.OrderDir(""); {

@@ -12,14 +12,15 @@ import (
 )
 
 const (
-	// drainAfterFailure is how long clients get when the log has failed: nothing can be confirmed any
-	// more, so there is only the farewell to be said.
+	// drainAfterFailure is how long clients get to disconnect after the log has failed. It is short,
+	// because nothing can be confirmed any more.
 	drainAfterFailure = time.Second
-	// lingering is how long connections that were cut off may take to notice.
+	// lingering is how long a connection's goroutines may take to exit after it was closed by force.
 	lingering = 5 * time.Second
 )
 
-// drain brings clients to an end and closes everything. ctx bounds nothing; the configuration does.
+// drain disconnects the clients and closes everything. The configuration limits how long that
+// takes; ctx does not.
 func (g *Gateway) drain(ctx context.Context, failed bool) error {
 	began := g.now()
 	g.accepting.Store(false)
@@ -44,7 +45,7 @@ func (g *Gateway) drain(ctx context.Context, failed bool) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("the broker is stopping and shutdown.timeout has passed"))
 	defer cancel()
 	go g.cancelWithoutMajority(ctx, cancel)
-	g.views.groups.Close() // members that wait for others would hold up the end
+	g.views.groups.Close() // members that wait for a rebalance would delay the shutdown
 	var wg sync.WaitGroup
 	if !failed {
 		wg.Go(func() { g.flushPeers(ctx) })
@@ -68,9 +69,9 @@ func (g *Gateway) drain(ctx context.Context, failed bool) error {
 	return err
 }
 
-// cancelWithoutMajority cuts a drain short when the cluster takes no writes. Connections would wait
-// for their requeues until shutdown.timeout, as on the last node of a cluster that is being
-// stopped.
+// cancelWithoutMajority cancels a drain when the cluster rejects writes. Otherwise connections
+// would wait for their requeues until shutdown.timeout, for example on the last node of a cluster
+// that is being stopped.
 func (g *Gateway) cancelWithoutMajority(ctx context.Context, cancel context.CancelFunc) {
 	for {
 		select {
@@ -84,8 +85,8 @@ func (g *Gateway) cancelWithoutMajority(ctx context.Context, cancel context.Canc
 	}
 }
 
-// cutConnections cuts off the connections of all protocols at once. The end of one connection may
-// wait for a disk that hangs, and the other clients must learn meanwhile to go to another node.
+// cutConnections closes the connections of all protocols concurrently. Closing one connection may
+// block on a hung disk, and the other clients must meanwhile be able to fail over.
 func (g *Gateway) cutConnections() {
 	closeSessions := sync.OnceFunc(func() {
 		if v := g.views; v != nil && v.sessions != nil {
@@ -98,17 +99,17 @@ func (g *Gateway) cutConnections() {
 	for _, f := range g.fronts {
 		wg.Go(func() {
 			if f.usesSessions {
-				closeSessions() // first, so that no MQTT connection goes on waiting for the log
+				closeSessions() // this comes first, so that no MQTT connection keeps waiting for the log
 			}
-			f.Drain(cut) // its error says that it has cut connections off
+			f.Drain(cut) // its error only reports that connections were closed by force
 		})
 	}
 	closeSessions()
 	wg.Wait()
 }
 
-// Close ends what New and Run began and closes the log. Clients are not told. It returns what the
-// log says of its end.
+// Close stops everything that New and Run started, without notifying clients, and closes the log.
+// It returns the error from closing the log.
 func (g *Gateway) Close() error {
 	g.accepting.Store(false)
 	g.stopLoops()
@@ -163,7 +164,7 @@ func (g *Gateway) Close() error {
 	if g.registry.server != nil {
 		g.registry.server.Close(ctx)
 	}
-	if g.admin != nil { // last, so that one can see the end
+	if g.admin != nil { // this comes last, so that operators can watch the shutdown
 		g.admin.Close(ctx)
 	}
 	for _, ln := range g.httpSockets() {
@@ -174,7 +175,7 @@ func (g *Gateway) Close() error {
 	return err
 }
 
-// forgetAddresses takes away the file of addresses: nobody is to come any more.
+// forgetAddresses removes the address file, so that no more clients are sent to this broker.
 func (g *Gateway) forgetAddresses() {
 	if g.opts.AddressesFile == "" {
 		return

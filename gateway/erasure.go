@@ -19,8 +19,8 @@ func (g *Gateway) findOverdueErasure(l *problemList) {
 	}
 }
 
-// orphanSearches is how often per storage.erase_after the leader searches the delayed records. That
-// leaves most of the period to the log.
+// orphanSearches is how many times per storage.erase_after the leader searches the delayed records.
+// That leaves most of the period for the log to erase them.
 const orphanSearches = 12
 
 // removeDelayedOrphans deletes the delayed Kafka records of deleted topics. They are found by

@@ -10,31 +10,30 @@ import (
 )
 
 const (
-	// filesBeside is how many files and sockets a process has open at the most beside clients'
-	// connections and sealed segments: those that the log writes and reads at the moment, listeners,
-	// what the runtime needs, and HTTP.
+	// filesBeside is the maximum number of open files and sockets apart from client connections and
+	// sealed segments. It covers the log's active files, the listeners, the Go runtime and HTTP.
 	filesBeside = 64 + admin.ConnectionsMax
-	// connectionsLeast is with how few connections a broker still makes sense.
+	// connectionsLeast is the lowest connection limit with which the broker starts.
 	connectionsLeast = 16
 )
 
-// connectionsMax is how many connections there may be, of all protocols. It is what the
-// configuration says, or less if the operating system lets the process open too few files for that:
-// clients must never take those that the log needs, since a log that cannot open its next file has
-// failed.
+// connectionsMax returns the connection limit for all protocols together. That is the configured
+// limit, or less if the open file limit is too low. Clients must never use up the file descriptors
+// that the log needs, because the log fails if it cannot open its next file.
 func (g *Gateway) connectionsMax() (int64, error) {
 	want := g.plan.most
 	var may unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &may); err != nil {
-		return want, nil // nobody says that there is a limit
+		return want, nil // no open file limit is known
 	}
 	return connectionsWithin(want, uint64(may.Cur), g.plan.store.OpenFiles, g.log)
 }
 
-// httpConnections is how many connections HTTP may have where the limit on open files allows it.
+// httpConnections is the HTTP connection limit, if the open file limit allows it.
 const httpConnections = 1024
 
-// httpConnectionsMax takes the files that clients leave over, and at least those of filesBeside.
+// httpConnectionsMax returns the HTTP connection limit: the file descriptors that clients leave
+// unused, but at least HTTP's share of filesBeside.
 func (g *Gateway) httpConnectionsMax() int {
 	var may unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &may); err != nil {

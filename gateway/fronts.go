@@ -2,7 +2,7 @@ package gateway
 
 import "github.com/polylog-broker/polylog/gateway/metrics"
 
-// makeFronts makes the front-ends that are to be served.
+// makeFronts creates the enabled front-ends.
 func (g *Gateway) makeFronts() (err error) {
 	for _, l := range g.listeners {
 		p := protocolNamed(l.plan.protocol)
@@ -21,7 +21,7 @@ func (g *Gateway) makeFronts() (err error) {
 	return nil
 }
 
-// snapshot reads all figures.
+// snapshot collects all statistics for the metrics.
 func (g *Gateway) snapshot() *metrics.Snapshot {
 	problems := g.problems()
 	s := &metrics.Snapshot{

@@ -37,8 +37,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// EndObserver is told how messages end, as topic.Options.OnEnd is. It is an interface because
-// programs may compare Options, which a field with a function would forbid.
+// EndObserver is notified of each message's final outcome, like topic.Options.OnEnd. It is an
+// interface because programs may compare Options, which a function field would prevent.
 type EndObserver interface {
 	Ended(*topic.Topic, topic.EndCount)
 }
@@ -48,20 +48,21 @@ type Options struct {
 	Config  *config.Config
 	Version string
 	Log     *zap.Logger
-	// AddressesFile is where the addresses are written once connections are accepted (see
-	// addresses.go). Empty: nowhere.
+	// AddressesFile is the file to which the addresses are written once connections are accepted (see
+	// addresses.go). If it is empty, no file is written.
 	AddressesFile string
-	// NotifySocket is where systemd waits to hear that the broker is ready. Empty: nowhere.
+	// NotifySocket is the socket on which systemd expects the readiness notification. If it is empty,
+	// none is sent.
 	NotifySocket string
 	// Ends may be nil.
 	Ends EndObserver
 
-	fs      vfs.FS        // of the log; nil is the operating system's
-	watched vfs.FS        // of storage.disk_timeout; nil is the operating system's
-	peer    *cluster.Peer // nil: this node is alone
-	certs   *certificates // nil: the Gateway opens its own
-	fault   error         // why this node of a cluster starts again, if its disk is the reason
-	served  *atomic.Bool  // this process has been ready; nil outside Serve
+	fs      vfs.FS        // the log's file system; nil means the operating system's
+	watched vfs.FS        // the file system that storage.disk_timeout applies to; nil means the operating system's
+	peer    *cluster.Peer // nil on a single node
+	certs   *certificates // if nil, the Gateway loads its own certificates
+	fault   error         // the disk fault because of which this cluster node restarts, if any
+	served  *atomic.Bool  // whether this process has ever been ready; nil outside Serve
 }
 
 // Gateway is a broker process.
@@ -74,18 +75,18 @@ type Gateway struct {
 	audit *audit.Log
 
 	store     *logstore.Store
-	node      *cluster.Node // nil: this node is alone
-	disk      *vfs.Watchdog // of a node that is alone
+	node      *cluster.Node // nil on a single node
+	disk      *vfs.Watchdog // set only on a single node
 	views     *views
 	tier      *tiering          // nil without tier.url
-	bridges   container.Bridges // nil: nothing is guessed about clients
+	bridges   container.Bridges // nil if no container addresses count as local
 	listeners []*listener
 	fronts    []front
-	amqp      *amqpFront      // nil if it is off
-	kafka     *kafka.Server   // nil if it is off
-	mqtt      *mqtt.Server    // nil if it is off
-	stomp     *stomp.Server   // nil if it is off
-	clients   stream.Registry // of all front-ends
+	amqp      *amqpFront      // nil if AMQP is disabled
+	kafka     *kafka.Server   // nil if AMQP is disabled
+	mqtt      *mqtt.Server    // nil if AMQP is disabled
+	stomp     *stomp.Server   // nil if AMQP is disabled
+	clients   stream.Registry // the clients of all front-ends
 	httpLn    net.Listener
 	httpsLn   net.Listener
 	certs     *certificates
@@ -97,7 +98,7 @@ type Gateway struct {
 	registry  registry
 
 	began     time.Time
-	opened    atomic.Bool // log and views are there
+	opened    atomic.Bool // the log and the views are open
 	accepting atomic.Bool
 	settling  atomic.Bool // see settle
 	isSealed  atomic.Bool // clients and links have ended before a final snapshot
@@ -106,27 +107,27 @@ type Gateway struct {
 	incidents  recentIncidents
 	surveyed   atomic.Pointer[[]stats.Problem] // nil before the first survey
 	surveyCost tick.Cost
-	surveying  sync.Mutex // keeps an earlier survey from replacing the result of a later one
+	surveying  sync.Mutex // keeps an earlier scan for problems from overwriting the result of a later one
 
 	priorityWarned warnedQueues
 	logged         loggedProblems
 
 	localLoginLogged atomic.Bool             // see findLocalLogins
 	importFailures   atomic.Pointer[[]error] // see importOldImage
-	lacksOldFiles    atomic.Bool             // a discovered file is not imported, or not yet
+	lacksOldFiles    atomic.Bool             // a discovered file has not been imported
 
-	loops     sync.WaitGroup // of maintain.go
+	loops     sync.WaitGroup // the goroutines that maintain.go starts
 	stopLoops context.CancelFunc
 }
 
-// front is a front-end under its protocol's name.
+// front is a front-end with its protocol's name.
 type front struct {
 	protocol string
 	frontEnd
 	usesSessions bool
 }
 
-// New opens the log, the views and the sockets. After it Run must be called, or Close.
+// New opens the log, the views and the sockets. The caller must then call Run or Close.
 func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	g := &Gateway{opts: o, plan: newPlan(o.Config), log: o.Log, now: time.Now, began: time.Now(), stopLoops: func() {}}
 	g.all, g.audit = &slots{}, audit.NewLog(g.writeAudit)
@@ -151,7 +152,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	if err := g.useBucket(); err != nil {
 		return nil, err
 	}
-	if dir := g.plan.store.Dir; !standby.IsStandby(dir) { // a promotion knows its snapshot's time
+	if dir := g.plan.store.Dir; !standby.IsStandby(dir) { // a promoted standby uses its snapshot's time instead
 		dateRestore(g.log, dir, restored.LastWrite(dir))
 	}
 	if err := restored.NoteAbsence(g.plan.store.Dir, g.now()); err != nil {
@@ -161,13 +162,13 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 		err = g.openStore(ctx)
 	} else if err = g.openSockets(); err == nil {
 		g.refuseClients()
-		g.serveHTTP() // it may take long until enough nodes are there, and one wants to see why
+		g.serveHTTP() // waiting for enough nodes may take long, and operators want to see why
 		err = g.joinCluster(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
-	g.forgetAddresses() // of a process before this one that could not
+	g.forgetAddresses() // an earlier process may have left the file behind
 	if err := g.openViews(ctx); err != nil {
 		return nil, g.viewsError(ctx, err)
 	}
@@ -186,7 +187,7 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	return g, nil
 }
 
-// serveHTTP starts to answer on the administration listener.
+// serveHTTP starts serving the administration listener.
 func (g *Gateway) serveHTTP() {
 	g.serveRegistry()
 	if first := cmp.Or(g.httpLn, g.httpsLn); first != nil {
@@ -203,7 +204,7 @@ func (g *Gateway) serveHTTP() {
 	}
 }
 
-// metricsHandler serves the figures once there are any.
+// metricsHandler serves the metrics once the log and the views are open.
 func (g *Gateway) metricsHandler() http.Handler {
 	h := metrics.Handler(g.snapshot)
 	h.(stompReader).ReadSTOMP(g.stompFigures)
@@ -216,10 +217,10 @@ func (g *Gateway) metricsHandler() http.Handler {
 	})
 }
 
-// LockedError means that another process has the data directory.
+// LockedError means that another process has locked the data directory.
 type LockedError struct {
 	Dir string
-	PID int // of that process; 0 if it is not known
+	PID int // the process that holds the lock, or 0 if unknown
 }
 
 func (e *LockedError) Error() string {
@@ -230,7 +231,6 @@ func (e *LockedError) Error() string {
 	return fmt.Sprintf("the data directory %s is in use by %s: stop that process, or name another directory with --data", e.Dir, by)
 }
 
-// openStore opens the log.
 func (g *Gateway) openStore(ctx context.Context) error {
 	dir, err := filepath.Abs(g.plan.store.Dir)
 	if err != nil {
@@ -255,7 +255,7 @@ func (g *Gateway) openStore(ctx context.Context) error {
 	return g.recordRestore(ctx, s)
 }
 
-// openError says why the log could not be opened.
+// openError explains why the log could not be opened.
 func (g *Gateway) openError(dir string, err error) error {
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
@@ -266,7 +266,7 @@ func (g *Gateway) openError(dir string, err error) error {
 	return fmt.Errorf("opening the log in %s: %w", dir, withDirectoryAdvice(dir, err))
 }
 
-// logOpened says what the opening of the log has found.
+// logOpened logs what recovery found when the log was opened.
 func (g *Gateway) logOpened(dir string, began time.Time) {
 	o, r := &g.plan.store, &g.store.Recovery
 	g.log.Info("the log is open", zap.String("dir", dir), zap.Stringer("sync", o.Sync), zap.Int64("replayed_entries", r.ReplayedEntries),
@@ -323,8 +323,8 @@ func (g *Gateway) Run(ctx context.Context) error {
 	var cause error
 	select {
 	case <-over:
-		// Others already have what the clients of this node held: nothing that they are told from here on
-		// counts.
+		// Other nodes have already taken over what this node's clients held, so nothing that is sent to
+		// those clients from now on is valid.
 		cause = &membershipError{g.node.Err()}
 		g.log.Error("dropping all connections and restarting", zap.Error(cause))
 		return errors.Join(cause, g.Close())
@@ -339,12 +339,12 @@ func (g *Gateway) Run(ctx context.Context) error {
 	}
 	err := g.drain(context.WithoutCancel(ctx), cause != nil)
 	if cause != nil {
-		return cause // of which the log speaks again when it is closed
+		return cause // closing the log reports this error again
 	}
 	return err
 }
 
-// announce says where clients find what, in the log and in the file of addresses.
+// announce writes the listening addresses to the process log and to the address file.
 func (g *Gateway) announce() error {
 	a := g.Addresses()
 	for _, l := range g.listeners {
@@ -365,9 +365,9 @@ func (g *Gateway) announce() error {
 	return writeAddresses(g.opts.AddressesFile, a)
 }
 
-// Addresses returns where each protocol ("amqp", "kafka", "mqtt", "websocket", "stomp",
-// "stomp_websocket", "http") is served: as it really is, also when port 0 was asked for. The name
-// of a TLS listener ends with "_tls".
+// Addresses returns the address of each protocol ("amqp", "kafka", "mqtt", "websocket", "stomp",
+// "stomp_websocket", "http"). These are the actual addresses, even if port 0 was configured. The
+// name of a TLS listener ends with "_tls".
 func (g *Gateway) Addresses() map[string]string {
 	a := map[string]string{}
 	for _, l := range g.listeners {
@@ -379,7 +379,7 @@ func (g *Gateway) Addresses() map[string]string {
 	return a
 }
 
-// health says why the process should be restarted, if it should.
+// health returns an error if the process should be restarted.
 func (g *Gateway) health() error {
 	if !g.opened.Load() {
 		return nil
@@ -390,7 +390,7 @@ func (g *Gateway) health() error {
 	return nil
 }
 
-// ready says why no clients should come now, if they should not.
+// ready returns an error if the broker should not get new clients now.
 func (g *Gateway) ready() error {
 	if err := g.health(); err != nil {
 		return err

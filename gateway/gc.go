@@ -22,7 +22,7 @@ func newGCTuner(clustered bool, getenv func(string) string, setPercent func(int)
 		if live < smallHeap {
 			percent = smallHeapGCPercent
 		}
-		if percent != current { // setting it stops the world
+		if percent != current { // SetGCPercent stops the world
 			current = percent
 			setPercent(percent)
 		}

@@ -10,12 +10,13 @@ import (
 	"github.com/polylog-broker/polylog/cluster"
 )
 
-// handOverLimit bounds the move of Kafka's clients, for a client that keeps coming back and for a
-// cluster that has just lost its majority.
+// handOverLimit limits the time for moving Kafka clients to other nodes. A client may keep
+// reconnecting, or the cluster may have just lost its majority.
 const handOverLimit = 2 * time.Second
 
-// handOver gives this node's partitions and groups to the other nodes, and sends its Kafka clients
-// there. All listeners still serve meanwhile. The others stop counting on this node.
+// handOver transfers this node's partitions and groups to the other nodes, and redirects its Kafka
+// clients to them. All listeners keep serving meanwhile. The other nodes stop assigning work to
+// this node.
 func (g *Gateway) handOver(ctx context.Context) {
 	if g.node == nil || g.store.Available() != nil {
 		return
@@ -34,7 +35,7 @@ func (g *Gateway) handOver(ctx context.Context) {
 	}
 }
 
-// flushPeers waits for lagging peers, whose last writes an older release could not read.
+// flushPeers waits for lagging peers, whose latest writes might be unreadable for an older release.
 func (g *Gateway) flushPeers(ctx context.Context) {
 	if g.node == nil || g.store.Available() != nil {
 		return
@@ -44,7 +45,7 @@ func (g *Gateway) flushPeers(ctx context.Context) {
 	}
 }
 
-// kafkaIDs returns the numbers of those members that are brokers.
+// kafkaIDs returns the broker ids of the members that serve Kafka.
 func kafkaIDs(members []cluster.Member) (ids []int32) {
 	for _, m := range members {
 		if m.Serves["kafka"] != "" {
@@ -54,8 +55,8 @@ func kafkaIDs(members []cluster.Member) (ids []int32) {
 	return ids
 }
 
-// kafkaMembers returns the nodes that Kafka clients are sent to, by their numbers. When all others
-// have gone, a stopping node names itself.
+// kafkaMembers returns the nodes that Kafka clients are sent to, by broker id. If no other node is
+// left, a stopping node returns itself.
 func (g *Gateway) kafkaMembers() []cluster.Member {
 	members := slices.DeleteFunc(g.node.Serving(), func(m cluster.Member) bool { return m.Serves["kafka"] == "" })
 	if len(members) > 0 {
@@ -68,7 +69,7 @@ func (g *Gateway) kafkaMembers() []cluster.Member {
 // (metadata.max.age.ms).
 const recentLimit = 15 * time.Minute
 
-// recentMembers returns the members that serve Kafka, or did so lately.
+// recentMembers returns the members that serve Kafka, or did so recently.
 func (g *Gateway) recentMembers() []cluster.Member {
 	return slices.DeleteFunc(g.node.Members(), func(m cluster.Member) bool {
 		isRecent := m.Live || time.Since(g.node.LastHeard(m.Name, m.Epoch)) < recentLimit

@@ -8,8 +8,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// hungDisk returns an error while the disk of a single node does not answer. A node of a cluster
-// has a fault then.
+// hungDisk returns an error while a single node's disk hangs. A cluster node raises a fault
+// instead.
 func (g *Gateway) hungDisk() error {
 	if !g.disk.Hangs() {
 		return nil
@@ -17,7 +17,7 @@ func (g *Gateway) hungDisk() error {
 	return fmt.Errorf("the disk has not answered for %v", g.disk.Waited().Round(time.Second))
 }
 
-// watchDisk returns the round that logs when the disk of a single node stops or begins to answer.
+// watchDisk returns the periodic task that logs when a single node's disk hangs or recovers.
 func (g *Gateway) watchDisk() round {
 	hung := false
 	return func(context.Context) (time.Duration, error) {

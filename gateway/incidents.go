@@ -13,13 +13,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// An incident is over as soon as it has happened. It stays a problem for a while, so that an alert
-// fires and an operator finds it.
+// An incident is a one-time event. It is listed as a problem for a while, so that an alert fires
+// and an operator can find it.
 
 const (
 	incidentLife = 15 * time.Minute
-	// clockJump is the least change of the time that is an incident. A time service makes smaller
-	// ones.
+	// clockJump is the smallest clock change that counts as an incident. NTP makes smaller
+	// adjustments.
 	clockJump = time.Minute
 )
 
@@ -29,7 +29,8 @@ type recentIncidents struct {
 	byKind map[topic.IncidentKind]map[incidentName]recentIncident
 	lost   int64 // see appendLost
 
-	// The moment of the last collection, on the monotonic clock and as the broker's time in Unix ns.
+	// These fields hold the time of the last collection: on the monotonic clock, and as the broker's
+	// time in Unix ns.
 	collected time.Time
 	wall      int64
 }
@@ -39,16 +40,16 @@ type incidentName struct{ vhost, name string }
 type recentIncident struct {
 	problem.Facts
 	last  time.Time
-	since int64 // Unix ms: the count has the incidents from then on
+	since int64 // the start of the counted period, in Unix ms
 }
 
-// collectIncidents is the round of a loop.
+// collectIncidents is the periodic task that collects new incidents.
 func (g *Gateway) collectIncidents(context.Context) (time.Duration, error) {
 	taken := slices.DeleteFunc(g.views.topics.TakeIncidents(), g.views.isHarmlessUnbinding)
 	if !g.hasLogins() {
 		taken = slices.DeleteFunc(taken, func(in topic.Incident) bool { return in.Kind == topic.IncidentDeviceMessages })
 	}
-	if g.plan.queues.Undelivered.Time > 0 { // otherwise the operator has chosen to lose them
+	if g.plan.queues.Undelivered.Time > 0 { // otherwise the operator has chosen to drop undelivered messages
 		taken = g.incidents.appendLost(taken, g.views.topics.Ends())
 	}
 	g.incidents.collect(taken, time.Now(), g.now())
@@ -114,7 +115,8 @@ func (r *recentIncidents) add(in topic.Incident, now time.Time, since int64) {
 	}
 }
 
-// dropResolved asks without the lock, because the answers take the locks of the views.
+// dropResolved removes the incidents whose cause is gone. It checks them without the lock, because
+// the checks take the locks of the views.
 func (r *recentIncidents) dropResolved(isResolved func(kind topic.IncidentKind, vhost, name string) bool) {
 	r.mu.Lock()
 	names := map[topic.IncidentKind][]incidentName{}
@@ -142,7 +144,7 @@ func (r *recentIncidents) forget(vhost string) {
 	}
 }
 
-// keptPurged has the words of parked-purged for messages that waited in __undelivered.
+// keptPurged is the text of parked-purged for messages that waited in __undelivered.
 var keptPurged = problem.Kind{
 	Name: string(topic.IncidentParkedPurged),
 	Says: "A purge of the queue {name} in vhost {vhost} has also dropped {messages} from __undelivered, which its response did not count.",

@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// kafkaOptions is what the configuration says of Kafka.
+// kafkaOptions builds the Kafka server's options from the configuration.
 func kafkaOptions(c *config.Config) kafka.Options {
 	return kafka.Options{
 		Defaults: topicDefaults(c), NodeID: int32(c.Kafka.NodeID), AutoCreate: c.Kafka.AutoCreate, Partitions: c.Kafka.Partitions,
@@ -44,7 +44,6 @@ func (g *Gateway) kafkaTraffic() *traffic {
 	}
 }
 
-// newKafka makes the Kafka front-end.
 func (g *Gateway) newKafka() *kafka.Server {
 	o := g.plan.kafka
 	o.Store, o.Topics, o.Groups, o.Producers = g.store, g.views.topics, g.views.groups, g.views.producers
@@ -54,7 +53,7 @@ func (g *Gateway) newKafka() *kafka.Server {
 	o.ClusterID, o.Advertise, o.Now, o.Logger = g.views.cluster, g.advertiser(), g.now, partLogger(g.log, "kafka")
 	o.Logins, o.Anonymous, o.Clients = g.views.logins, g.admitsAnonymousKafka, &g.clients
 	o.Vhost = func(conn net.Conn) string { return g.plan.kafkaAuth.vhosts.Of(g.kafkaListenerOf(conn).kafka.Name) }
-	o.Dir, _ = filepath.Abs(g.opts.Config.Data) // it is only shown
+	o.Dir, _ = filepath.Abs(g.opts.Config.Data) // the path is only displayed
 	if g.node != nil {
 		o.NodeID, o.Brokers, o.Quorum = g.brokerID(), g.brokers, g.kafkaQuorum
 		o.RecentBrokers = func(conn net.Conn) []kafka.Broker { return g.asBrokers(g.recentMembers(), conn) }
@@ -87,7 +86,7 @@ func (g *Gateway) kafkaQuorum(ctx context.Context) (kafka.Quorum, error) {
 	return q, nil
 }
 
-// split takes apart an address that was checked, or that a socket says of itself.
+// split splits an address into host and port. The address must be validated, or come from a socket.
 func split(addr string) (host string, port int32) {
 	host, text, err := net.SplitHostPort(addr)
 	if err != nil {

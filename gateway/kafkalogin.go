@@ -25,7 +25,7 @@ const kafkaClosedKey = "kafka/needs-login"
 // kafkaClosedStep is how soon anonymous connections end after the first user or grant.
 const kafkaClosedStep = time.Second
 
-// isKafkaClosed reports whether kafka.anonymous=auto now means local.
+// isKafkaClosed reports whether kafka.anonymous=auto now admits only local clients.
 func (g *Gateway) isKafkaClosed() bool {
 	_, marked := g.store.Get(kafkaClosedKey)
 	return marked || g.views.logins.Table().IsUsed()
@@ -46,7 +46,7 @@ func (g *Gateway) kafkaVhosts() (vhosts []string) {
 	return vhosts
 }
 
-// admitsAnonymousKafka reports whether the client behind conn may do without a login.
+// admitsAnonymousKafka reports whether the client on conn may skip authentication.
 func (g *Gateway) admitsAnonymousKafka(conn net.Conn) bool {
 	if g.opts.Config.OldImage.Kafka.Source != "" && g.requiresKafkaLogin(conn.LocalAddr()) {
 		return false
@@ -55,7 +55,7 @@ func (g *Gateway) admitsAnonymousKafka(conn net.Conn) bool {
 	return g.plan.kafkaAuth.anonymous != "none" && (isLocal || g.isKafkaOpen(access.IsEncrypted(conn)))
 }
 
-// closeKafkaWhenUsed returns the loop that carries out the end of kafka.anonymous=auto.
+// closeKafkaWhenUsed returns the periodic task that ends open access under kafka.anonymous=auto.
 func (g *Gateway) closeKafkaWhenUsed() func(context.Context) (time.Duration, error) {
 	told := false
 	return func(ctx context.Context) (time.Duration, error) {

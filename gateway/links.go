@@ -13,8 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// newLinkRunner gives the runner a name that no other broker has. Two that federate under one name
-// would each get half of the messages.
+// newLinkRunner creates the link runner, with a name that is unique among brokers. Two brokers that
+// federate under the same name would each get half of the messages.
 func (g *Gateway) newLinkRunner(b *api.Broker) *links.Runner {
 	cluster := "polylog-" + g.views.cluster
 	return links.NewRunner(links.Options{
@@ -23,7 +23,8 @@ func (g *Gateway) newLinkRunner(b *api.Broker) *links.Runner {
 	})
 }
 
-// isOwnListener reports whether an address names an AMQP listener of this node. It asks no DNS.
+// isOwnListener reports whether an address names an AMQP listener of this node. It makes no DNS
+// lookup.
 func (g *Gateway) isOwnListener(address string) bool {
 	host, port, _ := net.SplitHostPort(address)
 	machine, _ := os.Hostname()
@@ -42,7 +43,7 @@ func (g *Gateway) isOwnListener(address string) bool {
 	return false
 }
 
-// findStuckLinks reports the links of this node that carry nothing although they should.
+// findStuckLinks reports this node's links that should be forwarding messages but are not.
 func (g *Gateway) findStuckLinks(l *problemList) {
 	if !g.opened.Load() {
 		return

@@ -17,18 +17,18 @@ import (
 type frontEnd interface {
 	// Handle serves a connection until it ends, and closes it.
 	Handle(conn net.Conn)
-	// Drain takes no more connections and lets those it has come to a good end, but no longer than ctx
-	// lasts. It returns when all are closed.
+	// Drain stops accepting connections and closes the existing ones cleanly, until ctx ends. It
+	// returns when all connections are closed.
 	Drain(ctx context.Context) error
 }
 
-// slots are the connections that one listener may have, or several together.
+// slots is a connection limit for one listener, or for several together.
 type slots struct {
 	max  int64
 	used atomic.Int64
 }
 
-// enter takes a place if there is one.
+// enter takes a slot, and reports whether one was free.
 func (r *slots) enter() bool {
 	if r.used.Add(1) > r.max {
 		r.used.Add(-1)
@@ -48,37 +48,37 @@ type listener struct {
 	serve frontEnd
 	log   *zap.Logger
 	now   func() time.Time
-	own   slots  // of this listener
-	all   *slots // of the process
+	own   slots  // this listener's limit
+	all   *slots // the limit of the whole process
 
-	// These are set for a TLS listener.
-	handshake        func(context.Context, net.Conn) net.Conn // nil as its result: the handshake failed
+	// These fields are set for a TLS listener.
+	handshake        func(context.Context, net.Conn) net.Conn // returns nil if the handshake failed
 	handshakesFailed atomic.Int64
 
-	cancelHandshakes func() // of TLS and of the PROXY protocol; start sets it
+	cancelHandshakes func() // cancels TLS and PROXY protocol handshakes; set by start
 
 	closed atomic.Bool
-	wg     sync.WaitGroup // the loop, and each connection
+	wg     sync.WaitGroup // counts the accept loop and each connection
 
 	accepted, refused, failed atomic.Int64
-	lastRefusal               refusals  // of the loop
-	lastFailure               time.Time // that was told; of the loop
+	lastRefusal               refusals  // owned by the accept loop
+	lastFailure               time.Time // when an accept error was last logged; owned by the accept loop
 }
 
-// refusals says now and then how many connections were refused: a client that tries again and again
-// must not fill the log.
+// refusals periodically logs how many connections were refused, so that a client that keeps
+// retrying cannot fill the log.
 type refusals struct {
 	told  time.Time
 	since int64
 }
 
 const (
-	tellAgain = 10 * time.Second // between two lines about the same trouble
+	tellAgain = 10 * time.Second // minimum interval between log lines about the same problem
 	acceptMin = 5 * time.Millisecond
 	acceptMax = time.Second
 )
 
-// start accepts until stop.
+// start accepts connections until stop is called.
 func (l *listener) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	l.cancelHandshakes = cancel
@@ -95,8 +95,8 @@ func (l *listener) run(ctx context.Context) {
 			if l.closed.Load() || errors.Is(err, net.ErrClosed) {
 				return
 			}
-			// Mostly too many open files, which passes when clients leave. Trying at once would only burn a
-			// processor.
+			// The usual cause is too many open files, which ends when clients leave. An immediate retry
+			// would only waste CPU.
 			l.failed.Add(1)
 			if now := l.now(); now.Sub(l.lastFailure) >= tellAgain {
 				l.lastFailure = now
@@ -139,12 +139,11 @@ func (l *listener) admit(ctx context.Context, conn net.Conn) {
 	})
 }
 
-// refuse closes a connection that exceeds a limit, without telling the client why. In an older
-// protocol the broker would first have to read from the client, and the limit leaves no room for
-// that.
+// refuse closes a connection that exceeds a limit, without telling the client why. In the older
+// protocols the broker would first have to read from the client, which the limit does not allow.
 func (l *listener) refuse(conn net.Conn, key string, limit int64) {
 	l.refused.Add(1)
-	conn.Close() // it is gone either way
+	conn.Close() // the connection is closed either way
 	l.lastRefusal.since++
 	if now := l.now(); now.Sub(l.lastRefusal.told) >= tellAgain {
 		l.log.Warn("connections were refused because the connection limit is reached", zap.String("limit", key), zap.Int64("max", limit),
@@ -153,10 +152,10 @@ func (l *listener) refuse(conn net.Conn, key string, limit int64) {
 	}
 }
 
-// stop accepts no more. Connections there are go on.
+// stop stops accepting connections. Existing connections stay open.
 func (l *listener) stop() {
 	l.closed.Store(true)
-	l.ln.Close() // nothing to be done, and nothing is lost
+	l.ln.Close() // an error needs no handling
 	if l.cancelHandshakes != nil {
 		l.cancelHandshakes()
 	}

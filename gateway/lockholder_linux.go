@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockHolder returns the id of the process that has locked the log in a directory, or 0 if Linux
-// does not tell it.
+// lockHolder returns the id of the process that has locked the log in a directory, or 0 if it is
+// unknown.
 func lockHolder(dir string) int {
 	info, err := os.Stat(filepath.Join(dir, "lock"))
 	if err != nil {

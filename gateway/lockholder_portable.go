@@ -2,5 +2,5 @@
 
 package gateway
 
-// lockHolder returns 0 for "not known": only Linux lists the holders of file locks.
+// lockHolder returns 0, which means unknown. Only Linux lists the holders of file locks.
 func lockHolder(string) int { return 0 }

@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
-// NewLogger returns the log of a process, which is written to w. Errors of w are ignored.
+// NewLogger returns the process logger, which writes to w. Write errors are ignored.
 func NewLogger(c config.Log, w io.Writer) (*zap.Logger, error) {
 	level, err := zapcore.ParseLevel(c.Level)
 	if err != nil {
@@ -34,10 +34,10 @@ func NewLogger(c config.Log, w io.Writer) (*zap.Logger, error) {
 	return zap.New(zapcore.NewCore(printableEncoder{enc, console}, zapcore.Lock(zapcore.AddSync(w)), level)), nil
 }
 
-// messageMax bounds the message of a line, which may hold names that a client chose.
+// messageMax limits the length of a log message, which may contain names chosen by a client.
 const messageMax = 2000
 
-// printableEncoder keeps what clients wrote from forging lines or controlling a terminal.
+// printableEncoder escapes clients' text, so that it cannot forge log lines or control a terminal.
 type printableEncoder struct {
 	zapcore.Encoder
 	console bool // the message is written without quotes
@@ -56,7 +56,7 @@ func (e printableEncoder) EncodeEntry(entry zapcore.Entry, fields []zapcore.Fiel
 	if err != nil {
 		return nil, err
 	}
-	text := printable.Lines(line.String()) // JSON escapes only the controls of ASCII
+	text := printable.Lines(line.String()) // JSON escapes only ASCII control characters
 	line.Reset()
 	line.AppendString(text)
 	return line, nil

@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
 
-// openLogins reads the users and their rights. All front-ends share them, and with them the limit
-// on hashes.
+// openLogins loads the users and their permissions. All front-ends share them, and also share the
+// limit on concurrent password hashing.
 func (g *Gateway) openLogins() (*auth.Logins, error) {
 	if err := g.openTokens(); err != nil {
 		return nil, err

@@ -6,7 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
 
-// findLoops reports messages that consumers return again and again.
+// findLoops reports messages that consumers keep requeuing.
 func (g *Gateway) findLoops(l *problemList) {
 	if !g.opened.Load() {
 		return

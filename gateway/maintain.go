@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	failureStep = 100 * time.Millisecond // between two looks whether the log has failed
-	sweepMin    = 10 * time.Millisecond  // between two rounds of a loop
+	failureStep = 100 * time.Millisecond // interval between checks for a failed log
+	sweepMin    = 10 * time.Millisecond  // minimum interval between two runs of a task
 	sweepMax    = time.Minute
-	sweepRetry  = 5 * time.Second // the longest pause after a round that failed, and between its warnings
+	sweepRetry  = 5 * time.Second // maximum delay after a failed run, and the interval between its warnings
 )
 
-// maintain starts the tasks and the watchers, which end with ctx. Each has a goroutine, so that a
-// long round of one delays no other. The channel gets the error of a log that has failed.
+// maintain starts the periodic tasks and the watchers, which stop when ctx ends. Each has its own
+// goroutine, so that a slow one delays no other. If the log fails, its error is sent on the
+// channel.
 func (g *Gateway) maintain(ctx context.Context) <-chan error {
 	failed := make(chan error, 1)
 	for _, t := range g.tasks(failed) {
@@ -60,12 +61,12 @@ func (g *Gateway) watchLog(failed chan<- error) round {
 func (g *Gateway) sweepQueues(ctx context.Context) (time.Duration, error) {
 	next, err := g.views.queues.Sweep(ctx)
 	if errtype.Is[*logstore.UnavailableError](err) {
-		err = nil // the cluster has logged it
+		err = nil // the cluster has already logged the error
 	}
 	return min(next, sweepMax), err
 }
 
-// tickGroups calls the groups' timers when they are due, until ctx ends.
+// tickGroups runs the consumer groups' timers when they are due, until ctx ends.
 func (g *Gateway) tickGroups(ctx context.Context) {
 	t := time.NewTimer(0)
 	defer t.Stop()
@@ -85,7 +86,7 @@ func (g *Gateway) tickGroups(ctx context.Context) {
 	}
 }
 
-// loop calls round until ctx ends, each time after as long as the round before said.
+// loop calls round repeatedly until ctx ends. Each call returns the delay before the next one.
 func (g *Gateway) loop(ctx context.Context, name string, round round) {
 	ctx = g.asTask(ctx, name)
 	g.loops.Go(func() {

@@ -25,8 +25,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// openManagement makes the management API. A node without an HTTP listener needs it too: it may
-// lead the cluster, and other nodes ask for its figures.
+// openManagement creates the management API. A node without an HTTP listener needs it too, because
+// it may be the leader, and other nodes request its statistics.
 func (g *Gateway) openManagement(ctx context.Context) {
 	v := g.views
 	broker := api.NewBroker(api.Options{
@@ -73,7 +73,7 @@ func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 		if err := g.fault(); err != nil {
 			text += ": " + err.Error()
 		}
-		if p := g.opts.peer; p != nil && p.Waiting() != "" { // the page shows this at its login
+		if p := g.opts.peer; p != nil && p.Waiting() != "" { // the web UI shows this text on its login page
 			text += ": " + p.Waiting()
 		}
 		api.WriteError(w, httpcall.Refuse(http.StatusServiceUnavailable, "%s", text))
@@ -115,7 +115,7 @@ func (g *Gateway) managedCluster() stats.Cluster {
 	return c
 }
 
-// isFull reports whether the node, or one of its AMQP listeners, has no room for a connection.
+// isFull reports whether the node, or one of its AMQP listeners, has reached its connection limit.
 func (g *Gateway) isFull() bool {
 	for _, l := range g.listeners {
 		if l.plan.protocol == "amqp" && l.own.used.Load() >= l.own.max {
@@ -172,7 +172,7 @@ func (g *Gateway) addCounters(n *stats.Node) {
 	maps.Copy(n.Counters, sums)
 }
 
-// countOpenFiles returns 0 on a system that does not tell.
+// countOpenFiles returns the number of open files, or 0 if the system does not report it.
 func countOpenFiles() int64 {
 	for _, dir := range []string{"/proc/self/fd", "/dev/fd"} {
 		if entries, err := os.ReadDir(dir); err == nil {

@@ -14,13 +14,13 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
-// memoryUnknown is the budget on a system that does not tell how much memory it has.
+// memoryUnknown is the memory budget on a system that does not report its memory size.
 const memoryUnknown = 1 << 30
 
-// replicationMemory is what NATS's caches and the chunks on their way take under full load.
+// replicationMemory is the memory that NATS's caches and the chunks in flight use under full load.
 const replicationMemory = 256 << 20
 
-// openBudget makes the memory budget, and gives its limit to the garbage collector too.
+// openBudget creates the memory budget, and sets the garbage collector's memory limit to match.
 func (g *Gateway) openBudget() {
 	limit := g.plan.memory
 	if limit == 0 {
@@ -33,7 +33,7 @@ func (g *Gateway) openBudget() {
 	g.log.Info("memory limit set", zap.String("limit", config.FormatSize(limit)))
 }
 
-// clientMemory returns the part of the limit that is the clients' budget.
+// clientMemory returns the part of the memory limit that is budgeted for clients.
 func clientMemory(limit int64, clustered bool) int64 {
 	if clustered {
 		return max(limit-replicationMemory, limit/2)
@@ -41,8 +41,8 @@ func clientMemory(limit int64, clustered bool) int64 {
 	return limit
 }
 
-// defaultMemory returns two thirds of the least memory that a source reports, in whole MiB. The
-// rest is for peaks, socket buffers and the page cache.
+// defaultMemory returns two thirds of the lowest memory size that any source reports, in whole MiB.
+// The rest is for peaks, socket buffers and the page cache.
 func defaultMemory(sources ...memlimit.Provider) int64 {
 	least := uint64(0)
 	for _, source := range sources {

@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/timing"
 )
 
-// nodeMetrics reads the figures that the management API has too.
+// nodeMetrics returns the node statistics that the management API also reports.
 func (g *Gateway) nodeMetrics(problems []stats.Problem) metrics.Node {
 	self := g.describeSelf(true)
 	n := metrics.Node{
@@ -57,7 +57,7 @@ func countByKind(problems []stats.Problem) map[string]int64 {
 	return counts
 }
 
-// confirmTimes reads the times to a confirm, by protocol.
+// confirmTimes returns the confirm latencies of each protocol.
 func (g *Gateway) confirmTimes() map[string]timing.Counts {
 	times := map[string]timing.Counts{"http": g.stats.ConfirmTimes.Counts()}
 	for _, t := range g.traffics {
@@ -66,7 +66,8 @@ func (g *Gateway) confirmTimes() map[string]timing.Counts {
 	return times
 }
 
-// serveObjectMetrics needs a login or http.secret, because it shows names.
+// serveObjectMetrics serves the per-object metrics. They need a login or http.secret, because they
+// expose names.
 func (g *Gateway) serveObjectMetrics(w http.ResponseWriter, r *http.Request) {
 	caller, err := g.callerOf(r)
 	switch {

@@ -6,7 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
 
-// findStoppedImports reports the moves of which no import has told for a while.
+// findStoppedImports reports the migrations whose importer has not sent a status for a while.
 func (g *Gateway) findStoppedImports(l *problemList) {
 	if !g.opened.Load() {
 		return

@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
-// mqttOptions is what the configuration says of MQTT's connections.
+// mqttOptions builds the MQTT server's options from the configuration.
 func mqttOptions(c *config.Config) mqtt.Options {
 	m := &c.MQTT
 	return mqtt.Options{
@@ -24,7 +24,7 @@ func mqttOptions(c *config.Config) mqtt.Options {
 	}
 }
 
-// sessionOptions is what the configuration says of MQTT's sessions.
+// sessionOptions builds the options of MQTT sessions from the configuration.
 func sessionOptions(c *config.Config) session.Options {
 	m := &c.MQTT
 	return session.Options{Node: c.Node, DeniedFilters: m.DeniedFilters, Rules: m.Rules, EraseAfter: c.Storage.EraseAfter, Limits: session.Limits{
@@ -34,8 +34,8 @@ func sessionOptions(c *config.Config) session.Options {
 	}}
 }
 
-// openSessions opens the session view. A node that serves no MQTT needs it too: it may lead the
-// cluster, and its AMQP clients publish to subscribers on other nodes.
+// openSessions opens the session view. A node that serves no MQTT needs it too: it may be the
+// leader, and its AMQP clients publish to subscribers on other nodes.
 func (g *Gateway) openSessions() {
 	o := g.plan.sessions
 	o.Topics, o.Router, o.Logger = g.views.topics, g.views.router, partLogger(g.log, "sessions")
@@ -48,14 +48,14 @@ func (g *Gateway) openSessions() {
 	g.views.sessions = session.Open(o)
 }
 
-// leftWillsMax bounds the time by which the wills of the process before delay the start.
+// leftWillsMax limits how long the previous process's will messages can delay startup.
 const leftWillsMax = 10 * time.Second
 
-// publishLeftWills publishes the wills that the process before this one has left, so that they come
-// before anything that a returning client publishes. In a cluster the leader publishes them.
+// publishLeftWills publishes the will messages that the previous process left, so that they precede
+// anything that a reconnecting client publishes. In a cluster, the leader publishes them.
 func (g *Gateway) publishLeftWills(ctx context.Context) {
 	for end := g.now().Add(leftWillsMax); g.node == nil && ctx.Err() == nil && g.now().Before(end); {
-		// The regular sweep goes on after an error, and reports one that lasts.
+		// The periodic sweep retries after an error, and reports the error if it persists.
 		if next, err := g.views.sessions.Sweep(); err != nil || next > 0 {
 			return
 		}
@@ -86,7 +86,6 @@ func (g *Gateway) mqttTraffic() *traffic {
 	}
 }
 
-// newMQTT makes the MQTT front-end.
 func (g *Gateway) newMQTT() *mqtt.Server {
 	o := g.plan.mqtt
 	o.Sessions, o.Logins, o.Clients = g.views.sessions, g.views.logins, &g.clients

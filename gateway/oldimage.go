@@ -47,7 +47,7 @@ func (o Options) isImage() bool { return o.Config.Set()["container.guess"] != ""
 const clusterAdvice = "give each POLYLOG_CLUSTER_LISTEN, POLYLOG_CLUSTER_ADVERTISE, POLYLOG_CLUSTER_SEEDS, " +
 	"POLYLOG_CLUSTER_SECRET and POLYLOG_NODE, as docs/operate/containers.md shows"
 
-// checkNoOldPeers fails if a node without a cluster stands in the place of one of several brokers.
+// checkNoOldPeers fails if a single node replaces one broker of a multi-broker cluster.
 func (o Options) checkNoOldPeers() error {
 	if !o.isImage() {
 		return nil

@@ -105,7 +105,7 @@ func (g *Gateway) dropBuiltInPermissions(ctx context.Context) error {
 		var file struct {
 			Permissions []struct{ User, Vhost string }
 		}
-		_ = json.Unmarshal(f.Text, &file) // it has just been imported
+		_ = json.Unmarshal(f.Text, &file) // the file has just been imported, so it is valid
 		for _, p := range file.Permissions {
 			granted[p.Vhost] = granted[p.Vhost] || p.User == config.GuestUser
 		}

@@ -76,7 +76,7 @@ func (l *problemList) abridged() (shown []stats.Problem) {
 	return shown
 }
 
-// lastingProblems returns the problems that come from settings, surveys and incidents.
+// lastingProblems returns the problems that come from settings, periodic scans and incidents.
 func (g *Gateway) lastingProblems() []stats.Problem {
 	l := g.newProblemList()
 	findWeakSettings(l, g.opts.Config)

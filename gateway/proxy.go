@@ -28,7 +28,7 @@ func awaitProxyHeader(ctx context.Context, conn net.Conn) bool {
 	if !is {
 		return true
 	}
-	defer context.AfterFunc(ctx, func() { conn.Close() })() // it is gone either way
+	defer context.AfterFunc(ctx, func() { conn.Close() })() // the connection is closed either way
 	return relayed.Handshake() == nil
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/polylog-broker/polylog/internal/vhostquota"
 )
 
-// vhostNames returns the names of all vhosts, sorted.
 func (g *Gateway) vhostNames() (names []string) {
 	for _, v := range g.views.logins.Table().Vhosts() {
 		names = append(names, v.Name)
@@ -37,8 +36,8 @@ func (g *Gateway) measureVhosts() round {
 	}
 }
 
-// findFullQuotas finds the quotas that are used up, or nearly so. They are only warnings, because
-// one vhost must not make the whole broker count as unhealthy.
+// findFullQuotas reports the quotas that are exhausted or nearly so. They are only warnings,
+// because one vhost must not make the whole broker count as unhealthy.
 func (g *Gateway) findFullQuotas(l *problemList) {
 	for _, name := range g.vhostNames() {
 		quota := g.quotaOf(name)
@@ -59,7 +58,7 @@ func (g *Gateway) findFullQuotas(l *problemList) {
 	}
 }
 
-// largestPart returns a sentence that says what takes the most of a vhost's stored bytes.
+// largestPart returns a sentence that names the largest part of a vhost's stored bytes.
 func (g *Gateway) largestPart(vhost string, bytes int64) string {
 	sizes := g.quotaOf(vhost).TopicBytes()
 	name, most := largest(slices.Sorted(maps.Keys(sizes)), func(name string) int64 { return sizes[name] })
@@ -85,7 +84,7 @@ func largest(names []string, size func(string) int64) (name string, most int64) 
 	return name, most
 }
 
-// largestUser returns a sentence to append to the problem of a limit that all vhosts share, or "".
+// largestUser returns a sentence that names the vhost that uses most of a shared limit, or "".
 func (g *Gateway) largestUser(unit string, use func(vhost string) int64) string {
 	if names := g.vhostNames(); len(names) > 1 {
 		if name, most := largest(names, use); most > 0 {
@@ -99,7 +98,8 @@ func (g *Gateway) largestDiskUser() string {
 	return g.largestUser("MiB", func(vhost string) int64 { return g.quotaOf(vhost).Used(vhostquota.Bytes) >> 20 })
 }
 
-// largestMemoryUser counts objects, because memory is only measured for the whole process.
+// largestMemoryUser is like largestUser, for memory. It counts objects, because memory is measured
+// only for the whole process.
 func (g *Gateway) largestMemoryUser() string {
 	return g.largestUser("queues, partitions, groups, committed offsets, producers and sessions", func(vhost string) (n int64) {
 		for _, r := range []vhostquota.Resource{vhostquota.Shards, vhostquota.Groups, vhostquota.Offsets, vhostquota.Producers, vhostquota.Sessions} {

@@ -6,19 +6,19 @@ import (
 )
 
 const (
-	// repeatsFree is how often a line is logged before it counts as a repeat. A state that changes
-	// back and forth a few times is logged in full.
+	// repeatsFree is how many times a line is logged before further repeats are suppressed. A state
+	// that flaps a few times is therefore logged in full.
 	repeatsFree = 3
-	// repeatEvery is how often a line is logged that keeps repeating.
+	// repeatEvery is the interval at which a repeating line is logged.
 	repeatEvery = 10 * time.Second
-	// repeatsMax bounds the lines that are remembered.
+	// repeatsMax limits how many distinct lines are tracked.
 	repeatsMax = 256
 )
 
-// repeats folds the identical lines that a loop logs while it retries. The zero value is ready.
+// repeats suppresses the identical lines that a retry loop logs. The zero value is ready to use.
 type repeats struct{ lines map[uint64]repeat }
 
-// lineSeed is for the hashes that stand for lines, which may be long.
+// lineSeed is the seed for hashing lines, which may be too long to store.
 var lineSeed = maphash.MakeSeed()
 
 type repeat struct {
@@ -26,7 +26,8 @@ type repeat struct {
 	count, folded int
 }
 
-// note reports whether a line is to be logged now, and how often it was left out since it last was.
+// note reports whether a line should be logged now, and how many times it was suppressed since it
+// was last logged.
 func (rs *repeats) note(line string, now time.Time) (folded int, due bool) {
 	key := maphash.String(lineSeed, line)
 	r, known := rs.lines[key]

@@ -17,9 +17,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/schema"
 )
 
-// registry is the HTTP side of the schema registry.
+// registry holds the HTTP server of the schema registry.
 type registry struct {
-	sockets map[string]net.Listener // by name; nil for one that is off
+	sockets map[string]net.Listener // keyed by name; nil for a disabled listener
 	server  *admin.Server           // nil until a socket is served
 	api     *confluent.API
 }
@@ -29,12 +29,12 @@ func (g *Gateway) openSchemas() {
 	g.views.topics.AttachSchemas(g.views.schemas)
 }
 
-// originKey has the restored.Origin of the directory in which a single node has last started. A
-// cluster's log moves between directories, and goes back in time only by a recovery, which marks
-// it.
+// originKey holds the restored.Origin of the directory in which a single node last started. A
+// cluster needs no such key: its log is copied between directories, and is rolled back only by a
+// recovery, which leaves a marker.
 const originKey = "gateway/origin"
 
-// skipLostSchemaIDs keeps a restored log from giving out the ids of schemas that it has lost.
+// skipLostSchemaIDs keeps a restored log from reusing the ids of the schemas that it has lost.
 func (g *Gateway) skipLostSchemaIDs(ctx context.Context) error {
 	dir := g.plan.store.Dir
 	last, _ := g.store.Get(originKey)
@@ -52,7 +52,7 @@ func (g *Gateway) skipLostSchemaIDs(ctx context.Context) error {
 	if err == nil && isElsewhere {
 		_, err = g.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(originKey, []byte(origin))}, MakesRoom: true})
 	}
-	if errtype.Is[*logstore.DiskFullError](err) { // only consumers can make room, so the node must start
+	if errtype.Is[*logstore.DiskFullError](err) { // only consumers can free space, so the node must start
 		if mayLack {
 			g.log.Warn("cannot advance the schema IDs after the restore, because the disk is "+
 				"full; IDs of lost schemas may be reused until the next start", zap.Error(err))
@@ -76,7 +76,7 @@ func (g *Gateway) openRegistrySockets(b *binder) {
 	}
 }
 
-// serveRegistry starts to answer on the registry's sockets, unless it has done so.
+// serveRegistry starts serving the registry's sockets, unless they are already served.
 func (g *Gateway) serveRegistry() {
 	r := &g.registry
 	if r.server != nil {

@@ -8,13 +8,14 @@ import (
 	"github.com/polylog-broker/polylog/internal/audit"
 )
 
-// hasSecret reports whether the request's bearer token is the secret. No request has an empty one.
+// hasSecret reports whether the request's bearer token is the secret. An empty secret matches no
+// request.
 func hasSecret(r *http.Request, secret string) bool {
 	given, _ := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	return secret != "" && subtle.ConstantTimeCompare([]byte(given), []byte(secret)) == 1
 }
 
-// guarded serves only the requests that have http.secret.
+// guarded wraps a handler so that it requires http.secret.
 func (g *Gateway) guarded(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch secret := g.opts.Config.HTTP.Secret; {

@@ -15,13 +15,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// anewPause is how long a node waits after a start that failed.
+// anewPause is how long a node waits after a failed start.
 const anewPause = time.Second
 
-// Serve runs a broker until ctx ends. A node of a cluster drops its connections and starts again
-// when it has been expired, can no longer follow the replicated log, or could not write to its
-// disk. If its NATS server cannot be stopped, Serve fails without closing the node, and the process
-// must exit.
+// Serve runs a broker until ctx ends. A cluster node drops its connections and restarts when it has
+// expired, can no longer follow the replicated log, or could not write to its disk. If its NATS
+// server cannot be stopped, Serve fails without closing the node, and the process must exit.
 func Serve(ctx context.Context, o Options) error {
 	release, err := o.claimOldVolume()
 	if err != nil {
@@ -74,7 +73,7 @@ func faultToRestartAfter(err error) error {
 
 func startError(err error) error { return fmt.Errorf("the broker could not start: %w", err) }
 
-// serveWithPeer runs a node for as long as one start of NATS lasts.
+// serveWithPeer runs a node for the lifetime of one embedded NATS server.
 func serveWithPeer(ctx context.Context, o Options) (err error) {
 	if o.peer, err = startPeer(o); err != nil {
 		return errors.Join(startError(err), o.fault) // after a fault, the disk may be full again
@@ -88,7 +87,7 @@ func serveWithPeer(ctx context.Context, o Options) (err error) {
 	return err
 }
 
-// runNode runs the node, again after each end of its membership, and then closes o.peer.
+// runNode runs the node, restarts it whenever its membership ends, and finally closes o.peer.
 func runNode(ctx context.Context, o Options) (err error) {
 	defer func() {
 		if stuck := o.peer.Close(); stuck != nil { // no other peer can start in this process
@@ -106,7 +105,7 @@ func runNode(ctx context.Context, o Options) (err error) {
 			}
 			continue
 		case ctx.Err() != nil:
-			return nil // it was told to end while it waited for the other nodes
+			return nil // the node was stopped while it waited for the other nodes
 		case awaitsRoom:
 			return err
 		case vfs.IsNoSpace(err):
@@ -127,7 +126,7 @@ func isTemporary(err error) bool {
 		errtype.Is[*logstore.UnavailableError](err) || errtype.Is[*membershipError](err)
 }
 
-// pauseAfter logs why a node starts again and waits a moment. It returns false if ctx ends.
+// pauseAfter logs why a node restarts, and waits briefly. It returns false if ctx ends.
 func pauseAfter(ctx context.Context, log *zap.Logger, why error) bool {
 	log.Error("restarting", zap.Error(why))
 	select {
@@ -138,7 +137,7 @@ func pauseAfter(ctx context.Context, log *zap.Logger, why error) bool {
 	}
 }
 
-// fault says that this node is out of its cluster because it cannot store, until it serves again.
+// fault returns an error while this node is out of its cluster because it cannot write to its disk.
 func (g *Gateway) fault() error {
 	if g.opts.peer == nil {
 		return nil
@@ -152,8 +151,8 @@ func (g *Gateway) fault() error {
 	return nil
 }
 
-// readyOrStarting is ready for /readyz. Until this process has been ready once, the reason begins
-// with "starting:", for which the image's health check waits.
+// readyOrStarting is like ready, for /readyz. Until this process has been ready once, the reason
+// begins with "starting:", which makes the image's health check wait.
 func (g *Gateway) readyOrStarting() error {
 	err := g.ready()
 	switch served := g.opts.served; {

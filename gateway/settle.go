@@ -14,21 +14,21 @@ import (
 
 const (
 	settleEvery = 100 * time.Millisecond
-	// settleLimit is how long a node stays unready because of other nodes' copies and links.
+	// settleLimit limits how long a node stays unready because of other nodes' replicas and links.
 	settleLimit = time.Minute
-	// absentAfter is after how much silence a member is not waited for.
+	// absentAfter is how long a member may be silent before this node stops waiting for it.
 	absentAfter = 2 * time.Second
 )
 
 var errSettling = errors.New("this node serves clients, but the cluster cannot tolerate stopping " +
 	"another node yet; 'polylog cluster status' says why")
 
-// settle keeps a node that has joined unready until the next node may stop, because a rolling
-// update goes on as soon as it is ready. It is done once: a later failure of another node must not
-// take this one out of a load balancer.
+// settle keeps a newly joined node unready until the cluster can tolerate stopping the next node,
+// because a rolling update continues as soon as this node is ready. It runs only once, because a
+// later failure of another node must not remove this node from a load balancer.
 func (g *Gateway) settle(ctx context.Context) {
 	for began := time.Now(); ; {
-		cuts, known := g.node.CutLinks() // it comes first, so that the status counts these cuts
+		cuts, known := g.node.CutLinks() // query the links first, so that the status includes these broken links
 		st := g.node.Status(ctx)
 		own, others := stillSettling(&st, cuts)
 		others = others || !known
@@ -48,8 +48,8 @@ func (g *Gateway) settle(ctx context.Context) {
 	}
 }
 
-// stillSettling reports what keeps the cluster from tolerating a stop: this node's replica and
-// links (own), or those of other nodes (others).
+// stillSettling reports why the cluster cannot yet tolerate stopping a node. own concerns this
+// node's replica and links, and others those of the other nodes.
 func stillSettling(st *cluster.Status, cuts [][2]string) (own, others bool) {
 	if st.Tolerates.Failures > 0 {
 		return false, false
@@ -58,12 +58,12 @@ func stillSettling(st *cluster.Status, cuts [][2]string) (own, others bool) {
 	lacksLink := func(node string) bool {
 		return slices.ContainsFunc(cuts, func(ends [2]string) bool { return slices.Contains(ends[:], node) })
 	}
-	hasMiddle := false // without a node that has all its links, none might ever become ready
+	hasMiddle := false // unless some node has all its links, no node might ever become ready
 	for _, m := range st.Members {
 		switch {
 		case m.Name == st.Node:
 			own = own || slices.Contains(st.Order.Behind, m.Server)
-		case lacksLink(m.Name): // it runs, although it may seem silent from here
+		case lacksLink(m.Name): // the member is running, although it may seem silent from here
 		case !m.Live || m.SilentMillis >= absentAfter.Milliseconds():
 			others = false
 		default:

@@ -49,7 +49,7 @@ func (b *binder) err() error {
 	return errors.New(strings.Join(b.failures, "; "))
 }
 
-// binders tell the sockets that a broker needs from those that it can start without.
+// binders separates the required sockets from the optional ones.
 type binders struct{ required, optional binder }
 
 func (b *binders) listen(p listenerPlan) net.Listener {
@@ -69,7 +69,7 @@ func (b *binders) err(log *zap.Logger) error {
 	return b.required.err()
 }
 
-// openSockets listens, and accepts nothing yet.
+// openSockets opens the listening sockets, but accepts no connections yet.
 func (g *Gateway) openSockets() error {
 	var b binders
 	for _, p := range g.plan.listeners {
@@ -87,7 +87,7 @@ func (g *Gateway) openSockets() error {
 	return b.err(g.log)
 }
 
-// httpSockets returns the open sockets of HTTP by their names.
+// httpSockets returns the open HTTP sockets by name.
 func (g *Gateway) httpSockets() map[string]net.Listener {
 	all := map[string]net.Listener{"http": g.httpLn, "http" + tlsSuffix: g.httpsLn}
 	maps.Copy(all, g.registry.sockets)
@@ -95,13 +95,13 @@ func (g *Gateway) httpSockets() map[string]net.Listener {
 	return all
 }
 
-// refuseClients closes the clients' sockets until admitClients. A socket that listens and accepts
-// nothing would keep a client waiting that could use another node. A port that the system chose
-// stays open: no client knows it yet, and it might not be free again.
+// refuseClients closes the client sockets until admitClients is called. A socket that listens
+// without accepting would stall clients that could use another node. A port that the system chose
+// stays open, because no client knows it yet and it might not be free again.
 func (g *Gateway) refuseClients() {
 	for _, l := range g.listeners {
 		if l.plan.hasFixedPort() {
-			l.ln.Close() // it has accepted nothing
+			l.ln.Close() // no connection was accepted yet
 		}
 	}
 }
@@ -129,7 +129,7 @@ func checkClusterPort(c *config.Config, p *plan) error {
 	var b binder
 	try := func(name, addr, source string) {
 		if ln := b.listen(name, addr, source); ln != nil {
-			ln.Close() // it has accepted nothing
+			ln.Close() // no connection was accepted yet
 		}
 	}
 	try("cluster", c.Cluster.Listen, c.Source("cluster.listen"))

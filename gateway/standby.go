@@ -18,7 +18,8 @@ const ownerCheckLimit = 3 * time.Second
 var errReplaced = errors.New("another broker has adopted the bucket and replaced this one; " +
 	"to use this one anyway, set tier.ignore_adoption, or stop the other and run 'polylog tier adopt'")
 
-// standsDown returns errReplaced if this broker must neither attract clients nor dial remotes.
+// standsDown returns errReplaced if this broker must neither accept clients nor connect to remote
+// brokers.
 func (g *Gateway) standsDown() error {
 	if g.tier != nil && !g.plan.tier.IgnoreAdoption && g.tier.owner.IsReplaced() {
 		return errReplaced
@@ -26,8 +27,8 @@ func (g *Gateway) standsDown() error {
 	return nil
 }
 
-// recheckOwner precedes a link's dial, so that a replaced primary takes no remote message after a
-// restart or a network outage.
+// recheckOwner runs before a link connects, so that a replaced primary consumes no remote message
+// after a restart or a network outage.
 func (g *Gateway) recheckOwner(ctx context.Context) {
 	if g.tier != nil && !g.plan.tier.IgnoreAdoption && !g.tier.owner.IsReplaced() {
 		ctx, cancel := context.WithTimeout(ctx, ownerCheckLimit)
@@ -36,7 +37,8 @@ func (g *Gateway) recheckOwner(ctx context.Context) {
 	}
 }
 
-// promoteStandby makes a standby's directory ready to be served, and leaves any other alone.
+// promoteStandby prepares a standby's data directory for serving. It does nothing for other
+// directories.
 func promoteStandby(ctx context.Context, o Options) error {
 	store := newPlan(o.Config).store
 	if !standby.IsStandby(store.Dir) {

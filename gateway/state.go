@@ -16,14 +16,16 @@ import (
 
 const (
 	measureEvery = 500 * time.Millisecond
-	// stateLeast is the least limit of the state. It includes the broker's own buffers and caches.
+	// stateLeast is the minimum memory limit for state. It includes the broker's own buffers and
+	// caches.
 	stateLeast = 256 << 20
-	// collectionRest is how many times as long as a forced garbage collection the pause after it is.
+	// collectionRest is the pause after a forced garbage collection, as a multiple of the collection's
+	// duration.
 	collectionRest = 20
 )
 
-// stateLimit returns how much of the process's memory may be in use outside the accounts of the
-// budget, which is the given part of limits.memory.
+// stateLimit returns how much memory the process may use outside the budget's accounts. The
+// argument is the budget's part of limits.memory.
 func stateLimit(budget int64, clustered bool) int64 {
 	limit := max(budget/4*3, stateLeast)
 	if clustered {
@@ -32,7 +34,8 @@ func stateLimit(budget int64, clustered bool) int64 {
 	return limit
 }
 
-// measureState returns the round that tells the budget what each garbage collection has left.
+// measureState returns the periodic task that reports the live heap to the budget after each
+// garbage collection.
 func (g *Gateway) measureState() round {
 	memory := g.plan.store.Memory
 	limit := stateLimit(memory.Figures().Limit, g.node != nil)
@@ -46,7 +49,8 @@ func (g *Gateway) measureState() round {
 	tuneGC := newGCTuner(g.node != nil, os.Getenv, debug.SetGCPercent)
 	measure := func(context.Context) (time.Duration, error) {
 		f := memory.Figures()
-		// A broker that refuses allocates little, and would not notice for minutes that state is gone.
+		// A broker that is refusing requests allocates little. Without a forced collection, it would not
+		// notice for minutes that state was freed.
 		if began := time.Now(); f.State > limit/8*7 && began.After(rested) {
 			runtime.GC()
 			rested = time.Now().Add(collectionRest * time.Since(began))
@@ -65,6 +69,6 @@ func (g *Gateway) measureState() round {
 		}
 		return measureEvery, nil
 	}
-	memory.Measure(0, limit) // before the first client
+	memory.Measure(0, limit) // set the limit before the first client connects
 	return measure
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// stompPlan is what the configuration says of STOMP.
+// stompPlan holds the STOMP settings.
 type stompPlan struct {
 	limits    stomp.Limits
 	anonymous string // none, local, all
@@ -45,7 +45,8 @@ func (g *Gateway) openSTOMP() (frontEnd, error) {
 	return g.stomp, nil
 }
 
-// openWebSTOMP serves STOMP over WebSocket. As with RabbitMQ, a client need offer no subprotocol.
+// openWebSTOMP serves STOMP over WebSocket. As with RabbitMQ, the client does not have to offer a
+// subprotocol.
 func (g *Gateway) openWebSTOMP() (frontEnd, error) {
 	f, err := g.openSTOMP()
 	return g.overWebSocket(f, wsconn.Options{
@@ -54,7 +55,7 @@ func (g *Gateway) openWebSTOMP() (frontEnd, error) {
 	}), err
 }
 
-// stompFigures returns nil while STOMP is off.
+// stompFigures returns the STOMP statistics, or nil if STOMP is disabled.
 func (g *Gateway) stompFigures() *stomp.Figures {
 	if g.stomp == nil {
 		return nil
@@ -62,7 +63,8 @@ func (g *Gateway) stompFigures() *stomp.Figures {
 	return new(g.stomp.Figures())
 }
 
-// stompReader is the handler of the metrics, whose Snapshot has no field for an internal type.
+// stompReader adds the STOMP statistics to the metrics handler. Snapshot cannot hold them, because
+// their type is internal.
 type stompReader interface{ ReadSTOMP(func() *stomp.Figures) }
 
 func (g *Gateway) stompTraffic() *traffic {

@@ -14,13 +14,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Some problems are found only by a walk through all topics or connections. A loop does that, so
-// that a request for the overview or the metrics does not.
+// Finding some problems requires a scan of all topics or connections, called a survey. A periodic
+// task runs it, so that requests for the overview or the metrics stay cheap.
 
-// surveyRest is how many times as long as a survey the pause after it is, at least.
+// surveyRest is the minimum pause after a survey, as a multiple of the survey's duration.
 const surveyRest = 200
 
-// survey is the round of that loop.
+// survey scans for problems, and returns the delay before the next scan.
 func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
 	g.surveying.Lock()
 	defer g.surveying.Unlock()
@@ -31,7 +31,7 @@ func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
 	g.findGroupless(l)
 	g.findUnpairedPublishers(l)
 	if g.leads() {
-		l.node = "" // topics are the cluster's
+		l.node = "" // topics belong to the whole cluster
 		g.surveyTopics(ctx, l)
 		g.findBrokenPairings(l)
 		g.findUndelivered(l)
@@ -44,7 +44,8 @@ func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
 	return max(surveyRest*g.surveyCost.After(time.Since(began)), problemStep), nil
 }
 
-// findGroupless finds the queues that do not wait for one of this node's Kafka consumers.
+// findGroupless reports the queues that a Kafka consumer on this node reads without a group. Those
+// queues do not keep records for that consumer.
 func (g *Gateway) findGroupless(l *problemList) {
 	for _, t := range g.views.groups.GrouplessTopics() {
 		if names := g.views.groups.Groupless(t); len(names) > 0 {
@@ -53,7 +54,7 @@ func (g *Gateway) findGroupless(l *problemList) {
 	}
 }
 
-// findUndelivered finds the vhosts that keep undelivered messages.
+// findUndelivered reports the vhosts that hold undelivered messages.
 func (g *Gateway) findUndelivered(l *problemList) {
 	for _, t := range g.views.queues.Undelivered() {
 		if n, _ := g.store.Live(t.Shards[0]); n > 0 { // a deleted queue has none
@@ -62,7 +63,7 @@ func (g *Gateway) findUndelivered(l *problemList) {
 	}
 }
 
-// findParkedShares finds the share groups whose dead-letter topics do not take their records.
+// findParkedShares reports the share groups whose dead-letter topics reject their records.
 func (g *Gateway) findParkedShares(l *problemList) {
 	g.views.queues.EachParkedShare(func(t *topic.Topic, group string, f queue.ShareFailures) {
 		l.report("share-parked", problem.Facts{Vhost: t.Namespace, Name: t.Name, Count: f.Parked, Detail: fmt.Sprintf("%.128q: %s", group, f.Obstacle)})
@@ -115,7 +116,8 @@ func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {
 	}
 }
 
-// missingPin names the version that a topic's bare bodies must fit, if the registry lacks it.
+// missingPin returns the schema version that a topic's unframed bodies must match, if the registry
+// lacks that version.
 func (g *Gateway) missingPin(t *topic.Topic) string {
 	rule := t.SchemaRule()
 	if rule == nil || rule.Version == 0 {
@@ -127,14 +129,15 @@ func (g *Gateway) missingPin(t *topic.Topic) string {
 	return fmt.Sprintf("version %d of the subject %q", rule.Version, rule.Subject)
 }
 
-// whyNoDiversion says why the target of a topic's misfits cannot take them, or returns "".
+// whyNoDiversion explains why a topic's invalid messages cannot be diverted to their target topic,
+// or returns "".
 func (g *Gateway) whyNoDiversion(t *topic.Topic) string {
 	rule := t.SchemaRule()
 	if rule == nil || rule.Counts {
 		return ""
 	}
 	target, err := g.views.topics.Find(t.Namespace, rule.Aside)
-	if err != nil || target.WhyNoMisfits() == "" { // the first misfit creates a missing target
+	if err != nil || target.WhyNoMisfits() == "" { // the first invalid message creates a missing target
 		return ""
 	}
 	return fmt.Sprintf("its target %q %s", rule.Aside, target.WhyNoMisfits())

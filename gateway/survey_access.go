@@ -10,21 +10,21 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// These parts of the survey find clients that may do more than the operator expects.
+// These checks find clients that have more access than the operator expects.
 
-// hasLogins reports whether the operator has begun to tell clients apart. Until then every client
-// has all rights, and none can have too many.
+// hasLogins reports whether the operator has configured any users. Until then, every client has all
+// permissions by design.
 func (g *Gateway) hasLogins() bool {
 	return g.opts.Config.Set()["users"] != "" || g.views.logins.Tokens != nil || g.views.logins.Table().IsUsed()
 }
 
-// findOldPasswords finds the connections that are older than their user's password.
+// findOldPasswords reports the connections that were opened before their user's password changed.
 func (g *Gateway) findOldPasswords(l *problemList) {
 	changes := g.views.logins.Table().PasswordChanges()
 	if len(changes) == 0 {
 		return
 	}
-	// A client has its time from this machine, and a change from the cluster.
+	// A connection's time comes from this machine's clock, and a password change's from the cluster's.
 	ahead := time.Now().Round(0).Sub(g.now().Round(0))
 	older := map[string]int64{}
 	for _, c := range g.clients.Clients() {
@@ -37,12 +37,12 @@ func (g *Gateway) findOldPasswords(l *problemList) {
 	}
 }
 
-// findLocalLogins finds a client that may have come through a TCP proxy, while local clients need
-// no secret. Nothing in AMQP or MQTT gives such a proxy away. But a client that is really local has
-// no need to log in as a user.
+// findLocalLogins reports a client that may have connected through a local TCP proxy, while local
+// clients need no credentials. AMQP and MQTT do not reveal such a proxy. The hint is that the
+// client logged in as a user, which a truly local client does not need to do.
 //
-// Many do so anyway, so with the default guest the log says it once. An operator who has replaced
-// guest expects every client to need a secret, and gets a problem.
+// Many local clients log in anyway, so with the default guest this is only logged once. An operator
+// who has replaced guest expects every client to need credentials, so a problem is raised.
 func (g *Gateway) findLocalLogins(l *problemList) {
 	ways := g.defaultLocalLogins()
 	if len(ways) == 0 || len(g.plan.proxies) > 0 {
@@ -79,8 +79,8 @@ func (g *Gateway) findForwardedGuest(l *problemList) {
 	}
 }
 
-// defaultLocalLogins names the ways in which a local client gets in without a secret, although the
-// operator has not chosen that.
+// defaultLocalLogins lists the ways in which a local client can connect without credentials by
+// default, rather than by the operator's choice.
 func (g *Gateway) defaultLocalLogins() (ways []string) {
 	if g.views.logins.HasDefaultGuest() {
 		ways = append(ways, "log in as guest")
@@ -95,8 +95,9 @@ func (g *Gateway) defaultLocalLogins() (ways []string) {
 	return ways
 }
 
-// findOldRights finds the users that 0.3.0 has stored. The rights that 0.3.0 left open look like
-// rights that an operator has chosen, so any such user raises the problem.
+// findOldRights reports the users that release 0.3.0 stored. The permissions that 0.3.0 left
+// unrestricted cannot be distinguished from an operator's choice, so any such user raises the
+// problem.
 func (g *Gateway) findOldRights(l *problemList) {
 	var n int64
 	for _, u := range g.views.logins.Table().Users() {

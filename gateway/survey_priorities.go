@@ -15,9 +15,9 @@ type warnedQueues struct {
 	ids map[topic.ID]bool
 }
 
-// warnOfPriorities logs each queue once that a priority could grow while a Kafka group reads it.
-// This is not a problem with an alert, because it is the normal state of a quorum queue, and
-// ordinary consumers handle a new partition.
+// warnOfPriorities logs one warning for each queue that may gain a partition for a new priority
+// while a Kafka group reads it. This raises no problem or alert, because it is the normal state of
+// a quorum queue, and ordinary consumers handle a new partition.
 func (g *Gateway) warnOfPriorities(all []*topic.Topic) {
 	warnings, err := queue.PriorityWarnings(all, g.views.groups.Readers)
 	if err != nil {

@@ -18,13 +18,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// These parts of the survey find exchanges and topics that do not get each other's messages.
+// These checks find exchanges and topics that do not receive each other's messages.
 
-// producerCheckMax keeps a report within a minute, however long the search takes.
+// producerCheckMax is the maximum interval between checks, so that a report appears within a minute
+// however long the search takes.
 const producerCheckMax = 40 * time.Second
 
-// checkProducers records incidents for what this node's Kafka producers have lately written, and
-// drops those about routes that have been corrected.
+// checkProducers records incidents about recent writes of this node's Kafka producers, and drops
+// the incidents whose routes have been corrected.
 func (g *Gateway) checkProducers() round {
 	var cost tick.Cost
 	return func(context.Context) (time.Duration, error) {
@@ -34,7 +35,7 @@ func (g *Gateway) checkProducers() round {
 			vhosts = append(vhosts, vhost.Name)
 		}
 		v.router.CheckProducers(vhosts, v.withoutGroups)
-		misroutes := v.router.MisroutingCheck() // too costly for isResolved, which has no pacing
+		misroutes := v.router.MisroutingCheck() // too expensive for isResolved, which is not rate-limited
 		g.incidents.dropResolved(func(kind topic.IncidentKind, vhost, name string) bool {
 			if kind != topic.IncidentMisrouted {
 				return false
@@ -57,13 +58,13 @@ func (g *Gateway) savePublishes(ctx context.Context) (time.Duration, error) {
 	}
 	next, err := g.views.router.SavePublishes(ctx, hasVhost, replaces)
 	if errtype.Is[*logstore.UnavailableError](err) || errtype.Is[*logstore.DiskFullError](err) {
-		err = nil // these are reported as problems
+		err = nil // these errors are reported as problems
 	}
 	return next, err
 }
 
 // isResolved reports whether an operator has removed the cause of an incident about a topic's
-// route. Its sentence would otherwise be false until it expires.
+// route. The incident's text would otherwise be wrong until it expires.
 func (v *views) isResolved(kind topic.IncidentKind, vhost, name string) bool {
 	if !slices.Contains([]topic.IncidentKind{
 		topic.IncidentHalfConnected, topic.IncidentMisrouted, topic.IncidentContentType, topic.IncidentWrongVhost,
@@ -72,7 +73,7 @@ func (v *views) isResolved(kind topic.IncidentKind, vhost, name string) bool {
 	}
 	t, err := v.topics.Find(vhost, name)
 	switch {
-	case err != nil: // its records are gone, but the queues have still missed them
+	case err != nil: // the topic's records are gone, but the queues have still missed them
 		return kind == topic.IncidentWrongVhost
 	case t.SilencesRoutes():
 		return true

@@ -15,7 +15,7 @@ import (
 )
 
 // A planned switchover needs a snapshot from after the last confirm. A single node takes one when
-// it stops. A cluster cannot, because its last node has no majority, so it is retired first.
+// it stops. A cluster's last node has no majority and cannot, so a cluster is retired first.
 
 // retireDrain is how long the clients of a retired node get to finish their requests.
 const retireDrain = 5 * time.Second
@@ -25,12 +25,14 @@ var (
 	errResuming = errors.New("the cluster is no longer retired")
 )
 
-// takesFinalSnapshots reports whether a clean stop uploads a snapshot, if the bucket is its own.
+// takesFinalSnapshots reports whether a clean stop uploads a snapshot, provided that this broker
+// owns the bucket.
 func (g *Gateway) takesFinalSnapshots() bool {
 	return g.node == nil && g.tier != nil && g.plan.tier.SnapshotInterval > 0
 }
 
-// takeFinalSnapshot follows the end of all client connections. It stops the links first.
+// takeFinalSnapshot stops the links and uploads a snapshot. Call it after all client connections
+// have closed.
 func (g *Gateway) takeFinalSnapshot(ctx context.Context, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -94,7 +96,7 @@ func (g *Gateway) disconnectClients(ctx context.Context) {
 	g.closeListeners()
 	var wg sync.WaitGroup
 	for _, f := range g.fronts {
-		wg.Go(func() { f.Drain(ctx) }) // its error says that it has cut connections off
+		wg.Go(func() { f.Drain(ctx) }) // its error only reports that connections were closed by force
 	}
 	wg.Wait()
 }

@@ -8,9 +8,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// aloneAtMost is how long a node of a cluster keeps `systemctl start` waiting. An operator who
-// starts the nodes one after the other would otherwise wait for ever, because the first is never
-// ready alone. It exceeds the minute for which a restarted node waits until the next one may stop.
+// aloneAtMost limits how long a cluster node keeps `systemctl start` waiting. Otherwise an operator
+// who starts the nodes one after another would wait forever, because the first node is never ready
+// on its own. The limit exceeds settleLimit.
 const aloneAtMost = 90 * time.Second
 
 // tellSystemd sends a state to the service manager, if one listens.
@@ -23,13 +23,13 @@ func (o Options) tellSystemd(state string) {
 	}
 }
 
-// limitSystemdsWait ends the start of the unit after aloneAtMost, unless stop is called before.
+// limitSystemdsWait reports the unit as started after aloneAtMost, unless stop is called first.
 func (o Options) limitSystemdsWait() (stop func() bool) {
 	o.tellSystemd("STATUS=Not ready yet: opening the log, or waiting for the other nodes")
 	return time.AfterFunc(aloneAtMost, func() { o.tellSystemd("READY=1") }).Stop
 }
 
-// tellWhenReady waits until /readyz would answer 200, and tells whoever has started the broker.
+// tellWhenReady waits until /readyz would return 200, and then notifies systemd.
 func (g *Gateway) tellWhenReady(ctx context.Context) {
 	// A replaced or retired broker waits for an operator, whose `systemctl start` must return.
 	for err := g.ready(); err != nil && !errors.Is(err, errReplaced) && !errors.Is(err, errRetired); err = g.ready() {
@@ -39,7 +39,7 @@ func (g *Gateway) tellWhenReady(ctx context.Context) {
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
-	g.opts.tellSystemd("READY=1\nSTATUS=") // Nothing would keep a later status true.
+	g.opts.tellSystemd("READY=1\nSTATUS=") // Clear the status, because nothing would keep it up to date.
 	if g.isImage() {
 		g.log.Info(startupComplete)
 	}

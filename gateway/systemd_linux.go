@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// notifySystemd sends one datagram of sd_notify(3). Go takes a leading @ for an abstract socket,
-// as systemd does.
+// notifySystemd sends one sd_notify(3) datagram. Like systemd, Go treats a leading @ as an abstract
+// socket.
 func notifySystemd(socket, state string) error {
 	conn, err := net.Dial("unixgram", socket)
 	if err != nil {

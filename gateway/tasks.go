@@ -8,11 +8,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
-// bindingsStep lies between two looks for bindings that a failed node has left behind.
+// bindingsStep is the interval between checks for bindings that a failed node has left behind.
 const bindingsStep = 5 * time.Second
 
-// round does what is due, and returns the pause until the next round. A round that has failed for
-// some of its topics returns its usual pause with the error, so that the others are not delayed.
+// round is one run of a periodic task. It returns the delay before the next run. A run that fails
+// for only some topics returns its usual delay with the error, so that the other topics are not
+// delayed.
 type round = func(context.Context) (time.Duration, error)
 
 // scope says which nodes run a task.
@@ -21,17 +22,17 @@ type scope int
 const (
 	everyNode scope = iota
 	clusterNodes
-	theLeader // or a single node
+	theLeader // the cluster's leader, or a single node
 )
 
-// task is periodic work. The log names it when a round fails.
+// task is a named periodic job. The name appears in the log when a run fails.
 type task struct {
 	name   string
 	runsOn scope
 	round  round
 }
 
-// tasks lists the periodic work of a node. The error of a log that has failed is sent to failed.
+// tasks lists a node's periodic jobs. If the log fails, its error is sent to failed.
 func (g *Gateway) tasks(failed chan<- error) []task {
 	v := g.views
 	all := []task{
@@ -52,7 +53,7 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 		{"retention", theLeader, g.retention()},
 		{"removing settled records", theLeader, g.removeSettled()},
 		{"consumer timeouts", everyNode, g.sweepQueues},
-		{"expiry", everyNode, g.expiry()}, // it must notice when the node no longer leads
+		{"expiry", everyNode, g.expiry()}, // the task must notice when the node stops being the leader
 		{"delayed retries", theLeader, g.retries()},
 		{"moved queues", theLeader, v.queues.NewMoveKeeper().Round},
 		{"limiting undelivered messages", theLeader, v.queues.SweepUndelivered},
@@ -62,13 +63,14 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 		{"following the queue changes of other nodes", clusterNodes, every(0, v.queues.Follow)},
 		{"withdrawing the requests of unresponsive nodes", clusterNodes, every(suspendEvery, g.suspendSilent)},
 
-		// During an upgrade the leader may know nothing of bindings.
+		// During an upgrade, the leader may run a release without bindings.
 		{"removing leftover bindings", everyNode, every(bindingsStep, v.router.Sweep)},
 		{"finishing changes of policies", theLeader, v.router.Policies().NewFinisher().Round},
 		{"finishing the deletion of vhosts", theLeader, definitions.NewVhostSweeper(g.stats.Broker)},
 		{"applying quotas", clusterNodes, every(quota.Step, func(context.Context) error { return v.quotas.Refresh() })},
 
-		// These run without their listeners too. An open transaction holds up every protocol.
+		// These tasks run even if their listeners are disabled, because an open transaction blocks
+		// readers of every protocol.
 		{"aborting overdue transactions", theLeader, v.transactions.AbortOverdue},
 		{"expiring transactions", theLeader, v.transactions.Expire},
 		{"expiring committed offsets", theLeader, g.sweepGroups()},

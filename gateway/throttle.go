@@ -11,9 +11,9 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// partLogger returns the logger for a package below the gateway. It limits the lines a second, so
-// that a client cannot fill the disk with them. Each level has its own limit, so that the mistakes
-// of clients cannot crowd out an error.
+// partLogger returns the logger for a package below the gateway. It limits the lines per second, so
+// that a client cannot fill the disk with them. Each level has its own limit, so that client errors
+// cannot crowd out an error.
 func partLogger(log *zap.Logger, part string) *slog.Logger {
 	h := &partHandler{}
 	for i := range h.levels {
@@ -22,7 +22,7 @@ func partLogger(log *zap.Logger, part string) *slog.Logger {
 	return slog.New(h)
 }
 
-// partHandler passes the records of slog on to zap.
+// partHandler forwards slog records to zap.
 type partHandler struct {
 	levels [4]*throttle // debug, info, warn, error
 	fields []zap.Field
@@ -59,10 +59,10 @@ func (h *partHandler) WithGroup(name string) slog.Handler {
 	return &partHandler{h.levels, append(slices.Clip(h.fields), zap.Namespace(name))}
 }
 
-// linesMax is how many lines a second a package may log at each level.
+// linesMax is how many lines per second a package may log at each level.
 const linesMax = 50
 
-// throttle folds repeated lines, drops those over linesMax, and logs how many it dropped.
+// throttle suppresses repeated lines, drops the lines over linesMax, and logs how many it dropped.
 type throttle struct {
 	log   *zap.Logger
 	level zapcore.Level
@@ -71,8 +71,8 @@ type throttle struct {
 	mu      sync.Mutex
 	repeats repeats
 	second  int64
-	printed int   // in this second
-	dropped int64 // and not reported yet
+	printed int   // lines logged in the current second
+	dropped int64 // lines dropped and not reported yet
 }
 
 func (t *throttle) print(line string, fields ...zap.Field) {

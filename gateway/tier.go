@@ -15,23 +15,24 @@ import (
 )
 
 const (
-	// Records leave early while a disk has less than earlyMargin above its alarm, or less than one
-	// earlyShare of its size if that is lower.
+	// Records are offloaded early while a disk's free space is less than earlyMargin above its alarm
+	// limit. On a small disk, the margin is 1/earlyShare of its size.
 	earlyMargin = 1 << 30
 	earlyShare  = 4
-	// vouchPause lies between two looks whether this node must show that it can read the bucket.
+	// vouchPause is the interval between checks whether this node must prove that it can read the
+	// bucket.
 	vouchPause = 500 * time.Millisecond
 )
 
 // tiering is the part of a node that moves records to the bucket.
 type tiering struct {
 	opened   bucket.Bucket
-	bucket   *bucket.Metered // passes its requests to opened
+	bucket   *bucket.Metered // forwards its requests to the field opened
 	owner    *tier.Owner
 	uploader *tier.Uploader
 }
 
-// useBucket gives the bucket to the log, which is not open yet.
+// useBucket passes the bucket to the log's options, before the log is opened.
 func (g *Gateway) useBucket() error {
 	c := g.plan.tier
 	if c.URL == "" {
@@ -46,7 +47,7 @@ func (g *Gateway) useBucket() error {
 	return nil
 }
 
-// openTier follows openViews.
+// openTier starts tiered storage. Call it after openViews.
 func (g *Gateway) openTier() {
 	t := g.tier
 	if t == nil {
@@ -88,7 +89,7 @@ func (g *Gateway) liveNodeIDs() (self int32, live []int32) {
 func (g *Gateway) diskPressure() func() bool {
 	size, err := vfs.DiskSize(g.plan.store.Dir)
 	if err != nil {
-		return nil // the disk does not tell its free space either
+		return nil // the disk does not report its free space either
 	}
 	margin := min(earlyMargin, size/earlyShare)
 	return func() bool {
@@ -112,8 +113,8 @@ func (g *Gateway) vouchForBucket(ctx context.Context) (time.Duration, error) {
 	return vouchPause, err
 }
 
-// bucketTask is a task of the leader that makes requests to the bucket. The pauses after its
-// failures grow, because each request costs money and a bucket may throttle.
+// bucketTask returns a leader task that makes requests to the bucket. It backs off after failures,
+// because each request costs money and a bucket may throttle.
 func (g *Gateway) bucketTask(name string, round round) task {
 	var pause time.Duration
 	return task{name, theLeader, func(ctx context.Context) (time.Duration, error) {

@@ -17,15 +17,15 @@ import (
 const (
 	// outdateLimit is how long a backup waits for the bucket.
 	outdateLimit = 15 * time.Second
-	// lookPause lies between two looks at the bucket's round, by a node that has seen trouble.
+	// lookPause is the interval at which a node that has seen bucket errors checks the bucket again.
 	lookPause = 5 * time.Second
-	// A snapshot is overdue after snapshotsMissed intervals, and snapshotGrace more.
+	// A snapshot is overdue after snapshotsMissed intervals, plus snapshotGrace.
 	snapshotsMissed = 3
 	snapshotGrace   = time.Minute
 )
 
-// tierHome says where this log is served. A copy of the log that is served elsewhere only reads
-// the bucket.
+// tierHome identifies the place where this log is served. A copy of the log that is served
+// elsewhere only reads the bucket.
 func (g *Gateway) tierHome() string {
 	if g.node != nil {
 		return "the cluster " + g.opts.Config.Cluster.Name
@@ -40,7 +40,7 @@ func (g *Gateway) tierHome() string {
 	return "the directory " + dir
 }
 
-// operateTier returns what the API needs. Without a bucket that is nil.
+// operateTier returns the tiered storage operations for the API, or nil without a bucket.
 func (g *Gateway) operateTier(ctx context.Context) *tierops.Node {
 	if g.tier == nil {
 		return nil
@@ -57,21 +57,21 @@ func (g *Gateway) operateTier(ctx context.Context) *tierops.Node {
 	return n
 }
 
-// lookAtBucket lets a node notice that trouble is over, even if it does not lead or has nothing to
-// upload. The node's problems show the errors.
+// lookAtBucket probes the bucket, so that a node notices a recovery even if it is not the leader or
+// has nothing to upload. Errors appear among the node's problems.
 func (g *Gateway) lookAtBucket(ctx context.Context) (time.Duration, error) {
 	switch owner := g.tier.owner; {
 	case owner.Status().Trouble == nil:
 	case g.leads():
-		_, _ = owner.Confirm(ctx) // it also repeats a write that has failed
+		_, _ = owner.Confirm(ctx) // Confirm also retries a failed write
 	default:
 		_ = owner.Look(ctx)
 	}
 	return lookPause, nil
 }
 
-// outdateBackup keeps a broker that is started from a backup from owning the bucket. The backup has
-// taken its snapshot.
+// outdateBackup prevents a broker that is started from a backup from owning the bucket. Call it
+// after the backup has taken its snapshot.
 func (g *Gateway) outdateBackup(ctx context.Context) {
 	if g.tier == nil {
 		return

@@ -6,7 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/gateway/metrics"
 )
 
-// tierMetrics returns nil for a node without a bucket. It makes no request.
+// tierMetrics returns the tiered storage metrics, or nil without a bucket. It makes no request to
+// the bucket.
 func (g *Gateway) tierMetrics() *metrics.Tier {
 	t := g.tier
 	if t == nil {

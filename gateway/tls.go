@@ -24,17 +24,18 @@ import (
 	"github.com/polylog-broker/polylog/internal/audit"
 )
 
-// tlsSuffix follows the protocol in the name of a TLS listener, and "listen" in its key.
+// tlsSuffix is appended to the protocol in a TLS listener's name, and to "listen" in its setting.
 const tlsSuffix = "_tls"
 
-// reloadEvery is how often the files of certificates are compared with those in use.
+// reloadEvery is how often the certificate files are checked for changes.
 const reloadEvery = time.Second
 
-// revocationsCopy has the newest revocation lists, below the data directory. It has its own
-// directory, because the dates of the top-level files tell how long the node was stopped.
+// revocationsCopy is the copy of the newest revocation lists, below the data directory. It has its
+// own directory, because the modification times of the top-level files show how long the node was
+// stopped.
 const revocationsCopy = "crl/newest.pem"
 
-// tlsPlan is what the configuration says of TLS.
+// tlsPlan holds the TLS settings.
 type tlsPlan struct {
 	config.TLS
 	nodes config.ClusterTLS
@@ -73,10 +74,11 @@ type certificates struct {
 	clients, http *certs.Server // nil without a TLS listener
 	nodes         *certs.Source // nil without cluster.tls
 	sources       []*certs.Source
-	close         func() // stops following the files
+	close         func() // stops watching the files
 }
 
-// openCertificates reads the files that the configuration needs, and follows them until close.
+// openCertificates reads the files that the configuration needs, and reloads them until close is
+// called.
 func openCertificates(c *config.Config, log *zap.Logger) (*certificates, error) {
 	p, cs := newPlan(c), &certificates{}
 	open := func(files certs.Files) (*certs.Source, error) {
@@ -116,7 +118,7 @@ func outgoingAuthorities(c *config.Config) []certs.File {
 	return slices.DeleteFunc(files, func(f certs.File) bool { return f.Path == "" })
 }
 
-// logIfUnusable logs each new fault of a CA file until ctx ends, even while no request needs it.
+// logIfUnusable logs each new error in a CA file until ctx ends, even while no request needs it.
 func logIfUnusable(ctx context.Context, f certs.File, log *slog.Logger) {
 	trust, last := certs.OpenTrust(f, new(tls.Config))
 	for {
@@ -171,7 +173,8 @@ func (cs *certificates) ofNode() cluster.Credentials {
 	}
 }
 
-// useCertificates takes the certificates of Serve, or else opens its own, which Close closes.
+// useCertificates uses the certificates that Serve has loaded. Without them it loads its own, which
+// Close releases.
 func (g *Gateway) useCertificates() (err error) {
 	if g.certs = g.opts.certs; g.certs == nil {
 		g.certs, err = openCertificates(g.opts.Config, g.log)
@@ -185,8 +188,8 @@ func (g *Gateway) releaseCertificates() {
 	}
 }
 
-// handshaker returns the function that makes a listener's handshakes. It returns nil for a
-// connection that it has closed.
+// handshaker returns the function that performs a listener's TLS handshakes. That function closes
+// the connection and returns nil if a handshake fails.
 func (g *Gateway) handshaker(l *listener) func(context.Context, net.Conn) net.Conn {
 	log := partLogger(g.log, l.name)
 	return func(ctx context.Context, raw net.Conn) net.Conn {
@@ -210,8 +213,8 @@ func (g *Gateway) handshaker(l *listener) func(context.Context, net.Conn) net.Co
 	}
 }
 
-// httpsListener leaves the handshake to the HTTP server, which makes it with its own deadline and
-// tells a client that sends plain HTTP what is wrong.
+// httpsListener leaves the handshake to the HTTP server, which applies its own deadline and
+// explains the error to a client that sends plain HTTP.
 type httpsListener struct {
 	net.Listener
 	server *certs.Server

@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
 
-// openTokens creates the verifier of tokens, if any are accepted.
+// openTokens creates the token verifier, if tokens are enabled.
 func (g *Gateway) openTokens() (err error) {
 	if g.plan.oauth.Issuer != "" {
 		issuers := append([]config.OAuthIssuer{{OAuth: g.plan.oauth}}, g.opts.Config.OAuthIssuers...)

@@ -9,33 +9,33 @@ import (
 	"github.com/polylog-broker/polylog/gateway/config"
 )
 
-// The setting vhosts changes between starts, and the nodes of a cluster may differ in it for a
+// The setting "vhosts" can change between starts, and the nodes of a cluster may differ in it for a
 // while. No node may serve a vhost that is marked as deleted
 // (docs/internals/access.md#deleting-a-vhost).
 
 const (
 	unmarkStep = time.Second
-	// unmarkPatience bounds the wait for the log, so that a node also starts without a majority.
+	// unmarkPatience limits the wait for the log, so that a node can start even without a majority.
 	unmarkPatience = 10 * time.Second
 )
 
-// unmarkVhosts ends the deletion of the vhosts in the setting. It runs before anything writes to
-// them.
+// unmarkVhosts clears the deletion marks of the configured vhosts. It runs before anything writes
+// to them.
 func (g *Gateway) unmarkVhosts(loops context.Context) {
 	unmark := func(ctx context.Context) (time.Duration, error) {
 		ctx, cancel := context.WithTimeout(ctx, unmarkPatience)
 		defer cancel()
 		return unmarkStep, g.stats.Table.UnmarkFixedVhosts(ctx)
 	}
-	// The loop logs what still fails. It also finds a deletion that began just before this node
-	// joined.
+	// The periodic task logs any remaining failure. It also finds a deletion that began just before
+	// this node joined.
 	if _, err := unmark(loops); err != nil || g.node != nil {
 		g.loop(loops, "storing the configured vhosts", unmark)
 	}
 }
 
-// warnOfUnservedVhosts names the vhosts whose data takes disk space, though no client reaches it.
-// It reads all topics and groups, so the start does not wait for it.
+// warnOfUnservedVhosts warns about vhosts whose data uses disk space although no client can reach
+// it. It reads all topics and groups, so startup does not wait for it.
 func (g *Gateway) warnOfUnservedVhosts() {
 	names, err := g.stats.UnservedVhosts()
 	if err != nil {
@@ -60,8 +60,8 @@ func (g *Gateway) nodesNaming(vhost string) (nodes []string) {
 	return nodes
 }
 
-// forgetVhost drops what this node's memory holds under the name of a deleted vhost. All else is
-// held under the ids of topics and exchanges, which a new vhost does not share.
+// forgetVhost drops this node's in-memory state that is keyed by a deleted vhost's name. All other
+// state is keyed by the ids of topics and exchanges, which a new vhost does not reuse.
 func (g *Gateway) forgetVhost(name string) {
 	g.views.topics.ForgetIncidents(name)
 	g.incidents.forget(name)

@@ -14,11 +14,10 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// producerRetries is how long librdkafka sends a batch again by default. Java's client stops
-// sooner.
+// producerRetries is how long librdkafka retries a batch by default. The Java client stops sooner.
 const producerRetries = 5 * time.Minute
 
-// findWeakSettings finds the settings that weaken a guarantee without a word to any client.
+// findWeakSettings reports the settings that weaken a guarantee without any client noticing.
 func findWeakSettings(l *problemList, c *config.Config) {
 	if c.Sync.Policy != logstore.SyncAlways {
 		l.report("sync", problem.Facts{Detail: c.Sync.Policy.String()})
@@ -34,7 +33,7 @@ func findWeakSettings(l *problemList, c *config.Config) {
 	}
 }
 
-// findOpenKafka finds the Kafka listeners that admit other machines without a login, unless the
+// findOpenKafka reports the Kafka listeners that admit remote clients without a login, unless the
 // operator has chosen that.
 func (g *Gateway) findOpenKafka(l *problemList) {
 	c := g.opts.Config
@@ -53,7 +52,7 @@ func (g *Gateway) findOpenKafka(l *problemList) {
 			}
 			l.report("kafka-open", problem.Facts{Detail: where})
 		}
-		// Clients can get from another host's address to the loopback only through a proxy.
+		// Clients can reach a loopback listener through another host's address only by way of a proxy.
 		if isLocal && advertised != "" && len(c.Proxy.From) == 0 {
 			if host, _ := split(advertised); !stream.IsLocalHost(host) {
 				l.report("proxy", problem.Facts{Detail: "Kafka clients connect through " + advertised + " without authentication"})
@@ -62,7 +61,7 @@ func (g *Gateway) findOpenKafka(l *problemList) {
 	}
 }
 
-// findMixedReleases compares the releases with which the members have last joined.
+// findMixedReleases reports a cluster whose members last joined with different releases.
 func findMixedReleases(l *problemList, members []cluster.Member) {
 	nodes := map[string][]string{}
 	for _, m := range members {

@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logging"
 )
 
-// overWebSocket hands a front-end the streams of WebSocket connections.
+// overWebSocket adapts WebSocket connections to the byte streams that a front-end expects.
 type overWebSocket struct {
 	frontEnd
 	options wsconn.Options

@@ -22,35 +22,37 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logging"
 )
 
-// Options are what a Server shows.
+// Options configures a Server.
 type Options struct {
 	About   About
 	Metrics http.Handler
-	// ObjectMetrics answers GET /metrics/per-object and /metrics/detailed; nil: nothing does.
+	// ObjectMetrics serves GET /metrics/per-object and /metrics/detailed. It may be nil.
 	ObjectMetrics http.HandlerFunc
-	// Connections bounds the open connections; 0: ConnectionsMax.
+	// Connections limits the open connections. 0 means ConnectionsMax.
 	Connections int
 	// Health returns why the process should be restarted, or nil.
 	Health func() error
-	// Live is Health without what a restart does not mend. It answers /healthz?damage=ignore; nil:
-	// Health does.
+	// Live is like Health, but ignores what a restart does not fix. It serves /healthz?damage=ignore.
+	// If it is nil, Health is used.
 	Live func() error
 	// Ready returns why no clients should be sent here now, or nil.
 	Ready func() error
 	Pprof bool
-	// Cluster answers what is asked of /cluster and below; nil: nothing does.
+	// Cluster serves /cluster and the paths below it. It may be nil.
 	Cluster http.Handler
-	// Queue answers POST below /queue/; nil: nothing does.
+	// Queue serves POST below /queue/. It may be nil.
 	Queue http.Handler
-	// Topic answers POST below /topic/ and /group/; nil: nothing does.
+	// Topic serves POST below /topic/ and /group/. It may be nil.
 	Topic http.Handler
-	// API answers all requests below /api/; nil: nothing does.
+	// API serves all requests below /api/. It may be nil.
 	API http.HandlerFunc
-	// Backup answers GET /backup, and sets its own deadlines; nil: nothing does.
+	// Backup serves GET /backup, and sets its own deadlines. It may be nil.
 	Backup http.HandlerFunc
-	// SingleSignOn returns how the web UI logs in at an identity provider; nil: it does not.
+	// SingleSignOn returns the web UI's settings for logging in at an identity provider. It may be
+	// nil.
 	SingleSignOn func() page.SingleSignOn
-	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may be
+	// nil.
 	Logger *slog.Logger
 	Logf   func(format string, args ...any)
 }
@@ -63,12 +65,12 @@ type Server struct {
 }
 
 const (
-	readTimeout    = 5 * time.Second // of a request
+	readTimeout    = 5 * time.Second // for reading a request
 	writeTimeout   = 30 * time.Second
-	profileTimeout = 15 * time.Minute // a profile takes as long as the client wants; this is the most it may want
+	profileTimeout = 15 * time.Minute // the longest profile that a client may request
 	queueTimeout   = 15 * time.Minute // a redrive may move millions of messages
 	idleTimeout    = time.Minute
-	// headerBytes has room for a token of 64 KiB, also as a password in base64.
+	// headerBytes is large enough for a 64 KiB token, even as a base64-encoded password.
 	headerBytes = 96 << 10
 	urlBytes    = 20 << 10
 )
@@ -104,8 +106,8 @@ func Start(ln net.Listener, o Options) *Server {
 	return start(ln, withAPI(o.API, mux), o)
 }
 
-// StartOnly serves one handler, with the bounds of Start. Of the options it uses Connections and
-// the loggers.
+// StartOnly serves a single handler, with the same limits as Start. It uses only Connections and
+// the loggers from the options.
 func StartOnly(ln net.Listener, handler http.Handler, o Options) *Server {
 	return start(ln, withAPI(nil, bounded(writeTimeout, handler.ServeHTTP)), o)
 }
@@ -124,7 +126,7 @@ func start(ln net.Listener, handler http.Handler, o Options) *Server {
 	return s
 }
 
-// Serve serves on a further listener until Close.
+// Serve serves an additional listener until Close.
 func (s *Server) Serve(ln net.Listener) {
 	s.serving.Go(func() {
 		if err := s.http.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
@@ -160,7 +162,7 @@ func withAPI(api http.HandlerFunc, mux http.Handler) http.HandlerFunc {
 	}
 }
 
-// bounded lets a request take that long, from here on.
+// bounded wraps a handler with a deadline that starts when the handler is called.
 func bounded(limit time.Duration, serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		until, c := time.Now().Add(limit), http.NewResponseController(w)
@@ -172,21 +174,21 @@ func bounded(limit time.Duration, serve http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// answer says ok, or 503 and why not.
+// answer responds with "ok", or with status 503 and the error.
 func answer(why func() error) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		if err := why(); err != nil {
 			w.WriteHeader(http.StatusServiceUnavailable)
-			fmt.Fprintln(w, err) // the client is gone
+			fmt.Fprintln(w, err) // it fails only if the client is gone
 			return
 		}
-		fmt.Fprintln(w, "ok") // the client is gone
+		fmt.Fprintln(w, "ok") // it fails only if the client is gone
 	}
 }
 
-// answerHealth takes a query and not a path of its own, so that a probe also works with older
-// releases.
+// answerHealth serves /healthz. Its option is a query parameter and not a separate path, so that
+// the same probe works with older releases.
 func answerHealth(o Options) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if o.Live != nil && r.URL.Query().Get("damage") == "ignore" {
@@ -197,11 +199,10 @@ func answerHealth(o Options) http.HandlerFunc {
 	}
 }
 
-// Close lets requests under way end, but no longer than ctx lasts, and returns when nothing is
-// served any more.
+// Close waits for the requests in progress until ctx ends, and returns once the server has stopped.
 func (s *Server) Close(ctx context.Context) {
 	if err := s.http.Shutdown(ctx); err != nil {
-		s.http.Close() // connections are cut off, as it should be now
+		s.http.Close() // the grace period is over, so close the remaining connections
 	}
 	s.serving.Wait()
 }

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// ConnectionsMax is how many connections may be open, unless Options.Connections is more. A
-	// further one replaces the one that has been idle for longest.
+	// ConnectionsMax is the connection limit, unless Options.Connections is higher. At the limit, a
+	// new connection replaces the one that has been idle the longest.
 	ConnectionsMax = 64
-	// runningMax is how many requests other than probes are served at a time, which bounds their
-	// memory. A further one waits for at most turnWait.
+	// runningMax limits the concurrent requests other than probes, which bounds their memory. An
+	// additional request waits for at most turnWait.
 	runningMax = 48
 	turnWait   = readTimeout - time.Second // the request's deadline must not pass meanwhile
 )
@@ -23,11 +23,11 @@ const (
 // connections bounds the open connections of a server.
 type connections struct {
 	most    int
-	running chan struct{} // has a token for each request that is served
+	running chan struct{} // holds a token for each request in progress
 
 	mu      sync.Mutex
-	idle    []net.Conn // silent, sending a request, or kept alive; the longest idle first
-	serving int        // connections whose request is served, or waits for its turn
+	idle    []net.Conn // connections that are silent, sending a request or kept alive; longest idle first
+	serving int        // connections whose request is in progress or waiting for its turn
 }
 
 func newConnections(most int) *connections {
@@ -125,8 +125,8 @@ func refuseAsBusy(w http.ResponseWriter) {
 	http.Error(w, "too many requests are in progress; try again", http.StatusServiceUnavailable)
 }
 
-// begin leaves a quarter of the connections for the probes, whose failure would get a healthy
-// broker restarted.
+// begin reserves a quarter of the connections for the probes, because a failed probe would get a
+// healthy broker restarted.
 func (cs *connections) begin(conn net.Conn, isProbe bool) bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()

@@ -61,6 +61,6 @@ func index(o Options) http.HandlerFunc {
 			link("debug/pprof/", "profiles")
 		}
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		fmt.Fprint(w, indexHead, rows.String(), "</table>\n") // the client is gone
+		fmt.Fprint(w, indexHead, rows.String(), "</table>\n") // it fails only if the client is gone
 	}
 }

@@ -20,7 +20,7 @@ func handleProfiles(mux *http.ServeMux) {
 
 func serveCommandLine(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	io.WriteString(w, commandLine(os.Args)) // the client is gone
+	io.WriteString(w, commandLine(os.Args)) // it fails only if the client is gone
 }
 
 // commandLine joins the arguments as pprof.Cmdline does. It hides the value of every KEY=VALUE,

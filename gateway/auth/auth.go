@@ -17,11 +17,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// ErrCredentials means that there is no such user, or that the password is another. It does not say
-// which.
+// ErrCredentials means that the user does not exist or that the password is wrong. It does not
+// reveal which.
 var ErrCredentials = access.ErrCredentials
 
-// LoopbackError means that the password is right and the user may log in from this machine only.
+// LoopbackError means that the password is correct, but the user may log in only from this machine.
 type LoopbackError struct{ User string }
 
 func (e *LoopbackError) Error() string {
@@ -40,8 +40,7 @@ func (e *VhostRefusedError) Error() string {
 	return fmt.Sprintf("access to vhost '%s' refused for user '%s'", e.Vhost, e.User)
 }
 
-// Users are those of the settings file. They do not change. Methods may be called from any
-// goroutine.
+// Users holds the users of the settings file. It is immutable, and safe for concurrent use.
 type Users struct {
 	// Near reports whether an address other than the loopback counts as this machine. It may be nil,
 	// and is set before the first login.
@@ -49,22 +48,22 @@ type Users struct {
 
 	byName map[string]*user
 	vhosts []string
-	decoy  *user // stands for users who do not exist, so that the answer takes as long
+	decoy  *user // checked in place of unknown users, so that their login takes equally long
 
-	key     [32]byte      // of digests, drawn at the start: they mean nothing outside this process
-	hashing chan struct{} // a place for each hash that may be computed at the same time
+	key     [32]byte      // random key for password digests, which are meaningless outside this process
+	hashing chan struct{} // semaphore that limits concurrent hashing
 	compare func(hash, password []byte) error
 }
 
-// user is one row of the configuration.
+// user is one user of the configuration.
 type user struct {
 	config.User
-	digest   digest // of the password, if the configuration has it
+	digest   digest // digest of the password, if the configuration has it in plain text
 	verdicts verdicts
-	turn     chan struct{} // one place: for the login of this user that may compute a hash
+	turn     chan struct{} // semaphore that allows one login of this user at a time to compute a hash
 }
 
-// New makes the users of a configuration.
+// New returns the users of a configuration.
 func New(list []config.User, vhosts []string) *Users {
 	us := &Users{byName: map[string]*user{}, vhosts: vhosts, hashing: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
 	rand.Read(us.key[:]) // crypto/rand does not fail
@@ -81,16 +80,17 @@ func New(list []config.User, vhosts []string) *Users {
 	return us
 }
 
-// digest makes passwords equally long, and comparable without telling how much of them is right.
+// digest gives all passwords the same length, so that a comparison does not reveal how much of one
+// is correct.
 func (us *Users) digest(password string) (d digest) {
 	m := hmac.New(sha256.New, us.key[:])
-	m.Write([]byte(password)) // a hash takes all
+	m.Write([]byte(password)) // writing to a hash never fails
 	m.Sum(d[:0])
 	return d
 }
 
-// Login checks a user's password and whether the user may come from the remote address. The error
-// is ErrCredentials or a *LoopbackError.
+// Login checks a user's password and whether the user may connect from the remote address. The
+// error is ErrCredentials or a *LoopbackError.
 func (us *Users) Login(name, password string, remote net.Addr) error {
 	return us.LoginWhile(name, password, remote, func() bool { return true })
 }

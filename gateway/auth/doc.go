@@ -5,6 +5,6 @@
 // and the error does not say which was wrong. As in RabbitMQ, the error does say when a user is
 // restricted to localhost. Password hashing uses at most half of the CPUs, regardless of load.
 //
-// External backends (external.go) take their own time, which can reveal that a name is theirs.
-// Each front-end maps the typed errors to protocol error codes.
+// External backends (external.go) have their own response times, which can reveal that they know a
+// name. Each front-end maps the typed errors to protocol error codes.
 package auth

@@ -11,11 +11,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// credentialBytesMax bounds what a client can make the broker send to a backend. It has room for
-// the largest token.
+// credentialBytesMax limits what a client can make the broker send to a backend. It is large enough
+// for the largest token.
 const credentialBytesMax = 72 << 10
 
-// tokenOrExternal is Password for a name that has no local password on this node.
+// tokenOrExternal is like Password, for a name that has no local password on this node.
 func (l *Logins) tokenOrExternal(name, password string, c access.Client) (id access.Identity, err error) {
 	var tokenErr error
 	if l.Tokens != nil && looksLikeToken(password) {
@@ -23,7 +23,7 @@ func (l *Logins) tokenOrExternal(name, password string, c access.Client) (id acc
 			return id, nil
 		}
 	}
-	// Another node may have just created a local user, whose password must not be sent out.
+	// Another node may have just created a local user, whose password must not be sent to a backend.
 	l.table.CatchUp(context.Background())
 	if u, _ := l.table.User(name); !u.AcceptsTokens() {
 		c.LocalOnly = true
@@ -32,7 +32,7 @@ func (l *Logins) tokenOrExternal(name, password string, c access.Client) (id acc
 	if id, err = l.external(name, password, tokenErr != nil, c); err != nil && !errors.Is(err, access.ErrUndecided) {
 		err = cmp.Or(tokenErr, err)
 	}
-	if refusal, ok := errors.AsType[*extauth.Refusal](err); ok && refusal.IsFinal { // the name is no misplaced password
+	if refusal, ok := errors.AsType[*extauth.Refusal](err); ok && refusal.IsFinal { // the name is safe to log, because it is not a password typed in the wrong field
 		l.table.LogRefusedIdentity(access.Identity{Name: name, Host: hostOf(c), Protocol: c.Protocol, External: new(access.External)}, err)
 		return id, err
 	}
@@ -43,7 +43,7 @@ func (l *Logins) external(name, password string, isToken bool, c access.Client) 
 	if err := l.table.AllowExternal(name); err != nil {
 		return id, err
 	}
-	// A service may take a missing password for a certificate login, and allow it.
+	// A backend might treat an empty password as a certificate login, and allow it.
 	if password == "" || len(password)+len(c.Vhost)+len(c.ClientID) > credentialBytesMax {
 		return id, ErrCredentials
 	}
@@ -52,7 +52,7 @@ func (l *Logins) external(name, password string, isToken bool, c access.Client) 
 	return l.admitExternal(u, err, c)
 }
 
-// externalCertificate is Certificate for a name that no local user has.
+// externalCertificate is like Certificate, for a name that no local user has.
 func (l *Logins) externalCertificate(name string, c access.Client) (id access.Identity, _ error) {
 	if err := l.table.AllowExternal(name); err != nil {
 		return id, err
@@ -71,7 +71,7 @@ func (l *Logins) admitExternal(u extauth.User, err error, c access.Client) (id a
 	} else if err != nil {
 		return id, fmt.Errorf("%w: %w", access.ErrUndecided, err)
 	}
-	if err := l.table.AllowExternal(u.Name); err != nil { // the directory may spell it like a local user
+	if err := l.table.AllowExternal(u.Name); err != nil { // the directory may return a name that equals a local user's
 		return id, err
 	}
 	return access.Identity{Name: u.Name, Host: hostOf(c), Protocol: c.Protocol, External: &access.External{User: u}}, nil

@@ -15,13 +15,14 @@ type digest = [sha256.Size]byte
 // wrongMax is how many wrong passwords are remembered for each user.
 const wrongMax = 16
 
-// verdicts remembers the results of hashes, each of which takes some 50 ms of a processor. Devices
-// that return together after a restart need only one, whether their password is right or outdated.
+// verdicts caches the results of password hashes, each of which takes about 50 ms of CPU. Devices
+// that reconnect together after a restart then need only one hash, whether their password is
+// correct or outdated.
 type verdicts struct {
 	mu    sync.Mutex
 	right digest
 	wrong [wrongMax]digest
-	next  int // the oldest of wrong
+	next  int // index of the oldest entry in wrong
 }
 
 func (v *verdicts) find(d digest) (right, found bool) {
@@ -47,12 +48,12 @@ func (v *verdicts) add(d digest, right bool) {
 
 // checkHash compares a password with the hash of a user of the settings file.
 func (us *Users) checkHash(u *user, name, password string, present func() bool) error {
-	d := us.digest(name + "\x00" + password) // the decoy stands for many names
+	d := us.digest(name + "\x00" + password) // include the name, because the decoy stands for many names
 	return us.checkSlowly(u, d, present, func() bool { return us.compare([]byte(u.PasswordHash), []byte(password)) == nil })
 }
 
-// checkSlowly calls matches, unless the verdict on this digest is remembered. Only one login of
-// each user waits for a processor, so that the logins of one user cannot hold up those of another.
+// checkSlowly calls matches, unless the result for this digest is cached. Only one login per user
+// waits for a CPU, so that one user's logins cannot block another's.
 func (us *Users) checkSlowly(u *user, d digest, present, matches func() bool) error {
 	right, found := u.verdicts.find(d)
 	if !found {
@@ -74,7 +75,7 @@ func (us *Users) checkSlowly(u *user, d digest, present, matches func() bool) er
 	return nil
 }
 
-// acquire takes a place of a semaphore, and reports whether it had to wait.
+// acquire acquires a semaphore, and reports whether it had to wait.
 func acquire(places chan<- struct{}) (waited bool) {
 	select {
 	case places <- struct{}{}:

@@ -19,7 +19,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// Tokens verifies tokens.
 type Tokens interface {
 	// Verify returns the name in a token, without access.TokenPrefix, and what the token grants. Its
 	// error is logged, and must not quote the token.
@@ -27,7 +26,7 @@ type Tokens interface {
 }
 
 const (
-	// cachedUsersMax bounds the users of the log whose verdicts are remembered.
+	// cachedUsersMax limits the number of stored users whose password checks are cached.
 	cachedUsersMax = 1 << 15
 	// verifiersLimit is how long a login waits until its verifiers are stored.
 	verifiersLimit = time.Second
@@ -38,14 +37,15 @@ var (
 	errCertificate = errors.New("the name in the certificate does not match any user")
 )
 
-// Logins admits the users of the settings file and of the log. It implements access.Logins.
+// Logins authenticates the users of the settings file and the users stored in the log. It
+// implements access.Logins.
 type Logins struct {
 	// Tokens may be nil. It is set before the first login.
 	Tokens Tokens
 
 	file     *Users
 	table    *access.Table
-	deriving chan struct{} // has a place for the one login that may derive verifiers
+	deriving chan struct{} // semaphore that allows one login at a time to derive verifiers
 
 	bySubject  bool // a certificate names its user by the whole subject
 	localUsers bool // oauth.local_users
@@ -53,7 +53,7 @@ type Logins struct {
 	loopbackOnly []string
 
 	mu      sync.Mutex
-	cached  map[string]*user // users of the log with a slow hash
+	cached  map[string]*user // stored users whose hash is slow to check
 	derived map[derivation]access.Verifier
 }
 
@@ -107,7 +107,7 @@ func looksLikeToken(password string) bool {
 		return false
 	}
 	encoded, _, _ := strings.Cut(password, ".")
-	header, _ := base64.RawURLEncoding.DecodeString(encoded) // the part before an error is enough
+	header, _ := base64.RawURLEncoding.DecodeString(encoded) // the part that was decoded before an error is enough
 	return bytes.HasPrefix(bytes.TrimSpace(header), []byte("{"))
 }
 
@@ -116,7 +116,7 @@ func fingerprint(u access.User) string {
 	return u.Hash + string(u.Verifiers[access.SCRAMSHA256].StoredKey) + string(u.Verifiers[access.SCRAMSHA512].StoredKey)
 }
 
-// checkPassword checks the password of u, or of a decoy if no user of that name is known.
+// checkPassword checks the password of u, or a decoy's if the user is unknown.
 func (l *Logins) checkPassword(name string, u access.User, known bool, password string, c access.Client) error {
 	present := c.Present
 	if present == nil {
@@ -129,7 +129,7 @@ func (l *Logins) checkPassword(name string, u access.User, known bool, password 
 	case known && u.Fixed:
 		return l.file.checkPassword(name, password, present)
 	case !known && !inLog:
-		// The name may be that of the built-in guest, whom the log has deleted.
+		// The name may be that of the built-in guest, which has been deleted.
 		return cmp.Or(l.file.checkPassword(name, password, present), ErrCredentials)
 	case !known:
 		u = decoy
@@ -141,7 +141,8 @@ func (l *Logins) checkPassword(name string, u access.User, known bool, password 
 		if known {
 			cache = l.cacheOf(name)
 		}
-		// The fingerprint is part of the digest, so a new password drops the verdicts on the former one.
+		// The fingerprint is part of the digest, so a new password invalidates the cached results for the
+		// old one.
 		d = l.file.digest(name + "\x00" + cmp.Or(u.Hash, fingerprint(u)) + "\x00" + password)
 		if err := l.file.checkSlowly(cache, d, present, func() bool { return s.matches(password) }); err != nil {
 			return err
@@ -168,8 +169,8 @@ func (l *Logins) cacheOf(name string) *user {
 	return l.cached[name]
 }
 
-// addVerifiers lets a user with an imported hash use SCRAM from now on. When many such users return
-// at once, most are passed over until their next login, so that none of them waits.
+// addVerifiers derives SCRAM verifiers for a user with an imported hash. When many such users
+// reconnect at once, most are skipped until their next login, so that no login waits.
 func (l *Logins) addVerifiers(u access.User, password string) {
 	if !l.table.CanAddVerifiers(u) {
 		return
@@ -180,7 +181,7 @@ func (l *Logins) addVerifiers(u access.User, password string) {
 	default:
 		return
 	}
-	verifiers := deriveVerifiers(password) // on a busy machine this alone may outlast the limit
+	verifiers := deriveVerifiers(password) // on a busy machine, this step alone may exceed the limit
 	ctx, cancel := context.WithTimeout(context.Background(), verifiersLimit)
 	defer cancel()
 	_ = l.table.AddVerifiers(ctx, u, verifiers) // the next login tries again
@@ -234,7 +235,7 @@ func (l *Logins) Certificate(name string, c access.Client) (access.Identity, err
 	return access.Identity{}, l.logged(name, c, fmt.Errorf("%w: %.200q", errCertificate, name))
 }
 
-// findUser looks for a user, also for one that another node has just created.
+// findUser looks up a user, including one that another node has just created.
 func (l *Logins) findUser(name string) (access.User, bool) {
 	u, known := l.table.User(name)
 	if !known && l.table.CatchUp(context.Background()) {
@@ -243,7 +244,7 @@ func (l *Logins) findUser(name string) (access.User, bool) {
 	return u, known
 }
 
-// admit returns the identity of a user who has proved it, if the user may come from that address.
+// admit returns the identity of an authenticated user, if the user may connect from that address.
 func (l *Logins) admit(name string, c access.Client) (access.Identity, error) {
 	id := access.Identity{Name: strings.Clone(name), Host: hostOf(c), Protocol: c.Protocol, LoopbackOnly: name == access.GuestName}
 	near := l.file.Near
@@ -258,7 +259,7 @@ func (l *Logins) admit(name string, c access.Client) (access.Identity, error) {
 	return id, nil
 }
 
-// logged writes a refusal to the log, and returns it.
+// logged logs a refused login, and returns its error.
 func (l *Logins) logged(name string, c access.Client, err error) error {
 	if err != nil {
 		l.table.LogRefusedIdentity(access.Identity{Name: name, Host: hostOf(c), Protocol: c.Protocol}, err)

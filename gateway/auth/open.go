@@ -59,7 +59,7 @@ func Open(o Options) (*Logins, error) {
 	return l, nil
 }
 
-// settingsFile returns where the users, or else the vhosts, are set.
+// settingsFile returns the file in which the users are configured, or else the vhosts.
 func settingsFile(c *config.Config) string {
 	return cmp.Or(c.Set()["users"], c.Set()["vhosts"])
 }
@@ -82,7 +82,7 @@ func permissionsOf(u config.User) (list []access.Permission) {
 	return list
 }
 
-// HasDefaultGuest reports whether guest is built in or stored with its well-known password.
+// HasDefaultGuest reports whether guest is built in, or is stored with its well-known password.
 func (l *Logins) HasDefaultGuest() bool {
 	guest, _ := l.Table().User(config.GuestUser)
 	s := secretOf(guest)

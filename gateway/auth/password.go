@@ -28,18 +28,18 @@ const (
 )
 
 const (
-	// PasswordMax bounds the bytes of a new password.
+	// PasswordMax is the maximum length of a new password, in bytes.
 	PasswordMax = 1024
 
 	rabbitSaltBytes = 4
-	// The bounds on a hash's cost keep one imported user from taking a processor for seconds.
+	// These limits on a hash's cost keep one imported user from occupying a CPU for seconds.
 	mosquittoRoundsMax = 500_000
 	bcryptCostMax      = 14
 )
 
 var rabbitHashes = map[string]func() hash.Hash{RabbitSHA256: sha256.New, RabbitSHA512: sha512.New, RabbitMD5: md5.New}
 
-// Password is the stored form of a password. The zero value lets nobody in.
+// Password is the stored form of a password. The zero value matches no password.
 type Password struct {
 	hash, algorithm string
 	verifiers       map[access.Mechanism]access.Verifier
@@ -57,8 +57,8 @@ func NewPassword(password string) (Password, error) {
 	return Password{rabbitHash(sha256.New, randomBytes(rabbitSaltBytes), password), RabbitSHA256, deriveVerifiers(password)}, nil
 }
 
-// ParseHash checks a hash that another broker made. Without an algorithm it goes by the hash's
-// form, and takes base64 for RabbitMQ's SHA-256. The error is an *access.InvalidError.
+// ParseHash validates a hash from another broker. If no algorithm is given, it is inferred from the
+// hash's form, and base64 means RabbitMQ's SHA-256. The error is an *access.InvalidError.
 func ParseHash(hashed, algorithm string) (Password, error) {
 	switch {
 	case hashed == "":
@@ -77,7 +77,7 @@ func ParseHash(hashed, algorithm string) (Password, error) {
 	return Password{hash: hashed, algorithm: algorithm}, nil
 }
 
-// Set makes it the user's password. A user who has this hash already keeps its verifiers.
+// Set stores the password in a user. A user who already has this hash keeps its verifiers.
 func (p Password) Set(u *access.User) {
 	if p.hash == "" || u.Hash != p.hash || u.Algorithm != p.algorithm {
 		u.Hash, u.Algorithm, u.Verifiers = p.hash, p.algorithm, p.verifiers
@@ -87,10 +87,11 @@ func (p Password) Set(u *access.User) {
 // secret checks passwords against a stored form.
 type secret struct {
 	matches func(password string) bool
-	slow    bool // a check is worth a place in the queue for processors, and a cached verdict
+	slow    bool // the check is slow enough to wait for a CPU and to have its result cached
 }
 
-// secretOf returns the check for a user of the log: its hash, else any of its verifiers.
+// secretOf returns the password check for a stored user. It uses the user's hash, or else any of
+// its verifiers.
 func secretOf(u access.User) secret {
 	if s, err := readHash(u.Hash, u.Algorithm); err == nil {
 		return s
@@ -158,8 +159,7 @@ func hashOf(h func() hash.Hash, first, second string) []byte {
 	return sum.Sum(nil)
 }
 
-// stretch is PBKDF2. In FIPS mode that refuses short salts, and the result then matches no
-// password.
+// stretch computes PBKDF2. FIPS mode refuses short salts, and the result then matches no password.
 func stretch(h func() hash.Hash, password string, salt []byte, rounds int) []byte {
 	key, err := pbkdf2.Key(h, password, salt, rounds, h().Size())
 	if err != nil {

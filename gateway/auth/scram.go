@@ -10,7 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// scramMessageMax bounds a client's message. One with the longest name has less than half of it.
+// scramMessageMax limits the size of a client's message. A message with the longest name needs less
+// than half of that.
 const scramMessageMax = 4096
 
 var errMechanism = errors.New("the SCRAM mechanism is unknown")
@@ -21,7 +22,7 @@ type conversation struct {
 	client access.Client
 	server *scram.ServerConversation // nil for an unknown mechanism
 	user   string
-	real   bool // the verifier is the user's, and no decoy
+	real   bool // the verifier is the user's, and not a decoy
 	first  transcript
 }
 
@@ -32,7 +33,8 @@ func (l *Logins) SCRAM(m access.Mechanism, c access.Client, user func(sent strin
 		return conv
 	}
 	server, _ := scram.HashGeneratorFcn(m.Hash()).NewServer(func(sent string) (scram.StoredCredentials, error) {
-		// A wrong verifier cannot be replaced in the middle of the exchange, so every name waits.
+		// A stale verifier cannot be replaced in the middle of the exchange, so every login catches up
+		// first.
 		l.table.CatchUp(context.Background())
 		conv.user = user(sent)
 		var v access.Verifier
@@ -58,7 +60,7 @@ func (c *conversation) Step(message []byte) ([]byte, *access.Identity, error) {
 	valid := err == nil && c.server.Valid()
 	if err != nil {
 		answer, valid = c.first.finishRepeatedNonce(string(message))
-		c.first = transcript{} // there is one try
+		c.first = transcript{} // only one attempt is allowed
 	}
 	switch {
 	case err == nil && !c.server.Done():
@@ -74,15 +76,15 @@ func (c *conversation) Step(message []byte) ([]byte, *access.Identity, error) {
 	return []byte(answer), &id, nil
 }
 
-// derivation names a verifier that is derived from a clear password of the settings file.
+// derivation identifies a verifier that is derived from a plain text password in the settings file.
 type derivation struct {
 	user      string
 	mechanism access.Mechanism
 	prepared  bool
 }
 
-// verifier returns a user's verifier. An unknown user, and one who has only a hash, gets a decoy
-// with a steady salt, so that the exchange does not tell which users exist.
+// verifier returns a user's verifier. An unknown user, or a user with only a hash, gets a decoy
+// with a stable salt, so that the exchange does not reveal which users exist.
 func (l *Logins) verifier(d derivation) (v access.Verifier, real bool) {
 	u, known := l.table.User(d.user)
 	if v, has := u.Verifiers[d.mechanism]; has {

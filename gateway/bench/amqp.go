@@ -16,22 +16,22 @@ import (
 
 // AMQP drives a broker through AMQP 0-9-1, with durable queues and publisher confirms.
 type AMQP struct {
-	URL       string         // amqp://user:password@host:port/vhost; guest, guest, 5672 and / where they are missing. Several nodes: with commas between
-	Trust     *x509.CertPool // the authorities for amqps://; nil: those of the system
-	Queue     string         // the queues of the rounds begin with it
+	URL       string         // amqp://user:password@host:port/vhost, comma-separated for several nodes; defaults: guest, guest, 5672, /
+	Trust     *x509.CertPool // CAs for amqps://; nil means the system's
+	Queue     string         // prefix of the queue names
 	QueueType string         // sent as x-queue-type if not empty
 	Transient bool           // messages are not persistent
-	Prefetch  int            // of each consumer; 0: as many as the broker likes to send
-	AutoAck   bool           // messages are taken as acknowledged when they are sent
-	// Multiple has consumers acknowledge so many messages with one frame, or what they have when
-	// nothing more has arrived. 1: each by itself.
+	Prefetch  int            // per consumer; 0 means unlimited
+	AutoAck   bool           // messages count as acknowledged when the broker sends them
+	// Multiple is how many messages a consumer acknowledges with one frame. It acknowledges fewer if
+	// no more have arrived. With 1, each message is acknowledged separately.
 	Multiple int
 
 	nodes   []amqpNode
-	product string // what the broker calls itself, once it was asked
+	product string // the broker's product name, once known
 }
 
-// Check returns what is wrong with what was asked for.
+// Check returns an error if the options are invalid.
 func (a *AMQP) Check() error {
 	a.nodes = nil
 	for _, text := range nodesIn(a.URL) {
@@ -52,7 +52,7 @@ func (a *AMQP) Check() error {
 	return nil
 }
 
-// Name is part of Broker.
+// Name implements Broker.
 func (a *AMQP) Name() string {
 	at := strings.Join(a.Addresses(), ", ")
 	if a.product != "" {
@@ -61,7 +61,7 @@ func (a *AMQP) Name() string {
 	return at
 }
 
-// Addresses is part of Broker.
+// Addresses implements Broker.
 func (a *AMQP) Addresses() (all []string) {
 	for _, n := range a.nodes {
 		all = append(all, n.address)
@@ -75,13 +75,13 @@ type amqpProducer struct {
 	index  int
 	s      *session
 	window *window
-	// A message is the envelope of its binding and then the body frames, with its stamp written
-	// over the beginning of the body.
+	// A message consists of its binding's envelope and the body frames. Its stamp overwrites the start
+	// of the body.
 	envelopes [][]byte
 	body      []byte
 }
 
-// payloadAt is where the payload of a frame begins.
+// payloadAt is the offset of the payload in a frame.
 const payloadAt = wire.FrameOverhead - 1
 
 func (a *AMQP) producer(ctx context.Context, r *round, index int) (client, error) {
@@ -113,7 +113,7 @@ func (p *amqpProducer) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
-		defer cancel() // whoever waits for a confirm will get none
+		defer cancel() // no more confirms will arrive
 		read <- p.read()
 	}()
 	err := p.write(ctx)
@@ -123,7 +123,7 @@ func (p *amqpProducer) run(ctx context.Context) error {
 		p.s.conn.Close()
 	}
 	if readErr := <-read; readErr != nil && !errors.Is(readErr, net.ErrClosed) {
-		return readErr // it says why a write failed
+		return readErr // the read error explains why a write failed
 	}
 	return err
 }
@@ -156,7 +156,7 @@ func (p *amqpProducer) write(ctx context.Context) error {
 	}
 }
 
-// read takes confirms until the connection ends.
+// read processes confirms until the connection ends.
 func (p *amqpProducer) read() error {
 	var latency Histogram
 	defer func() { p.r.measured(&p.r.confirm, &latency) }()
@@ -210,16 +210,17 @@ type amqpConsumer struct {
 	r    *round
 	a    *AMQP
 	s    *session
-	tags [][]byte      // consumer tags: the numbers of its queues
-	done chan struct{} // closed when run is over
+	tags [][]byte      // consumer tags, which are the numbers of the consumer's queues
+	done chan struct{} // closed when run returns
 
 	latency Histogram
-	got     int    // messages since the round was told
+	got     int    // messages received since the last report to the round
 	last    uint64 // the newest tag
-	unacked int    // messages for which no acknowledgement was written
+	unacked int    // messages that are not acknowledged yet
 }
 
-// queuesOf returns the queues of a consumer: with fewer consumers than queues each has several.
+// queuesOf returns a consumer's queues. If there are fewer consumers than queues, each consumer has
+// several.
 func (r *round) queuesOf(consumer int) (queues []int) {
 	for q := consumer % r.load.Queues; q < r.load.Queues; q += r.load.Consumers {
 		queues = append(queues, q)
@@ -271,13 +272,13 @@ func (c *amqpConsumer) run(context.Context) error {
 			if err := c.take(m); err != nil {
 				return err
 			}
-		case *wire.BasicCancelOk: // finish asked for it
+		case *wire.BasicCancelOk: // the response to finish
 			if cancelled++; cancelled < len(c.tags) {
 				break
 			}
 			c.settle()
 			c.s.out = (&wire.ChannelClose{ReplyCode: uint16(wire.Success)}).AppendFrame(c.s.out, theChannel)
-		case *wire.ChannelCloseOk: // and so the broker has all acknowledgements
+		case *wire.ChannelCloseOk: // the broker has now processed all acknowledgements
 			return c.s.end()
 		case *wire.BasicCancel:
 			return errors.New("the broker cancelled the consumer")
@@ -316,7 +317,7 @@ func (c *amqpConsumer) take(m *wire.BasicDeliver) error {
 	return nil
 }
 
-// acknowledge appends a frame for what was taken and not acknowledged.
+// acknowledge appends an ack frame for the unacknowledged messages.
 func (c *amqpConsumer) acknowledge() {
 	c.s.out = (&wire.BasicAck{DeliveryTag: c.last, Multiple: c.a.Multiple > 1}).AppendFrame(c.s.out, theChannel)
 	c.r.acknowledged.Add(int64(c.unacked))

@@ -13,12 +13,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// AMQP10 drives a broker through AMQP 1.0, with RabbitMQ 4's addresses. It makes and deletes its
+// AMQP10 drives a broker through AMQP 1.0, with RabbitMQ 4's addresses. It creates and deletes its
 // queues through 0-9-1 on the same port. Prefetch is the credit of each link, and AutoAck asks for
 // settled deliveries.
 type AMQP10 struct{ AMQP }
 
-// Check returns what is wrong with what was asked for.
+// Check returns an error if the options are invalid.
 func (a *AMQP10) Check() error {
 	if a.Prefetch == 0 {
 		return errors.New("a link needs a credit of at least 1")
@@ -46,18 +46,18 @@ type consumer10 struct {
 	a     *AMQP10
 	l     *link10
 	links []receiving10
-	done  chan struct{} // closed when run is over
+	done  chan struct{} // closed when run returns
 
 	latency     Histogram
-	got         int    // messages since the round was told
-	first, last uint32 // the deliveries for which no disposition was written
+	got         int    // messages received since the last report to the round
+	first, last uint32 // the range of deliveries that are not settled yet
 	unacked     int
 }
 
 type receiving10 struct {
 	queue       int
 	count, used uint32 // the delivery-count, and the deliveries since the last flow
-	id          uint32 // of the delivery that is arriving
+	id          uint32 // id of the delivery that is being received
 	partial     []byte
 }
 
@@ -100,7 +100,7 @@ func (c *consumer10) run(context.Context) error {
 	for {
 		f, payload, err := c.l.next()
 		switch {
-		case errors.Is(err, os.ErrDeadlineExceeded): // finish has set it
+		case errors.Is(err, os.ErrDeadlineExceeded): // finish has set the deadline
 			c.l.conn.SetReadDeadline(time.Time{}) // the read fails too
 			c.l.tell(&wire.Close{})
 			continue
@@ -115,7 +115,7 @@ func (c *consumer10) run(context.Context) error {
 				return err
 			}
 		case *wire.Flow:
-		case *wire.Close: // and so the broker has all outcomes
+		case *wire.Close: // the broker has now processed all outcomes
 			return nil
 		default:
 			return fmt.Errorf("the broker sent %T to a consumer", f)
@@ -209,7 +209,8 @@ func (c *consumer10) settle() {
 	}
 }
 
-// finish interrupts the consumer's read, which then closes the connection behind its outcomes.
+// finish interrupts the consumer's read. The consumer then sends its outcomes and closes the
+// connection.
 func (c *consumer10) finish(ctx context.Context) error {
 	if err := c.l.conn.SetReadDeadline(time.Now()); err != nil {
 		return err

@@ -14,8 +14,8 @@ import (
 )
 
 // link10 is a client's AMQP 1.0 connection with one session. Like session, it copies nothing, and
-// writes when it has nothing more to read. It belongs to one goroutine, but any may write whole
-// frames to its connection.
+// writes when it has nothing more to read. It belongs to one goroutine, but any goroutine may write
+// whole frames to its connection.
 type link10 struct {
 	conn     net.Conn
 	r        *round
@@ -26,14 +26,14 @@ type link10 struct {
 	begin    *wire.Begin
 
 	out   []byte        // frames that are written before the next read
-	idle  func()        // called before that, if it is not nil: it may append to out
-	heard time.Duration // when something was last read, as round.now says it
+	idle  func()        // if not nil, called before out is written; it may append to out
+	heard time.Duration // time of the last read, according to round.now
 }
 
 // endlessWindow is a session window that a round does not use up between two flows.
 const endlessWindow = math.MaxInt32
 
-// Read writes what has to be said and then reads. It is for in.
+// Read flushes the pending frames and then reads. It is the source of the field in.
 func (l *link10) Read(p []byte) (int, error) {
 	if l.idle != nil {
 		l.idle()
@@ -110,8 +110,9 @@ func (l *link10) open(n *amqpNode) error {
 	return err
 }
 
-// beat sends an empty frame at each interval, until the connection is closed. A client of a slow
-// round would otherwise be taken for dead. Every write has whole frames, so none is split by this.
+// beat sends an empty frame at each interval until the connection is closed, so that the broker
+// does not drop a client during a slow round. Every write consists of whole frames, so the
+// heartbeat never splits one.
 func (l *link10) beat(interval time.Duration) {
 	conn := l.conn
 	var send func()
@@ -131,10 +132,10 @@ func (l *link10) header(want string) error {
 	return err
 }
 
-// tell says something before the next read.
+// tell queues a frame, which is written before the next read.
 func (l *link10) tell(p wire.Performative) { l.out = wire.AppendFrame(l.out, 0, p) }
 
-// await10 reads the answer that must come next.
+// await10 reads the response that must come next.
 func await10[P wire.Performative](l *link10) (answer P, err error) {
 	p, _, err := l.next()
 	answer, ok := p.(P)

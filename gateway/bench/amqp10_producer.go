@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// The descriptors of the sections that the driver's messages have.
+// These are the descriptors of the sections in the driver's messages.
 const sectionHeader, sectionData = 0x70, 0x75
 
 // producer10 sends unsettled messages: one goroutine writes, another one reads outcomes and flows.
@@ -21,12 +21,12 @@ type producer10 struct {
 	index   int
 	l       *link10
 	window  *window
-	message []byte // encoded; the stamp is written over the beginning of its body
+	message []byte // the encoded message; the stamp overwrites the start of its body
 
-	// The broker takes messages below creditEnd, in frames below windowEnd.
+	// The broker accepts messages numbered below creditEnd, in frames numbered below windowEnd.
 	creditEnd, windowEnd atomic.Uint32
-	flowed               chan struct{} // holds one token when they have changed
-	frames               uint32        // that were written
+	flowed               chan struct{} // signalled when creditEnd or windowEnd changes
+	frames               uint32        // number of frames written
 	out                  []byte
 }
 
@@ -62,13 +62,13 @@ func (p *producer10) run(ctx context.Context) error {
 		p.l.conn.Close()
 	}
 	if readErr := <-read; readErr != nil && !errors.Is(readErr, net.ErrClosed) {
-		return readErr // it says why a write failed
+		return readErr // the read error explains why a write failed
 	}
 	return err
 }
 
-// await waits until a limit lies ahead of a count, and returns by how much. It returns 0 if the
-// broker gives nothing within the load's patience.
+// await waits until a limit exceeds a count, and returns the difference. It returns 0 if the broker
+// does not raise the limit within Load.Patience.
 func (p *producer10) await(ctx context.Context, limit *atomic.Uint32, count uint32) int {
 	for {
 		if n := int32(limit.Load() - count); n > 0 {
@@ -140,7 +140,7 @@ func (p *producer10) flush(sent uint64) error {
 	return err
 }
 
-// read takes flows and outcomes until the connection ends.
+// read processes flows and outcomes until the connection ends.
 func (p *producer10) read() error {
 	var latency Histogram
 	defer func() { p.r.measured(&p.r.confirm, &latency) }()

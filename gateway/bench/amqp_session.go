@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	theChannel = 1 // each connection has one
-	// writeBytes is how much a producer writes at a time, frameMaxWish the longest frame it asks for.
+	theChannel = 1 // each connection has only one channel
+	// writeBytes is the size of a producer's writes. frameMaxWish is the frame size that it requests.
 	writeBytes   = 64 << 10
 	frameMaxWish = 128 << 10
 )
 
-// session is a client's AMQP connection with one channel. It is lean: it reads many frames with one
-// call of the system, copies nothing, and what it has to say it says when it has nothing more to
-// read. It belongs to one goroutine, but any may write whole frames to its connection.
+// session is a client's AMQP connection with one channel. For efficiency, it reads many frames per
+// system call, copies nothing, and writes only when it has nothing more to read. It belongs to one
+// goroutine, but any goroutine may write whole frames to its connection.
 type session struct {
 	conn     net.Conn
 	r        *round
@@ -32,8 +32,8 @@ type session struct {
 	product  string
 
 	out   []byte        // frames that are written before the next read
-	idle  func()        // called before that, if it is not nil: it may append to out
-	heard time.Duration // when something was last read, as round.now says it
+	idle  func()        // if not nil, called before out is written; it may append to out
+	heard time.Duration // time of the last read, according to round.now
 	first [stampBytes]byte
 
 	deliver wire.BasicDeliver
@@ -45,7 +45,7 @@ type session struct {
 type RefusedError struct {
 	Code uint16
 	Text string
-	Of   string // what it was about, or ""
+	Of   string // the operation that was refused, or ""
 }
 
 func (e *RefusedError) Error() string {
@@ -56,7 +56,7 @@ func (e *RefusedError) Error() string {
 	return s
 }
 
-// Read writes what has to be said and then reads. It is for frames.
+// Read flushes the pending frames and then reads. It is the source of the field frames.
 func (s *session) Read(p []byte) (int, error) {
 	if s.idle != nil {
 		s.idle()
@@ -131,13 +131,13 @@ func (s *session) open(n *amqpNode) error {
 	return s.conn.SetDeadline(time.Time{})
 }
 
-// productOf reads what a broker calls itself from its properties.
+// productOf returns the broker's product name from its server properties.
 func productOf(properties []byte) string {
 	t, _, err := message.ParseTable(properties)
 	if err != nil {
 		return ""
 	}
-	if v, ok := t.Get("polylog_version"); ok { // Polylog's product and version name its dialect
+	if v, ok := t.Get("polylog_version"); ok { // in Polylog, product and version name the RabbitMQ release that it imitates
 		version, _ := v.Text()
 		return "Polylog " + string(version)
 	}
@@ -154,10 +154,10 @@ func productOf(properties []byte) string {
 	return name
 }
 
-// tell says something before the next read.
+// tell queues a frame, which is written before the next read.
 func (s *session) tell(channel uint16, m wire.Method) { s.out = m.AppendFrame(s.out, channel) }
 
-// call says something on the channel and waits for the answer.
+// call sends a method on the channel and waits for the response.
 func (s *session) call(m, answer wire.Method) error {
 	if err := s.conn.SetDeadline(time.Now().Add(s.patience)); err != nil {
 		return err
@@ -169,7 +169,7 @@ func (s *session) call(m, answer wire.Method) error {
 	return s.conn.SetDeadline(time.Time{})
 }
 
-// await reads the answer that must come next.
+// await reads the response that must come next.
 func (s *session) await(answer wire.Method) error {
 	f, id, args, err := s.method()
 	if err != nil {
@@ -225,8 +225,8 @@ func refused(code uint16, text []byte, class, method uint16) error {
 	return e
 }
 
-// next reads the next method, whatever it is; those that come often are valid until it is called
-// again.
+// next reads the next method of any type. Frequent methods are reused, and are valid only until the
+// next call.
 func (s *session) next() (wire.Method, error) {
 	_, id, args, err := s.method()
 	if err != nil {
@@ -248,8 +248,7 @@ func (s *session) next() (wire.Method, error) {
 	return m, m.Decode(args)
 }
 
-// body reads the content that follows a delivery and returns the beginning of its body, as much as
-// a stamp takes.
+// body reads a delivery's content, and returns the start of its body, which holds the stamp.
 func (s *session) body() ([]byte, error) {
 	f, err := s.frames.Next()
 	if err != nil {
@@ -276,7 +275,7 @@ func (s *session) body() ([]byte, error) {
 	return s.first[:have], nil
 }
 
-// end closes the connection in good order.
+// end closes the connection cleanly.
 func (s *session) end() error {
 	s.idle = nil
 	if err := s.conn.SetDeadline(time.Now().Add(s.patience)); err != nil {

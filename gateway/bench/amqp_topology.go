@@ -141,7 +141,8 @@ func topicKey(binding int) []byte {
 	return fmt.Appendf(nil, "region%d.shop%d.order.created", binding%regions, binding)
 }
 
-// topicPattern returns the pattern of a binding. A third each are exact, have * and have #.
+// topicPattern returns the pattern of a binding. A third of the patterns are exact, a third contain
+// *, and a third contain #.
 func topicPattern(binding int) []byte {
 	switch binding % 3 {
 	case 1:
@@ -152,7 +153,7 @@ func topicPattern(binding int) []byte {
 	return topicKey(binding)
 }
 
-// shopHeaders completes the table with the headers that a binding asks for.
+// shopHeaders adds the headers that a binding requires to the table.
 func shopHeaders(b *message.TableBuilder, binding int) ([]byte, error) {
 	b.Text("region", fmt.Sprint("region", binding%regions))
 	b.Text("shop", fmt.Sprint("shop", binding))

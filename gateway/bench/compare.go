@@ -9,27 +9,27 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logbench"
 )
 
-// Comparison has two brokers take turns under the same load.
+// Comparison runs two brokers alternately under the same load.
 type Comparison struct {
 	Ours, Theirs Broker
-	TheirName    string // in the rows; default: Theirs.Name()
+	TheirName    string // name in the result rows; default: Theirs.Name()
 	Load         Load
-	Rounds       int // of each broker
-	Warmup       int // rounds of each broker before those, which do not count: caches fill, and what compiles while it runs has compiled
-	// Target is the least that the ratio of the rates should be, LatencyTarget the most that of the
-	// 99th percentiles. 0: nothing is asked for.
+	Rounds       int // measured rounds per broker
+	Warmup       int // unmeasured rounds per broker that run first, to fill caches and let JIT compilers finish
+	// Target is the minimum expected ratio of the throughputs. LatencyTarget is the maximum expected
+	// ratio of the 99th percentile latencies. 0 means no target.
 	Target, LatencyTarget float64
-	// Steady is the share of the slower broker's rate, up to 1, at which the latencies are compared in
-	// as many rounds again, with as many messages a second for both. 0: they are not.
+	// Steady is a fraction, up to 1, of the slower broker's throughput. Latencies are compared in a
+	// second set of rounds, with both brokers at that rate. 0 skips those rounds.
 	Steady float64
 }
 
-// tally is what the rounds of one broker have shown.
+// tally holds the results of one broker's rounds.
 type tally struct {
 	broker                                   Broker
 	rates, cpu, disk                         []float64
 	confirm50, confirm99, arrive50, arrive99 []float64
-	unsound                                  []string // what did not add up
+	unsound                                  []string // descriptions of the rounds whose message counts did not match
 }
 
 func (t *tally) add(r *Result) {
@@ -43,8 +43,8 @@ func (t *tally) add(r *Result) {
 	}
 }
 
-// Run measures and returns a row for each figure, its name behind that of the load: "2+2 rate". An
-// error that is an *UnsoundError comes with rows.
+// Run runs the comparison and returns a row for each metric, named after the load and the metric:
+// "2+2 rate". With an *UnsoundError, it still returns the rows.
 func (c *Comparison) Run(ctx context.Context, logf Logf) ([]logbench.Row, error) {
 	load, err := c.Load.withDefaults()
 	if err != nil {
@@ -95,15 +95,15 @@ func speed(l Load) string {
 	return perSecond(l.Rate)
 }
 
-// UnsoundError means that messages were lost, refused or left over in some round, so that its rate
-// says little.
+// UnsoundError means that messages were lost, refused or left over in some round, which makes its
+// throughput meaningless.
 type UnsoundError struct{ Rounds []string }
 
 func (e *UnsoundError) Error() string {
 	return fmt.Sprintf("the message counts do not match in %d rounds; first mismatch: %s", len(e.Rounds), e.Rounds[0])
 }
 
-// inTurn has the two work one after the other, round after round.
+// inTurn runs the rounds, alternating between the two brokers.
 func (c *Comparison) inTurn(ctx context.Context, load Load, warmup int, logf Logf, both ...*tally) error {
 	for round := 1 - warmup; round <= c.Rounds; round++ {
 		for _, t := range both {
@@ -124,8 +124,8 @@ func (c *Comparison) inTurn(ctx context.Context, load Load, warmup int, logf Log
 	return nil
 }
 
-// rowsOf makes rows of the medians, the rate first. It leaves out a figure that either broker
-// lacks.
+// rowsOf returns rows with the medians, starting with the throughput. It omits a metric that either
+// broker lacks.
 func (c *Comparison) rowsOf(name, is string, ours, theirs *tally) []logbench.Row {
 	row := func(what string, unit logbench.Unit, a, b []float64) logbench.Row {
 		return logbench.Row{

@@ -10,11 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// kafkaTLS begins the address of a Kafka listener with TLS.
+// kafkaTLS is the prefix of a Kafka listener's address if the listener uses TLS.
 const kafkaTLS = "ssl://"
 
-// dial connects to a node. With secure it makes a TLS handshake, in which it trusts these
-// authorities, or the system's if they are nil.
+// dial connects to a node. If secure is set, it uses TLS with the given CAs, or with the system's
+// if they are nil.
 func (r *round) dial(ctx context.Context, address string, secure bool, trust *x509.CertPool) (net.Conn, error) {
 	d := &net.Dialer{Timeout: r.load.Patience}
 	if !secure {
@@ -25,7 +25,7 @@ func (r *round) dial(ctx context.Context, address string, secure bool, trust *x5
 
 func (k *Kafka) usesTLS() bool { return strings.Contains(k.Broker, kafkaTLS) }
 
-// connectOpts returns the options with which a client reaches the broker.
+// connectOpts returns the client options for connecting to the broker.
 func (k *Kafka) connectOpts() []kgo.Opt {
 	opts := []kgo.Opt{kgo.SeedBrokers(k.Addresses()...)}
 	if k.usesTLS() {

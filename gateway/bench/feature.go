@@ -6,18 +6,19 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// The features of AMQP queues that a load can use. With each of them every message must arrive.
+// These are the AMQP queue features that a load can use. With each of them, every message must
+// still arrive.
 const (
 	// limitsFeature gives the queues a TTL and a length limit, which no message reaches.
 	limitsFeature = "limits"
 	// deadLetterFeature puts an entrance queue before each queue. The consumers reject all messages
 	// there, and a message counts when its dead letter arrives.
 	deadLetterFeature = "dead-letter"
-	// priorityFeature gives the messages all priorities in turn.
+	// priorityFeature cycles the messages through all priorities.
 	priorityFeature = "priority"
 
 	priorityLevels = 5
-	// entranceSuffix ends the names of entrance queues and the tags of their consumers.
+	// entranceSuffix is the suffix of the entrance queues' names and of their consumer tags.
 	entranceSuffix = "-in"
 )
 
@@ -34,8 +35,8 @@ func (l *Load) checkFeature() error {
 	return nil
 }
 
-// queueSuffixes returns the ends of the names under which each queue of the load exists. Producers
-// publish to the last one.
+// queueSuffixes returns the name suffixes of the real queues that make up each queue of the load.
+// Producers publish to the last one.
 func (l *Load) queueSuffixes() []string {
 	if l.Feature == deadLetterFeature {
 		return []string{"", entranceSuffix}

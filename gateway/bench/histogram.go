@@ -6,8 +6,8 @@ import (
 )
 
 // Histogram counts durations in buckets whose width is at most 1/128 of their value, from 1 ns to
-// about 73 minutes; longer ones count as the longest. Its zero value is empty. It belongs to one
-// goroutine.
+// about 73 minutes; longer durations go into the last bucket. The zero value is an empty histogram.
+// It is not safe for concurrent use.
 type Histogram struct {
 	count   uint64
 	max     time.Duration
@@ -16,13 +16,12 @@ type Histogram struct {
 
 const (
 	histogramBits    = 7
-	histogramSteps   = 1 << histogramBits // buckets of an octave, and the values that have a bucket each
+	histogramSteps   = 1 << histogramBits // buckets per power of two; smaller values have one bucket each
 	histogramOctaves = 36
 	histogramMost    = 1<<(histogramBits+histogramOctaves-1) - 1
 )
 
-// bucketOf returns the bucket of a value of at most histogramMost: below histogramSteps each has
-// its own, above each octave has histogramSteps.
+// bucketOf returns the bucket of a value, which must be at most histogramMost.
 func bucketOf(v uint64) int {
 	if v < histogramSteps {
 		return int(v)
@@ -40,7 +39,7 @@ func topOf(bucket int) uint64 {
 	return (step+histogramSteps+1)<<(octave-1) - 1
 }
 
-// Add counts a duration; a negative one counts as 0.
+// Add records a duration. A negative duration counts as 0.
 func (h *Histogram) Add(d time.Duration) { h.addMany(d, 1) }
 
 func (h *Histogram) addMany(d time.Duration, n int) {
@@ -50,7 +49,7 @@ func (h *Histogram) addMany(d time.Duration, n int) {
 	h.buckets[bucketOf(min(uint64(d), histogramMost))] += uint64(n)
 }
 
-// Merge adds what other has counted.
+// Merge adds the counts of other to the histogram.
 func (h *Histogram) Merge(other *Histogram) {
 	h.max = max(h.max, other.max)
 	h.count += other.count
@@ -59,8 +58,8 @@ func (h *Histogram) Merge(other *Histogram) {
 	}
 }
 
-// Quantile returns the duration that the share q (0 to 1) of those counted does not exceed, at most
-// 1/128 too long. It is 0 if there are none.
+// Quantile returns the q-quantile (q is from 0 to 1), overestimated by at most 1/128. It returns 0
+// for an empty histogram.
 func (h *Histogram) Quantile(q float64) time.Duration {
 	if h.count == 0 {
 		return 0
@@ -75,7 +74,7 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	return h.max
 }
 
-// Latency is a histogram in a few numbers, in seconds.
+// Latency is the summary of a histogram, in seconds.
 type Latency struct {
 	P50  float64 `json:"p50_s"`
 	P99  float64 `json:"p99_s"`
@@ -83,7 +82,7 @@ type Latency struct {
 	Max  float64 `json:"max_s"`
 }
 
-// Latency sums the histogram up.
+// Latency returns the histogram's summary.
 func (h *Histogram) Latency() Latency {
 	return Latency{
 		P50: h.Quantile(0.5).Seconds(), P99: h.Quantile(0.99).Seconds(), P999: h.Quantile(0.999).Seconds(), Max: h.max.Seconds(),

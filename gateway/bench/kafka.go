@@ -18,17 +18,17 @@ import (
 
 // Kafka drives a broker through the Kafka protocol.
 type Kafka struct {
-	Broker      string         // host:port; several nodes: with commas between. Clients find the others by themselves
-	Trust       *x509.CertPool // the authorities for a Broker that begins with ssl://; nil: those of the system
-	Topic       string         // the topics of the rounds begin with it
-	Replicas    int            // copies of each partition; -1: as many as the broker makes by default
+	Broker      string         // bootstrap servers as host:port, comma-separated
+	Trust       *x509.CertPool // CAs for a Broker that begins with ssl://; nil means the system's
+	Topic       string         // prefix of the topic names
+	Replicas    int            // replication factor; -1 means the broker's default
 	Acks        string         // "all", "1" or "0"
 	Idempotent  bool           // needs acks=all
 	Linger      time.Duration
 	BatchBytes  int
 	Compression string // "none", "gzip", "snappy", "lz4" or "zstd"
-	// Group has the consumers join a group of that name, which commits every second. Empty: the
-	// partitions are dealt out and nothing is committed.
+	// Group is the consumer group that the consumers join, with a commit every second. If it is empty,
+	// the partitions are assigned manually and nothing is committed.
 	Group string
 
 	admin *kgo.Client
@@ -37,13 +37,13 @@ type Kafka struct {
 // Compressions are the values of Kafka.Compression.
 var Compressions = []string{"none", "gzip", "snappy", "lz4", "zstd"}
 
-// Name is part of Broker.
+// Name implements Broker.
 func (k *Kafka) Name() string { return strings.Join(k.Addresses(), ", ") }
 
-// Addresses is part of Broker.
+// Addresses implements Broker.
 func (k *Kafka) Addresses() []string { return nodesIn(strings.ReplaceAll(k.Broker, kafkaTLS, "")) }
 
-// Check returns what is wrong with what was asked for.
+// Check returns an error if the options are invalid.
 func (k *Kafka) Check() error {
 	if k.Idempotent && k.Acks != "all" {
 		return fmt.Errorf("an idempotent producer needs acks=all, not %s", k.Acks)
@@ -65,8 +65,8 @@ func (k *Kafka) Check() error {
 
 func (k *Kafka) topic(r *round) string { return fmt.Sprintf("%s-%016x", k.Topic, r.id) }
 
-// partitionOf is where a producer's n-th message goes: to partitions in turn by the thousand, so
-// that batches fill. Each producer begins with another one.
+// partitionOf returns the partition of a producer's n-th message. It moves to the next partition
+// every thousand messages, so that batches fill. Each producer starts at a different partition.
 func partitionOf(producer int, n uint64, partitions int) int32 {
 	const run = 1000
 	return int32((uint64(producer) + n/run) % uint64(partitions))
@@ -131,7 +131,7 @@ func (k *Kafka) producerOpts(window int) ([]kgo.Opt, error) {
 	}
 	opts = append(opts, kgo.RequiredAcks(a))
 	if !k.Idempotent {
-		opts = append(opts, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(5)) // as many as with idempotence
+		opts = append(opts, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(5)) // the same number of requests in flight as with idempotence
 	}
 	codecs := []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()}
 	for i, name := range Compressions {
@@ -142,23 +142,22 @@ func (k *Kafka) producerOpts(window int) ([]kgo.Opt, error) {
 	return nil, fmt.Errorf("the compression must be one of %v, not %q", Compressions, k.Compression)
 }
 
-// kafkaProducer is a producer and its client.
 type kafkaProducer struct {
 	r       *round
 	index   int
 	topic   string
 	client  *kgo.Client
 	window  *window
-	records []kgo.Record // of message n at n modulo the window's length; it is the client's until it is settled
+	records []kgo.Record // ring buffer indexed by message number; the client owns a record until it is settled
 
-	confirmed func(n uint64, now time.Duration) // called for each message that is, if it is not nil
+	confirmed func(n uint64, now time.Duration) // if not nil, called for each confirmed message
 }
 
 func (k *Kafka) producer(_ context.Context, r *round, index int) (client, error) {
 	return k.newProducer(r, index)
 }
 
-// newProducer makes a producer whose client has more options.
+// newProducer creates a producer whose client has additional options.
 func (k *Kafka) newProducer(r *round, index int, more ...kgo.Opt) (*kafkaProducer, error) {
 	opts, err := k.producerOpts(r.load.Window)
 	if err != nil {
@@ -182,7 +181,7 @@ func (p *kafkaProducer) run(ctx context.Context) error {
 	var latency Histogram
 	failed := make(chan error, 1)
 	pace := p.r.pace(p.index)
-	settle := func(n uint64, err error) { // one at a time: promises are kept by one goroutine
+	settle := func(n uint64, err error) { // never called concurrently, because one goroutine runs the client's callbacks
 		now := p.r.now()
 		at, ok := p.window.settle(n)
 		switch {
@@ -203,7 +202,7 @@ func (p *kafkaProducer) run(ctx context.Context) error {
 		}
 		p.window.advance()
 	}
-	const burst = 100 // records between two looks at the clock
+	const burst = 100 // records sent between two reads of the clock
 	for {
 		room := p.window.room(ctx)
 		n, at := pace.next(min(room, burst))
@@ -221,7 +220,7 @@ func (p *kafkaProducer) run(ctx context.Context) error {
 		p.r.sent(p.index, pace.sent)
 	}
 	p.window.drain(ctx, p.r.load.Patience)
-	p.client.Close() // no promise is kept after it
+	p.client.Close() // no callback runs after Close
 	p.r.measured(&p.r.confirm, &latency)
 	select {
 	case err := <-failed:
@@ -234,14 +233,13 @@ func (p *kafkaProducer) run(ctx context.Context) error {
 func (p *kafkaProducer) finish(context.Context) error { return nil }
 func (p *kafkaProducer) close()                       { p.client.Close() }
 
-// kafkaConsumer is a consumer and its client.
 type kafkaConsumer struct {
 	r      *round
 	client *kgo.Client
 	group  bool
-	joined chan struct{} // closed when the group has given it partitions
+	joined chan struct{} // closed when the group has assigned partitions to this consumer
 	ended  chan struct{} // closed by finish
-	done   chan struct{} // closed when run is over
+	done   chan struct{} // closed when run returns
 }
 
 func (k *Kafka) consumer(_ context.Context, r *round, index int) (client, error) {
@@ -267,7 +265,8 @@ func (k *Kafka) consumer(_ context.Context, r *round, index int) (client, error)
 	return c, nil
 }
 
-// ready waits for the group: it makes its first members wait for others, by default for seconds.
+// ready waits for the first assignment. By default, a new group delays its first rebalance by
+// several seconds.
 func (c *kafkaConsumer) ready(ctx context.Context) error {
 	if err := c.client.Ping(ctx); err != nil || !c.group {
 		return err

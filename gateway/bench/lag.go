@@ -14,37 +14,38 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logbench"
 )
 
-// Lag measures how long after one node has acknowledged a record another one gives it to a reader.
+// Lag measures the time from one node acknowledging a record until another node delivers it to a
+// reader.
 //
-// All producers are connected to the one node, the reader to the other, both in this process and so
-// with one clock. A record's lag is the time of its arrival at the reader less the time when its
-// acknowledgement had arrived at the producer; if it arrived first, its lag is 0.
+// All producers connect to the first node and the reader to the second. They run in this process,
+// so they share a clock. A record's lag is its arrival time at the reader minus the arrival time of
+// its acknowledgement at the producer, or 0 if the record arrived first.
 type Lag struct {
 	Kafka   Kafka    // Broker is the node that acknowledges
-	Readers []string // the nodes to read from, as host:port, in turn; one may be Kafka.Broker itself
-	Load    Load     // always with one consumer. Rate 0: Share of what goes
-	Rounds  int      // with each reader
-	Warmup  int      // rounds before those, which do not count
-	Share   float64  // of the rate that was measured at full speed, at which the lag is measured
+	Readers []string // the nodes to read from in turn, as host:port; may include Kafka.Broker
+	Load    Load     // always has one consumer; if Rate is 0, Share determines the rate
+	Rounds  int      // measured rounds per reader
+	Warmup  int      // unmeasured rounds that run first
+	Share   float64  // fraction of the maximum throughput at which the lag is measured
 }
 
-// LagResult is what the rounds with one reader have shown: medians, and the longest of all for the
-// maxima. Times are in seconds.
+// LagResult holds the results for one reader: the medians over all rounds, and the highest maxima.
+// Times are in seconds.
 type LagResult struct {
 	Broker string `json:"broker"`
 	Reader string `json:"reader"`
 	Rounds int    `json:"rounds"`
-	// FullRate is how many records a second went all the way at full speed, 0 if that was not
-	// measured; Rate how many while the lag was.
+	// FullRate is the end-to-end throughput at full speed in records per second, or 0 if it was not
+	// measured. Rate is the throughput while the lag was measured.
 	FullRate float64 `json:"full_rate"`
 	Rate     float64 `json:"rate"`
 
 	ConfirmLatency Latency `json:"confirm_latency"` // from sending to the acknowledgement
 	Lag            Latency `json:"lag"`             // from the acknowledgement to the arrival at the reader
-	Early          float64 `json:"early"`           // the share of records that arrived before their acknowledgement did
+	Early          float64 `json:"early"`           // fraction of the records that arrived before their acknowledgement
 }
 
-// Check returns what is wrong with what was asked for.
+// Check returns an error if the options are invalid.
 func (l *Lag) Check() error {
 	if n := len(l.Kafka.Addresses()); n != 1 {
 		return fmt.Errorf("expected one node to produce to, got %d", n)
@@ -69,8 +70,8 @@ func (l *Lag) Check() error {
 	return l.Kafka.Check()
 }
 
-// Run measures and returns a result for each reader. An error that is an *UnsoundError comes with
-// results.
+// Run measures the lag and returns a result for each reader. With an *UnsoundError, it still
+// returns the results.
 func (l *Lag) Run(ctx context.Context, logf Logf) ([]LagResult, error) {
 	load, err := l.Load.withDefaults()
 	if err != nil {
@@ -79,7 +80,7 @@ func (l *Lag) Run(ctx context.Context, logf Logf) ([]LagResult, error) {
 	load.Consumers = 1
 	var unsound []string
 	once := func(load Load, reader, which string) (*Result, *lagMeter, error) {
-		unix.Sync() // what was left for the system to write must not slow down this round
+		unix.Sync() // dirty pages from earlier rounds must not slow down this round
 		b := &lagging{Kafka: l.Kafka, reader: reader, meter: newLagMeter(load.Producers)}
 		r, err := Run(ctx, b, load, func(string, ...any) {})
 		if err != nil {
@@ -96,7 +97,7 @@ func (l *Lag) Run(ctx context.Context, logf Logf) ([]LagResult, error) {
 	var full []float64
 	for round := 1 - l.Warmup; round <= l.Rounds; round++ {
 		if round > 0 && load.Rate > 0 {
-			break // there is no speed to be found out
+			break // the maximum throughput is not needed
 		}
 		which := "warms up"
 		if round > 0 {
@@ -139,7 +140,7 @@ func (l *Lag) Run(ctx context.Context, logf Logf) ([]LagResult, error) {
 	return results, nil
 }
 
-// lagTally is what the rounds with one reader have shown.
+// lagTally accumulates the rounds of one reader.
 type lagTally struct {
 	rates, early  []float64
 	confirms, lag []Latency
@@ -156,7 +157,7 @@ func (t *lagTally) result() LagResult {
 	}
 }
 
-// medianLatency returns the medians of some latencies, and the longest maximum.
+// medianLatency returns the medians of several latency summaries, and their highest maximum.
 func medianLatency(all []Latency) (l Latency) {
 	median := func(of func(Latency) float64) float64 {
 		var v []float64
@@ -176,10 +177,10 @@ func medianLatency(all []Latency) (l Latency) {
 	return l
 }
 
-// lagMeter brings together when each message was acknowledged and when it arrived, whichever is
-// first. It is for all goroutines.
+// lagMeter matches each message's acknowledgement with its arrival, in either order. It is safe for
+// concurrent use.
 type lagMeter struct {
-	firsts []instants // by producer
+	firsts []instants // indexed by producer
 
 	mu    sync.Mutex
 	lag   Histogram
@@ -188,8 +189,8 @@ type lagMeter struct {
 
 func newLagMeter(producers int) *lagMeter { return &lagMeter{firsts: make([]instants, producers)} }
 
-// confirmed notes that message n of a producer was acknowledged, arrived that it has arrived: each
-// once for each message.
+// confirmed records that a producer's message n was acknowledged, and arrived records its arrival.
+// Each must be called once per message.
 func (m *lagMeter) confirmed(producer int, n uint64, now time.Duration) {
 	if before, ok := m.firsts[producer].note(n, now); ok {
 		m.measured(before - now)
@@ -205,25 +206,27 @@ func (m *lagMeter) arrived(producer int, n uint64, now time.Duration) {
 func (m *lagMeter) measured(lag time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.lag.Add(lag) // a negative one counts as 0
+	m.lag.Add(lag) // a negative lag counts as 0
 	if lag < 0 {
 		m.early++
 	}
 }
 
-// earlyShare is the share of messages that arrived before they were acknowledged.
+// earlyShare returns the fraction of messages that arrived before they were acknowledged.
 func (m *lagMeter) earlyShare() float64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return float64(m.early) / float64(max(m.lag.count, 1))
 }
 
-// instants keeps, for each message of a producer, when the first of two things happened.
+// instants holds, for each of a producer's messages, the time of its acknowledgement or arrival,
+// whichever came first.
 type instants struct {
 	pages [numbersMax / pageNumbers]atomic.Pointer[[pageNumbers]atomic.Int64]
 }
 
-// note notes that something happened to message n, and returns when the other thing did, if it did.
+// note records an event for message n, and returns the time of the message's other event if that
+// has happened.
 func (t *instants) note(n uint64, now time.Duration) (before time.Duration, ok bool) {
 	at := &t.pages[n/pageNumbers]
 	p := at.Load()
@@ -231,6 +234,6 @@ func (t *instants) note(n uint64, now time.Duration) (before time.Duration, ok b
 		at.CompareAndSwap(nil, new([pageNumbers]atomic.Int64))
 		p = at.Load()
 	}
-	v := p[n%pageNumbers].Swap(int64(now) + 1) // 0 is for nothing
+	v := p[n%pageNumbers].Swap(int64(now) + 1) // add 1, because 0 means no event
 	return time.Duration(v - 1), v != 0
 }

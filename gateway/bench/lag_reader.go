@@ -16,20 +16,20 @@ import (
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
-// lagging is a broker of which one node acknowledges and another one is read. The topic's
-// partitions are led by the one that acknowledges, as far as the broker has leaders; and since a
-// client of Kafka goes to whomever it is told that leads, the producers' connections all end there,
-// whatever they are told.
+// lagging is a broker in which one node acknowledges writes and another node is read. If the broker
+// has partition leaders, the acknowledging node leads all of the topic's partitions. Kafka clients
+// connect to whichever leader the metadata names, so the producers' dialer always connects to the
+// acknowledging node instead.
 type lagging struct {
 	Kafka
 	reader string
 	meter  *lagMeter
 }
 
-// Name is part of Broker.
+// Name implements Broker.
 func (b *lagging) Name() string { return b.Broker + ", read at " + b.reader }
 
-// Addresses is part of Broker.
+// Addresses implements Broker.
 func (b *lagging) Addresses() []string {
 	return slices.Compact([]string{b.Broker, b.reader})
 }
@@ -49,8 +49,8 @@ func (b *lagging) setup(ctx context.Context, r *round) error {
 	return nil
 }
 
-// createLed makes the topic with copies on all nodes, or on as many as was asked for, the node that
-// acknowledges being the first of each.
+// createLed creates the topic with replicas on all nodes, or on as many as requested. The
+// acknowledging node is the first replica of each partition.
 func (b *lagging) createLed(ctx context.Context, r *round) error {
 	resp, err := metadataOf(ctx, b.admin.SeedBrokers()[0])
 	if err != nil {
@@ -81,10 +81,10 @@ func (b *lagging) createLed(ctx context.Context, r *round) error {
 	return b.create(ctx, r, t)
 }
 
-// metadataOf asks a node for what it knows of the nodes and of some topics.
+// metadataOf requests the metadata of the brokers and of some topics from a node.
 func metadataOf(ctx context.Context, node *kgo.Broker, topics ...string) (*kmsg.MetadataResponse, error) {
 	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{} // not all
+	req.Topics = []kmsg.MetadataRequestTopic{} // an empty list requests no topics, whereas nil requests all
 	for _, name := range topics {
 		t := kmsg.NewMetadataRequestTopic()
 		t.Topic = kmsg.StringPtr(name)
@@ -97,7 +97,8 @@ func metadataOf(ctx context.Context, node *kgo.Broker, topics ...string) (*kmsg.
 	return resp.(*kmsg.MetadataResponse), nil
 }
 
-// isSameAddress reports whether two addresses, host:port, are the same, maybe by different names.
+// isSameAddress reports whether two host:port addresses refer to the same endpoint, possibly under
+// different names.
 func isSameAddress(a, b string) bool {
 	x, err := net.ResolveTCPAddr("tcp", a)
 	if err != nil {
@@ -119,18 +120,18 @@ func (b *lagging) producer(_ context.Context, r *round, index int) (client, erro
 	return p, nil
 }
 
-// lagReader fetches from one node, whichever node leads. It uses a bare connection, because a Kafka
-// client's consumer would go to the leader.
+// lagReader fetches from one node, even if it is not the leader. It uses a raw connection, because
+// a Kafka consumer would go to the leader.
 type lagReader struct {
 	r       *round
 	meter   *lagMeter
 	client  *kgo.Client
 	node    *kgo.Broker
 	topic   string
-	id      [16]byte // the topic's
-	offsets []int64  // the next, by partition
+	id      [16]byte // topic id
+	offsets []int64  // next offset of each partition
 
-	ended, done chan struct{} // closed by finish, and when run is over
+	ended, done chan struct{} // finish closes ended; done is closed when run returns
 }
 
 func (b *lagging) consumer(_ context.Context, r *round, _ int) (client, error) {
@@ -143,10 +144,10 @@ func (b *lagging) consumer(_ context.Context, r *round, _ int) (client, error) {
 	}, nil
 }
 
-// lookAgain is the pause before a node is asked again what it could not say yet.
+// lookAgain is the delay before a request is repeated that a node could not answer yet.
 const lookAgain = 5 * time.Millisecond
 
-// ready waits until the node knows the topic, which another one has made.
+// ready waits until the node knows the topic, which another node has created.
 func (c *lagReader) ready(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, max(c.r.load.Patience, time.Second))
 	defer cancel()
@@ -194,7 +195,7 @@ func (c *lagReader) run(ctx context.Context) error {
 			err = c.take(resp, now, &latency)
 		}
 		switch {
-		case kerr.IsRetriable(err): // it has just got to know the topic
+		case kerr.IsRetriable(err): // the node has only just learned of the topic
 			if tick.Sleep(ctx, lookAgain) != nil {
 				return nil
 			}
@@ -204,7 +205,7 @@ func (c *lagReader) run(ctx context.Context) error {
 	}
 }
 
-// fetch asks for what comes next in all partitions, and waits for it.
+// fetch requests the next records of all partitions, and waits for the response.
 func (c *lagReader) fetch(ctx context.Context) (*kmsg.FetchResponse, error) {
 	const longest, mostBytes, mostOfPartition = 500 * time.Millisecond, 50 << 20, 1 << 20
 	req := kmsg.NewPtrFetchRequest()
@@ -225,7 +226,7 @@ func (c *lagReader) fetch(ctx context.Context) (*kmsg.FetchResponse, error) {
 	return f, kerr.ErrorForCode(f.ErrorCode)
 }
 
-// take counts the records of a response that came at the time now.
+// take counts the records of a response that arrived at the time now.
 func (c *lagReader) take(resp *kmsg.FetchResponse, now time.Duration, latency *Histogram) error {
 	n := 0
 	var failed error

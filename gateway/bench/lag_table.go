@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logbench"
 )
 
-// lagTable makes a table with a row for each result.
+// lagTable returns a table with a row for each result.
 func lagTable(results []LagResult) logbench.Table {
 	t := logbench.Table{Columns: []logbench.Column{
 		{Name: "acknowledged at"}, {Name: "read at"}, {Name: "rate", Right: true}, {Name: "confirm p50", Right: true}, {Name: "confirm p99", Right: true},
@@ -27,8 +27,8 @@ func lagTable(results []LagResult) logbench.Table {
 	return t
 }
 
-// WriteLagTable writes results for people, WriteLagMarkdown as a table in Markdown, WriteLagJSON as
-// an array for programs.
+// WriteLagTable writes the results as a text table. WriteLagMarkdown writes a Markdown table, and
+// WriteLagJSON a JSON array.
 func WriteLagTable(w io.Writer, results []LagResult) error { return lagTable(results).Write(w) }
 func WriteLagMarkdown(w io.Writer, results []LagResult) error {
 	return lagTable(results).WriteMarkdown(w)

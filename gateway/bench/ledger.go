@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// numbers is a set of the numbers 0 to numbersMax-1 that many goroutines may add to. It is a bitmap
-// in three levels, so that the sets of thousands of clients are small and quick to compare.
+// numbers is a set of the numbers 0 to numbersMax-1 that is safe for concurrent adds. It is a
+// bitmap in three levels, so that the sets of thousands of clients are small and quick to compare.
 type numbers struct {
 	books [numbersMax / bookNumbers]atomic.Pointer[book]
 }
@@ -14,7 +14,8 @@ type numbers struct {
 const (
 	pageNumbers = 1 << 16
 	bookNumbers = 1 << 24
-	// numbersMax bounds what one producer sends in a round: hours at a million a second.
+	// numbersMax limits the messages of one producer in a round. It allows hours at a million messages
+	// per second.
 	numbersMax = 1 << 32
 )
 
@@ -60,10 +61,9 @@ func (b *book) without(other *book) (n int64) {
 	return n
 }
 
-// ledger is what is known of one producer's messages: each has a number, in the order in which
-// they were sent.
+// ledger tracks one producer's messages, which are numbered in the order in which they were sent.
 type ledger struct {
-	sent      atomic.Uint64 // how many: the numbers below it
+	sent      atomic.Uint64 // number of messages sent
 	confirmed numbers
 	arrived   []numbers // one set for each copy: see Load.copyIn
 }

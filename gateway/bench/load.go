@@ -6,22 +6,21 @@ import (
 	"time"
 )
 
-// Load says what is sent in a round, and how. The zero value of a field marked "default" stands for
-// that.
+// Load describes the traffic of one round. A zero field takes its default, if it has one.
 type Load struct {
 	Producers int // default 1, at most clientsMax
-	Consumers int // at most clientsMax; 0: nobody takes the messages away
-	Queues    int // queues, or partitions of the topic, among which both are spread in turn; default 1
-	Size      int // of a body in bytes, from 32; default 1024
-	Window    int // how far a producer goes beyond its oldest unconfirmed message, in messages; default 1000
-	// Rate is how many messages a second all producers together send, each at its time, from which its
-	// latencies then count. 0: as many as the broker takes.
+	Consumers int // at most clientsMax; with 0, the messages stay in the broker
+	Queues    int // number of queues or partitions, over which the clients are spread; default 1
+	Size      int // body size in bytes, at least 32; default 1024
+	Window    int // how many messages a producer may send past its oldest unconfirmed one; default 1000
+	// Rate is the total messages per second of all producers. Each message has a scheduled time, from
+	// which its latencies are measured. 0 means as fast as the broker accepts them.
 	Rate float64
-	// Messages is how many are sent by all producers together, Time for how long they send. Sending
-	// ends at the first of the two limits, and 0 is no limit.
+	// Messages limits the total messages of all producers, and Time limits how long they send. Sending
+	// ends at whichever limit is reached first. 0 means no limit.
 	Messages int64
 	Time     time.Duration
-	// Patience is how long nothing may move before the round gives up on what it waits for; default 15
+	// Patience is how long the round waits without any progress before it gives up. The default is 15
 	// s.
 	Patience time.Duration
 	Routing  // AMQP only
@@ -38,7 +37,7 @@ const (
 	sizeMax    = 128 << 20
 )
 
-// withDefaults returns the load with its defaults, or what is wrong with it.
+// withDefaults returns the load with its defaults filled in, or an error if it is invalid.
 func (l Load) withDefaults() (Load, error) {
 	for _, f := range []struct {
 		name            string
@@ -78,8 +77,8 @@ func (l Load) withDefaults() (Load, error) {
 	return l, err
 }
 
-// share returns how many of n things the one with index i of count has, when they are dealt in
-// turn.
+// share returns how many of n items the i-th of count recipients gets in a round-robin
+// distribution.
 func share(n int64, i, count int) int64 {
 	each := n / int64(count)
 	if int64(i) < n%int64(count) {
@@ -88,12 +87,12 @@ func share(n int64, i, count int) int64 {
 	return each
 }
 
-// pace says when a producer may send what. It belongs to the producer's goroutine.
+// pace limits a producer's send rate and message count. It belongs to the producer's goroutine.
 type pace struct {
 	r     *round
-	index int    // of the producer
+	index int    // the producer's index
 	sent  uint64 // the number of the next message
-	most  uint64 // it ends before this number
+	most  uint64 // total number of messages to send
 	timer *time.Timer
 }
 
@@ -110,8 +109,8 @@ func (p *pace) due(n uint64) time.Duration {
 	return time.Duration((float64(n)*float64(p.r.load.Producers) + float64(p.index)) / p.r.load.Rate * 1e9)
 }
 
-// next waits until the producer may send something and returns how many messages, from 1 to most,
-// and the time that the first of them carries. 0: there are no more.
+// next waits until the producer may send. It returns the number of messages, from 1 to most, and
+// the timestamp of the first one. It returns 0 when the producer is finished.
 func (p *pace) next(most int) (n int, at time.Duration) {
 	left := p.most - p.sent
 	if left == 0 || p.r.over() {
@@ -147,8 +146,8 @@ func (p *pace) next(most int) (n int, at time.Duration) {
 	return due, at
 }
 
-// stamp returns the stamp of the next message, which is sent at that time, or is due at its own,
-// and counts it as sent.
+// stamp returns the next message's stamp, and counts the message as sent. The stamp has the given
+// time or, with a fixed rate, the message's scheduled time.
 func (p *pace) stamp(at time.Duration) stamp {
 	s := stamp{round: p.r.id, producer: uint32(p.index), number: p.sent, at: at}
 	if p.r.load.Rate > 0 {
@@ -158,7 +157,7 @@ func (p *pace) stamp(at time.Duration) stamp {
 	return s
 }
 
-// Check returns what is wrong with what was asked for.
+// Check returns an error if the options are invalid.
 func (l Load) Check() error {
 	_, err := l.withDefaults()
 	return err

@@ -18,29 +18,29 @@ import (
 // MQTT drives a broker through MQTT with clean sessions. Each subscriber receives every message,
 // so the load must have Broadcast set. It runs one round at a time.
 type MQTT struct {
-	URL     string         // mqtt://user:password@host:port, or several nodes with commas between
-	Trust   *x509.CertPool // the authorities for mqtts://; nil: those of the system
-	Topic   string         // the first levels of all topics
+	URL     string         // mqtt://user:password@host:port, comma-separated for several nodes
+	Trust   *x509.CertPool // CAs for mqtts://; nil means the system's
+	Topic   string         // prefix of all topics
 	Version string         // 3.1, 3.1.1 or 5
-	QoS     int            // of publishers and subscribers
+	QoS     int            // used by publishers and subscribers
 	// Backlog limits the messages of all publishers that are sent but not delivered. MQTT brokers
 	// drop messages for a subscriber that falls behind, instead of slowing the publishers down.
 	Backlog int
 
 	nodes    []*url.URL
 	version  wire.Version
-	backlogs []backlog // of the current round, by publisher
+	backlogs []backlog // one per producer of the current round
 }
 
-// deliveriesMax limits the backlog times the subscribers, so that a wide fan-out ends soon after
-// its publishers stop.
+// deliveriesMax limits the backlog multiplied by the number of subscribers, so that a wide fan-out
+// ends soon after its publishers stop.
 const deliveriesMax = 50_000
 
 var mqttPorts = map[string]string{"mqtt": "1883", "mqtts": "8883"}
 
 var mqttVersions = map[string]wire.Version{"3.1": wire.V31, "3.1.1": wire.V311, "5": wire.V5}
 
-// MQTTTarget returns the ratio that Polylog's rate should reach beside another broker's.
+// MQTTTarget returns the target ratio of Polylog's throughput to another broker's.
 func MQTTTarget(qos int) float64 {
 	if qos == 0 {
 		return 1
@@ -72,10 +72,10 @@ func (m *MQTT) Check() error {
 	return nil
 }
 
-// Name is part of Broker.
+// Name implements Broker.
 func (m *MQTT) Name() string { return strings.Join(m.Addresses(), ", ") }
 
-// Addresses is part of Broker.
+// Addresses implements Broker.
 func (m *MQTT) Addresses() (all []string) {
 	for _, n := range m.nodes {
 		all = append(all, n.Host)
@@ -108,7 +108,7 @@ func (m *MQTT) remove(context.Context, *round) (int64, error) { return -1, nil }
 type backlog struct {
 	limit, subscribers int64
 	deliveries         atomic.Int64
-	shrunk             chan struct{} // holds a token when there is new room
+	shrunk             chan struct{} // signalled when the backlog shrinks
 }
 
 // delivered counts one delivery. Any subscriber may call it.
@@ -122,7 +122,7 @@ func (b *backlog) delivered() {
 }
 
 // room waits until the publisher may send more, and returns how many messages. It returns 0 when
-// ctx ends, or when nothing was delivered for as long as patience.
+// ctx ends, or after patience without any delivery.
 func (b *backlog) room(ctx context.Context, sent uint64, patience time.Duration) int {
 	if b.subscribers == 0 {
 		return windowMax

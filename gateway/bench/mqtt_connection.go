@@ -13,8 +13,8 @@ import (
 // packetIDs is how many packet identifiers there are. They count from 1.
 const packetIDs = 1<<16 - 1
 
-// mqttConnection is a client's connection. It gathers its answers and writes them when it has
-// nothing more to read. One goroutine reads, and any may call send.
+// mqttConnection is a client's connection. It buffers its responses and writes them when it has
+// nothing more to read. One goroutine reads, and any goroutine may call send.
 type mqttConnection struct {
 	conn       net.Conn
 	r          *round
@@ -24,10 +24,10 @@ type mqttConnection struct {
 
 	out   []byte        // packets to write before the next read
 	idle  func()        // called before each read
-	heard time.Duration // when the last read returned, by round.now
+	heard time.Duration // time of the last read, according to round.now
 }
 
-// dial connects to a node. The name tells the clients of a round apart.
+// dial connects to a node. The name distinguishes the clients of a round.
 func (m *MQTT) dial(ctx context.Context, r *round, node int, name string) (*mqttConnection, error) {
 	conn, err := r.dial(ctx, m.nodes[node].Host, m.nodes[node].Scheme == "mqtts", m.Trust)
 	if err != nil {
@@ -89,7 +89,7 @@ func mqttRefusal(what string, code wire.Code, properties wire.Properties) error 
 	return fmt.Errorf("the broker %s: %v", what, code)
 }
 
-// Read writes the gathered answers and then reads. Only c.in calls it.
+// Read writes the buffered responses and then reads. Only c.in calls it.
 func (c *mqttConnection) Read(p []byte) (int, error) {
 	if err := c.flush(); err != nil {
 		return 0, err

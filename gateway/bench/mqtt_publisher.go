@@ -98,7 +98,7 @@ func (p *mqttPublisher) append(out []byte, s stamp) []byte {
 	return p.message.Append(out, p.version)
 }
 
-// read takes acknowledgements until the answer to the final ping comes.
+// read processes acknowledgements until the response to the final ping arrives.
 func (p *mqttPublisher) read() error {
 	for {
 		f, err := p.next()
@@ -142,7 +142,7 @@ func (p *mqttPublisher) settle(f wire.Frame) error {
 	return nil
 }
 
-// numberOf returns the first message from low on that has the packet identifier.
+// numberOf returns the number of the first message at or after low that has the packet identifier.
 func numberOf(packetID uint16, low uint64) uint64 {
 	return low + (uint64(packetID)-1+packetIDs-low%packetIDs)%packetIDs
 }

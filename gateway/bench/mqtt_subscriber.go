@@ -47,7 +47,8 @@ func (s *mqttSubscriber) run(context.Context) error {
 	return err
 }
 
-// read takes messages until the ping of finish is answered and all QoS 2 handshakes are complete.
+// read processes messages until the ping from finish is answered and all QoS 2 handshakes are
+// complete.
 func (s *mqttSubscriber) read() error {
 	for finished := false; !finished || s.unreleased > 0; {
 		f, err := s.next()

@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
-// nodesIn returns the nodes of a broker out of a list with commas.
+// nodesIn splits a comma-separated list of nodes.
 func nodesIn(list string) (all []string) {
 	for n := range strings.SplitSeq(list, ",") {
 		all = append(all, strings.TrimSpace(n))
@@ -17,13 +17,12 @@ func nodesIn(list string) (all []string) {
 	return all
 }
 
-// producersNode and consumersNode say which of n nodes a client connects to: they are dealt out in
-// turn, the consumers shifted by one, so that with several nodes messages cross from one to
-// another.
+// producersNode and consumersNode choose which of n nodes a client connects to. The assignment is
+// round-robin, with the consumers shifted by one, so that messages cross between nodes.
 func producersNode(index, n int) int { return index % n }
 func consumersNode(index, n int) int { return (index + 1) % n }
 
-// amqpNode is where and how to log in.
+// amqpNode holds a node's address and credentials.
 type amqpNode struct {
 	address, user, password, vhost string
 	secure                         bool
@@ -31,7 +30,7 @@ type amqpNode struct {
 
 var amqpPorts = map[string]string{"amqp": "5672", "amqps": "5671"}
 
-// parseAMQPNode reads the URL of a node, with the defaults for what is missing.
+// parseAMQPNode parses a node's URL, and fills in the defaults.
 func parseAMQPNode(text string) (n amqpNode, err error) {
 	u, err := url.Parse(text)
 	if err != nil || amqpPorts[u.Scheme] == "" || u.Hostname() == "" {

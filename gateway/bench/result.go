@@ -8,17 +8,17 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logbench"
 )
 
-// Result is what one round on one broker has shown. Messages are counted, times are in seconds,
-// memory is in bytes.
+// Result is the outcome of one round on one broker. Times are in seconds, and memory is in bytes.
 type Result struct {
 	Broker    string `json:"broker"`
 	Producers int    `json:"producers"`
 	Consumers int    `json:"consumers"`
-	// Copies is in how many queues each message must arrive. Deliveries are counted for each queue.
+	// Copies is the number of queues in which each message must arrive. Deliveries are counted per
+	// queue.
 	Copies int `json:"copies"`
 
-	// Seconds is the time from the first message until all had been delivered and acknowledged; until
-	// all had been confirmed without consumers.
+	// Seconds is the time from the first message until all messages were delivered and acknowledged.
+	// Without consumers, it ends with the last confirm.
 	Seconds float64 `json:"seconds"`
 	// SendingSeconds is the time until the last confirm.
 	SendingSeconds float64 `json:"sending_seconds"`
@@ -27,20 +27,21 @@ type Result struct {
 	Confirmed    int64 `json:"confirmed"`
 	Refused      int64 `json:"refused"` // answered with a negative confirm, or an error
 	Delivered    int64 `json:"delivered"`
-	Acknowledged int64 `json:"acknowledged"` // by consumers; not with Kafka
+	Acknowledged int64 `json:"acknowledged"` // acknowledged by consumers; unused with Kafka
 	Duplicates   int64 `json:"duplicates"`   // deliveries of a message that had arrived before
-	Redelivered  int64 `json:"redelivered"`  // deliveries that carried the mark for it; not with Kafka
+	Redelivered  int64 `json:"redelivered"`  // deliveries with the redelivered flag; unused with Kafka
 	Unexplained  int64 `json:"unexplained"`  // deliveries that this round did not send, or not to that queue
-	// Missing is how many confirmed messages did not arrive. Anything but 0 is a lost message, or a
-	// broker that stood still.
+	// Missing is how many confirmed messages did not arrive. Any value but 0 means that the broker
+	// lost messages or stalled.
 	Missing int64 `json:"missing"`
-	// Left is how many messages were in the queues at the end, -1 if the protocol does not say.
+	// Left is the number of messages left in the queues at the end, or -1 if the protocol does not
+	// report it.
 	Left int64 `json:"left"`
 
 	ConfirmLatency Latency `json:"confirm_latency"` // from sending to the confirm
 	DeliverLatency Latency `json:"deliver_latency"` // from sending to the arrival at the consumer
 
-	ServerCPUSeconds float64 `json:"server_cpu_s"` // of the broker's processes; 0 if they are not on this machine or cannot be seen
+	ServerCPUSeconds float64 `json:"server_cpu_s"` // CPU time of the broker's processes; 0 if they are not visible on this machine
 	ServerMemory     int64   `json:"server_memory"`
 	ServerWritten    int64   `json:"server_written"` // bytes written to the disk
 	DriverCPUSeconds float64 `json:"driver_cpu_s"`
@@ -48,8 +49,8 @@ type Result struct {
 	confirm, deliver *Histogram
 }
 
-// Rate is how many messages a second went all the way: through confirm, delivery and
-// acknowledgement, as far as the load has them.
+// Rate returns the end-to-end throughput in messages per second. It covers the confirm, the
+// delivery and the acknowledgement, if the load has them.
 func (r *Result) Rate() float64 {
 	if r.Seconds <= 0 {
 		return 0
@@ -60,7 +61,7 @@ func (r *Result) Rate() float64 {
 	return float64(r.Confirmed) / r.Seconds
 }
 
-// perMessage divides something by the messages that went all the way.
+// perMessage divides a total by the number of messages that Rate counts.
 func (r *Result) perMessage(v float64) float64 {
 	n := r.Rate() * r.Seconds
 	if n <= 0 {
@@ -74,7 +75,7 @@ func (r *Result) Sound() bool {
 	return r.Missing == 0 && r.Refused == 0 && r.Unexplained == 0 && (r.Left <= 0 || r.Consumers == 0)
 }
 
-// sum says in a sentence whether the numbers add up.
+// sum returns a sentence that says whether the message counts match.
 func (r *Result) sum() string {
 	if r.Consumers == 0 {
 		return fmt.Sprintf("published %d, confirmed %d, refused %d", r.Published, r.Confirmed, r.Refused)
@@ -102,7 +103,7 @@ func perSecond(v float64) string {
 	return logbench.Figure{Value: v, Unit: logbench.MessagesPerSecond}.String()
 }
 
-// WriteTable writes the result for people.
+// WriteTable writes the result as a text table.
 func (r *Result) WriteTable(w io.Writer) error {
 	t := logbench.Table{Columns: []logbench.Column{
 		{Name: ""}, {Name: "messages", Right: true}, {Name: "rate", Right: true},
@@ -138,7 +139,6 @@ func (r *Result) WriteTable(w io.Writer) error {
 	return err
 }
 
-// WriteJSON writes the result for programs.
 func (r *Result) WriteJSON(w io.Writer) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")

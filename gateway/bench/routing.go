@@ -6,15 +6,15 @@ import (
 	"fmt"
 )
 
-// Routing says through which AMQP exchange a load is published. The zero value is the default
+// Routing selects the AMQP exchange to which a load is published. The zero value is the default
 // exchange, where each producer has one queue.
 //
 // A fanout exchange copies each message to every queue. A topic or headers exchange has bindings
-// that are dealt out to the queues in turn, and each message matches exactly one of them. So the
-// stamp of a message tells in which queues it must arrive.
+// that are distributed round-robin over the queues, and each message matches exactly one of them. A
+// message's stamp therefore determines the queues in which it must arrive.
 type Routing struct {
 	Exchange string // "", fanout, topic or headers
-	Bindings int    // of a topic or headers exchange; default 1000 and 100
+	Bindings int    // number of bindings; default 1000 for a topic exchange, 100 for a headers exchange
 }
 
 const (
@@ -23,12 +23,12 @@ const (
 	headersExchange = "headers"
 
 	bindingsMax = 100_000
-	// fanoutSetsMax bounds producers times queues of a fanout: each pair has a set of numbers,
-	// which takes at least 12 KiB.
+	// fanoutSetsMax limits producers multiplied by queues for a fanout exchange, because each pair
+	// needs a set of at least 12 KiB.
 	fanoutSetsMax = 40_000
 )
 
-// routing returns the load's routing with its defaults, or what is wrong with it.
+// routing returns the load's routing with its defaults filled in, or an error if it is invalid.
 func (l *Load) routing() (Routing, error) {
 	r := l.Routing
 	if r.Bindings < 0 || r.Bindings > bindingsMax {
@@ -66,12 +66,14 @@ func (l *Load) copies() int {
 	return 1
 }
 
-// envelopeOf returns the binding that a message matches or its priority, or 0 if all are alike.
+// envelopeOf returns the index of the binding or priority that a message uses, or 0 if all messages
+// use the same.
 func (l *Load) envelopeOf(s stamp) int {
 	return int((s.number + uint64(s.producer)) % uint64(l.envelopes()))
 }
 
-// copyIn returns which copy of a message lies in a queue, or false if none belongs there.
+// copyIn returns the index of the message's copy that belongs in a queue, or false if none belongs
+// there.
 func (l *Load) copyIn(queue int, s stamp) (int, bool) {
 	if l.Exchange == fanoutExchange || l.Broadcast {
 		return queue, true

@@ -15,21 +15,21 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Logf tells people how far a run has come.
+// Logf reports the progress of a run.
 type Logf func(format string, args ...any)
 
-// round is one load on one broker, from empty queues to empty queues. Its counters are for all
-// goroutines.
+// round is one run of a load on one broker, starting and ending with empty queues. Its counters are
+// safe for concurrent use.
 type round struct {
 	load  Load
 	id    uint64
 	begun time.Time // when the first message could be sent
 
-	ledgers []ledger // by producer
+	ledgers []ledger // indexed by producer
 
-	published, confirmed, refused                                 atomic.Int64 // of producers
-	delivered, acknowledged, duplicates, redelivered, unexplained atomic.Int64 // of consumers
-	moved                                                         atomic.Int64 // when something was last counted, as now() says it
+	published, confirmed, refused                                 atomic.Int64 // updated by the producers
+	delivered, acknowledged, duplicates, redelivered, unexplained atomic.Int64 // updated by the consumers
+	moved                                                         atomic.Int64 // time of the last progress, according to now
 
 	halted   chan struct{} // closed when nothing more may be sent
 	haltOnce sync.Once
@@ -51,7 +51,7 @@ func newRound(l Load) *round {
 func (r *round) now() time.Duration { return time.Since(r.begun) }
 
 // over reports whether nothing more may be sent. A message with a scheduled time is sent even when
-// it is late, or it would be missing from the slow ones.
+// it is late, because skipping it would hide the worst latencies.
 func (r *round) over() bool {
 	select {
 	case <-r.halted:
@@ -67,7 +67,7 @@ func (r *round) over() bool {
 
 func (r *round) halt() { r.haltOnce.Do(func() { close(r.halted) }) }
 
-// sent notes that a producer has sent all its messages below the number.
+// sent records that a producer has sent all its messages below the number.
 func (r *round) sent(producer int, below uint64) {
 	before := r.ledgers[producer].sent.Swap(below)
 	r.published.Add(int64(below - before))
@@ -79,7 +79,7 @@ func (r *round) settled(counter *atomic.Int64, n int, now time.Duration) {
 	r.moved.Store(int64(now))
 }
 
-// arrived is arrivedIn for a load without an exchange, where the queue does not matter.
+// arrived is like arrivedIn, for a load without an exchange, where the queue does not matter.
 func (r *round) arrived(body []byte, again bool, now time.Duration, h *Histogram) (s stamp, fresh bool) {
 	return r.arrivedIn(0, body, again, now, h)
 }
@@ -110,7 +110,7 @@ func (r *round) received(n int, now time.Duration) {
 	r.moved.Store(int64(now))
 }
 
-// measured takes over what a client has measured, when it ends.
+// measured merges a client's measurements into the round when the client ends.
 func (r *round) measured(into, h *Histogram) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -133,8 +133,8 @@ func (r *round) missing() (n int64) {
 	return n
 }
 
-// Run puts the load on the broker once and returns what was measured. Progress goes to logf once a
-// second.
+// Run runs one round of the load on the broker, and returns the measurements. It reports progress
+// to logf once a second.
 func Run(ctx context.Context, b Broker, l Load, logf Logf) (*Result, error) {
 	l, err := l.withDefaults()
 	if err != nil {
@@ -146,7 +146,7 @@ func Run(ctx context.Context, b Broker, l Load, logf Logf) (*Result, error) {
 		return nil, fmt.Errorf("preparing %s: %w", b.Name(), err)
 	}
 	result, err := r.drive(ctx, b, logf)
-	// Also what was interrupted is cleaned up.
+	// Clean up even after an interrupt.
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.Patience)
 	defer cancel()
 	left, removeErr := b.remove(cleanup, r)
@@ -160,7 +160,7 @@ func Run(ctx context.Context, b Broker, l Load, logf Logf) (*Result, error) {
 	return result, nil
 }
 
-// crew is the clients of a round while they run.
+// crew holds the running clients of a round.
 type crew struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
@@ -175,7 +175,7 @@ func (c *crew) add(cl client, err error) error {
 	return err
 }
 
-// start has a client run; the first error of any ends all.
+// start runs a client in a goroutine. The first error of any client stops all clients.
 func (c *crew) start(cl client, who string, done *sync.WaitGroup) {
 	c.running.Add(1)
 	done.Add(1)
@@ -190,7 +190,7 @@ func (c *crew) start(cl client, who string, done *sync.WaitGroup) {
 	}()
 }
 
-// dismiss ends what still runs, and returns the error that ended the round, if one did.
+// dismiss stops the remaining clients, and returns the error that ended the round, if any.
 func (c *crew) dismiss() error {
 	err := context.Cause(c.ctx)
 	c.cancel(nil)
@@ -201,7 +201,7 @@ func (c *crew) dismiss() error {
 	return err
 }
 
-// who names a client: the consumers come first.
+// who returns a client's name by its index. The consumers come first.
 func (r *round) who(i int) string {
 	if i < r.load.Consumers {
 		return fmt.Sprintf("consumer %d", i)
@@ -209,10 +209,12 @@ func (r *round) who(i int) string {
 	return fmt.Sprintf("producer %d", i-r.load.Consumers)
 }
 
-// crowdAtOnce is how many subscribers of a broadcast come or go at a time. They share syncs.
+// crowdAtOnce is how many subscribers of a broadcast connect or disconnect concurrently, so that
+// they share fsyncs.
 const crowdAtOnce = 100
 
-// forEach calls f for the numbers below n, in turn unless they are a crowd. An error ends it.
+// forEach calls f for each number below n, and stops at the first error. The calls are concurrent
+// only for the subscribers of a broadcast.
 func forEach(n int, isCrowd bool, f func(int) error) error {
 	if isCrowd {
 		return logstore.TryInParallel(nil, crowdAtOnce, n, f)
@@ -225,21 +227,20 @@ func forEach(n int, isCrowd bool, f func(int) error) error {
 	return nil
 }
 
-// drive runs the clients.
 func (r *round) drive(ctx context.Context, b Broker, logf Logf) (result *Result, err error) {
 	c := &crew{}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	defer func() {
 		r.halt()
 		if cause := c.dismiss(); cause != nil {
-			err = cause // what came of it is told less well by whoever noticed it
+			err = cause // the original cause is more useful than the errors that followed from it
 		}
 		if err == nil {
 			result.ConfirmLatency, result.DeliverLatency = r.confirm.Latency(), r.arrive.Latency()
 			result.confirm, result.deliver = &r.confirm, &r.arrive
 		}
 	}()
-	// A subscriber of STOMP makes and deletes a queue, which can take far longer than the round.
+	// A STOMP subscriber creates and deletes a queue, which can take far longer than the round.
 	_, isSTOMP := b.(*stomp)
 	isCrowd, consumers := isSTOMP && r.load.Broadcast, make([]client, r.load.Consumers)
 	err = forEach(len(consumers), isCrowd, func(i int) error {
@@ -266,7 +267,7 @@ func (r *round) drive(ctx context.Context, b Broker, logf Logf) (result *Result,
 	}
 	server := watchServer(b.Addresses()...)
 	serverCPU, driverCPU, written := server.processorTime(), cputime.Used(), server.written()
-	r.begun = time.Now() // after what takes milliseconds: messages are due from now on
+	r.begun = time.Now() // set after the slow setup, because messages are scheduled from this time
 	var producing, consuming sync.WaitGroup
 	for i, cl := range c.clients {
 		if i < r.load.Consumers {
@@ -294,14 +295,14 @@ func (r *round) drive(ctx context.Context, b Broker, logf Logf) (result *Result,
 	finish := func() error {
 		return forEach(r.load.Consumers, isCrowd, func(i int) error { return c.clients[i].finish(c.ctx) })
 	}
-	if isCrowd { // it acknowledges nothing, so its leaving is no part of the load
+	if isCrowd { // these subscribers acknowledge nothing, so their disconnect is not part of the load
 		defer func() { err = cmp.Or(err, finish()) }()
 	} else if err := finish(); err != nil {
 		return nil, fmt.Errorf("ending a consumer: %w", err)
 	}
 	elapsed := r.now()
 	if !complete || r.load.Consumers == 0 {
-		elapsed = time.Duration(r.moved.Load()) // not the time that was spent waiting for what did not come
+		elapsed = time.Duration(r.moved.Load()) // exclude the time spent waiting for missing messages
 	}
 	return &Result{
 		Broker: b.Name(), Seconds: elapsed.Seconds(), SendingSeconds: sending.Seconds(),
@@ -321,8 +322,8 @@ func (r *round) missingIfConsumed() int64 {
 	return r.missing()
 }
 
-// awaitArrival waits until every confirmed message has arrived, or nothing has moved for as long as
-// the load's patience.
+// awaitArrival waits until every confirmed message has arrived, or until there was no progress for
+// Load.Patience.
 func (r *round) awaitArrival(ctx context.Context) error {
 	if err := context.Cause(ctx); err != nil || r.load.Consumers == 0 {
 		return err
@@ -344,7 +345,7 @@ func (r *round) awaitArrival(ctx context.Context) error {
 	return nil
 }
 
-// tell says once a second how fast it goes.
+// tell logs the throughput once a second.
 func (r *round) tell(ctx context.Context, logf Logf) {
 	step := time.NewTicker(time.Second)
 	defer step.Stop()

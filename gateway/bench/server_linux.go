@@ -17,9 +17,8 @@ import (
 	"time"
 )
 
-// server is the broker's processes, one for each node, and all below them, if they are on this
-// machine. A nil server is one of which something is not, or cannot be seen: a part would look like
-// the whole.
+// server represents the broker's local processes, one per node, and their descendants. It is nil if
+// any node is remote or not visible, because partial measurements would look like the total.
 type server struct{ pids []int }
 
 // watchServer finds the processes that listen at some addresses, host:port.
@@ -42,14 +41,14 @@ var forwarders = []string{
 	"kubectl", "ssh", "socat", "haproxy",
 }
 
-// isForwarder reports whether the name of a process begins like that of one of the forwarders.
+// isForwarder reports whether a process name starts with the name of one of the forwarders.
 func isForwarder(proc string, pid int) bool {
 	name, err := os.ReadFile(filepath.Join(proc, strconv.Itoa(pid), "comm"))
 	return err == nil && slices.ContainsFunc(forwarders, func(f string) bool { return strings.HasPrefix(string(name), f) })
 }
 
-// processorTime returns what the processes and those below them have used of the processors, in
-// themselves and in the system, to 10 ms.
+// processorTime returns the user and system CPU time of the processes and their descendants, with a
+// resolution of 10 ms.
 func (s *server) processorTime() (sum time.Duration) {
 	if s == nil {
 		return 0
@@ -61,8 +60,7 @@ func (s *server) processorTime() (sum time.Duration) {
 	return sum
 }
 
-// spentSince returns the seconds of processor time that were used since it was before, or 0 if
-// nothing is known of the server.
+// spentSince returns the CPU seconds used since the reading before, or 0 if the server is unknown.
 func (s *server) spentSince(before time.Duration) float64 {
 	if s == nil {
 		return 0
@@ -70,7 +68,7 @@ func (s *server) spentSince(before time.Duration) float64 {
 	return (s.processorTime() - before).Seconds()
 }
 
-// memory returns the resident memory of the processes and those below them, in bytes, or 0. Shared
+// memory returns the resident memory of the processes and their descendants, in bytes, or 0. Shared
 // memory, such as the program's code, counts for each process.
 func (s *server) memory() (sum int64) {
 	if s == nil {
@@ -83,8 +81,8 @@ func (s *server) memory() (sum int64) {
 	return sum
 }
 
-// written returns how many bytes the processes and their descendants have sent towards the disk, or
-// 0 if this user may not see that (write_bytes in proc_pid_io(5)).
+// written returns how many bytes the processes and their descendants have written to storage, or 0
+// if this user may not see that (write_bytes in proc_pid_io(5)).
 func (s *server) written() (sum int64) {
 	if s == nil {
 		return 0
@@ -126,7 +124,7 @@ func listenerOf(address string) (pid int, err error) {
 	for _, file := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		f, err := os.Open(file)
 		if err != nil {
-			continue // a system without that version of IP
+			continue // the system lacks this IP version
 		}
 		for _, l := range listenersIn(bufio.NewScanner(f)) {
 			if int(l.at.Port()) == port && (l.at.Addr().IsUnspecified() || slices.ContainsFunc(ips, func(ip net.IP) bool { return ip.Equal(l.at.Addr().AsSlice()) })) {
@@ -147,7 +145,7 @@ func listenerOf(address string) (pid int, err error) {
 	return 0, fmt.Errorf("cannot find the process that listens at %s: %w", address, fs.ErrNotExist)
 }
 
-// isOurs reports whether an address is one of this machine's.
+// isOurs reports whether an address belongs to this machine.
 func isOurs(ip net.IP) bool {
 	if ip.IsLoopback() {
 		return true
@@ -164,8 +162,8 @@ type listener struct {
 	inode string
 }
 
-// listenersIn reads the sockets that listen out of a table like /proc/net/tcp: the second field is
-// the address and port in hexadecimal, the fourth the state, the tenth the inode.
+// listenersIn parses the listening sockets from a table such as /proc/net/tcp. The second field is
+// the address and port in hexadecimal, the fourth is the state, and the tenth is the inode.
 func listenersIn(lines *bufio.Scanner) (found []listener) {
 	const listening = "0A"
 	for lines.Scan() {
@@ -179,7 +177,7 @@ func listenersIn(lines *bufio.Scanner) (found []listener) {
 		if err != nil || err2 != nil || len(raw)%4 != 0 {
 			continue
 		}
-		for i := 0; i < len(raw); i += 4 { // words of 32 bits in the order of the processor, which is little-endian wherever this runs
+		for i := 0; i < len(raw); i += 4 { // 32-bit words in CPU byte order, which is little-endian on all supported platforms
 			slices.Reverse(raw[i : i+4])
 		}
 		if ip, ok := netip.AddrFromSlice(raw); ok {
@@ -189,14 +187,14 @@ func listenersIn(lines *bufio.Scanner) (found []listener) {
 	return found
 }
 
-// process is what the system says of a process.
+// process holds the statistics of one process.
 type process struct {
 	parent   int
-	used     time.Duration // processor time, of children that ended and were waited for too
+	used     time.Duration // CPU time, including that of reaped children
 	resident int64         // bytes
 }
 
-// readProcesses reads the processes out of a folder like /proc.
+// readProcesses reads all processes from a directory such as /proc.
 func readProcesses(proc string) map[int]process {
 	all := map[int]process{}
 	files, err := filepath.Glob(filepath.Join(proc, "[0-9]*", "stat"))
@@ -206,7 +204,7 @@ func readProcesses(proc string) map[int]process {
 	for _, name := range files {
 		line, err := os.ReadFile(name)
 		if err != nil {
-			continue // it has just ended
+			continue // the process has just exited
 		}
 		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(name)))
 		if p, ok := parseProcess(string(line)); ok && err == nil {
@@ -216,11 +214,11 @@ func readProcesses(proc string) map[int]process {
 	return all
 }
 
-// parseProcess reads a line of /proc/PID/stat (proc(5)). Times are in ticks of 10 ms, on all of
-// Linux's platforms that Go knows.
+// parseProcess reads a line of /proc/PID/stat (proc(5)). Times are in ticks of 10 ms, on all Linux
+// platforms that Go supports.
 func parseProcess(line string) (p process, ok bool) {
 	const tick = 10 * time.Millisecond
-	end := strings.LastIndexByte(line, ')') // the name before it may hold anything
+	end := strings.LastIndexByte(line, ')') // the process name may contain any character
 	if end < 0 {
 		return p, false
 	}
@@ -239,7 +237,7 @@ func parseProcess(line string) (p process, ok bool) {
 	return process{parent: int(n[0]), used: time.Duration(n[1]+n[2]+n[3]+n[4]) * tick, resident: n[5] * int64(os.Getpagesize())}, true
 }
 
-// below returns processes and all their descendants that are in the list, each once.
+// below returns the given processes and their descendants from the list, without duplicates.
 func below(all map[int]process, roots ...int) []int {
 	found := slices.Compact(slices.Sorted(slices.Values(roots)))
 	for i := 0; i < len(found); i++ {

@@ -4,8 +4,8 @@ package bench
 
 import "time"
 
-// server is the processes of the broker. It is never made here: the process that listens at an
-// address is found in /proc, which only Linux has. Results then have 0 for "not known".
+// server represents the broker's processes. It is always nil here, because finding them needs
+// Linux's /proc. Results then report 0, which means unknown.
 type server struct{}
 
 func watchServer(...string) *server { return nil }

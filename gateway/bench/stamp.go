@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// stampBytes is the size of a stamp: the least that a message's body can have.
+// stampBytes is the size of a stamp, and therefore the minimum size of a message body.
 const stampBytes = 32
 
-// stamp is what a message carries at the beginning of its body, in big-endian order:
+// stamp is the header at the start of each message body, in big-endian order:
 //
 //	 0        8         12        16        24        32
 //	+--------+---------+---------+---------+---------+
 //	| round  | producer| 0       | number  | time    |
 //	+--------+---------+---------+---------+---------+
 type stamp struct {
-	round    uint64        // which round of which run sent it, so that what others left behind is told apart
-	producer uint32        // from 0
-	number   uint64        // of its producer, from 0
-	at       time.Duration // when it was sent, or should have been, since the beginning of the round
+	round    uint64        // identifies the run and round, so that leftover messages are recognized
+	producer uint32        // zero-based
+	number   uint64        // zero-based sequence number within the producer
+	at       time.Duration // actual or scheduled send time, relative to the start of the round
 }
 
 // put writes the stamp over the first stampBytes of a body.
@@ -32,7 +32,7 @@ func (s stamp) put(body []byte) {
 	binary.BigEndian.PutUint64(body[24:], uint64(s.at))
 }
 
-// stampOf reads the stamp of a body; false: it is too short for one.
+// stampOf reads a body's stamp. It returns false if the body is too short.
 func stampOf(body []byte) (s stamp, ok bool) {
 	if len(body) < stampBytes {
 		return s, false
@@ -43,9 +43,9 @@ func stampOf(body []byte) (s stamp, ok bool) {
 	}, true
 }
 
-// noise returns n bytes that no compression makes shorter: what bodies are filled with.
+// noise returns n incompressible bytes, for filling bodies.
 func noise(n int) []byte {
 	b := make([]byte, n)
-	rand.NewChaCha8([32]byte{}).Read(b) // it has no errors
+	rand.NewChaCha8([32]byte{}).Read(b) // it cannot fail
 	return b
 }

@@ -24,7 +24,7 @@ func init() {
 type stomp struct {
 	stompclient.Load
 	nodes    []*url.URL
-	backlogs []backlog // of the current round, by sender
+	backlogs []backlog // one per producer of the current round
 }
 
 var stompPorts = map[string]string{"stomp": "61613", "stomps": "61614"}
@@ -46,10 +46,10 @@ func newSTOMP(l stompclient.Load) (*stomp, error) {
 	return s, nil
 }
 
-// Name is part of Broker.
+// Name implements Broker.
 func (s *stomp) Name() string { return strings.Join(s.Addresses(), ", ") }
 
-// Addresses is part of Broker.
+// Addresses implements Broker.
 func (s *stomp) Addresses() (all []string) {
 	for _, n := range s.nodes {
 		all = append(all, n.Host)
@@ -57,7 +57,7 @@ func (s *stomp) Addresses() (all []string) {
 	return all
 }
 
-// destination returns the round's topic, or a client's queue behind a prefix.
+// destination returns the round's topic, or a client's queue with a prefix.
 func (s *stomp) destination(r *round, prefix string, index int) string {
 	if r.load.Broadcast {
 		return fmt.Sprintf("/topic/%s-%08x", s.Load.Name, uint32(r.id))
@@ -81,7 +81,7 @@ func (s *stomp) setup(_ context.Context, r *round) error {
 	return nil
 }
 
-// remove has nothing to do, because the queues go with their consumers.
+// remove has nothing to do, because the queues are deleted with their consumers.
 func (s *stomp) remove(context.Context, *round) (int64, error) { return -1, nil }
 
 // stompConnection is what senders and subscribers have in common.
@@ -111,7 +111,7 @@ func (s *stomp) dial(ctx context.Context, r *round, node *url.URL, index int) (c
 	return c, nil
 }
 
-// Read notes the time.
+// Read reads from the socket, and records the time.
 func (c *stompConnection) Read(p []byte) (int, error) {
 	if err := c.idle(); err != nil {
 		return 0, err
@@ -121,7 +121,7 @@ func (c *stompConnection) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write gives up after the load's patience.
+// Write writes to the socket, with Load.Patience as its timeout.
 func (c *stompConnection) Write(p []byte) (int, error) {
 	c.socket.SetWriteDeadline(time.Now().Add(c.r.load.Patience)) // the write fails too
 	return c.socket.Write(p)
@@ -135,7 +135,7 @@ func (c *stompConnection) limitReading(isLimited bool) {
 	c.socket.SetReadDeadline(deadline) // the read fails too
 }
 
-// lastReceipt is that of the DISCONNECT.
+// lastReceipt is the receipt id of the DISCONNECT frame.
 const lastReceipt = "last"
 
 func (c *stompConnection) disconnect() error {

@@ -108,8 +108,8 @@ type stompSubscriber struct {
 	backlogs []backlog
 	done     chan error // receives the result of run
 
-	received int    // since the last report
-	ack      string // of the last of those
+	received int    // messages received since the last report
+	ack      string // ack id of the last received message
 }
 
 func (s *stomp) consumer(ctx context.Context, r *round, index int) (client, error) {

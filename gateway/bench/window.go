@@ -10,17 +10,17 @@ import (
 // sends, and another settles. The newest message is less than the window's length ahead of the
 // oldest unsettled one.
 type window struct {
-	at   []atomic.Int64 // of message n at n modulo the length: when it was sent, plus 1; 0: it is settled
+	at   []atomic.Int64 // ring buffer of send times plus 1, indexed by message number; 0 means settled
 	sent atomic.Uint64  // all messages below this number have been sent
 	low  atomic.Uint64  // all messages below this number are settled
-	wake chan struct{}  // holds one token when low has moved
+	wake chan struct{}  // signalled when low advances
 }
 
 func newWindow(length int) *window {
 	return &window{at: make([]atomic.Int64, length), wake: make(chan struct{}, 1)}
 }
 
-// room waits until a message may be sent and returns how many may; 0 when ctx is over.
+// room waits until messages may be sent, and returns how many. It returns 0 when ctx ends.
 func (w *window) room(ctx context.Context) int {
 	for {
 		if n := len(w.at) - int(w.sent.Load()-w.low.Load()); n > 0 {
@@ -41,8 +41,8 @@ func (w *window) send(at time.Duration) {
 	w.sent.Store(n + 1)
 }
 
-// settle notes that message n is settled, and returns when it was sent; false: it was not sent, or
-// is settled already.
+// settle records that message n is settled, and returns its send time. It returns false if the
+// message was not sent or is already settled.
 func (w *window) settle(n uint64) (at time.Duration, ok bool) {
 	if n < w.low.Load() || n >= w.sent.Load() {
 		return 0, false
@@ -51,7 +51,7 @@ func (w *window) settle(n uint64) (at time.Duration, ok bool) {
 	return time.Duration(v - 1), v != 0
 }
 
-// advance has the sender make use of what was settled.
+// advance moves the window past the settled messages, and wakes the sender.
 func (w *window) advance() {
 	low, sent := w.low.Load(), w.sent.Load()
 	for low < sent && w.at[low%uint64(len(w.at))].Load() == 0 {
@@ -64,7 +64,8 @@ func (w *window) advance() {
 	}
 }
 
-// drain waits until all is settled; false: nothing was for as long as patience, or ctx is over.
+// drain waits until all messages are settled. It returns false if ctx ends, or after patience
+// without progress.
 func (w *window) drain(ctx context.Context, patience time.Duration) bool {
 	limit := time.NewTimer(patience)
 	defer limit.Stop()

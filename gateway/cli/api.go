@@ -16,46 +16,49 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
-// needsAdministrator ends the usage of the commands on users, vhosts and definitions.
+// needsAdministrator is the last paragraph of the usage of the commands for users, vhosts and
+// definitions.
 const needsAdministrator = needsTag + "administrator."
 
 const needsTag = needsLogin + "\nRequired user tag: "
 
-// apiCall is a command that asks a node by HTTP.
+// apiCall is a command that calls a node's HTTP API.
 type apiCall struct {
 	name           string // as typed after polylog, such as "user add"
-	arguments      string // their names; the last may be optional, as [USER], or repeated, as [SETTING=VALUE]...
+	arguments      string // argument names; the last may be optional, as [USER], or repeated, as [SETTING=VALUE]...
 	summary, about string
 	// shownArguments replaces arguments in errors, if an alias has its own names for them.
 	shownArguments string
-	// dashedPaths says that an argument may begin with a dash if it has a slash, as an object's name.
+	// dashedPaths allows an argument to begin with a dash if it contains a slash, as an object's name
+	// does.
 	dashedPaths bool
-	// define adds the command's own flags, and returns what the command does.
+	// define adds the command's own flags, and returns the command's action.
 	define func(fs *flag.FlagSet) apiAction
 
-	// A command without define passes its flags and arguments on as parameters, which the node checks.
-	// polylog.Commands has its route, and it also takes http.secret.
-	flags map[string]string // their descriptions by name; one without a `VALUE` is a switch
-	// print writes the answer for people. Its error fails the command, with -json too.
+	// A command without define forwards its flags and arguments as parameters, which the node
+	// validates. Its route is in polylog.Commands, and it also accepts http.secret.
+	flags map[string]string // flag descriptions by name; a flag without a `VALUE` is a switch
+	// print writes the response as text. Its error fails the command, even with -json.
 	print func(w io.Writer, answer []byte) error
 	// perform, if set, replaces the one request and print.
 	perform apiAction
-	// columns are those of a list. The answer for http.secret has only these, within an object.
+	// columns lists the columns of a listing. With http.secret, the response has only these, wrapped
+	// in an object.
 	columns string
 }
 
 type apiAction func(r *apiRequest) error
 
-// apiRequest is an apiCall whose command line has been read.
+// apiRequest is an apiCall with its parsed command line.
 type apiRequest struct {
 	Env
 	ctx       context.Context
 	node      nodeClient
-	arguments []string // at least one for each name; empty if it was left out
+	arguments []string // at least one per name; empty if the argument was omitted
 	header    http.Header
 
 	call   *apiCall
-	query  url.Values // of a command without define
+	query  url.Values // used by a command without define
 	asJSON bool
 }
 
@@ -64,7 +67,8 @@ func (c apiCall) command() Command {
 	return Command{Name: c.name[strings.LastIndexByte(c.name, ' ')+1:], Summary: c.summary, Usage: line + "\n\n" + c.about, Run: c.run}
 }
 
-// apiGroup returns a command that has these calls as its commands. They need the tag.
+// apiGroup returns a command with these calls as its subcommands. The calls require the given user
+// tag.
 func apiGroup(name, summary, tag string, calls func() []apiCall) Command {
 	return Command{
 		Name: name, Summary: summary, Usage: "polylog " + name + " COMMAND [flags] [ARGUMENTS]\n\n" + needsTag + tag + ".",
@@ -94,7 +98,7 @@ func (c apiCall) run(ctx context.Context, env Env, args []string) int {
 	}
 	names := strings.Fields(c.arguments)
 	r.arguments = make([]string, len(names))
-	// The arguments are not quoted, because one too many may be a password.
+	// The error does not quote the arguments, because an extra one may be a password.
 	tooMany := len(given) > len(names) && !strings.HasSuffix(c.arguments, "...")
 	if tooMany || len(given) < len(names)-strings.Count(c.arguments, "[") {
 		return env.Misused("takes %s", cmp.Or(c.shownArguments, c.arguments, "no arguments"))
@@ -115,12 +119,12 @@ func (c apiCall) run(ctx context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// withoutFlags is the define of a command that has no flags of its own.
+// withoutFlags is the define function of a command that has no flags of its own.
 func withoutFlags(act apiAction) func(*flag.FlagSet) apiAction {
 	return func(*flag.FlagSet) apiAction { return act }
 }
 
-// apiPath returns the path of the API that has these parts.
+// apiPath joins parts into an API path.
 func apiPath(parts ...string) string {
 	escaped := make([]string, len(parts))
 	for i, part := range parts {
@@ -129,7 +133,7 @@ func apiPath(parts ...string) string {
 	return api.Prefix + strings.Join(escaped, "/")
 }
 
-// send sends a request and returns its answer. The body is nil, bytes, or a value for JSON.
+// send sends a request and returns the response. The body is nil, bytes, or a value for JSON.
 func (r *apiRequest) send(method, path string, body any) (answer []byte, err error) {
 	text, isText := body.([]byte)
 	if body != nil && !isText {
@@ -194,5 +198,5 @@ func (o origin) String() string {
 	return "log"
 }
 
-// words returns a list as one cell of a table.
+// words formats a list as one table cell.
 func words(list []string) string { return word(cmp.Or(strings.Join(list, ","), "-")) }

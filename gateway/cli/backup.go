@@ -46,7 +46,7 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 		return env.Misused("expected one directory, got %d", len(given))
 	}
 	dir := given[0]
-	entries, _ := os.ReadDir(dir) // writing reports a directory that cannot be used
+	entries, _ := os.ReadDir(dir) // an unusable directory is reported by the first write
 	if unfinished, _ := logstore.Unfinished(nil, dir); len(entries) > 0 && !unfinished {
 		return env.Failed(fmt.Errorf("%s is not empty: specify a new directory", dir))
 	}
@@ -74,7 +74,8 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// fetchBackup fills dir from the broker. stale is why the broker may have been behind its cluster.
+// fetchBackup downloads a backup from the broker into dir. stale explains why the broker may have
+// been behind its cluster.
 func fetchBackup(ctx context.Context, node *nodeClient, dir string) (stale string, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -84,7 +85,7 @@ func fetchBackup(ctx context.Context, node *nodeClient, dir string) (stale strin
 	if err != nil {
 		return "", err
 	}
-	defer res.Body.Close() // it was read
+	defer res.Body.Close() // the body was already read
 	if err := logstore.RestoreArchive(nil, dir, watchedReader{res.Body, silence}); err != nil {
 		if errors.Is(err, io.ErrUnexpectedEOF) {
 			err = fmt.Errorf("%w (the broker aborts a backup when it shuts down or its disk is nearly full; see its log)", err)

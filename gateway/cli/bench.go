@@ -48,7 +48,8 @@ measurements:` + list.String(),
 	}
 }
 
-// holdWord makes the command a process that holds a log, for a run of the command that started it.
+// holdWord is the argument that starts a helper process, which keeps a log open for the benchmark
+// that started it.
 const holdWord = "hold"
 
 func runBenchLog(ctx context.Context, env Env, args []string) int {
@@ -113,7 +114,7 @@ func (env Env) checkBenchLog(fs *flag.FlagSet, c logbench.Config, twoForms bool)
 	return ExitOK
 }
 
-// benchLog runs the measurements in a directory that is gone afterwards.
+// benchLog runs the measurements in a temporary directory.
 func benchLog(ctx context.Context, c logbench.Config, profile string) (rows []logbench.Row, err error) {
 	self, err := os.Executable()
 	if err != nil {

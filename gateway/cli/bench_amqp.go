@@ -28,14 +28,14 @@ rejects each message, and counts it when its dead letter arrives. "priority" cyc
 	}
 }
 
-// The targets, as multiples of the other broker's figures: the lowest rate, and the highest 99th
-// percentiles.
+// These targets are ratios to the other broker: the minimum throughput, and the maximum 99th
+// percentile latencies.
 const (
 	amqpTarget        = 4
 	amqpLatencyTarget = 1
 )
 
-// The defaults of -queues and -target with -exchange.
+// These are the defaults of -queues and -target when -exchange is set.
 const (
 	exchangeQueues = 10
 	exchangeTarget = 10

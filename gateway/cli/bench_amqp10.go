@@ -20,7 +20,7 @@ AMQP 0-9-1 on the same port.
 	}
 }
 
-// amqp10Target is how many times the other broker's rate should be reached.
+// amqp10Target is the target ratio of Polylog's throughput to the other broker's.
 const amqp10Target = 5
 
 func runBenchAMQP10(ctx context.Context, env Env, args []string) int {

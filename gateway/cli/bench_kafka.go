@@ -21,8 +21,8 @@ latency, and CPU time.
 	}
 }
 
-// The target is the other broker's rate, with every acknowledged record on disk. Latencies have no
-// target, because the other broker does not wait for its disk.
+// The target is the other broker's throughput, with every acknowledged record on disk. Latencies
+// have no target, because the other broker does not wait for its disk.
 const (
 	kafkaTarget        = 1
 	kafkaLatencyTarget = 0
@@ -57,7 +57,7 @@ func runBenchKafka(ctx context.Context, env Env, args []string) int {
 	return l.drive(ctx, loads, &k, &other)
 }
 
-// kafkaFlags adds the flags of all that produces to Kafka's protocol.
+// kafkaFlags adds the flags of all benchmarks that produce over the Kafka protocol.
 func kafkaFlags(fs *flag.FlagSet, k *bench.Kafka) {
 	fs.StringVar(&k.Broker, "broker", "127.0.0.1:9092", "the broker's `HOST:PORT`, or comma-separated addresses of its nodes")
 	fs.StringVar(&k.Topic, "topic", "polylog-bench", "prefix topic names with `NAME`")
@@ -69,8 +69,8 @@ func kafkaFlags(fs *flag.FlagSet, k *bench.Kafka) {
 	fs.StringVar(&k.Compression, "compression", "none", "compress batches with `CODEC`: "+strings.Join(bench.Compressions, ", "))
 }
 
-// keepIdempotence leaves out the numbers of batches where they cannot be, unless they were asked
-// for.
+// keepIdempotence disables idempotence if the acks setting does not support it, unless the user
+// requested it explicitly.
 func keepIdempotence(fs *flag.FlagSet, k *bench.Kafka) {
 	if k.Acks != "all" && !given(fs, "idempotent") {
 		k.Idempotent = false

@@ -60,7 +60,7 @@ func (env Env) lagFlags() *lagFlags {
 	return f
 }
 
-// check completes what was asked for, or returns what is wrong with it.
+// check fills in the defaults, or returns an error if the flags are invalid.
 func (f *lagFlags) check() error {
 	l := &f.l
 	switch {
@@ -112,7 +112,7 @@ func runBenchLag(ctx context.Context, env Env, args []string) int {
 }
 
 // tooLong returns an error that names the readers whose 99th percentile exceeds the limit. A limit
-// of 0 allows any.
+// of 0 disables the check.
 func tooLong(results []bench.LagResult, limit time.Duration) (err error) {
 	for _, r := range results {
 		if limit > 0 && r.Lag.P99 > limit.Seconds() {

@@ -15,7 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logbench"
 )
 
-// loadHelp ends the usage of the commands that drive a broker.
+// loadHelp is the last part of the usage of the commands that benchmark a broker.
 const loadHelp = `
 Each message has a sequence number and a timestamp, so the results include losses, duplicates and latency.
 For a local broker, they also include CPU time and memory if your user can read them. Progress goes to stderr.
@@ -29,7 +29,7 @@ consumers offset by one node. Kafka clients discover the nodes themselves. CPU t
 
 Exits with status 1 if a confirmed message is missing, messages are left over, or -strict finds a missed target.`
 
-// loadFlags are the flags that all drivers of brokers have.
+// loadFlags holds the flags that all broker benchmarks share.
 type loadFlags struct {
 	env Env
 	fs  *flag.FlagSet
@@ -46,14 +46,14 @@ type loadFlags struct {
 	profile                       *string
 }
 
-// counts is a list of numbers as a flag.
+// counts is a flag whose value is a list of numbers.
 type counts []int
 
 func (c *counts) String() string {
 	return strings.Trim(strings.ReplaceAll(fmt.Sprint([]int(*c)), " ", ","), "[]")
 }
 
-// Set is part of flag.Value.
+// Set implements flag.Value.
 func (c *counts) Set(s string) error {
 	*c = nil
 	for part := range strings.SplitSeq(s, ",") {
@@ -66,8 +66,9 @@ func (c *counts) Set(s string) error {
 	return nil
 }
 
-// loadFlags adds the flags. queues is what messages are spread over, as the flag's name, against
-// the name of a broker's address, the targets are the ratios that are asked for.
+// loadFlags adds the shared flags. queues is the name of the flag for the number of queues or
+// partitions, and against is the placeholder for a broker's address. The targets are the default
+// target ratios.
 func (env Env) loadFlags(queues string, queuesDefault int, queuesHelp, address string, target, latencyTarget float64) *loadFlags {
 	fs := env.Flags()
 	l := &loadFlags{env: env, fs: fs, producers: counts{1}, consumers: counts{1}}
@@ -100,7 +101,7 @@ func given(fs *flag.FlagSet, name string) (is bool) {
 	return is
 }
 
-// loads returns the loads that were asked for.
+// loads returns the loads that the flags describe.
 func (l *loadFlags) loads() ([]bench.Load, error) {
 	switch {
 	case l.fs.NArg() > 0:
@@ -145,7 +146,7 @@ func (l *loadFlags) loads() ([]bench.Load, error) {
 	return loads, nil
 }
 
-// drive runs the loads on the one broker, or on both in turn, and prints the result.
+// drive runs the loads on one broker, or on two brokers alternately, and prints the results.
 func (l *loadFlags) drive(ctx context.Context, loads []bench.Load, ours, theirs bench.Broker) int {
 	logf := func(format string, args ...any) { fmt.Fprintf(l.env.Stderr, format+"\n", args...) }
 	if *l.profile != "" {
@@ -192,7 +193,7 @@ func (l *loadFlags) drive(ctx context.Context, loads []bench.Load, ours, theirs 
 	return ExitOK
 }
 
-// missed says which rows have missed their target, if any have.
+// missed returns an error that names the rows that missed their target, if any did.
 func missed(rows []logbench.Row) error {
 	var names []string
 	for _, r := range rows {
@@ -219,7 +220,7 @@ func (l *loadFlags) driveOne(ctx context.Context, load bench.Load, b bench.Broke
 		return l.env.Failed(err)
 	}
 	if !result.Sound() {
-		return ExitFailed // the result says why
+		return ExitFailed // the printed result explains the failure
 	}
 	return ExitOK
 }

@@ -17,11 +17,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// needsSecret ends the usage of the commands that also take http.secret.
+// needsSecret is the last paragraph of the usage of the commands that also accept http.secret.
 const needsSecret = needsLogin + `
 Alternatively, pass the node's http.secret with -secret or $POLYLOG_HTTP_SECRET for full access.`
 
-// definePassing is the define of a command that passes its flags and arguments on.
+// definePassing is the define function of a command that forwards its flags and arguments to the
+// node.
 func (r *apiRequest) definePassing(fs *flag.FlagSet) apiAction {
 	r.node.addSecretTo(fs, "http.secret")
 	fs.BoolVar(&r.asJSON, "json", false, "print JSON")
@@ -43,7 +44,8 @@ func passArguments(query url.Values, names, given []string) {
 	}
 }
 
-// ask sends the query to the command's own path with http.secret, and to its route with a login.
+// ask sends the query. With http.secret it uses the command's own path, and with a login its API
+// route.
 func (r *apiRequest) ask() ([]byte, error) {
 	command := "/" + strings.ReplaceAll(r.call.name, " ", "/")
 	if r.node.login.user == "" && !r.node.login.isToken {
@@ -61,7 +63,7 @@ func (r *apiRequest) ask() ([]byte, error) {
 	return append(answer, '\n'), err
 }
 
-// apiTarget moves the parameters that the route's wildcards name from the query into the path.
+// apiTarget moves the parameters that match the route's wildcards from the query into the path.
 func (r *apiRequest) apiTarget(route string) (method, target string, err error) {
 	method, pattern, _ := strings.Cut(route, " ")
 	query := url.Values{"vhost": {topic.DefaultNamespace}}
@@ -95,7 +97,7 @@ func askAndPrint(r *apiRequest) error {
 	return cmp.Or(err, r.call.print(out, answer))
 }
 
-// printWarnings prints the warnings of an answer, if it is an object that has some.
+// printWarnings prints the warnings in a response, if there are any.
 func printWarnings(w io.Writer, answer []byte) {
 	var a struct{ Warnings []string }
 	if json.Unmarshal(answer, &a) == nil {
@@ -128,7 +130,7 @@ func printLine(line string) func(io.Writer, []byte) error {
 	}
 }
 
-// decoded turns a function that prints a value into one that prints an answer.
+// decoded turns a function that prints a value into one that prints a JSON response.
 func decoded[T any](print func(io.Writer, *T) error) func(io.Writer, []byte) error {
 	return func(w io.Writer, answer []byte) error {
 		var v T

@@ -30,17 +30,17 @@ The CA is never replaced. Its key can sign certificates for any name, so keep DI
 	}
 }
 
-// authorityDays is how long a trial's authority is valid, and so the longest life of its
-// certificates.
+// authorityDays is the validity of a trial CA, which also limits the lifetime of its certificates.
 const authorityDays = 3650
 
 var (
 	hostName = regexp.MustCompile(`^(\*\.)?[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})*$`)
-	// userInFileName is at most as long as a common name may be.
+	// userInFileName matches the user names that are safe in a file name, up to the maximum length of
+	// a common name.
 	userInFileName = regexp.MustCompile(`^[^/\\\pC]{1,64}$`)
 )
 
-// trial is what the command is asked to make.
+// trial describes the trial certificates that the command should create.
 type trial struct {
 	dir            string
 	hosts, clients []string
@@ -85,7 +85,7 @@ func runCerts(_ context.Context, env Env, args []string) int {
 
 func (t *trial) path(name string) string { return filepath.Join(t.dir, name) }
 
-// lacks reports whether neither the certificate nor the key of this name is there.
+// lacks reports whether both the certificate and the key of this name are missing.
 func (t *trial) lacks(stem string) bool {
 	_, certErr := os.Lstat(t.path(stem + ".pem"))
 	_, keyErr := os.Lstat(t.path(stem + ".key"))

@@ -66,15 +66,15 @@ func runCheck(ctx context.Context, env Env, args []string) int {
 type logCheck struct {
 	env    Env
 	dir    string
-	asJSON bool // at the end, instead of text as it comes
+	asJSON bool // print JSON at the end, instead of text while checking
 	found  *logstore.Report
-	// Of a repair; nil if there was none.
+	// the result of the repair, or nil if there was none
 	repaired *logstore.Recovery
 	names    shardNames
 	after    *logstore.Report
 }
 
-// run checks, and if it is asked to and must, repairs and checks again.
+// run checks the log. If a repair is requested and needed, it repairs the log and checks again.
 func (c *logCheck) run(ctx context.Context, repair bool) (err error) {
 	if c.found, err = c.check(ctx); err != nil {
 		return err
@@ -89,15 +89,15 @@ func (c *logCheck) run(ctx context.Context, repair bool) (err error) {
 }
 
 func (c *logCheck) repair(ctx context.Context) error {
-	// The rate keeps cleaning from beginning anything: what is repaired should be seen as the repair
-	// left it.
+	// The low rate keeps the cleaner from starting, so that the second check sees the log exactly as
+	// the repair left it.
 	s, err := logstore.Open(logstore.Options{Dir: c.dir, Repair: true, Offline: true, CleanRate: 1})
 	if err != nil {
 		return repairError(err)
 	}
 	recovery := s.Recovery
 	c.repaired, c.names = &recovery, nameShards(s)
-	_, err = cluster.Detach(context.WithoutCancel(ctx), s, c.dir) // the log lacks what other nodes have
+	_, err = cluster.Detach(context.WithoutCancel(ctx), s, c.dir) // the repaired log lacks data that other nodes have
 	err = errors.Join(err, c.print(func(w io.Writer) { writeRepair(w, &recovery, c.names) }))
 	if closeErr := s.Close(); closeErr != nil {
 		return errors.Join(err, fmt.Errorf("closing the log after the repair: %w", closeErr))
@@ -119,7 +119,7 @@ func repairError(err error) error {
 	return fmt.Errorf("repairing: %w", err)
 }
 
-// print writes a part of the result for people.
+// print writes a part of the result as text.
 func (c *logCheck) print(write func(w io.Writer)) error {
 	if c.asJSON {
 		return nil
@@ -135,7 +135,7 @@ func (c *logCheck) check(ctx context.Context) (*logstore.Report, error) {
 	return logstore.Check(ctx, dryfs.New(), c.dir, p.show)
 }
 
-// writeJSON prints the report; after a repair, both reports and what was done between them.
+// writeJSON prints the report. After a repair, it prints both reports and the repair's changes.
 func (c *logCheck) writeJSON() error {
 	e := json.NewEncoder(c.env.Stdout)
 	e.SetIndent("", "  ")

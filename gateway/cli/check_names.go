@@ -8,11 +8,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// shardNames says what shards hold, in the words of their users.
+// shardNames maps shards to descriptions that users understand.
 type shardNames map[logstore.Shard]string
 
-// ownShards are the beginnings of the keys of shards that are not partitions. If a topic's id
-// follows, the shard belongs to that topic.
+// ownShards lists the key prefixes of the shards that are not partitions. If a topic id follows the
+// prefix, the shard belongs to that topic.
 var ownShards = map[string]string{
 	"retry/":  "delayed retries",
 	"parked/": "waiting dead letters",
@@ -23,7 +23,7 @@ var ownShards = map[string]string{
 // nameShards names all shards whose keys have survived.
 func nameShards(s *logstore.Store) shardNames {
 	names, byID := shardNames{}, map[string]string{}
-	topics, _ := topic.Open(topic.Options{Store: s}).All() // without them, shards keep their numbers
+	topics, _ := topic.Open(topic.Options{Store: s}).All() // without the topics, shards are shown by number
 	for _, t := range topics {
 		kind := "topic"
 		if t.IsQueue() {

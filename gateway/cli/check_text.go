@@ -57,7 +57,7 @@ func writeReport(w io.Writer, dir string, r *logstore.Report) {
 	}
 }
 
-// writeFigures prints a table of a name, a count, a size and a remark.
+// writeFigures prints a table whose rows have a name, a count, a size and a remark.
 func writeFigures(w io.Writer, r *logstore.Report) {
 	var table strings.Builder
 	t := tabwriter.NewWriter(&table, 0, 0, 2, ' ', tabwriter.AlignRight)
@@ -94,7 +94,7 @@ func writeFigures(w io.Writer, r *logstore.Report) {
 		}
 		row("checkpoint", thousands(c.Seq), inBytes(c.Bytes), remark)
 	}
-	t.Flush() // a builder takes everything
+	t.Flush() // writing to a builder cannot fail
 	for line := range strings.Lines(table.String()) {
 		fmt.Fprintln(w, strings.TrimRight(line, " \n"))
 	}
@@ -114,7 +114,7 @@ func writeLargest(w io.Writer, shards []logstore.ShardReport) {
 		}
 		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t  %s\n", s.Shard, thousands(s.Live), thousands(s.First), thousands(s.Next), key)
 	}
-	t.Flush() // the writer below keeps the error
+	t.Flush() // the underlying writer records the error
 }
 
 // writeRepair prints all that a repair did.
@@ -144,7 +144,7 @@ func writeRepair(w io.Writer, r *logstore.Recovery, names shardNames) {
 	fmt.Fprintf(w, "  lost %s in all\n", counted(lost, "live record"))
 }
 
-// counted writes a number of things.
+// counted formats a count with its noun.
 func counted[T ~int | ~int64](n T, thing string) string {
 	switch {
 	case n == 1:

@@ -21,11 +21,11 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
-// nodeClient asks a running node by HTTP.
+// nodeClient is an HTTP client for a running node.
 type nodeClient struct {
 	address   string
-	authority string // a file
-	secret    string // or a token
+	authority string // path of a CA file
+	secret    string // a secret or a token
 	login     login
 	client    http.Client
 }
@@ -43,7 +43,7 @@ func (c *nodeClient) addSecretTo(fs *flag.FlagSet, key string) {
 	c.secret = os.Getenv(variable)
 }
 
-// statusError is an answer with an error status.
+// statusError is an HTTP response with an error status.
 type statusError struct {
 	status int
 	text   string
@@ -54,7 +54,7 @@ func (e *statusError) Error() string {
 	return cmp.Or(printable.Line(e.text), http.StatusText(e.status))
 }
 
-// answerMax bounds the answers that are read whole.
+// answerMax limits the size of the responses that are read into memory.
 const answerMax = 256 << 20
 
 // newRequest returns a request with the client's secret or login.
@@ -94,7 +94,7 @@ func (c *nodeClient) do(req *http.Request) (*http.Response, error) {
 	}
 	defer res.Body.Close()                                  // it was only read
 	text, _ := io.ReadAll(io.LimitReader(res.Body, 32<<10)) // the status is enough if this fails
-	var refusal struct{ Reason, Message string }            // the schema registry has the second
+	var refusal struct{ Reason, Message string }            // the schema registry uses Message
 	if json.Unmarshal(text, &refusal) != nil {
 		refusal.Reason = strings.TrimSpace(string(text))
 	}
@@ -108,7 +108,7 @@ func (c *nodeClient) do(req *http.Request) (*http.Response, error) {
 
 const guestHint = "The command logged in as guest. Name another user with -user."
 
-// trust makes the client accept the authority of -ca, and no other.
+// trust makes the client trust only the CA given with -ca.
 func (c *nodeClient) trust() error {
 	if c.authority == "" || c.client.Transport != nil {
 		return nil
@@ -124,7 +124,7 @@ func (c *nodeClient) trust() error {
 	return nil
 }
 
-// open sends a request without a body. The caller closes the answer's body.
+// open sends a request without a body. The caller closes the response's body.
 func (c *nodeClient) open(ctx context.Context, method, path string) (*http.Response, error) {
 	req, err := c.newRequest(ctx, method, path, nil)
 	if err != nil {
@@ -133,7 +133,7 @@ func (c *nodeClient) open(ctx context.Context, method, path string) (*http.Respo
 	return c.do(req)
 }
 
-// ask sends a request and returns the whole answer.
+// ask sends a request and returns the whole response.
 func (c *nodeClient) ask(ctx context.Context, method, path string) ([]byte, error) {
 	return readAnswer(c.open(ctx, method, path))
 }

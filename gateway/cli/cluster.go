@@ -62,7 +62,7 @@ $POLYLOG_CLUSTER_SECRET. A failed removal changes nothing, unless the error says
 	}
 }
 
-// askCluster calls a route that only a node of a cluster has, and returns the whole answer.
+// askCluster calls a route that only cluster nodes have, and returns the whole response.
 func (c *nodeClient) askCluster(ctx context.Context, method, path string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -112,14 +112,14 @@ func runClusterStatus(ctx context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// printStatus prints a status for people.
+// printStatus prints a cluster's status as text.
 func printStatus(out io.Writer, st *cluster.Status) error {
-	fmt.Fprintf(out, "cluster %s, as node %s sees it\n", st.Cluster, st.Node) // the flush at the end tells
+	fmt.Fprintf(out, "cluster %s, as node %s sees it\n", st.Cluster, st.Node) // the final flush reports errors
 	if st.Unavailable != "" {
 		fmt.Fprintf(out, "WRITES ARE REFUSED: %s\n", st.Unavailable)
 		fmt.Fprintln(out, problem.Find("majority").Step)
 	}
-	if t := st.Tolerates; len(t.Reasons) > 0 { // a node of the first release does not say
+	if t := st.Tolerates; len(t.Reasons) > 0 { // nodes of the first release do not report this
 		fmt.Fprintf(out, "node failures it can bear now: %d\n  %s\n", t.Failures, strings.Join(t.Reasons, "\n  "))
 	}
 	for _, w := range st.Warnings {
@@ -157,7 +157,7 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 		case !m.Live:
 			state = "gone"
 		case st.Unavailable != "" && !m.IsHeard():
-			state = "silent" // without a majority, nobody declares it gone
+			state = "silent" // without a majority, no node can expire the member
 		case m.Phase != "":
 			state = m.Phase
 		case m.Name == st.Leader:
@@ -181,7 +181,7 @@ func printFullestDisk(out io.Writer, members []cluster.MemberStatus) {
 		}
 	}
 	if fullest != nil {
-		// the flush of printStatus tells
+		// the flush in printStatus reports errors
 		fmt.Fprintf(out, "fullest disk: %s, with %d MiB free; publishers are blocked below %d MiB\n",
 			fullest.Name, fullest.Disk.Free>>20, fullest.Disk.Min>>20)
 	}
@@ -223,20 +223,20 @@ func runClusterAdd(ctx context.Context, env Env, args []string) int {
 			seeds = append(seeds, a)
 		}
 	}
-	// nothing can be told then
+	// a write error cannot be reported anywhere
 	fmt.Fprintf(env.Stdout, "start the node, with the cluster's secret in the environment:\n\n  POLYLOG_CLUSTER_SECRET=... polylog serve --node %s --cluster %s --seeds %s --set cluster.name=%s --data DIR\n\n",
 		name, addr, strings.Join(append(seeds, addr), ","), st.Cluster)
 	if *wait == 0 {
 		return ExitOK
 	}
-	fmt.Fprintf(env.Stderr, "waiting until node %s is a member, at most %v\n", name, *wait) // nothing can be told then
+	fmt.Fprintf(env.Stderr, "waiting until node %s is a member, at most %v\n", name, *wait) // a write error cannot be reported anywhere
 	ctx, cancel := context.WithTimeout(ctx, *wait)
 	defer cancel()
 	for {
 		if st, err := c.status(ctx); err == nil {
 			for _, m := range st.Members {
 				if m.Name == name && m.Live {
-					fmt.Fprintf(env.Stdout, "node %s is a member\n", name) // nothing can be told then
+					fmt.Fprintf(env.Stdout, "node %s is a member\n", name) // a write error cannot be reported anywhere
 					return ExitOK
 				}
 			}
@@ -267,6 +267,6 @@ func runClusterRemove(ctx context.Context, env Env, args []string) int {
 	if _, err := c.askCluster(ctx, http.MethodDelete, "/cluster/"+url.PathEscape(given[0])); err != nil {
 		return env.Failed(err)
 	}
-	fmt.Fprintf(env.Stdout, "node %s is no longer a member\n", given[0]) // nothing can be told then
+	fmt.Fprintf(env.Stdout, "node %s is no longer a member\n", given[0]) // a write error cannot be reported anywhere
 	return ExitOK
 }

@@ -18,39 +18,39 @@ import (
 
 // Exit statuses of the polylog command.
 const (
-	ExitOK     = 0 // it did what was asked
-	ExitFailed = 1 // it understood and could not, or found what it was asked to look for (damage, say)
-	ExitUsage  = 2 // it did not understand
+	ExitOK     = 0 // the command succeeded
+	ExitFailed = 1 // the command failed, or found a problem that it checks for, such as corruption
+	ExitUsage  = 2 // the command line is invalid
 )
 
 // Command is one row of a command table. It is immutable.
 type Command struct {
-	Name    string // what one types
+	Name    string // as typed on the command line
 	Summary string // one line for the list of commands, without a full stop
-	// Usage is the text of `polylog help Name` above the list of flags: first the command line, then
-	// what it does. The list of flags is added from the flags themselves.
+	// Usage is the text of `polylog help Name`: the synopsis, followed by a description. The list of
+	// flags is generated and appended.
 	Usage string
-	// Run does the work with the arguments behind the name, and returns the exit status. It returns
-	// soon after ctx ends.
+	// Run executes the command with the arguments that follow its name, and returns the exit status.
+	// It returns soon after ctx ends.
 	Run func(ctx context.Context, env Env, args []string) int
 
-	heading string // of the group of commands that this one begins in the list
+	heading string // if set, this command starts a group with this heading in the list of commands
 }
 
 // Env holds a command's inputs and outputs, apart from its arguments.
 type Env struct {
-	Stdin          io.Reader // nil: that of the process
+	Stdin          io.Reader // nil means the process's standard input
 	Stdout, Stderr io.Writer
-	Version        string // of this build; empty if the build was not told
+	Version        string // the build's version; empty if none was set at build time
 	// Program is the name by which the process was started. The image links to the binary under the
 	// names of RabbitMQ's tools, and as sh.
 	Program string
-	// Ends is told how the messages of a broker end. It may be nil.
+	// Ends is notified of the final outcome of a broker's messages. It may be nil.
 	Ends gateway.EndObserver
 
 	path  string // the words typed so far: "polylog check"
-	usage string // Usage of the command that runs
-	offer *offer // if set, it gets the commands and flags that a usage lists
+	usage string // Usage of the running command
+	offer *offer // if set, collects the commands and flags for shell completion
 
 	dashedPaths bool            // see apiCall
 	interrupted <-chan struct{} // closed at Ctrl-C
@@ -60,7 +60,7 @@ type Env struct {
 // status of the process.
 func Run(ctx context.Context, env Env, args []string) int {
 	env.path, env.usage, env.interrupted = "polylog", "", ctx.Done()
-	env.Stdout = printable.NewWriter(env.Stdout) // results hold names and messages from clients
+	env.Stdout = printable.NewWriter(env.Stdout) // results contain clients' names and messages
 	if tool := filepath.Base(env.Program); slices.Contains(rabbitMQTools, tool) {
 		env.path = tool
 		return runRabbitMQCheck(ctx, env, args)
@@ -78,8 +78,8 @@ func Run(ctx context.Context, env Env, args []string) int {
 	return Dispatch(ctx, env, commands(), args)
 }
 
-// Dispatch runs the command of the table that args[0] names with the rest of args. Without a name,
-// or with one that the table does not have, it says what there is.
+// Dispatch runs the table's command that args[0] names, with the remaining args. If the name is
+// missing or unknown, it lists the commands.
 func Dispatch(ctx context.Context, env Env, table []Command, args []string) int {
 	if len(args) == 0 {
 		env.printTable(env.Stderr, table)
@@ -105,8 +105,8 @@ func Dispatch(ctx context.Context, env Env, table []Command, args []string) int 
 	return ExitUsage
 }
 
-// printTable writes the usage of a command that has commands of its own (polylog itself is one),
-// and lists them.
+// printTable writes the usage of a command that has subcommands, such as polylog itself, and lists
+// them.
 func (env Env) printTable(w io.Writer, table []Command) {
 	env.offer.addCommands(table...)
 	usage := strings.TrimSpace(env.usage)
@@ -133,13 +133,13 @@ func (env Env) printTable(w io.Writer, table []Command) {
 // Flags returns the set to which the running command adds its flags before it calls Parse.
 func (env Env) Flags() *flag.FlagSet {
 	fs := flag.NewFlagSet(env.path, flag.ContinueOnError)
-	fs.SetOutput(io.Discard) // Parse says what is wrong, once and in our form
+	fs.SetOutput(io.Discard) // Parse reports errors itself, once and in Polylog's format
 	return fs
 }
 
-// Parse reads the flags in args; what follows them is in fs.Args. If it returns false the command
-// is over, with the returned exit status: args asked for the usage, or were wrong, and Parse has
-// said so.
+// Parse parses the flags in args, and leaves the remaining arguments in fs.Args. If args are
+// invalid or ask for help, it prints that and returns false. The command must then exit with the
+// returned status.
 func (env Env) Parse(fs *flag.FlagSet, args []string) (code int, ok bool) {
 	err := fs.Parse(args)
 	switch {
@@ -158,8 +158,9 @@ func (env Env) Parse(fs *flag.FlagSet, args []string) (code int, ok bool) {
 	return env.Misused("%v", err), false
 }
 
-// parseMixed is Parse for commands whose flags may also follow their arguments, which it returns.
-// All that follows "--" is an argument, and so is a negative number after another argument.
+// parseMixed is like Parse, for commands whose flags may also follow their arguments. It returns
+// the arguments. Everything after "--" is an argument, and so is a negative number after another
+// argument.
 func (env Env) parseMixed(fs *flag.FlagSet, args []string) (arguments []string, code int, ok bool) {
 	for {
 		end := len(args)
@@ -206,14 +207,13 @@ func firstPath(fs *flag.FlagSet, args []string) int {
 	return len(args)
 }
 
-// Misused says that the command was called in a way it does not understand, and returns the exit
-// status for that.
+// Misused reports an invalid command line, and returns the matching exit status.
 func (env Env) Misused(format string, args ...any) int {
 	fmt.Fprintf(env.Stderr, "%s: %s\nRun '%s -h' for its usage.\n", env.path, printable.Lines(fmt.Sprintf(format, args...)), env.path)
 	return ExitUsage
 }
 
-// Failed says that the command could not do its work, and returns the exit status for that.
+// Failed reports that the command failed, and returns the matching exit status.
 func (env Env) Failed(err error) int {
 	fmt.Fprintf(env.Stderr, "%s: %s\n", env.path, printable.Lines(fmt.Sprint(err)))
 	return ExitFailed

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// The scripts ask the binary at each key press, so they stay right after an upgrade. Where it
-// offers nothing, the shell completes file names.
+// The scripts call the binary for each completion, so they stay correct after an upgrade. If the
+// binary suggests nothing, the shell completes file names.
 var completionScripts = map[string]string{
 	"bash": `_polylog() {
 	local IFS=$'\n'
@@ -62,7 +62,8 @@ func runCompletion(ctx context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// offer collects what a command's usage lists. Its methods do nothing on nil.
+// offer collects the commands and flags that a usage lists. Its methods do nothing on a nil
+// receiver.
 type offer struct{ commands, flags []string }
 
 func (o *offer) addCommands(table ...Command) {
@@ -77,8 +78,8 @@ func (o *offer) addFlags(fs *flag.FlagSet) {
 	}
 }
 
-// complete returns what the last of the typed words can become. It passes on only the names of
-// commands and -h, so no command does its work.
+// complete returns the completions of the last typed word. It runs commands only with their names
+// and -h, so that none of them has any effect.
 func complete(ctx context.Context, typed []string) (words []string) {
 	if len(typed) == 0 {
 		typed = []string{""}

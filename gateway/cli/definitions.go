@@ -43,7 +43,8 @@ the user running the command, so that their RabbitMQ passwords stay unchanged.
 	}.command()
 }
 
-// definitionsPath adds the flag -vhost, and returns what gives the path of the definitions.
+// definitionsPath adds the flag -vhost, and returns a function that builds the API path of the
+// definitions.
 func definitionsPath(fs *flag.FlagSet) func() string {
 	vhost := fs.String("vhost", "", "only the policies, limits, exchanges, queues and bindings of this `VHOST`")
 	return func() string { return apiPath("definitions", *vhost) }
@@ -75,7 +76,7 @@ func importDefinitions(fs *flag.FlagSet) apiAction {
 		if *dryRun {
 			done = "nothing has changed; the file can be imported"
 		}
-		if result.Counts != nil { // older nodes do not count
+		if result.Counts != nil { // older nodes do not report counts
 			warnings = result.Counts.Warnings
 		}
 		if warnings > 0 {

@@ -55,7 +55,7 @@ func printDisks(w io.Writer, d *polylog.Disks) error {
 	return printRows(w, rows)
 }
 
-// diskColumn returns the cells of a node, as far as it has told them.
+// diskColumn returns a node's table cells, for the values that it has reported.
 func diskColumn(n polylog.NodeDisk) []string {
 	if !n.Running {
 		return []string{word(n.Name), "no answer"}

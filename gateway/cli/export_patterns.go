@@ -9,11 +9,11 @@ import (
 	"unicode"
 )
 
-// RabbitMQ compiles expressions with PCRE, for bytes. The broker's two matchers take more than
-// that.
+// RabbitMQ compiles expressions with PCRE, in byte mode. The broker's two matchers accept more than
+// PCRE does.
 
 var (
-	// patternToken matches the pieces of an expression. A whole class is one piece.
+	// patternToken matches the tokens of an expression. A whole character class is one token.
 	patternToken = regexp.MustCompile(`(?s)\\Q.*?(?:\\E|$)|` + patternEscape +
 		`|\[\^?\]?(?:\[:\^?\w+:\]|\\Q.*?\\E|\\.|[^\]])*\]` +
 		`|\(\?#[^)]*\)|\(\?P=\w+\)|\(\?(?:P?<\w+>|'\w+'|<?[=!]|>|\(\d+\)|[a-zA-Z-]*[:)])` +
@@ -28,14 +28,14 @@ var (
 
 const patternEscape = `\\[xpPkg]\{[^}]*\}|\\k<\w+>|\\k'\w+'|\\x[[:xdigit:]]{2}|\\[0-7]{3}|\\[pPc].|\\.`
 
-// patternGroup is what is known of a group's length in bytes, which a lookbehind must have fixed.
+// patternGroup tracks a group's length in bytes, because a lookbehind must have a fixed length.
 type patternGroup struct {
 	opening string
-	lengths []int // of its alternatives so far
+	lengths []int // lengths of the group's alternatives so far
 	varies  bool
 }
 
-// refusedPart returns the piece for which RabbitMQ refuses an expression of the broker, or "".
+// refusedPart returns the token because of which RabbitMQ would reject an expression, or "".
 func refusedPart(pattern string) string {
 	groups := []patternGroup{{lengths: []int{0}}}
 	var names []string
@@ -47,7 +47,7 @@ func refusedPart(pattern string) string {
 			if slices.Contains(emptyEscapes, before) || isFlagSetting(before) {
 				return before + token
 			}
-			n, _ := strconv.Atoi(count[1]) // 0 for a sign
+			n, _ := strconv.Atoi(count[1]) // 0 if the quantifier has no count
 			g.varies, added = g.varies || count[1] == "" || count[2] != "" && count[3] != count[1], atom*(n-1)
 		case backLink.MatchString(token):
 			g.varies = true
@@ -113,15 +113,15 @@ func isRefusedAtom(token string) bool {
 	return false
 }
 
-// hasPCREPattern reports whether RabbitMQ takes a policy's expression. Otherwise it leaves the
-// policy.
+// hasPCREPattern reports whether RabbitMQ accepts a policy's expression. If not, it warns that the
+// policy is omitted.
 func (t *trimming) hasPCREPattern(what string, policy definition) bool {
 	part := refusedPart(policy.text("pattern"))
 	return part == "" || t.leave(what, "RabbitMQ refuses "+part+" in its pattern")
 }
 
-// trimPermission lets an expression that RabbitMQ refuses match nothing. The entry stays, because a
-// user without a topic permission may use all keys.
+// trimPermission replaces an expression that RabbitMQ rejects with one that matches nothing. The
+// entry stays, because a user without a topic permission may use all keys.
 func (t *trimming) trimPermission(p definition) bool {
 	for _, right := range []string{"configure", "write", "read"} {
 		if part := refusedPart(p.text(right)); part != "" {

@@ -15,9 +15,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// RabbitMQ stops an import at the first entry that it refuses. These tables say what 4.2 takes.
+// RabbitMQ stops an import at the first entry that it refuses. These tables describe what RabbitMQ
+// 4.2 accepts.
 var (
-	// argumentTypes names the queue types that take an argument. No type refuses the other arguments.
+	// argumentTypes lists the queue types that accept each argument. All types accept the arguments
+	// that are not listed.
 	argumentTypes = map[string]string{
 		"x-expires": "classic quorum", "x-message-ttl": "classic quorum", "x-max-length": "classic quorum",
 		"x-overflow": "classic quorum", "x-single-active-consumer": "classic quorum",
@@ -29,8 +31,8 @@ var (
 		"x-initial-cluster-size": "stream",
 	}
 	policyKeys, operatorPolicyKeys = exportedKeys(false), exportedKeys(true)
-	// valueChecks are for the arguments and policy keys whose values have no effect here, and so are
-	// not checked here. An argument's name has "x-" before the key.
+	// valueChecks validates the arguments and policy keys that Polylog ignores, and therefore has not
+	// validated. An argument's name is the key with the prefix "x-".
 	valueChecks = map[string]func(any) bool{
 		"queue-mode": isOneOf("default", "lazy"), "queue-version": isWithin(1, 2),
 		"queue-leader-locator": isLocator, "queue-master-locator": isLocator,
@@ -41,7 +43,7 @@ var (
 	}
 	isLocator  = isOneOf("client-local", "balanced", "random", "least-leaders", "min-masters")
 	isPositive = isWithin(1, math.MaxInt64)
-	// pluginOf is by exchange type, component or policy key.
+	// pluginOf maps an exchange type, component or policy key to the RabbitMQ plugin that provides it.
 	pluginOf = map[string]string{
 		"x-consistent-hash": "rabbitmq_consistent_hash_exchange", "x-random": "rabbitmq_random_exchange",
 		"x-delayed-message": "rabbitmq_delayed_message_exchange", "shovel": "rabbitmq_shovel",
@@ -50,7 +52,7 @@ var (
 	}
 )
 
-// exportedKeys omits the policy keys that only earlier or later releases than RabbitMQ 4.2 have.
+// exportedKeys omits the policy keys that RabbitMQ 4.2 does not have, although other releases do.
 func exportedKeys(operator bool) []string {
 	return slices.DeleteFunc(policy.SharedKeys(operator), func(key string) bool {
 		return strings.HasPrefix(key, "ha-") || strings.HasPrefix(key, "delayed-retry-")
@@ -69,7 +71,7 @@ func isWithin(least, most int64) func(any) bool {
 	}
 }
 
-// hasNull reports whether a value is null or holds a null, which RabbitMQ reads in no table.
+// hasNull reports whether a value is null or contains a null. RabbitMQ accepts no null in a table.
 func hasNull(v any) bool {
 	switch v := v.(type) {
 	case []any:
@@ -100,16 +102,16 @@ func (d definition) named(kind string) string {
 	return fmt.Sprintf("%s %q in vhost %q", kind, d.text("name"), d.text("vhost"))
 }
 
-// trimming takes out of a definitions file what RabbitMQ would refuse.
+// trimming removes everything from a definitions file that RabbitMQ would reject.
 type trimming struct {
 	file    definition
 	plugins []string
 	warn    func(string)
-	queues  map[string]int64 // by vhost
+	queues  map[string]int64 // number of queues per vhost
 }
 
-// forRabbitMQ returns a file that RabbitMQ with these plugins takes, and warns of all that it
-// lacks.
+// forRabbitMQ returns a version of the file that RabbitMQ accepts with these plugins, and warns
+// about each omission.
 func forRabbitMQ(text []byte, plugins []string, caller string, warn func(string)) ([]byte, error) {
 	t := &trimming{plugins: plugins, warn: warn, queues: map[string]int64{}}
 	decoder := json.NewDecoder(bytes.NewReader(text))
@@ -117,7 +119,7 @@ func forRabbitMQ(text []byte, plugins []string, caller string, warn func(string)
 	if err := decoder.Decode(&t.file); err != nil {
 		return nil, err
 	}
-	delete(t.file, "polylog_left_out") // the command has warned of those
+	delete(t.file, "polylog_left_out") // the command has already warned about these entries
 	delete(t.file, "polylog_warnings")
 	for _, section := range slices.Sorted(maps.Keys(t.file)) {
 		if section == "polylog_pairings" {
@@ -150,19 +152,20 @@ func (t *trimming) filter(section string, keep func(definition) bool) {
 	}
 }
 
-// leave warns, and returns false for filter.
+// leave warns that an entry is omitted, and returns false for use in filter.
 func (t *trimming) leave(what, why string) bool {
 	t.warn(what + " is left out: " + why)
 	return false
 }
 
-// hasPlugin reports whether a feature needs no plugin or has it. Otherwise it leaves what uses it.
+// hasPlugin reports whether a feature needs no plugin, or its plugin is enabled. If not, it warns
+// that the entry is omitted.
 func (t *trimming) hasPlugin(what, feature string) bool {
 	plugin := pluginOf[feature]
 	return plugin == "" || slices.Contains(t.plugins, plugin) || t.leave(what, "-plugins "+plugin+" keeps it")
 }
 
-// leaveUser takes out a user that need not have come from RabbitMQ, together with its permissions.
+// leaveUser removes a user that may not have come from RabbitMQ, together with its permissions.
 func (t *trimming) leaveUser(name, why string) {
 	t.filter("users", func(u definition) bool {
 		return u.text("name") != name || t.leave(u.named("user")+", with its permissions,", why)
@@ -172,7 +175,7 @@ func (t *trimming) leaveUser(name, why string) {
 	}
 }
 
-// trimUser takes away a hash that RabbitMQ cannot read. The user stays, because permissions name
+// trimUser removes a hash that RabbitMQ cannot read. The user stays, because permissions refer to
 // it.
 func (t *trimming) trimUser(u definition) bool {
 	if algorithm := u.text("hashing_algorithm"); u.text("password_hash") != "" && !strings.HasPrefix(algorithm, "rabbit_") {
@@ -182,7 +185,7 @@ func (t *trimming) trimUser(u definition) bool {
 	return true
 }
 
-// trimValues takes the values that RabbitMQ refuses out of a table of arguments or policy keys.
+// trimValues removes the values that RabbitMQ rejects from a table of arguments or policy keys.
 func (t *trimming) trimValues(what string, table definition, prefix string) {
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		key, isKnown := strings.CutPrefix(name, prefix)
@@ -231,7 +234,7 @@ func (t *trimming) trimTopology() {
 		switch {
 		case isLeft("source") || toExchange && isLeft("destination"):
 			return false
-		case hasNull(map[string]any(b.table("arguments"))): // without that argument it would match other messages
+		case hasNull(map[string]any(b.table("arguments"))): // without that argument, the binding would match other messages
 			return t.leave(what, "RabbitMQ refuses a null argument")
 		case !isLocal[[2]string{b.text("vhost"), b.text("source")}]:
 		case toExchange || isReplicated[[2]string{b.text("vhost"), b.text("destination")}]:
@@ -244,14 +247,14 @@ func (t *trimming) trimTopology() {
 	})
 }
 
-// trimPolicy reports whether the policy stays, for which a key must remain.
+// trimPolicy removes the keys that RabbitMQ rejects, and reports whether any key remains.
 func (t *trimming) trimPolicy(what string, policy definition, known []string) bool {
 	if !t.hasPCREPattern(what, policy) {
 		return false
 	}
 	keys := policy.table("definition")
 	t.trimValues(what, keys, "")
-	// RabbitMQ takes a larger size as a queue's argument, so valueChecks cannot have this rule.
+	// RabbitMQ accepts a larger size as a queue argument, so this rule cannot be in valueChecks.
 	if key := "stream-max-segment-size-bytes"; isWithin(3e9+1, math.MaxInt64)(keys[key]) {
 		delete(keys, key)
 		t.leave(key+" of "+what, "RabbitMQ refuses its value")
@@ -267,8 +270,8 @@ func (t *trimming) trimPolicy(what string, policy definition, known []string) bo
 	return len(keys) > 0 || t.leave(what, "none of its keys remains")
 }
 
-// trimLimits takes away the quotas and a limit that the vhost's queues exceed, and reports whether
-// a limit remains.
+// trimLimits removes Polylog's quotas, and a queue limit that the vhost already exceeds. It reports
+// whether any limit remains.
 func (t *trimming) trimLimits(vhost string, limits definition) bool {
 	for _, name := range vhostquota.LimitNames() {
 		if _, isSet := limits[name]; isSet {

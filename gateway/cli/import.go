@@ -18,8 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// importCalls are the commands of polylog import. Any other word behind it names a definitions
-// file.
+// importCalls lists the subcommands of polylog import. Any other argument is a definitions file.
 func importCalls() []apiCall {
 	return []apiCall{kafkaImport, rabbitMQImport, mosquittoImport, schemasImport, importStatus, importList, importEnd, importReopen, importForget}
 }
@@ -78,7 +77,7 @@ imported, because new records reuse their offsets. If the source is still runnin
 type importFlags struct {
 	job    importer.Job
 	source sourceFlags
-	// isService says that the command runs for weeks, and would fill a log with progress lines.
+	// isService means that the command runs for weeks, so progress lines would fill a log.
 	isService bool
 }
 
@@ -94,7 +93,7 @@ func (f *importFlags) addFollowing(fs *flag.FlagSet, closed string) {
 	fs.BoolVar(&f.job.Finish, "finish", false, "verify that nothing is left to import, and open the "+closed+" to all writers")
 }
 
-// wholeMatch returns the setter of a flag whose expression must match a whole name.
+// wholeMatch returns the setter of a flag whose regular expression must match a whole name.
 func wholeMatch(re **regexp.Regexp) func(string) error {
 	return func(text string) (err error) {
 		if _, err = regexp.Compile(text); err == nil {
@@ -110,8 +109,8 @@ func addPattern(fs *flag.FlagSet, names string, p *importer.Pattern) {
 	fs.Func("except-"+names, "exclude the "+names+" whose full name matches this `REGEXP`", wholeMatch(&p.Except))
 }
 
-// importConnections bounds an import's connections to the node. They stay open, because hundreds of
-// queues with a new one for each request would use up the machine's ports.
+// importConnections limits an import's connections to the node. They are kept open, because a new
+// connection per request would exhaust the machine's ports with hundreds of queues.
 const importConnections = 32
 
 // run runs an import with a progress line that counts in this unit, and prints its summary.
@@ -120,7 +119,7 @@ func (f *importFlags) run(r *apiRequest, unit string, run func(context.Context) 
 	if job.Follow && job.Finish {
 		return errors.New("-follow does not end by itself; stop it, and then use -finish")
 	}
-	if err := r.node.trust(); err != nil { // the first request would do it, and there are several at once
+	if err := r.node.trust(); err != nil { // load the CA now, because several first requests would do so concurrently
 		return err
 	}
 	transport, isOwn := r.node.client.Transport.(*http.Transport)
@@ -161,13 +160,13 @@ func (f *importFlags) run(r *apiRequest, unit string, run func(context.Context) 
 		return errors.New("interrupted; run the same command again to resume")
 	case err == nil && job.DryRun:
 		job.Say("nothing has changed")
-	case err != nil: // a line break in a name of the source's must not begin a line
+	case err != nil: // a line break in a name from the source must not start a new line
 		return errors.New(printable.Line(err.Error()))
 	}
 	return incomplete
 }
 
-// listLeft prints what an import has left, and returns an error if there is any.
+// listLeft prints what an import has not migrated, and returns an error if there is anything.
 func listLeft(w io.Writer, lines []string, dryRun bool) error {
 	for _, line := range lines {
 		fmt.Fprintln(w, "left:", printable.Line(line))
@@ -195,8 +194,7 @@ func printSummary(w io.Writer, summary importer.Summary) error {
 	return printRows(w, summary)
 }
 
-// importOutput keeps the lines of several goroutines apart from each other and from the progress
-// line.
+// importOutput keeps the lines of several goroutines and the progress line from mixing.
 type importOutput struct {
 	mu       sync.Mutex
 	progress *progress
@@ -249,7 +247,7 @@ func progressLine(done, total int64, perSecond float64) string {
 	}
 	line += ", " + thousands(int64(perSecond)) + " per second"
 	if total > done && perSecond >= 1 {
-		const shownMax = 1000 * 3600 // seconds
+		const shownMax = 1000 * 3600 // in seconds
 		line += fmt.Sprintf(", %v left", time.Duration(min(float64(total-done)/perSecond+1, shownMax))*time.Second)
 	}
 	return line

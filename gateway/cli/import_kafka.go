@@ -88,7 +88,7 @@ After Ctrl-C, run the command again to resume, or run ` + "`polylog import end`"
 	},
 }
 
-// reopenPause lets the writers that were under way finish before the topic's end is taken.
+// reopenPause lets the writes in progress finish before the topic's end offset is read.
 const reopenPause = time.Second
 
 func reopenImport(r *apiRequest, vhost, name string) error {

@@ -84,8 +84,8 @@ func importRabbitMQ(fs *flag.FlagSet) apiAction {
 	}
 }
 
-// checkJoining refuses the flags that contradict each other. -both reads by 0-9-1, because looking
-// by 1.0 returns messages to their queue.
+// checkJoining rejects flags that contradict each other. -both reads over AMQP 0-9-1, because
+// browsing over AMQP 1.0 requeues messages.
 func checkJoining(m *rabbitmq.RabbitMQ) error {
 	switch {
 	case m.Both && m.Finish:
@@ -102,14 +102,14 @@ func checkJoining(m *rabbitmq.RabbitMQ) error {
 	return nil
 }
 
-// nodeAMQP returns how to reach the node of -http by AMQP, with the same login and authority.
+// nodeAMQP returns the AMQP address of the node given with -http, with the same login and CA.
 func nodeAMQP(node *nodeClient, address string) (n rabbitmq.NodeAMQP, err error) {
 	n.User, n.Password = node.login.user, node.login.password
 	if n.User == "" {
 		n.Password = node.secret
 	}
 	isSecure := strings.HasPrefix(node.address, "https://")
-	if at, err := parseSource(node.address, "http", "80", "443"); err == nil { // else the first request tells
+	if at, err := parseSource(node.address, "http", "80", "443"); err == nil { // otherwise the first request reports the error
 		n.Host = at.Hostname()
 	}
 	if address != "" {

@@ -14,14 +14,14 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/certs"
 )
 
-// needsSource ends the usage of an import from a running broker.
+// needsSource is the last paragraph of the usage of an import from a running broker.
 const needsSource = "The source's password comes from -source-password-file, $" + config.SourcePasswordEnv + " or a prompt.\n\n" +
 	needsAdministrator
 
-// sourceFlags say how to log in at the broker that is imported from.
+// sourceFlags holds the flags for logging in at the source broker.
 type sourceFlags struct {
 	user, passwordFile   string
-	authority, cert, key string // files
+	authority, cert, key string // file paths
 }
 
 func (s *sourceFlags) addTo(fs *flag.FlagSet) {
@@ -68,14 +68,15 @@ func (s *sourceFlags) tls(secure bool, scheme string) (c *tls.Config, err error)
 	return c, nil
 }
 
-// parseSource reads a URL of a scheme, or of that scheme with an s. The scheme and the port may be
-// left out. The error does not quote the text, which may hold a password.
+// parseSource parses a URL with the given scheme, or with its TLS variant that ends in s. The
+// scheme and the port are optional. The error does not quote the text, which may contain a
+// password.
 func parseSource(text, scheme, port, securePort string) (*url.URL, error) {
 	if !strings.Contains(text, "://") {
 		text = scheme + "://" + text
 	}
 	u, err := url.Parse(text)
-	// An @ behind the host means that a password with / or # was not escaped.
+	// An @ after the host means that a password with / or # was not escaped.
 	if err != nil || u.Hostname() == "" || u.Scheme != scheme && u.Scheme != scheme+"s" || strings.Contains(u.Path+u.RawQuery+u.Fragment, "@") {
 		return nil, fmt.Errorf("the address must look like %s://HOST:%s or %[1]ss://HOST:%[3]s", scheme, port, securePort)
 	}
@@ -86,8 +87,8 @@ func parseSource(text, scheme, port, securePort string) (*url.URL, error) {
 	return u, nil
 }
 
-// login is parseSource for a URL that may name a user, who becomes s.user. It returns the URL
-// without the login, and the user's password.
+// login is like parseSource, for a URL that may contain a user, which is stored in s.user. It
+// returns the URL without the credentials, and the password.
 func (s *sourceFlags) login(env Env, text, scheme, port, securePort string) (u *url.URL, password string, err error) {
 	if u, err = parseSource(text, scheme, port, securePort); err != nil {
 		return nil, "", err

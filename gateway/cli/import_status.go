@@ -70,11 +70,12 @@ func defineImportStatus(fs *flag.FlagSet) apiAction {
 	}
 }
 
-// verdictPause is how often `import status -may-move` looks for a fresh report.
+// verdictPause is how often `import status -may-move` polls for a fresh report.
 const verdictPause = 500 * time.Millisecond
 
-// await passes only on readings that began after its own start. An obstacle ends it once the wait
-// is over. So does a report that is never renewed, because the node withholds its verdicts.
+// await waits until the selected objects may move, based only on readings that began after it was
+// called. Once the wait has expired, it fails on an obstacle. It also fails on a report that is
+// never renewed, because the node withholds stale verdicts.
 func (g *migrationGate) await(r *apiRequest, wait time.Duration, asJSON bool) error {
 	var printed string
 	for began := time.Now(); ; {
@@ -111,7 +112,7 @@ and running imports are not affected. If the source broker is intact, use -finis
 	define: func(fs *flag.FlagSet) apiAction {
 		vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
 		return func(r *apiRequest) error {
-			reports, _ := new(migrationGate).readReports(r) // they serve only the warning
+			reports, _ := new(migrationGate).readReports(r) // the reports are needed only for the warning
 			err := r.change(http.MethodDelete, apiPath("polylog", "moves", *vhost), nil, "the stopped imports of vhost "+word(*vhost)+" are forgotten")
 			for _, m := range reports {
 				hasRelays := m.Kind == importapi.KindRabbitMQ && slices.ContainsFunc(m.Rows, func(row importapi.Row) bool { return row.Kind == "topic" })
@@ -197,7 +198,7 @@ func moveRows(m importapi.Report, isRollback bool) [][]any {
 	rows := [][]any{{heading}, {""}, {"KIND", "NAME", "CONSUMERS HERE", "THERE", "FLOWS", "WAITING", "CROSSED HERE", "THERE"}}
 	var notes [][]any
 	for _, r := range m.Rows {
-		if r.Kind == "shovel" { // it has only a verdict
+		if r.Kind == "shovel" { // a shovel's report has only a verdict
 			continue
 		}
 		if r.Kind == "conflict" {

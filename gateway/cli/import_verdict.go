@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
-// migrationGate is the question that `import status -may-move` asks. It fails closed: a selected
+// migrationGate is the check that `import status -may-move` performs. It fails closed: a selected
 // object passes only if an importer reports a clear verdict for it.
 type migrationGate struct {
 	vhost      string         // empty for all
@@ -43,8 +43,8 @@ func (g *migrationGate) namesExchange() bool {
 	return slices.ContainsFunc(g.names, func(n gateName) bool { return n.kind == "exchange" })
 }
 
-// namedExchanges returns the verdicts for -exchange. No other gate checks exchanges, because one
-// that feeds a stream waits until the migration has ended.
+// namedExchanges returns the verdicts for -exchange. Without that flag, exchanges are not checked,
+// because an exchange that feeds a stream must wait until the migration has ended.
 func (g *migrationGate) namedExchanges(m importapi.Report) []importapi.Row {
 	return slices.DeleteFunc(slices.Clone(m.Exchanges), func(r importapi.Row) bool { return !slices.Contains(g.names, gateName{r.Kind, r.Name}) })
 }
@@ -69,13 +69,14 @@ func readingAge(m importapi.Report) time.Duration {
 }
 
 // check returns an error unless all selected objects may move or have moved. Otherwise it returns
-// the age of the oldest reading behind that answer. It takes the reports of all vhosts.
+// the age of the oldest reading that the result is based on. The caller passes the reports of all
+// vhosts.
 func (g *migrationGate) check(reports []importapi.Report) (age time.Duration, err error) {
 	found, isCut := map[gateName]bool{}, false
 	reports = slices.DeleteFunc(slices.Clone(reports), func(m importapi.Report) bool { return !g.concerns(m) })
 	inVhost := g.inVhost(reports)
 	for _, m := range reports {
-		// A report from Kafka knows only its own vhost.
+		// A Kafka importer's report covers only its own vhost.
 		if m.Kind == importapi.KindKafka && !g.covers(m.Vhost) {
 			continue
 		}
@@ -86,7 +87,8 @@ func (g *migrationGate) check(reports []importapi.Report) (age time.Duration, er
 			}
 			return 0, err
 		}
-		// A running importer may yet find a selected object, such as an equal name in another vhost.
+		// A running importer may still find a selected object, such as one with the same name in another
+		// vhost.
 		mayFindMore := hasOtherSource || g.covers(m.Vhost) && (m.Kind == importapi.KindRabbitMQ || !g.hasSelector())
 		if mayFindMore && m.HasInventory && m.AgeMillis < importapi.ReportEvery.Milliseconds() && !m.IsStale() {
 			age = max(age, readingAge(m))
@@ -125,7 +127,7 @@ func (g *migrationGate) checkRows(m importapi.Report, found map[gateName]bool) (
 	if !tells && !g.hasSelector() {
 		return false, fmt.Errorf("an import %s reports no verdicts; upgrade it and the nodes", word(m.Kind))
 	}
-	// The rows that must wait come first, so those that were cut off are as clear as the last.
+	// The rows that must wait come first, so if the last row is clear, the truncated rows are too.
 	if m.MoreRows > 0 && tells && (len(m.Rows) == 0 || !m.Rows[len(m.Rows)-1].IsClear()) {
 		return false, errors.New("more queues, topics and groups must wait than a report can hold")
 	}
@@ -153,14 +155,15 @@ func (g *migrationGate) checkRows(m importapi.Report, found map[gateName]bool) (
 			found[gateNameOf(r.Kind, r.Name)], isSelected = true, true
 		}
 	}
-	if m.IsStale() && !g.hasSelector() { // it may have no rows
+	if m.IsStale() && !g.hasSelector() { // a stale report may have no rows
 		return false, fmt.Errorf("the report on %s is stale; start its importer, or run `polylog import forget`", word(m.Source))
 	}
 	return isSelected, nil
 }
 
-// checkOmissions is told whether any importer reports on the gate's vhost, and whether one does so
-// for another source of the same kind.
+// checkOmissions checks the objects that no importer migrates. Its arguments say whether any
+// importer reports on the gate's vhost, and whether one does so for another source of the same
+// kind.
 func (g *migrationGate) checkOmissions(m importapi.Report, isVhostReported, hasOtherSource bool) error {
 	for _, o := range m.Omitted {
 		blocks := g.selects(o.Kind, o.Name) && (g.hasSelector() || !o.IsExcluded)
@@ -210,7 +213,7 @@ func dropCoveredOmissions(reports []importapi.Report) {
 		m := &reports[i]
 		m.Omitted = slices.DeleteFunc(m.Omitted, func(o importapi.Omission) bool {
 			if other := joinedBy[o.Vhost]; other != nil && other != m && other.HasSourceOf(m) && (other.HasInventory || o.Kind == "vhost") {
-				return true // the vhost's own report knows its queues better
+				return true // the vhost's own report has better information about its queues
 			}
 			// A stale row blocks too, and its reason is more useful than that of an exclusion.
 			return slices.ContainsFunc(judgedBy[object{o.Vhost, gateNameOf(o.Kind, o.Name)}], func(other *importapi.Report) bool {
@@ -220,7 +223,7 @@ func dropCoveredOmissions(reports []importapi.Report) {
 	}
 }
 
-// omissionsShown bounds the table, because a selection can exclude thousands of objects.
+// omissionsShown limits the table's rows, because a selection can exclude thousands of objects.
 const omissionsShown = 50
 
 // withoutQueuesOfOmittedVhosts drops the rows that would only repeat the row of their vhost.

@@ -26,8 +26,8 @@ func limitCommand() Command {
 	})
 }
 
-// limitPath adds the flags that name a vhost or user, and returns what gives the path of its
-// limits.
+// limitPath adds the flags that name a vhost or user, and returns a function that builds the API
+// path of its limits.
 func limitPath(fs *flag.FlagSet) func(name ...string) string {
 	vhost, user := vhostFlag(fs), fs.String("of-user", "", "select the limits of this `USER`, which apply across all vhosts")
 	return func(name ...string) string {
@@ -62,7 +62,7 @@ func listLimits(fs *flag.FlagSet) apiAction {
 	})
 }
 
-// inUnitOf formats a number that belongs to a limit.
+// inUnitOf formats a limit's value in the limit's unit.
 func inUnitOf(limit string, n int64) string {
 	if limit == vhostquota.Bytes.LimitName() {
 		return inBytes(n)

@@ -90,7 +90,7 @@ func addLink(fs *flag.FlagSet) apiAction {
 	}
 }
 
-// readEnd adds the keys of one end to a shovel.
+// readEnd adds the keys for a shovel's source or destination.
 func readEnd(value map[string]any, side, flagName, text string) error {
 	switch kind, name, _ := strings.Cut(text, ":"); {
 	case name != "" && (kind == "queue" || kind == "topic"):
@@ -122,7 +122,7 @@ func readLimit(value map[string]any, text string) error {
 	return nil
 }
 
-// readStart adds -start to a shovel that has its source.
+// readStart adds -start to a shovel whose source is already set.
 func readStart(value map[string]any, text string) error {
 	if text == "" {
 		return nil
@@ -171,8 +171,8 @@ func (r *apiRequest) findLinks(vhost string) (components []string, err error) {
 	return components, err
 }
 
-// changeLink returns the define of a command that pauses, resumes or, without a verb,
-// deletes a link.
+// changeLink returns the define function of a command that pauses or resumes a link. Without a
+// verb, the command deletes the link.
 func changeLink(method, verb, done string) func(*flag.FlagSet) apiAction {
 	return func(fs *flag.FlagSet) apiAction {
 		vhost := vhostFlag(fs)

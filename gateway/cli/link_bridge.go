@@ -26,7 +26,7 @@ func bridgeOf(from, to, version string, isBoth bool) (map[string]any, error) {
 		return nil, errors.New("a bridge needs mqtt:FILTER at one end and mqtt[s]://USER:PASSWORD@HOST:PORT/FILTER at the other; in a password, write %2F for /")
 	}
 	remote = cmp.Or(remote, local)
-	// The filter is the levels with which both end, and what stands before them are the prefixes.
+	// The filter is the common suffix of both sides. The levels before it are their prefixes.
 	ours, theirs, filter := strings.Split(local, "/"), strings.Split(remote, "/"), ""
 	for n := 1; n <= min(len(ours), len(theirs)) && ours[len(ours)-n] == theirs[len(theirs)-n]; n++ {
 		filter = strings.Join(ours[len(ours)-n:], "/")

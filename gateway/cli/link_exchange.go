@@ -18,21 +18,23 @@ import (
 // A link from an exchange binds its own queue at the source, which can affect the publishers there.
 
 const (
-	// bufferExpiry covers a restart or an upgrade, and still removes a forgotten trial the same day.
+	// bufferExpiry outlasts a restart or an upgrade, but still removes the queue of a forgotten trial
+	// on the same day.
 	bufferExpiry = time.Hour
-	// bufferBytesPerMessage also limits the number of messages, because a size limit counts only
-	// bodies, which can be empty.
+	// bufferBytesPerMessage is used to also limit the number of messages, because a size limit counts
+	// only bodies, which can be empty.
 	bufferBytesPerMessage = 100
 	bufferMin             = 1 << 10
-	// bufferDeliveryLimit stands for no limit, which RabbitMQ 3 and 4 express differently.
+	// bufferDeliveryLimit is effectively unlimited. RabbitMQ 3 and 4 have no common value for no
+	// limit.
 	bufferDeliveryLimit = 1_000_000_000
 	// discardExchange is never declared, so the source discards dead letters for it. Its prefix is
 	// that of the link's queue, on which the link's user has permissions.
 	discardExchange = "shovel.discard"
 )
 
-// readBuffer adds -buffer to a shovel that has its source. The default is a classic queue, because
-// only that type lets the overflow argument take precedence over a policy.
+// readBuffer adds -buffer to a shovel whose source is already set. The default is a classic queue,
+// because only that type lets the overflow argument take precedence over a policy.
 func readBuffer(value map[string]any, text string, isReplicated bool) error {
 	if text == "" {
 		return nil
@@ -86,7 +88,7 @@ func (r *apiRequest) warnOfSourceExchange(value map[string]any) {
 	var source struct{ Type exchange.Type }
 	if err == nil && (!isRemote || exchange.IsPredeclared(name)) {
 		if answer, err := r.send(http.MethodGet, apiPath("exchanges", cmp.Or(strings.TrimPrefix(u.Path, "/"), "/"), name), nil); err == nil {
-			_ = decode(answer, &source) // the type then stays unknown
+			_ = decode(answer, &source) // after an error, the type stays unknown
 		}
 	}
 	if text := bindingkey.Warning(name, source.Type, fmt.Sprint(value["src-exchange-key"]), "name a routing key with -from exchange:NAME/KEY"); text != "" {

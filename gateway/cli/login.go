@@ -21,10 +21,10 @@ const needsLogin = `Connects to a running node over HTTP and authenticates as -u
 The password comes from -password-file, $` + config.ClientPasswordEnv + ` or a prompt.
 To authenticate with a token, set $` + config.ClientTokenEnv + `.`
 
-// login is the user that a command asks as.
+// login is the identity under which a command calls the API.
 type login struct {
 	user, password, file string
-	isDefault            bool // nobody has named a user
+	isDefault            bool // no user was specified
 	isToken              bool // nodeClient.secret is a token
 }
 
@@ -98,7 +98,8 @@ func (env Env) readText(file string, limit int) ([]byte, error) {
 
 var errNoPassword = errors.New("no password was given")
 
-// readPassword takes a password from the file, else from the variable, else from the terminal.
+// readPassword reads a password from the file, or else from the environment variable, or else from
+// the terminal.
 func (env Env) readPassword(file, variable, prompt string) (string, error) {
 	const fileMax = 64 << 10
 	if password := os.Getenv(variable); file == "" && password != "" {
@@ -123,14 +124,14 @@ func (env Env) readPassword(file, variable, prompt string) (string, error) {
 	return password, nil
 }
 
-// askTerminal reads a line without showing it. Ctrl-C arrives as a key, so the terminal is
-// restored.
+// askTerminal reads a line without echoing it. Ctrl-C arrives as a key, so the terminal's state is
+// always restored.
 func (env Env) askTerminal(fd int, prompt string) ([]byte, error) {
 	state, err := term.MakeRaw(fd)
 	if err != nil {
 		return nil, err
 	}
-	defer term.Restore(fd, state) // nothing else could be done
+	defer term.Restore(fd, state) // an error cannot be handled here
 	line, err := term.NewTerminal(struct {
 		io.Reader
 		io.Writer

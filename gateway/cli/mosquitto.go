@@ -48,7 +48,7 @@ var aclCalls = []apiCall{
 	},
 }
 
-// onACL adds the flag -vhost, and gives the action the path of that vhost's MQTT rules.
+// onACL adds the flag -vhost, and passes the API path of that vhost's MQTT rules to the action.
 func onACL(act func(r *apiRequest, path string) error) func(*flag.FlagSet) apiAction {
 	return func(fs *flag.FlagSet) apiAction {
 		vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")

@@ -45,7 +45,8 @@ If the group replaces several queues, name all of them, also in the rollback.
 	}
 }
 
-// askMove sends all queues after the first as a parameter, because the route names only one.
+// askMove sends the request for a move. All queues after the first go into a parameter, because the
+// route has room for only one.
 func askMove(r *apiRequest) error {
 	queues := r.query["queue"]
 	r.query["queue"], r.query["with"] = queues[:1], queues[1:]

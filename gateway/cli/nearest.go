@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/spelling"
 )
 
-// nearest returns the name in the table that was probably meant by the mistyped one, or "".
+// nearest returns the table's command that is closest to a mistyped name, or "".
 func nearest(typed string, table []Command) string {
 	names := make([]string, len(table))
 	for i, c := range table {
@@ -17,7 +17,7 @@ func nearest(typed string, table []Command) string {
 	return spelling.Nearest(typed, names)
 }
 
-// nearestFlag returns the flag that was probably meant by the unknown one, with its dashes, or "".
+// nearestFlag returns the flag that is closest to an unknown one, including its dashes, or "".
 func nearestFlag(typed string, fs *flag.FlagSet) string {
 	typed = strings.ToLower(typed)
 	var names, keys []string
@@ -25,7 +25,7 @@ func nearestFlag(typed string, fs *flag.FlagSet) string {
 	if near := spelling.Nearest(typed, names); near != "" {
 		return "--" + near
 	}
-	if fs.Lookup("set") != nil { // --log-level for the key log.level
+	if fs.Lookup("set") != nil { // suggests the key log.level for --log-level
 		for _, row := range config.Table() {
 			keys = append(keys, row.Key)
 		}
@@ -33,7 +33,7 @@ func nearestFlag(typed string, fs *flag.FlagSet) string {
 			return "--set " + near + "=VALUE"
 		}
 	}
-	for _, name := range names { // --data-dir for --data
+	for _, name := range names { // suggests --data for --data-dir
 		if strings.HasPrefix(typed, name) {
 			return "--" + name
 		}

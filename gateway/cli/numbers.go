@@ -5,7 +5,7 @@ import (
 	"strconv"
 )
 
-// thousands writes a number with a comma between each three digits.
+// thousands formats a number with commas as thousands separators.
 func thousands[T ~int | ~int64 | ~uint64](n T) string {
 	s := strconv.FormatInt(int64(n), 10)
 	if n > 0 && int64(n) < 0 {
@@ -21,7 +21,7 @@ func thousands[T ~int | ~int64 | ~uint64](n T) string {
 	return s
 }
 
-// inBytes writes a number of bytes in the unit that suits it, with three digits or so.
+// inBytes formats a number of bytes in a suitable unit, with about three significant digits.
 func inBytes(n int64) string {
 	const units = "KMGTPE"
 	if n < 1024 {

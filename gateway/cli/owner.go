@@ -9,8 +9,8 @@ import (
 )
 
 // keepingOwner runs a function that writes into a data directory. If root runs it in another user's
-// directory, that user gets the new files, also after a failure: the broker could not open them
-// otherwise.
+// directory, the new files are given to that user, even after a failure, because the broker could
+// not open them otherwise.
 func keepingOwner(dir string, write func() error) error {
 	info, err := os.Stat(dir)
 	if err != nil || os.Geteuid() != 0 || ownerOf(info).Uid == 0 {
@@ -25,8 +25,8 @@ func keepingOwner(dir string, write func() error) error {
 
 func ownerOf(info fs.FileInfo) *syscall.Stat_t { return info.Sys().(*syscall.Stat_t) }
 
-// giveAway changes the owner of root's files. The directory's owner could have linked other files
-// of root there, so it follows no symbolic link, and leaves files with several names alone.
+// giveAway changes the owner of the files that root owns. It skips symbolic links and files with
+// several hard links, because the directory's owner could have linked other files of root there.
 func giveAway(dir string, to *syscall.Stat_t) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {

@@ -105,7 +105,7 @@ func permissionCalls() []apiCall {
 	}
 }
 
-// ofUser returns the path of a list, which is that of one user if the command names one.
+// ofUser returns the API path of a list, restricted to one user if the command names one.
 func ofUser(list string, below ...string) func(*apiRequest) string {
 	return func(r *apiRequest) string {
 		if r.arguments[0] == "" {
@@ -115,8 +115,8 @@ func ofUser(list string, below ...string) func(*apiRequest) string {
 	}
 }
 
-// changeWriteRight returns a command on a user and some queues. The format takes the user, a queue
-// and the vhost.
+// changeWriteRight returns a command that changes a user's write permission on some queues. The
+// format's arguments are the user, a queue and the vhost.
 func changeWriteRight(method, done string) func(*flag.FlagSet) apiAction {
 	return func(fs *flag.FlagSet) apiAction {
 		vhost := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
@@ -124,7 +124,7 @@ func changeWriteRight(method, done string) func(*flag.FlagSet) apiAction {
 	}
 }
 
-// changeReadRight is changeWriteRight for topics or groups.
+// changeReadRight is like changeWriteRight, for reading topics or groups.
 func changeReadRight(method, done string) func(*flag.FlagSet) apiAction {
 	return func(fs *flag.FlagSet) apiAction {
 		vhost, isGroup := fs.String("vhost", topic.DefaultNamespace, "the `VHOST`"), fs.Bool("group", false, "the names are consumer groups")

@@ -29,7 +29,7 @@ func definePlan(fs *flag.FlagSet) apiAction {
 	return func(r *apiRequest) error {
 		var p plan.Plan
 		loaded := make(chan error, 1)
-		go func() { // neither reading a file nor planning watches the context
+		go func() { // run in a goroutine, because neither reading a file nor planning checks the context
 			var err error
 			p, err = loadPlan(r, *vhost)
 			loaded <- err

@@ -36,8 +36,8 @@ func vhostFlag(fs *flag.FlagSet) *string {
 	return fs.String("vhost", topic.DefaultNamespace, "the `VHOST`")
 }
 
-// policyPath adds the flags that choose among policies, and returns what gives the path of one or
-// all.
+// policyPath adds the flags that select policies, and returns a function that builds the API path
+// of one policy or all.
 func policyPath(fs *flag.FlagSet) func(name ...string) string {
 	vhost, operator := vhostFlag(fs), fs.Bool("operator", false, "select operator policies, which apply on top of regular policies and can only tighten limits")
 	return func(name ...string) string {
@@ -78,8 +78,8 @@ func setPolicy(fs *flag.FlagSet) apiAction {
 	}
 }
 
-// parseDefinition leaves the values of KEY=VALUE as texts, because the broker knows which are
-// numbers.
+// parseDefinition parses KEY=VALUE pairs. The values stay strings, because the broker knows which
+// ones are numbers.
 func parseDefinition(text string) (any, error) {
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
 		if !json.Valid([]byte(text)) {

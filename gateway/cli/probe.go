@@ -52,7 +52,7 @@ func runProbe(ctx context.Context, env Env, args []string) int {
 	}
 	b.User, b.Password = c.login.user, c.login.password
 	if c.login.isToken {
-		b.User, b.Password = "token", c.secret // the name beside a token does not count
+		b.User, b.Password = "token", c.secret // with a token, the user name is ignored
 	}
 	ctx, cancel := context.WithTimeout(ctx, *timeout)
 	defer cancel()

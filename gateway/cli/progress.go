@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// progress tells on Stderr how far a long job is: on a terminal in one line that is written over
-// and over, elsewhere in a line now and then, so that a short job leaves nothing in a log. It
-// belongs to one goroutine.
+// progress shows a long job's progress on Stderr. On a terminal it rewrites one line. Otherwise it
+// prints a line at intervals, so that a short job adds nothing to a log. It is not safe for
+// concurrent use.
 type progress struct {
 	w        io.Writer
 	what     string
@@ -39,7 +39,7 @@ func (p *progress) step() time.Duration {
 	return lineStep
 }
 
-// show is told how many bytes are done.
+// show updates the display with the number of bytes done.
 func (p *progress) show(done, total int64) {
 	now := time.Now()
 	if now.Before(p.next) {
@@ -57,7 +57,7 @@ func (p *progress) print(text string) {
 	fmt.Fprintf(p.w, "%s%s: %s%s", begin, p.what, text, end)
 }
 
-// end takes the line away.
+// end erases the progress line.
 func (p *progress) end() {
 	if p.terminal {
 		fmt.Fprint(p.w, "\r\x1b[K")

@@ -91,7 +91,8 @@ func queueCommands() []Command {
 	}
 }
 
-// printPeeked quotes all that a publisher wrote, so that a message cannot control the terminal.
+// printPeeked prints peeked messages. It quotes everything that a publisher wrote, so that a
+// message cannot control the terminal.
 func printPeeked(w io.Writer, peeked *polylog.Peeked) error {
 	for _, m := range peeked.Messages {
 		properties, err := json.Marshal(m.Properties)

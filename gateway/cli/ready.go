@@ -15,7 +15,8 @@ import (
 	"github.com/polylog-broker/polylog/gateway/config"
 )
 
-// readyTimeout is below the usual timeouts of health checks, so that the engine records a reason.
+// readyTimeout is below the usual timeouts of health checks, so that the container engine records a
+// reason.
 const readyTimeout = 4 * time.Second
 
 func readyCommand() Command {
@@ -55,7 +56,7 @@ func runReady(ctx context.Context, env Env, args []string) int {
 }
 
 // readyAddress finds the broker's HTTP address. It loads the whole configuration only if it must,
-// because that may be incomplete without the flags that the broker was given.
+// because the configuration may be incomplete without the broker's command-line flags.
 func readyAddress(given, file string) (string, error) {
 	listen := cmp.Or(given, os.Getenv(config.EnvPrefix+"HTTP_LISTEN"))
 	if listen == "" {
@@ -90,16 +91,16 @@ func askReady(ctx context.Context, address string) error {
 	return err
 }
 
-// errStarting begins the answer of a node that has not been ready yet.
+// errStarting is the prefix of the response of a node that has never been ready.
 var errStarting = errors.New("starting")
 
-// isStarting reports whether a broker has yet to become ready. A single node opens its ports only
-// when it has replayed its log.
+// isStarting reports whether an error means that the broker is still starting. A single node opens
+// its ports only after it has replayed its log.
 func isStarting(err error) bool {
 	return errors.Is(err, errStarting) || errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// awaitReady asks again until the deadline, for as long as the errors are worth a wait.
+// awaitReady retries until the deadline, as long as the errors are temporary.
 func awaitReady(ctx context.Context, address string, deadline time.Time, waits func(error) bool) error {
 	for {
 		err := askReady(ctx, address)

@@ -94,8 +94,8 @@ func runRecover(ctx context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// checkNothingLeftBehind refuses to drop entries that may have been confirmed. A lone directory is
-// not expected to have them all.
+// checkNothingLeftBehind refuses to drop entries that may have been confirmed. A single directory
+// is not expected to have all entries.
 func checkNothingLeftBehind(all []*cluster.Survivor, best *cluster.Survivor) error {
 	reachesFurther := func(s *cluster.Survivor) bool { return s.Position+s.Stranded > best.Position }
 	if len(all) == 1 || !slices.ContainsFunc(all, reachesFurther) {
@@ -125,7 +125,7 @@ func printSurvivors(out io.Writer, all []*cluster.Survivor, best *cluster.Surviv
 	for _, s := range all {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\n", s.Dir, orDash(s.Node), s.Order, s.Position, s.Beyond)
 	}
-	w.Flush() // nothing can be told then
+	w.Flush() // a write error cannot be reported anywhere
 	whose := ""
 	if best.Node != "" {
 		whose = ", of node " + best.Node
@@ -133,7 +133,7 @@ func printSurvivors(out io.Writer, all []*cluster.Survivor, best *cluster.Surviv
 	fmt.Fprintf(out, "\nThe furthest is %s%s.\n", best.Dir, whose)
 }
 
-// printMissing says what a new order that begins with best may lack.
+// printMissing lists what a new replicated log may lack if it is created from best.
 func printMissing(w io.Writer, all []*cluster.Survivor, best *cluster.Survivor) {
 	fmt.Fprintf(w, "Whatever the cluster confirmed after position %d will be missing.\n", best.Position)
 	unseen := slices.Clone(best.Members)

@@ -20,7 +20,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// startRestoredCluster is the step after the restore of a cluster's log.
+// startRestoredCluster is the instruction that is printed after a cluster's log was restored.
 const startRestoredCluster = "if most nodes still have their disks, they hold newer data; to keep it, leave them as they are, " +
 	"and empty this directory.\nTo go back to the backup, start all nodes, the others with empty data directories"
 
@@ -118,7 +118,8 @@ func restoreBackup(ctx context.Context, env Env, backup, dir string, effects *re
 	return nil
 }
 
-// copyDataDirectory copies a log and its node's replica durably. It leaves out what was set aside.
+// copyDataDirectory copies a log and its node's replica durably. It skips the folders that a node
+// has set aside.
 func copyDataDirectory(ctx context.Context, env Env, from, to string) error {
 	target, err := os.Stat(to)
 	if err != nil {
@@ -162,7 +163,8 @@ func copyDataDirectory(ctx context.Context, env Env, from, to string) error {
 	return err
 }
 
-// copyFile follows no link, because root may run it among the files of another user.
+// copyFile copies a file without following symbolic links, because root may run it on another
+// user's files.
 func copyFile(from, to string) error {
 	source, err := os.OpenFile(from, os.O_RDONLY|syscall.O_NOFOLLOW, 0)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// restoreEffects is what the commands that restore a data directory have in common.
+// restoreEffects holds the logic that all commands for restoring a data directory share.
 type restoreEffects struct {
 	resubscribe bool
 	config      *config.Config // nil if the command reads no settings
@@ -31,8 +31,8 @@ func (r *restoreEffects) addTo(fs *flag.FlagSet) {
 	fs.BoolVar(&r.resubscribe, "mqtt-resubscribe", false, "report no session in each MQTT client's first CONNACK, so that it subscribes again")
 }
 
-// mark makes the broker's next start record the restore. A standby passes no time for its data,
-// which keeps changing.
+// mark makes the broker's next start record the restore. A standby passes the zero time, because
+// its data keeps changing.
 func (r *restoreEffects) mark(dir string, taken time.Time) error {
 	err := restored.Mark(dir)
 	if err == nil && !taken.IsZero() {
@@ -44,7 +44,8 @@ func (r *restoreEffects) mark(dir string, taken time.Time) error {
 	return err
 }
 
-// print tells the operator what to expect from starting on dir, which has the state of a past time.
+// print tells the operator what to expect when a broker starts on dir, whose data is from an
+// earlier time.
 func (r *restoreEffects) print(ctx context.Context, w io.Writer, dir string, taken time.Time) {
 	fmt.Fprintf(w, "The data is %s old. Users that were deleted since then are back, as are old passwords and permissions.\n"+
 		"Acknowledged messages can be delivered again, also with MQTT's QoS 2.\n"+
@@ -87,7 +88,7 @@ func (r *restoreEffects) print(ctx context.Context, w io.Writer, dir string, tak
 	}
 }
 
-// printOffsetGap says up to which write rate the offsets of the lost records are not reused.
+// printOffsetGap prints the highest write rate at which the offsets of lost records are not reused.
 func printOffsetGap(w io.Writer, c *config.Config, whose string, age time.Duration) {
 	isPinned := c.Storage.Downgradable || cmp.Or(c.Storage.PinnedRevision, revision.Latest) < revision.OffsetGaps
 	gap := restored.Gap(c.Restore.OffsetGap, age)

@@ -12,7 +12,7 @@ import (
 func printRows(out io.Writer, rows [][]any) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
-		fmt.Fprintf(w, strings.Repeat("%v\t", len(row)-1)+"%v\n", row...) // Flush reports it
+		fmt.Fprintf(w, strings.Repeat("%v\t", len(row)-1)+"%v\n", row...) // Flush reports errors
 	}
 	return w.Flush()
 }

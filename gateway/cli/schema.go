@@ -55,7 +55,8 @@ func schemaCommand() Command {
 	})
 }
 
-// registryPath adds the flag -vhost, and returns what gives a path of that vhost's registry.
+// registryPath adds the flag -vhost, and returns a function that builds a path in that vhost's
+// registry.
 func registryPath(fs *flag.FlagSet) func(parts ...string) string {
 	vhost := vhostFlag(fs)
 	return func(parts ...string) string {
@@ -63,7 +64,7 @@ func registryPath(fs *flag.FlagSet) func(parts ...string) string {
 	}
 }
 
-// exchange sends a request, and decodes its JSON answer.
+// exchange sends a request, and decodes its JSON response.
 func (r *apiRequest) exchange(method, path string, body, answer any) error {
 	text, err := r.send(method, path, body)
 	if err != nil {
@@ -105,7 +106,8 @@ func showSchema(fs *flag.FlagSet) apiAction {
 
 var referenceForm = regexp.MustCompile(`^([^=]+)=(.+?)(?::(\d+|latest))?$`)
 
-// schemaFile adds the flags of a schema, and returns what reads it from the argument FILE.
+// schemaFile adds the flags that describe a schema, and returns a function that reads the schema
+// from the argument FILE.
 func schemaFile(fs *flag.FlagSet) func(*apiRequest) (confluent.Document, error) {
 	var d confluent.Document
 	kind := fs.String("type", "", "the schema `TYPE`: avro, json or protobuf (default: detected from the file)")
@@ -133,7 +135,8 @@ func schemaFile(fs *flag.FlagSet) func(*apiRequest) (confluent.Document, error) 
 	}
 }
 
-// typeOfSchema refuses to guess where a text means one thing in Avro and another as a JSON Schema.
+// typeOfSchema detects a schema's type. It returns an error if the text is valid both as Avro and
+// as JSON Schema, with different meanings.
 func typeOfSchema(file string, text []byte) (schema.Type, error) {
 	has := func(pattern string) bool { return regexp.MustCompile(pattern).Match(text) }
 	isAvro := has(`"type"\s*:\s*"(record|enum|fixed)"`)

@@ -58,7 +58,7 @@ func runServe(ctx context.Context, env Env, args []string) int {
 	if err != nil {
 		return env.Failed(err)
 	}
-	// When nobody reads the log any more, the broker goes on without one. By default a write to a pipe
+	// The broker keeps running if the reader of its log output exits. By default, a write to a pipe
 	// without a reader would end the process.
 	signal.Ignore(syscall.SIGPIPE)
 	ctx, hurry, release := untilSignals(ctx)
@@ -82,12 +82,12 @@ func runServe(ctx context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// sameSignal is how long after a signal another one is taken for the same: a terminal and the
-// program that started this one may both pass it on.
+// sameSignal is the period in which a second signal counts as a duplicate of the first. The
+// terminal and the parent process may both forward the same signal.
 const sameSignal = 500 * time.Millisecond
 
-// untilSignals returns a context that the first SIGTERM, SIGINT or SIGHUP ends, and a channel that
-// the second one closes.
+// untilSignals returns a context that is cancelled by the first SIGTERM, SIGINT or SIGHUP, and a
+// channel that is closed by the second.
 func untilSignals(parent context.Context) (ctx context.Context, second <-chan struct{}, release func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	signals, hurry := make(chan os.Signal, 2), make(chan struct{})
@@ -103,8 +103,8 @@ func untilSignals(parent context.Context) (ctx context.Context, second <-chan st
 	}
 }
 
-// tellApart calls first for the first signal, and second for the next one that is not the same one
-// again. It returns after that, or when signals is closed.
+// tellApart calls first for the first signal, and second for the next signal that is not a
+// duplicate. It returns after that, or when signals is closed.
 func tellApart(signals <-chan os.Signal, first func(os.Signal), second func()) {
 	var began time.Time
 	for sig := range signals {

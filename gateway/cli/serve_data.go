@@ -9,7 +9,7 @@ import (
 )
 
 // useDefaultData gives a service its usual directory, unless its settings name another one. It
-// refuses a setting with which the broker would begin empty and leave its log behind.
+// rejects a setting that would start the broker empty while its log is in the usual directory.
 func useDefaultData(c *config.Config, usual string) error {
 	source, isSet := c.Set()["data"]
 	switch {

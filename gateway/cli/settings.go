@@ -51,8 +51,8 @@ func (s *settings) addGeneralTo(fs *flag.FlagSet) {
 	})
 }
 
-// load makes the configuration. If it is wrong the command is over, with the returned exit status,
-// and load has said why.
+// load loads the configuration. If it is invalid, load prints why, and the command must exit with
+// the returned status.
 func (s *settings) load(env Env) (c *config.Config, code int) {
 	c, err := config.Load(s.file, os.Environ(), s.flags)
 	if err != nil {

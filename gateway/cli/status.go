@@ -15,7 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/vhostquota"
 )
 
-// statusTimeout ends the wait for a frozen node. A node that has lost its peers responds sooner.
+// statusTimeout limits the wait for a frozen node. A node that has lost its peers responds sooner.
 const statusTimeout = time.Minute
 
 func statusCommand() Command {

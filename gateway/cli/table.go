@@ -1,6 +1,6 @@
 package cli
 
-// commands is the table of what polylog can do, in the order in which help lists it.
+// commands returns the table of polylog's commands, in the order in which help lists them.
 func commands() (table []Command) {
 	group := func(heading string, members ...Command) {
 		members[0].heading = heading

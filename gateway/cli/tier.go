@@ -15,7 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/tierops"
 )
 
-// cancelLimit is how long an interrupted command tries to end its job on the node.
+// cancelLimit is how long an interrupted command tries to cancel its job on the node.
 const cancelLimit = 10 * time.Second
 
 func tierCommand() Command {
@@ -120,7 +120,7 @@ func tierGiveUp(fs *flag.FlagSet) apiAction {
 			if g.DryRun {
 				verb = "would delete"
 			}
-			if len(g.Parts) == 0 { // an older node has answered
+			if len(g.Parts) == 0 { // the response is from an older node
 				g.Parts = []tierops.Part{{Records: *g.Records, Count: g.Count}}
 			}
 			for _, p := range g.Parts {
@@ -148,7 +148,8 @@ func tierStatus(fs *flag.FlagSet) apiAction {
 	}
 }
 
-// printAnswer prints an answer as it is, or for people. print's error fails the command either way.
+// printAnswer prints a response as JSON or as text. An error from print fails the command in both
+// cases.
 func (r *apiRequest) printAnswer(asJSON bool, answer []byte, print func(io.Writer, []byte) error) error {
 	if !asJSON {
 		return print(r.Stdout, answer)
@@ -201,7 +202,7 @@ func printTierStatus(w io.Writer, s *tierops.Status) error {
 	return err
 }
 
-// inPacks continues a phrase about objects.
+// inPacks returns the phrase about packs that is appended to a count of objects.
 func inPacks(bytes int64) string {
 	if bytes == 0 {
 		return ""
@@ -220,7 +221,8 @@ func describeSnapshot(s *tierops.Status) string {
 	return "none yet"
 }
 
-// tierJob returns the define of a command that starts a job on the node, and follows it to its end.
+// tierJob returns the define function of a command that starts a job on the node, and polls it
+// until it ends.
 func tierJob(kind, doing string, print func(io.Writer, *tierops.Job) error) func(*flag.FlagSet) apiAction {
 	return func(fs *flag.FlagSet) apiAction {
 		asJSON := fs.Bool("json", false, "print JSON")
@@ -243,10 +245,10 @@ func tierJob(kind, doing string, print func(io.Writer, *tierops.Job) error) func
 	}
 }
 
-// runJob returns the node's last answer. If the command is interrupted, it ends the job that it has
-// begun, and no other.
+// runJob starts a job and returns the node's last response. If the command is interrupted, it
+// cancels only the job that it has started.
 func (r *apiRequest) runJob(kind, doing string) ([]byte, error) {
-	// The first request outlasts an interrupt, because only its answer tells which job it has begun.
+	// An interrupt does not cancel the first request, because only its response identifies the job.
 	lasting, giveUp := context.WithCancel(context.WithoutCancel(r.ctx))
 	defer giveUp()
 	stop := context.AfterFunc(r.ctx, func() { time.AfterFunc(cancelLimit, giveUp) })
@@ -255,7 +257,7 @@ func (r *apiRequest) runJob(kind, doing string) ([]byte, error) {
 	defer p.end()
 	id := ""
 	answer, err := r.node.ask(lasting, http.MethodPost, tierPath(kind))
-	// The node holds back each answer for a moment.
+	// This is long polling: the node delays each response briefly.
 	for ; err == nil; answer, err = r.send(http.MethodGet, tierPath("job"), nil) {
 		var job tierops.Job
 		if err := json.Unmarshal(answer, &job); err != nil {

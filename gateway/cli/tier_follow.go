@@ -17,14 +17,13 @@ import (
 )
 
 const (
-	// standbyPoll is the pause between two listings of the snapshots. It adds to the data that a
-	// standby lacks.
+	// standbyPoll is the interval between two listings of the snapshots. It adds to a standby's lag.
 	standbyPoll = time.Second
 	// standbyRetry is the pause after a failed update.
 	standbyRetry = 5 * time.Second
 	// standbyReminder is how often a standby prints its age while no snapshot arrives.
 	standbyReminder = time.Minute
-	// standbyHTTPLimit bounds a request for the metrics, and an idle connection.
+	// standbyHTTPLimit is the timeout for a metrics request, and for an idle connection.
 	standbyHTTPLimit = 30 * time.Second
 )
 
@@ -41,7 +40,7 @@ func (ff *followFlags) addTo(fs *flag.FlagSet) {
 }
 
 func (ff *followFlags) run(ctx context.Context, env Env, o standby.Options, effects *restoreEffects) (err error) {
-	// A standby can be killed at any time, so it cannot hand its files over at the end.
+	// A standby can be killed at any time, so it cannot change the owner of its files when it exits.
 	if info, err := os.Stat(o.Dir); err == nil && os.Geteuid() == 0 && ownerOf(info).Uid != 0 {
 		return fmt.Errorf("run the standby as the owner of %s (uid %d), because the broker could not open root's files", o.Dir, ownerOf(info).Uid)
 	}
@@ -67,7 +66,7 @@ func (ff *followFlags) run(ctx context.Context, env Env, o standby.Options, effe
 		}
 		server := &http.Server{Handler: r.Metrics(), ReadTimeout: standbyHTTPLimit, WriteTimeout: standbyHTTPLimit}
 		defer server.Close()
-		go server.Serve(ln) // it ends with Close
+		go server.Serve(ln) // Serve returns when the server is closed
 	}
 	if !ff.once {
 		return r.follow(ctx)
@@ -89,7 +88,7 @@ type standbyRun struct {
 	dir      string
 	progress *progress
 
-	reported   uint64 // the number of the snapshot
+	reported   uint64 // number of the last reported snapshot
 	reportedAt time.Time
 }
 

@@ -71,7 +71,8 @@ func runTierRestore(ctx context.Context, env Env, args []string) int {
 	if *id != "" && (strings.Contains(*id, "/") || bucket.CheckName(*id) != nil) {
 		return env.Misused("%q is not a valid cluster ID; use -list to see the IDs", *id)
 	}
-	// The bucket must not lie in the new data directory. A list needs no such directory.
+	// The bucket must not be inside the new data directory. Listing the snapshots needs no data
+	// directory.
 	data := os.DevNull
 	if !*onlyList {
 		data = given[0]
@@ -122,11 +123,12 @@ func runTierRestore(ctx context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// snapshotsOffered is how many snapshots of each broker a restore reads, to offer them after an
-// error. A replica of a bucket can have all that were ever taken.
+// snapshotsOffered is how many snapshots of each broker a restore reads, to suggest them after an
+// error. A replicated bucket can hold every snapshot that was ever taken.
 const snapshotsOffered = 10
 
-// readSnapshots reads all snapshots' lists, or only the newest ones and the one with the number.
+// readSnapshots reads the manifests of all snapshots, or only of the newest ones and of the one
+// with the given number.
 func readSnapshots(ctx context.Context, b bucket.Bucket, id string, number uint64, wantsAll bool) (found []tier.Found, err error) {
 	if wantsAll {
 		return tier.FindSnapshots(ctx, b, id)
@@ -142,14 +144,15 @@ func readSnapshots(ctx context.Context, b bucket.Bucket, id string, number uint6
 	return found, err
 }
 
-// checkNew refuses a directory that has other files than those of an unfinished restore.
+// checkNew rejects a directory that has any files except those of an unfinished restore.
 func checkNew(dir string) error {
 	if standby.IsStandby(dir) {
 		return fmt.Errorf("%s is a standby's directory: update it with 'polylog tier restore -follow', or name a new directory", dir)
 	}
-	entries, _ := os.ReadDir(dir) // writing reports a directory that cannot be used
+	entries, _ := os.ReadDir(dir) // an unusable directory is reported by the first write
 	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return e.Name() == "lost+found" || e.Name() == "lock" })
-	// A node that has begun to copy another's log leaves the same mark, beside its replicated log.
+	// A node that has begun to copy another node's log leaves the same marker, but also has a
+	// replicated log.
 	_, err := os.Stat(cluster.OrderDir(dir))
 	if unfinished, _ := logstore.Unfinished(nil, dir); len(entries) > 0 && (!unfinished || err == nil) {
 		return fmt.Errorf("%s is not empty: move it away, or name a new directory", dir)
@@ -169,9 +172,9 @@ func printSnapshots(w io.Writer, all []tier.Found) error {
 	return printRows(w, rows)
 }
 
-// chooseSnapshot returns the snapshot with the number, or the newest for 0. It never guesses
-// between brokers: one that was started on an empty disk after the loss has the newest snapshot,
-// and no data.
+// chooseSnapshot returns the snapshot with the number, or the newest for 0. It never chooses
+// between brokers, because a broker that was restarted on an empty disk has the newest snapshot but
+// no data.
 func chooseSnapshot(w io.Writer, all []tier.Found, number uint64) (*tier.Snapshot, error) {
 	i := slices.IndexFunc(all, func(f tier.Found) bool { return number == 0 || f.Number == number })
 	var err error
@@ -201,7 +204,8 @@ func explainRestore(err error, dir string, bytes int64) error {
 	return fmt.Errorf("%w; %s holds no log. Run the command again, or choose another snapshot with -list and -snapshot", err, dir)
 }
 
-// checkSuperseded only warns of an error, because a restore needs nothing but the snapshot.
+// checkSuperseded warns if the snapshot was superseded. Its own errors are only warnings too,
+// because a restore needs nothing but the snapshot.
 func checkSuperseded(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot) (is, mayBe bool) {
 	is, err := tier.IsSuperseded(ctx, b, s)
 	if err != nil {

@@ -95,7 +95,7 @@ func createTopic(r *apiRequest) error {
 	maps.DeleteFunc(show.query, func(name string, _ []string) bool { return name != "vhost" && name != "topic" })
 	var t polylog.Topic
 	if answer, err := show.ask(); err != nil || decode(answer, &t) != nil {
-		return askAndPrint(r) // it creates the topic, or fails for the same reason
+		return askAndPrint(r) // this creates the topic, or fails for the same reason
 	}
 	differs := func(setting string) bool {
 		name, value, _ := strings.Cut(setting, "=")
@@ -122,7 +122,7 @@ func printTopics(w io.Writer, list *polylog.Topics) error {
 	return printRows(w, rows)
 }
 
-// headline returns a topic in one line.
+// headline returns a one-line summary of a topic.
 func headline(t *polylog.Topic) string {
 	items := []string{counted(t.Partitions, "partition"), "ack.policy=" + t.AckPolicy}
 	for _, name := range slices.Sorted(maps.Keys(t.Settings)) {
@@ -211,7 +211,7 @@ var readerTexts = map[string]string{
 	topic.MissMQTT: "MQTT sessions", topic.MissStream: "consumers of the stream",
 }
 
-// returnsText names the most frequent reason first.
+// returnsText formats the reasons for requeues, most frequent first.
 func returnsText(returns map[string]int64) string {
 	reasons := slices.Sorted(maps.Keys(returns))
 	slices.SortStableFunc(reasons, func(a, b string) int { return cmp.Compare(returns[b], returns[a]) })

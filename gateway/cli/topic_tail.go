@@ -77,7 +77,8 @@ func printTailed(r *apiRequest, m *polylog.KeyedMessage) error {
 	return err
 }
 
-// decodedText says how many bytes of the JSON were cut off, since the record's size cannot tell.
+// decodedText formats a decoded record. It says how many bytes of the JSON were truncated, because
+// the record's size does not show that.
 func decodedText(d *polylog.Decoded) string {
 	text := printable.Line(d.JSON)
 	if left := d.Bytes - len(d.JSON); left > 0 {

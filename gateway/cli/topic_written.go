@@ -10,7 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/direct"
 )
 
-// wayTexts say why bytes of a direct topic went through the log.
+// wayTexts explains each reason why bytes of a direct topic went through the log.
 var wayTexts = map[string]string{
 	direct.Quiet.String():      "the node's direct topics got too few bytes",
 	direct.Small.String():      fmt.Sprintf("the batches had less than %d bytes", direct.BatchMin),
@@ -20,7 +20,8 @@ var wayTexts = map[string]string{
 	direct.Refused.String():    "the bucket failed or was slow, or the node could not use it",
 }
 
-// writtenTexts returns the share of a topic's bytes that went direct, and the reasons for the rest.
+// writtenTexts returns the fraction of a topic's bytes that were written directly, and the reasons
+// for the rest.
 func writtenTexts(a *stats.Account) []string {
 	var all int64
 	for _, bytes := range a.Written {

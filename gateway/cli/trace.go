@@ -42,11 +42,12 @@ Exits with status 1 if nothing is found.
 const (
 	// tracePage is the most messages that one request may ask for.
 	tracePage = 100
-	// unsearchedShown bounds the lines about what was left out.
+	// unsearchedShown limits the lines about ranges that were not searched.
 	unsearchedShown = 100
 )
 
-// tracing is a trace with the sum of its answers. Only -json keeps the messages.
+// tracing holds a running trace and the totals of its responses. It keeps the messages only for
+// -json.
 type tracing struct {
 	*apiRequest
 	sum   polylog.Traced
@@ -82,7 +83,7 @@ func trace(r *apiRequest) error {
 	return errors.New("no message was found")
 }
 
-// search prints messages as it finds them. It returns why it has stopped before the end, if it has.
+// search prints messages as it finds them. If it stops early, it returns the reason.
 func (t *tracing) search(most int64, until time.Time) (stopped string, err error) {
 	p := t.progress("searching")
 	defer p.end()
@@ -143,7 +144,7 @@ func (t *tracing) printEnd(stopped string) error {
 	if t.sum.Since > 0 {
 		scope = "those since " + timeInUTC(t.sum.Since) + ", and all that still wait"
 	}
-	if t.sum.Next != "" { // the node has answered
+	if t.sum.Next != "" { // the node has responded
 		fmt.Fprintf(&text, "found %d among %s: %s\n", t.found, counted(t.sum.Scanned.Scanned, "record"), scope)
 	}
 	for _, u := range t.sum.Unsearched {
@@ -167,7 +168,7 @@ func printTraced(w *strings.Builder, m *polylog.TracedMessage) {
 		fmt.Fprintf(w, "exchange %s  delayed until %s", word(m.Exchange), at)
 	case m.Place == polylog.PlaceDelayed:
 		fmt.Fprintf(w, "%s  delayed until %s", word(m.Topic), at)
-	case m.Death != nil: // the broker has written it
+	case m.Death != nil: // the broker wrote this dead letter
 		fmt.Fprintf(w, "%s %d:%d  stored %s", word(m.Topic), m.Partition, m.Offset, at)
 	default:
 		fmt.Fprintf(w, "%s %d:%d  stored %s by %s", word(m.Topic), m.Partition, m.Offset, at, m.Protocol)

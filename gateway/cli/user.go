@@ -58,7 +58,7 @@ func listUsers(fs *flag.FlagSet) apiAction {
 		func(u user) []any { return []any{word(u.Name), words(u.Tags), u.Origin} })
 }
 
-// newPassword adds the flags for a new password, and returns what reads it.
+// newPassword adds the flags for a new password, and returns a function that reads it.
 func newPassword(fs *flag.FlagSet) func(*apiRequest) (string, error) {
 	file := fs.String("new-password-file", "", "read the new password from `FILE`")
 	none := fs.Bool("no-password", false, "set no password, so that the user must authenticate with a client certificate")

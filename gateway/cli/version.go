@@ -30,8 +30,8 @@ func runVersion(_ context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// buildVersion is the version that the build was told, else the one that the go command noted by
-// itself (go install).
+// buildVersion returns the version that was set at build time, or else the module version that go
+// install recorded.
 func buildVersion(told string) string {
 	if told != "" {
 		return told

@@ -70,7 +70,7 @@ func listVhosts(fs *flag.FlagSet) apiAction {
 		if err := list(r); err != nil {
 			return err
 		}
-		// The call fails for other users than administrators, and on nodes of earlier releases.
+		// The call fails for users who are not administrators, and on older nodes.
 		var unserved []string
 		if r.exchange(http.MethodGet, apiPath("polylog", "unserved-vhosts"), nil, &unserved) == nil {
 			for _, name := range unserved {

@@ -9,9 +9,8 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// alike are the keys that act on what the nodes of a cluster share, each with the value of
-// whichever node leads or is asked. Users are compared by a digest, because the values are
-// published.
+// alike lists the settings that affect cluster-wide state, for which the leader's or the responding
+// node's value applies. Users are compared by a digest, because the values are published.
 var alike = []string{
 	"queue.counter_headers", "undelivered.time", "undelivered.bytes", "storage.pinned_revision", "storage.erase_after",
 	"tier.default", "tier.local_time", "tier.object_min", "tier.keep", "tier.snapshot_interval",
@@ -38,8 +37,8 @@ func (c *Config) Alike() map[string]string {
 	return values
 }
 
-// digestOf stands for the names and rights of some users. It leaves their passwords out, because
-// anybody who reads it could try passwords against it.
+// digestOf returns a digest of the names and permissions of some users. It omits their passwords,
+// because anybody who reads the digest could test passwords against it.
 func digestOf(users []User) string {
 	var lines []string
 	for _, u := range users {
@@ -50,7 +49,7 @@ func digestOf(users []User) string {
 	return fmt.Sprintf("%d with the digest %x", len(users), sum[:4])
 }
 
-// NamesVhost reports whether the value that Alike gives for the key vhosts has a name.
+// NamesVhost reports whether Alike's value for the key "vhosts" contains a name.
 func NamesVhost(value, name string) bool {
 	var names []string
 	return yaml.Unmarshal([]byte(value), &names) == nil && slices.Contains(names, name)

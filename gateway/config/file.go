@@ -43,7 +43,7 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
-// at names a place in a file as compilers do.
+// at formats a position as file:line.
 func at(file string, line int) string {
 	if file == "" {
 		return fmt.Sprintf("line %d", line)
@@ -51,7 +51,7 @@ func at(file string, line int) string {
 	return fmt.Sprintf("%s:%d", file, line)
 }
 
-// readFile takes the keys of the file.
+// readFile loads the keys of the configuration file.
 func (l *loader) readFile(file string, text []byte) {
 	doc, err := parseYAML(text)
 	if err != nil {
@@ -75,7 +75,7 @@ func (l *loader) readFile(file string, text []byte) {
 	}
 }
 
-// readSection takes the keys that begin with the prefix: "" or a section and a dot.
+// readSection loads the keys that begin with the prefix, which is "" or a section name and a dot.
 func (l *loader) readSection(file, prefix string, n *yaml.Node) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
@@ -109,7 +109,7 @@ func (l *loader) readSection(file, prefix string, n *yaml.Node) {
 			continue
 		}
 		if l.isSection(key + ".") {
-			if !isNull(v) { // a section of which every key is commented out
+			if !isNull(v) { // a section is null if all its keys are commented out
 				l.readSection(file, key+".", v)
 			}
 			continue
@@ -118,7 +118,7 @@ func (l *loader) readSection(file, prefix string, n *yaml.Node) {
 	}
 }
 
-// setNode gives a key its value of the file.
+// setNode sets a key to its value in the file.
 func (l *loader) setNode(s setting, n *yaml.Node, file, where string) {
 	if v, structured := s.to.(nodeValue); structured {
 		l.took(s, v.parseNode(n, file), "what is there", where)
@@ -158,8 +158,8 @@ func (l *loader) firstBelow(prefix string) string {
 	return ""
 }
 
-// hintAt names what may stand under the prefix and is nearest to what stands there; else the whole
-// key that is nearest, for one in the wrong section.
+// hintAt suggests the closest valid key under the prefix. If there is none, it suggests the closest
+// key in any section.
 func (l *loader) hintAt(prefix, typed string) string {
 	var here []string
 	for _, s := range l.rows {
@@ -171,7 +171,7 @@ func (l *loader) hintAt(prefix, typed string) string {
 	if near := spelling.Nearest(typed, here); near != "" {
 		return fmt.Sprintf(", did you mean %q?", prefix+near)
 	}
-	for _, s := range l.rows { // the right word in the wrong section
+	for _, s := range l.rows { // look for the same word in another section
 		if _, last, found := strings.Cut(s.key, "."); found && last == typed {
 			return fmt.Sprintf(", did you mean %q?", s.key)
 		}

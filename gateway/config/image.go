@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
 )
 
-// The variables with which RabbitMQ's image gets its first user and vhost.
+// These variables set the default user and vhost in RabbitMQ's image.
 const (
 	DefaultUserEnv     = "RABBITMQ_DEFAULT_USER"
 	DefaultPasswordEnv = "RABBITMQ_DEFAULT_PASS"
@@ -21,8 +21,8 @@ const (
 // imageVariable is a variable of RabbitMQ's or Kafka's images that has a counterpart here.
 type imageVariable struct {
 	key string
-	// format makes the key's value of the variable's. Without a format the variable is not followed,
-	// because its key means something else, or could delete records.
+	// format converts the variable's value to the key's value. If it is nil, the variable is not
+	// applied, because the key means something else or could delete records.
 	format string
 }
 
@@ -53,7 +53,7 @@ var imageVariables = map[string]imageVariable{
 
 var (
 	imageVariableName = regexp.MustCompile(`^(KAFKA|RABBITMQ)_\w+$`)
-	// Kubernetes gives these variables to every container beside a service of such a name.
+	// Kubernetes sets these variables in every container if a service has such a name.
 	serviceLink = regexp.MustCompile(`^\w+(_SERVICE_(HOST|PORT)|_PORT_\d+_(TCP|UDP)|_PORT=tcp://)`)
 	// An ignored variable can affect data or access if sensitiveName matches its name, unless
 	// harmlessEntry matches NAME=VALUE.
@@ -71,8 +71,8 @@ type imageEnv struct {
 	container oldimage.Container
 }
 
-// readImageEnv follows each such variable, or warns of it. Only the image does, which sets
-// container.guess: elsewhere the variables may be meant for another broker beside this one.
+// readImageEnv applies each such variable, or warns about it. It runs only in the image, which sets
+// container.guess. Elsewhere, the variables may be meant for another broker on the same machine.
 func (l *loader) readImageEnv(environ []string, root string) {
 	if l.c.sources["container.guess"] == "" {
 		return
@@ -100,10 +100,10 @@ func (l *loader) readImageEnv(environ []string, root string) {
 	e.ignore("Polylog reads no such variable", slices.Sorted(maps.Keys(e.values))...)
 }
 
-// bitnamiPrefix stands for KAFKA_ in Bitnami's image.
+// bitnamiPrefix replaces KAFKA_ in Bitnami's image.
 const bitnamiPrefix = "KAFKA_CFG_"
 
-// take returns those of the names that are set, and forgets them.
+// take returns those of the named variables that are set, and removes them from the remaining ones.
 func (e imageEnv) take(names []string) (set []string) {
 	for _, name := range names {
 		if e.values[name] != "" {
@@ -144,7 +144,7 @@ func (e imageEnv) override(key string, names ...string) {
 	e.c.Warnings = append(e.c.Warnings, sayIgnored(key+" is set", e.take(names))...)
 }
 
-// sayIgnored returns one sentence about the names, or none if there are no names.
+// sayIgnored returns a sentence that lists the ignored names, or nothing if there are no names.
 func sayIgnored(because string, names []string) []string {
 	switch last := len(names) - 1; last {
 	case -1:
@@ -174,8 +174,8 @@ func (e imageEnv) read(name string, v imageVariable) {
 	}
 }
 
-// checkValue tries a value on a spare configuration. A variable that was written for another broker
-// must not keep this one from starting.
+// checkValue validates a value on a scratch configuration. A variable that was written for another
+// broker must not keep this one from starting.
 func checkValue(key, value string) error {
 	s, _ := find(Default().settings(), key)
 	return cmp.Or(s.to.parse(value), s.to.check())

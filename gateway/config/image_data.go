@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
 )
 
-// readData follows the old broker's volume, retention, topics and definitions.
+// readData applies the old broker's volume, retention, topics and definitions.
 func (e imageEnv) readData(rabbitMQ *oldimage.RabbitMQ) {
 	c, old := e.c, &e.c.OldImage
 	if old.Storage = e.container.FindStorage(c.Data, c.Node, c.Clustered()); old.Storage.Dir != "" {
@@ -60,8 +60,8 @@ var pluginKeys = map[string]string{"rabbitmq_stomp": "stomp.listen", "rabbitmq_w
 
 var retentionUnits = map[string]time.Duration{"MS": time.Millisecond, "MINUTES": time.Minute, "HOURS": time.Hour}
 
-// readRetention follows the first of Kafka's variables that is set. It never shortens a retention,
-// because that would delete existing records, including those of other protocols.
+// readRetention applies the first of Kafka's retention variables that is set. It never shortens a
+// retention, because that would delete existing records, including those of other protocols.
 func (e imageEnv) readRetention(key string, to *time.Duration, suffixes ...string) {
 	var names []string
 	for _, suffix := range suffixes {

@@ -11,8 +11,8 @@ import (
 // imageKafkaListen is the Dockerfile's kafka.listen, which counts as a default.
 const imageKafkaListen = ":9092"
 
-// readListeners follows the listeners of Kafka's images, except those of the controller. It also
-// leaves out those with TLS, whose key stores Polylog cannot read.
+// readListeners applies the listeners of Kafka's images, except the controller's. It also skips TLS
+// listeners, because Polylog cannot read their key stores.
 func (e imageEnv) readListeners() {
 	listen, advertise := e.kafkaName("LISTENERS"), e.kafkaName("ADVERTISED_LISTENERS")
 	protocols, controllers := e.kafkaName("LISTENER_SECURITY_PROTOCOL_MAP"), e.kafkaName("CONTROLLER_LISTENER_NAMES")
@@ -70,7 +70,7 @@ func (e imageEnv) readListeners() {
 		e.ignore("no unencrypted client listener is defined", all...)
 		return
 	}
-	// The port that the image exposes stays open, unless the variables have a use for it.
+	// The port that the image exposes stays open, unless the variables use it for another listener.
 	if e.c.Kafka.Listen == imageKafkaListen && !slices.ContainsFunc(given, func(l endpoint) bool { return l.port() == imageKafkaListen }) {
 		listeners = append(listeners, "polylog://"+imageKafkaListen)
 	}
@@ -97,7 +97,7 @@ func (e imageEnv) ownListenerKey() string {
 	return ""
 }
 
-// kafkaName returns the name under which a variable of Kafka's is set.
+// kafkaName returns the actual name of a Kafka variable, which depends on the image.
 func (e imageEnv) kafkaName(suffix string) string {
 	if e.values[bitnamiPrefix+suffix] != "" {
 		return bitnamiPrefix + suffix
@@ -112,7 +112,8 @@ func splitList(value string) []string {
 	return strings.Split(strings.ToLower(strings.Join(strings.Fields(value), "")), ",")
 }
 
-// protocolOf looks a listener up among NAME:PROTOCOL. Without an entry, its name is its protocol.
+// protocolOf looks up a listener in a list of NAME:PROTOCOL. A listener without an entry has its
+// name as its protocol.
 func protocolOf(listener string, entries []string) string {
 	for _, entry := range entries {
 		if protocol, found := strings.CutPrefix(entry, listener+":"); found {
@@ -122,7 +123,8 @@ func protocolOf(listener string, entries []string) string {
 	return listener
 }
 
-// bindable leaves out the name of a container, which need not be that of this one.
+// bindable removes a container's host name from an address, because this container may have another
+// name.
 func (e endpoint) bindable() string {
 	if host, _, err := net.SplitHostPort(e.address); err == nil && host != "localhost" && net.ParseIP(host) == nil {
 		return e.port()
@@ -130,5 +132,5 @@ func (e endpoint) bindable() string {
 	return e.address
 }
 
-// port returns the address from its last colon on.
+// port returns the ":PORT" suffix of an address.
 func (e endpoint) port() string { return e.address[max(0, strings.LastIndex(e.address, ":")):] }

@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
 )
 
-// loginRemedy ends the message about a login that cannot be set up.
+// loginRemedy is appended to the message about a login that cannot be set up.
 const loginRemedy = "correct that, or define the users in " + EnvPrefix + "USERS"
 
 var (
@@ -21,7 +21,7 @@ var (
 	userVariable = regexp.MustCompile(`^RABBITMQ_(DEFAULT_)?(USER|PASS)|^KAFKA_CLIENT_(USERS|PASSWORDS)|_JAAS_CONFIG$`)
 )
 
-// readLogins follows the old broker's users, and its requirements to log in.
+// readLogins applies the old broker's users and its login requirements.
 func (e imageEnv) readLogins(rabbitMQ *oldimage.RabbitMQ) {
 	c, vhostOfUser := e.c, ""
 	for _, vhost := range []oldimage.Setting{
@@ -44,7 +44,7 @@ func (e imageEnv) readLogins(rabbitMQ *oldimage.RabbitMQ) {
 	}
 }
 
-// readDefaultUser follows the user that RabbitMQ creates in a vhost when it first starts.
+// readDefaultUser applies the default user that RabbitMQ creates in a vhost when it first starts.
 func (e imageEnv) readDefaultUser(rabbitMQ *oldimage.RabbitMQ, vhost string) {
 	user, secret, err := rabbitMQ.Login()
 	name, password := cmp.Or(user.Value, GuestUser), cmp.Or(secret.Value, GuestUser)
@@ -79,7 +79,8 @@ func (e imageEnv) readDefaultUser(rabbitMQ *oldimage.RabbitMQ, vhost string) {
 			e.report("the password in " + secret.Source + " begins or ends with white space, which clients must send too")
 		}
 	}
-	// Any configured user keeps guest local, although RabbitMQ ignored it because of the definitions.
+	// Any configured user keeps guest local, even if RabbitMQ ignored that user because of the
+	// definitions.
 	source, isFixed := cmp.Or(e.c.sources["users"], e.c.OldImage.RabbitMQLogin), name == GuestUser && password != GuestUser && !e.c.OldImage.YieldsToDefinitions
 	if source != "" && !isFixed && rabbitMQ.Replaces(GuestUser) && rabbitMQ.LocalSource(GuestUser) == "" {
 		e.report("because of " + source + ", the user guest of the definitions can log in only inside the container")
@@ -104,7 +105,8 @@ func (e imageEnv) yieldToDefinitions(rabbitMQ *oldimage.RabbitMQ, name, password
 	return old.YieldsToDefinitions
 }
 
-// findLocalUsers notes the users of the definitions whom RabbitMQ refused from other machines.
+// findLocalUsers records the definitions' users that RabbitMQ allowed only on the loopback
+// interface.
 func (e imageEnv) findLocalUsers(rabbitMQ *oldimage.RabbitMQ) {
 	old, names := &e.c.OldImage, map[string][]string{}
 	for _, name := range old.DefinedUsers {
@@ -167,8 +169,8 @@ func (e imageEnv) applyKafkaAuthorizer(k *oldimage.KafkaLogins) {
 	}
 }
 
-// findKafkaLogins records which declared listeners require a login. That holds even if the
-// declarations are otherwise ignored. It returns the declaration of each port that had TLS.
+// findKafkaLogins records which declared listeners require a login. The requirement applies even if
+// the declarations are otherwise ignored. It returns the declaration of each port that had TLS.
 func (e imageEnv) findKafkaLogins() (isDeclared bool, tls map[string]string) {
 	get := e.kafkaSettings()
 	declared := cmp.Or(get("listeners"), get("advertised.listeners"))

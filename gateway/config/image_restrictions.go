@@ -25,7 +25,7 @@ func (e imageEnv) restrict(places ...string) {
 	}
 }
 
-// restrictByVariables applies that rule to the variables that nothing has followed.
+// restrictByVariables calls restrict for the remaining variables that can restrict access.
 func (e imageEnv) restrictByVariables(hasKafkaListeners bool) {
 	names := slices.DeleteFunc(e.matching(imageVariableName), func(name string) bool {
 		value := e.values[name]
@@ -46,8 +46,8 @@ func (e imageEnv) restrictByVariables(hasKafkaListeners bool) {
 	}
 }
 
-// confinePorts keeps other machines away from the ports that the old broker did not open to them
-// without TLS. The health check and the commands still reach those ports inside the container.
+// confinePorts blocks remote access to the ports that the old broker did not expose without TLS.
+// The health check and the commands still reach those ports inside the container.
 func (e imageEnv) confinePorts(rabbitMQ *oldimage.RabbitMQ, kafkaTLS map[string]string) {
 	c := e.c
 	e.confine("amqp.listen", &c.AMQP.Listen, "", func(port string) string { return rabbitMQ.ClosedListener("", port) })
@@ -58,8 +58,8 @@ func (e imageEnv) confinePorts(rabbitMQ *oldimage.RabbitMQ, kafkaTLS map[string]
 	})
 }
 
-// confine binds the listeners of a key to the loopback if closedBy names a reason for their port.
-// An address of the operator stays. The Dockerfile's value counts as a default.
+// confine binds a key's listeners to the loopback interface if closedBy has a reason for their
+// port. An address that the operator set is kept. The Dockerfile's value counts as a default.
 func (e imageEnv) confine(key string, listen *string, imageValue string, closedBy func(port string) string) {
 	s, _ := find(e.rows, key)
 	source := e.c.sources[key]

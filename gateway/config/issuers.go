@@ -13,7 +13,7 @@ import (
 // OAuthIssuer is an entry of oauth.issuers.
 type OAuthIssuer struct {
 	OAuth
-	NamePrefix string // of its users and roles
+	NamePrefix string // prefix of the issuer's users and roles
 }
 
 // issuers is the list of the token issuers besides oauth.issuer.

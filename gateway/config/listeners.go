@@ -51,7 +51,7 @@ func splitEndpoints(list string) (all []endpoint) {
 	return all
 }
 
-// endpoints is one value of the type V, or a list of them with names.
+// endpoints is a setting whose value is a single V, or a list of named ones.
 type endpoints[V interface {
 	address | advertised
 	allowed() string
@@ -97,8 +97,8 @@ func (v endpoints[V]) check() error {
 	return nil
 }
 
-// checkListeners refuses an advertised address that belongs to no listener, and a name that
-// promises TLS where there is none.
+// checkListeners refuses an advertised address that belongs to no listener, and a name that implies
+// TLS on a plaintext listener.
 func (l *loader) checkListeners() {
 	l.checkKafkaVhosts()
 	c := l.c

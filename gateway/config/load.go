@@ -10,7 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/spelling"
 )
 
-// EnvPrefix begins the environment variables that set keys: amqp.frame_max is
+// EnvPrefix is the prefix of the environment variables that set keys: amqp.frame_max is
 // POLYLOG_AMQP_FRAME_MAX.
 const EnvPrefix = "POLYLOG_"
 
@@ -21,12 +21,12 @@ const FileEnv = EnvPrefix + "CONFIG"
 type Override struct {
 	Key   string
 	Value string
-	From  string // how it was typed, for messages: "--data"
+	From  string // the flag as typed, such as "--data", for error messages
 }
 
-// Load makes the configuration: the defaults, over them the file, over it the environment, over it
-// the flags. file may be empty, then FileEnv may name one. environ is as os.Environ gives it. All
-// that is wrong is in the error, a line for each.
+// Load builds the configuration from the defaults, the file, the environment and the flags, in
+// increasing order of precedence. If file is empty, FileEnv may name one. environ has the format of
+// os.Environ. The error has a line for each problem.
 func Load(file string, environ []string, flags []Override) (*Config, error) {
 	c := Default()
 	rows := c.settings()
@@ -60,11 +60,11 @@ func Load(file string, environ []string, flags []Override) (*Config, error) {
 	return c, nil
 }
 
-// loader gathers what is wrong, so that an operator sees all of it at once.
+// loader collects the errors, so that an operator sees all of them at once.
 type loader struct {
 	c    *Config
 	rows []setting
-	bad  []string // keys whose value could not be read: their range is not checked
+	bad  []string // keys whose value could not be parsed, and whose range is therefore not checked
 	errs []error
 }
 
@@ -72,8 +72,7 @@ func (l *loader) wrong(format string, args ...any) {
 	l.errs = append(l.errs, fmt.Errorf(format, args...))
 }
 
-// set gives a key the value that was written in one word, or in YAML if the key has a value of
-// several.
+// set sets a key from text. The text is a single word, or YAML if the key takes a list.
 func (l *loader) set(s setting, text, from string) {
 	v, structured := s.to.(nodeValue)
 	if !structured {
@@ -90,7 +89,7 @@ func (l *loader) set(s setting, text, from string) {
 	l.took(s, err, "refused", from)
 }
 
-// took notes where a key's value came from, and what was wrong with it.
+// took records the source of a key's value, and any error in it.
 func (l *loader) took(s setting, err error, given, from string) {
 	l.c.sources[s.key] = from
 	if err == nil {
@@ -116,8 +115,8 @@ func polylogOf(environ []string) map[string]string {
 	return env
 }
 
-// These variables set no key. The commands that ask a node read them, and may share a shell with
-// it. No flag takes a password, because other users can read a command line.
+// These variables set no key. The client commands read them, and may run in the same shell as the
+// node. No flag takes a password, because other users can read a command line.
 const (
 	ClientUserEnv     = EnvPrefix + "CLIENT_USER"
 	ClientPasswordEnv = EnvPrefix + "CLIENT_PASSWORD"
@@ -128,9 +127,9 @@ const (
 
 var commandVariables = []string{ClientUserEnv, ClientPasswordEnv, ClientTokenEnv, NewPasswordEnv, SourcePasswordEnv}
 
-// readEnv takes the variables that set keys. A variable that nearly names a key is an error. Other
-// variables with the prefix only cause a warning, because Kubernetes gives POLYLOG_PORT and similar
-// ones to every container if a service is named polylog.
+// readEnv applies the variables that set keys. A variable that almost matches a key is an error.
+// Other variables with the prefix only cause a warning, because Kubernetes sets POLYLOG_PORT and
+// similar variables in every container if a service is named polylog.
 func (l *loader) readEnv(env map[string]string) {
 	known := []string{strings.TrimPrefix(FileEnv, EnvPrefix)}
 	for _, s := range l.rows {
@@ -157,7 +156,7 @@ func (l *loader) readEnv(env map[string]string) {
 	}
 }
 
-// check holds every value to its range, and values to each other.
+// check validates the range of every value, and the consistency between values.
 func (l *loader) check() {
 	for _, s := range l.rows {
 		if slices.Contains(l.bad, s.key) {
@@ -210,7 +209,7 @@ func (l *loader) check() {
 	}
 }
 
-// checkCluster holds to each other what a node of a cluster is told.
+// checkCluster validates the consistency of the cluster settings.
 func (l *loader) checkCluster() {
 	c := l.c
 	if c.sources["node"] == "" {

@@ -12,13 +12,13 @@ import (
 // Logins configures the external backends that check passwords.
 type Logins struct {
 	Recheck, Timeout time.Duration
-	CA, Cert, Key    string // files
+	CA, Cert, Key    string // file paths
 	AllowPlaintext   bool
 	LDAP             LDAPLogins
 	HTTP             HTTPLogins
 }
 
-// LDAPLogins describes a directory. It is off without URLs.
+// LDAPLogins configures an LDAP directory. It is disabled if URLs is empty.
 type LDAPLogins struct {
 	URLs                            []string
 	StartTLS                        bool
@@ -26,23 +26,24 @@ type LDAPLogins struct {
 	UserFilter, UserDN, GroupFilter string
 }
 
-// HTTPLogins has the URLs of a service for RabbitMQ's HTTP backend. It is off without User.
+// HTTPLogins has the URLs of a service for RabbitMQ's HTTP backend. It is disabled if User is
+// empty.
 type HTTPLogins struct {
 	User, Vhost, Resource, Topic, Method string
 	Certificates                         bool
 }
 
-// summary lists the checks that are on. It has no addresses, because each node may have its own.
+// summary lists the enabled backends. It omits their addresses, because each node may have its own.
 func (o *Logins) summary() string {
 	text := fmt.Sprintf("ldap=%t groups=%t http=%t resource=%t topic=%t",
 		len(o.LDAP.URLs) > 0, o.LDAP.GroupFilter != "", o.HTTP.User != "", o.HTTP.Resource != "", o.HTTP.Topic != "" && o.HTTP.Topic != "none")
-	if o.HTTP.Certificates { // otherwise the text must equal that of older nodes
+	if o.HTTP.Certificates { // without this option, the text must equal that of older nodes
 		text += " certificates=true"
 	}
 	return text
 }
 
-// loginsNeed lists pairs of keys under logins, of which the first is useless without the second.
+// loginsNeed lists pairs of keys under "logins". The first key of each pair requires the second.
 var loginsNeed = [][2]string{
 	{"cert", "key"}, {"key", "cert"},
 	{"ldap.base", "ldap.urls"}, {"ldap.user_dn", "ldap.urls"}, {"ldap.bind_dn", "ldap.urls"},

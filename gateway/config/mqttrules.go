@@ -18,7 +18,8 @@ const wholeTopic = "topic"
 
 func (v mqttRules) parse(string) error { panic("rules must be parsed as YAML") }
 
-// text is short, because the nodes of a cluster send it to each other for comparison.
+// text returns a short form of the rules, because cluster nodes send it to each other for
+// comparison.
 func (v mqttRules) text() string {
 	if len(*v.to) == 0 {
 		return "[]"

@@ -11,19 +11,20 @@ import (
 type OAuth struct {
 	Issuer, Audience      string // empty: no token is accepted
 	JWKSURL               string
-	CA                    string // a file; empty: the system's authorities
-	Keys                  string // a file, instead of JWKSURL
+	CA                    string // path of a CA file; empty means the system's CAs
+	Keys                  string // path of a key file, used instead of JWKSURL
 	NameClaim, ScopeClaim string // names, separated by commas
 	AudienceClaim         string // empty: aud
 	ScopePrefix           string // empty: Audience and a dot; "none": no prefix
 	JWKSTokenFile         string
 	LocalUsers            bool // only in Config.OAuth
 
-	// The web UI's client at the provider, only in Config.OAuth. An empty ClientID turns it off.
+	// These fields describe the web UI's client at the provider, and are used only in Config.OAuth. An
+	// empty ClientID disables single sign-on.
 	ClientID, ClientScopes, ClientParameters string
 }
 
-// checkOAuth refuses a setup under which a token would be checked only in part.
+// checkOAuth rejects settings with which a token would be only partly verified.
 func (l *loader) checkOAuth() {
 	c, o := l.c, &l.c.OAuth
 	l.checkSingleSignOn()

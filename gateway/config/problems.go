@@ -7,7 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
 
-// Problems says which problems the operator has chosen to live with.
+// Problems lists the problems that the operator has accepted.
 type Problems struct{ Accept []string }
 
 // checkAcceptedProblems refuses entries of problems.accept that would hide nothing, or too much.

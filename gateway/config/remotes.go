@@ -13,7 +13,8 @@ import (
 // Remote is another broker that links may dial.
 type Remote struct {
 	Address string // HOST:PORT, as links name it
-	// CA, Cert and Key name PEM files. Without CA, the system's authorities vouch for the remote.
+	// CA, Cert and Key name PEM files. Without CA, the remote's certificate is verified with the
+	// system's CAs.
 	CA, Cert, Key string
 }
 
@@ -22,7 +23,7 @@ type remotes struct{ to *[]Remote }
 
 func (v remotes) parse(string) error { panic("remotes must be parsed as YAML") }
 
-// text leaves the files out, because the nodes of a cluster compare it.
+// text omits the file paths, because cluster nodes compare the result.
 func (v remotes) text() string {
 	var addresses []string
 	for _, r := range *v.to {

@@ -2,8 +2,8 @@ package config
 
 // STOMP configures the STOMP front-end. Its limits are those of AMQP.
 type STOMP struct {
-	Listen, ListenTLS       string // empty: off
-	WebSocket, WebSocketTLS string // empty: off
+	Listen, ListenTLS       string // empty means disabled
+	WebSocket, WebSocketTLS string // empty means disabled
 	Anonymous               string // none, local, all
 }
 

@@ -7,8 +7,8 @@ import (
 )
 
 // syntaxHint looks for a mistake that is hard to see in an editor and that the YAML parser does not
-// name. line is where the parser gave up, or 0. It returns the line of the mistake and the remedy,
-// or 0 and "".
+// explain. line is where the parser gave up, or 0. It returns the line of the mistake and the
+// remedy, or 0 and "".
 func syntaxHint(text []byte, line int) (int, string) {
 	whole := strings.TrimPrefix(string(text), "\ufeff")
 	if strings.Contains(whole, "\x00") {

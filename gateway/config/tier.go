@@ -7,7 +7,7 @@ import (
 
 // Tier configures tiered storage.
 type Tier struct {
-	URL       string // empty: off
+	URL       string // empty means disabled
 	Default   bool
 	LocalTime time.Duration
 	ObjectMin int64
@@ -19,7 +19,7 @@ type Tier struct {
 	SnapshotInterval time.Duration // 0: no snapshots
 	IgnoreAdoption   bool
 
-	// These are for a URL that begins with s3://.
+	// These fields apply to a URL that begins with s3://.
 	Endpoint, Region     string
 	AccessKey, SecretKey string
 	Credentials          string
@@ -37,7 +37,7 @@ func (l *loader) checkTier() {
 	}
 }
 
-// liesIn reports whether a path is a directory or lies below it, judging by their names.
+// liesIn reports whether a path equals a directory or is inside it. It compares only the names.
 func liesIn(path, dir string) bool {
 	path, pathErr := filepath.Abs(path)
 	dir, dirErr := filepath.Abs(dir)

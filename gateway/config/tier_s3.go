@@ -24,8 +24,8 @@ func (t Tier) S3() (name, prefix string, ok bool) {
 	return name, strings.TrimSuffix(prefix, "/"), ok
 }
 
-// checkS3 checks the settings of an S3 bucket. Its messages repeat no value, since other programs
-// take keys as a part of a URL.
+// checkS3 checks the settings of an S3 bucket. Its errors quote no value, because other programs
+// accept access keys as part of a URL.
 func (l *loader) checkS3() {
 	c, t := l.c, l.c.Tier
 	name, prefix, isS3 := t.S3()

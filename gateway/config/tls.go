@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// TLS configures the listeners of the keys listen_tls.
+// TLS configures the listeners of the listen_tls keys.
 type TLS struct {
-	Cert, Key        string // files
-	ClientCA         string // a file; empty: clients are not asked for certificates
+	Cert, Key        string // file paths
+	ClientCA         string // path of a CA file; if empty, clients are not asked for certificates
 	CRL              string // a file with revocation lists, or empty
 	RequireClient    bool
 	NameFrom         string // common_name, subject, dns, email, uri
@@ -18,13 +18,13 @@ type TLS struct {
 // ClusterTLS configures TLS between nodes.
 type ClusterTLS struct {
 	Enabled   bool
-	CA        string // a file
-	Cert, Key string // files; empty: those of TLS
+	CA        string // path of a CA file
+	Cert, Key string // file paths; if empty, those of TLS are used
 }
 
 const pemFile = `a PEM file, or ""`
 
-// checkTLS refuses settings of TLS that lack one another. The gateway reads the files.
+// checkTLS rejects incomplete TLS settings. The gateway reads the files later.
 func (l *loader) checkTLS() {
 	c := l.c
 	needs := func(key string, isSet bool, others ...string) {

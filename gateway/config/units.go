@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// sizeUnits are the units of sizes. Without a unit a number is bytes. The first that divides a size
-// is the one it is printed with.
+// sizeUnits lists the units of sizes. A number without a unit is in bytes. A size is printed in the
+// first unit that divides it.
 var sizeUnits = []struct {
 	name  string
 	bytes int64
@@ -19,7 +19,7 @@ var sizeUnits = []struct {
 	{"TB", 1e12, false}, {"GB", 1e9, false}, {"MB", 1e6, false}, {"kB", 1e3, false}, {"KB", 1e3, false}, {"B", 1, true},
 }
 
-// ParseSize reads a size: a whole number of bytes, or of a unit written behind it.
+// ParseSize parses a size: an integer with an optional unit suffix.
 func ParseSize(text string) (int64, error) {
 	number, unit := strings.TrimSpace(text), int64(1)
 	for _, u := range sizeUnits {
@@ -38,7 +38,7 @@ func ParseSize(text string) (int64, error) {
 	return n * unit, nil
 }
 
-// FormatSize writes a size so that ParseSize reads it back.
+// FormatSize formats a size in a form that ParseSize accepts.
 func FormatSize(n int64) string {
 	if n == 0 {
 		return "0"
@@ -68,8 +68,8 @@ func ParseDuration(text string) (time.Duration, error) {
 	return d, nil
 }
 
-// FormatDuration writes a duration so that ParseDuration reads it back, without units of which
-// there are none: 30m, not 30m0s.
+// FormatDuration formats a duration in a form that ParseDuration accepts. It omits zero components:
+// 30m, not 30m0s.
 func FormatDuration(d time.Duration) string {
 	if d == 0 {
 		return "0s"

@@ -31,7 +31,7 @@ func (v vhosts) parseNode(n *yaml.Node, file string) (err error) {
 
 func (v vhosts) write(w *writer, indent int) { w.list(indent, *v.to) }
 
-// names reads a list of words.
+// names parses a list of names.
 func names(n *yaml.Node, file string) ([]string, error) {
 	if n.Kind != yaml.SequenceNode {
 		return nil, fmt.Errorf("%s: not a list", at(file, n.Line))
@@ -49,7 +49,7 @@ func names(n *yaml.Node, file string) ([]string, error) {
 func checkNames(list []string) error {
 	for i, name := range list {
 		switch {
-		case name == "" || len(name) > 255: // a short string of AMQP, in which vhosts and users travel
+		case name == "" || len(name) > 255: // AMQP sends vhosts and users as short strings
 			return fmt.Errorf("%q has %d bytes; the allowed range is 1 to 255", name, len(name))
 		case slices.Contains(list[:i], name):
 			return fmt.Errorf("%q is listed twice", name)
@@ -58,10 +58,10 @@ func checkNames(list []string) error {
 	return nil
 }
 
-// passwordMax is the longest password that bcrypt takes, in bytes.
+// passwordMax is the longest password that bcrypt accepts, in bytes.
 const passwordMax = 72
 
-// users is the list of those who may log in.
+// users is the setting that lists the users.
 type users struct{ to *[]User }
 
 func (v users) parse(string) error { panic("users must be parsed as YAML") }
@@ -169,7 +169,7 @@ func parseUser(n *yaml.Node, file string) (User, error) {
 		}
 	}
 	if seen["permissions"] && !seen["vhosts"] {
-		u.Vhosts = []string{} // the default would give all rights wherever no permission is named
+		u.Vhosts = []string{} // the default would grant full access to every vhost without a permission
 	}
 	if !hasLoopback {
 		u.LoopbackOnly = u.Name == GuestUser

@@ -15,18 +15,17 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// value is the field behind a key: how it is read from one word of text, written, and what it may
-// be.
+// value is the field of a key. It parses, formats and validates the field's value.
 type value interface {
 	parse(text string) error
 	text() string
-	// allowed says which values there are: "1 to 65535".
+	// allowed describes the valid values, such as "1 to 65535".
 	allowed() string
-	// check says why the value is not allowed, if it is not.
+	// check returns an error if the value is invalid.
 	check() error
 }
 
-// nodeValue is a value that is more than one word: it is read from YAML, in the environment too.
+// nodeValue is a structured value. It is parsed as YAML, even in an environment variable.
 type nodeValue interface {
 	value
 	parseNode(n *yaml.Node, file string) error
@@ -88,7 +87,7 @@ func (v number) check() error    { return within(*v.to, v.min, v.max) }
 type size struct {
 	to       *int64
 	min, max int64
-	zero     string // what 0 means; empty if 0 is nothing special
+	zero     string // the meaning of 0, or empty if 0 has no special meaning
 }
 
 func (v size) parse(s string) error {
@@ -112,7 +111,7 @@ func (v size) check() error {
 type duration struct {
 	to       *time.Duration
 	min, max time.Duration
-	step     time.Duration // it is a multiple of; 0: of anything
+	step     time.Duration // the value must be a multiple of this; 0 allows any value
 	zero     string
 }
 
@@ -186,7 +185,7 @@ func (v syncPolicy) text() string    { return v.to.String() }
 func (v syncPolicy) allowed() string { return "always, interval, os" }
 func (v syncPolicy) check() error    { return nil }
 
-// address is where a listener listens. Port 0 lets the system choose.
+// address is a listen address. With port 0, the system chooses a port.
 type address struct{ to *string }
 
 func (v address) parse(s string) error { *v.to = s; return nil }
@@ -199,7 +198,7 @@ func (v address) check() error {
 	return checkHostPort(*v.to, 0)
 }
 
-// advertised is the address that is told to clients.
+// advertised is an address that is advertised to clients.
 type advertised struct{ to *string }
 
 func (v advertised) allowed() string {
@@ -232,7 +231,7 @@ func checkHostPort(addr string, lowest int) error {
 	return nil
 }
 
-// optional is a word that may be empty.
+// optional is a string that may be empty.
 type optional struct {
 	to   *string
 	what string
@@ -243,7 +242,7 @@ func (v optional) text() string         { return *v.to }
 func (v optional) allowed() string      { return v.what }
 func (v optional) check() error         { return nil }
 
-// secret is a word that is not shown.
+// secret is a string that is never printed.
 type secret struct{ to *string }
 
 func (v secret) parse(s string) error { *v.to = s; return nil }

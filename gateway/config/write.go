@@ -42,7 +42,6 @@ const exampleHead = `# The configuration of Polylog: every key there is, with it
 
 `
 
-// writer prints YAML.
 type writer struct {
 	b             bytes.Buffer
 	comments      bool
@@ -54,7 +53,8 @@ func (w *writer) line(indent int, format string, args ...any) {
 	fmt.Fprintf(&w.b, "%*s"+format+"\n", append([]any{indent, ""}, args...)...)
 }
 
-// lostLogins prints a comment for each kind of login that works with c and not with its printout.
+// lostLogins prints a comment for each kind of login that works with c, but not with the printed
+// configuration.
 func (w *writer) lostLogins(c *Config) {
 	var hashed []string
 	for _, u := range c.Users {
@@ -101,7 +101,7 @@ func (w *writer) config(c *Config) {
 	}
 }
 
-// commentWidth is how long a line of comment gets.
+// commentWidth is the maximum width of a comment line.
 const commentWidth = 110
 
 func (w *writer) comment(indent int, s setting) {
@@ -130,7 +130,7 @@ func (w *writer) list(indent int, list []string) {
 	}
 }
 
-// hash returns what may be shown instead of a password.
+// hash returns the hash that is printed instead of a password.
 func (w *writer) hash(password string) string {
 	h, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
 	if err != nil && w.err == nil {
@@ -139,13 +139,13 @@ func (w *writer) hash(password string) string {
 	return string(h)
 }
 
-// plain matches words that mean themselves in YAML, in every version of it.
+// plain matches the strings that need no quotes in any version of YAML.
 var (
 	plain = regexp.MustCompile(`^(?:[A-Za-z/][A-Za-z0-9_./-]*|[0-9]+(?:[A-Za-z][A-Za-z0-9]*)?|[0-9.]+:[0-9]+)$`)
 	magic = regexp.MustCompile(`(?i)^(?:y|n|yes|no|on|off|null|true|false)$|^[0-9]+[eExXoObB][0-9]*$|^[0-9]+:[0-5]?[0-9]$`)
 )
 
-// scalar writes one value. In quotes it is written as JSON, which YAML contains.
+// scalar formats one value. A value that needs quotes is written as JSON, which is valid YAML.
 func scalar(s string) string {
 	if s == "true" || s == "false" || plain.MatchString(s) && !magic.MatchString(s) {
 		return s
@@ -154,12 +154,12 @@ func scalar(s string) string {
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	if err := e.Encode(s); err != nil {
-		panic(err) // a string can be encoded
+		panic(err) // encoding a string cannot fail
 	}
 	return strings.TrimSpace(b.String())
 }
 
-// flow writes a list in one line.
+// flow formats a list on one line.
 func flow(list []string) string {
 	words := make([]string, len(list))
 	for i, e := range list {

@@ -17,7 +17,6 @@ import (
 // Origin says where a client runs.
 type Origin int
 
-// The origins.
 const (
 	Elsewhere Origin = iota // not known to be on this machine
 	Self                    // from an address of this container
@@ -26,11 +25,11 @@ const (
 )
 
 // Bridges are the container's addresses on the engine's bridges, and desktopHost if the engine is
-// Docker Desktop. Nil stands for no guess.
+// Docker Desktop. nil means that no client is recognized as local.
 type Bridges []netip.Prefix
 
-// desktopHost is where the host's clients come from under Docker Desktop. Under another engine it
-// may be the router of a LAN.
+// desktopHost is the source address of the host's clients under Docker Desktop. Under another
+// engine, it may be a LAN's router.
 var desktopHost = netip.MustParsePrefix("192.168.65.1/32")
 
 // link is a network interface other than the loopback.
@@ -41,16 +40,17 @@ type link struct {
 	addresses []netip.Prefix
 }
 
-// network is what a process can see of its surroundings.
+// network describes the network as the process sees it.
 type network struct {
 	inPod    bool
-	kernel   string // its release
+	kernel   string // kernel release
 	resolver string // the content of resolv.conf
 	links    []link
 	routers  []netip.Addr // the next hops of all routes
 }
 
-// Discover returns the bridges of this process's container, or why it guesses nothing.
+// Discover returns the bridges of this process's container, or the reason why it cannot identify
+// any.
 func Discover() (Bridges, error) {
 	n, err := readNetwork()
 	if err != nil {
@@ -65,7 +65,8 @@ func (n network) bridges() (found Bridges, err error) {
 		return nil, errors.New("the broker runs in a Kubernetes pod, where clients from anywhere can arrive through the network gateway")
 	}
 	for _, l := range n.links {
-		// The kernel puts idle tunnel devices into every namespace. A bridge shows the host's own.
+		// The kernel puts idle tunnel devices into every namespace, so skip those. A bridge, even an idle
+		// one, indicates the host's own namespace.
 		if !l.up && l.kind != "bridge" {
 			continue
 		}
@@ -109,7 +110,8 @@ var pools = []struct {
 	{netip.MustParsePrefix("10.89.0.0/16"), 24},
 }
 
-// isBridge reports whether the subnet of an own address is laid out as an engine does it.
+// isBridge reports whether the subnet of a local address looks like a container engine's default
+// subnet.
 func (n network) isBridge(own netip.Prefix) bool {
 	otherRouter := func(r netip.Addr) bool { return own.Contains(r) && r != gateway(own) }
 	if own.Addr() == gateway(own) || slices.ContainsFunc(n.routers, otherRouter) {

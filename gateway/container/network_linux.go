@@ -16,7 +16,7 @@ import (
 
 // readNetwork asks the kernel for interfaces and routes, which needs no capability.
 func readNetwork() (n network, err error) {
-	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease") // without them, Docker Desktop is not recognized
+	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease") // if these files are unreadable, Docker Desktop is not recognized
 	resolver, _ := os.ReadFile("/etc/resolv.conf")
 	n.kernel, n.resolver = string(kernel), string(resolver)
 	kinds := map[string]string{}
@@ -52,8 +52,8 @@ func readNetwork() (n network, err error) {
 	return n, nil
 }
 
-// dump calls each with the attributes of every row of a table of rtnetlink(7). header is the size
-// of a row's fixed part.
+// dump calls each with the attributes of every row of an rtnetlink(7) table. header is the size of
+// a row's fixed part.
 func dump(request, header int, each func(attributes []byte)) error {
 	table, err := syscall.NetlinkRIB(request, unix.AF_UNSPEC)
 	if err != nil {

@@ -6,7 +6,7 @@ const (
 	linkUp      = 3
 )
 
-// alertRows are the series that RabbitMQ's standard alert rules read, and its dashboards do not.
+// alertRows are the series that RabbitMQ's standard alert rules use, but its dashboards do not.
 var alertRows = []row{
 	sumOf(unroutableDropped, "rabbitmq_channel_messages_unroutable_dropped_total"),
 	sumOf(unroutableReturned, "rabbitmq_channel_messages_unroutable_returned_total"),

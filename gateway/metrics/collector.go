@@ -8,10 +8,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// collector is the table as Prometheus wants it. It does not change after the first request.
+// collector adapts the table of metrics to Prometheus. It does not change after the first request.
 type collector struct {
 	read  func() *Snapshot
-	descs []*prometheus.Desc // of each row, and then of each histogram
+	descs []*prometheus.Desc // one for each row, followed by one for each histogram
 }
 
 func (c *collector) Describe(out chan<- *prometheus.Desc) {
@@ -38,8 +38,8 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// Handler serves the broker's figures, and those of the Go runtime and the process. read is called
-// for each request.
+// Handler serves the metrics of the broker, the Go runtime and the process. It calls read for each
+// request.
 func Handler(read func() *Snapshot) http.Handler {
 	c := &collector{read: read}
 	for _, d := range Table() {

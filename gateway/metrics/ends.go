@@ -6,14 +6,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// losable are the reasons whose count of lost messages is served from 0 on. An alert sees no
-// increase in a series that begins with the first loss.
+// losable lists the reasons whose count of lost messages is served even while it is 0. An alert
+// would see no increase in a series that begins with the first loss.
 var losable = []topic.Reason{
 	topic.EndRejected, topic.EndExpired, topic.EndMaxLength, topic.EndDeliveryLimit,
 	topic.EndFull, topic.EndNoQueue, topic.EndInvalid, topic.EndRefused,
 }
 
-// The ends of each queue are in /metrics/per-object, because every queue in use has some.
+// The outcomes of each queue's messages are in /metrics/per-object, because every queue in use has
+// some.
 
 var endsOfNode = row{
 	Description{"polylog_messages_ended_total", "Messages that ended, by reason and outcome.", Counter, []string{"reason", "outcome"}},

@@ -1,12 +1,12 @@
 package metrics
 
-// Links is the figures of the shovels, federation links and bridges that a node runs.
+// Links holds the statistics of the shovels, federation links and bridges that a node runs.
 type Links struct {
 	States                map[string]int64
 	Finished, Undelivered int64
 }
 
-// Link is one of them.
+// Link holds the statistics of one link.
 type Link struct {
 	Vhost, Name, Kind, Object, State string
 	Backlog                          *int64 // nil if it is not known
@@ -32,7 +32,7 @@ var linkRows = []row{
 	},
 }
 
-// perLink has a series for each link for which read returns a value.
+// perLink returns a metric with a series for each link for which read returns a value.
 func perLink(kind Kind, name, help string, read func(*Link) *int64) objectRow {
 	return objectRow{Description{name, help, kind, []string{"vhost", "link", "kind", "object"}}, func(o *Objects, out func(int64, ...string)) {
 		for i := range o.Links {

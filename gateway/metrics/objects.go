@@ -12,8 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Objects is what /metrics/per-object shows. A node reports what it has counted itself. Only the
-// leader reports what the log says, so that a sum over the nodes is right.
+// Objects holds the data for /metrics/per-object. Each node reports its own counters. Only the
+// leader reports the values from the log, so that a sum over the nodes is correct.
 type Objects struct {
 	Node, Cluster string
 	Queues        []Queue
@@ -26,9 +26,9 @@ type Objects struct {
 // Queue is a queue or topic.
 type Queue struct {
 	Topic   *topic.Topic
-	Depth   *queue.Depth // nil unless this node leads
-	Bytes   int64        // on the disk; set together with Depth
-	IsDelay bool         // it has messages that wait for their TTL, and not for a consumer
+	Depth   *queue.Depth // nil unless this node is the leader
+	Bytes   int64        // size on disk; set together with Depth
+	IsDelay bool         // the queue's messages wait for their TTL, and not for a consumer
 }
 
 // Group is a Kafka group.
@@ -46,7 +46,7 @@ type objectRow struct {
 
 var queueLabels = []string{"vhost", "queue"}
 
-// perQueue has a series for each queue for which read reports true.
+// perQueue returns a metric with a series for each queue for which read returns true.
 func perQueue(kind Kind, name, help string, read func(Queue) (int64, bool)) objectRow {
 	return objectRow{Description{name, help, kind, queueLabels}, func(o *Objects, out func(int64, ...string)) {
 		for _, q := range o.Queues {
@@ -151,8 +151,8 @@ func ObjectTable() []Description {
 
 var labelEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
-// Write answers in Prometheus's text format. Its library would hold all series in memory first,
-// which is hundreds of megabytes for 100,000 queues.
+// Write writes the metrics in Prometheus's text format. The Prometheus library would hold all
+// series in memory first, which is hundreds of megabytes for 100,000 queues.
 func (o *Objects) Write(w http.ResponseWriter) { o.write(w, objectRows) }
 
 func (o *Objects) write(w http.ResponseWriter, rows []objectRow) {
@@ -170,5 +170,5 @@ func (o *Objects) write(w http.ResponseWriter, rows []objectRow) {
 			b.Write(append(strconv.AppendInt(append(line, `"} `...), v, 10), '\n'))
 		})
 	}
-	b.Flush() // the client is gone
+	b.Flush() // it fails only if the client is gone
 }

@@ -6,7 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
 
-// problemsByKind has a series for every kind, so that a query tells "none" from "not scraped".
+// problemsByKind has a series for every kind, so that a query can distinguish "none" from "not
+// scraped".
 var problemsByKind = row{
 	Description{"polylog_problems_by_kind", "Problems of this node, of the kinds in docs/reference/problems.md.", Gauge, []string{"kind"}},
 	func(s *Snapshot, out func(float64, ...string)) {

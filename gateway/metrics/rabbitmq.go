@@ -7,7 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Node is what RabbitMQ's overview board shows of a node, beside the figures of the front-ends.
+// Node holds the node metrics that RabbitMQ's overview dashboard shows, apart from those of the
+// front-ends.
 type Node struct {
 	Name, Cluster         string
 	DialectVersion        string // the release of RabbitMQ whose management API is served
@@ -17,8 +18,8 @@ type Node struct {
 	Clients               stream.Churn
 	Topics                topic.Totals
 	Inflow                amqp.Inflow
-	Errors, Warnings      int64 // among the node's problems
-	// Depths is set on the leader only, because boards sum over the nodes.
+	Errors, Warnings      int64 // the node's problems by severity
+	// Depths is set only on the leader, because dashboards sum over the nodes.
 	Depths *Depths
 }
 
@@ -33,7 +34,8 @@ func ofDepths(name, help string, read func(*Depths) int64) row {
 	}}
 }
 
-// byProtocol is a row with RabbitMQ's label protocol. others is nil for what only AMQP has.
+// byProtocol returns a row with RabbitMQ's "protocol" label. others is nil for a metric that only
+// AMQP has.
 func byProtocol(kind Kind, name, help string, ofAMQP func(*Snapshot) int64, others func(*Snapshot, func(float64, ...string))) row {
 	return row{Description{"rabbitmq_global_" + name, help, kind, []string{"protocol"}}, func(s *Snapshot, out func(float64, ...string)) {
 		if s.AMQP != nil {
@@ -49,7 +51,7 @@ func messages(name, help string, ofAMQP func(*Snapshot) int64, others func(*Snap
 	return byProtocol(Counter, "messages_"+name+"_total", help, ofAMQP, others)
 }
 
-// splitOff moves the part of AMQP 1.0 in a row of byProtocol to a label of its own.
+// splitOff moves the AMQP 1.0 part of a byProtocol row to its own label value.
 func splitOff(r row, part func(*amqp10.Figures) int64) row {
 	whole := r.read
 	r.read = func(s *Snapshot, out func(float64, ...string)) {

@@ -2,10 +2,10 @@ package metrics
 
 import "strings"
 
-// ofMisfits is a counter for each topic and outcome.
+// ofMisfits returns a counter of schema violations, with a series for each topic and outcome.
 func ofMisfits(name, help string) row {
 	return row{Description{name, help, Counter, []string{"vhost", "topic", "outcome"}}, func(s *Snapshot, out func(float64, ...string)) {
-		// Labels must be UTF-8 and unique, and AMQP's names are any bytes.
+		// Merge equal labels. Labels must be unique and valid UTF-8, but AMQP names may be any bytes.
 		sums := map[[3]string]int64{}
 		for _, t := range s.Misfits {
 			for outcome, n := range t.Counts {

@@ -2,8 +2,8 @@ package metrics
 
 import "github.com/polylog-broker/polylog/protocols/stomp"
 
-// ReadSTOMP adds the figures of STOMP, which are nil while it is off. The gateway calls it before
-// the first request.
+// ReadSTOMP sets the source of the STOMP statistics, which are nil while STOMP is disabled. The
+// gateway calls it before the first request.
 func (h *handler) ReadSTOMP(read func() *stomp.Figures) {
 	others := h.collector.read
 	h.collector.read = func() *Snapshot {
@@ -21,7 +21,7 @@ func ofSTOMP(kind Kind, name, help string, read func(*stomp.Figures) int64) row 
 	}}
 }
 
-// withSTOMP adds STOMP to a row with RabbitMQ's label protocol.
+// withSTOMP adds STOMP to a row with RabbitMQ's "protocol" label.
 func withSTOMP(r row, read func(*stomp.Figures) int64) row {
 	others := r.read
 	r.read = func(s *Snapshot, out func(float64, ...string)) {

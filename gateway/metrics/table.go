@@ -20,21 +20,21 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// Kind says how a figure moves.
+// Kind is a metric's Prometheus type.
 type Kind string
 
 const (
-	Counter   Kind = "counter" // only grows, from 0 at the start of the process
-	Gauge     Kind = "gauge"   // is what it is now
+	Counter   Kind = "counter" // starts at 0 with the process, and only increases
+	Gauge     Kind = "gauge"   // a current value
 	Histogram Kind = "histogram"
 )
 
-// Snapshot holds all figures at one time. It has no figures for a front-end that is off.
+// Snapshot holds all statistics at one time. It has none for a disabled front-end.
 type Snapshot struct {
 	Version     string
 	UnixSeconds int64 // the broker's time
 	Ready       bool
-	Failed      bool // the log takes no more writes
+	Failed      bool // the log accepts no more writes
 	Listeners   []Listener
 	Store       logstore.Stats
 	Memory      budget.Figures
@@ -46,7 +46,7 @@ type Snapshot struct {
 	Groups      group.Figures
 	Delays      delay.Figures
 	Links       Links
-	AMQP        *amqp.Figures // of both versions
+	AMQP        *amqp.Figures // covers both AMQP versions
 	AMQP10      amqp10.Figures
 	Kafka       *kafka.Figures
 	MQTT        *mqtt.Figures
@@ -58,7 +58,7 @@ type Snapshot struct {
 	Transactions transaction.Metrics
 	QuotaPauses  int64
 	Node         Node
-	Problems     map[string]int64 // of this node, by kind
+	Problems     map[string]int64 // this node's problems, by kind
 
 	Times    logstore.Times
 	Confirms map[string]timing.Counts // by protocol
@@ -67,26 +67,26 @@ type Snapshot struct {
 	AtConnectionLimit bool
 }
 
-// Listener is the figures of an open socket.
+// Listener holds the statistics of a listening socket.
 type Listener struct {
 	Protocol                        string
 	Open, Accepted, Refused, Failed int64
 }
 
-// Description is what the documents say of a figure.
+// Description is a metric's entry in the documentation.
 type Description struct {
 	Name, Help string
 	Kind       Kind
 	Labels     []string
 }
 
-// row is one figure: what it is, and where it is read.
+// row is one metric: its description, and the function that reads it.
 type row struct {
 	Description
 	read func(s *Snapshot, out func(v float64, labels ...string))
 }
 
-// Table describes all figures, in the order in which they are documented.
+// Table describes all metrics, in the order in which they are documented.
 func Table() []Description {
 	var ds []Description
 	for _, r := range rows {
@@ -105,7 +105,7 @@ func flag(b bool) float64 {
 	return 0
 }
 
-// counter and gauge are rows without labels.
+// counter and gauge return rows without labels.
 func counter(name, help string, read func(s *Snapshot) int64) row {
 	return plain(Counter, name, help, read)
 }
@@ -127,7 +127,7 @@ func perListener(kind Kind, name, help string, read func(l *Listener) int64) row
 	}}
 }
 
-// ofAMQP10 is a row about AMQP 1.0 alone, which is there while AMQP is served.
+// ofAMQP10 returns a row about AMQP 1.0 only. It is present while AMQP is enabled.
 func ofAMQP10(kind Kind, name, help string, read func(f *amqp10.Figures) int64) row {
 	return row{Description{name, help, kind, nil}, func(s *Snapshot, out func(float64, ...string)) {
 		if s.AMQP != nil {
@@ -136,7 +136,7 @@ func ofAMQP10(kind Kind, name, help string, read func(f *amqp10.Figures) int64) 
 	}}
 }
 
-// ofAMQP is a row that is there while AMQP is served.
+// ofAMQP returns a row that is present while AMQP is enabled.
 func ofAMQP(kind Kind, name, help string, read func(f *amqp.Figures) int64) row {
 	return row{Description{name, help, kind, nil}, func(s *Snapshot, out func(float64, ...string)) {
 		if s.AMQP != nil {
@@ -145,7 +145,7 @@ func ofAMQP(kind Kind, name, help string, read func(f *amqp.Figures) int64) row 
 	}}
 }
 
-// ofKafka is a row that is there while Kafka is served.
+// ofKafka returns a row that is present while Kafka is enabled.
 func ofKafka(kind Kind, name, help string, read func(f *kafka.Figures) int64) row {
 	return row{Description{name, help, kind, nil}, func(s *Snapshot, out func(float64, ...string)) {
 		if s.Kafka != nil {
@@ -154,7 +154,7 @@ func ofKafka(kind Kind, name, help string, read func(f *kafka.Figures) int64) ro
 	}}
 }
 
-// ofCluster is a row that is there while this node is one of several.
+// ofCluster returns a row that is present on a cluster node.
 func ofCluster(kind Kind, name, help string, read func(f *cluster.Figures) int64) row {
 	return row{Description{name, help, kind, nil}, func(s *Snapshot, out func(float64, ...string)) {
 		if s.Cluster != nil {

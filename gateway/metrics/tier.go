@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
-// Tier is the metrics of tiered storage.
+// Tier holds the metrics of tiered storage.
 type Tier struct {
 	Requests bucket.Stats
 	Reads    logstore.RemoteStats
@@ -18,12 +18,13 @@ type Tier struct {
 	Objects, Bytes, MissingObjects int64
 	WaitingBytes                   int64
 	Blocked, NotOwner              bool
-	// Snapshots says that snapshots are on. Without one so far, SnapshotAge counts from the start.
+	// Snapshots means that snapshots are enabled. Before the first snapshot, SnapshotAge counts from
+	// startup.
 	Snapshots   bool
 	SnapshotAge time.Duration
 }
 
-// ofTier is a row that is there while the node has a bucket.
+// ofTier returns a row that is present while the node has a bucket.
 func ofTier(kind Kind, name, help string, read func(t *Tier) int64) row {
 	return row{Description{name, help, kind, nil}, func(s *Snapshot, out func(float64, ...string)) {
 		if s.Tier != nil {

@@ -1,6 +1,6 @@
 package metrics
 
-// TLS is the metrics of certificates and handshakes.
+// TLS holds the metrics of certificates and handshakes.
 type TLS struct {
 	ExpiryDays       map[string]float64 // by the setting that names the file
 	HandshakesFailed map[string]int64   // by listener

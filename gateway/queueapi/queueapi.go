@@ -29,18 +29,18 @@ type Paused polylog.Paused
 // Moved is the answer to move.
 type Moved polylog.Moved
 
-// Serve answers POST /queue/CALL, and checks no rights.
+// Serve serves POST /queue/CALL, without checking permissions.
 func Serve(queues *queue.View, w http.ResponseWriter, r *http.Request) {
 	ServeFor(httpcall.Caller{}, queues, w, r)
 }
 
-// ServeFor is Serve within the rights of a caller.
+// ServeFor is like Serve, but checks the caller's permissions.
 func ServeFor(caller httpcall.Caller, queues *queue.View, w http.ResponseWriter, r *http.Request) {
 	answer, err := Perform(r.Context(), caller, queues, strings.TrimPrefix(r.URL.Path, "/queue/"), httpcall.ParametersOf(r, nil, false))
 	api.WriteCommand(w, answer, err)
 }
 
-// Perform makes the call of this name.
+// Perform runs the named call.
 func Perform(ctx context.Context, caller httpcall.Caller, queues *queue.View, name string, p *httpcall.Parameters) (any, error) {
 	answer, err := polylog.Perform(ctx, &stats.Stats{Broker: &api.Broker{Options: api.Options{Queues: queues}}}, caller, "/queue/"+name, p)
 	switch a := answer.(type) {

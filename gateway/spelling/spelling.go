@@ -2,15 +2,15 @@
 // environment variable. Its only function is pure, and the caller supplies the candidates.
 package spelling
 
-// Nearest returns the one of the names that was probably meant by the mistyped one, or "". A third
-// of the longer name may be wrong; beyond that a guess is more often noise than a hint. Of names
-// that are equally near, the first is taken.
+// Nearest returns the name that is closest to a mistyped one, or "". Up to a third of the longer
+// name may differ, because beyond that a suggestion is more often noise than help. If several names
+// are equally close, it returns the first.
 func Nearest(typed string, names []string) string {
 	best, bestDistance := "", 0
 	for _, name := range names {
 		longer := max(len(typed), len(name))
 		if longer-min(len(typed), len(name)) > (longer+2)/3 {
-			continue // too far already by its length, however long somebody's typing is
+			continue // the lengths differ too much; this also bounds the work for a very long input
 		}
 		d := distance(typed, name)
 		if d > (longer+2)/3 {
@@ -23,8 +23,7 @@ func Nearest(typed string, names []string) string {
 	return best
 }
 
-// distance is the Levenshtein distance of a and b: how many bytes must be inserted, removed or
-// replaced to make one the other.
+// distance returns the Levenshtein distance between a and b, in bytes.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1) // row[j] is the distance of a[:i] and b[:j]
 	for j := range row {

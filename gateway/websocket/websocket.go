@@ -31,7 +31,7 @@ type Conn struct {
 	stream *wsconn.Conn
 }
 
-// Server returns the stream that the client of conn sends and receives by WebSocket.
+// Server returns the byte stream that the client of conn exchanges over WebSocket.
 func Server(conn net.Conn, o *Options) *Conn {
 	return &Conn{conn, wsconn.Server(conn, &wsconn.Options{Subprotocols: o.Subprotocols, Origins: o.Origins, OriginRefused: o.OriginRefused})}
 }
@@ -48,10 +48,10 @@ func (c *Conn) Read(p []byte) (int, error) { return c.stream.Read(p) }
 // Write sends p as a binary frame. After a timeout, the next Write continues that frame.
 func (c *Conn) Write(p []byte) (int, error) { return c.stream.Write(p) }
 
-// SetWriteDeadline is part of net.Conn.
+// SetWriteDeadline implements net.Conn.
 func (c *Conn) SetWriteDeadline(t time.Time) error { return c.stream.SetWriteDeadline(t) }
 
-// SetDeadline is part of net.Conn.
+// SetDeadline implements net.Conn.
 func (c *Conn) SetDeadline(t time.Time) error { return c.stream.SetDeadline(t) }
 
 // CloseWrite sends a close frame, unless a Write is in progress.

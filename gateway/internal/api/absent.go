@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// AbsentHeader names the object that a failed call has not found. The answer's reason cannot do
-// that, because tools compare it with RabbitMQ's.
+// AbsentHeader names the object that a failed request did not find. The response's reason cannot
+// name it, because tools compare that text with RabbitMQ's.
 const AbsentHeader = "Polylog-Absent"
 
 type absentError struct {
@@ -19,7 +19,7 @@ type absentError struct {
 
 func (e absentError) Unwrap() error { return e.error }
 
-// Absent adds the missing object to an error, whose text and status stay.
+// Absent attaches the missing object to an error, without changing its text or status.
 func Absent(err error, kind, name string) error { return absentError{err, kind, name} }
 
 // explainAbsent returns the value of AbsentHeader, or "" if the error names no missing object.
@@ -27,7 +27,7 @@ func (c *Call) explainAbsent(err error) string {
 	if e, ok := errors.AsType[absentError](err); ok {
 		return c.thereIsNo(e.kind, e.name)
 	}
-	// The error of a file also has the place in that file, which the header would hide.
+	// An error about a file includes the position in that file, which the header would hide.
 	if e, ok := errors.AsType[*access.NotFoundError](err); ok && c.route != nil && !c.route.IsData {
 		return c.thereIsNo(e.What, e.Name)
 	}
@@ -50,8 +50,8 @@ func (c *Call) thereIsNo(kind, name string) string {
 	return text
 }
 
-// UnservedVhosts returns the vhosts that have left this node's settings, and whose data is still
-// stored. It reads all topics and groups.
+// UnservedVhosts returns the vhosts that were removed from this node's settings, but whose data is
+// still stored. It reads all topics and groups.
 func (b *Broker) UnservedVhosts() ([]string, error) {
 	topics, err := b.Topics.All()
 	if err != nil {
@@ -63,12 +63,12 @@ func (b *Broker) UnservedVhosts() ([]string, error) {
 			names = append(names, t.Namespace)
 		}
 	}
-	// Global parameters are stored under the empty name, which is no vhost.
+	// Global parameters are stored under the empty name, which is not a vhost.
 	names = slices.DeleteFunc(names, func(name string) bool { return name == "" })
 	return b.Table.UnservedVhosts(names), nil
 }
 
-// DescribeUnserved says how an operator gets rid of an unserved vhost, or gets it back.
+// DescribeUnserved explains how an operator can delete or restore an unserved vhost.
 func DescribeUnserved(vhost string) string {
 	return fmt.Sprintf("the vhost '%s' has data, but is not served; "+
 		"`polylog vhost add` serves it again, and `polylog vhost delete` deletes it", vhost)

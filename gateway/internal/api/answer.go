@@ -10,7 +10,7 @@ import (
 // object is a JSON object. The parameters columns and sort name paths through nested objects.
 type object = map[string]any
 
-// Reply is an answer whose status is not 200. Its body may be nil.
+// Reply is a response whose status is not 200. Its body may be nil.
 type Reply struct {
 	Status   int
 	Location string
@@ -20,7 +20,7 @@ type Reply struct {
 
 var NoContent = Reply{Status: http.StatusNoContent}
 
-// Stored returns the answer to a PUT.
+// Stored returns the response to a PUT.
 func Stored(isNew bool) Reply {
 	if isNew {
 		return Reply{Status: http.StatusCreated}
@@ -29,7 +29,7 @@ func Stored(isNew bool) Reply {
 }
 
 func writeJSON(w http.ResponseWriter, status int, body any) {
-	beginJSON(w, status).Encode(body) // the client is gone
+	beginJSON(w, status).Encode(body) // it fails only if the client is gone
 }
 
 func beginJSON(w http.ResponseWriter, status int) *json.Encoder {
@@ -71,7 +71,7 @@ func (c *Call) send(w http.ResponseWriter, answer any) error {
 	return nil
 }
 
-// OrEmpty makes JSON show [] for a nil slice.
+// OrEmpty replaces a nil slice with an empty one, so that it is encoded as [].
 func OrEmpty[T any](values []T) []T {
 	if values == nil {
 		return []T{}
@@ -79,7 +79,7 @@ func OrEmpty[T any](values []T) []T {
 	return values
 }
 
-// WriteCommand answers a command, whose error is a line of text.
+// WriteCommand writes a command's response. An error is written as a line of text.
 func WriteCommand(w http.ResponseWriter, answer any, err error) {
 	if err != nil {
 		_, status := StatusOf(err)
@@ -87,5 +87,5 @@ func WriteCommand(w http.ResponseWriter, answer any, err error) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	json.NewEncoder(printable.NewWriter(w)).Encode(answer) // the client is gone
+	json.NewEncoder(printable.NewWriter(w)).Encode(answer) // it fails only if the client is gone
 }

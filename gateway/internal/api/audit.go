@@ -14,10 +14,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// A route is audited if it writes or needs the right to read messages, so a new route needs no
+// A route is audited if it writes or needs permission to read messages, so a new route needs no
 // code. These expressions match "METHOD path" of the exceptions.
 var (
-	// The views record a declaration if it changes anything, and publishes are not recorded.
+	// The views audit a declaration if it changes anything, and publishes are not audited.
 	auditsOnlyErrors = regexp.MustCompile(`^PUT (queues|exchanges)/|^POST bindings/|/publish$`)
 	// If a view has recorded a change for one of these routes, the request's event would repeat it.
 	auditedByViews = regexp.MustCompile(`^(PUT|POST|PATCH|DELETE) (exchanges|bindings|(polylog/)?users|vhosts|(topic-)?permissions)/|` +
@@ -26,7 +26,8 @@ var (
 	auditedReads = regexp.MustCompile(`^GET (definitions|users(/[^/]*)?$|polylog/(trace|delayed|retained)/)`)
 )
 
-// auditedFields lists the fields of a body that an event may show, by the path's first part.
+// auditedFields lists the request fields that an audit event may show, keyed by the first path
+// segment.
 var auditedFields = map[string][]string{
 	"vhost-limits": {"value"}, "user-limits": {"value"}, "queues": {"ackmode", "count"},
 }
@@ -65,11 +66,11 @@ func (c *Call) audit(rt *Route, err error) {
 			e.Object = cmp.Or(c.Path["name"], e.Object, c.Path[name])
 		}
 	}
-	if err != nil { // its text may quote the body
+	if err != nil { // the error's text may quote the body
 		status, own := StatusOf(err)
-		status = min(status, own) // 503 stands for an error that one of the two APIs does not expect
+		status = min(status, own) // each API maps the errors that it does not expect to 503
 		e.Outcome, e.Details["reason"] = AuditOutcome(status), http.StatusText(status)
-	} else if !isRead { // a search's parameters are parts of messages
+	} else if !isRead { // a search's parameters can contain message content
 		c.addArguments(rt, e.Details)
 	}
 	c.trail.Add(e)
@@ -86,7 +87,7 @@ func AuditOutcome(status int) audit.Outcome {
 	return audit.Failure
 }
 
-// addArguments adds those parameters and fields of a successful request that are no secrets.
+// addArguments adds those parameters and fields of a successful request that are not secret.
 func (c *Call) addArguments(rt *Route, to audit.Details) {
 	first, _, _ := strings.Cut(rt.Path, "/")
 	if query := maps.Clone(c.Parameters.Query); first == "polylog" && len(query) > 0 {

@@ -18,15 +18,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// BodyMax bounds the body of a route that states no limit of its own.
+// BodyMax is the body size limit of a route that has no limit of its own.
 const BodyMax = 1 << 20
 
 func tooLarge(limit int64) error {
 	return httpcall.Refuse(http.StatusRequestEntityTooLarge, "the body has more than %d MiB", limit>>20)
 }
 
-// readBody reads the whole body before the route runs, so that no route can overlook a dry run in
-// it. The body counts in the memory budget until release is called.
+// readBody reads the whole body before the route runs, so that no route can miss a dry run flag in
+// it. The body counts against the memory budget until release is called.
 func (c *Call) readBody(w http.ResponseWriter) (release func(), err error) {
 	release, limit := func() {}, cmp.Or(c.route.BodyMax, BodyMax)
 	if c.Request.ContentLength > limit {
@@ -40,7 +40,7 @@ func (c *Call) readBody(w http.ResponseWriter) (release func(), err error) {
 		return release, err
 	}
 	var all bytes.Buffer
-	if c.held.isReserved { // the budget has granted its length
+	if c.held.isReserved { // the budget has already granted the announced length
 		all.Grow(int(max(c.Request.ContentLength, 0)) + bytes.MinRead)
 	}
 	if _, err := all.ReadFrom(c.Request.Body); errtype.Is[*http.MaxBytesError](err) {
@@ -61,7 +61,7 @@ func (c *Call) DecodeFields(text []byte) (*Fields, error) {
 		return &Fields{}, err
 	}
 	f, err := ParseFields(text)
-	if err == nil { // the parameters have noted a dry run
+	if err == nil { // parsing the parameters has recorded any dry run flag
 		maps.DeleteFunc(f.Values, func(name string, _ any) bool { return httpcall.NamesDryRun(name) })
 	}
 	return f, err
@@ -75,7 +75,7 @@ func ParseFields(text []byte) (*Fields, error) {
 	return &Fields{Values: values}, nil
 }
 
-// ParseObject is ParseFields for a caller that chooses the type of the values.
+// ParseObject is like ParseFields, for a caller that chooses the type of the values.
 func ParseObject[V any](text []byte) (values map[string]V, err error) {
 	if text, err = textfile.Decode(text); err != nil {
 		return nil, BadRequest("%v", err)
@@ -110,7 +110,7 @@ func (f *Fields) Refuse(name, why string) {
 
 func (f *Fields) Has(name string) bool { return f.Values[name] != nil }
 
-// Text returns "" for an absent field. A number counts as its digits.
+// Text returns a string field, or "" if it is absent. A number is returned as its digits.
 func (f *Fields) Text(name string) string {
 	switch v := f.Values[name].(type) {
 	case string:
@@ -131,7 +131,8 @@ func (f *Fields) Required(name string) string {
 	return f.Text(name)
 }
 
-// Flag takes true and false also as texts, which rabbitmqadmin sends.
+// Flag returns a boolean field. It also accepts "true" and "false" as strings, which rabbitmqadmin
+// sends.
 func (f *Fields) Flag(name string, absent bool) bool {
 	switch f.Values[name] {
 	case nil:
@@ -145,7 +146,7 @@ func (f *Fields) Flag(name string, absent bool) bool {
 	return false
 }
 
-// Number takes a number also as a text.
+// Number returns a numeric field. It also accepts a number in a string.
 func (f *Fields) Number(name string, least, most, absent int64) int64 {
 	if !f.Has(name) {
 		return absent
@@ -158,7 +159,7 @@ func (f *Fields) Number(name string, least, most, absent int64) int64 {
 	return n
 }
 
-// Words reads a list of texts, or one text with commas between them.
+// Words returns a list of strings, which may also be given as one comma-separated string.
 func (f *Fields) Words(name string) (words []string) {
 	values, isList := f.Values[name].([]any)
 	if !isList {
@@ -227,7 +228,8 @@ func addValue(b *message.TableBuilder, name string, value any) {
 	}
 }
 
-// addNumber makes an integer of a whole number, also of 6e4 or 60000.0.
+// addNumber adds a number to the table. A whole number becomes an integer, even if it is written as
+// 6e4 or 60000.0.
 func addNumber(b *message.TableBuilder, name string, v json.Number) {
 	const exactMax = 1 << 53
 	if n, err := v.Int64(); err == nil {

@@ -34,10 +34,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// Prefix begins the paths of the API.
+// Prefix is the common prefix of the API's paths.
 const Prefix = "/api/"
 
-// WarningHeader is set in the answer to a call that has an effect beyond what it asked for.
+// WarningHeader is set in the response to a request that has a side effect.
 const WarningHeader = "Polylog-Warning"
 
 // loginHeader lets the web UI find out whether a proxy adds credentials. It replaces the challenge
@@ -47,7 +47,7 @@ const loginHeader = "Polylog-Login"
 // KafkaClosed warns that kafka.anonymous=auto now demands a login.
 const KafkaClosed = "Kafka clients on other machines must log in, because users or grants were stored; kafka.anonymous=all allows anonymous access"
 
-// longTimeout is how long a route may take whose work follows the size of a vhost or a file.
+// longTimeout is the timeout of a route whose work grows with the size of a vhost or a file.
 const longTimeout = 15 * time.Minute
 
 // Options configure the API.
@@ -72,28 +72,27 @@ type Options struct {
 	IsKafkaAuto bool
 	// KafkaVhosts has the default vhost of each Kafka listener.
 	KafkaVhosts []string
-	// NodesNaming returns the live members whose setting vhosts has a name. It may be nil.
+	// NodesNaming returns the live members that list a vhost in their settings. It may be nil.
 	NodesNaming func(vhost string) []string
 
-	Version    string // of the broker
-	MessageMax int    // bounds the bytes of a published body
-	Started    int64  // Unix ms: when the counters of this node began at 0
+	Version    string // the broker's version
+	MessageMax int    // maximum size of a published body
+	Started    int64  // when this node's counters started at 0, in Unix ms
 	Now        func() time.Time
 	Logger     *logging.Logger
 }
 
-// Broker is what the routes work on. Its methods may be called from any goroutine.
+// Broker holds the state that the routes operate on. It is safe for concurrent use.
 type Broker struct {
 	Options
 	Table *access.Table
 	Store *logstore.Store
 	Log   logging.Printer
-	bulky chan struct{} // has a place for the one request that may decode more than decodedMax
+	bulky chan struct{} // semaphore that allows one request at a time to decode more than decodedMax
 
-	ConfirmTimes timing.Histogram // of the messages that are published by HTTP
+	ConfirmTimes timing.Histogram // confirm latencies of the messages published over HTTP
 }
 
-// NewBroker returns the Broker of a node.
 func NewBroker(o Options) *Broker {
 	return &Broker{Options: o, Table: o.Logins.Table(), Store: o.Topics.Store(), Log: logging.To(o.Logger, nil), bulky: make(chan struct{}, 1)}
 }
@@ -114,8 +113,8 @@ type Call struct {
 	Query      url.Values
 	Path       map[string]string // the values of the route's wildcards
 	Caller     httpcall.Caller
-	Vhost      string            // of the path; empty if it names none
-	Principal  *access.Principal // the caller in that vhost
+	Vhost      string            // the vhost in the path, or empty
+	Principal  *access.Principal // the caller's identity and permissions in that vhost
 	IsStale    bool              // the node could not catch up; see StaleHeader
 
 	route *Route
@@ -144,7 +143,7 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 	if c.Caller, err = httpcall.Login(c.Logins, c.Request); err != nil {
 		if errors.Is(err, httpcall.ErrNoLogin) && c.Request.Header.Get(loginHeader) == "optional" {
 			w.Header().Set(loginHeader, "missing")
-			return httpcall.Refuse(http.StatusUnauthorized, "%v", err) // no longer ErrNoLogin
+			return httpcall.Refuse(http.StatusUnauthorized, "%v", err) // return a new error, so that it does not match ErrNoLogin
 		}
 		return err
 	}
@@ -194,7 +193,7 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 	return c.send(w, answer)
 }
 
-// Command runs a route for a caller that has sent the values of its wildcards as parameters.
+// Command runs a route for a caller that sent the wildcards' values as parameters.
 func (b *Broker) Command(ctx context.Context, caller httpcall.Caller, rt *Route, path map[string]string, p *httpcall.Parameters) (_ any, err error) {
 	c := &Call{Broker: b, Ctx: ctx, Caller: caller, Parameters: p, Path: path, Vhost: path["vhost"]}
 	c.beginAudit(audit.From(ctx))
@@ -218,7 +217,8 @@ func (b *Broker) Command(ctx context.Context, caller httpcall.Caller, rt *Route,
 	return c.run(rt)
 }
 
-// run serves a route. It fails a read that has left out what an external backend could not decide.
+// run serves a route. A read fails if it omitted objects because an external backend could not
+// decide on them.
 func (c *Call) run(rt *Route) (any, error) {
 	answer, err := rt.Serve(c)
 	if undecided := c.Caller.Identity.External.Undecided(); undecided != nil && rt.Method == http.MethodGet {
@@ -235,7 +235,7 @@ func (c *Call) findRoute(w http.ResponseWriter, routes []Route) (*Route, error) 
 	}
 	parts := strings.Split(strings.TrimSuffix(strings.TrimPrefix(cmp.Or(u.RawPath, u.EscapedPath()), Prefix), "/"), "/")
 	for i, part := range parts {
-		parts[i], _ = url.PathUnescape(part) // the server has refused a wrong escape
+		parts[i], _ = url.PathUnescape(part) // the HTTP server has already rejected invalid escapes
 	}
 	var allowed []string
 	for i := range routes {
@@ -254,18 +254,19 @@ func (c *Call) findRoute(w http.ResponseWriter, routes []Route) (*Route, error) 
 	return nil, httpcall.Refuse(http.StatusMethodNotAllowed, "this path supports only the methods %s", strings.Join(allowed, ", "))
 }
 
-// LogChange logs a change of topology or messages. The table of access logs its own changes.
+// LogChange logs a change of topology or messages. The access table logs its own changes.
 func (c *Call) LogChange(what, name string) {
 	c.Log.Infof("%q %s %q in vhost %q", c.By(), what, name, c.Vhost)
 }
 
-// DialectVersion is the release of RabbitMQ whose API is served. Tools choose their calls by it.
+// DialectVersion is the RabbitMQ release whose API is served. Tools use it to choose their
+// requests.
 const DialectVersion = "4.2.0"
 
 // ProductName distinguishes the broker's own definitions files from RabbitMQ's.
 const ProductName = "Polylog"
 
-// Workers bounds the transactions that one call has under way. They share the disk's syncs.
+// Workers limits the concurrent transactions of one request. Concurrent transactions share fsyncs.
 const Workers = 64
 
 // InParallel calls do for each value, and returns the first error.
@@ -273,7 +274,7 @@ func InParallel[T any](values []T, do func(T) error) error {
 	return logstore.TryInParallel(nil, Workers, len(values), func(i int) error { return do(values[i]) })
 }
 
-// Done returns the answer to a change that has no result, and logs the change if it has succeeded.
+// Done returns the response to a change that has no result, and logs the change if it succeeded.
 func (c *Call) Done(err error, what, name string) (any, error) {
 	if err == nil {
 		c.LogChange(what, name)

@@ -5,22 +5,22 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
 
-// These are about the memory of the parts of decoded JSON, beside their texts.
+// These constants estimate the memory of decoded JSON values, excluding their text.
 const (
 	ObjectBytes  = 352 // a map with fields, or a struct
-	elementBytes = 384 // of a list, which may be decoded as a struct whatever it is
+	elementBytes = 384 // a list element, which may be decoded as a struct regardless of its JSON type
 	fieldBytes   = 104
 
-	depthMax = 10_000 // package json decodes nothing of a text that is nested deeper
+	depthMax = 10_000 // package json rejects deeper nesting
 )
 
-// decodedSize estimates the memory that a JSON text becomes, without decoding it.
+// decodedSize estimates how much memory a JSON text takes once decoded, without decoding it.
 func decodedSize(text []byte) (size int) {
 	if plain, err := textfile.Decode(text); err == nil {
 		text = plain
 	}
 	var open []byte // the brackets that are not closed yet
-	var last byte   // outside strings, and no space
+	var last byte   // the last byte outside strings that was not white space
 	isElement := false
 	for i := 0; i < len(text) && len(open) <= depthMax; i++ {
 		c := text[i]

@@ -35,8 +35,8 @@ func IsGone(err error) bool {
 		httpcall.IsAny(err, new(*topic.UnknownError), new(*queue.GoneError), new(*exchange.UnknownError)) || errors.Is(err, session.ErrAbsent)
 }
 
-// statuses maps the errors of the views: to RabbitMQ's status, and to that of the broker's own
-// calls on topics, queues and groups. Any other error means that the node could not finish, and
+// statuses maps the views' errors to two statuses: RabbitMQ's, and the one used by Polylog's own
+// routes for topics, queues and groups. Any other error means that the node could not finish, and
 // gets 503.
 var statuses = []struct {
 	rabbitMQ, own int
@@ -61,14 +61,15 @@ var statuses = []struct {
 		new(*message.TableError), new(*message.PropertiesError), new(*message.TooLargeError))},
 }
 
-// is returns a test for some errors. Each target is an error, or points to a type of error.
+// is returns a predicate that matches some errors. Each target is an error value, or a pointer to
+// an error type.
 func is(targets ...any) func(error) bool {
 	return func(err error) bool {
 		return slices.ContainsFunc(targets, func(target any) bool {
 			if value, isValue := target.(error); isValue {
 				return errors.Is(err, value)
 			}
-			// errors.As writes to its target, and all requests share this one.
+			// Allocate a new target, because errors.As writes to it and all requests share the original.
 			return errors.As(err, reflect.New(reflect.TypeOf(target).Elem()).Interface())
 		})
 	}
@@ -87,8 +88,8 @@ func StatusOf(err error) (rabbitMQ, own int) {
 	return http.StatusServiceUnavailable, http.StatusServiceUnavailable
 }
 
-// WithOwnStatus gives an error the broker's own status. It leaves the refusal of a right as it is,
-// because that has one status on all routes below /api/.
+// WithOwnStatus gives an error the status that Polylog's own routes use. A permission error is
+// unchanged, because it has the same status on all routes below /api/.
 func WithOwnStatus(err error) error {
 	if err == nil || httpcall.IsRefused(err) {
 		return err
@@ -97,7 +98,7 @@ func WithOwnStatus(err error) error {
 	return httpcall.Refuse(status, "%w", err)
 }
 
-// errorNames are RabbitMQ's.
+// errorNames holds RabbitMQ's error names.
 var errorNames = map[int]string{
 	http.StatusBadRequest:            "bad_request",
 	http.StatusUnauthorized:          "not_authorised",
@@ -113,7 +114,7 @@ var errorNames = map[int]string{
 // Some of RabbitMQ's monitoring scripts send their password only to RabbitMQ's realm.
 const ownRealm, rabbitMQRealm = "Polylog", "RabbitMQ Management"
 
-// WriteError answers with an error in the API's form.
+// WriteError writes an error response in the API's format.
 func WriteError(w http.ResponseWriter, err error) { writeErrorIn(ownRealm, w, err) }
 
 func writeErrorIn(realm string, w http.ResponseWriter, err error) {
@@ -124,7 +125,7 @@ func writeErrorIn(realm string, w http.ResponseWriter, err error) {
 	writeJSON(w, status, object{"error": errorNames[status], "reason": err.Error()})
 }
 
-// At adds the place in a document to an error.
+// At adds a position in a document to an error.
 func At(place string, err error) error {
 	if err == nil {
 		return nil

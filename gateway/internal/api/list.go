@@ -23,17 +23,17 @@ const (
 	columnsMax      = 100
 )
 
-// Item is a member of a list. It is described only when it is sent or sorted, so a page of a long
-// list is cheap, and a whole list is never in memory as JSON.
+// Item is an element of a list. Its JSON is built only when it is sent or sorted, so a page of a
+// long list is cheap, and a whole list is never in memory as JSON.
 type Item struct {
 	Vhost, Name string
 	Describe    func() (object, error)
 }
 
-// List is an answer that takes the parameters columns, sort, sort_reverse and page.
+// List is a response that supports the parameters columns, sort, sort_reverse and page.
 type List []Item
 
-// ListOf makes a list of values that are described without an error.
+// ListOf returns a list of values whose descriptions cannot fail.
 func ListOf[T any](values []T, describe func(T) object) (l List) {
 	for _, v := range values {
 		o := describe(v)
@@ -44,31 +44,31 @@ func ListOf[T any](values []T, describe func(T) object) (l List) {
 	return l
 }
 
-// Indexed is a list that may be too long for an item each. Its functions get an index of the list.
-// The shortcuts quick, aliases and prepare may be nil.
+// Indexed is a list that may be too long to allocate an Item per element. Its functions take an
+// index into the list. Quick, Aliases and Prepare may be nil.
 type Indexed struct {
 	Count    int
 	Name     func(int) (vhost, name string)
 	Describe func(int) (object, error)
-	// Quick has the fields that are cheaper to find than a whole description, for sorting.
+	// Quick returns the fields that are cheaper to compute than a whole description, for sorting.
 	Quick map[string]func(int) any
-	// Aliases are further fields of quick in which the parameter name is looked for.
+	// Aliases lists further fields of Quick that the parameter "name" is matched against.
 	Aliases []string
-	// Prepare is told which items are described next.
+	// Prepare is called with the items that will be described next.
 	Prepare func([]Row)
 }
 
-// Row is an item with the key that it is sorted by. Nodes exchange rows as JSON.
+// Row is an item with its sort key. Nodes exchange rows as JSON.
 type Row struct {
 	Vhost, Name string
 	Number      float64         `json:",omitzero"`
 	Text        string          `json:",omitzero"`
 	JSON        json.RawMessage // the description, once it is encoded
 
-	index int // in its list
+	index int // index in the row's list
 }
 
-// Selection is the first rows of a list after filtering and sorting, up to the end of the page.
+// Selection holds the first rows of a list after filtering and sorting, up to the end of the page.
 type Selection struct {
 	Rows            []Row
 	Total, Filtered int
@@ -78,7 +78,7 @@ type Selection struct {
 	describe func(index int) (object, error)
 }
 
-// paging is the parameters page and page_size. The page is 0 if the whole list is asked for.
+// paging holds the parameters page and page_size. The page is 0 if the whole list is requested.
 type paging struct{ page, size int }
 
 func (c *Call) paging() (p paging, err error) {
@@ -127,7 +127,7 @@ func (c *Call) SelectRows(l Indexed) (Selection, error) {
 		return s, err
 	}
 	key, order, end := c.sortKey(l), c.Order(), p.end()
-	var r Row // one for all, because key makes it escape
+	var r Row // reuse one variable, because key makes it escape to the heap
 	isCut := false
 	for i := range l.Count {
 		if !matches(i) {
@@ -188,7 +188,7 @@ func (c *Call) nameFilter(l Indexed, p paging) (func(int) bool, error) {
 	}, nil
 }
 
-// sortKey returns the function that gives a row the value of the field that the parameter sort
+// sortKey returns a function that sets a row's sort key, from the field that the parameter "sort"
 // names.
 func (c *Call) sortKey(l Indexed) func(*Row) error {
 	field := c.Query.Get("sort")
@@ -259,7 +259,7 @@ func (s Selection) page(p paging) []Row {
 	return s.Rows[min(end-p.size, len(s.Rows)):min(end, len(s.Rows))]
 }
 
-// Value returns what is sent for a row.
+// Value returns the value that is sent for a row.
 func (s Selection) Value(r Row) (any, error) {
 	if r.JSON != nil {
 		return r.JSON, nil
@@ -304,10 +304,10 @@ func (c *Call) sendSelection(w http.ResponseWriter, s Selection) error {
 			separator, err = ",", e.Encode(v)
 		}
 		if err != nil {
-			panic(http.ErrAbortHandler) // the client must not see a regular end
+			panic(http.ErrAbortHandler) // the client must not mistake this for a complete response
 		}
 	}
-	io.WriteString(w, "]\n") // the client is gone
+	io.WriteString(w, "]\n") // it fails only if the client is gone
 	return nil
 }
 
@@ -318,7 +318,8 @@ const (
 	listStall       = 30 * time.Second
 )
 
-// extendDeadlines includes the read deadline, whose end would cancel the request's context.
+// extendDeadlines extends the write deadline. It also extends the read deadline, whose expiry would
+// cancel the request's context.
 func extendDeadlines(w http.ResponseWriter, by time.Duration) {
 	until, control := time.Now().Add(by), http.NewResponseController(w)
 	_, _ = control.SetReadDeadline(until), control.SetWriteDeadline(until) // a write reports a closed socket
@@ -349,7 +350,8 @@ func valueAt(o object, path []string) (v any) {
 	return v
 }
 
-// columns are the paths of the fields that a client has asked for. Without any, it gets all fields.
+// columns holds the paths of the fields that a client has requested. If it is empty, the client
+// gets all fields.
 type columns [][]string
 
 func (c *Call) Columns() (cs columns) {

@@ -11,30 +11,30 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// decodedMax bounds the memory that a body may become beside its text. An administrator's may
-// become half of the memory limit, but only one such body is decoded at a time.
+// decodedMax limits the memory of a decoded body, excluding its text. An administrator's body may
+// take half of the memory limit, but only one such body is decoded at a time.
 const decodedMax = 32 << 20
 
-// heldBody is a request's body that counts in the memory budget until the request is answered.
+// heldBody is a request's body that counts against the memory budget until the request is answered.
 type heldBody struct {
 	io.ReadCloser
 	account *budget.Account
 	done    <-chan struct{}
 
 	isReserved    bool // the announced length has been counted in advance
-	text, decoded int  // bytes
-	isBulky       bool // the request has the place in API.bulky
+	text, decoded int  // in bytes
+	isBulky       bool // the request holds the semaphore Broker.bulky
 }
 
-// holdBody counts the body and its copies in the budget as they arrive. Only for an administrator's
-// file does it trust the announced length. A client that stalls while others wait is disconnected.
+// holdBody charges the body and its copies to the budget as they arrive. It trusts the announced
+// length only for an administrator's file. A client that stalls while others wait is disconnected.
 func (c *Call) holdBody(w http.ResponseWriter, limit int64) (release func(), err error) {
-	var mu sync.Mutex // the budget may evict after the answer, when w must not be used any more
+	var mu sync.Mutex // the budget may evict after the response, when w must no longer be used
 	evict := func() {
 		mu.Lock()
 		defer mu.Unlock()
 		if w != nil {
-			http.NewResponseController(w).SetReadDeadline(time.Now()) // the connection has ended
+			http.NewResponseController(w).SetReadDeadline(time.Now()) // it fails only if the connection has ended
 		}
 	}
 	b := &heldBody{ReadCloser: c.Request.Body, account: c.Store.Memory().Account(budget.Incoming, evict), done: c.Ctx.Done()}

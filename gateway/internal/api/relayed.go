@@ -5,11 +5,10 @@ import (
 	"slices"
 )
 
-// relayHeaders are those with which an HTTP proxy names its client.
+// relayHeaders lists the headers in which an HTTP proxy reports its client.
 var relayHeaders = []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip"}
 
-// noteRelayedLogin notes a user who may log in only from this machine, and has come through a
-// proxy.
+// noteRelayedLogin records that a local-only user has logged in through a proxy.
 func (c *Call) noteRelayedLogin() {
 	isSet := func(header string) bool { return c.Request.Header.Get(header) != "" }
 	if id := c.Caller.Identity; id.LoopbackOnly && slices.ContainsFunc(relayHeaders, isSet) {

@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// authorize checks what the route's row asks for.
+// authorize checks the permissions that the route declares.
 func (c *Call) authorize(rt *Route) (err error) {
 	c.route = rt
 	if c.Caller.Table != nil {
@@ -24,7 +24,7 @@ func (c *Call) authorize(rt *Route) (err error) {
 		if _, exists := c.Table.Vhost(c.Vhost); !exists && strings.HasPrefix(rt.Path, "polylog/") {
 			return httpcall.Refuse(http.StatusNotFound, "%s", c.thereIsNo("vhost", c.Vhost))
 		} else if !exists {
-			return Absent(ErrNotFound, "vhost", c.Vhost) // tools expect RabbitMQ's words
+			return Absent(ErrNotFound, "vhost", c.Vhost) // tools expect RabbitMQ's error text
 		}
 	}
 	onlyLooks := !slices.ContainsFunc(rt.Needs, func(n Need) bool { return (n.Right|n.Or)&^(access.Describe|access.DescribeConfigs) != 0 })
@@ -60,7 +60,7 @@ func (c *Call) allow(n Need) error {
 	}
 	name := c.ExchangeName(n.On)
 	if name == "" && n.Right == access.Publish {
-		return nil // the route asks for put on the queues that the message names
+		return nil // the handler checks the put permission on the queues that the message names
 	}
 	return c.Principal.Allow(n.Right, access.Exchange(name))
 }
@@ -76,13 +76,13 @@ func (c *Call) ExchangeName(wildcard string) string {
 // By returns the caller's name, for the log.
 func (c *Call) By() string { return c.Caller.Identity.Name }
 
-// SeesAll reports whether the caller may look at every vhost. A caller without a table is
+// SeesAll reports whether the caller may view every vhost. A caller without an access table is
 // http.secret or the broker itself.
 func (c *Call) SeesAll() bool {
 	return c.Caller.Table == nil || c.Table.HasTag(c.Caller.Identity, access.TagMonitoring)
 }
 
-// Visible returns what the caller may look at in each vhost that it may look at. If the path names
+// Visible returns the caller's principal in each vhost that the caller may view. If the path names
 // a vhost, it returns only that one.
 func (c *Call) Visible() (all []*access.Principal) {
 	seesAll := c.SeesAll()
@@ -125,7 +125,6 @@ func (c *Call) ExchangesOf(vhosts ...*access.Principal) (all []exchange.Declarat
 	return all
 }
 
-// SeesEnds reports whether a principal may see both ends of a binding.
 func (c *Call) SeesEnds(p *access.Principal, b exchange.Binding) bool {
 	destination := access.Exchange(b.Destination)
 	if !b.ToExchange {

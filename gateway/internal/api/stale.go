@@ -10,15 +10,15 @@ import (
 )
 
 // StaleHeader with the value "allow" lets a GET be answered by a node that cannot catch up with its
-// cluster. Such an answer has the header too, with the reason.
+// cluster. The response then has the header too, with the reason.
 const StaleHeader = "Polylog-Stale"
 
-// staleAfter bounds the wait of such a GET. A node needs far longer to know that it has no
-// majority.
+// staleAfter limits how long such a GET waits to catch up. A node needs far longer to detect that
+// it has no majority.
 const staleAfter = 2 * time.Second
 
-// CatchUp waits until the node has all changes that were confirmed before a request, unless the
-// request allows a stale answer and that wait fails.
+// CatchUp waits until the node has applied all changes that were confirmed before the request. If
+// the wait fails and the request allows a stale response, it returns no error.
 func (b *Broker) CatchUp(w http.ResponseWriter, r *http.Request) (isStale bool, err error) {
 	if r.Method != http.MethodGet || r.Header.Get(StaleHeader) != "allow" {
 		return false, b.Store.CatchUp(r.Context())

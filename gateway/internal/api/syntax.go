@@ -11,8 +11,8 @@ import (
 // jsonSpace is the white space of JSON.
 const jsonSpace = " \t\r\n"
 
-// refuseSyntax refuses a text whose JSON is wrong at an index. It names the mistakes that people
-// make in a file which they edit, and quotes nothing, because the text may hold a password.
+// refuseSyntax returns the error for a JSON syntax error at an index. It names common editing
+// mistakes, and quotes nothing, because the text may contain a password.
 func refuseSyntax(text []byte, at int) error {
 	for at > 0 && at < len(text) && !utf8.RuneStart(text[at]) {
 		at-- // Go 1.27 reports the last byte of an unexpected character

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// bodyMax bounds an answer, which is one word and some tags or a reason.
+	// bodyMax limits the size of a response, which is one word followed by some tags or a reason.
 	bodyMax   = 4 << 10
 	headerMax = 64 << 10
 	// idleConnectionsMax keeps a connection for each concurrent request.
@@ -110,8 +110,7 @@ func (h *httpService) request(ctx context.Context, kind, address string, form ur
 	return nil, fmt.Errorf("the %s request has failed: %w", kind, err)
 }
 
-// withoutResponseText cuts an error at the quotation with which net/http shows a malformed
-// response.
+// withoutResponseText removes the part of an error in which net/http quotes a malformed response.
 func withoutResponseText(err error) error {
 	text, _, _ := strings.Cut(err.Error(), ` "`)
 	return errors.New(text)

@@ -23,9 +23,9 @@ import (
 type directory struct {
 	config.LDAPLogins
 	trust     *certs.Trust
-	names     []comparison        // the first has the user's own name
-	domain    string              // of a user_dn like ${username}@domain
-	groups    map[string]*ldap.DN // by the name of the role
+	names     []comparison        // the first comparison gives the user's canonical name
+	domain    string              // the domain of a user_dn such as ${username}@domain
+	groups    map[string]*ldap.DN // keyed by role name
 	preferred atomic.Int64        // the index of the URL to try first
 	binds     bindGuard
 }
@@ -109,7 +109,7 @@ func (d *directory) Login(ctx context.Context, c extauth.Credentials) (u extauth
 }
 
 func (d *directory) bindUser(conn *ldap.Conn, dn, password string) error {
-	// LDAP takes an empty password for an anonymous login, and some servers cut one at a zero byte.
+	// LDAP treats an empty password as an anonymous login, and some servers cut one at a zero byte.
 	if password == "" || strings.Contains(password, "\x00") {
 		return &extauth.Refusal{Reason: "the password is empty or has a zero byte", IsFinal: d.searches()}
 	}
@@ -135,7 +135,7 @@ func (d *directory) Ask(ctx context.Context, s extauth.Subject, _ extauth.Questi
 	return extauth.Answer{Allowed: err == nil, Roles: u.Roles}, err
 }
 
-// lookUp returns the only user that a name finds.
+// lookUp returns the single user that matches a name.
 func (d *directory) lookUp(conn *ldap.Conn, name string) (u extauth.User, dn string, _ error) {
 	request := &ldap.SearchRequest{
 		BaseDN: d.Base, Scope: ldap.ScopeWholeSubtree, Filter: fillFilter(d.UserFilter, name, ""), Attributes: d.attributes(), SizeLimit: 2,

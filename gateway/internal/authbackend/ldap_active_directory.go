@@ -13,7 +13,7 @@ import (
 	"github.com/go-ldap/ldap/v3"
 )
 
-// This file has what Active Directory does differently from other directories.
+// This file handles the differences between Active Directory and other directories.
 
 const (
 	accountDisabled = 2                         // a bit of userAccountControl
@@ -49,14 +49,15 @@ func isWrongPassword(err error) bool { return strings.Contains(err.Error(), "dat
 // isInactive reports whether an account is disabled or has expired. A lockout does not count,
 // because anybody could cause one to disconnect the user.
 func isInactive(entry *ldap.Entry, now time.Time) bool {
-	// A missing attribute reads as 0, which stands for no flags and no expiry.
+	// A missing attribute reads as 0, which means no flags and no expiry.
 	flags, _ := strconv.ParseInt(entry.GetEqualFoldAttributeValue("userAccountControl"), 10, 64)
 	expires, _ := strconv.ParseInt(entry.GetEqualFoldAttributeValue("accountExpires"), 10, 64)
 	return flags&accountDisabled != 0 || expires > 0 && expires/ticksPerSecond-secondsBefore1970 <= now.Unix()
 }
 
 // primaryGroupsOf returns a user's primary group, which does not list the user as a member. If
-// group_filter follows nested groups, the groups that contain it follow.
+// group_filter follows nested groups, the result also includes the groups that contain the primary
+// group.
 func (d *directory) primaryGroupsOf(conn *ldap.Conn, name string, user *ldap.Entry) ([]*ldap.Entry, error) {
 	sid := slices.Clone(user.GetEqualFoldRawAttributeValue("objectSid"))
 	id, err := strconv.ParseUint(user.GetEqualFoldAttributeValue("primaryGroupID"), 10, 32)
@@ -74,7 +75,7 @@ func (d *directory) primaryGroupsOf(conn *ldap.Conn, name string, user *ldap.Ent
 // primaryFilter returns group_filter for a membership through the primary group. The filter's other
 // conditions still apply.
 func (d *directory) primaryFilter(name, userDN, groupDN string) string {
-	group := strings.ReplaceAll(ldap.EscapeFilter(groupDN), "$", `\24`) // so that it holds no variable
+	group := strings.ReplaceAll(ldap.EscapeFilter(groupDN), "$", `\24`) // the result must not contain a filter variable
 	return fillFilter(membership.ReplaceAllStringFunc(d.GroupFilter, func(clause string) string {
 		isPrimary := "(distinguishedName=" + group + ")"
 		if !strings.Contains(clause, inChainRule) {

@@ -17,7 +17,8 @@ const (
 	bindTrustedFor = time.Second
 )
 
-// bindSecret is the content and the date of the password file. A change of either ends a pause.
+// bindSecret is the content and the modification time of the password file. A change to either ends
+// the backoff.
 type bindSecret struct {
 	password string
 	modified int64
@@ -25,10 +26,10 @@ type bindSecret struct {
 
 // bindGuard keeps a wrong password from locking the service account.
 type bindGuard struct {
-	turn chan struct{} // has one place, for a bind whose password may be wrong
+	turn chan struct{} // semaphore that allows one bind at a time while the password may be wrong
 
 	mu       sync.Mutex
-	secret   bindSecret // of the last bind that the directory has accepted or rejected
+	secret   bindSecret // the secret of the last bind that the directory accepted or rejected
 	at       time.Time
 	rejected error
 	pause    time.Duration

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// responseBytesMax bounds all that a server sends on a connection. It has room for several
+	// responseBytesMax bounds all that a server sends on a connection. It is enough for several
 	// thousand groups.
 	responseBytesMax = 512 << 10
 	passwordFileMax  = 4 << 10
@@ -39,7 +39,7 @@ func (d *directory) withConnection(ctx context.Context, use func(*ldap.Conn) err
 	first := int(d.preferred.Load())
 	for tried := range d.URLs {
 		if _, err := d.binds.state(secret); err != nil {
-			return err // without a URL, because another server may have rejected the password
+			return err // omit the URL, because another server may have rejected the password
 		}
 		i := (first + tried) % len(d.URLs)
 		var conn *ldap.Conn

@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/extauth"
 )
 
-// otherNamesMax bounds the further login names that sessions and links store with a user.
+// otherNamesMax bounds the alternative login names that sessions and links store with a user.
 const otherNamesMax = 64
 
 // comparison is a part of a filter or DN, such as mail=${username}@example.com.
@@ -35,7 +35,8 @@ func (c comparison) loginName(value string) string {
 	return value[start:end]
 }
 
-// attributes lists what is read of a user's entry. A server ignores the names that it lacks.
+// attributes lists the attributes to read from a user's entry. A server ignores the ones that it
+// lacks.
 func (d *directory) attributes() []string {
 	all := []string{"entryUUID", "objectGUID", "objectSid", "primaryGroupID", "userAccountControl", "accountExpires"}
 	for _, c := range d.names {
@@ -53,7 +54,7 @@ func (d *directory) userOf(entry *ldap.Entry) extauth.User {
 	// With several comparisons, the short name may find another entry as well.
 	if short := d.names[0].loginName(u.Name); short != u.Name && len(d.names) == 1 {
 		u.Short = short
-	} else if d.domain != "" { // the principal name is what such a user binds with, also at RabbitMQ
+	} else if d.domain != "" { // such a user binds with the principal name, as in RabbitMQ
 		u.Short = d.names[1].loginName(entry.GetEqualFoldAttributeValue(d.names[1].attribute))
 	}
 	for _, c := range d.names {
@@ -67,7 +68,8 @@ func (d *directory) userOf(entry *ldap.Entry) extauth.User {
 }
 
 // nameOf returns the directory's spelling of a user's name, or "". It must not depend on what the
-// client has sent, or another spelling would evade a deny. Of several values, the DN's counts.
+// client has sent, or another spelling would evade a deny. If the attribute has several values, the
+// one in the DN is used.
 func (d *directory) nameOf(entry *ldap.Entry) string {
 	if values := entry.GetEqualFoldAttributeValues(d.names[0].attribute); len(values) == 1 {
 		return values[0]

@@ -25,7 +25,6 @@ func (p Pair) Save(stem string) error {
 	return os.WriteFile(stem+".pem", p.Cert, 0o644)
 }
 
-// Authority signs certificates.
 type Authority struct{ own *tls.Certificate }
 
 // NewAuthority returns the certificate and key of a new authority.
@@ -84,7 +83,7 @@ func issue(signer *tls.Certificate, c *x509.Certificate) (Pair, error) {
 	if signer == nil {
 		signer = &tls.Certificate{Leaf: c, PrivateKey: key}
 	}
-	c.NotBefore, c.BasicConstraintsValid = time.Now().Add(-day), true // for clocks that are behind
+	c.NotBefore, c.BasicConstraintsValid = time.Now().Add(-day), true // backdated, for clocks that are behind
 	cert, err := x509.CreateCertificate(rand.Reader, c, signer.Leaf, key.Public(), signer.PrivateKey)
 	if err != nil {
 		return Pair{}, err

@@ -32,11 +32,12 @@ type series struct {
 	isDelta                        bool
 }
 
-// lists returns the revocation lists of a file, and fails if any part of it could be another one.
+// lists returns the revocation lists in a file. It fails if an unparsed part of the file could be
+// another list.
 func (f File) lists(text []byte) (all []*x509.RevocationList, _ error) {
 	blocks, outside, err := Decode(text)
 	if err == errNotPEM {
-		blocks = []*pem.Block{{Type: crlType, Bytes: text}} // the parser names the fault
+		blocks = []*pem.Block{{Type: crlType, Bytes: text}} // the parser will report what is wrong
 	} else if err != nil {
 		return nil, f.errorf("%w", err)
 	}
@@ -44,7 +45,7 @@ func (f File) lists(text []byte) (all []*x509.RevocationList, _ error) {
 		return nil, f.errorf("has data outside its PEM blocks, such as a list in another format or a failed download")
 	}
 	for _, block := range blocks {
-		if block.Type == "CERTIFICATE" { // one file can serve as the CAs and their lists
+		if block.Type == "CERTIFICATE" { // one file can hold both the CAs and their lists
 			continue
 		}
 		list, err := x509.ParseRevocationList(block.Bytes)
@@ -66,7 +67,7 @@ func hasSigned(ca *x509.Certificate, list *x509.RevocationList) bool {
 	return ca.CheckSignature(list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) == nil
 }
 
-// verifyList returns nil if none of the authorities has signed the list.
+// verifyList returns the verified list, or nil if none of the CAs has signed it.
 func verifyList(list *x509.RevocationList, authorities []*x509.Certificate) *crl {
 	signers := slices.DeleteFunc(slices.Clone(authorities), func(ca *x509.Certificate) bool { return !hasSigned(ca, list) })
 	if len(signers) == 0 {
@@ -82,8 +83,8 @@ func verifyList(list *x509.RevocationList, authorities []*x509.Certificate) *crl
 	return &crl{list, signers, s}
 }
 
-// isNewerThan orders lists by number and then by date, because some CAs do not count their lists.
-// Within one second, the longer list is the newer. other may be nil.
+// isNewerThan orders lists by number and then by date, because some CAs do not number their lists.
+// Within the same second, the longer list counts as newer. other may be nil.
 func (l *crl) isNewerThan(other *crl) bool {
 	if other == nil {
 		return true

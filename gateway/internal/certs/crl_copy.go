@@ -12,7 +12,7 @@ import (
 
 // listCopy is the file in which a node keeps the newest revocation lists that it has seen.
 type listCopy struct {
-	path            string // empty: there is no copy
+	path            string // empty if no copy is kept
 	saved, reported *revocations
 }
 
@@ -37,7 +37,7 @@ func (c *listCopy) update(r *revocations, log *slog.Logger) {
 	switch err := c.write(r); {
 	case err == nil:
 		c.saved = r
-	case errors.Is(err, fs.ErrNotExist): // a new node has yet to create its directory
+	case errors.Is(err, fs.ErrNotExist): // a new node has not created its directory yet
 	case r != c.reported:
 		c.reported = r
 		log.Error("cannot save a copy of the revocation lists, so a restart would accept older ones", "error", err)

@@ -15,16 +15,18 @@ var (
 	errBinary  = errors.New("has binary data outside its PEM blocks; convert each part to PEM before you concatenate them")
 )
 
-// toASCII undoes what editors and shells do to PEM. Each part of a concatenated file can have its
-// own encoding and byte order mark. PEM is ASCII, so UTF-16 only adds zero bytes.
+// toASCII undoes the encoding changes that editors and shells make to PEM files. Each part of a
+// concatenated file can have its own encoding and byte order mark. PEM is ASCII, so UTF-16 only
+// adds zero bytes.
 var toASCII = strings.NewReplacer(
 	"\x00", "", "\uFEFF", "", "\xff\xfe", "", "\xfe\xff", "", "\x1a", "", "\u200B", "", "\u00A0", " ", "\r", "\n")
 
-// nameInDER begins the type of an X.500 attribute, which certificates and CRLs have in their names.
+// nameInDER is the DER prefix of an X.500 attribute type, which occurs in the names of certificates
+// and CRLs.
 const nameInDER = "\x06\x03\x55\x04"
 
 // Decode returns all blocks of a PEM or DER file, and the lines outside them. Unlike pem.Decode, it
-// fails instead of skipping a block. The error's text continues the name of the file.
+// fails instead of skipping a block. The error's text is meant to follow the file's name.
 func Decode(raw []byte) (blocks []*pem.Block, outside []string, _ error) {
 	if blocks := decodeDER(raw); blocks != nil {
 		return blocks, nil, nil
@@ -36,7 +38,7 @@ func Decode(raw []byte) (blocks []*pem.Block, outside []string, _ error) {
 	if strings.Contains(text, nameInDER) {
 		return nil, nil, errBinary
 	}
-	text = strings.ReplaceAll(text, "----------BEGIN ", "-----\n-----BEGIN ") // a part lacked its last newline
+	text = strings.ReplaceAll(text, "----------BEGIN ", "-----\n-----BEGIN ") // a concatenated part lacked its final newline
 	var open []byte
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
@@ -64,7 +66,8 @@ func Decode(raw []byte) (blocks []*pem.Block, outside []string, _ error) {
 	return blocks, outside, nil
 }
 
-// decodeDER returns the certificates, lists and keys of a file that has nothing else, or nil.
+// decodeDER returns the certificates, lists and keys of a DER file. It returns nil if the file has
+// anything else.
 func decodeDER(raw []byte) (blocks []*pem.Block) {
 	for raw = bytes.TrimLeft(raw, "\r\n"); len(raw) > 0; raw = bytes.TrimLeft(raw, "\r\n") {
 		var value asn1.RawValue

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// nameOf returns the part of a certificate that a value of tls.name_from selects. Of several
-// alternative names it returns the first, as RabbitMQ does by default.
+// nameOf returns the part of a certificate that a value of tls.name_from selects. If there are
+// several alternative names, it returns the first, as RabbitMQ does by default.
 func nameOf(c *x509.Certificate, from string) string {
 	switch {
 	case from == "common_name":
@@ -27,8 +27,8 @@ func nameOf(c *x509.Certificate, from string) string {
 	return ""
 }
 
-// subjectOf writes the subject as RFC 4514 does. Subject.String sorts the attributes and keeps
-// only the last common name, so two different subjects could come out the same.
+// subjectOf formats the subject according to RFC 4514. Subject.String sorts the attributes and
+// keeps only the last common name, so it could format two different subjects identically.
 func subjectOf(c *x509.Certificate) string {
 	var names pkix.RDNSequence
 	if _, err := asn1.Unmarshal(c.RawSubject, &names); err != nil {
@@ -78,9 +78,9 @@ var (
 	escaped   = regexp.MustCompile(`(?s)\\(.)`)
 )
 
-// Spellings returns the names that the user of a certificate may have, the given one first. A
-// subject may also have the keywords of RabbitMQ or OpenSSL, or numbers, as earlier releases wrote
-// it.
+// Spellings returns the names that a certificate's user may have, starting with the given one. A
+// subject may also use RabbitMQ's or OpenSSL's keywords, or the numeric form that earlier releases
+// wrote.
 func Spellings(name string) []string {
 	numbers := attribute.ReplaceAllStringFunc(name, func(a string) string {
 		if keyword, value, found := strings.Cut(a, "="); found && keywords[keyword] != nil {
@@ -113,7 +113,7 @@ func reverseSets(subject string) string {
 	return set.ReplaceAllStringFunc(subject, func(s string) string {
 		attributes := attribute.FindAllString(s, -1)
 		if slices.ContainsFunc(attributes, func(a string) bool { return !strings.Contains(a, "=") }) || strings.Join(attributes, "+") != s {
-			return s // the name is no subject, but a common name or an address with a plus
+			return s // the name is not a subject, but a common name or an address with a plus sign
 		}
 		slices.Reverse(attributes)
 		return strings.Join(attributes, "+")

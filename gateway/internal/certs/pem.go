@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
 
-// fileMax is several times the size of a bundle of all public authorities.
+// fileMax limits a file's size. It is several times the size of a bundle of all public CAs.
 const fileMax = 2 << 20
 
 // File is a PEM file and the setting that names it.
@@ -71,8 +71,8 @@ func (f File) checkDates(c *x509.Certificate, now time.Time) error {
 	return nil
 }
 
-// firstExpiry returns when the first of the certificates ends that have not ended yet, or zero.
-// Bundles keep expired certificates beside their successors.
+// firstExpiry returns the earliest expiry among the certificates that are still valid, or the zero
+// time. Expired ones are ignored, because bundles keep them next to their successors.
 func firstExpiry(all []*x509.Certificate, now time.Time) (first time.Time) {
 	for _, c := range all {
 		if !now.After(c.NotAfter) && (first.IsZero() || c.NotAfter.Before(first)) {
@@ -93,7 +93,7 @@ func ReadPair(cert, key File) (*tls.Certificate, error) {
 	return pair, err
 }
 
-// parsePair returns a valid certificate with its chain and key, and when the chain ends.
+// parsePair returns a valid certificate with its chain and key, and the chain's expiry.
 func parsePair(cert, key File, certText, keyText []byte, now time.Time) (*tls.Certificate, time.Time, error) {
 	chain, err := cert.certificates(certText)
 	if err != nil {
@@ -117,7 +117,7 @@ func parsePair(cert, key File, certText, keyText []byte, now time.Time) (*tls.Ce
 	return &pair, firstExpiry(chain, now), cert.checkDates(chain[0], now)
 }
 
-// parseAuthorities returns a bundle's certificates, and when the first of them ends.
+// parseAuthorities returns a bundle's certificates, and their earliest expiry.
 func parseAuthorities(f File, text []byte, now time.Time) (*x509.CertPool, time.Time, error) {
 	all, err := f.certificates(text)
 	if err != nil {

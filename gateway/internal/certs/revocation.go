@@ -9,18 +9,19 @@ import (
 	"time"
 )
 
-// revocations are the certificate revocation lists (RFC 5280) in use. Only unlisted changes.
+// revocations holds the certificate revocation lists (RFC 5280) in use. Only the field unlisted is
+// mutable.
 type revocations struct {
 	issuers  map[string]bool                  // the names of the CAs that have a verified list
-	unlisted atomic.Pointer[x509.Certificate] // a client's certificate from any other CA
-	// unverified has the lists whose CA has left the file. A new CA of the same name may reuse
-	// serials, so such a list counts only for a client whose own CA has signed it.
+	unlisted atomic.Pointer[x509.Certificate] // a client certificate that was issued by a CA without a list
+	// unverified holds the lists whose CA was removed from the CA file. A new CA of the same name may
+	// reuse serial numbers, so such a list applies only to a client whose own CA has signed it.
 	unverified map[issuedSerial][]*x509.RevocationList
 
 	serials    map[issuedSerial]bool
-	lists      []*x509.RevocationList // the newest of each series
-	nextUpdate time.Time              // the earliest of the newest lists, or zero
-	setback    error                  // says which list is in use although the file lacks it
+	lists      []*x509.RevocationList // the newest list of each series
+	nextUpdate time.Time              // the earliest next update among those lists, or zero
+	setback    error                  // names a list that is still in use although the file no longer has it
 }
 
 type issuedSerial struct{ issuer, serial string }
@@ -42,7 +43,8 @@ func parseRevocations(files Files, text, authorityText []byte, earlier []*x509.R
 		if l == nil {
 			return nil, f.errorf("holds a CRL from %q that is not signed by any CA in %s; add that CA", list.Issuer, files.Authorities.Setting)
 		}
-		// An older list counts too, because a CA that has lost its counter still revokes.
+		// An older list applies too, because a CA that has lost its counter can still revoke
+		// certificates.
 		r.revoke(l)
 		if l.isNewerThan(newest[l.series]) {
 			newest[l.series] = l
@@ -86,8 +88,8 @@ func (r *revocations) revoke(l *crl) {
 	}
 }
 
-// keepWithoutCA keeps an earlier list whose CA has left the file, because clients can still send an
-// intermediate CA themselves.
+// keepWithoutCA keeps an earlier list whose CA was removed from the CA file, because clients can
+// still send an intermediate CA themselves.
 func (r *revocations) keepWithoutCA(list *x509.RevocationList) {
 	r.lists = append(r.lists, list)
 	for _, entry := range list.RevokedCertificateEntries {
@@ -167,7 +169,7 @@ func (s *Server) CloseRevoked() {
 		c := key.(*Conn)
 		if err := set.revoked.check(c.chains); err != nil {
 			s.Source.log.Warn("a client was disconnected: "+err.Error(), "from", c.RemoteAddr().String())
-			go c.Close() // it may wait for a client that does not read
+			go c.Close() // Close may block on a client that does not read
 		}
 	}
 }

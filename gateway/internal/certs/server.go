@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	// closeTimeout is short because callers expect Close not to block. It only passes when the
-	// socket is full.
+	// closeTimeout is short because callers expect Close not to block. It expires only when the
+	// socket's buffer is full.
 	closeTimeout = 100 * time.Millisecond
-	// lingerTimeout is how long a refused client may take to read the alert that says why.
+	// lingerTimeout is how long a rejected client has to read the TLS alert.
 	lingerTimeout = time.Second
 )
 
 // ErrLeft means that a client disconnected before its handshake was complete, as a port probe does.
 var ErrLeft = errors.New("the client disconnected during the handshake")
 
-// Server makes TLS handshakes with the current content of a Source.
+// Server performs TLS handshakes with the current certificates of a Source.
 type Server struct {
 	Source     *Source
 	ClientAuth tls.ClientAuthType
@@ -33,14 +33,14 @@ type Server struct {
 
 	mu     sync.Mutex
 	set    *Set
-	config *tls.Config // of set
+	config *tls.Config // the configuration for the field set
 
-	watched sync.Map // of *Conn: the open connections whose certificates can be revoked
-	swept   *Set     // at the last CloseRevoked
+	watched sync.Map // the open connections (*Conn) whose certificates can be revoked
+	swept   *Set     // the Set at the last call of CloseRevoked
 }
 
-// Config returns the configuration for a new connection. Each Set has its own, with its own
-// session ticket keys, so that no session outlives the authority that admitted it.
+// Config returns the configuration for a new connection. Each Set has its own, with its own session
+// ticket keys, so that no session outlives the CA that admitted it.
 func (s *Server) Config() *tls.Config {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,7 +54,7 @@ func (s *Server) Config() *tls.Config {
 	return s.config
 }
 
-// Accept makes the handshake on a new connection. If that fails, it closes the connection.
+// Accept performs the handshake on a new connection. If that fails, it closes the connection.
 func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Conn, error) {
 	c := &Conn{Conn: tls.Server(raw, s.Config()), server: s}
 	raw.SetDeadline(time.Now().Add(s.Timeout)) // the handshake fails too
@@ -62,7 +62,7 @@ func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Conn, error) {
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			linger(raw)
 		}
-		raw.Close() // it is gone either way
+		raw.Close() // the connection is closed either way
 		return nil, s.explain(err)
 	}
 	raw.SetDeadline(time.Time{}) // the first read fails too
@@ -71,7 +71,7 @@ func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Conn, error) {
 	if len(state.VerifiedChains) > 0 {
 		c.name = nameOf(state.VerifiedChains[0][0], s.NameFrom)
 		if err := s.watch(c, state.VerifiedChains); err != nil {
-			c.Close() // it is gone either way
+			c.Close() // the connection is closed either way
 			return nil, err
 		}
 	}
@@ -82,7 +82,7 @@ func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Conn, error) {
 // and the client could lose the alert.
 func linger(raw net.Conn) {
 	if closeWrite(raw) == nil && raw.SetReadDeadline(time.Now().Add(lingerTimeout)) == nil {
-		io.CopyN(io.Discard, raw, 64<<10) // it is closed next
+		io.CopyN(io.Discard, raw, 64<<10) // the connection is closed next, so errors do not matter
 	}
 }
 
@@ -129,7 +129,8 @@ func (c *Conn) IsEncrypted() bool { return true }
 // ServerName returns the host name that the client asked for (SNI), or "".
 func (c *Conn) ServerName() string { return c.serverName }
 
-// CloseWrite ends the TLS stream and the socket's, since some clients notice only the latter.
+// CloseWrite closes the write side of both the TLS stream and the socket, because some clients
+// notice only the socket's.
 func (c *Conn) CloseWrite() error {
 	if err := c.Conn.CloseWrite(); err != nil {
 		return err
@@ -137,10 +138,11 @@ func (c *Conn) CloseWrite() error {
 	return closeWrite(c.NetConn())
 }
 
-// Close closes the connection. The Close of package tls waits 5 s for a client that reads nothing.
+// Close closes the connection with a short timeout. Package tls would wait 5 s for a client that
+// reads nothing.
 func (c *Conn) Close() error {
 	c.server.watched.Delete(c)
-	cut := time.AfterFunc(closeTimeout, func() { c.NetConn().Close() }) // it is gone either way
+	cut := time.AfterFunc(closeTimeout, func() { c.NetConn().Close() }) // the connection is closed either way
 	defer cut.Stop()
 	return c.Conn.Close()
 }

@@ -11,19 +11,19 @@ import (
 	"time"
 )
 
-// Files are the files of one side of a connection. Only Cert and Key must have a path.
+// Files names the TLS files for one side of a connection. Only Cert and Key are required.
 type Files struct{ Cert, Key, Authorities, Revocations File }
 
-// Set is the content of Files at one time. It is immutable.
+// Set is an immutable snapshot of the content of Files.
 type Set struct {
 	Certificate *tls.Certificate
-	Authorities *x509.CertPool       // nil without that file
-	Expiries    map[string]time.Time // by the setting that names the file
+	Authorities *x509.CertPool       // nil if there is no CA file
+	Expiries    map[string]time.Time // keyed by the setting that names the file
 
-	revoked       *revocations // nil without that file
+	revoked       *revocations // nil if there is no CA file
 	authorityText []byte
-	digest        [3][sha256.Size]byte // of the certificate, the key and the authorities
-	revokedDigest [2][sha256.Size]byte // of the lists, and of the authorities that verified them
+	digest        [3][sha256.Size]byte // digests of the certificate, the key and the CAs
+	revokedDigest [2][sha256.Size]byte // digests of the lists, and of the CAs that verified them
 }
 
 // Source holds the latest valid content of Files.
@@ -33,15 +33,15 @@ type Source struct {
 	current  atomic.Pointer[Set]
 	unusable atomic.Pointer[error] // why the revocation file is not in use; nil if it is
 
-	// These belong to the goroutine that calls Refresh.
-	failure  string    // of the previous Refresh
-	reported bool      // failure is in the log
-	warned   time.Time // of an expiry
+	// These fields belong to the goroutine that calls Refresh.
+	failure  string    // the error of the previous Refresh
+	reported bool      // the error has been logged
+	warned   time.Time // when an expiry warning was last logged
 	copy     listCopy
 }
 
 const (
-	// warnBefore is how long before a certificate expires the log begins to warn, once a day.
+	// warnBefore is how long before a certificate's expiry the daily warnings begin.
 	warnBefore = 14 * day
 	day        = 24 * time.Hour
 )
@@ -51,8 +51,8 @@ func Open(files Files, log *slog.Logger, now time.Time) (*Source, error) {
 	return OpenKeeping(files, "", log, now)
 }
 
-// OpenKeeping is Open for a source that copies its revocation lists to a file, so that a restart
-// forgets none of them.
+// OpenKeeping is like Open, but the source copies its revocation lists to a file, so that they
+// survive a restart.
 func OpenKeeping(files Files, copyPath string, log *slog.Logger, now time.Time) (*Source, error) {
 	s := &Source{files: files, log: log}
 	if copyPath != "" && files.Revocations.Path != "" {
@@ -65,11 +65,11 @@ func OpenKeeping(files Files, copyPath string, log *slog.Logger, now time.Time) 
 	return s, nil
 }
 
-// Current returns what new connections use.
+// Current returns the Set that new connections use.
 func (s *Source) Current() *Set { return s.current.Load() }
 
-// Refresh takes the files' content if it has changed and is valid, and warns of an expiry. One
-// goroutine at a time may call it.
+// Refresh reloads the files if they have changed and are valid, and warns about an approaching
+// expiry. It must not be called concurrently.
 func (s *Source) Refresh(now time.Time) {
 	changed, ofCertificates, ofLists := s.load(now)
 	if ofLists == nil {
@@ -79,7 +79,8 @@ func (s *Source) Refresh(now time.Time) {
 	case err == nil:
 		s.failure = ""
 	case err.Error() != s.failure:
-		// Certificate and key are seldom replaced at the same instant, so a failure must last.
+		// The certificate and the key are rarely replaced at the same instant, so report only an error
+		// that persists.
 		s.failure, s.reported = err.Error(), false
 	case !s.reported:
 		s.reported = true
@@ -121,7 +122,7 @@ func (s *Source) load(now time.Time) (changed bool, ofCertificates, ofLists erro
 }
 
 // loadCertificates returns old unless the files are changed and valid. It compares content and not
-// modification times, which copies and swapped links may keep.
+// modification times, because a copy or a swapped symbolic link may keep the time.
 func (f Files) loadCertificates(old *Set, now time.Time) (_ *Set, err error) {
 	set := *old
 	var texts [3][]byte
@@ -146,7 +147,7 @@ func (f Files) loadCertificates(old *Set, now time.Time) (_ *Set, err error) {
 	return &set, nil
 }
 
-// loadRevocations is loadCertificates for the revocation lists.
+// loadRevocations is like loadCertificates, for the revocation lists.
 func (f Files) loadRevocations(old *Set) (*Set, error) {
 	text, err := f.Revocations.read()
 	set := *old

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Trust is a client's TLS configuration whose CAs follow a file. If the file becomes unusable, the
-// previous CAs stay in use. Its methods may be called from any goroutine.
+// Trust is a client's TLS configuration whose CAs are reloaded from a file. If the file becomes
+// unusable, the previous CAs stay in use. Its methods may be called from any goroutine.
 type Trust struct {
 	file File
 

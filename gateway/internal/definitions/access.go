@@ -16,13 +16,13 @@ func UserDefinition(b *api.Broker, u access.User) object {
 	}
 }
 
-// User is a user as a body describes it.
+// User is a user as a request body or a definitions file describes it.
 type User struct {
 	Name     string
 	Tags     []string
 	Password auth.Password
-	// keepsSCRAM is set for a user of a definitions file who has no hash. RabbitMQ's list of users has
-	// no other way to show one whose password Kafka has set.
+	// keepsSCRAM is set for a user of a definitions file who has no hash. RabbitMQ's format has no
+	// other way to show a user whose password was set through Kafka.
 	keepsSCRAM bool
 }
 
@@ -42,7 +42,7 @@ func ReadUser(name string, f *api.Fields) (u User, err error) {
 	return u, err
 }
 
-// SetUser stores a user. As in RabbitMQ, a user that comes without a password loses its own.
+// SetUser stores a user. As in RabbitMQ, omitting the password removes the user's existing one.
 func SetUser(c *api.Call, given User, mustBeNew bool) (created bool, err error) {
 	return c.Table.SetUser(c.Ctx, c.By(), given.Name, func(u *access.User, exists bool) error {
 		if exists && mustBeNew {
@@ -97,7 +97,7 @@ func ReadVhost(c *api.Call, name string, f *api.Fields) (access.Vhost, error) {
 	return v, cmp.Or(f.Err, metadata.Err)
 }
 
-// SetVhost first finishes the deletion of an earlier vhost of the same name.
+// SetVhost stores a vhost. It first finishes the deletion of any earlier vhost of the same name.
 func SetVhost(c *api.Call, v access.Vhost) (created bool, err error) {
 	if err := finishDeletion(c.Ctx, c.Broker, v.Name); err != nil {
 		return false, err
@@ -130,10 +130,11 @@ func ReadTopicPermission(user, vhost string, f *api.Fields) (access.TopicPermiss
 	return p, f.Err
 }
 
-// aclsPerChange keeps a change of the access table within one transaction.
+// aclsPerChange limits the ACLs per change, so that a change of the access table fits in one
+// transaction.
 const aclsPerChange = 1000
 
-// AddACLs stores the denies first, so that an import which stops halfway allows nothing too much.
+// AddACLs stores ACLs, denies first, so that an import that stops halfway never allows too much.
 func AddACLs(c *api.Call, acls []access.ACL) error {
 	denies := slices.DeleteFunc(slices.Clone(acls), func(a access.ACL) bool { return !a.Deny })
 	allows := slices.DeleteFunc(slices.Clone(acls), func(a access.ACL) bool { return a.Deny })

@@ -17,13 +17,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A vhost is deleted in three steps. The table marks it, which ends its connections. Its contents
-// are removed, in transactions that have the mark as their condition, so that a slow node cannot
-// harm a new vhost of the same name. A little later the contents are removed once more, with all
-// that the closing connections still wrote, and then the mark (docs/internals/access.md).
+// A vhost is deleted in three steps (docs/internals/access.md). First it is marked in the access
+// table, which closes its connections. Then its contents are removed, in transactions that are
+// conditional on the mark, so that a slow node cannot harm a new vhost of the same name. A little
+// later, anything that the closing connections wrote is removed, and then the mark.
 
 const (
-	// DeletionGrace is how long the connections of a deleted vhost may take to end.
+	// DeletionGrace is how long the connections of a deleted vhost may take to close.
 	DeletionGrace = 10 * time.Second
 	sweepStep     = time.Second
 )
@@ -67,9 +67,10 @@ func emptyVhost(ctx context.Context, b *api.Broker, name string) error {
 	}
 }
 
-// removeContents empties the views that Broker.UnservedVhosts asks, and ends the transactions.
+// removeContents empties the views that Broker.UnservedVhosts checks, and ends the vhost's
+// transactions.
 func removeContents(ctx context.Context, b *api.Broker, name string, marked logstore.Condition) error {
-	// The sessions are first, because a will could create a topic.
+	// Delete the sessions first, because a will could create a topic.
 	if err := b.Sessions.DeleteNamespace(ctx, name, marked); err != nil {
 		return err
 	}
@@ -80,7 +81,7 @@ func removeContents(ctx context.Context, b *api.Broker, name string, marked logs
 	if err != nil {
 		return err
 	}
-	for _, queues := range []bool{true, false} { // a queue that is cut over protects its topics
+	for _, queues := range []bool{true, false} { // queues go first, because a queue that is cut over protects its topics
 		err = api.InParallel(topics, func(t *topic.Topic) error {
 			if t.Internal || t.IsQueue() != queues {
 				return nil
@@ -123,8 +124,8 @@ func finishDeletion(ctx context.Context, b *api.Broker, name string) error {
 	return b.Table.ForgetVhost(ctx, name)
 }
 
-// dropLeftDelayed removes the delayed messages that earlier releases have left of a deleted vhost.
-// An unserved vhost still has its topics or exchanges, and keeps its messages.
+// dropLeftDelayed removes the delayed messages that earlier releases left behind when they deleted
+// a vhost. An unserved vhost still has its topics or exchanges, and keeps its messages.
 func dropLeftDelayed(ctx context.Context, b *api.Broker, name string) error {
 	absent, ok := b.Table.WhileAbsent(name)
 	if !ok || slices.Contains(b.Router.Namespaces(), name) {
@@ -134,16 +135,16 @@ func dropLeftDelayed(ctx context.Context, b *api.Broker, name string) error {
 	if err == nil && len(topics) == 0 {
 		err = delay.DeleteNamespace(ctx, b.Topics, name, absent)
 	}
-	// A conflict means that another call has created the vhost. The store reports damage, which must
-	// not stop all new vhosts.
+	// A conflict means that another call has created the vhost. Corruption is reported by the store,
+	// and must not prevent creating vhosts.
 	if errors.Is(err, logstore.ErrConflict) || errtype.Is[*logstore.CorruptError](err) {
 		return nil
 	}
 	return err
 }
 
-// NewVhostSweeper returns a round that finishes the deletion of vhosts, also after a crash. The
-// round returns when it is due again. One goroutine calls it.
+// NewVhostSweeper returns a periodic task that finishes the deletion of vhosts, even after a crash.
+// The task returns the delay before its next run, and must not run concurrently.
 func NewVhostSweeper(b *api.Broker) func(context.Context) (time.Duration, error) {
 	var seen map[string]time.Time
 	return func(ctx context.Context) (_ time.Duration, err error) {

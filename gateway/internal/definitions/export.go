@@ -12,10 +12,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// reservedPrefix begins the names that only a broker may give to queues and exchanges.
+// reservedPrefix is the prefix of the queue and exchange names that only a broker may use.
 const reservedPrefix = "amq."
 
-// Export answers with the definitions of all vhosts, or with the topology and policies of one.
+// Export returns the definitions of all vhosts, or the topology and policies of one.
 func Export(c *api.Call) (any, error) {
 	sections := map[string][]object{"parameters": {}, "policies": {}, "queues": {}, "exchanges": {}, "bindings": {}}
 	if c.Vhost == "" {
@@ -48,9 +48,9 @@ func Export(c *api.Call) (any, error) {
 	return o, nil
 }
 
-// exportAccess fills RabbitMQ's lists. It leaves out the users of the settings, whose passwords the
-// table does not have, and the grants of principals that are not users, which RabbitMQ would
-// refuse.
+// exportAccess fills RabbitMQ's lists of users and permissions. It omits the users of the settings
+// file, whose passwords are not in the table. It also omits the grants of principals that are not
+// users, which RabbitMQ would reject.
 func exportAccess(c *api.Call, sections map[string][]object) {
 	for _, name := range []string{"users", "vhosts", "permissions", "topic_permissions", "global_parameters"} {
 		sections[name] = []object{}

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// FileMax bounds the bytes of a definitions file.
+	// FileMax is the maximum size of a definitions file.
 	FileMax     = 32 << 20
 	warningsMax = 200
 )
@@ -40,28 +40,28 @@ type step struct {
 // named is a queue or exchange in its vhost.
 type named struct{ vhost, name string }
 
-// importing is a definitions file that is checked before any of it is applied.
+// importing holds the state of an import. The whole file is checked before any of it is applied.
 type importing struct {
 	*api.Call
 	warnings []string
 	omitted  int // warnings beyond warningsMax
 
-	leaves        func(error) bool // nil: an entry that cannot be taken fails the file
+	leaves        func(error) bool // reports whether an error only skips its entry; if nil, every error fails the file
 	left          []importapi.Left
 	leftExchanges map[named]bool
 
 	screen  Screen
 	created map[string]int // the objects that do not exist yet, by section
 
-	// These hold what the file defines.
+	// These fields hold the objects that the file defines.
 	users     map[string]bool
 	vhosts    map[string]access.Vhost
 	exchanges map[named]exchange.Declaration
-	queues    map[named]bool // false: it is passed over, and so are its bindings
-	paired    map[named]bool // topics
+	queues    map[named]bool // false for a queue that is skipped, together with its bindings
+	paired    map[named]bool // the topics of the file's pairings
 	links     []policy.Parameter
 
-	// These are by vhost.
+	// These fields are keyed by vhost.
 	inFile               map[string][]policy.Policy
 	previews             map[string]*policy.Set
 	newQueues, queuesMax map[string]int64
@@ -70,17 +70,17 @@ type importing struct {
 	policyNames map[policyKind]map[string]bool
 	bindings    map[named]map[string]bool // by source
 
-	hasDeliveryLimit bool // a policy or a quorum queue names one
-	defaultLimits    int  // the quorum queues for which nothing names one
+	hasDeliveryLimit bool // a policy or a quorum queue sets a delivery limit
+	defaultLimits    int  // number of quorum queues that get the default delivery limit
 }
 
-// section is a list of a definitions file.
+// section is one of the lists in a definitions file.
 type section struct {
 	name string
-	// read checks an entry, and returns what applies it. That is nil if the entry is passed over.
+	// read checks an entry, and returns the step that applies it, or nil if the entry is skipped.
 	read     func(im *importing, f *api.Fields) (apply func() error, err error)
-	inVhost  bool // the section is also read by the import into one vhost
-	parallel bool // its entries may be applied at the same time
+	inVhost  bool // the section also applies to an import into one vhost
+	parallel bool // the section's entries may be applied concurrently
 	// finish, if set, is called when the section's entries have been applied.
 	finish func(im *importing) error
 }
@@ -106,7 +106,8 @@ var sections = []section{
 	{name: "bindings", read: (*importing).readBinding, inVhost: true, parallel: true, finish: (*importing).startLinks},
 }
 
-// preamble are the keys with which RabbitMQ describes a file, or the vhost that it came from.
+// preamble lists the keys with which RabbitMQ describes a file, or the vhost that the file came
+// from.
 var preamble = []string{
 	"rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format",
 	"original_cluster_name", "original_vhost_name", "explanation", "description", "metadata", "limits",
@@ -127,7 +128,7 @@ func Import(c *api.Call) (any, error) {
 		return nil, api.BadRequest("the parameter 'links' must be 'paused' or omitted")
 	}
 	loaded, err := load(c, file, c.Parameters.IsDryRun(), leaves)
-	if errors.Is(err, ErrUnfinished) { // whatever the cause, the file itself is not wrong
+	if errors.Is(err, ErrUnfinished) { // whatever the cause, the file itself is valid
 		return nil, httpcall.Refuse(http.StatusServiceUnavailable, "%v", err)
 	}
 	if err != nil || loaded.Warnings == nil && loaded.Left == nil && loaded.Counts == nil {
@@ -136,11 +137,10 @@ func Import(c *api.Call) (any, error) {
 	return loaded, nil
 }
 
-// ErrUnfinished means that a definitions file could not be applied to its end, through no fault of
-// its own.
+// ErrUnfinished means that a valid definitions file could not be applied completely.
 var ErrUnfinished = errors.New("the import was not finished, and can be repeated")
 
-// Load imports a definitions file as the route does. The log names the author and has the warnings.
+// Load imports a definitions file, like the HTTP route. It logs the author and the warnings.
 func Load(ctx context.Context, b *api.Broker, author string, text []byte) error {
 	file, err := api.ParseFields(text)
 	if err != nil {
@@ -152,8 +152,8 @@ func Load(ctx context.Context, b *api.Broker, author string, text []byte) error 
 	return second(load(&api.Call{Broker: b, Ctx: ctx, Caller: httpcall.Caller{Identity: access.Identity{Name: author}}}, file, false, nil))
 }
 
-// load checks a file and then applies it, unless it is a dry run. It passes over the entries of the
-// topology whose errors leaves accepts; leaves may be nil.
+// load checks a file and then applies it, unless it is a dry run. It skips a topology entry if
+// leaves accepts its error. leaves may be nil.
 func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (none importapi.Loaded, err error) {
 	im := &importing{
 		leaves: leaves, leftExchanges: map[named]bool{},
@@ -191,7 +191,7 @@ func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (
 		return none, fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
 	c.Log.Infof("%q imported definitions", c.By())
-	// Most of RabbitMQ's tools do not show the answer.
+	// Log the warnings too, because most RabbitMQ tools do not show the response.
 	for _, w := range im.warnings {
 		c.Log.Warnf("definitions: %s", w)
 	}
@@ -201,7 +201,7 @@ func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (
 	return loaded, nil
 }
 
-// definitionsFile returns the body, or the part named file of a form.
+// definitionsFile returns the request's body or, for a form, the part named "file".
 func definitionsFile(c *api.Call) (*api.Fields, error) {
 	if kind, _, _ := mime.ParseMediaType(c.Request.Header.Get("Content-Type")); kind != "multipart/form-data" {
 		return c.Fields()
@@ -227,7 +227,7 @@ var errNoDefinitions = api.BadRequest("this is no definitions file: it has none 
 func (im *importing) check(file *api.Fields) (steps [][]step, err error) {
 	steps = make([][]step, len(sections))
 	found := false
-	if im.Vhost != "" { // the export of one vhost has its limits beside its lists
+	if im.Vhost != "" { // the export of one vhost has its limits at the top level
 		apply, err := im.withLimits(LimitsOfVhost(im.Vhost), file, nil, nil)
 		if err != nil {
 			return nil, api.BadRequest("limits: %v", err)

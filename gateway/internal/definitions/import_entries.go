@@ -23,7 +23,7 @@ const (
 	argDeduplication = "x-message-deduplication"
 )
 
-// second drops the first result of a call.
+// second discards the first result of a call.
 func second[T any](_ T, err error) error { return err }
 
 func (im *importing) readVhost(f *api.Fields) (func() error, error) {
@@ -69,7 +69,8 @@ func (im *importing) readTopicPermission(f *api.Fields) (func() error, error) {
 	return func() error { return second(im.Table.SetTopicPermission(im.Ctx, im.By(), p)) }, cmp.Or(err, p.Check())
 }
 
-// defaultToDurable gives an entry the default of RabbitMQ's files, which is not that of its routes.
+// defaultToDurable makes an entry durable by default, as in RabbitMQ's files. RabbitMQ's routes
+// have a different default.
 func defaultToDurable(f *api.Fields) { f.Values["durable"] = f.Flag("durable", true) }
 
 func (im *importing) readExchange(f *api.Fields) (func() error, error) {
@@ -83,7 +84,7 @@ func (im *importing) readExchange(f *api.Fields) (func() error, error) {
 	}
 	key := named{d.Namespace, d.Name}
 	if _, err := im.findExchangeIn(key); err == nil {
-		return nil, nil // it stays as it is
+		return nil, nil // the existing object is not changed
 	}
 	im.exchanges[key] = d
 	im.created["exchanges"]++
@@ -98,9 +99,8 @@ func (im *importing) findExchangeIn(key named) (exchange.Declaration, error) {
 	return im.Router.Exchange(key.vhost, key.name)
 }
 
-// normalizeQueue brings an entry into the form that a declaration has, and returns the queue's
-// type. The default type of its vhost is filled in here, so that the check sees the queue as it
-// will be.
+// normalizeQueue converts an entry to the form of a declaration, and returns the queue's type. It
+// fills in the vhost's default type, so that the check sees the queue as it will be created.
 func normalizeQueue(f *api.Fields, defaultType string) (kind string) {
 	arguments := f.Object("arguments")
 	if arguments == nil {
@@ -112,12 +112,12 @@ func normalizeQueue(f *api.Fields, defaultType string) (kind string) {
 			arguments[name] = text == "true"
 		}
 	}
-	// rabbitmqctl writes the type beside the arguments, in some releases as the name of a module.
+	// rabbitmqctl writes the type outside the arguments, in some releases as an Erlang module name.
 	kind = queueTypeOf(f.Text("type"))
 	if kind == "" && f.Flag("durable", false) && !f.Flag("auto_delete", false) {
 		kind = defaultType
 	}
-	if named := arguments[argQueueType]; named == nil || named == "undefined" { // RabbitMQ 3.13 may export the latter
+	if named := arguments[argQueueType]; named == nil || named == "undefined" { // RabbitMQ 3.13 may export "undefined"
 		delete(arguments, argQueueType)
 		if kind != "" {
 			arguments[argQueueType] = kind
@@ -128,8 +128,8 @@ func normalizeQueue(f *api.Fields, defaultType string) (kind string) {
 	return kind
 }
 
-// belongsToClient reports whether RabbitMQ has made a queue for a connection or an MQTT session.
-// Here nobody would ever read it.
+// belongsToClient reports whether RabbitMQ created a queue for a connection or an MQTT session.
+// Nothing would ever consume from it here.
 func belongsToClient(name string) bool {
 	return strings.HasPrefix(name, reservedPrefix) || strings.HasPrefix(name, "mqtt-subscription-")
 }
@@ -163,7 +163,7 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 		im.warn("the queue %.255q of vhost %.255q also drops a duplicate within x-cache-ttl after the first message has left, unlike the plugin", d.Name, d.Namespace)
 	}
 	if t, err := im.Topics.Find(d.Namespace, d.Name); isRepeated || err == nil && t.Implicit == topic.Explicit {
-		return nil, nil // it stays as it is
+		return nil, nil // the existing object is not changed
 	}
 	im.newQueues[d.Namespace]++
 	im.created["queues"]++

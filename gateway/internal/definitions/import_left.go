@@ -13,9 +13,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// leavers are the values of the parameter leave. Each says for which errors an entry is passed
-// over. A file that a person wrote may be wrong, and then changes nothing. A file that a running
-// broker has just exported is not wrong, so any error means that this broker differs.
+// leavers maps each value of the parameter "leave" to the errors for which an entry is skipped. A
+// hand-written file may be invalid, and must then change nothing. A file that a running broker has
+// just exported is valid, so any error means that this broker behaves differently.
 var leavers = map[string]func(error) bool{
 	"": nil,
 	"unserved": func(err error) bool {
@@ -24,8 +24,8 @@ var leavers = map[string]func(error) bool{
 	"any": func(error) bool { return true },
 }
 
-// leave passes over an entry that cannot be taken, and reports whether it did. It leaves no user,
-// vhost or permission, because the others could then allow too much.
+// leave skips an entry that cannot be imported, and reports whether it did. It never skips a user,
+// vhost or permission, because the remaining ones could then allow too much.
 func (im *importing) leave(section string, f *api.Fields, why error) bool {
 	unknown, _ := errors.AsType[*exchange.TypeError](why)
 	isOfPlugin := unknown != nil && strings.HasPrefix(string(unknown.Type), "x-") // RabbitMQ can import it

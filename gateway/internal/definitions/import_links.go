@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// readLink notes a parameter for startLinks. A link that cannot run does not fail the file, which
-// may be the one that each start imports.
+// readLink records a link parameter for startLinks. A link that cannot run does not fail the file,
+// because the file may be imported at every start.
 func (im *importing) readLink(p policy.Parameter) {
 	warn := func(text string) { im.warn("the %s %.255q of vhost %.255q %s", p.Component, p.Name, p.Vhost, text) }
 	warnings, err := links.Check(p)
@@ -26,8 +26,9 @@ func (im *importing) readLink(p policy.Parameter) {
 	im.links = append(im.links, p)
 }
 
-// startLinks comes last, because a link would declare a missing queue without the file's arguments.
-// A link that is stored as the file has it stays as it is, so no restart and no upgrade starts one.
+// startLinks runs last, because a link would declare a missing queue without the file's arguments.
+// A stored link that equals the file's is not touched, so neither a restart nor an upgrade starts
+// it.
 func (im *importing) startLinks() (err error) {
 	for _, p := range im.links {
 		if isStored, _ := links.IsStored(im.Broker, p); isStored {
@@ -45,7 +46,8 @@ func (im *importing) startLinks() (err error) {
 	return nil
 }
 
-// warnOfUpstreams names the policies that federate although the file has no upstream for them.
+// warnOfUpstreams warns about the policies that federate although the file has no upstream for
+// them.
 func (im *importing) warnOfUpstreams(vhost string) {
 	if slices.ContainsFunc(im.links, func(p policy.Parameter) bool { return p.Vhost == vhost && p.Component == links.Upstream }) {
 		return

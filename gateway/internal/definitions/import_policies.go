@@ -19,7 +19,8 @@ func (im *importing) readPolicy(f *api.Fields) (func() error, error) {
 	return im.readPolicyOf(false, im.vhostOf(f), f.Required("name"), f)
 }
 
-// readPolicyOf returns what stores a policy. applyPolicies applies all of them together.
+// readPolicyOf returns the reader for one kind of policy. applyPolicies applies all stored policies
+// together.
 func (im *importing) readPolicyOf(isOperator bool, vhost, name string, f *api.Fields) (func() error, error) {
 	p, err := ReadPolicy(isOperator, vhost, name, f)
 	if err == nil {
@@ -47,7 +48,7 @@ func (im *importing) readPolicyOf(isOperator bool, vhost, name string, f *api.Fi
 	return func() error { return second(im.Policies().Store(im.Ctx, p)) }, nil
 }
 
-// policyKind stands for the policies or the operator policies of a vhost.
+// policyKind identifies either the policies or the operator policies of a vhost.
 type policyKind struct {
 	vhost      string
 	isOperator bool
@@ -137,7 +138,7 @@ func (im *importing) setQueueLimits() error {
 	return nil
 }
 
-// withLimits adds the limits of an entry to what applies the entry, which may be nil.
+// withLimits extends an entry's step, which may be nil, so that it also sets the entry's limits.
 func (im *importing) withLimits(h policy.Holder, f *api.Fields, apply func() error, err error) (func() error, error) {
 	limits := limitsField(f)
 	if err = cmp.Or(err, f.Err); err != nil || len(limits) == 0 {
@@ -183,7 +184,7 @@ func (im *importing) checkQueueLimits() error {
 	return nil
 }
 
-// queueLimitError means that a vhost has no room for the new queues of a valid file.
+// queueLimitError means that the new queues of a valid file would exceed a vhost's limit.
 type queueLimitError struct{ error }
 
 func (e queueLimitError) Unwrap() error { return e.error }
@@ -197,7 +198,7 @@ func LacksRoom(err error) bool {
 func (im *importing) readGlobalParameter(f *api.Fields) (func() error, error) {
 	p, err := ReadParameter("", "", f.Required("name"), f)
 	switch p.Name {
-	case "internal_cluster_id", "imported_definition_hash": // they describe the cluster that wrote the file
+	case "internal_cluster_id", "imported_definition_hash": // these parameters describe the cluster that wrote the file
 		return nil, f.Err
 	case "mqtt_default_vhosts", "mqtt_port_to_vhost_mapping":
 		im.warn("the global parameter %s has NO effect: an MQTT client names its vhost in its login, as VHOST:USER", p.Name)
@@ -216,7 +217,7 @@ func (im *importing) noteQuorumQueue(d queue.Declaration) {
 	}
 }
 
-// previewOf returns the policies that the file has for a vhost. They are read before its queues.
+// previewOf returns the file's policies for a vhost. Policies are read before queues.
 func (im *importing) previewOf(vhost string) *policy.Set {
 	if im.previews[vhost] == nil {
 		im.previews[vhost] = policy.Preview(im.inFile[vhost])
@@ -224,7 +225,8 @@ func (im *importing) previewOf(vhost string) *policy.Set {
 	return im.previews[vhost]
 }
 
-// warnOfDeliveryLimits names the differences to the release of RabbitMQ that wrote the file.
+// warnOfDeliveryLimits warns about the differences in delivery limits from the RabbitMQ release
+// that wrote the file.
 func (im *importing) warnOfDeliveryLimits(file *api.Fields) {
 	release := cmp.Or(file.Text("rabbitmq_version"), file.Text("rabbit_version"))
 	var major, minor int

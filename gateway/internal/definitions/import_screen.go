@@ -39,10 +39,10 @@ var endlessAge = regexp.MustCompile(`^[1-9]\d{8,}[YMD]$|^[1-9]\d{12,}[hms]$`)
 // are, so that they still fail the file. A Screen must see vhosts and users before other sections.
 type Screen struct {
 	Warn func(format string, args ...any)
-	// Release is that of the RabbitMQ that wrote the file. It may be empty.
+	// Release is the RabbitMQ version that wrote the file. It may be empty.
 	Release string
 
-	skipped map[[2]string]bool // by the field that refers to them, and by name
+	skipped map[[2]string]bool // the skipped objects, keyed by the referring field and the name
 }
 
 // Keep reports whether an entry is to be imported. It may remove or change the entry's fields.
@@ -169,7 +169,8 @@ func whyUnusable(section string, f *api.Fields) string {
 // dropper removes a field from an object, with a warning.
 type dropper func(from object, field, reason string)
 
-// hashedWithMD5 matches the releases of RabbitMQ whose exports name no algorithm, and mean MD5.
+// hashedWithMD5 matches the RabbitMQ releases whose exports name no hash algorithm because they
+// always used MD5.
 var hashedWithMD5 = regexp.MustCompile(`^3\.[0-5]\.`)
 
 var rabbitMQTags = []string{"administrator", "monitoring", "policymaker", "management", "impersonator"}
@@ -179,7 +180,7 @@ func screenUser(f *api.Fields, drop dropper) {
 	if _, err := auth.ParseHash(hash, f.Text("hashing_algorithm")); err != nil && f.Text("password") == "" {
 		if _, notBase64 := base64.StdEncoding.DecodeString(hash); notBase64 == nil {
 			drop(f.Values, "password_hash", "no password matches it, because "+err.Error())
-			f.Values["password_hash"], f.Values["hashing_algorithm"] = "", auth.RabbitSHA256 // as an export shows it
+			f.Values["password_hash"], f.Values["hashing_algorithm"] = "", auth.RabbitSHA256 // the same form as in an export
 		}
 	}
 	if tags := f.Words("tags"); (&access.User{Name: "any", Tags: tags}).Check() != nil {
@@ -188,7 +189,7 @@ func screenUser(f *api.Fields, drop dropper) {
 	}
 }
 
-// screenVhost takes a vhost's entry or its metadata, which may be nil.
+// screenVhost screens a vhost's entry or its metadata, which may be nil.
 func screenVhost(o object, drop dropper) {
 	f := &api.Fields{Values: o}
 	if err := (&access.Vhost{Name: "any", Description: f.Text("description")}).Check(); err != nil {
@@ -207,7 +208,8 @@ func screenVhost(o object, drop dropper) {
 	}
 }
 
-// queueTypeOf also reads the name of RabbitMQ's module for a type. It returns "" for other texts.
+// queueTypeOf normalizes a queue type, which may be given as RabbitMQ's module name. It returns ""
+// for any other text.
 func queueTypeOf(text string) string {
 	kind := strings.TrimSuffix(strings.TrimPrefix(text, "rabbit_"), "_queue")
 	if kind != "classic" && kind != "quorum" && kind != "stream" {
@@ -238,7 +240,7 @@ func makeWhole(o object, field string) {
 	n, isNumber := o[field].(json.Number)
 	if _, err := n.Int64(); isNumber && err != nil {
 		const largest = 1 << 62
-		x, _ := n.Float64() // one that is too large becomes an infinity
+		x, _ := n.Float64() // an overflow returns an infinity
 		o[field] = json.Number(strconv.FormatInt(int64(math.Floor(min(max(x, -largest), largest))), 10))
 	}
 }

@@ -16,8 +16,8 @@ const (
 	scramSection            = "polylog_scram_credentials"
 	mqttSection             = "polylog_mqtt_rules"
 	aclSection              = "polylog_acls"
-	permissionsSection      = "polylog_permissions"       // of anonymous clients and tokens
-	topicPermissionsSection = "polylog_topic_permissions" // of those, and of the users of the settings
+	permissionsSection      = "polylog_permissions"       // permissions of anonymous clients and tokens
+	topicPermissionsSection = "polylog_topic_permissions" // topic permissions of anonymous clients, tokens and the settings file's users
 	revocationsSection      = "polylog_revocations"
 
 	// leftOutSection tells the reader what the export lacks. An import ignores it.
@@ -40,7 +40,7 @@ func exportOwnSections(c *api.Call, sections map[string][]object) {
 			fixed[u.Name] = true
 			leaveOut("the user %q and its permissions, which the settings define", u.Name)
 		case len(u.Verifiers) == 0:
-		case u.Hash != "" && u.Algorithm != auth.RabbitSHA256: // they would triple the file of a fleet of devices
+		case u.Hash != "" && u.Algorithm != auth.RabbitSHA256: // verifiers would triple the size of a file with many device users
 			derived++
 		default:
 			add(scramSection, object{"user": u.Name, "password_hash": u.Hash, "verifiers": u.Verifiers})
@@ -79,13 +79,14 @@ func exportOwnSections(c *api.Call, sections map[string][]object) {
 	}
 }
 
-// readSCRAM reads a user's verifiers. They are applied only beside the hash with which they were
-// exported: an operator who edits the hash in the file expects the former password to stop working.
+// readSCRAM reads a user's verifiers. They are applied only if the user still has the hash with
+// which they were exported, because an operator who edits the hash in the file expects the former
+// password to stop working.
 func (im *importing) readSCRAM(f *api.Fields) (func() error, error) {
 	given := access.User{Name: f.Required("user"), Hash: f.Text("password_hash")}
 	f.Decode("verifiers", &given.Verifiers)
 	if err := cmp.Or(f.Err, given.Check()); err != nil || !im.users[given.Name] {
-		return nil, err // the user is in the settings, or was taken out of the file
+		return nil, err // the user is in the settings file, or was removed from the definitions
 	}
 	return func() error {
 		return second(im.Table.SetUser(im.Ctx, im.By(), given.Name, func(u *access.User, _ bool) error {
@@ -132,8 +133,8 @@ func (im *importing) readRevocation(f *api.Fields) (func() error, error) {
 	return func() error { return im.Table.AddRevocation(im.Ctx, im.By(), x) }, f.Err
 }
 
-// readOwnTopicPermission passes over a user that the settings of the exporting broker defined, and
-// that this broker does not have.
+// readOwnTopicPermission reads one of Polylog's own topic permissions. It skips a user that was in
+// the exporting broker's settings, and that this broker does not have.
 func (im *importing) readOwnTopicPermission(f *api.Fields) (func() error, error) {
 	name := f.Required("user")
 	if _, exists := im.Table.User(name); f.Err == nil && !exists && !im.users[name] && !isNoUser(name) {

@@ -18,7 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// builtInTypes are those of the exchanges that files omit.
+// builtInTypes holds the types of the built-in exchanges, which definitions files omit.
 var builtInTypes = map[string]exchange.Type{
 	"amq.direct": exchange.Direct, "amq.fanout": exchange.Fanout, "amq.topic": exchange.Topic,
 	"amq.headers": exchange.Headers, "amq.match": exchange.Headers,
@@ -48,7 +48,7 @@ func Topologies(text []byte, only string) (all []*plan.Topology, _ error) {
 		return nil, err
 	}
 	var original string
-	_ = json.Unmarshal(file["original_vhost_name"], &original) // it is a text or absent
+	_ = json.Unmarshal(file["original_vhost_name"], &original) // the value is a string or absent
 	p := &plannedFile{unnamed: cmp.Or(only, original, topic.DefaultNamespace), vhosts: map[string]*plannedVhost{}, administrators: map[string]bool{}}
 	p.screen.Warn = func(string, ...any) {} // an import lists what it skips
 	_ = json.Unmarshal(file["rabbit_version"], &p.screen.Release)
@@ -106,7 +106,7 @@ func (p *plannedFile) read(file map[string]json.RawMessage) error {
 func (p *plannedFile) readEntry(section string, raw []byte) error {
 	read, isLarge := plannedSections[section], len(raw) > plannedEntryMax
 	switch {
-	case read == nil && section != "users", isLarge && section == aclSection: // without ACLs, a plan repeats some grants
+	case read == nil && section != "users", isLarge && section == aclSection: // without ACLs, a plan only repeats some grants
 		return nil
 	case isLarge:
 		return fmt.Errorf("it has more than %d MiB", plannedEntryMax>>20)
@@ -134,7 +134,7 @@ func (p *plannedFile) readEntry(section string, raw []byte) error {
 		v.FromFile, v.Users = true, &plan.Users{Administrators: p.administrators}
 		p.vhosts[name], p.units = v, p.units+vhostUnits
 	}
-	if section != "bindings" { // the size of the file bounds those
+	if section != "bindings" { // the file's size already limits the bindings
 		p.units++
 	}
 	if err := read(v, f); err != nil || p.units <= plannedMax {
@@ -161,7 +161,7 @@ func (v *plannedVhost) complete() []links.Use {
 	return links.UsesInFile(v.links, queues, exchanges)
 }
 
-// readPermission and the next two methods pass over invalid entries, which an import reports.
+// readPermission and the next two methods skip invalid entries, which an import reports.
 func (v *plannedVhost) readPermission(f *api.Fields) error {
 	if p, err := ReadPermission(f.Required("user"), v.Vhost, f); err == nil && (&access.User{Name: p.User}).Check() == nil {
 		v.Users.Permissions = append(v.Users.Permissions, p)
@@ -204,7 +204,7 @@ func (v *plannedVhost) readPolicy(f *api.Fields) error {
 func (v *plannedVhost) readParameter(f *api.Fields) error {
 	component := f.Required("component")
 	if links.IsComponent(component) {
-		value, _ := json.Marshal(f.Values["value"]) // it was JSON
+		value, _ := json.Marshal(f.Values["value"]) // the value was decoded from JSON
 		v.links = append(v.links, policy.Parameter{Vhost: v.Vhost, Component: component, Name: f.Text("name"), Value: value})
 	}
 	if component != ComponentOperatorPolicy {

@@ -62,8 +62,9 @@ func UnservedKeys(p policy.Policy) string {
 		" has keys without effect (" + strings.Join(names, ", ") + "): every node has every queue, and all messages are in the log"
 }
 
-// RabbitMQ keeps operator policies and the limits of a vhost as parameters, and its tools use both
-// ways to them. Package links has further components. The rest are only stored for the export.
+// RabbitMQ keeps operator policies and the limits of a vhost as parameters, and its tools access
+// them both ways. Package links handles some other components. All remaining parameters are only
+// stored, for the export.
 const (
 	ComponentOperatorPolicy = "operator_policy"
 	ComponentLimits         = "vhost-limits"
@@ -89,7 +90,7 @@ func ParametersOf(b *api.Broker, vhost string) (all []object) {
 	return all
 }
 
-// ValueFields returns the object that is a parameter's value. Some tools write it as a text.
+// ValueFields returns the object that is a parameter's value. Some tools write it as a JSON string.
 func ValueFields(f *api.Fields) (*api.Fields, error) {
 	if text, isText := f.Values["value"].(string); isText {
 		return api.ParseFields([]byte(text))
@@ -101,7 +102,7 @@ func ValueFields(f *api.Fields) (*api.Fields, error) {
 	return value, f.Err
 }
 
-// ReadParameter reads a parameter that is stored as it is.
+// ReadParameter reads a parameter that is stored without interpretation.
 func ReadParameter(vhost, component, name string, f *api.Fields) (p policy.Parameter, err error) {
 	p = policy.Parameter{Vhost: vhost, Component: component, Name: name}
 	if !f.Has("value") {
@@ -122,7 +123,7 @@ func LimitsOfVhost(name string) policy.Holder { return policy.Holder{Name: name}
 
 func LimitsOfUser(name string) policy.Holder { return policy.Holder{Name: name, IsUser: true} }
 
-// ReadLimits checks an object that has limits by their names.
+// ReadLimits validates an object that maps limit names to values.
 func ReadLimits(h policy.Holder, o object) (map[string]int64, error) {
 	f, limits := &api.Fields{Values: o}, map[string]int64{}
 	for _, name := range slices.Sorted(maps.Keys(o)) {
@@ -137,7 +138,7 @@ func ReadLimits(h policy.Holder, o object) (map[string]int64, error) {
 	return limits, f.Err
 }
 
-// SetLimits stores some limits of a holder. Its other limits stay.
+// SetLimits stores some limits of a vhost or user, and keeps its other limits.
 func SetLimits(c *api.Call, h policy.Holder, limits map[string]int64) error {
 	has := c.Policies().Limits(h)
 	for _, name := range slices.Sorted(maps.Keys(limits)) {

@@ -45,7 +45,7 @@ func argumentsHash(b exchange.Binding) string {
 	if b.Arguments.IsEmpty() {
 		return ""
 	}
-	text, _ := json.Marshal(b.Arguments.Describe()) // the fields are JSON already, and get sorted
+	text, _ := json.Marshal(b.Arguments.Describe()) // the fields are already valid JSON, and Marshal sorts them
 	sum := sha256.Sum256(text)
 	return base64.RawURLEncoding.EncodeToString(sum[:9])
 }
@@ -59,7 +59,8 @@ func PropertiesKey(b exchange.Binding) string {
 	return key
 }
 
-// HasKey decodes before it compares, because clients send a.# as well as a.%23.
+// HasKey reports whether a binding has a properties key. It decodes before it compares, because
+// clients send both a.# and a.%23.
 func HasKey(b exchange.Binding, propertiesKey string) bool {
 	escaped, hash, _ := strings.Cut(propertiesKey, "~")
 	key, err := url.QueryUnescape(escaped)

@@ -16,7 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
 
-// ErrNoDryRun refuses a dry run of a call that has none.
+// ErrNoDryRun rejects a dry run of a call that does not support one.
 var ErrNoDryRun = Refuse(http.StatusBadRequest, "this call has no dry run; nothing was changed")
 
 var errDryRunValue = Refuse(http.StatusBadRequest, "a dry run must be either true or false; nothing was changed")
@@ -28,8 +28,8 @@ type dryRun struct{ yes, no, unclear bool }
 // IsDryRun reports whether the request must change nothing.
 func (p *Parameters) IsDryRun() bool { return p.dryRun.yes || p.dryRun.unclear }
 
-// CheckDryRun returns an error unless a call that writes can go on. isOffered says whether the call
-// honours IsDryRun.
+// CheckDryRun returns an error unless a call that writes may proceed. isOffered says whether the
+// call honours IsDryRun.
 func (p *Parameters) CheckDryRun(isOffered bool) error {
 	maps.DeleteFunc(p.unread, func(name string, _ []string) bool { return NamesDryRun(name) })
 	switch d := p.dryRun; {
@@ -53,7 +53,7 @@ func NamesDryRun(name string) bool {
 	return letters == "dry" || letters == "dryrun" || letters == "xdryrun"
 }
 
-// note notes a parameter, if it names a dry run. One without a value asks for it.
+// note records a parameter if it is a dry-run flag. A flag without a value means true.
 func (d *dryRun) note(name, value string) {
 	if !NamesDryRun(name) {
 		return
@@ -68,7 +68,7 @@ func (d *dryRun) note(name, value string) {
 	}
 }
 
-// search looks into all parts of a request.
+// search searches all parts of a request for dry-run flags.
 func (d *dryRun) search(r *http.Request, body []byte, isData bool) {
 	d.searchQuery(r.URL.RawQuery)
 	for _, header := range []http.Header{r.Header, r.Trailer} {
@@ -82,7 +82,8 @@ func (d *dryRun) search(r *http.Request, body []byte, isData bool) {
 	d.searchText(body, isData || isForm)
 }
 
-// searchQuery notes the parameters of a query, including the malformed ones that package url drops.
+// searchQuery checks the parameters of a query, including the malformed ones that package url
+// drops.
 func (d *dryRun) searchQuery(query string) {
 	for pair := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' || r == ';' || r == '?' }) {
 		if plain, err := url.QueryUnescape(pair); err == nil {
@@ -93,7 +94,7 @@ func (d *dryRun) searchQuery(query string) {
 	}
 }
 
-// searchForm notes the fields of a multipart form, and reports whether the body is one.
+// searchForm checks the fields of a multipart form, and reports whether the body is one.
 func (d *dryRun) searchForm(r *http.Request, body []byte) bool {
 	isForm := false
 	err := EachPart(r, body, func(name string, value []byte) {
@@ -122,11 +123,11 @@ func EachPart(r *http.Request, body []byte, visit func(name string, value []byte
 	return err
 }
 
-// dryRunWord finds the name of a dry run in a text of any format.
+// dryRunWord matches a dry-run flag in text of any format.
 var dryRunWord = regexp.MustCompile(`(?i)\bdry(?:[^a-z]{0,3}run)?\b`)
 
-// searchText notes the outermost fields of JSON. A text that is neither data nor one JSON object
-// cannot say clearly what it wants, so it must not mention a dry run.
+// searchText checks the top-level fields of a JSON body. A body that is neither data nor a single
+// JSON object is ambiguous, so it must not mention a dry run at all.
 func (d *dryRun) searchText(text []byte, isData bool) {
 	if len(text) > 1 && (text[0] != '{' && text[0] != '[' || text[1] == 0) { // JSON may be followed by binary data
 		if plain, err := textfile.Decode(text); err == nil {
@@ -141,11 +142,12 @@ func (d *dryRun) searchText(text []byte, isData bool) {
 	}
 }
 
-// searchJSON notes the fields of the object that begins a text, or of the objects in such a list.
-// It reads the text itself, because a decoder keeps only the last field of a name. Nested objects
-// are the caller's data, such as the headers of a message.
+// searchJSON checks the fields of the object at the start of a text, or of the objects in a list
+// there. It parses the text itself, because a decoder keeps only the last of several fields with
+// the same name. Nested objects are skipped, because they are the caller's data, such as a
+// message's headers.
 func (d *dryRun) searchJSON(text []byte) {
-	objects, lists := 0, 0 // that are open
+	objects, lists := 0, 0 // the numbers of open objects and lists
 	for i := 0; i < len(text) && (i == 0 || objects+lists > 0); i++ {
 		switch text[i] {
 		case '{':
@@ -162,7 +164,7 @@ func (d *dryRun) searchJSON(text []byte) {
 			rest, isName := bytes.CutPrefix(bytes.TrimLeft(text[min(i+1, len(text)):], " \t\r\n"), []byte(":"))
 			var name string
 			if objects == 1 && isName && json.Unmarshal(text[start:i+1], &name) == nil && NamesDryRun(name) {
-				value, _ := json.NewDecoder(bytes.NewReader(rest)).Token() // nil is unclear
+				value, _ := json.NewDecoder(bytes.NewReader(rest)).Token() // after an error the value is nil, which counts as ambiguous
 				d.note(name, fmt.Sprint(value))
 			}
 		}

@@ -12,24 +12,26 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// ErrNoLogin refuses a request that brings neither a password nor a token.
+// ErrNoLogin refuses a request that has neither a password nor a token.
 var ErrNoLogin = Refuse(http.StatusUnauthorized, "a login is needed: a user's name and password, or a bearer token")
 
-// errLogin does not say whether the user exists, or may connect only from the broker's machine.
+// errLogin does not reveal whether the user exists, or whether it may connect only from the
+// broker's machine.
 var errLogin = Refuse(http.StatusUnauthorized, "the login was refused; the broker's log says why")
 
 var errCrossOrigin = Refuse(http.StatusForbidden, "cross-origin requests cannot make changes")
 
-// ErrUndecided answers a login that could not be checked.
+// ErrUndecided is the error for a login that could not be checked.
 var ErrUndecided = Refuse(http.StatusServiceUnavailable, "%v; try again", access.ErrUndecided)
 
-// Caller is who has sent a request. The zero value stands for http.secret, and may do everything.
+// Caller is the authenticated sender of a request. The zero value represents http.secret, and has
+// all permissions.
 type Caller struct {
 	Table    *access.Table
 	Identity access.Identity
 }
 
-// Login is Identify for a user who must have the tag management.
+// Login is like Identify, but requires the management tag.
 func Login(logins access.Logins, r *http.Request) (c Caller, err error) {
 	if c, err = Identify(logins, r); err != nil {
 		return c, err
@@ -39,7 +41,7 @@ func Login(logins access.Logins, r *http.Request) (c Caller, err error) {
 
 // Identify checks a request's password or token.
 //
-// A browser sends a remembered password whichever page asks for the request. Identify therefore
+// A browser sends a remembered password whichever page makes the request. Identify therefore
 // refuses writes from another origin. It also refuses a loopback-only user under a public host
 // name, because a page can point its own name to this machine, and guest's password is known.
 func Identify(logins access.Logins, r *http.Request) (c Caller, err error) {
@@ -85,7 +87,8 @@ func isFromOwnPage(r *http.Request) bool {
 // Audit returns the audit trail of a caller who has logged in.
 func (c Caller) Audit() audit.Trail { return c.Table.Audit(c.Identity) }
 
-// isLocalName reports whether a Host header is an address, or a name that public DNS cannot have.
+// isLocalName reports whether a Host header is an IP address, or a name that cannot exist in public
+// DNS.
 func isLocalName(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
@@ -98,7 +101,7 @@ func isLocalName(host string) bool {
 // Name returns the caller's name, for the log.
 func (c Caller) Name() string { return cmp.Or(c.Identity.Name, "http.secret") }
 
-// Enter returns the caller's rights in a vhost.
+// Enter returns the caller's permissions in a vhost.
 func (c Caller) Enter(vhost string) (*access.Principal, error) {
 	if c.Table == nil {
 		return access.Unrestricted(c.Name(), vhost), nil
@@ -106,7 +109,7 @@ func (c Caller) Enter(vhost string) (*access.Principal, error) {
 	return c.Table.Enter(c.Identity, vhost, "")
 }
 
-// IsRefused reports whether an error means that the caller lacks a right or a tag.
+// IsRefused reports whether an error means that the caller lacks a permission or a tag.
 func IsRefused(err error) bool {
 	return IsAny(err, new(*access.RefusedError), new(*access.TagError), new(*access.VhostRefusedError)) ||
 		errors.Is(err, access.ErrExpired)

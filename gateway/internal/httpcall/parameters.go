@@ -14,9 +14,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Parameters reads a request's query and keeps the first error. It ignores nothing, because a
-// redrive whose count got lost would move the whole queue. RabbitMQ's routes must ignore unknown
-// parameters, so they look into Query and do not call Finish.
+// Parameters reads a request's query and keeps the first error. It ignores no parameter, because a
+// redrive that missed its count would move the whole queue. RabbitMQ's routes must ignore unknown
+// parameters, so they read Query directly and do not call Finish.
 type Parameters struct {
 	Query  url.Values
 	unread url.Values
@@ -24,8 +24,8 @@ type Parameters struct {
 	err    error
 }
 
-// ParametersOf returns the parameters of a request whose body has been read. isData says that the
-// body is a file or a list, whose contents may have any words.
+// ParametersOf returns the parameters of a request whose body has been read. isData means that the
+// body is a file or a list, which is not searched for a dry-run flag.
 func ParametersOf(r *http.Request, body []byte, isData bool) *Parameters {
 	values, err := url.ParseQuery(r.URL.RawQuery)
 	p := &Parameters{Query: values, unread: maps.Clone(values), err: err}
@@ -36,7 +36,7 @@ func ParametersOf(r *http.Request, body []byte, isData bool) *Parameters {
 	return p
 }
 
-// Add adds a parameter that the request's path has given.
+// Add adds a parameter from the request's path.
 func (p *Parameters) Add(name, value string) {
 	if p.unread.Has(name) {
 		p.Refuse(name, "is already specified in the path")
@@ -44,7 +44,7 @@ func (p *Parameters) Add(name, value string) {
 	p.unread.Set(name, value)
 }
 
-// Has reports whether a parameter is present. It is called before that is read.
+// Has reports whether a parameter is present. Call it before reading the parameter.
 func (p *Parameters) Has(name string) bool { return p.unread.Has(name) }
 
 // Choice returns a parameter that must be one of some words, or "" if it is absent.
@@ -56,21 +56,21 @@ func (p *Parameters) Choice(name string, words ...string) string {
 	return word
 }
 
-// Refuse notes why a parameter is wrong.
+// Refuse records why a parameter is invalid.
 func (p *Parameters) Refuse(name, why string) {
 	if p.err == nil {
 		p.err = fmt.Errorf("'%s' %s", name, why)
 	}
 }
 
-// Require refuses the request if it lacks the parameter. It is called before that is read.
+// Require refuses the request if it lacks the parameter. Call it before reading the parameter.
 func (p *Parameters) Require(name string) {
 	if !p.unread.Has(name) {
 		p.Refuse(name, "is missing")
 	}
 }
 
-// Text returns "" for a parameter that is absent.
+// Text returns a parameter's value, or "" if it is absent.
 func (p *Parameters) Text(name string) string {
 	values := p.List(name)
 	if len(values) == 0 {
@@ -82,7 +82,7 @@ func (p *Parameters) Text(name string) string {
 	return values[0]
 }
 
-// MaybeEmpty is Text for a parameter whose value may be empty.
+// MaybeEmpty is like Text, but allows an empty value.
 func (p *Parameters) MaybeEmpty(name string) string {
 	values := p.List(name)
 	if len(values) > 1 {
@@ -91,7 +91,7 @@ func (p *Parameters) MaybeEmpty(name string) string {
 	return cmp.Or(values...)
 }
 
-// Required is Text for a parameter that must be present.
+// Required is like Text, but requires the parameter.
 func (p *Parameters) Required(name string) string {
 	p.Require(name)
 	return p.Text(name)
@@ -104,7 +104,8 @@ func (p *Parameters) List(name string) []string {
 	return values
 }
 
-// Number returns an integer within bounds, or absent if the parameter is.
+// Number returns an integer parameter and checks its bounds. If the parameter is missing, it
+// returns absent.
 func (p *Parameters) Number(name string, least, most, absent int64) int64 {
 	text := p.Text(name)
 	if text == "" {
@@ -117,10 +118,10 @@ func (p *Parameters) Number(name string, least, most, absent int64) int64 {
 	return n
 }
 
-// Vhost returns the parameter vhost, or the default one.
+// Vhost returns the parameter "vhost", or the default vhost.
 func (p *Parameters) Vhost() string { return cmp.Or(p.Text("vhost"), topic.DefaultNamespace) }
 
-// Finish returns an error for the first parameter that was wrong, or that nobody has read.
+// Finish returns an error for the first parameter that was invalid, or that was never read.
 func (p *Parameters) Finish() error {
 	for _, name := range slices.Sorted(maps.Keys(p.unread)) {
 		p.Refuse(name, "is not a parameter of this call")
@@ -128,7 +129,7 @@ func (p *Parameters) Finish() error {
 	return p.Err()
 }
 
-// Err returns an error for the first parameter that was wrong so far.
+// Err returns an error for the first invalid parameter so far.
 func (p *Parameters) Err() error {
 	if p.err != nil {
 		return refusal{http.StatusBadRequest, p.err}

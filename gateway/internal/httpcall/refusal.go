@@ -14,7 +14,7 @@ type refusal struct {
 	error
 }
 
-// Refuse returns an error that is answered with this status.
+// Refuse returns an error with an HTTP status.
 func Refuse(status int, format string, args ...any) error {
 	return refusal{status, fmt.Errorf(format, args...)}
 }

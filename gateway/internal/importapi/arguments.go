@@ -14,13 +14,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// A binding's arguments cross as RabbitMQ's API shows them, which keeps what routing compares: a
-// byte array is a text, and a float has a fraction.
+// A binding's arguments are transferred in the form that RabbitMQ's API shows. That form preserves
+// what routing compares: a byte array is a string, and a float has a fraction.
 
-// NotUTF8 begins the text that RabbitMQ's API shows in place of a value that JSON cannot hold.
+// NotUTF8 is the prefix of the text that RabbitMQ's API shows instead of a value that JSON cannot
+// hold.
 const NotUTF8 = "Not UTF-8, base64 is: "
 
-// SetArguments fills in Arguments, Table and IsInexact. It keeps no part of t.
+// SetArguments fills in Arguments, Table and IsInexact. It does not retain t.
 func (b *Binding) SetArguments(t message.Table) {
 	arguments, isExact := describeArguments(t)
 	b.Arguments, b.Table, b.IsInexact = arguments, nil, !isExact
@@ -30,9 +31,9 @@ func (b *Binding) SetArguments(t message.Table) {
 	t = t.Clone()
 	for it := t.Fields(); it.Next(); {
 		switch v := it.Field().Value; v.Type() {
-		case message.TypeInt16Spec: // RabbitMQ would end the connection
+		case message.TypeInt16Spec: // RabbitMQ would close the connection
 			v.Encoded()[0] = byte(message.TypeInt16)
-		case message.TypeTimestamp: // RabbitMQ 4 does not match it with a header's
+		case message.TypeTimestamp: // RabbitMQ 4 does not match it with a timestamp in a header
 			b.IsInexact = true
 		}
 	}
@@ -46,10 +47,10 @@ func describeArguments(t message.Table) (arguments json.RawMessage, isExact bool
 		return nil, true
 	}
 	d := describer{isExact: true}
-	arguments, _ = json.Marshal(d.table(t)) // each value is one of JSON
+	arguments, _ = json.Marshal(d.table(t)) // all values can be encoded as JSON
 	for it := t.Fields(); it.Next(); {      // RabbitMQ compares the types inside an array or a table
 		if f := it.Field(); f.Value.Type() == message.TypeArray || f.Value.Type() == message.TypeTable {
-			copied, _ := ParseArguments(arguments) // a failure leaves it empty
+			copied, _ := ParseArguments(arguments) // after an error, copied is empty
 			v, _ := copied.Get(string(f.Name))
 			if !bytes.Equal(v.Encoded(), f.Value.Encoded()) {
 				return arguments, false
@@ -97,11 +98,11 @@ func (d *describer) value(v message.Value) any {
 	if v.IsVoid() {
 		return nil
 	}
-	d.isExact = d.isExact && (v.Type() == message.TypeDecimal || v.Type() == message.TypeTimestamp) // else a float is no number
+	d.isExact = d.isExact && (v.Type() == message.TypeDecimal || v.Type() == message.TypeTimestamp) // otherwise the float is not a valid JSON number
 	return base64.StdEncoding.EncodeToString(v.Encoded())
 }
 
-// ParseArguments reads a binding's Arguments. It makes a text of a decimal or a timestamp.
+// ParseArguments reads a binding's Arguments. A decimal or a timestamp becomes a string.
 func ParseArguments(arguments json.RawMessage) (t message.Table, err error) {
 	var fields map[string]any
 	d := json.NewDecoder(bytes.NewReader(arguments))
@@ -137,7 +138,7 @@ func addArgument(b *message.TableBuilder, name string, value any) {
 		if n, err := v.Int64(); err == nil {
 			b.Int64(name, n)
 		} else {
-			f, _ := v.Float64() // one that is too large becomes an infinity
+			f, _ := v.Float64() // an overflow returns an infinity
 			b.Double(name, f)
 		}
 	case map[string]any:

@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// BodyMax bounds a request. It has room for the largest batch, also in base64.
+// BodyMax limits a request's size. It is enough for the largest batch, even in base64.
 const BodyMax = 96 << 20
 
 // IsTransient reports whether a request that failed with this HTTP status may succeed when it is
@@ -21,27 +21,28 @@ func IsTransient(status int) bool {
 	return status >= http.StatusInternalServerError || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests
 }
 
-// Abilities say what a node does with the fields that an earlier release would ignore. It tells
-// them when it opens a topic, or checks a queue.
+// Abilities says which of the newer request fields a node supports. Earlier releases ignore those
+// fields. A node reports its abilities when it opens a topic or checks a queue.
 type Abilities struct {
 	KeepsSections bool `json:"keeps_sections,omitempty"` // see Messages.HasSections
 }
 
-// Topic asks for a topic to be imported. The answer is a State.
+// Topic is the request to import a topic. The response is a State.
 type Topic struct {
 	Name       string            `json:"name"`
-	Source     string            `json:"source"` // tells the topic from all others of its name
+	Source     string            `json:"source"` // distinguishes the topic from all others of the same name
 	Partitions int               `json:"partitions"`
 	Settings   map[string]string `json:"settings,omitempty"`
 	// Reset names the settings that an earlier run may have copied, and that the source lacks now.
 	Reset []string `json:"reset,omitempty"`
 
 	ReplicationFactor int `json:"replication_factor,omitempty"`
-	// Explicit names the Settings that are the topic's own at the source. Defaults has the values that
-	// the topic inherits there, including those that an explicit setting overrides.
+	// Explicit lists the Settings that are set on the topic itself at the source. Defaults holds the
+	// values that the topic inherits there, including those that an explicit setting overrides.
 	Explicit []string          `json:"explicit,omitempty"`
 	Defaults map[string]string `json:"defaults,omitempty"`
-	// ChecksVhost asks for the warning SharedVhost. The check reads all topics, so one request has it.
+	// ChecksVhost asks for the warning SharedVhost. The check reads all topics, so only one request
+	// sets it.
 	ChecksVhost bool `json:"checks_vhost,omitempty"`
 }
 
@@ -51,44 +52,48 @@ func SharedVhost(vhost string) string {
 		"that they do not manage: set kafka.protect_queues=true on all nodes"
 }
 
-// State says how far a topic is imported.
+// State is the progress of a topic's import.
 type State struct {
 	Abilities
 	Name     string   `json:"name"`
 	Source   string   `json:"source"`
-	Starts   []int64  `json:"starts"`  // the first record of each partition, or else its end
+	Starts   []int64  `json:"starts"`  // each partition's first offset, or its end if it is empty
 	Ends     []int64  `json:"ends"`    // the next offset of each partition
-	Records  int64    `json:"records"` // that the topic has now
+	Records  int64    `json:"records"` // the topic's current record count
 	Finished bool     `json:"finished"`
 	Warnings []string `json:"warnings,omitempty"`
 
-	// ID tells the topic from an earlier one of its name here. An earlier release sets neither field.
+	// ID distinguishes the topic from an earlier local topic of the same name. Older releases set
+	// neither ID nor Created.
 	ID      string `json:"id,omitempty"`
 	Created int64  `json:"created_ms,omitempty"` // Unix time
 	// Written has the time of the last record in each partition of a compacted topic, or 0. Only the
-	// answer to a Topic has it, because it takes a read.
+	// response to a Topic request has it, because it requires reading records.
 	Written []int64 `json:"written_ms,omitempty"`
 
-	// Back has the positions of the partitions that flow back to Kafka, and nil for the others.
+	// Back holds the positions of the partitions that are copied back to Kafka, and nil for the
+	// others.
 	Back []*Position `json:"back,omitempty"`
-	// Heads are the present ends of a finished topic, whose Ends stay those of the import.
+	// Heads holds the current end offsets of a finished topic. Its Ends stay at the offsets where the
+	// import ended.
 	Heads   []int64 `json:"heads,omitempty"`
 	Deletes bool    `json:"deletes,omitempty"` // an acknowledgement can delete its record
 }
 
-// Piece is a run of offsets in one partition. The body of the route records is one line with a JSON
-// list of pieces, and then the record batches of each.
+// Piece is a range of offsets in one partition. The body of the route "records" is one line with a
+// JSON list of pieces, followed by each piece's record batches.
 type Piece struct {
 	Topic     string `json:"topic"`
 	Partition int    `json:"partition"`
 	From      int64  `json:"from"`
 	To        int64  `json:"to"`
 	Bytes     int    `json:"bytes"`
-	// Before is the Checksum of the source's record at From-1, if the import has looked at it.
+	// Before is the Checksum of the source's record at From-1, if the importer has read it.
 	Before *uint32 `json:"before,omitempty"`
 }
 
-// Checksum returns that of the value at an offset, or nil if the batches have no such record.
+// Checksum returns the checksum of the record value at an offset, or nil if the batches have no
+// such record.
 func Checksum(batches []record.Batch, offset int64) *uint32 {
 	for _, b := range batches {
 		if b.Control() || offset < b.BaseOffset() || offset > b.LastOffset() {
@@ -103,21 +108,21 @@ func Checksum(batches []record.Batch, offset int64) *uint32 {
 	return nil
 }
 
-// Offsets are what a group has committed in one topic.
+// Offsets holds a group's committed offsets in one topic.
 type Offsets struct {
 	Group   string   `json:"group"`
 	Topic   string   `json:"topic"`
 	Offsets []Offset `json:"offsets"`
 }
 
-// Offset is what a group has committed in one partition.
+// Offset is a group's committed offset in one partition.
 type Offset struct {
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
 	Metadata  string `json:"metadata,omitempty"`
 }
 
-// Refusals is the answer to a list of Offsets: the reason for each group that was passed over.
+// Refusals is the response to a list of Offsets. It has the reason for each group that was skipped.
 type Refusals map[string]string
 
 // A group that has already migrated gets these refusals. Importers of all releases compare the
@@ -130,8 +135,9 @@ const (
 // ACLsCompared is the response of the route acls. It describes the node after the request.
 type ACLsCompared struct {
 	Warnings     []string `json:"warnings"`
-	UnknownUsers []string `json:"unknown_users,omitempty"` // principals of the request
-	// Refusing has the request's allows that the node lacks, and the denies that only the node has.
+	UnknownUsers []string `json:"unknown_users,omitempty"` // the request's principals that cannot log in
+	// Refusing lists the request's allow ACLs that the node lacks, and the deny ACLs that only the
+	// node has.
 	Refusing []access.ACL `json:"refusing,omitempty"`
 }
 
@@ -141,50 +147,52 @@ type Finish struct {
 	Ends []int64 `json:"ends,omitempty"`
 }
 
-// Stored says how many of the first messages are durable. A full queue takes fewer than all.
+// Stored says how many messages, counted from the first, are durable. A full queue accepts fewer
+// than all.
 type Stored struct {
 	Abilities
 	Messages int `json:"messages"`
-	// Expires is for how many milliseconds the queue may now be unused, or 0 for ever.
+	// Expires is how many more milliseconds the queue may stay unused, or 0 if it never expires.
 	Expires int64 `json:"expires_ms,omitempty"`
-	// Room is how many more messages the queue takes. It is absent if no limit refuses any.
+	// Room is how many more messages the queue accepts. It is absent if the queue has no limit that
+	// rejects messages.
 	Room *int64 `json:"room,omitempty"`
 	// Oversized says that a message was stored although it is larger than amqp.message_max.
 	Oversized bool `json:"oversized,omitempty"`
 }
 
-// Loaded is the answer to a definitions file.
+// Loaded is the response to the import of a definitions file.
 type Loaded struct {
 	Warnings []string `json:"warnings,omitempty"`
 	Left     []Left   `json:"left,omitempty"`
 	Counts   *Counts  `json:"counts,omitempty"` // if the request has counts=true
 }
 
-// Counts say what a definitions file has changed, or in a dry run would change.
+// Counts says what a definitions file has changed, or would change in a dry run.
 type Counts struct {
 	Created  map[string]int `json:"created"`  // by section
-	Warnings int            `json:"warnings"` // including those that Loaded leaves out
+	Warnings int            `json:"warnings"` // including the warnings that Loaded omits
 }
 
-// Left is a retained message, or an entry of a definitions file, that was passed over.
+// Left is a retained message, or an entry of a definitions file, that was skipped.
 type Left struct {
 	Object string `json:"object"`
 	Reason string `json:"reason"`
 }
 
-// Object returns the name by which both sides list a queue or exchange that was left.
+// Object returns the name by which both sides list a queue or exchange that was skipped.
 func Object(kind, name, vhost string) string {
 	return fmt.Sprintf("%s '%.255s' in vhost '%.255s'", kind, name, vhost)
 }
 
-// Retained are MQTT's retained messages. The answer is a RetainedStored.
+// Retained is the request to import MQTT retained messages. The response is a RetainedStored.
 type Retained []message.MQTT
 
-// RetainedStored names the retained messages that were passed over, both in words and in fields.
+// RetainedStored lists the skipped retained messages, both as warnings and as structured fields.
 type RetainedStored struct {
 	Warnings []string `json:"warnings"`
 	Left     []Left   `json:"left,omitempty"` // 0.3.0 has only the warnings
 }
 
-// RetainedObject returns the name by which both sides list a retained message that was left.
+// RetainedObject returns the name by which both sides list a retained message that was skipped.
 func RetainedObject(topic string) string { return fmt.Sprintf("the retained message of %.200q", topic) }

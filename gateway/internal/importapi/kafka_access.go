@@ -6,7 +6,7 @@ type KafkaAccess struct {
 	ClosesWithUsers bool `json:"closes_with_users,omitempty"`
 	// NeedsLogin means that clients on other hosts must log in.
 	NeedsLogin bool `json:"needs_login,omitempty"`
-	// LacksListener means that the vhost is no listener's default.
+	// LacksListener means that the vhost is not the default vhost of any listener.
 	LacksListener bool `json:"lacks_listener,omitempty"`
 	// LacksUsers means that, in addition, only administrators may enter the vhost.
 	LacksUsers bool `json:"lacks_users,omitempty"`

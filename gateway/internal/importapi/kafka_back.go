@@ -2,66 +2,70 @@ package importapi
 
 import "github.com/polylog-broker/polylog/viewlayer/publish"
 
-// Position says how far a partition has flowed back to Kafka.
+// Position says how far a partition has been copied back to Kafka.
 type Position = publish.BackPosition
 
-// BackPosition is a position that the route back-positions is to store.
+// BackPosition is a position for the route "back-positions" to store.
 type BackPosition struct {
 	Position
 	Topic     string `json:"topic"`
 	Partition int    `json:"partition"`
 }
 
-// BackFetch asks the route back-records for committed records. The answer is a list of BackPiece.
+// BackFetch is the request to the route "back-records" for committed records. The response is a
+// list of BackPiece.
 type BackFetch struct {
-	WaitMillis int64      `json:"wait_ms"` // for the first record
-	Reads      []BackRead `json:"reads"`   // the last ones wait if the answer is full
+	WaitMillis int64      `json:"wait_ms"` // how long to wait for the first record
+	Reads      []BackRead `json:"reads"`   // if the response is full, the last reads are not served
 }
 
-// BackRead names a partition and an offset. With no Bytes it only has the caller's rights checked.
+// BackRead names a partition and an offset. If Bytes is 0, the node only checks the caller's
+// permissions.
 type BackRead struct {
 	Topic     string `json:"topic"`
 	Partition int    `json:"partition"`
 	From      int64  `json:"from"`
 	Bytes     int    `json:"bytes"`
-	Producer  int64  `json:"producer"` // of the caller's Position
+	Producer  int64  `json:"producer"` // the producer id in the caller's Position
 }
 
-// BackPiece is what a partition has from the offset of a BackRead on.
+// BackPiece holds a partition's records from the offset of a BackRead on.
 type BackPiece struct {
-	Read    int    `json:"read"`              // the index of that BackRead
-	Removed int64  `json:"removed,omitempty"` // the first offsets, whose records are gone
+	Read    int    `json:"read"`              // the index of the BackRead
+	Removed int64  `json:"removed,omitempty"` // number of leading offsets whose records were deleted
 	To      int64  `json:"to"`
-	Batches []byte `json:"batches,omitempty"` // the first may begin before the offset
+	Batches []byte `json:"batches,omitempty"` // the first batch may begin before the offset
 	Error   string `json:"error,omitempty"`
-	// Purged counts the first offsets, among which compaction has removed any tombstones.
+	// Purged is the number of leading offsets in which compaction may have removed tombstones.
 	Purged int64 `json:"purged,omitempty"`
-	IsOver bool  `json:"over,omitempty"` // the topic was reopened, so the Position is void
+	IsOver bool  `json:"over,omitempty"` // the topic was reopened, so the Position is no longer valid
 }
 
 // Group is a consumer group of the node, with its offsets in the topics that were imported. The
-// route back-groups answers with a list of them.
+// route "back-groups" returns a list of groups.
 type Group struct {
 	Name    string    `json:"name"`
 	Members int       `json:"members"`
 	Topics  []Offsets `json:"topics"`
-	// IsPending says that an open transaction may yet move its offsets.
+	// IsPending means that an open transaction may still change the group's offsets.
 	IsPending bool `json:"pending,omitempty"`
-	// OnlyHere has the topics that it reads, and that were not imported.
+	// OnlyHere lists the topics that the group reads, but that were not imported.
 	OnlyHere []string `json:"only_here,omitempty"`
 }
 
-// Reopen asks for a step towards importing a finished topic again. The answer is a Reopened.
+// Reopen requests the next step toward importing a finished topic again. The response is a
+// Reopened.
 type Reopen struct {
 	Name string `json:"name"`
 }
 
-// Reopened says whether the import goes on, or else how many offsets must still flow back.
+// Reopened says whether the import can continue, or else how many offsets must still be copied
+// back.
 type Reopened struct {
 	Done     bool     `json:"done"`
 	Waiting  int64    `json:"waiting"`
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// KafkaSource begins the source of each topic that comes from a Kafka.
+// KafkaSource is the prefix of Topic.Source for topics that come from Kafka.
 const KafkaSource = "Kafka cluster "

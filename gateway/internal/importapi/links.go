@@ -21,7 +21,7 @@ func SourceItem(clusterName string) string {
 // IsSourceItem reports whether an item is a result of SourceItem.
 func IsSourceItem(item string) bool { return strings.HasPrefix(item, sourcePrefix) }
 
-// MQTTEndpoint identifies the remote of a bridge, because MQTT does not tell a cluster name.
+// MQTTEndpoint identifies the remote of a bridge, because MQTT has no cluster name.
 func MQTTEndpoint(address, vhost string) string {
 	return "mqtt://" + strings.ToLower(address) + "/" + vhost
 }

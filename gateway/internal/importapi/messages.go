@@ -11,17 +11,18 @@ import (
 // MessagesMax bounds the messages of one request.
 const MessagesMax = 1 << 14
 
-// Messages are for one queue or stream. The answer is a Stored.
+// Messages is a request with messages for one queue or stream. The response is a Stored.
 //
 // The body is one line of JSON, and then each message: a uvarint with its offset, and its four
-// other fields, each behind a uvarint with its length. Base64 in JSON would take most of an
-// import's time.
+// other fields, each with a uvarint length prefix. Base64 in JSON would take most of an import's
+// time.
 type Messages struct {
 	Queue string `json:"queue"`
 	// Token is 16 random bytes. A queue does not store the messages again if the request is repeated.
 	Token []byte `json:"token,omitempty"`
-	// Taken says that the messages could be lost if they went back to the source. A queue stores them
-	// beyond its length limit and amqp.message_max, and answers with its room.
+	// Taken means that the messages could be lost if they were returned to the source. A queue stores
+	// them even beyond its length limit and amqp.message_max, and responds with its remaining
+	// capacity.
 	Taken bool `json:"taken,omitempty"`
 	// ForClient says that the queue may be a client's exclusive one.
 	ForClient bool `json:"for_client,omitempty"`
@@ -29,14 +30,14 @@ type Messages struct {
 	ForTopic bool `json:"for_topic,omitempty"`
 	// HasSections says that the properties were converted from AMQP 1.0, and keep its sections.
 	HasSections bool      `json:"has_sections,omitempty"`
-	From        int64     `json:"from,omitempty"` // where a stream ends
+	From        int64     `json:"from,omitempty"` // the stream's expected end offset
 	Messages    []Message `json:"-"`
 }
 
 // Message is an AMQP message, with its properties as they are on the wire.
 type Message struct {
 	Exchange, RoutingKey, Properties, Body []byte
-	Offset                                 int64 // in a stream
+	Offset                                 int64 // used only for a stream
 }
 
 func (m *Message) fields() [4]*[]byte {
@@ -45,7 +46,7 @@ func (m *Message) fields() [4]*[]byte {
 
 // Encode returns the body of a request.
 func (in Messages) Encode() []byte {
-	line, _ := json.Marshal(in) // its fields cannot fail
+	line, _ := json.Marshal(in) // its fields always encode
 	size := len(line) + 1
 	for _, m := range in.Messages {
 		size += 5*binary.MaxVarintLen64 + len(m.Exchange) + len(m.RoutingKey) + len(m.Properties) + len(m.Body)

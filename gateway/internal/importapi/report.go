@@ -7,29 +7,29 @@ import (
 	"time"
 )
 
-// Report is what a running import knows of a move in one vhost. The command posts it to the route
-// report at least every ReportEvery. The node keeps the last one of each job, shows it in `polylog
-// import status` and on the page, and has a problem when it is older than ReportLate. A report with
-// Ended removes it.
+// Report is a running importer's status for one vhost. The importer posts it to the route "report"
+// at least every ReportEvery. The node keeps each job's latest report, shows it in `polylog import
+// status` and in the web UI, and raises a problem when it is older than ReportLate. A report with
+// Ended set removes it.
 type Report struct {
 	Kind   string `json:"kind"`   // KindRabbitMQ or KindKafka
 	Source string `json:"source"` // the old broker's address, without a login
 	Ended  bool   `json:"ended,omitempty"`
 	// SourceID is the source's cluster ID. An older importer or node leaves it empty.
 	SourceID string `json:"source_id,omitempty"`
-	// Finished says that the move from RabbitMQ that has ended was not given up.
+	// Finished means that a migration from RabbitMQ was completed, rather than abandoned.
 	Finished bool `json:"finished,omitempty"`
-	// Job tells apart the imports from Kafka that serve other clusters or topics in one vhost. The
-	// copies of one command have the same.
+	// Job distinguishes the imports from Kafka that serve different clusters or topics in one vhost.
+	// All instances of one command have the same Job.
 	Job uint32 `json:"job,omitempty"`
-	// LookMillis is how long the command takes to notice a change in an idle queue or topic.
+	// LookMillis is how long the importer takes to notice a change in an idle queue or topic.
 	LookMillis int64 `json:"look_ms,omitempty"`
 	// ReadMillis is how old the readings behind the verdicts were when the report was sent.
 	ReadMillis int64 `json:"read_ms,omitempty"`
 
 	Rows        []Row    `json:"rows"`
-	MoreRows    int      `json:"more_rows,omitempty"` // that were cut off
-	Clients     []Client `json:"clients"`             // at the old broker
+	MoreRows    int      `json:"more_rows,omitempty"` // number of rows that were truncated
+	Clients     []Client `json:"clients"`             // the clients of the old broker
 	MoreClients int      `json:"more_clients,omitempty"`
 
 	// HasInventory is false if the importer or a node is too old for Omitted and rollback verdicts.
@@ -40,13 +40,13 @@ type Report struct {
 	// Exchanges has the verdicts for publishers. An older importer or node leaves it empty.
 	Exchanges []Row `json:"exchanges,omitempty"`
 
-	// The node sets these.
+	// The node sets these fields.
 	Vhost     string `json:"vhost"`
 	AgeMillis int64  `json:"age_ms"`
 	IsLate    bool   `json:"late"`
 }
 
-// Withhold makes all clients wait.
+// Withhold changes all verdicts to "must wait".
 func (r *Report) Withhold(reason string) {
 	for _, rows := range [][]Row{r.Rows, r.Exchanges} {
 		for i := range rows {
@@ -60,8 +60,9 @@ func (r *Report) HasAddress(address string) bool {
 	return slices.Contains(strings.Split(r.Source, ","), address)
 }
 
-// HasSourceOf reports whether both reports describe the same cluster. Neither sign is enough alone:
-// container images ship with a fixed cluster ID, and localhost differs from machine to machine.
+// HasSourceOf reports whether both reports describe the same cluster. Neither the cluster ID nor
+// the address is enough alone: container images ship with a fixed cluster ID, and localhost differs
+// from machine to machine.
 func (r *Report) HasSourceOf(other *Report) bool {
 	return r.Kind == other.Kind && (r.SourceID == other.SourceID || r.SourceID == "" || other.SourceID == "") &&
 		slices.ContainsFunc(strings.Split(other.Source, ","), r.HasAddress)
@@ -73,17 +74,17 @@ func (r *Report) IsStale() bool {
 	return r.AgeMillis > VerdictLife.Milliseconds() || r.AgeMillis+r.ReadMillis > ReportLate.Milliseconds()
 }
 
-// The kinds of a Report.
+// These are the values of Report.Kind.
 const (
 	KindRabbitMQ = "rabbitmq"
 	KindKafka    = "kafka"
 )
 
-// The times and bounds of a Report.
+// These are the intervals and size limits of a Report.
 const (
 	ReportEvery = 15 * time.Second
 	ReportLate  = time.Minute
-	VerdictLife = 2 * ReportEvery // an older report lets nothing move
+	VerdictLife = 2 * ReportEvery // an older report allows no migration
 	RowsMax     = 5000
 	ClientsMax  = 1000
 )
@@ -92,20 +93,21 @@ const (
 type Row struct {
 	Kind           string `json:"kind"` // queue, stream, topic, group, exchange, shovel, temporary or conflict
 	Name           string `json:"name"`
-	ConsumersHere  int64  `json:"consumers_here"` // without the command's own
+	ConsumersHere  int64  `json:"consumers_here"` // excluding the importer's own consumers
 	ConsumersThere int64  `json:"consumers_there"`
-	Flow           string `json:"flow"`    // FlowsHere, FlowsThere, or "" if nothing crosses
-	Waiting        int64  `json:"waiting"` // the messages that have yet to cross
-	// These count the messages that have crossed since the command started.
+	Flow           string `json:"flow"`    // FlowsHere, FlowsThere, or "" if nothing is forwarded
+	Waiting        int64  `json:"waiting"` // messages that are not forwarded yet
+	// These fields count the messages that were forwarded since the importer started.
 	CrossedHere  int64 `json:"crossed_here"`
 	CrossedThere int64 `json:"crossed_there"`
-	// Trouble says why messages do not cross, or what differs between the sides.
+	// Trouble explains why messages are not forwarded, or what differs between the two brokers.
 	Trouble string `json:"trouble,omitempty"`
 
-	// Verdict is empty for the temporary queues, and from a command or node of an earlier release.
+	// Verdict is empty for temporary queues, and if the importer or the node runs an older release.
 	Verdict string `json:"verdict,omitempty"`
-	Reason  string `json:"reason,omitempty"` // why it must wait, and what to do
-	// These replace Verdict and Reason for a rollback. They are empty if both directions agree.
+	Reason  string `json:"reason,omitempty"` // why the clients must wait, and what to do
+	// These fields replace Verdict and Reason for a rollback. They are empty if both directions have
+	// the same verdict.
 	RollbackVerdict string `json:"rollback_verdict,omitempty"`
 	RollbackReason  string `json:"rollback_reason,omitempty"`
 	// PublishedMillis is the Unix time at which a new message was last noticed at the source.
@@ -113,8 +115,8 @@ type Row struct {
 	// Subscribed lists a group's subscriptions that no committed offset shows. Kafka forgets them
 	// when the members stop, so a restarted importer reads them from here.
 	Subscribed []string `json:"subscribed,omitempty"`
-	// Lost is what a queue or topic has lost for good. The next command takes it over while the topic
-	// has the same ID, which is that of its State.
+	// Lost lists what a queue or topic has permanently lost. A restarted importer takes the list over
+	// as long as the topic has the same State.ID.
 	Lost []Loss `json:"lost,omitempty"`
 	ID   string `json:"id,omitempty"`
 }
@@ -125,29 +127,30 @@ type Omission struct {
 	Kind   string `json:"kind"`  // vhost, queue, stream, topic or group
 	Vhost  string `json:"vhost"` // may differ from the report's
 	Name   string `json:"name"`
-	Reason string `json:"reason"` // with the remedy
+	Reason string `json:"reason"` // includes the remedy
 	// IsExcluded marks the operator's own choice, which does not block a gate without selectors.
 	IsExcluded bool `json:"excluded,omitempty"`
 }
 
-// The verdicts of a Row. A group that may move can start on either side, unless Reason names one.
+// These are the values of Row.Verdict. A group that may move can start on either broker, unless
+// Reason names one.
 const (
 	MayMove  = "may move"
-	HasMoved = "has moved" // its producers or members are here
+	HasMoved = "has moved" // the row's producers or members already use Polylog
 	MustWait = "must wait"
 )
 
-// Loss is something that one side had removed before it crossed.
+// Loss describes records that one broker deleted before they were forwarded.
 type Loss struct {
 	What string `json:"what"`
-	// KeepsKeys says that keys may live on here which were deleted at the source.
+	// KeepsKeys means that keys that were deleted at the source may still exist here.
 	KeepsKeys bool `json:"keeps_keys,omitempty"`
 }
 
 // IsClear reports whether the row may move or has moved.
 func (r Row) IsClear() bool { return r.Verdict == MayMove || r.Verdict == HasMoved }
 
-// Withhold makes a row wait that has a verdict, unless it waits already.
+// Withhold changes a row's verdict to "must wait", unless the row has no verdict or already waits.
 func (r *Row) Withhold(reason string) {
 	if r.IsClear() {
 		r.Verdict, r.Reason = MustWait, reason
@@ -157,7 +160,7 @@ func (r *Row) Withhold(reason string) {
 	}
 }
 
-// BlockMigration is Withhold for an obstacle that does not affect a rollback.
+// BlockMigration is like Withhold, for an obstacle that does not affect a rollback.
 func (r *Row) BlockMigration(reason string) {
 	if back := r.ForRollback(); r.IsClear() {
 		r.RollbackVerdict, r.RollbackReason = back.Verdict, back.Reason
@@ -165,7 +168,7 @@ func (r *Row) BlockMigration(reason string) {
 	}
 }
 
-// BlockRollback is Withhold for an obstacle that affects only a rollback.
+// BlockRollback is like Withhold, for an obstacle that affects only a rollback.
 func (r *Row) BlockRollback(reason string) {
 	if r.ForRollback().IsClear() {
 		r.RollbackVerdict, r.RollbackReason = MustWait, reason
@@ -180,13 +183,13 @@ func (r Row) ForRollback() Row {
 	return r
 }
 
-// The directions in which the messages of a Row cross.
+// These are the values of Row.Flow.
 const (
 	FlowsHere  = "here"
 	FlowsThere = "there"
 )
 
-// Client stands for the connections, or a group's members, that have the same name, user and host.
+// Client represents the connections, or a group's members, that have the same name, user and host.
 type Client struct {
 	Name        string `json:"name"`
 	User        string `json:"user"`
@@ -196,15 +199,15 @@ type Client struct {
 	ByCertificate bool `json:"-"`
 }
 
-// Cut drops the rows and clients beyond the bounds, so the caller puts the important ones first.
-// It sorts the omissions itself.
+// Cut drops the rows and clients beyond the limits, so the caller must put the important ones
+// first. Cut sorts the omissions itself.
 func (r *Report) Cut() {
 	isOmitted := map[string]bool{}
 	for _, o := range r.Omitted {
 		isOmitted[o.Vhost] = isOmitted[o.Vhost] || o.Kind == "vhost"
 	}
 	rank := func(o Omission) int {
-		if o.Kind == "queue" && isOmitted[o.Vhost] { // the row of its vhost says the same
+		if o.Kind == "queue" && isOmitted[o.Vhost] { // the vhost's own row already says this
 			return 4
 		}
 		return slices.Index([]bool{o.Kind == "vhost" && !o.IsExcluded, !o.IsExcluded, o.Kind == "vhost", true}, true)
@@ -218,7 +221,7 @@ func (r *Report) Cut() {
 	if more := len(r.Rows) - RowsMax; more > 0 {
 		r.Rows, r.MoreRows = r.Rows[:RowsMax], r.MoreRows+more
 	}
-	r.Exchanges = r.Exchanges[:min(len(r.Exchanges), RowsMax)] // the gate fails for an unknown one
+	r.Exchanges = r.Exchanges[:min(len(r.Exchanges), RowsMax)] // the gate fails for an exchange that is not listed
 	if more := len(r.Clients) - ClientsMax; more > 0 {
 		r.Clients, r.MoreClients = r.Clients[:ClientsMax], r.MoreClients+more
 	}

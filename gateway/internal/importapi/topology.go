@@ -2,17 +2,18 @@ package importapi
 
 import "encoding/json"
 
-// LockQueue is an exclusive queue on each side, which belongs to the copy of -both that works.
+// LockQueue is an exclusive queue on each broker. The active instance of an importer with -both
+// owns it.
 const LockQueue = "polylog.lock"
 
-// RelayPrefix precedes a bound topic's name in the name of its queue at the source.
+// RelayPrefix is the prefix of the queue at the source that collects a bound topic's messages.
 const RelayPrefix = "polylog.to.topic."
 
-// Topology is the answer of the route topology. Its lists have the fields of RabbitMQ's.
+// Topology is the response of the route "topology". Its lists have the same fields as RabbitMQ's.
 type Topology struct {
 	Queues    []Queue    `json:"queues"`
 	Exchanges []Exchange `json:"exchanges"`
-	Bindings  []Binding  `json:"bindings"` // without those of the default exchange
+	Bindings  []Binding  `json:"bindings"` // excluding the default exchange's
 	// BoundTopics is nil if the node is too old for Messages.ForTopic.
 	BoundTopics []BoundTopic `json:"bound_topics,omitzero"`
 	// ShovelQueues are the names that the vhost's shovels use for their own queues. An older node
@@ -20,10 +21,11 @@ type Topology struct {
 	ShovelQueues []string `json:"shovel_queues,omitzero"`
 	// PolicyExpires says that a policy of the vhost lets queues expire.
 	PolicyExpires bool `json:"policy_expires,omitempty"`
-	// HasTables says that the node tells the Table of a binding, which version 0.6.0 does not.
+	// HasTables means that the node reports each binding's Table, which version 0.6.0 does not.
 	HasTables bool `json:"tables,omitempty"`
-	// Stamp changes with the bindings. Only a request with bindings_since gets it, and nothing else
-	// but the bindings, unless it has named this stamp.
+	// Stamp changes whenever the bindings change. It is set only for a request with bindings_since.
+	// That response has nothing but the stamp and the bindings, and omits the bindings if the request
+	// named the current stamp.
 	Stamp string `json:"stamp,omitempty"`
 }
 
@@ -34,7 +36,7 @@ type BoundTopic struct {
 	IsImporting bool `json:"importing,omitempty"`
 }
 
-// Queue is a queue. A topic that no queue can adopt has the type stream.
+// Queue describes a queue. A topic that cannot be adopted as a queue has the type stream.
 type Queue struct {
 	Name       string          `json:"name"`
 	Type       string          `json:"type"`
@@ -43,28 +45,28 @@ type Queue struct {
 	Exclusive  bool            `json:"exclusive,omitempty"`
 	Arguments  json.RawMessage `json:"arguments,omitempty"` // RabbitMQ may write an empty table as []
 
-	// Only the route topology has these.
-	Consumers int64 `json:"takers,omitempty"` // with the members of groups that take from it
+	// Only the route "topology" sets these fields.
+	Consumers int64 `json:"takers,omitempty"` // including the members of groups that consume from the queue
 	Ready     int64 `json:"ready,omitempty"`
 	HasTTL    bool  `json:"has_ttl,omitempty"`
-	// DeadLetters says that an argument or a policy gives it a dead-letter exchange.
+	// DeadLetters means that an argument or a policy gives the queue a dead-letter exchange.
 	DeadLetters bool `json:"dead_letters,omitempty"`
-	// ExpiresMillis is how long it may be unused. UseStamp then changes with each use by a client.
+	// ExpiresMillis is how long the queue may be unused. If it is set, UseStamp changes with each use
+	// by a client.
 	ExpiresMillis int64  `json:"expires_ms,omitempty"`
 	UseStamp      string `json:"use_stamp,omitempty"`
-	// DropsReturned says that its delivery limit is 0.
+	// DropsReturned means that the queue's delivery limit is 0.
 	DropsReturned bool `json:"drops_returned,omitempty"`
-	// SpillsRefused says that its overflow is reject-publish-dlx.
+	// SpillsRefused means that the queue's overflow mode is reject-publish-dlx.
 	SpillsRefused bool `json:"spills_refused,omitempty"`
-	// Captures says that it is a capture topic, which gets messages without a binding.
+	// Captures means that this is a capture topic, which receives messages without a binding.
 	Captures bool `json:"captures,omitempty"`
-	// Retains says that it is a queue whose ack policy keeps acknowledged records.
+	// Retains means that the queue's ack policy keeps acknowledged records.
 	Retains bool `json:"retains,omitempty"`
 	// IsCutOver says that a Kafka group reads topics instead of this queue.
 	IsCutOver bool `json:"cut_over,omitempty"`
 }
 
-// Exchange is an exchange.
 type Exchange struct {
 	Name       string          `json:"name"`
 	Type       string          `json:"type"`
@@ -74,36 +76,37 @@ type Exchange struct {
 	Arguments  json.RawMessage `json:"arguments,omitempty"`
 }
 
-// Binding leads from an exchange to a queue or an exchange.
+// Binding is a binding from an exchange to a queue or another exchange.
 type Binding struct {
 	Source          string          `json:"source"`
 	Destination     string          `json:"destination"`
 	DestinationType string          `json:"destination_type"`
 	Key             string          `json:"routing_key"`
 	Arguments       json.RawMessage `json:"arguments,omitempty"`
-	PropertiesKey   string          `json:"properties_key"` // names it in a path
-	// Table has the arguments with their types, as AMQP encodes them. IsInexact says that a copy may
-	// match other messages, and then Table may be empty. Only the route topology has these two.
+	PropertiesKey   string          `json:"properties_key"` // identifies the binding in a path
+	// Table holds the arguments with their types, in AMQP's encoding. IsInexact means that a copy of
+	// the binding may match different messages, and Table may then be empty. Only the route "topology"
+	// sets these two fields.
 	Table     []byte `json:"table,omitempty"`
 	IsInexact bool   `json:"inexact,omitempty"`
 }
 
-// Agreed names the exchanges, queues and bindings that both sides have had, by checksums. It tells
-// an object that one side has deleted from one that the other side has created.
+// Agreed lists, as checksums, the exchanges, queues and bindings that both brokers have had. It
+// distinguishes an object that one broker has deleted from an object that the other has created.
 //
-// A request adds Items and takes Removed away. An answer has all items.
+// A request adds Items and deletes Removed. A response has all items.
 type Agreed struct {
 	Source  string   `json:"source"` // the id of the other broker; empty before the first request
 	Items   []string `json:"items,omitempty"`
 	Removed []string `json:"removed,omitempty"`
 }
 
-// KeptItem begins the items that outlast a Report with Ended and Finished.
+// KeptItem is the prefix of the items that survive a Report with Ended and Finished.
 const KeptItem = "+"
 
-// The bounds of Agreed.
+// These are the size limits of Agreed.
 const (
 	ItemBytesMax  = 32
-	ChangesMax    = 10_000  // in one request
-	AgreedItemMax = 500_000 // in one vhost
+	ChangesMax    = 10_000  // per request
+	AgreedItemMax = 500_000 // per vhost
 )

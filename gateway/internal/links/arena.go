@@ -12,7 +12,7 @@ const arenaKeptMax = 2 << 20
 // most of what a link with a local source allocates.
 type arena struct {
 	block    []byte
-	reserved int // by the current batch, including blocks that it has outgrown
+	reserved int // bytes reserved by the current batch, including blocks that it has outgrown
 }
 
 // arenas is shared by all links, so that an idle link holds no memory.

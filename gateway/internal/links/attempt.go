@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// stopGrace is how long a link that is stopped may finish what it has sent.
+	// stopGrace is how long a stopping link may wait for the messages that it has already sent.
 	stopGrace = 2 * time.Second
 	// retryMin is the first pause after a failure.
 	retryMin = 50 * time.Millisecond
@@ -33,13 +33,14 @@ const (
 )
 
 var (
-	// errFinished means that a shovel has moved as many messages as it should.
+	// errFinished means that a shovel has reached its message limit.
 	errFinished = errors.New("the shovel has finished")
-	// errAgain ends an attempt for a reason that is no trouble.
+	// errAgain ends an attempt for a reason that is not a failure.
 	errAgain = errors.New("the link is restarting")
 )
 
-// attempt is a link from one start to the next failure. It belongs to the goroutine of its run.
+// attempt is one run of a link, from its start to the next failure. It belongs to the link's
+// goroutine.
 type attempt struct {
 	*run
 	plan // the attempt's own copy
@@ -51,11 +52,11 @@ type attempt struct {
 	closers  []func()
 
 	checking sync.Mutex
-	checks   []func() error // of rights; see require
-	changed  chan struct{}  // signals a change of rights
-	changes  atomic.Int64   // counts those changes
+	checks   []func() error // permission checks; see require
+	changed  chan struct{}  // signals a permission change
+	changes  atomic.Int64   // counts the permission changes
 
-	source  *topic.Topic  // nil for a remote one
+	source  *topic.Topic  // nil for a remote source
 	holder  *queue.Holder // nil unless the source is a local queue
 	target  target
 	opening targetOpening
@@ -64,17 +65,17 @@ type attempt struct {
 
 	isStream        bool
 	keepsUnroutable bool
-	dropsTravelled  bool // messages that a federation has brought to the source stay there
-	notesAddress    bool // headers keep the exchange and the routing key
+	dropsTravelled  bool // skip the messages that federation brought to the source
+	notesAddress    bool // record the exchange and the routing key in headers
 	hop             *hop
 	demand          *demand            // nil unless the link supplies a federated queue
-	unwanted        []exchange.Binding // of a shovel's own queue, from its earlier definitions
+	unwanted        []exchange.Binding // bindings of a shovel's own queue that earlier definitions left behind
 
 	toQueue, toExchange, toKey []byte
 	headers                    message.TableBuilder
 }
 
-// try makes an attempt to do something, and returns why it has ended.
+// try runs a function as an attempt of the link, and returns why the attempt ended.
 func (r *run) try(ctx context.Context, do func(*attempt, context.Context) error) error {
 	a := &attempt{run: r, plan: r.link.plan, changed: make(chan struct{}, 1)}
 	a.toQueue, a.toExchange, a.toKey = []byte(a.to.queue), []byte(orEmpty(a.to.exchange)), []byte(orEmpty(a.to.key))
@@ -93,7 +94,7 @@ func (r *run) try(ctx context.Context, do func(*attempt, context.Context) error)
 		err = do(a, ctx)
 	}
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, errFinished) && !errors.Is(err, errAgain) {
-		err = cause // the others follow from it
+		err = cause // the other errors follow from this cause
 	}
 	a.fail(err)
 	for _, end := range slices.Backward(a.closers) {
@@ -108,7 +109,7 @@ func (a *attempt) start(ctx context.Context) error {
 	if a.err != nil {
 		return fmt.Errorf("the definition is invalid: %w", a.err)
 	}
-	if err := a.b.Store.CatchUp(ctx); err != nil { // the last attempt may not know its outcome
+	if err := a.b.Store.CatchUp(ctx); err != nil { // the previous attempt's last commit may have an unknown outcome
 		return err
 	}
 	a.at, a.atRaw = readProgress(a.b.Store, a.Parameter)
@@ -139,7 +140,7 @@ func (a *attempt) start(ctx context.Context) error {
 	})
 }
 
-// beside runs a function until ctx ends. Its error ends the attempt.
+// beside runs a function concurrently until ctx ends. Its error ends the attempt.
 func (a *attempt) beside(ctx context.Context, f func(context.Context) error) {
 	a.helpers.Go(func() {
 		if err := f(ctx); err != nil && ctx.Err() == nil {
@@ -148,7 +149,7 @@ func (a *attempt) beside(ctx context.Context, f func(context.Context) error) {
 	})
 }
 
-// enter returns the creator's rights in a vhost, and follows them.
+// enter returns the permissions of the link's creator in a vhost, and watches them for changes.
 func (a *attempt) enter(vhost string) *access.Principal {
 	if a.Creator == nil {
 		return access.Unrestricted("link "+a.Name, vhost)
@@ -161,7 +162,8 @@ func (a *attempt) enter(vhost string) *access.Principal {
 	return p
 }
 
-// require makes a check now, before each batch, and after each change of the creator's rights.
+// require runs a permission check now, before each batch, and after each change to the creator's
+// permissions.
 func (a *attempt) require(check func() error) error {
 	a.checking.Lock()
 	a.checks = append(a.checks, check)
@@ -181,7 +183,7 @@ func (a *attempt) checkRights() error {
 	return nil
 }
 
-// reach returns the first side of a list that answers.
+// reach connects to the first broker in a list that responds.
 func (a *attempt) reach(ctx context.Context, uris []uri) (s side, err error) {
 	var first error
 	for _, u := range uris {
@@ -213,7 +215,8 @@ func (a *attempt) reachLocal(u uri) (*local, error) {
 // window returns how many messages the link stores at once.
 func (a *attempt) window() int { return min(cmp.Or(a.prefetch, defaultPrefetch), windowMax) }
 
-// begin stores the start of a stream and the limit of a shovel, unless an earlier attempt has.
+// begin stores the start of a stream and the limit of a shovel, unless an earlier attempt has
+// stored them.
 func (a *attempt) begin(ctx context.Context, length func() (int64, error)) (err error) {
 	if a.limit != noLimit && a.at.Of == "" {
 		a.at.Of, a.at.Left = a.Of, a.limit
@@ -232,7 +235,7 @@ func (a *attempt) begin(ctx context.Context, length func() (int64, error)) (err 
 	return nil
 }
 
-// store finishes the first n messages. It returns an error unless it has finished some.
+// store stores or forwards the first n messages. It returns an error if it made no progress.
 func (a *attempt) store(held []*heldMessage) (n int, err error) {
 	if a.demand != nil {
 		if held, err = a.demand.admit(held); err != nil {
@@ -266,8 +269,8 @@ func (a *attempt) save(ctx context.Context) error {
 	return a.commit(ctx, nil, new(publish.Gathering), publish.Plan{})
 }
 
-// commit ends messages at a local source, notes the progress, and stores the messages of a local
-// target, in one transaction.
+// commit settles messages at a local source, records the progress, and stores the messages for a
+// local target, all in one transaction.
 func (a *attempt) commit(ctx context.Context, held []*heldMessage, g *publish.Gathering, plan publish.Plan) (err error) {
 	at, raw := a.progressAfter(held)
 	txn := &plan.Txn
@@ -275,7 +278,8 @@ func (a *attempt) commit(ctx context.Context, held []*heldMessage, g *publish.Ga
 		key := keyOf(progressPrefix, a.Parameter)
 		txn.If, txn.Do = append(txn.If, logstore.KeyUnchanged(key, a.atRaw)), append(txn.Do, logstore.Put(key, raw))
 	}
-	// A pause stops a local target at once. What a remote target has confirmed must still be noted.
+	// A pause stops a local target at once. The messages that a remote target has confirmed must still
+	// be recorded.
 	if g.Len() > 0 || raw != nil && a.atRaw == nil {
 		txn.If = append(txn.If, logstore.KeyIs(keyOf(statePrefix, a.Parameter), a.raw))
 	}
@@ -299,7 +303,8 @@ func (a *attempt) commit(ctx context.Context, held []*heldMessage, g *publish.Ga
 	return err
 }
 
-// progressAfter returns nil for raw if there is nothing new to store.
+// progressAfter returns the link's progress after a batch. raw is nil if there is nothing new to
+// store.
 func (a *attempt) progressAfter(held []*heldMessage) (at progress, raw []byte) {
 	at = a.at
 	if a.kind != Shovel {
@@ -324,7 +329,7 @@ func (a *attempt) progressAfter(held []*heldMessage) (at progress, raw []byte) {
 	if a.isStream && a.source == nil {
 		at.Marks = marksAfter(at, held)
 	}
-	raw, _ = json.Marshal(at) // it has only texts and numbers
+	raw, _ = json.Marshal(at) // the value has only strings and numbers
 	if string(raw) == cmp.Or(string(a.atRaw), "{}") {
 		return at, nil
 	}
@@ -332,7 +337,8 @@ func (a *attempt) progressAfter(held []*heldMessage) (at progress, raw []byte) {
 }
 
 // keep stores a message in __undelivered. here is nil for a remote target. A redrive checks no
-// permissions, so its destination is only where the message was, or was allowed to go.
+// permissions, so the recorded destination must be the message's source, or a target that the link
+// was allowed to write to.
 func (a *attempt) keep(ctx context.Context, p *heldMessage, f flaw, here *local) (int, error) {
 	vhost, m, u := a.Vhost, &p.in, message.Undelivered{Reason: f.reason, From: a.Name}
 	switch {
@@ -343,7 +349,7 @@ func (a *attempt) keep(ctx context.Context, p *heldMessage, f flaw, here *local)
 	case here != nil && a.to.queue != "":
 		vhost, u.To = here.at.vhost, a.to.queue
 	case here != nil && f.reason != keptRefused:
-		vhost, m, u.Reason, u.To = here.at.vhost, &p.out, "no_queue", string(p.out.Exchange) // a redrive routes it again
+		vhost, m, u.Reason, u.To = here.at.vhost, &p.out, "no_queue", string(p.out.Exchange) // a redrive routes the message again
 	case a.source != nil:
 		vhost = a.source.Namespace
 	}

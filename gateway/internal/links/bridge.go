@@ -15,19 +15,20 @@ import (
 )
 
 const (
-	// bridgeDelay is longer than a shovel's, because cloud services ban clients that keep connecting.
+	// bridgeDelay is the reconnect delay of a bridge. It is longer than a shovel's, because cloud
+	// services ban clients that keep reconnecting.
 	bridgeDelay = 30 * time.Second
 	rulesMax    = 1000
 )
 
-// bridge is what the definition of an MQTT bridge says. Its remote is plan.to.
+// bridge is the parsed definition of an MQTT bridge. Its remote is plan.to.
 type bridge struct {
 	version      wire.Version
-	clientID     string // "": one of the link's own
+	clientID     string // if empty, the link generates one
 	keepAlive    uint16
 	isClean      bool // the remote keeps no session
 	triesPrivate bool
-	retains      bool // the remote takes the retain flag
+	retains      bool // the remote accepts the retain flag
 	packetMax    int
 	out, in      []rule
 
@@ -38,14 +39,14 @@ type bridge struct {
 	combinesRules     bool // see match
 	failover          string
 	notifications     string
-	notificationTopic string // "": Mosquitto's default
+	notificationTopic string // if empty, Mosquitto's default is used
 }
 
 // rule maps the topics that match a filter on one side to the other side.
 type rule struct {
-	filter       string // with the prefix from
-	from, to     string // prefixes
-	mappedFilter string // with the prefix to
+	filter       string // includes the prefix "from"
+	from, to     string // the topic prefixes on the two sides
+	mappedFilter string // includes the prefix "to"
 	qos          uint8
 }
 
@@ -57,8 +58,8 @@ func (r *rule) apply(topic []byte) []byte {
 }
 
 // match returns the rule that maps a topic, or nil, and the topic's highest QoS. Normally the first
-// matching rule decides both. Combined rules work as in Mosquitto, where each is a subscription,
-// and only those with a prefix take part in the mapping.
+// matching rule decides both. Combined rules work as in Mosquitto, where each rule is a
+// subscription, and only rules with a prefix affect the mapping.
 func (b *bridge) match(rules []rule, topic []byte) (found *rule, qos uint8) {
 	name := string(topic)
 	for i := range rules {
@@ -77,7 +78,7 @@ func (b *bridge) match(rules []rule, topic []byte) (found *rule, qos uint8) {
 	return found, qos
 }
 
-// overlap reports whether a topic matches both filters. A topic is a filter too.
+// overlap reports whether any topic matches both filters. An argument may also be a plain topic.
 func overlap(a, b string) bool {
 	if strings.HasPrefix(a, "$") != strings.HasPrefix(b, "$") {
 		return false
@@ -107,7 +108,7 @@ func isFilter(filter string) bool {
 	return filter != "" && wire.ValidString([]byte(filter)) && !strings.HasPrefix(filter, "$share/")
 }
 
-// echoes reports whether a message that some rules send out would come back to be sent out again.
+// echoes reports whether a message that some rules send out would come back and be sent out again.
 func echoes(out, in []rule) bool {
 	return slices.ContainsFunc(out, func(o rule) bool {
 		return slices.ContainsFunc(in, func(i rule) bool { return overlap(o.mappedFilter, i.filter) && overlap(i.mappedFilter, o.filter) })
@@ -147,7 +148,8 @@ func (d definition) bridge() plan {
 			d.Refuse("topics", fmt.Sprintf("has an error in entry %d: %v", i+1, err))
 		}
 	}
-	// Older nodes refuse this. The remote echoes each message once, and the echo is not sent again.
+	// Older nodes reject this definition. It is safe, because the remote echoes each message once and
+	// the echo is not sent again.
 	p.needsRevision = p.needsRevision || b.version == wire.V311 && !b.triesPrivate && echoes(b.out, b.in)
 	return p
 }
@@ -233,8 +235,8 @@ func (b *bridge) addRule(f *api.Fields) error {
 	return f.Err
 }
 
-// CheckEchoes returns an error if a bridge closes a circle with another one to the same remote. A
-// broker holds back only a client's own messages.
+// CheckEchoes returns an error if a bridge forms a loop with another bridge to the same remote. A
+// broker suppresses only the echo of a client's own messages.
 func CheckEchoes(b *api.Broker, p policy.Parameter) error {
 	mine, _, err := parse(p)
 	if err != nil || mine.bridge == nil {
@@ -277,8 +279,8 @@ func (l *link) describeBridge() (from, to string) {
 	return list(b.out), remote + ", and back " + list(b.in)
 }
 
-// bridgeBacklog counts the records that the bridge has yet to look at, as its session
-// last saved it.
+// bridgeBacklog counts the records that the bridge has not read yet, according to its session's
+// saved position.
 func (r *Runner) bridgeBacklog(l *link) (n int64, known bool) {
 	lags, err := r.b.Sessions.Lags(l.Vhost, l.sessionID())
 	for _, lag := range lags {

@@ -22,30 +22,32 @@ import (
 )
 
 const (
-	// inFlightMax is what cloud services allow, which MQTT 3.1.1 cannot tell.
+	// inFlightMax is the in-flight limit of cloud services. An MQTT 3.1.1 server cannot announce its
+	// limit.
 	inFlightMax = 100
-	// filtersAtOnce is what they allow in one SUBSCRIBE.
+	// filtersAtOnce is the number of filters that cloud services allow in one SUBSCRIBE.
 	filtersAtOnce = 8
 	readBytes     = 32 << 10
-	// slashesMax is what Mosquitto allows in a topic. With 3.1.1 it would just hang up.
+	// slashesMax is the number of slashes that Mosquitto allows in a topic. Over MQTT 3.1.1, it would
+	// close the connection without a reason.
 	slashesMax = 200
-	// blamesMax is after how many connections that a message has ended it counts as undeliverable.
+	// blamesMax is how many times a message may cause a disconnect before it counts as undeliverable.
 	blamesMax = 3
 )
 
-// unwelcome says that the remote has not accepted the form of CONNECT.
+// unwelcome means that the remote has rejected this form of CONNECT.
 type unwelcome struct {
 	error
-	isExplicit bool // the remote has said so, and not just closed the connection
+	isExplicit bool // the remote sent a rejection, and did not just close the connection
 }
 
 // connection is the remote end of a bridge. One goroutine reads it, and another sends messages.
 type connection struct {
 	socket  net.Conn
 	at      uri
-	index   int // of at among the bridge's addresses
+	index   int // index of the field at among the bridge's addresses
 	decoder wire.Decoder
-	buffer  []byte // read and not decoded
+	buffer  []byte // bytes that are read but not decoded yet
 
 	keepAlive         time.Duration
 	window, packetMax int
@@ -56,11 +58,11 @@ type connection struct {
 	writing sync.Mutex
 
 	mu      sync.Mutex
-	sent    []*outgoing     // and not confirmed, in order
-	refused []*outgoing     // wait for another try
-	holdsUp bool            // no message may pass those
+	sent    []*outgoing     // unconfirmed messages, in order
+	refused []*outgoing     // refused messages that wait for a retry
+	holdsUp bool            // no message may overtake the refused ones
 	isOpen  bool            // the remote has granted the subscriptions
-	pending map[uint16]bool // further ids that count against the window: releases and the notification
+	pending map[uint16]bool // other packet ids that count against the window: releases and the notification
 	last    string          // describes the last packet that was sent, without pings and acknowledgements
 }
 
@@ -155,12 +157,13 @@ func explainCode(code wire.Code, ps wire.Properties) string {
 	return code.String()
 }
 
-// write gives up when the remote takes nothing for as long as it may be silent.
+// write writes to the remote, and gives up if the remote accepts nothing within the keep-alive
+// timeout.
 func (c *connection) write(packets []byte) error {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	for piece := range slices.Chunk(packets, readBytes) {
-		_ = c.socket.SetWriteDeadline(time.Now().Add(2 * c.keepAlive)) // the write tells of a closed socket
+		_ = c.socket.SetWriteDeadline(time.Now().Add(2 * c.keepAlive)) // the write reports a closed socket
 		if _, err := c.socket.Write(piece); err != nil {
 			return err
 		}
@@ -173,8 +176,8 @@ func (c *connection) quit() {
 	c.socket.Close()
 }
 
-// buffered returns the next packet if it has been read whole. It stays valid, because the buffer is
-// never overwritten.
+// buffered returns the next packet if it has been read completely. It stays valid, because the
+// buffer is never overwritten.
 func (c *connection) buffered() (f wire.Frame, missing int, err error) {
 	f, size, err := c.decoder.Split(c.buffer)
 	if err != nil || size > len(c.buffer) {
@@ -193,7 +196,7 @@ func (c *connection) next() (wire.Frame, error) {
 		if cap(c.buffer)-len(c.buffer) < missing {
 			c.buffer = append(make([]byte, 0, len(c.buffer)+max(missing, readBytes)), c.buffer...)
 		}
-		_ = c.socket.SetReadDeadline(time.Now().Add(3 * c.keepAlive / 2)) // the read tells of a closed socket
+		_ = c.socket.SetReadDeadline(time.Now().Add(3 * c.keepAlive / 2)) // the read reports a closed socket
 		n, err := c.socket.Read(c.buffer[len(c.buffer):cap(c.buffer)])
 		c.buffer = c.buffer[:len(c.buffer)+n]
 		if n == 0 && err != nil {
@@ -261,7 +264,7 @@ func (s *bridged) connect(ctx context.Context) (err error) {
 	}
 	s.suspects = len(c.sent)
 	if s.suspects > 0 {
-		s.suspects++ // the next new message waits for the answer to the last of these
+		s.suspects++ // the next new message waits until the last suspect is acknowledged
 	}
 	return err
 }
@@ -306,10 +309,10 @@ func (s *bridged) send(ctx, reading context.Context, c *connection, confirmed <-
 		}
 		inFlight := len(c.sent) + len(c.pending)
 		room, isIdle := c.window-inFlight, inFlight == 0
-		if s.suspects > 0 { // one by one, the last packet is the one that the remote does not take
+		if s.suspects > 0 { // send one at a time, so that a disconnect identifies the message that the remote rejects
 			room = 1 - inFlight
 		}
-		if c.holdsUp || !c.isOpen && len(s.a.bridge.in) > 0 { // a refusal would cut the confirms off
+		if c.holdsUp || !c.isOpen && len(s.a.bridge.in) > 0 { // a refused subscription would close the connection before the confirms arrive
 			room = 0
 		}
 		c.mu.Unlock()
@@ -338,7 +341,7 @@ func (s *bridged) send(ctx, reading context.Context, c *connection, confirmed <-
 		case <-retry:
 			c.mu.Lock()
 			s.putBack(c.refused)
-			if c.holdsUp { // the next new message waits for the answer to the last of these
+			if c.holdsUp { // the next new message waits until the last suspect is acknowledged
 				s.suspects = max(s.suspects, len(c.refused)+1)
 			}
 			c.refused, c.holdsUp, retry = nil, false, nil
@@ -347,8 +350,8 @@ func (s *bridged) send(ctx, reading context.Context, c *connection, confirmed <-
 			if err := c.write(wire.AppendPingreq(nil)); err != nil {
 				return err
 			}
-			// A remote may drop a subscription without a word. With 3.1.1, asking again would repeat all
-			// retained messages.
+			// A remote may silently drop a subscription, so subscribe again. With MQTT 3.1.1, that would
+			// resend all retained messages.
 			if c.decoder.Version == wire.V5 && len(s.a.bridge.in) > 0 {
 				if err := s.subscribeThere(c, false); err != nil {
 					return err
@@ -360,7 +363,7 @@ func (s *bridged) send(ctx, reading context.Context, c *connection, confirmed <-
 
 func (s *bridged) publish(c *connection, some []*outgoing) error {
 	var packets []byte
-	var done []*outgoing // once they are written
+	var done []*outgoing // messages that are finished once they are written
 	for i, o := range some {
 		p := o.Publish
 		p.QoS, p.Retain = min(p.QoS, c.qosMax), p.Retain && c.retains

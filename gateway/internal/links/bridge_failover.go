@@ -10,7 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 )
 
-// The values of a bridge's key failover.
+// These are the values of a bridge's "failover" key.
 const (
 	failoverOrdered    = "ordered"     // use the first address that accepts, until it fails
 	failoverPrimary    = "primary"     // also return to the first address when it is back
@@ -36,9 +36,10 @@ func (s *bridged) dialAny(ctx context.Context) (_ *connection, first error) {
 	return nil, first
 }
 
-// awaitPrimary returns a connection to the first address, or nil once the present one has ended. It
-// waits for a successful login, because a load balancer accepts TCP connections while its broker is
-// down. That login outlives the present connection, which it ends if both reach the same cluster.
+// awaitPrimary returns a connection to the first address, or nil once the current connection has
+// ended. It waits for a successful login, because a load balancer accepts TCP connections even
+// while its broker is down. If both addresses reach the same cluster, that login closes the current
+// connection, so the login must outlive it.
 func (s *bridged) awaitPrimary(ctx, present context.Context) *connection {
 	for tick.Sleep(present, primaryRetry); present.Err() == nil; tick.Sleep(present, primaryRetry) {
 		if c, err := s.dial(ctx, 0); err == nil {

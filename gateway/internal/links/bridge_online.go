@@ -13,20 +13,20 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
-// The values of a bridge's key notifications, and the payloads of a notification.
+// These are the values of a bridge's "notifications" key, and the payloads of a notification.
 const (
 	notifyNobody, notifyLocal, notifyBoth = "off", "local", "both"
 	stateDown, stateUp                    = "0", "1"
 )
 
-// dropsOffline reports whether the bridge discards messages from an outage. Such a bridge opens its
-// session anew for each connection, so that MQTT's rules for a returning client apply.
+// dropsOffline reports whether the bridge discards messages from an outage. Such a bridge reopens
+// its session for each connection, so that MQTT's rules for a returning client apply.
 func (b *bridge) dropsOffline() bool { return b.isLocalClean || !b.queuesQoS0 }
 
 // goOnline prepares the session for a new connection, before anything is read from it.
 func (s *bridged) goOnline(c *connection) error {
 	b := s.a.bridge
-	if b.dropsOffline() && !s.isOnline { // the return to the first address is no outage
+	if b.dropsOffline() && !s.isOnline { // switching back to the first address is not an outage
 		s.closeSession()
 		if err := s.openSession(); err != nil {
 			return err
@@ -40,7 +40,8 @@ func (s *bridged) goOnline(c *connection) error {
 	}
 	s.notifyLocally(stateUp)
 	if b.resendsRetained {
-		// A remote that has kept its state has the values that came from it, or newer ones.
+		// A remote that has kept its session already has the retained values that came from it, or newer
+		// ones.
 		handling := session.SendAllRetained
 		if c.isResumed && len(s.a.to.uris) == 1 {
 			handling = session.SendRetained
@@ -53,7 +54,7 @@ func (s *bridged) goOnline(c *connection) error {
 	s.setOnline(true)
 	s.calling.Lock()
 	defer s.calling.Unlock()
-	s.session.AwaitRetained() // before the remote's values replace the local ones
+	s.session.AwaitRetained() // read the local retained values before the remote's replace them
 	return nil
 }
 
@@ -67,7 +68,7 @@ func (s *bridged) setOnline(is bool) {
 	defer s.mu.Unlock()
 	s.isOnline = is
 	if !is && s.a.bridge.dropsOffline() {
-		s.a.noteBacklog(nil) // the bridge takes no messages now, so only the session knows
+		s.a.noteBacklog(nil) // the bridge takes no messages now, so only the session knows the backlog
 	} else {
 		s.noteIfIdle()
 	}
@@ -77,8 +78,8 @@ func (b *bridge) stateTopic(clientID string) []byte {
 	return []byte(cmp.Or(b.notificationTopic, "$SYS/broker/connection/"+clientID+"/state"))
 }
 
-// notifyLocally publishes the state in this broker. A failure must not stop the bridge, because
-// forwarding may be what frees a full disk.
+// notifyLocally publishes the bridge's state in this broker. A failure must not stop the bridge,
+// because forwarding may be what frees a full disk.
 func (s *bridged) notifyLocally(state string) {
 	a := s.a
 	s.calling.Lock()
@@ -97,7 +98,8 @@ func (s *bridged) notifyLocally(state string) {
 	s.notified = state
 }
 
-// notifyRemote publishes that the bridge is connected. The connection's will says the opposite.
+// notifyRemote publishes that the bridge is connected. The connection's will publishes that it is
+// disconnected.
 func (s *bridged) notifyRemote(c *connection) error {
 	b := s.a.bridge
 	if b.notifications != notifyBoth {
@@ -117,8 +119,8 @@ func (s *bridged) notifyRemote(c *connection) error {
 // undeliverableMax bounds the retained messages that a bridge remembers as undeliverable.
 const undeliverableMax = 10_000
 
-// giveUp stores an outgoing message in __undelivered. It remembers a retained one, which each
-// connection would otherwise store again or fail on.
+// giveUp stores an outgoing message in __undelivered. It remembers a retained message, because
+// every new connection would otherwise store it again or fail on it.
 func (s *bridged) giveUp(o *outgoing, f flaw) error {
 	err := s.keep(messageOf(&o.Publish, o.topic), f)
 	s.mu.Lock()

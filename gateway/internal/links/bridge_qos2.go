@@ -81,7 +81,7 @@ func (s *bridged) sendReleases(c *connection) error {
 // complete handles an acknowledgement that belongs to no message in c.sent.
 func (s *bridged) complete(c *connection, kind wire.Type, id uint16) {
 	if kind == wire.PUBREC {
-		return // a repeated one; the PUBREL is due or sent
+		return // a duplicate; the PUBREL is already queued or sent
 	}
 	c.mu.Lock()
 	isPending := c.pending[id]
@@ -95,7 +95,7 @@ func (s *bridged) complete(c *connection, kind wire.Type, id uint16) {
 	}
 }
 
-// expect reserves a place in the window until the remote has acknowledged an id.
+// expect reserves a slot in the window until the remote has acknowledged an id.
 func (c *connection) expect(id uint16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

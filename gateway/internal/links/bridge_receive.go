@@ -59,8 +59,8 @@ func (s *bridged) read(ctx context.Context, c *connection, confirmed chan struct
 	}
 }
 
-// explainDisconnect returns why the remote ends the connection. It keeps a message that the remote
-// finds wrong again and again when nothing else awaits an answer.
+// explainDisconnect returns why the remote is closing the connection. If the remote repeatedly
+// rejects a message while nothing else is in flight, that message goes to __undelivered.
 func (s *bridged) explainDisconnect(c *connection, f wire.Frame, isSubscribed bool) error {
 	var p wire.Disconnect
 	if err := p.Decode(f); err != nil {
@@ -106,7 +106,7 @@ func (s *bridged) receive(c *connection, f wire.Frame, packets []session.Incomin
 	if len(p.Topic) == 0 {
 		return packets, acks, errors.New("the remote sent a topic alias, which the bridge has not enabled")
 	}
-	if p.QoS == 2 && !p.Dup { // it is new, even if a remote that has crashed reuses an unreleased id
+	if p.QoS == 2 && !p.Dup { // the message is new, even if a remote that crashed reuses an unreleased id
 		packets = append(packets, session.Incoming{PacketID: p.PacketID, Release: true})
 	}
 	// The remote's session may have subscriptions of an earlier definition.
@@ -184,8 +184,9 @@ func (s *bridged) confirm(c *connection, o *outgoing, ack *wire.Ack) error {
 	return nil
 }
 
-// reasonToKeep returns "" unless a code says that the message itself is at fault. A missing right
-// is the bridge's, until the remote refuses the message again after it has taken others.
+// reasonToKeep returns the reason for moving a message to __undelivered, or "" unless the code
+// blames the message itself. A missing permission counts as the bridge's problem, until the remote
+// refuses the message again after accepting others.
 func (s *bridged) reasonToKeep(o *outgoing, code wire.Code) string {
 	switch {
 	case code == wire.PacketTooLarge:

@@ -21,18 +21,18 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
-// heldMax bounds the messages that a bridge has taken from its session.
+// heldMax limits the messages that a bridge holds from its session.
 const heldMax = 256
 
-// heldRetainedMax replaces heldMax for a bridge that resends retained messages. It takes as many
-// as it can before the remote's values replace them.
+// heldRetainedMax replaces heldMax for a bridge that resends retained messages. Such a bridge reads
+// as many as it can before the remote's values replace them.
 const heldRetainedMax = 4096
 
-// outgoing is a message that the remote has yet to confirm.
+// outgoing is a message that the remote has not confirmed yet.
 type outgoing struct {
 	wire.Publish         // with the remote's topic, the session's packet id, and no expiry
 	topic                []byte
-	localQoS             uint8 // of the session's delivery
+	localQoS             uint8 // the QoS of the session's delivery
 	isRetained, isReplay bool  // see session.Delivery
 	isReceived           bool  // the remote has sent PUBREC
 	expires              time.Time
@@ -40,32 +40,33 @@ type outgoing struct {
 	refusedAt int
 }
 
-// bridged is the local end of a bridge: a persistent session, whose sink it is. The session stays
-// connected while the remote is away, because an offline one would miss the messages of QoS 0.
+// bridged is the local end of a bridge. It is the sink of a persistent session. The session stays
+// connected while the remote is down, because an offline session would miss QoS 0 messages.
 type bridged struct {
 	a       *attempt
 	arrived chan struct{}
-	// suspects is how many more messages go one by one. It belongs to the attempt's goroutine.
+	// suspects is the number of messages that must still be sent one at a time. It belongs to the
+	// attempt's goroutine.
 	suspects      int
 	request       session.Request
 	isExactlyOnce bool // see bridge_qos2.go
 
-	// These belong to the goroutine that dials.
-	lastIndex int         // of the last connection's address, or -1
-	primary   *connection // to the first address, which takes over from another
+	// These fields belong to the goroutine that dials.
+	lastIndex int         // index of the last connection's address, or -1
+	primary   *connection // a new connection to the first address, which replaces the current one
 
-	// These belong to the reader of the connection.
-	accepted int    // by the remote
-	blamed   uint64 // the digest of the last message because of which the remote has disconnected
-	blames   int    // how often it has
+	// These fields belong to the connection's reader.
+	accepted int    // number of messages that the remote has accepted
+	blamed   uint64 // digest of the last message that made the remote disconnect
+	blames   int    // how many times that message has caused a disconnect
 
-	calling  sync.Mutex       // makes the calls of the session one at a time
+	calling  sync.Mutex       // serializes the calls to the session
 	session  *session.Session // changes only between connections
 	notified string           // the last state that was published here
 
 	mu            sync.Mutex
-	waiting       []*outgoing // not sent on the present connection, in order
-	held          int         // also those that are sent
+	waiting       []*outgoing // messages that are not sent on the current connection yet, in order
+	held          int         // number of messages held, including the sent ones
 	bytes         int
 	releases      []uint16        // PUBRELs to send
 	undeliverable map[uint64]bool // see giveUp
@@ -95,7 +96,7 @@ func (a *attempt) runBridge(ctx context.Context) error {
 		return err
 	}
 	defer s.closeSession()
-	defer a.noteBacklog(nil) // the session's position tells it until the next attempt
+	defer a.noteBacklog(nil) // until the next attempt, the backlog comes from the session's position
 	if err := a.require(func() error { return s.subscribe(session.SendRetainedIfNew) }); err != nil {
 		return err
 	}
@@ -125,8 +126,8 @@ func (s *bridged) openSession() (err error) {
 	return err
 }
 
-// closeSession also drops the held messages. A persistent session delivers them again, unless they
-// have QoS 0.
+// closeSession closes the session, and drops the held messages. A persistent session delivers them
+// again, unless they have QoS 0.
 func (s *bridged) closeSession() {
 	s.calling.Lock()
 	defer s.calling.Unlock()
@@ -140,9 +141,9 @@ func (s *bridged) closeSession() {
 }
 
 // unsubscribeOthers removes the subscriptions of an earlier definition. The session keeps their
-// backlog as far as it has other subscriptions that match.
+// backlog only for messages that its other subscriptions match.
 func (s *bridged) unsubscribeOthers() error {
-	d, _ := s.a.b.Sessions.Describe(s.a.Vhost, s.a.sessionID()) // a new session has none
+	d, _ := s.a.b.Sessions.Describe(s.a.Vhost, s.a.sessionID()) // a new session has no subscriptions
 	var others []string
 	for _, sub := range d.Subscriptions {
 		if !slices.ContainsFunc(s.a.bridge.out, func(r rule) bool { return r.filter == sub.Filter }) {
@@ -156,7 +157,7 @@ func (s *bridged) unsubscribeOthers() error {
 }
 
 // subscribe subscribes to the outgoing topics. A bridge that queues QoS 0 messages asks for at
-// least QoS 1, so that the session keeps its place.
+// least QoS 1, so that the session keeps its position.
 func (s *bridged) subscribe(retained session.RetainHandling) error {
 	s.calling.Lock()
 	defer s.calling.Unlock()
@@ -207,7 +208,7 @@ func (s *bridged) HasRoom() bool {
 func (s *bridged) Send(d session.Delivery) bool {
 	m := d.Message
 	r, qos := s.a.bridge.match(s.a.bridge.out, m.Topic)
-	if r == nil { // it was under way when the definition changed
+	if r == nil { // the message was in flight when the definition changed
 		return false
 	}
 	o := &outgoing{topic: bytes.Clone(m.Topic), localQoS: d.QoS, isRetained: d.Retain, isReplay: d.IsReplay, Publish: wire.Publish{
@@ -233,7 +234,7 @@ func (s *bridged) Disconnect(reason error) {
 	s.a.fail(fmt.Errorf("the bridge's local session has ended: %w", reason))
 }
 
-// next takes up to n messages that wait.
+// next removes and returns up to n waiting messages.
 func (s *bridged) next(n int) []*outgoing {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -243,15 +244,15 @@ func (s *bridged) next(n int) []*outgoing {
 	return some
 }
 
-// putBack makes messages the first ones again.
+// putBack returns messages to the front of the waiting list.
 func (s *bridged) putBack(some []*outgoing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiting = slices.Concat(some, s.waiting)
 }
 
-// noteIfIdle says that there is no backlog. The session's saved position would also count the
-// records that the bridge passes over, such as its own. The caller holds mu.
+// noteIfIdle reports a backlog of 0 if the bridge is idle. The session's saved position would also
+// count the records that the bridge skips, such as its own. The caller holds mu.
 func (s *bridged) noteIfIdle() {
 	if s.held == 0 && len(s.a.bridge.out) > 0 {
 		s.a.noteBacklog(new(int64))
@@ -285,8 +286,8 @@ func (s *bridged) finish(some ...*outgoing) {
 	s.a.noteStored(len(some), nil)
 }
 
-// store publishes the remote's messages here, and waits while a queue or quota is full or a
-// right is missing.
+// store publishes the remote's messages in this broker. It waits while a queue or quota is full, or
+// while a permission is missing.
 func (s *bridged) store(ctx context.Context, packets []session.Incoming) error {
 	for wait := retryMin; len(packets) > 0; wait = min(2*wait, time.Second) {
 		s.calling.Lock()
@@ -306,7 +307,7 @@ func (s *bridged) store(ctx context.Context, packets []session.Incoming) error {
 		var why error
 		messages := 0
 		for _, in := range packets {
-			if in.Release { // an unknown id is released already
+			if in.Release { // an unknown id was already released
 				continue
 			}
 			messages++
@@ -330,17 +331,18 @@ func (s *bridged) store(ctx context.Context, packets []session.Incoming) error {
 	return nil
 }
 
-// mayPass reports whether a refusal is not the fault of its message. One that lasts and concerns
-// only some messages, such as too many retained ones, must not hold up the others.
+// mayPass reports whether a refusal is temporary, rather than caused by its message. A lasting
+// refusal that affects only some messages, such as too many retained messages, must not block the
+// others.
 func mayPass(err error) bool {
 	return errtype.Is[*access.RefusedError](err) || errors.Is(err, session.ErrQueueFull) || errors.Is(err, budget.ErrFull)
 }
 
-// keep stores a message in __undelivered, as AMQP's consumers see a message of MQTT.
+// keep stores a message in __undelivered, in the form in which AMQP consumers see an MQTT message.
 func (s *bridged) keep(kept message.MQTT, f flaw) error {
 	a := s.a
 	var m message.Published
-	kept.Topic = message.AppendRoutingKey(nil, kept.Topic) // cut to the length that Republish takes
+	kept.Topic = message.AppendRoutingKey(nil, kept.Topic) // truncated to the length that Republish accepts
 	if !new(message.Converter).Republish(&kept, &m) {
 		return fmt.Errorf("cannot deliver a message or store it in __undelivered: %w", f)
 	}
@@ -360,7 +362,7 @@ func (a *attempt) endSessions(ctx context.Context) error {
 	if err := a.b.Sessions.Delete(ctx, a.Vhost, a.sessionID()); err != nil && !errors.Is(err, session.ErrAbsent) {
 		return err
 	}
-	if !a.keepsRemoteSession() || a.bridge.clientID != "" { // another broker may go on with a given id
+	if !a.keepsRemoteSession() || a.bridge.clientID != "" { // another broker may continue with a configured client id
 		return nil
 	}
 	var first error

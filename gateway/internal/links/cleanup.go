@@ -13,16 +13,16 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
 
-// A clean-up that needs a broker which is away is repeated with pauses up to cleanUpPause, for
-// cleanUpTime.
+// A cleanup that cannot reach its broker is retried for cleanUpTime, with delays of up to
+// cleanUpPause.
 const cleanUpPause, cleanUpTime = 5 * time.Minute, 24 * time.Hour
 
 // cleanUpGrace is how long a shutdown waits for a clean-up, which a restart would not resume. A
 // trial typically ends by deleting its link and stopping the broker.
 const cleanUpGrace = 3 * time.Second
 
-// owns names what a link makes for itself, or returns "". Several links may own one
-// upstream's queue.
+// owns returns the name of the queue or session that a link creates for itself, or "". Several
+// links may own one upstream's queue.
 func (l *link) owns() string {
 	switch {
 	case l.err != nil || l.ID == "":
@@ -44,11 +44,12 @@ func (l *link) sourceAddress() string {
 	return l.from.uris[0].address
 }
 
-// cleanUp waits until a run has stopped, and deletes what it has made for itself. If that fails,
-// it goes on trying in the background.
+// cleanUp waits until a run has stopped, and deletes the objects that it created for itself. If
+// that fails, it keeps retrying in the background.
 func (r *run) cleanUp(ctx context.Context, isEdit bool) {
 	<-r.ended
-	// The queue of a federation that has not run here may be that of the broker that it came from.
+	// If a federation link has never run here, its queue may belong to the broker from which the
+	// definition was imported.
 	if r.owns() == "" || r.keepsUpstream || r.kind == FederatedExchange && (r.IsImported || r.raw == nil) {
 		return
 	}
@@ -85,8 +86,8 @@ func (r *run) tryCleanUp(ctx context.Context, isEdit bool) error {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	l := *r.link
-	// What is the link's own goes also when its creator has gone. The name of a federation's queue
-	// does not show that the link has made it, so here that needs the creator's rights.
+	// A link's own objects are deleted even if its creator no longer exists. A federation queue's name
+	// does not prove that the link created it, so deleting it needs the creator's permissions.
 	if l.kind != FederatedExchange || !slices.ContainsFunc(l.from.uris, r.runner.isLocal) {
 		l.Creator = nil
 	}
@@ -113,15 +114,15 @@ func (r *run) tryCleanUp(ctx context.Context, isEdit bool) error {
 		case isEdit:
 			a.retire(ctx, from, name)
 		default:
-			return from.deleteQueue(ctx, name, false) // a funnel goes with it
+			return from.deleteQueue(ctx, name, false) // the funnel exchange is deleted with the queue
 		}
 		return nil
 	})
 }
 
-// isSourceOf reports whether the address of one of some links leads to the same broker as a side.
-// Neither addresses nor the brokers' names tell that, so it looks there for an exchange that it
-// declares for the moment.
+// isSourceOf reports whether any of the links' addresses leads to the same broker as a side.
+// Neither addresses nor broker names prove that, so it declares a temporary exchange and looks for
+// it at each address.
 func (a *attempt) isSourceOf(ctx context.Context, s side, queue string, links []*link) (bool, error) {
 	if has, err := s.hasQueue(ctx, queue); len(links) == 0 || !has {
 		return false, err
@@ -131,10 +132,10 @@ func (a *attempt) isSourceOf(ctx context.Context, s side, queue string, links []
 	if err := s.declareExchange(ctx, d); err != nil {
 		return false, err
 	}
-	defer func() { _ = s.deleteExchange(ctx, d.Name) }() // it collects nothing if it stays
+	defer func() { _ = s.deleteExchange(ctx, d.Name) }() // a leftover exchange holds no messages
 	for _, l := range links {
 		other, err := a.reach(ctx, l.from.uris)
-		if err != nil { // it is not wrapped, because an unlisted address here is a reason to warn
+		if err != nil { // the error is not wrapped, because an unlisted address must cause a warning here
 			return false, fmt.Errorf("cannot check whether %s uses the same source broker: %s", l, err.Error())
 		}
 		if has, err := other.hasExchange(ctx, d.Name); has || err != nil {
@@ -144,7 +145,7 @@ func (a *attempt) isSourceOf(ctx context.Context, s side, queue string, links []
 	return false, nil
 }
 
-// queueIn returns the queue that a shovel or a federated exchange makes in a vhost of its source.
+// queueIn returns the queue that a shovel or a federated exchange creates in a vhost of its source.
 func (r *run) queueIn(vhost string) string {
 	if r.kind == Shovel {
 		return r.ownQueue()

@@ -16,13 +16,13 @@ const (
 	// busyPoll is the longest pause between two checks of a queue whose consumers are busy. If a
 	// check has to ask other nodes, the pause grows to remotePoll.
 	busyPoll, remotePoll = 20 * time.Millisecond, 250 * time.Millisecond
-	// creditMaxAge is how long other nodes' credit is reused where an estimate will do.
+	// creditMaxAge is how long other nodes' credit is cached, where an estimate is enough.
 	creditMaxAge = time.Second
 	// creditWait is how long the link waits for new credit before it cancels its upstream consumer.
-	// The longer wait is for consumers with a read-ahead to work off. It also gives those on other
-	// nodes the time for a claim, unless it would delay messages that they have credit for.
+	// longCreditWait applies while consumers are processing a read-ahead. It also gives consumers on
+	// other nodes time to claim messages, unless it would delay messages that they have credit for.
 	creditWait, longCreditWait = 50 * time.Millisecond, 500 * time.Millisecond
-	// Consumers that accept at least readAheadMin messages in readAheadTime get that time's worth in
+	// Consumers that accept at least readAheadMin messages in readAheadTime get that many messages in
 	// advance. Otherwise each of their prefetches would cost a round trip and an fsync.
 	readAheadTime, readAheadMin = time.Second, 3
 )
@@ -41,7 +41,7 @@ type demand struct {
 	// that the queue might drop.
 	gatesStores bool
 
-	// These describe the current upstream consumer.
+	// These fields describe the current upstream consumer.
 	prefetch  int
 	supplying context.Context
 	stop      context.CancelCauseFunc
@@ -49,19 +49,19 @@ type demand struct {
 
 	mu      sync.Mutex
 	pending int64   // stored messages that no consumer has accepted yet
-	filling int64   // messages that only fill idle consumers' prefetch, which shows no speed
-	recent  float64 // other accepted messages, each counting less as it ages
-	ready   int64   // at the last measurement
+	filling int64   // messages that only filled idle consumers' prefetch, which says nothing about their speed
+	recent  float64 // exponentially decaying count of the other accepted messages
+	ready   int64   // ready messages at the last measurement
 	limits  queueLimits
 
 	measured, stored, asked time.Time
-	elsewhere               int64 // the credit of other nodes' consumers when they were asked
+	elsewhere               int64 // the last reported credit of other nodes' consumers
 }
 
 // capacity is one measurement of a federated queue.
 type capacity struct {
 	room     int   // how many more messages the queue should get
-	prefetch int   // the best one for the upstream consumer; at least 1
+	prefetch int   // the best prefetch for the upstream consumer; at least 1
 	idle     int64 // the credit of consumers that are not known to be fast
 	patience time.Duration
 	isRemote bool // other nodes have consumers
@@ -70,7 +70,8 @@ type capacity struct {
 	mustHold bool
 }
 
-// poll returns the pause before the next measurement, for consumers that are busy since some time.
+// poll returns the delay before the next measurement, given since when the consumers have been
+// busy.
 func (c capacity) poll(since time.Time) time.Duration {
 	if c.isRemote {
 		return min(max(time.Since(since)/4, time.Millisecond), remotePoll)
@@ -78,7 +79,7 @@ func (c capacity) poll(since time.Time) time.Duration {
 	return min(time.Since(since)+time.Millisecond/4, busyPoll)
 }
 
-// measure returns no room for a queue that has no consumers or cannot be read.
+// measure returns the queue's capacity, which is 0 if the queue has no consumers or cannot be read.
 func (d *demand) measure(stored int) capacity {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -103,14 +104,15 @@ func (d *demand) measure(stored int) capacity {
 	if c.isRemote = len(others) > 0; c.isRemote && (ready > 0 || d.prefetch == 1) {
 		c.patience = longCreditWait
 	}
-	isAwaited := credit > ready || ready == 0 && d.elsewhere > 0 // elsewhere may be stale otherwise
+	isAwaited := credit > ready || ready == 0 && d.elsewhere > 0 // otherwise a stale value of elsewhere is good enough
 	if c.mustHold = d.limits.expires() && !isAwaited; c.mustHold && d.gatesStores {
 		c.room = 0
 	}
 	return c
 }
 
-// capacityFor also updates the estimate of the consumers' speed. The caller holds mu.
+// capacityFor computes the capacity, and updates the estimate of the consumers' speed. The caller
+// holds mu.
 func (d *demand) capacityFor(ready, credit, window int64) capacity {
 	c := capacity{patience: creditWait}
 	accepted := max(d.pending-ready, 0)
@@ -207,7 +209,8 @@ func (d *demand) hold() (room int) {
 	return 0
 }
 
-// noteStored runs before the messages are acknowledged, which would let the upstream send more.
+// noteStored records that messages were stored. It runs before they are acknowledged, because the
+// acknowledgement lets the upstream send more.
 func (d *demand) noteStored(n int) {
 	if c := d.measure(n); !d.gatesStores && !d.fits(d.awaitRoom(c, d.prefetch)) {
 		d.stop(errSated)

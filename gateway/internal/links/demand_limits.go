@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// readAheadTTLMin is the shortest TTL that leaves consumers time to work off a read-ahead.
+	// readAheadTTLMin is the shortest TTL that leaves consumers time to process a read-ahead.
 	readAheadTTLMin = 10 * readAheadTime
 	// readAheadPause is how long a queue gets no read-ahead after it has dropped a message, or
 	// after the link has received one with a short TTL.
@@ -20,14 +20,14 @@ const (
 // queueLimits keeps a link from fetching messages that its federated queue would drop. Dropped
 // messages would also look like the work of fast consumers, and the link would drain the upstream.
 type queueLimits struct {
-	of              *topic.Topic // the version that the next fields describe
+	of              *topic.Topic // the version of the topic that the following fields describe
 	messages, bytes int64        // the length limits, or 0 for none
 	hasTTL          bool
 	hasShortTTL     bool
 
-	size       int64     // of the largest recent body
-	ttlAt      time.Time // when a message last had a TTL of its own
-	shortTTLAt time.Time // the same for a short TTL
+	size       int64     // size of the largest recent body
+	ttlAt      time.Time // when a message last had its own TTL
+	shortTTLAt time.Time // when a message last had a short TTL
 
 	dropped   int64
 	droppedAt time.Time
@@ -35,11 +35,11 @@ type queueLimits struct {
 
 func (l *queueLimits) refresh(queues *queue.View, t *topic.Topic) {
 	l.noteEnds(t.Ends())
-	if l.of == nil { // earlier drops are not the link's doing
+	if l.of == nil { // earlier drops were not caused by the link
 		l.droppedAt = time.Time{}
 	}
 	if l.of != t {
-		settings, _ := queues.Settings(t) // a queue with consumers has valid ones
+		settings, _ := queues.Settings(t) // a queue with consumers has valid settings
 		l.of = t
 		l.noteSettings(settings)
 	}
@@ -59,7 +59,8 @@ func (l *queueLimits) noteSettings(settings []queue.Setting) {
 	}
 }
 
-// noteMessages precedes storing. isDrained means that none of the earlier messages is still ready.
+// noteMessages records messages that are about to be stored. isDrained means that none of the
+// earlier messages is still ready.
 func (l *queueLimits) noteMessages(held []*heldMessage, isDrained bool) {
 	if isDrained {
 		l.size -= l.size / 8
@@ -112,7 +113,8 @@ func (l *queueLimits) noteEnds(ends []topic.EndCount) {
 	}
 }
 
-// allowReadAhead is false at a depth of 1, which includes a queue that keeps no message at all.
+// allowReadAhead reports whether a read-ahead is safe. It is not at a depth of 1, which includes a
+// queue that keeps no message at all.
 func (l *queueLimits) allowReadAhead() bool {
 	return l.depth() != 1 && !l.expiresSoon() && time.Since(l.droppedAt) > readAheadPause
 }

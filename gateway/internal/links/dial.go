@@ -17,13 +17,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
 
-// dialTimeout bounds the time until a remote has answered the login.
+// dialTimeout is the timeout for connecting to a remote and logging in.
 const dialTimeout = 15 * time.Second
 
-// errUnadopted keeps a rehearsal from taking the primary's messages, or sending them again.
+// errUnadopted keeps a restored test copy of a broker from consuming or resending the primary's
+// messages.
 var errUnadopted = errors.New("the broker was started from a standby or an earlier owner's snapshot, and does not connect to remote brokers until you run 'polylog tier adopt'")
 
-// unlistedError is the address of a remote that the broker may not dial.
+// unlistedError means that the broker is not allowed to connect to a remote's address.
 type unlistedError string
 
 func (e unlistedError) Error() string {
@@ -95,7 +96,7 @@ func (r *Runner) dial(ctx context.Context, u uri) (net.Conn, error) {
 	}
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
 	if listed.CA != "" {
-		c.ServerName = u.serverName // the system's authorities would vouch for anybody's own name
+		c.ServerName = u.serverName // anybody can get a certificate for their own name from the system's CAs
 		var err error
 		if c.RootCAs, err = certs.ReadAuthorities(certs.File{Setting: "remotes", Path: listed.CA}); err != nil {
 			return nil, err

@@ -17,9 +17,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// The upstream gets a queue, and between its exchange and that queue a funnel: an internal exchange
-// that has a copy of each binding here. AMQP cannot list bindings, so each attempt builds a new
-// funnel and then deletes the old one. The names are RabbitMQ's, whose backlog is so taken over.
+// The upstream gets a queue and, between its exchange and that queue, a funnel. A funnel is an
+// internal exchange with a copy of each local binding. AMQP cannot list bindings, so each attempt
+// builds a new funnel and then deletes the old one. The names are the same as RabbitMQ's, so that
+// the link takes over RabbitMQ's backlog.
 
 const (
 	federationPrefix   = "federation: "
@@ -79,12 +80,12 @@ func (a *attempt) runFederatedExchange(ctx context.Context) error {
 	return from.carry(ctx, a, f.queue)
 }
 
-// awaitNoConsumer returns an error if somebody else reads a queue at another broker.
-// The link's own last consumer may take a moment to go.
+// awaitNoConsumer returns an error if another consumer reads a queue at another broker. It waits
+// briefly, because the link's own previous consumer may still be closing.
 func awaitNoConsumer(ctx context.Context, from side, queue string) error {
 	s, isRemote := from.(*remoteVhost)
 	for began := time.Now(); isRemote; tick.Sleep(ctx, 2*retryMin) {
-		if _, consumers, _ := s.count(queue); consumers == 0 { // the next request repeats an error
+		if _, consumers, _ := s.count(queue); consumers == 0 { // the next request reports any error
 			break
 		}
 		if time.Since(began) > stopGrace || ctx.Err() != nil {
@@ -103,7 +104,7 @@ type funnel struct {
 	a                    *attempt
 	side                 side
 	name, queue, cluster string
-	stamp                []byte // of the bindings here, when they were copied
+	stamp                []byte // version of the local bindings when they were copied
 
 	mu    sync.Mutex
 	bound map[string]exchange.Binding // by key and arguments
@@ -135,7 +136,8 @@ func (f *funnel) build(ctx context.Context) error {
 	return f.side.deleteExchange(ctx, old)
 }
 
-// ensureSource declares the upstream's exchange like the one here, if it is missing.
+// ensureSource declares the upstream's exchange with the local exchange's properties, if it is
+// missing.
 func (f *funnel) ensureSource(ctx context.Context) error {
 	if has, err := f.side.hasExchange(ctx, *f.a.from.exchange); err != nil || has {
 		return err
@@ -148,8 +150,8 @@ func (f *funnel) ensureSource(ctx context.Context) error {
 	return f.side.declareExchange(ctx, d)
 }
 
-// declare makes a fanout at a RabbitMQ without its plugin. Messages that have travelled already
-// then cross the network, and are dropped here.
+// declare creates the funnel. At a RabbitMQ without the federation plugin, it is a fanout exchange.
+// Messages that were already federated then cross the network, and are dropped here.
 func (f *funnel) declare(ctx context.Context) error {
 	if has, err := f.side.hasExchange(ctx, f.name); err != nil || has {
 		return err
@@ -160,7 +162,7 @@ func (f *funnel) declare(ctx context.Context) error {
 	b.Text("x-internal-purpose", "federation")
 	b.Int32("x-max-hops", 1)
 	d := exchange.Declaration{Name: f.name, Type: exchange.FederationUpstream, Durable: true, AutoDelete: true, Internal: true}
-	d.Arguments, _ = b.Table() // it is well formed
+	d.Arguments, _ = b.Table() // the table is well formed
 	if f.a.lacksPlugin {
 		d.Type = exchange.Fanout
 	}
@@ -183,8 +185,8 @@ func (f *funnel) follow(ctx context.Context) error {
 	return nil
 }
 
-// copyBindings leaves out the bindings that other brokers' links have made here: over one hop,
-// those brokers get nothing of what this link brings.
+// copyBindings copies the local bindings to the funnel. It skips the bindings that other brokers'
+// links have created here, because federated messages travel only one hop.
 func (f *funnel) copyBindings(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

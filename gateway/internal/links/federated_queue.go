@@ -32,7 +32,7 @@ func (a *attempt) runFederatedQueue(ctx context.Context) error {
 	}
 	var b message.TableBuilder
 	b.Int32("x-priority", -1)
-	a.from.consumerArguments, _ = b.Table() // it is well formed
+	a.from.consumerArguments, _ = b.Table() // the table is well formed
 	a.keepsUnroutable, a.notesAddress = true, true
 	a.hop = &hop{header: headerReceivedFrom, replaces: true, write: func(b *message.TableBuilder, _ *heldMessage) {
 		b.Text("uri", from.uri().shown)

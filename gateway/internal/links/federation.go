@@ -16,8 +16,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// upstream reads a federation upstream of RabbitMQ. The queue and the exchange of the source are
-// nil or empty where they are called like the federated ones.
+// upstream parses a RabbitMQ federation upstream. The source's queue and exchange are nil or empty
+// if they have the same names as the federated ones.
 func (d definition) upstream(vhost string) plan {
 	p := plan{limit: noLimit, to: end{uris: []uri{{scheme: "amqp", vhost: vhost}}, isPredeclared: true}}
 	p.from = end{uris: readURIs(d.Fields, d.key("uri"), "amqp", vhost), queue: orEmpty(d.name("queue")), exchange: d.name("exchange")}
@@ -40,13 +40,14 @@ func (d definition) upstream(vhost string) plan {
 	} else if kind != "" {
 		d.Refuse("queue-type", "must be classic or quorum")
 	}
-	p.from.arguments, _ = b.Table() // it is well formed
-	// These tune what the broker does in one way only.
+	p.from.arguments, _ = b.Table() // the table is well formed
+	// These keys are ignored, because they tune behaviour that is fixed in this broker.
 	d.key("bind-nowait", "channel-use-mode", "ha-policy")
 	return p
 }
 
-// member is an entry of a set: the name of an upstream, and keys that replace the upstream's.
+// member is an entry of an upstream set: the name of an upstream, and keys that override the
+// upstream's.
 type member = map[string]json.RawMessage
 
 func parseSet(value json.RawMessage) (members []member, err error) {
@@ -54,7 +55,7 @@ func parseSet(value json.RawMessage) (members []member, err error) {
 		return nil, api.BadRequest(`'value' must be a list of objects like {"upstream": NAME}`)
 	}
 	for _, m := range members {
-		if m["uri"] != nil || m["trust-user-id"] != nil { // a link has the rights of the upstream's creator
+		if m["uri"] != nil || m["trust-user-id"] != nil { // a link has the permissions of the upstream's creator
 			return nil, api.BadRequest("an upstream set cannot override the upstream's 'uri' or 'trust-user-id'")
 		}
 	}
@@ -66,17 +67,17 @@ func nameOf(m member) (name string) {
 	return name
 }
 
-// federator finds the links that policies make of the upstreams of a vhost.
+// federator derives a vhost's federation links from its policies and upstreams.
 type federator struct {
 	upstreams []*link
 	sets      map[string][]member
-	chosen    map[string][]*link // by the policy's definition
+	chosen    map[string][]*link // keyed by the policy's definition
 	used      map[string]bool
 	all       []*link
 }
 
 // federate returns a link for each federated queue and exchange and each of its upstreams. An
-// upstream without any stands for itself.
+// upstream that nothing uses gets one placeholder link.
 func federate(b *api.Broker, upstreams []*link, sets []policy.Parameter) []*link {
 	if len(upstreams) == 0 {
 		return nil
@@ -84,7 +85,7 @@ func federate(b *api.Broker, upstreams []*link, sets []policy.Parameter) []*link
 	vhost := upstreams[0].Vhost
 	f := federator{upstreams: upstreams, sets: map[string][]member{}, chosen: map[string][]*link{}, used: map[string]bool{}}
 	for _, set := range sets {
-		f.sets[set.Name], _ = parseSet(set.Value) // a wrong one has no members
+		f.sets[set.Name], _ = parseSet(set.Value) // an invalid set has no members
 	}
 	var ofExchanges, ofQueues bool
 	for _, p := range b.Policies().List(vhost, false) {
@@ -100,7 +101,7 @@ func federate(b *api.Broker, upstreams []*link, sets []policy.Parameter) []*link
 		}
 	}
 	if ofQueues {
-		topics, _ := b.Topics.List(vhost) // the next look finds what an error hides
+		topics, _ := b.Topics.List(vhost) // after an error, the next scan finds the topics
 		for _, t := range topics {
 			if t.IsQueue() && !t.IsReadOnly() && t.Owner == "" && !strings.HasPrefix(t.Name, federationPrefix) {
 				f.add(FederatedQueue, t.Name, queue.AppliedTo(t))
@@ -142,7 +143,7 @@ func (f *federator) choose(definition message.Table) (chosen []*link) {
 	name, set := textIn(definition, "federation-upstream"), textIn(definition, "federation-upstream-set")
 	var pattern *regexp.Regexp
 	if text := textIn(definition, "federation-upstream-pattern"); text != "" {
-		pattern, _ = regexp.Compile(text) // a wrong one matches nothing, and its upstreams show as unused
+		pattern, _ = regexp.Compile(text) // an invalid pattern matches nothing, and its upstreams are shown as unused
 	}
 	for _, u := range f.upstreams {
 		if u.Name == name || set == "all" || pattern != nil && pattern.MatchString(u.Name) {
@@ -167,7 +168,7 @@ func (l *link) asMember(m member) *link {
 	}
 	maps.Copy(merged, m)
 	changed := *l
-	changed.Value, _ = json.Marshal(merged) // its parts are JSON
+	changed.Value, _ = json.Marshal(merged) // its parts are valid JSON
 	changed.plan, _, changed.err = parse(changed.Parameter)
 	changed.member = orEmpty(changed.from.exchange) + "\x00" + changed.from.queue
 	if own := orEmpty(l.from.exchange); own != "" && own != orEmpty(changed.from.exchange) || l.from.queue != "" && l.from.queue != changed.from.queue {
@@ -184,7 +185,7 @@ func WarnOfPolicy(b *api.Broker, p policy.Policy) string {
 		case Upstream:
 			f.upstreams = append(f.upstreams, &link{Parameter: parameter})
 		case UpstreamSet:
-			f.sets[parameter.Name], _ = parseSet(parameter.Value) // a wrong one has no members
+			f.sets[parameter.Name], _ = parseSet(parameter.Value) // an invalid set has no members
 		}
 	}
 	if !Federates(p) || len(f.choose(p.Definition)) > 0 {
@@ -193,7 +194,7 @@ func WarnOfPolicy(b *api.Broker, p policy.Policy) string {
 	return "the policy matches no federation upstream in its vhost, so no messages are federated until you add one"
 }
 
-// Federates reports whether a policy has a key of federation.
+// Federates reports whether a policy has a federation key.
 func Federates(p policy.Policy) bool {
 	for it := p.Definition.Fields(); it.Next(); {
 		if strings.HasPrefix(string(it.Field().Name), Upstream) {

@@ -9,28 +9,27 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// heldMessage is a message that a link holds.
 type heldMessage struct {
-	in, out message.Published // as the source has it, and as the target gets it
+	in, out message.Published // the message as read from the source, and as sent to the target
 
-	lease     queue.Lease // of a local queue
-	partition int         // of a stream
+	lease     queue.Lease // set if the source is a local queue
+	partition int         // set if the source is a stream
 	offset    int64
 
 	preparedFor target // nil until out is set
-	isDropped   bool   // it is not meant for the target
-	flaw        *flaw  // nil unless the target can never take it
-	copies      int    // the queues of a local target that it goes to
-	isSent      bool   // a remote target has confirmed it
+	isDropped   bool   // the message is not meant for the target
+	flaw        *flaw  // nil unless the target can never accept the message
+	copies      int    // number of local target queues that the message goes to
+	isSent      bool   // a remote target has confirmed the message
 }
 
-// flaw is why one message can never be delivered.
+// flaw is the reason why a message can never be delivered.
 type flaw struct {
 	reason string // for x-undelivered-reason
 	error
 }
 
-// The reasons of undelivered messages.
+// These are the values of x-undelivered-reason.
 const (
 	keptUnroutable = "link_unroutable"
 	keptTooLarge   = "link_too_large"
@@ -39,20 +38,20 @@ const (
 
 var errUnroutable = errors.New("the target exchange does not route the message to any queue")
 
-// refusal says that the target takes no message now. The attempt can go on.
+// refusal means that the target currently accepts no messages. It does not end the attempt.
 type refusal struct{ error }
 
 // hop is an entry that a link adds to the front of an array in the headers.
 type hop struct {
 	header   string
-	replaces bool // the earlier entries go
+	replaces bool // the earlier entries are dropped
 	write    func(*message.TableBuilder, *heldMessage)
 }
 
-// hopsMax bounds the entries of such an array, which a message in a circle would fill without end.
+// hopsMax limits the entries of such an array, which would grow forever for a message in a loop.
 const hopsMax = 16
 
-// prepare makes p.out.
+// prepare builds p.out.
 func (a *attempt) prepare(p *heldMessage) {
 	if p.preparedFor == a.target {
 		return
@@ -78,7 +77,7 @@ func (a *attempt) prepare(p *heldMessage) {
 
 func (a *attempt) rewrite(p *heldMessage) (err error) {
 	raw := p.in.Properties
-	if a.properties.Flags != 0 { // the sections of AMQP 1.0 would show the former properties
+	if a.properties.Flags != 0 { // the stored AMQP 1.0 sections would show the old properties
 		raw = message.WithoutSections(raw)
 	}
 	var props message.Properties
@@ -119,7 +118,7 @@ func hasValues(a message.Array) bool {
 func (a *attempt) maySendAs(userID []byte) bool {
 	t, isLocal := a.target.(*localTarget)
 	switch {
-	case !isLocal: // the remote broker checks it
+	case !isLocal: // the remote broker checks the user-id
 		return true
 	case a.kind != Shovel && !a.trustsUserID:
 		return false
@@ -163,7 +162,7 @@ func (a *attempt) withOwnHeaders(p *heldMessage, props *message.Properties) (mes
 	return b.Table()
 }
 
-// replace gives p the properties that by has.
+// replace overwrites the properties of p with those that are set in by.
 func replace(p, by *message.Properties) {
 	if by.Flags == 0 {
 		return

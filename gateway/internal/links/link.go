@@ -19,7 +19,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// The kinds of links. A shovel and a bridge are called like their components.
+// These are the kinds of links. A shovel and a bridge have the same names as their parameter
+// components.
 const (
 	FederatedExchange = "federated-exchange"
 	FederatedQueue    = "federated-queue"
@@ -29,40 +30,40 @@ const (
 	nameMax         = 255
 	defaultPrefetch = 1000
 	defaultDelay    = 5 * time.Second
-	// The values of plan.limit that are no number of messages.
+	// These are the special values of plan.limit.
 	noLimit, queueLength = -1, -2
 )
 
-// link is one source and one target. An upstream makes one of each queue and exchange that a policy
-// federates from it. A link is not changed.
+// link connects one source to one target, and is immutable. An upstream has one link for each queue
+// and exchange that a policy federates from it.
 type link struct {
 	policy.Parameter
 	state
-	raw []byte // of the state; nil if the parameter was never started
+	raw []byte // the encoded state; nil if the parameter was never started
 
 	kind   string // Upstream for an upstream that no policy names
 	object string // the federated queue or exchange
-	member string // tells the links apart that a set makes of one upstream
+	member string // distinguishes the links that a set creates from one upstream
 	plan
 	err error // why the definition cannot run
 }
 
-// plan is what a definition says.
+// plan is a link's parsed definition.
 type plan struct {
 	from, to end
 	prefetch int // 0: the default
 	limit    int64
-	delay    time.Duration // the longest pause between two attempts
+	delay    time.Duration // maximum delay between two attempts
 
 	addsForwardHeaders, addsTimestamp bool
-	properties                        message.Properties // replace those of each message
+	properties                        message.Properties // overrides for each message's properties
 	trustsUserID                      bool
 	keepsUpstream                     bool // the upstream's queue outlives the federation
 	bridge                            *bridge
 
-	consumerTag string // at a remote source
+	consumerTag string // used at a remote source
 
-	unknown []string // keys
+	unknown []string // the keys that were not recognized
 	// needsRevision means that nodes before revision.LinkOptions would refuse or misread the plan.
 	needsRevision bool
 }
@@ -73,7 +74,7 @@ type end struct {
 	// queue is empty for an exchange. A target without either keeps each message's own exchange.
 	queue         string
 	exchange, key *string
-	// arguments are those of the queue, if the link declares it.
+	// arguments is used if the link declares the queue.
 	arguments, consumerArguments message.Table
 	isPredeclared                bool
 }
@@ -99,7 +100,7 @@ func (l *link) String() string {
 	return fmt.Sprintf("the %s %q in vhost %q", l.kind, l.Name, l.Vhost)
 }
 
-// linksOf returns the links of a vhost, as this node's log has them.
+// linksOf returns a vhost's links, as stored in this node's log.
 func linksOf(b *api.Broker, vhost string) (all []*link) {
 	var upstreams []*link
 	var sets []policy.Parameter
@@ -129,7 +130,8 @@ func newLink(b *api.Broker, p policy.Parameter) *link {
 	return l
 }
 
-// Check returns why a parameter cannot run, or else what the broker will do otherwise than it says.
+// Check returns an error if a parameter cannot run. Otherwise it returns warnings about what the
+// broker will do differently from the definition.
 func Check(p policy.Parameter) (warnings []string, err error) {
 	if p.Component == UpstreamSet {
 		_, err = parseSet(p.Value)
@@ -171,7 +173,7 @@ func CheckVhosts(c *api.Call, p policy.Parameter) error {
 	return nil
 }
 
-// definition reads the fields of a parameter, and notes which ones nobody has asked for.
+// definition reads a parameter's fields, and tracks which ones were never read.
 type definition struct {
 	*api.Fields
 	unread map[string]any
@@ -179,7 +181,7 @@ type definition struct {
 
 func definitionOf(value json.RawMessage) (definition, error) {
 	var text string
-	if json.Unmarshal(value, &text) == nil { // some tools write the object as a text
+	if json.Unmarshal(value, &text) == nil { // some tools write the object as a JSON string
 		value = json.RawMessage(text)
 	}
 	f, err := api.ParseFields(value)
@@ -189,7 +191,8 @@ func definitionOf(value json.RawMessage) (definition, error) {
 	return definition{f, maps.Clone(f.Values)}, nil
 }
 
-// key returns the first of a field's names that the definition has, or else the first.
+// key returns the first of a field's alternative names that the definition has. If it has none, key
+// returns the first name.
 func (d definition) key(names ...string) (found string) {
 	for _, name := range names {
 		delete(d.unread, name)
@@ -200,7 +203,7 @@ func (d definition) key(names ...string) (found string) {
 	return cmp.Or(found, names[0])
 }
 
-// name returns nil for an absent field.
+// name returns a field that holds a name, or nil if it is absent.
 func (d definition) name(key string) *string {
 	if !d.Has(d.key(key)) {
 		return nil
@@ -234,7 +237,7 @@ func (d definition) number(p *plan, key string, most float64) float64 {
 	return n
 }
 
-// readPace reads what shovels and upstreams have in common.
+// readPace reads the settings that shovels and upstreams have in common.
 func (d definition) readPace(p *plan) {
 	p.prefetch = int(math.Ceil(d.number(p, d.key("src-prefetch-count", "prefetch-count"), math.MaxInt32)))
 	p.delay = cmp.Or(time.Duration(d.number(p, d.key("reconnect-delay"), math.MaxInt32)*float64(time.Second)), defaultDelay)

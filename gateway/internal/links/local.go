@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// local is a vhost of this broker, with the rights of a link's creator.
+// local is a vhost of this broker, with the permissions of a link's creator.
 type local struct {
 	*api.Broker
 	at        uri

@@ -22,16 +22,15 @@ import (
 
 const (
 	argStreamOffset = "x-stream-offset"
-	// holdTime is how long a link holds several messages that its target does not take. It then gives
-	// them back to the queue's other consumers, and waits with one.
+	// holdTime is how long a link holds several messages that its target refuses. It then requeues
+	// them for the queue's other consumers, and retries with a single message.
 	holdTime = 2 * time.Second
-	// emptyLook is how long a move of a queue's length waits before it looks whether others have
-	// taken the rest.
+	// emptyLook is how long a shovel that is limited to the queue's length waits before it checks
+	// whether other consumers have taken the remaining messages.
 	emptyLook = 500 * time.Millisecond
 )
 
-// readsAsStream reports whether a link leaves a topic's messages where they are, and
-// keeps a position.
+// readsAsStream reports whether a link reads a topic by position, without consuming its messages.
 func readsAsStream(q *queue.Queue, consumerArguments message.Table) bool {
 	t := q.Topic()
 	return q.Streams(consumerArguments) || !t.IsQueue() && t.AckPolicy == topic.Retain
@@ -41,7 +40,8 @@ func positionName(t *topic.Topic, consumerArguments message.Table) string {
 	return digest(t.ID[:], startIn(consumerArguments))
 }
 
-// startIn returns the only argument whose change moves a link's place, or nil for the default.
+// startIn returns the start argument, or nil for the default. It is the only argument whose change
+// resets a link's position.
 func startIn(consumerArguments message.Table) []byte {
 	start, isGiven := consumerArguments.Get(argStreamOffset)
 	if word, _ := start.Text(); !isGiven || string(word) == "next" {
@@ -64,7 +64,7 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 		at := a.at
 		if in := positionName(q.Topic(), arguments); at.In != in {
 			at.In, at.Offsets = in, s.beginning(q.Topic().Grown(), arguments)
-			if name := a.sourceName(); a.at.Stream == name || a.at.In == name { // all in it is newer than the link
+			if name := a.sourceName(); a.at.Stream == name || a.at.In == name { // all messages in a recreated stream are newer than the link
 				clear(at.Offsets)
 			}
 		}
@@ -74,7 +74,7 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 	} else {
 		a.at.In, a.at.Offsets = a.sourceName(), nil
 	}
-	if a.source == nil || a.source.ID != q.Topic().ID { // a federated queue comes here again and again
+	if a.source == nil || a.source.ID != q.Topic().ID { // a federated queue calls this repeatedly
 		if err := a.require(func() error { return s.principal.Allow(needs, access.Topic(q.Topic())) }); err != nil {
 			return err
 		}
@@ -103,14 +103,14 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 	}
 	if err == nil {
 		serving, stop := context.WithCancel(ctx)
-		if a.kind == Shovel && !isStream { // a federated queue is meant to stand back
+		if a.kind == Shovel && !isStream { // a federated queue's consumer is meant to have a low priority
 			a.beside(serving, func(ctx context.Context) error { return a.watchLine(ctx, c) })
 		}
 		a.noteReady()
 		err = in.serve(ctx, q, c)
 		stop()
 	}
-	// The sweep finishes what the log does not take now.
+	// If the commit fails now, the sweep finishes the job.
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopGrace)
 	defer cancel()
 	if c != nil {
@@ -120,7 +120,8 @@ func (s *local) carry(ctx context.Context, a *attempt, name string) error {
 	return err
 }
 
-// watchLine notes whether the consumer stands by. It stays, so that it keeps its place in the line.
+// watchLine records whether the consumer is on standby. The consumer stays subscribed, so that it
+// keeps its place among the waiting consumers.
 func (a *attempt) watchLine(ctx context.Context, c *queue.Consumer) error {
 	defer a.noteStandby(false)
 	for isOn := true; isOn; isOn = a.awaitLook(ctx) {
@@ -129,8 +130,9 @@ func (a *attempt) watchLine(ctx context.Context, c *queue.Consumer) error {
 	return nil
 }
 
-// awaitTurn makes a consumer without credit the only one of its link that takes messages. A former
-// leader may not know yet that it is one, and two at once would mix the order up.
+// awaitTurn waits until this consumer, which has no credit yet, is the only one of its link that
+// takes messages. A former leader may not know yet that it was replaced, and two consumers at once
+// would reorder the messages.
 func (a *attempt) awaitTurn(ctx context.Context, q *queue.Queue, c *queue.Consumer, holder string) error {
 	isShovel := a.kind == Shovel // the links of an upstream have no progress of their own
 	for began := time.Now(); isShovel && a.at.Consumer != nil; tick.Sleep(ctx, 4*retryMin) {
@@ -147,11 +149,11 @@ func (a *attempt) awaitTurn(ctx context.Context, q *queue.Queue, c *queue.Consum
 		}
 	}
 	a.at.Consumer = []byte(c.Key())
-	return a.save(ctx) // of two that have waited, this stops one
+	return a.save(ctx) // if two attempts have waited, this write stops one of them
 }
 
-// awaitReturns waits until the queue has back what a former leader's link holds, because later
-// messages would overtake that.
+// awaitReturns waits until the messages that a former leader's link holds are requeued, because
+// later messages would overtake them.
 func awaitReturns(ctx context.Context, q *queue.Queue, holder string) error {
 	for began := time.Now(); ; tick.Sleep(ctx, 4*retryMin) {
 		u, err := q.Unsettled(ctx)
@@ -159,7 +161,7 @@ func awaitReturns(ctx context.Context, q *queue.Queue, holder string) error {
 		switch {
 		case err != nil || ctx.Err() != nil:
 			return cmp.Or(err, ctx.Err())
-		case i < 0: // a look makes this node read what others have requeued
+		case i < 0: // checking makes this node read the messages that other nodes have requeued
 			return q.Peek(ctx, queue.Position{Partition: queue.AllPartitions, Offset: math.MaxInt64 / 2}, func(*queue.Delivery) bool { return false })
 		case time.Since(began) > stuckTime:
 			return fmt.Errorf("node %s still holds messages of the link", u.Held[i].Node)
@@ -167,8 +169,9 @@ func awaitReturns(ctx context.Context, q *queue.Queue, holder string) error {
 	}
 }
 
-// beginning fixes the start of a new link where it depends on the moment. A stream begins at its
-// end, as in RabbitMQ, and a topic of Kafka or MQTT at its first record, as for any AMQP consumer.
+// beginning resolves a new link's start position, if that depends on the current time. A stream
+// starts at its end, as in RabbitMQ. A Kafka or MQTT topic starts at its first record, as for any
+// AMQP consumer.
 func (s *local) beginning(t *topic.Topic, consumerArguments message.Table) []int64 {
 	start, isGiven := consumerArguments.Get(argStreamOffset)
 	word, _ := start.Text()
@@ -200,7 +203,7 @@ func (s *local) warnIfOvertaken(a *attempt, t *topic.Topic, offsets []int64) {
 	}
 }
 
-// withStart replaces x-stream-offset by what write adds.
+// withStart replaces x-stream-offset with the value that write adds.
 func withStart(arguments message.Table, write func(*message.TableBuilder)) message.Table {
 	var b message.TableBuilder
 	for it := arguments.Fields(); it.Next(); {
@@ -209,11 +212,12 @@ func withStart(arguments message.Table, write func(*message.TableBuilder)) messa
 		}
 	}
 	write(&b)
-	t, _ := b.Table() // a parameter is far smaller than a table may be
+	t, _ := b.Table() // a parameter is far below the size limit of a table
 	return t
 }
 
-// withOffsets gives each partition its offset, or for -1 the start that the arguments have.
+// withOffsets sets each partition's start offset. An offset of -1 keeps the start from the
+// arguments.
 func withOffsets(arguments message.Table, offsets []int64) message.Table {
 	given, _ := arguments.Get(argStreamOffset)
 	return withStart(arguments, func(b *message.TableBuilder) {
@@ -242,11 +246,11 @@ type inbox struct {
 	mu        sync.Mutex
 	converter message.Converter
 	held      []*heldMessage
-	arena     *arena // has the bytes of held; nil before a batch's first delivery
-	bytes     int    // of the messages
-	reserved  int    // credit that a take has
-	window    int    // the most messages; it is 0 until the link's turn, and grows as the target takes them
-	left      *int64 // what the link's limit still allows; nil without one
+	arena     *arena // holds the bytes of held; nil before a batch's first delivery
+	bytes     int    // total size of the messages
+	reserved  int    // credit reserved by a claim in progress
+	window    int    // message limit; 0 until the link's turn, and grows as the target accepts messages
+	left      *int64 // messages left until the link's limit; nil if there is no limit
 	err       error
 }
 
@@ -276,7 +280,7 @@ func (in *inbox) Release(n int) {
 func (in *inbox) Deliver(ds []queue.Delivery) int {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	const overhead = 64 // about what the conversion adds to a record
+	const overhead = 64 // approximate size that the conversion adds to a record
 	size := 0
 	for i := range ds {
 		size += ds[i].Record.CopyLen() + overhead
@@ -289,7 +293,7 @@ func (in *inbox) Deliver(ds []queue.Delivery) int {
 	for i := range ds {
 		d, p := &ds[i], &held[i]
 		origin := d.Origin(in.origin)
-		origin.Acquired, origin.Failed = 0, 0 // the counters are the source queue's own
+		origin.Acquired, origin.Failed = 0, 0 // the counters belong to the source queue
 		m, err := in.converter.Again(d.Record, d.Timestamp, origin)
 		in.err = cmp.Or(in.err, err)
 		p.lease, p.partition, p.offset = d.Lease, int(d.Partition), d.Offset
@@ -297,7 +301,7 @@ func (in *inbox) Deliver(ds []queue.Delivery) int {
 			Exchange: own(m.Exchange), RoutingKey: own(m.RoutingKey), Properties: own(m.Properties), Body: own(m.Body),
 			Addressed: true, Tombstone: m.Tombstone,
 		}
-		if message.IsFromKafka(d.Record) { // its key goes on choosing the partition
+		if message.IsFromKafka(d.Record) { // the key keeps determining the partition
 			p.in.Key, p.in.KeyChosen = own(d.Record.Key), true
 		}
 		in.held = append(in.held, p)
@@ -343,7 +347,7 @@ func (in *inbox) take(window int) (held []*heldMessage, memory *arena, err error
 
 func (in *inbox) serve(ctx context.Context, q *queue.Queue, c *queue.Consumer) error {
 	a := in.a
-	for window, isDrained := 0, false; ctx.Err() == nil; { // no second message comes before the first is stored
+	for window, isDrained := 0, false; ctx.Err() == nil; { // the second message is delivered only after the first is stored
 		held, memory, err := in.take(window)
 		if err != nil {
 			return err
@@ -382,8 +386,7 @@ func (in *inbox) allow(window int) {
 	in.window = window
 }
 
-// nextWindow lets the window grow, as far as messages like the last ones fit into the
-// link's memory.
+// nextWindow grows the window, as long as messages of the recent size fit in the link's memory.
 func (in *inbox) nextWindow(window int, last []*heldMessage) int {
 	bytes := 0
 	for _, p := range last {
@@ -392,10 +395,10 @@ func (in *inbox) nextWindow(window int, last []*heldMessage) int {
 	return max(min(8*max(window, 1), in.a.window(), in.a.share()/2/(bytes/len(last)+1)), 1)
 }
 
-// storeAll tries again while the target refuses. If mayGiveBack is set, it ends the attempt instead
-// after holdTime.
+// storeAll stores messages, and retries while the target refuses them. If mayGiveBack is set, it
+// ends the attempt after holdTime instead.
 func (in *inbox) storeAll(ctx context.Context, held []*heldMessage, mayGiveBack bool) error {
-	var since time.Time // since when nothing was stored
+	var since time.Time // when the link last made progress
 	for wait := retryMin; len(held) > 0 && ctx.Err() == nil; {
 		n, err := in.a.store(held)
 		held = held[n:]

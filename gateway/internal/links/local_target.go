@@ -14,19 +14,19 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// guardedMax bounds the queues of one transaction that it needs a condition for.
+// guardedMax limits the number of queues for which one transaction carries a condition.
 const guardedMax = 256
 
-// localTarget stores messages in the transaction that ends them at a local source.
+// localTarget stores messages in the same transaction that settles them at a local source.
 type localTarget struct {
 	*local
 	a       *attempt
-	queue   *topic.Topic // nil: the messages are routed
+	queue   *topic.Topic // the target queue; nil if the messages are routed by an exchange
 	route   exchange.Route
-	most    int        // messages in the next transaction; few while a queue is full
-	guarded []topic.ID // of that transaction
+	most    int        // message limit of the next transaction; low while a queue is full
+	guarded []topic.ID // the queues for which that transaction has a condition
 
-	spare *publish.Gathering // nil, or empty; a new one for each batch would be five times its garbage
+	spare *publish.Gathering // a reusable empty batch, or nil; allocating one per batch would create five times the garbage
 }
 
 func (s *local) target(a *attempt) (target, error) {
@@ -64,7 +64,8 @@ func (t *localTarget) obstacle(ctx context.Context) error {
 }
 
 func (t *localTarget) store(ctx context.Context, held []*heldMessage) (int, error) {
-	// A message of this log comes after the bindings that its publisher knew. A remote one may not.
+	// A local message is always later in the log than the bindings that its publisher saw. A remote
+	// message may not be.
 	if t.queue == nil && t.a.source == nil && t.Store.IsFollowing() {
 		if err := t.Router.CatchUp(ctx); err != nil {
 			return 0, err
@@ -118,8 +119,8 @@ func (t *localTarget) store(ctx context.Context, held []*heldMessage) (int, erro
 	}
 }
 
-// gather adds messages until one cannot be added, and returns why. numbers has each added
-// message's number in the gathering, or -1 if it goes nowhere.
+// gather adds messages to a batch until one cannot be added, and returns why. numbers holds each
+// added message's index in the batch, or -1 if it is routed nowhere.
 func (t *localTarget) gather(g *publish.Gathering, txn *logstore.Txn, held []*heldMessage) (numbers []int, err error) {
 	t.guarded = t.guarded[:0]
 	now := t.Now().UnixMilli()
@@ -159,8 +160,8 @@ func (t *localTarget) gather(g *publish.Gathering, txn *logstore.Txn, held []*he
 	return numbers, nil
 }
 
-// reached returns the queues of the route. Like a redrive, a move within the broker does not
-// deduplicate: it repeats nothing, and a queue still knows the ids of its failed messages.
+// reached returns the route's queues. Like a redrive, a move within the broker skips deduplication:
+// it creates no duplicates, and a queue still remembers the ids of its failed messages.
 func (t *localTarget) reached() []*topic.Topic {
 	queues := t.route.Queues
 	if t.a.holder == nil || t.a.limit == noLimit {
@@ -176,7 +177,7 @@ func (t *localTarget) reached() []*topic.Topic {
 	return queues
 }
 
-// find routes a message. A target queue gets it whatever its headers CC and BCC say.
+// find routes a message. A target queue gets the message regardless of its CC and BCC headers.
 func (t *localTarget) find(p *heldMessage) error {
 	if t.queue != nil {
 		t.route.Queues, t.route.Message = append(t.route.Queues[:0], t.queue.Latest()), p.out
@@ -205,7 +206,8 @@ func isOfExchange(err error) bool {
 	return errtype.Is[*exchange.UnknownError](err) || errtype.Is[*exchange.InternalError](err)
 }
 
-// refuseFirst keeps a message that has a flaw. Any other error makes it wait.
+// refuseFirst moves the first message to __undelivered if it can never be delivered. After any
+// other error, the message waits.
 func (t *localTarget) refuseFirst(ctx context.Context, p *heldMessage, why error) (int, error) {
 	f, is := errors.AsType[flaw](why)
 	if !is {

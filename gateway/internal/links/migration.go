@@ -50,8 +50,8 @@ func (a *attempt) reachEnd(ctx context.Context, e, opposite *end) (side, error) 
 	return s, nil
 }
 
-// peerAt describes a remote end, without its cluster name. It returns nil unless the opposite end
-// is the local vhost of the same name.
+// peerAt describes a remote end, without its cluster name. It returns nil unless the link's other
+// end is the local vhost of the same name.
 func (r *Runner) peerAt(p *plan, remote uri, opposite *end) *importapi.LinkPeer {
 	switch {
 	case !slices.ContainsFunc(opposite.uris, func(u uri) bool { return u.vhost == remote.vhost && r.isLocal(u) }):
@@ -118,8 +118,8 @@ func shovelsOf(b *api.Broker, vhost string) (all []*link) {
 	return all
 }
 
-// deleteImportedQueue deletes the local copy that an import has made of a remote shovel queue. The
-// name has the shovel's random ID, so no application's queue can have it.
+// deleteImportedQueue deletes the local copy that an import has created of a remote shovel queue.
+// The name has the shovel's random ID, so no application's queue can have it.
 func (a *attempt) deleteImportedQueue(ctx context.Context) error {
 	vhost := a.from.uris[0].vhost
 	if _, err := a.b.Topics.Find(vhost, a.ownQueue()); err != nil || vhost != a.Vhost {

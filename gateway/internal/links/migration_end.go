@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// A link that stands still during a migration collects copies of the messages that the importer
+// A link that is stopped during a migration collects copies of the messages that the importer
 // forwards. A paused link has no connection to identify its remote, so the operator decides.
 
 const replayReason = "it was stopped during a migration, so if it connects to that migration's source, its backlog repeats messages; " +
@@ -21,7 +21,7 @@ const replayReason = "it was stopped during a migration, so if it connects to th
 // source, or "". It needs only the definition.
 func (r *Runner) migratingVhost(l *link) string {
 	switch {
-	case l.err != nil, l.raw == nil, l.IsImported, l.kind == Upstream: // it has no backlog
+	case l.err != nil, l.raw == nil, l.IsImported, l.kind == Upstream: // the link has no backlog
 		return ""
 	case l.kind == Bridge:
 		if moves.IsJoined(r.b.Store, l.Vhost) && r.b.Router.HasTopicBindings(l.Vhost, new(exchange.Route)) {
@@ -42,8 +42,8 @@ func (r *Runner) migratingVhost(l *link) string {
 	return ""
 }
 
-// PreventReplays precedes the end of the migration of the call's vhost. Afterwards, the links that
-// could repeat its messages are paused, and fail CheckReplay.
+// PreventReplays runs before the migration of the call's vhost ends. It pauses the links that could
+// repeat the migration's messages, and makes them fail CheckReplay.
 func PreventReplays(c *api.Call, all []Status) error {
 	for _, listed := range all {
 		isBlocked := listed.Peer != nil && listed.Peer.IsBlocked

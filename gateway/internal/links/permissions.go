@@ -16,8 +16,8 @@ import (
 // A link that reads an exchange declares and binds a queue of its own. That queue outlasts the
 // permissions that it was created with, so the link checks them for as long as it runs.
 
-// requireCached is require for a costly check. A check that has passed is repeated only after the
-// creator's permissions have changed.
+// requireCached is like require, for an expensive check. A check that has passed is repeated only
+// after the creator's permissions have changed.
 func (a *attempt) requireCached(check func() error) error {
 	var passedAt atomic.Int64
 	passedAt.Store(-1)
@@ -43,7 +43,7 @@ func (s *local) allowOwnQueue(name string, arguments message.Table) error {
 	return s.Queues.Allow(s.principal, access.Bind, name)
 }
 
-// requireOwnQueue requires the permissions of a shovel from a local exchange.
+// requireOwnQueue checks the permissions that a shovel from a local exchange needs.
 func (a *attempt) requireOwnQueue(from side) error {
 	s, isLocal := from.(*local)
 	if !isLocal {
@@ -57,7 +57,7 @@ func (a *attempt) requireOwnQueue(from side) error {
 	)
 }
 
-// requirePermissions requires the permissions of a federated exchange with a local upstream.
+// requirePermissions checks the permissions that a federated exchange with a local upstream needs.
 func (f *funnel) requirePermissions() error {
 	s, isLocal := f.side.(*local)
 	if !isLocal {
@@ -85,15 +85,16 @@ func (f *funnel) requirePermissions() error {
 	})
 }
 
-// adviseOnOwnQueue adds the remedy if a remote source refuses a shovel its queue. RabbitMQ's shovel
-// uses a server-named queue, so a user who was set up for it often has only ^amq\.gen.
+// adviseOnOwnQueue adds the remedy if a remote source denies a shovel access to its own queue.
+// RabbitMQ's shovel uses a server-named queue, so a user who was set up for it often has only
+// ^amq\.gen.
 func (a *attempt) adviseOnOwnQueue(from side, err error) error {
 	s, isRemote := from.(*remoteVhost)
 	if !isRemote || a.from.queue != "" || errtype.Is[refusal](err) || errtype.Is[pump.Fatal](err) {
 		return err
 	}
 	why := err
-	if codeOf(err) == wire.NotFound { // a queue that the user may not look at was assumed to exist
+	if codeOf(err) == wire.NotFound { // a queue that the user may not inspect was assumed to exist
 		_, _, why = s.count(a.ownQueue())
 	}
 	if codeOf(why) != wire.AccessRefused {

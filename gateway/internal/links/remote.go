@@ -22,12 +22,12 @@ type remoteVhost struct {
 	at        uri
 	cluster   string
 	isPolylog bool
-	describes bool // it answers queueinfo.Argument
+	describes bool // the remote supports queueinfo.Argument
 	isClosed  atomic.Bool
-	anchor    *remote.Channel // is never used, so no error closes it and with it the connection
+	anchor    *remote.Channel // an unused channel, which no error can close, so that the connection stays open
 
 	mu     sync.Mutex
-	asking *remote.Channel // nil until it is needed, and after an error
+	asking *remote.Channel // channel for topology requests; nil until it is needed, and after an error
 }
 
 func (a *attempt) reachRemote(ctx context.Context, u uri) (*remoteVhost, error) {
@@ -113,7 +113,8 @@ func codeOf(err error) wire.Code {
 	return 0
 }
 
-// exists reads the answer to a passive declaration. A user who may not look may still publish.
+// exists interprets the response to a passive declaration. A user who may not inspect an object may
+// still be allowed to publish to it.
 func exists[M any](_ M, err error) (bool, error) {
 	switch codeOf(err) {
 	case wire.NotFound:

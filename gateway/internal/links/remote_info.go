@@ -12,14 +12,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// queueInfo asks a remote Polylog about a source. hasStart says that the link reads it by offsets.
+// queueInfo asks a remote Polylog about a source. hasStart means that the link reads the source by
+// offset.
 func (s *remoteVhost) queueInfo(queue string, hasStart bool) (info queueinfo.Response, err error) {
 	if !s.describes {
 		return s.probe(queue, hasStart)
 	}
 	var b message.TableBuilder
 	b.Bool(queueinfo.Argument, true)
-	arguments, _ := b.Table() // it is well formed
+	arguments, _ := b.Table() // the table is well formed
 	ok, err := ask[*wire.QueueDeclareOk](s, &wire.QueueDeclare{Queue: []byte(queue), Passive: true, Arguments: arguments.Bytes()})
 	if err == nil && (json.Unmarshal(ok.Queue, &info) != nil || info.Partitions < 0 || info.Partitions > partitionsMax) {
 		err = s.explain(errors.New("the broker's description of the queue is invalid"))
@@ -27,7 +28,8 @@ func (s *remoteVhost) queueInfo(queue string, hasStart bool) (info queueinfo.Res
 	return info, err
 }
 
-// probe is queueInfo for releases up to 0.7.0. It reads their error texts, which cannot change.
+// probe replaces queueInfo for releases up to 0.7.0. It parses their error texts, which can no
+// longer change.
 func (s *remoteVhost) probe(queue string, hasStart bool) (info queueinfo.Response, err error) {
 	if !hasStart {
 		info.IsStream, err = s.probeStream(queue)
@@ -38,21 +40,21 @@ func (s *remoteVhost) probe(queue string, hasStart bool) (info queueinfo.Respons
 	return info, err
 }
 
-// probeStream asks for a consumer that a stream refuses for one argument, and anything else
-// for another. A start cannot just be tried, because it would turn a topic's consumer into
-// a reader.
+// probeStream detects a stream by requesting an invalid consumer. A stream rejects one of its
+// arguments, and any other source rejects another. Simply trying a start offset would turn a
+// topic's consumer into a reader.
 func (s *remoteVhost) probeStream(queue string) (bool, error) {
 	const ofStreams, ofQueues = "x-stream-filter", "x-priority"
 	var b message.TableBuilder
 	b.Bool(ofStreams, true)
 	b.Bool(ofQueues, true)
-	arguments, _ := b.Table() // it is well formed
+	arguments, _ := b.Table() // the table is well formed
 	why, err := s.refusalOf(queue, arguments)
 	return strings.Contains(why, "'"+ofStreams+"'"), err
 }
 
-// probePartitions asks for a partition that no topic has. It returns 0 if the answer does not
-// tell their number.
+// probePartitions finds a topic's partition count by requesting a partition that cannot exist. It
+// returns 0 if the error does not reveal the count.
 func (s *remoteVhost) probePartitions(queue string) (int, error) {
 	why, err := s.refusalOf(queue, withStart(message.Table{}, func(b *message.TableBuilder) {
 		b.OpenTable(argStreamOffset)

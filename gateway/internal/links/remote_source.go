@@ -18,24 +18,27 @@ import (
 )
 
 const (
-	// countEvery is the pause between two questions for the backlog of a remote queue.
+	// countEvery is the interval between queries for a remote queue's backlog.
 	countEvery = 5 * time.Second
-	// partitionsMax bounds the partitions of a remote stream, whose headers may say anything.
+	// partitionsMax limits the partitions of a remote stream, because its message headers are not
+	// trusted.
 	partitionsMax = 10_000
-	// silentBeats is after how many missed heartbeats a broker has surely ended a connection.
+	// silentBeats is the number of missed heartbeats after which a broker has certainly closed a
+	// connection.
 	silentBeats = 4
 )
 
-// pumped joins a pump to an attempt. It is the pump's owner and its target.
+// pumped connects a pump to an attempt. It implements pump.Owner and pump.Target.
 type pumped struct {
 	*remoteVhost
 	a    *attempt
-	held map[*pump.Delivery]*heldMessage // that the target has not finished
-	// isDeclared says that the definition or a Polylog shows the source to be a stream. Otherwise
-	// the offsets in its messages do, which a queue's messages may have brought along from one.
+	held map[*pump.Delivery]*heldMessage // the messages that the target has not finished
+	// isDeclared means that the definition, or a remote Polylog, says that the source is a stream.
+	// Otherwise the link infers it from the offsets in the messages, although a queue's messages may
+	// carry offsets from an earlier stream.
 	isDeclared bool
-	isNew      bool // the shovel has never been a consumer of the stream
-	// These are for watch. isBusy says that a message has come since its last look.
+	isNew      bool // the shovel has never consumed from the stream
+	// These fields are read by watch. isBusy means that a message has arrived since its last check.
 	isStream, isBusy, isStoring atomic.Bool
 	places                      places
 }
@@ -47,8 +50,9 @@ func (s *remoteVhost) carry(ctx context.Context, a *attempt, name string) error 
 	} else if err := o.findStart(name); err != nil {
 		return err
 	}
-	// A hung former leader keeps its messages until its connection ends, and later ones would overtake
-	// them. AMQP does not tell whose a consumer is, so one that outlasts that time is somebody else's.
+	// A hung former leader keeps its messages until its connection closes, and later messages would
+	// overtake them. AMQP does not reveal a consumer's owner, so a consumer that outlasts the
+	// heartbeat timeout must be another client's.
 	mayBeHeld := a.kind == Shovel && !a.isStream && a.atRaw != nil && a.runner.isNewLeader(silentBeats*s.at.heartbeat)
 	if mayBeHeld && awaitNoConsumer(ctx, s, name) != nil {
 		return s.explain(errors.New("the queue has another consumer, which may be a former leader"))
@@ -68,7 +72,7 @@ func (s *remoteVhost) carry(ctx context.Context, a *attempt, name string) error 
 	p := &pump.Pump{
 		Owner: o, To: o, Hold: a.lifetime, IsBlocked: a.isBlocked,
 		Tag: cmp.Or(a.consumerTag, "polylog-link"), Arguments: o.arguments, Prefetch: a.window(),
-		From: pump.Queue{Name: name, IsQuorum: true, CountsReturns: true}, // AMQP does not tell, so it may be one
+		From: pump.Queue{Name: name, IsQuorum: true, CountsReturns: true}, // AMQP does not reveal the queue type, so assume a quorum queue
 	}
 	if a.demand != nil && !a.demand.gatesStores {
 		p.Prefetch = a.demand.prefetch
@@ -86,7 +90,7 @@ func (s *remoteVhost) carry(ctx context.Context, a *attempt, name string) error 
 	if lost, is := errors.AsType[lostTarget](context.Cause(pumping)); is && err == nil && a.target == first {
 		return lost.error
 	}
-	if err == nil && ctx.Err() == nil { // the target is back, or a missing message has come after all
+	if err == nil && ctx.Err() == nil { // the target has recovered, or a missing message has arrived after all
 		return errAgain
 	}
 	// The link has guessed that RabbitMQ's queue is a stream, or a message's headers have misled it.
@@ -109,19 +113,20 @@ func (s *remoteVhost) count(queue string) (messages, consumers int64, err error)
 	return int64(ok.MessageCount), int64(ok.ConsumerCount), nil
 }
 
-// watch follows the backlog. It also ends an attempt whose queue was deleted without a word to its
-// consumer, which would otherwise wait for ever, and stops one whose stream ends before its place.
+// watch monitors the backlog. It also ends an attempt whose queue was deleted without notifying its
+// consumer, which would otherwise wait forever. It stops an attempt whose stream ends before the
+// link's position.
 func (o *pumped) watch(ctx context.Context, queue string, stop func()) error {
 	defer o.a.noteStandby(false)
 	for unread, shared, passed := 0, 0, 0; ctx.Err() == nil; tick.Sleep(ctx, countEvery) {
 		messages, consumers, err := o.count(queue)
 		if codeOf(err) == wire.NotFound {
 			return err
-		} else if err != nil { // the link works without the figures
+		} else if err != nil { // the link works without the statistics
 			return nil
 		}
 		isBusy := o.isBusy.Swap(false) || o.isStoring.Load()
-		if o.isStream.Load() { // its length is no backlog, and RabbitMQ counts no readers of it
+		if o.isStream.Load() { // a stream's length is not a backlog, and RabbitMQ does not count its readers
 			if o.places.isBeyond(messages, isBusy) {
 				stop()
 			}
@@ -134,7 +139,8 @@ func (o *pumped) watch(ctx context.Context, queue string, stop func()) error {
 		} else if shared > 1 {
 			return o.sharedError(queue)
 		}
-		// AMQP does not tell a consumer that it stands by, but messages wait and none comes.
+		// AMQP does not tell a consumer that it is on standby. The sign is that messages are waiting but
+		// none arrives.
 		passed++
 		if consumers < 2 || messages == 0 || isBusy || o.a.kind != Shovel {
 			passed = 0
@@ -191,7 +197,8 @@ func (o *pumped) hold(m *pump.Delivery) *heldMessage {
 	p := &heldMessage{offset: -1, in: message.Published{
 		Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: message.WithoutSections(m.Properties), Body: m.Body, Addressed: true,
 	}}
-	// Polylog also shows offsets to a consumer that takes from a topic, and must go on taking.
+	// Polylog also sends offsets to a consumer that consumes a topic as a queue, and that consumer
+	// must not switch to reading by offset.
 	if a.kind != Shovel || a.from.queue == "" || a.isNoStream || o.isPolylog && !o.isDeclared {
 		return p
 	}
@@ -225,7 +232,7 @@ func (o *pumped) Room(ctx context.Context, ask bool) (int, error) {
 	if why == nil {
 		return math.MaxInt, nil
 	}
-	o.isNew = false // if the source is a stream after all, its end moves meanwhile
+	o.isNew = false // if the source turns out to be a stream, its end will have moved meanwhile
 	o.isBusy.Store(true)
 	o.a.noteStored(0, why)
 	return 0, nil
@@ -244,7 +251,7 @@ func (o *pumped) NoteConsumer(consumes, isChanging bool) {
 	}
 }
 
-// attempt.store does and notes what these methods of pump.Owner and pump.Target are for.
+// These methods of pump.Owner and pump.Target do nothing, because attempt.store does their work.
 
 func (o *pumped) Prepare([]*pump.Delivery) error { return nil }
 func (o *pumped) IsGone(error) bool              { return false }

@@ -11,11 +11,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// AMQP tells neither whether a queue is a stream, nor whether a stream is still the same one. This
-// file finds both out, so that a shovel keeps its place in a remote stream.
+// AMQP reveals neither whether a queue is a stream, nor whether a stream was recreated. This file
+// detects both, so that a shovel keeps its position in a remote stream.
 
-// findStart prepares the progress. A source that may be a stream gets a time to go on at, until
-// its first message has come.
+// findStart initializes the progress. For a source that may be a stream, it stores a time at which
+// to resume until the first message has arrived.
 func (o *pumped) findStart(queue string) (err error) {
 	a, at := o.a, &o.a.at
 	start, hasStart := a.from.consumerArguments.Get(argStreamOffset)
@@ -26,13 +26,14 @@ func (o *pumped) findStart(queue string) (err error) {
 		}
 	}
 	o.isDeclared = hasStart || info.IsStream || textIn(a.from.arguments, "x-queue-type") == "stream"
-	// Another address may be the same broker. If it is not, the last message shows that.
+	// A different address may lead to the same broker. If it does not, the last message's checksum
+	// reveals that.
 	in := digest([]byte("remote"), []byte(o.at.vhost), []byte(queue), startIn(a.from.consumerArguments))
 	if isQueue := !o.isDeclared && (a.isNoStream || o.isPolylog); at.In != in || isQueue {
 		at.In, at.Offsets, at.Marks, at.Began, at.IsQueue = in, nil, nil, 0, isQueue
 	}
 	if at.IsQueue && !a.isNoStream && (o.isDeclared || !o.isPolylog) {
-		at.IsQueue, at.Began = false, 1 // a stream in the queue's place is read from its first message
+		at.IsQueue, at.Began = false, 1 // a stream that replaces the queue is read from its first message
 	}
 	a.hasOneLog = info.Partitions == 1 && (a.hasOneLog || info.IsStream || len(at.Offsets) > 1)
 	if a.hasOneLog && len(at.Offsets) > 1 {
@@ -51,17 +52,17 @@ func (o *pumped) findStart(queue string) (err error) {
 	return nil
 }
 
-// arguments returns those of the next consumer. Another Polylog gets an offset for each partition,
-// and reads those that the table leaves out from their beginning.
+// arguments returns the arguments of the next consumer. A remote Polylog gets an offset for each
+// partition, and reads any partition that the table omits from its beginning.
 func (o *pumped) arguments() message.Table {
 	at, arguments := &o.a.at, o.a.from.consumerArguments
 	if start, err := time.Parse(time.RFC3339, textIn(arguments, argStreamOffset)); err == nil && !o.isPolylog {
-		// JSON has no timestamps, and RabbitMQ takes no time as a string.
+		// JSON has no timestamps, and RabbitMQ does not accept a time as a string.
 		arguments = withStart(arguments, func(b *message.TableBuilder) { b.Timestamp(argStreamOffset, uint64(max(start.Unix(), 0))) })
 	}
-	if at.Began != 0 && !o.isNew { // the stream's end has moved since
+	if at.Began != 0 && !o.isNew { // the stream's end has moved since the shovel began
 		arguments = withStart(arguments, func(b *message.TableBuilder) {
-			if began := time.UnixMilli(at.Began); o.isPolylog { // a timestamp has only seconds
+			if began := time.UnixMilli(at.Began); o.isPolylog { // a timestamp has a resolution of one second
 				b.Text(argStreamOffset, began.UTC().Format(time.RFC3339Nano))
 			} else {
 				b.Timestamp(argStreamOffset, uint64(began.Unix()))
@@ -79,7 +80,8 @@ func (o *pumped) arguments() message.Table {
 	return withStart(arguments, func(b *message.TableBuilder) { b.Int64(argStreamOffset, offsets[0]) })
 }
 
-// pin stores where a partition begins, so that the next consumer gets a refused message again.
+// pin stores a partition's start offset, so that the next consumer receives a refused message
+// again.
 func (o *pumped) pin(held []*heldMessage) error {
 	at, isNew := &o.a.at, false
 	for _, p := range held {
@@ -96,15 +98,15 @@ func (o *pumped) pin(held []*heldMessage) error {
 	return o.a.save(o.a.grace)
 }
 
-// markOf returns a checksum of what all deliveries of a message have in common. It is not 0.
+// markOf returns a nonzero checksum of the parts of a message that are the same in every delivery.
 func markOf(p *heldMessage) uint32 {
 	var props message.Properties
-	_ = props.Parse(p.in.Properties) // the message has its offset from them
+	_ = props.Parse(p.in.Properties) // the properties are valid, because the message's offset came from them
 	rest := binary.BigEndian.AppendUint64(slices.Concat(p.in.RoutingKey, props.MessageID), uint64(props.Timestamp))
 	return crc32.Update(crc32.ChecksumIEEE(p.in.Body), crc32.IEEETable, rest) | 1
 }
 
-// marksAfter returns the marks for offsets that have passed some messages.
+// marksAfter returns the checksums that go with the offsets after some messages.
 func marksAfter(at progress, held []*heldMessage) []uint32 {
 	marks := make([]uint32, len(at.Offsets))
 	copy(marks, at.Marks)
@@ -116,23 +118,24 @@ func marksAfter(at progress, held []*heldMessage) []uint32 {
 	return marks
 }
 
-// places checks that a stream is the one in which the offsets were taken. Each consumer begins with
-// the last message that was carried. If another one comes in its place, or none, the offset means
-// nothing any more. Reading from the first message is right also if retention has removed them all.
+// places verifies that a stream is the one to which the stored offsets refer. Each consumer starts
+// at the last forwarded message. If a different message arrives there, or none does, the offset is
+// invalid. The link then reads from the first message, which is also correct if retention has
+// removed all the old ones.
 type places struct {
 	mu       sync.Mutex
-	expected map[int]place // by the partitions that have had no delivery yet
-	length   int64         // of the stream, if nothing was removed
-	silent   int           // looks without a delivery
-	isOther  bool          // a message has shown the stream to be another
+	expected map[int]place // the expected message of each partition that has had no delivery yet
+	length   int64         // the stream's length, if no messages were removed
+	silent   int           // number of checks without a delivery
+	isOther  bool          // a message has revealed that the stream was recreated
 }
 
 type place struct {
 	offset int64
-	mark   uint32 // 0: the message was not carried yet
+	mark   uint32 // 0 if the message was not forwarded yet
 }
 
-// silentLooks is after how many looks an expected message counts as missing.
+// silentLooks is the number of checks after which an expected message counts as missing.
 const silentLooks = 3
 
 // expect returns the offsets for a new consumer.
@@ -154,7 +157,8 @@ func (ps *places) expect(at *progress) []int64 {
 	return offsets
 }
 
-// check reports whether a delivery was carried before. Its error says that rewind has work.
+// check reports whether a delivery was already forwarded. After an error, the caller must call
+// rewind.
 func (ps *places) check(p *heldMessage) (wasCarried bool, err error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -171,8 +175,8 @@ func (ps *places) check(p *heldMessage) (wasCarried bool, err error) {
 	return wasCarried, nil
 }
 
-// isBeyond notes a look at the stream, and reports whether an expected message is missing. A stream
-// that is long enough is only slow.
+// isBeyond records a check of the stream's length, and reports whether an expected message is
+// missing. A stream that is long enough is only slow.
 func (ps *places) isBeyond(length int64, isBusy bool) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -183,7 +187,7 @@ func (ps *places) isBeyond(length int64, isBusy bool) bool {
 	return ps.silent >= silentLooks
 }
 
-// rewind sets the offsets that mean nothing to 0, and reports whether there are any.
+// rewind resets the invalid offsets to 0, and reports whether there were any.
 func (ps *places) rewind(at *progress) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

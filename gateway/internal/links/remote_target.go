@@ -14,42 +14,42 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
-// smallBytes is a size of message that every broker takes.
+// smallBytes is a message size that every broker accepts.
 const smallBytes = 128 << 10
 
 var errNacked = errors.New("the target refuses messages, possibly because of a queue length limit")
 
 const (
-	// aloneAfterNack is how many messages go alone after a refusal, so that none overtakes
-	// a refused one.
+	// aloneAfterNack is how many messages are sent one at a time after a refusal, so that none
+	// overtakes a refused message.
 	aloneAfterNack = 100
-	// An exchange refuses a message for one full queue, and its other queues get a copy of
-	// each attempt. So the pauses between those attempts grow between these bounds.
+	// An exchange refuses a message if one of its queues is full, but its other queues get a copy of
+	// each attempt. The delay between attempts therefore grows, within these limits.
 	nackPauseMin, nackPauseMax = 250 * time.Millisecond, 5 * time.Minute
 )
 
-// pace is how carefully a remote target is served.
+// pace holds the backoff state for a remote target.
 type pace struct {
-	alone int // how many more messages go alone
+	alone int // number of messages that must still be sent one at a time
 	pause time.Duration
-	until time.Time // of that pause
+	until time.Time // end of the current pause
 }
 
 // remoteTarget publishes with confirms.
 //
-// A broker refuses some messages by closing the channel, and the messages before it then have no
-// confirm and are sent again. So a message that might be refused in this way goes alone.
+// A broker refuses some messages by closing the channel. The earlier unconfirmed messages must then
+// be resent. A message that might be refused in this way is therefore sent on its own.
 type remoteTarget struct {
 	*remoteVhost
 	a   *attempt
 	out *remote.Channel // nil after the remote has closed it
 
 	frames     []byte          // a buffer for the next batch
-	largest    int             // of the confirmed messages
-	exchanges  map[string]bool // that have taken a message
-	takesUsers bool            // the remote has taken the user-id of another user
-	dropsUsers bool            // it has refused one
-	suspect    *heldMessage    // was refused with such a user-id, and is tried without it
+	largest    int             // size of the largest confirmed message
+	exchanges  map[string]bool // the exchanges that have accepted a message
+	takesUsers bool            // the remote has accepted another user's user-id
+	dropsUsers bool            // the remote has refused another user's user-id
+	suspect    *heldMessage    // a message that was refused with another user's user-id, and is retried without it
 }
 
 func (s *remoteVhost) target(a *attempt) (target, error) {
@@ -90,7 +90,7 @@ func (t *remoteTarget) store(ctx context.Context, held []*heldMessage) (int, err
 		n = len(held)
 	case n == 0 && held[0].flaw != nil:
 		return t.a.keep(ctx, held[0], *held[0].flaw, nil)
-	case n == 0 && err == nil: // the target has learned something
+	case n == 0 && err == nil: // the target has adapted to a refusal, so try again
 		return t.store(ctx, held)
 	case n == 0:
 		return 0, err
@@ -168,7 +168,8 @@ func (t *remoteTarget) publish(held []*heldMessage) error {
 	return t.explain(err)
 }
 
-// learn draws the conclusion from a closed channel. It returns nil if the link can go on.
+// learn works out why the remote closed the channel, and adapts to it. It returns nil if the link
+// can continue.
 func (t *remoteTarget) learn(sent []*heldMessage, hasOtherUser bool, why error) error {
 	t.drop()
 	switch code := codeOf(why); {
@@ -203,12 +204,12 @@ func (t *remoteTarget) propertiesOf(p *heldMessage) (raw []byte, isOthers bool) 
 		return raw, true
 	}
 	props.Flags &^= message.FlagUserID
-	raw, _ = props.AppendTo(nil) // they were valid with it
+	raw, _ = props.AppendTo(nil) // the properties were valid with the user-id
 	return raw, false
 }
 
-// awaitConfirms never gives up on a live connection, because the remote may still take
-// the messages.
+// awaitConfirms waits for the confirms. It never gives up on a live connection, because the remote
+// may still accept the messages.
 func (t *remoteTarget) awaitConfirms(held []*heldMessage, sent []remote.Sent) error {
 	err := t.out.AwaitConfirms(sent, func() (remote.Event, error) { return t.out.Next(nil) })
 	var refused error

@@ -18,14 +18,14 @@ import (
 // targetOpening is what an attempt needs to open its target again.
 type targetOpening struct {
 	open            func() error // sets attempt.target
-	closers, checks int          // the attempt's entries from these on belong to the target
+	closers, checks int          // the attempt's closers and checks from these indexes on belong to the target
 	isUnderWay      bool
 
 	failure error // nil while the target is usable
 	retryAt time.Time
 	wait    time.Duration
 
-	// drain stops the consumer of a remote source without requeuing. It is nil without one.
+	// drain stops the consumer of a remote source without requeuing. It is nil for a local source.
 	drain atomic.Pointer[context.CancelCauseFunc]
 }
 
@@ -40,8 +40,8 @@ func (a *attempt) openTarget(open func() error) error {
 	return open()
 }
 
-// loseTarget ends the attempt, but only after it has forwarded what it holds of a remote source.
-// Any goroutine may call it.
+// loseTarget ends the attempt, but only after it has forwarded the messages that it holds from a
+// remote source. Any goroutine may call it.
 func (a *attempt) loseTarget(why error) {
 	if drain := a.opening.drain.Load(); drain != nil {
 		(*drain)(lostTarget{why})
@@ -50,7 +50,8 @@ func (a *attempt) loseTarget(why error) {
 	}
 }
 
-// storeOrReopen is store for a remote source. Each failure of the target becomes a refusal.
+// storeOrReopen is like store, for a remote source. It turns each failure of the target into a
+// refusal.
 func (a *attempt) storeOrReopen(held []*heldMessage) (n int, err error) {
 	o := &a.opening
 	if o.failure != nil && time.Now().Before(o.retryAt) {
@@ -58,7 +59,7 @@ func (a *attempt) storeOrReopen(held []*heldMessage) (n int, err error) {
 		return 0, refusal{o.failure}
 	}
 	if o.failure != nil {
-		a.noteBusy() // or a slow dial would look like the end of the trouble
+		a.noteBusy() // otherwise a slow dial would look like a recovery
 		err = a.reopenTarget()
 		a.noteStored(0, err)
 	}

@@ -11,24 +11,24 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// run is one version of a link at the leader. It makes attempts until it is stopped.
+// run executes one version of a link on the leader. It makes attempts until it is stopped.
 type run struct {
 	*link
-	*meter // goes on from version to version
+	*meter // is kept when the link's definition changes
 	runner *Runner
 	b      *api.Broker
 	stop   context.CancelFunc
 	ended  chan struct{}
 
-	// One attempt leaves these to the next.
+	// These fields carry over from one attempt to the next.
 	isBlocked   bool // see pump.Pump.IsBlocked; the next run inherits it too
 	lacksPlugin bool // the upstream has no exchanges of the type x-federation-upstream
 	isNoStream  bool // the remote source has refused an offset
-	hasOneLog   bool // it has one partition, whatever its messages' headers say
-	pace        pace // of a remote target
+	hasOneLog   bool // the source has one partition, whatever its messages' headers say
+	pace        pace // used for a remote target
 }
 
-// start replaces a run, which may be nil.
+// start starts a run that replaces old, which may be nil.
 func (r *Runner) start(ctx context.Context, l *link, old *run) *run {
 	next := &run{link: l, meter: new(meter), runner: r, b: r.b, ended: make(chan struct{})}
 	if old != nil && old.ID == l.ID {
@@ -45,7 +45,7 @@ func (r *Runner) start(ctx context.Context, l *link, old *run) *run {
 			<-old.ended
 			next.isBlocked = old.isBlocked && old.ID == l.ID
 		}
-		if old != nil && l.err == nil { // a wrong definition is yet to be corrected
+		if old != nil && l.err == nil { // skip an invalid definition, which has yet to be corrected
 			old.cleanUp(ctx, old.ID == l.ID)
 		}
 		next.reset()
@@ -73,7 +73,7 @@ func (r *run) serve(ctx context.Context) {
 		if time.Since(began) > r.delay+holdTime {
 			wait = retryMin
 		}
-		// A conflict that keeps coming is trouble too.
+		// A conflict that keeps recurring is reported as a failure too.
 		if !errors.Is(err, errAgain) || wait > min(time.Second, max(r.delay, 4*retryMin)) {
 			r.noteFailure(err)
 		}
@@ -84,7 +84,8 @@ func (r *run) serve(ctx context.Context) {
 	}
 }
 
-// finish deletes a shovel that has moved its messages, unless it is another one by now.
+// finish deletes a shovel that has reached its message limit, unless its definition has been
+// replaced.
 func (r *run) finish(ctx context.Context) error {
 	if now := newLink(r.b, policy.Parameter{Vhost: r.Vhost, Component: r.Component, Name: r.Name, Value: r.b.Policies().Parameter(r.Parameter)}); now.ID != r.ID || now.Of != r.Of || now.raw == nil {
 		return nil
@@ -98,7 +99,7 @@ func (r *run) finish(ctx context.Context) error {
 
 func (r *run) share() int { return r.runner.share() }
 
-// awaitLook waits until the runner's next look, and reports false if ctx ends first.
+// awaitLook waits until the runner's next check, and returns false if ctx ends first.
 func (r *run) awaitLook(ctx context.Context) bool {
 	r.runner.mu.Lock()
 	looked := r.runner.looked
@@ -115,6 +116,6 @@ func (r *run) clusterName() string { return r.runner.clusterName() }
 
 func (r *Runner) clusterName() string {
 	name := r.o.Cluster
-	_ = json.Unmarshal(r.b.Policies().Parameter(policy.Parameter{Name: "cluster_name"}), &name) // it is a text or absent
+	_ = json.Unmarshal(r.b.Policies().Parameter(policy.Parameter{Name: "cluster_name"}), &name) // the value is a string or absent
 	return name
 }

@@ -17,11 +17,12 @@ import (
 )
 
 const (
-	// lookStep is the pause between two looks at the links, and federationStep that between two looks
-	// at the bindings and consumers that federation follows.
+	// lookStep is the interval between checks of the links. federationStep is the interval between
+	// checks of the bindings and consumers that federation follows.
 	lookStep, federationStep = time.Second, 200 * time.Millisecond
-	// The links hold at most one of so many parts of limits.memory, and each between two bounds.
-	// Storing makes about three more copies of a batch, so they cost an eighth.
+	// All links together hold at most 1/memoryParts of limits.memory, and each link's share is between
+	// shareMin and shareMax. Storing a batch makes about three more copies, so the total cost is an
+	// eighth.
 	memoryParts, shareMin, shareMax = 32, 64 << 10, 8 << 20
 )
 
@@ -33,7 +34,7 @@ type Options struct {
 	IsOwn func(address string) bool
 	// Leads reports whether this node is the one that runs the links.
 	Leads   func() bool
-	Cluster string // its name, unless the parameter cluster_name has another
+	Cluster string // the cluster's name, unless the parameter cluster_name overrides it
 	// CreditOn returns the credit of a queue's consumers on some other nodes.
 	CreditOn func(ctx context.Context, nodes []string, id topic.ID) []queue.Credit
 	// Hold returns why no link may be connected to a remote now, or nil. BeforeDial may block briefly
@@ -42,7 +43,7 @@ type Options struct {
 	BeforeDial func(context.Context)
 }
 
-// Runner runs all links while its node leads. Its methods may be called from any goroutine.
+// Runner runs all links while its node is the leader. It is safe for concurrent use.
 type Runner struct {
 	o       Options
 	b       *api.Broker
@@ -50,14 +51,14 @@ type Runner struct {
 	running sync.WaitGroup
 	memory  int64
 	active  atomic.Int64
-	isHeld  bool // at the last reconcile; only Run uses it
+	isHeld  bool // result of Hold at the last reconcile; only Run uses it
 
 	moved, kept atomic.Int64
 
 	mu     sync.Mutex
-	runs   map[string]*run    // by the link's id; also those that are paused
-	owned  map[string][]*link // by what they own; nil unless this node leads
-	began  time.Time          // when it last became the leader
+	runs   map[string]*run    // keyed by link id; includes paused links
+	owned  map[string][]*link // keyed by the object that the links own; nil unless this node is the leader
+	began  time.Time          // when this node last became the leader
 	looked chan struct{}      // is closed and replaced at each federationStep
 }
 
@@ -69,7 +70,8 @@ func NewRunner(o Options) *Runner {
 	}
 }
 
-// Run starts and stops links as the log says, until ctx ends and they have stopped.
+// Run starts and stops links to match the definitions in the log. It returns when ctx has ended and
+// all links have stopped.
 func (r *Runner) Run(ctx context.Context) {
 	defer r.running.Wait()
 	r.running.Go(func() { r.watch(ctx, statePrefix) })
@@ -80,13 +82,14 @@ func (r *Runner) Run(ctx context.Context) {
 	var cost time.Duration
 	for isChanged, led := true, false; ctx.Err() == nil; {
 		leads, federates := r.o.Leads(), r.federates()
-		// The former leader's links stop at its next look. Two at once would mix the order up.
+		// The former leader's links stop at its next check. Running a link twice would reorder messages.
 		if !leads {
 			followed = time.Now()
 		} else if !led && r.b.Store.IsFollowing() && time.Since(followed) < 2*lookStep {
 			leads = false
 		}
-		// Federation follows policies, queues and exchanges, and no key says that a vhost has gone.
+		// Also reconcile periodically, because federation depends on policies, queues and exchanges, and
+		// no key signals a deleted vhost.
 		due := max(10*lookStep, 1000*cost)
 		if federates {
 			due = max(lookStep/2, 100*cost)
@@ -104,7 +107,7 @@ func (r *Runner) Run(ctx context.Context) {
 	}
 }
 
-// rest waits until the next look, and reports whether a link has changed.
+// rest waits until the next check, and reports whether a link has changed.
 func (r *Runner) rest(ctx context.Context, federates bool) bool {
 	var due <-chan time.Time
 	if federates {
@@ -146,7 +149,7 @@ func (r *Runner) federates() bool {
 	return false
 }
 
-// reconcile makes the runs those of the log's links.
+// reconcile starts and stops runs so that they match the links in the log.
 func (r *Runner) reconcile(ctx context.Context, leads bool) {
 	var wanted []*link
 	if leads {
@@ -197,21 +200,21 @@ func (r *Runner) reconcile(ctx context.Context, leads bool) {
 	}
 }
 
-// isNewLeader reports whether this node has taken a cluster's links over within some time.
+// isNewLeader reports whether this node took over the cluster's links within the given time.
 func (r *Runner) isNewLeader(within time.Duration) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.b.Store.IsFollowing() && time.Since(r.began) < within
 }
 
-// ownersOf returns the present links that own something.
+// ownersOf returns the current links that own a given object.
 func (r *Runner) ownersOf(name string) (owners []*link, leads bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.owned[name], r.owned != nil
 }
 
-// vhosts returns those with links that were started, and removes the keys of links that have gone.
+// vhosts returns the vhosts that have started links, and removes the keys of deleted links.
 func (r *Runner) vhosts(ctx context.Context) []string {
 	states := map[string][]byte{}
 	r.b.Store.Scan(statePrefix, func(key string, value []byte) bool {
@@ -223,7 +226,7 @@ func (r *Runner) vhosts(ctx context.Context) []string {
 		if p := parameterOf(key); r.b.Policies().Parameter(p) != nil {
 			vhosts[p.Vhost] = true
 		} else {
-			_ = forget(ctx, r.b.Store, p, raw) // the next look tries again
+			_ = forget(ctx, r.b.Store, p, raw) // the next check retries a failure
 		}
 	}
 	return slices.Sorted(maps.Keys(vhosts))

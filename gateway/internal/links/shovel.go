@@ -16,11 +16,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// shovel reads a dynamic shovel of RabbitMQ.
+// shovel parses a RabbitMQ dynamic shovel.
 func (d definition) shovel() plan {
 	p := plan{from: d.end("src-"), to: d.end("dest-"), limit: noLimit}
 	d.readPace(&p)
-	// RabbitMQ passes over these too, or needs them only for itself.
+	// RabbitMQ ignores these keys too, or needs them only internally.
 	d.key("src-address", "dest-address", "dest-properties", "dest-application-properties", "dest-message-annotations", "internal", "internal_owner")
 	p.from.consumerArguments = d.Table(d.key("src-consumer-args"))
 	p.addsForwardHeaders = d.Flag(d.key("dest-add-forward-headers", "add-forward-headers"), false)
@@ -61,7 +61,7 @@ func (d definition) shovel() plan {
 	return p
 }
 
-// partitionsIn returns a number of partitions that any valid x-stream-offset fits.
+// partitionsIn returns a partition count that is large enough for any valid x-stream-offset.
 func partitionsIn(start message.Value) int {
 	if _, isTable := start.Table(); isTable {
 		return partitionsMax
@@ -112,7 +112,7 @@ func (p *plan) feedsItself() bool {
 	return p.to.exchange == nil || p.from.queue == "" && *p.to.exchange == *p.from.exchange
 }
 
-// fitted shortens a name that the link makes up, and keeps it apart from others.
+// fitted shortens a generated name, and keeps it unique.
 func fitted(name string, room int) string {
 	if len(name) <= room {
 		return name
@@ -121,7 +121,8 @@ func fitted(name string, room int) string {
 	return strings.ToValidUTF8(name[:room-len(sum)], "") + sum
 }
 
-// sourceName tells a shovel's source queue from those of its other definitions.
+// sourceName identifies a shovel's source queue, to distinguish it from the sources of earlier
+// definitions.
 func (l *link) sourceName() string {
 	return digest([]byte(l.sourceAddress()), []byte(l.from.uris[0].vhost), []byte(l.from.queue), startIn(l.from.consumerArguments))
 }
@@ -133,7 +134,8 @@ func (l *link) ownBinding() exchange.Binding {
 	return exchange.Binding{Source: *l.from.exchange, Destination: l.ownQueue(), Key: orEmpty(l.from.key)}
 }
 
-// formerBindings returns those that earlier definitions may have given the shovel's own queue.
+// formerBindings returns the bindings that earlier definitions may have given the shovel's own
+// queue.
 func (a *attempt) formerBindings() (all []exchange.Binding) {
 	for _, made := range a.at.Bound {
 		if b := (exchange.Binding{Source: made[0], Destination: a.ownQueue(), Key: made[1]}); !b.Equals(a.ownBinding()) {
@@ -143,8 +145,8 @@ func (a *attempt) formerBindings() (all []exchange.Binding) {
 	return all
 }
 
-// collect binds the shovel's own queue, and keeps it bound. A new binding comes before the old one
-// goes, so a change of the key loses nothing.
+// collect binds the shovel's own queue, and keeps it bound. It adds a new binding before it removes
+// the old one, so a change of the key loses nothing.
 func (a *attempt) collect(ctx context.Context, from side) error {
 	if err := a.requireOwnQueue(from); err != nil {
 		return err
@@ -157,7 +159,7 @@ func (a *attempt) collect(ctx context.Context, from side) error {
 	if !slices.Contains(a.at.Bound, own) {
 		a.at.Bound = append(a.at.Bound, own)
 	}
-	if err := a.save(ctx); err != nil { // AMQP cannot list bindings, so a later leader must know it
+	if err := a.save(ctx); err != nil { // AMQP cannot list bindings, so a later leader needs this record
 		return err
 	}
 	isDraining, err := a.bindOwn(ctx, from)
@@ -185,7 +187,7 @@ func (a *attempt) collect(ctx context.Context, from side) error {
 	return nil
 }
 
-// bindOwn binds the shovel's own queue. A missing exchange is no error while that queue has
+// bindOwn binds the shovel's own queue. A missing exchange is not an error while that queue has
 // messages, which would otherwise be stranded.
 func (a *attempt) bindOwn(ctx context.Context, from side) (isDraining bool, err error) {
 	if err := from.bind(ctx, a.ownBinding()); err != nil {
@@ -207,18 +209,18 @@ func (a *attempt) bindOwn(ctx context.Context, from side) (isDraining bool, err 
 	return false, nil
 }
 
-// runShovel carries messages until it fails or is stopped.
+// runShovel forwards messages until it fails or is stopped.
 func (a *attempt) runShovel(ctx context.Context) error {
 	from, err := a.reachEnd(ctx, &a.from, &a.to)
 	if err != nil {
 		return err
 	}
-	// The queue comes before the target, so that it collects messages while the target is away.
+	// Set up the queue before the target, so that it collects messages while the target is down.
 	source := a.from.queue
 	if source == "" {
 		source, err = a.ownQueue(), a.adviseOnOwnQueue(from, a.collect(ctx, from))
 	} else {
-		// A queue in the place of a deleted stream would keep its owner from declaring that again.
+		// Declaring a queue in place of a deleted stream would keep its owner from recreating the stream.
 		wasStream := a.at.Stream == a.sourceName() && textIn(a.from.arguments, "x-queue-type") != "stream"
 		err = ensureQueue(ctx, from, source, a.from.arguments, a.from.isPredeclared || wasStream)
 	}
@@ -254,7 +256,7 @@ func (a *attempt) reachShovelTarget(ctx context.Context, from side, source strin
 	return a.targetAt(to)
 }
 
-// shovelHop returns what adds the shovel to the header x-shovelled.
+// shovelHop returns a function that adds the shovel to the x-shovelled header.
 func (a *attempt) shovelHop(from, to uri) *hop {
 	texts := [][2]string{
 		{"shovelled-by", a.clusterName()}, {"shovel-type", "dynamic"}, {"shovel-name", a.Name}, {"shovel-vhost", a.Vhost},
@@ -270,7 +272,7 @@ func (a *attempt) shovelHop(from, to uri) *hop {
 	}}
 }
 
-// describe returns an end for people.
+// describe returns a description of a link's end for display.
 func (e *end) describe() string {
 	if len(e.uris) == 0 || e.uris[0].scheme == "" {
 		return ""

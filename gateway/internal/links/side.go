@@ -11,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// side is a vhost of this broker or of another. Any goroutine may call the methods that concern the
-// topology. They ignore the namespace of their arguments.
+// side is a vhost of this broker or of a remote one. Its topology methods are safe for concurrent
+// use, and ignore the namespace of their arguments.
 type side interface {
 	uri() uri
 	isLocal() bool
@@ -20,9 +20,9 @@ type side interface {
 
 	hasQueue(ctx context.Context, name string) (bool, error)
 	declareQueue(ctx context.Context, d queue.Declaration) error
-	// deleteQueue with ifIdle refuses a queue that has messages or consumers.
+	// deleteQueue deletes a queue. With ifIdle, it fails for a queue that has messages or consumers.
 	deleteQueue(ctx context.Context, name string, ifIdle bool) error
-	hasReady(name string) bool // is false also if that is not known
+	hasReady(name string) bool // also false if the answer is unknown
 	hasExchange(ctx context.Context, name string) (bool, error)
 	declareExchange(ctx context.Context, d exchange.Declaration) error
 	deleteExchange(ctx context.Context, name string) error
@@ -31,16 +31,16 @@ type side interface {
 
 	// target returns the attempt's target on this side.
 	target(a *attempt) (target, error)
-	// carry hands the messages of a queue to the attempt. It returns nil when ctx has ended.
+	// carry passes a queue's messages to the attempt. It returns nil when ctx has ended.
 	carry(ctx context.Context, a *attempt, queue string) error
 }
 
-// target stores messages.
+// target is the destination of a link's messages.
 type target interface {
-	// store finishes the first n messages by attempt.commit or attempt.keep. It returns an error
-	// unless it has finished some.
+	// store completes the first n messages with attempt.commit or attempt.keep. It returns an error if
+	// it completed none.
 	store(ctx context.Context, held []*heldMessage) (n int, err error)
-	// obstacle returns why the target would refuse any message now, as far as that is known.
+	// obstacle returns why the target would refuse any message now, if that is known.
 	obstacle(ctx context.Context) error
 }
 
@@ -53,7 +53,8 @@ func (a *attempt) targetAt(s side) error {
 	return err
 }
 
-// ensureQueue leaves a queue that exists as it is, whatever its arguments.
+// ensureQueue declares a queue if it is missing. An existing queue is accepted whatever its
+// arguments.
 func ensureQueue(ctx context.Context, s side, name string, arguments message.Table, isPredeclared bool) error {
 	has, err := s.hasQueue(ctx, name)
 	switch {
@@ -65,11 +66,11 @@ func ensureQueue(ctx context.Context, s side, name string, arguments message.Tab
 	return s.declareQueue(ctx, queue.Declaration{Name: name, Durable: true, Arguments: arguments})
 }
 
-// rebindEvery is the least pause between two renewals of the bindings at a remote source.
+// rebindEvery is the minimum interval between renewals of the bindings at a remote source.
 const rebindEvery = 10 * time.Second
 
-// keepBound makes a source's bindings again and again. They go when their exchange is deleted, and
-// no consumer is told of that.
+// keepBound periodically recreates a source's bindings. Deleting an exchange removes its bindings,
+// and consumers are not notified of that.
 func (a *attempt) keepBound(ctx context.Context, from side, bind func() error) error {
 	var stamp []byte
 	for due := time.Now().Add(rebindEvery); a.awaitLook(ctx); {

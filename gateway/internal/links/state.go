@@ -23,7 +23,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// The components of the parameters that links are made of.
+// These are the parameter components that define links.
 const (
 	Shovel      = "shovel"
 	Upstream    = "federation-upstream"
@@ -33,24 +33,25 @@ const (
 
 const statePrefix, progressPrefix = "link/", "link-at/"
 
-// IsComponent reports whether links are made of a component's parameters.
+// IsComponent reports whether a component's parameters define links.
 func IsComponent(name string) bool {
 	return slices.Contains([]string{Shovel, Upstream, UpstreamSet, Bridge}, name)
 }
 
-// state says that somebody has asked for a parameter to run.
+// state records that a user has started a link parameter.
 type state struct {
-	ID string `json:"id"` // stays when the parameter changes
+	ID string `json:"id"` // stays the same when the parameter changes
 	// Of is the digest of the parameter's value. A value that was stored in another way, as by an
-	// older node, does not run with the creator's rights.
+	// older node, does not run with the creator's permissions.
 	Of string `json:"of"`
-	// Creator is nil for the settings and http.secret, which have all rights.
+	// Creator is nil for the settings and http.secret, which have all permissions.
 	Creator *access.Identity `json:"creator,omitempty"`
 	Paused  bool             `json:"paused,omitempty"`
-	// IsImported says that the pause is an import's, whose source runs the link until the move ends.
+	// IsImported means that an import paused the link, because the source broker runs it until the
+	// migration ends.
 	IsImported bool  `json:"imported,omitempty"`
 	Changed    int64 `json:"changed"` // Unix ms
-	// MayReplay is set by PreventReplays, and ends with the pause.
+	// MayReplay is set by PreventReplays, and cleared when the link is resumed.
 	MayReplay bool `json:"may_replay,omitempty"`
 }
 
@@ -60,7 +61,7 @@ func keyOf(prefix string, p policy.Parameter) string {
 	return prefix + sized(p.Vhost) + sized(p.Component) + p.Name
 }
 
-// parameterOf returns the names in a key of a state.
+// parameterOf returns the vhost, component and name in a state's key.
 func parameterOf(key string) (p policy.Parameter) {
 	p.Name = strings.TrimPrefix(key, statePrefix)
 	for _, to := range []*string{&p.Vhost, &p.Component} {
@@ -77,7 +78,8 @@ func digest(parts ...[]byte) string {
 	return hex.EncodeToString(sum[:12])
 }
 
-// readState returns the zero state and nil if there is none.
+// readState returns a parameter's state and its encoding, or the zero state and nil if there is
+// none.
 func readState(store *logstore.Store, p policy.Parameter) (s state, raw []byte) {
 	raw, _ = store.Get(keyOf(statePrefix, p))
 	if json.Unmarshal(raw, &s) != nil {
@@ -92,7 +94,7 @@ func storing(c *api.Call, p policy.Parameter, s state) (do []logstore.Op) {
 		s.ID, do = strings.ToLower(rand.Text()[:12]), append(do, logstore.Remove(keyOf(progressPrefix, p)))
 	}
 	s.Of, s.Changed = digest(p.Value), max(c.Now().UnixMilli(), s.Changed+1)
-	raw, _ := json.Marshal(s) // it has only texts, numbers and flags
+	raw, _ := json.Marshal(s) // the value has only strings, numbers and booleans
 	return append(do, logstore.Put(keyOf(statePrefix, p), raw))
 }
 
@@ -144,8 +146,8 @@ func CheckUpgraded(store *logstore.Store) error {
 	return nil
 }
 
-// Put stores a parameter, and has it run with the caller's rights. A link that is paused stays so.
-// startsPaused is for a new or changed one.
+// Put stores a parameter, and starts it with the caller's permissions. A paused link stays paused.
+// startsPaused applies to a new or changed link.
 func Put(c *api.Call, p policy.Parameter, startsPaused bool) (created bool, err error) {
 	if err := CheckUpgraded(c.Store); err != nil {
 		return false, err
@@ -161,7 +163,7 @@ func Put(c *api.Call, p policy.Parameter, startsPaused bool) (created bool, err 
 	s.Creator = creator
 	if startsPaused && !isSame && !s.Paused {
 		planned, _, _ := parse(p)
-		s.Paused, s.IsImported = true, planned.limit == noLimit // a move that the source finishes is not to be repeated
+		s.Paused, s.IsImported = true, planned.limit == noLimit // a limited shovel that the source will finish must not run again here
 	}
 	if again, _ := json.Marshal(s); isSame && bytes.Equal(again, raw) {
 		return c.Policies().SetParameter(c.Ctx, p)
@@ -175,8 +177,8 @@ func IsStored(b *api.Broker, p policy.Parameter) (isStored, wasStarted bool) {
 	return bytes.Equal(b.Policies().Parameter(p), p.Value), s.Of == digest(p.Value)
 }
 
-// SetPaused pauses or resumes the links of a parameter. A resume tries again at once. It makes the
-// caller the creator only if there is none, so that nobody lends rights without knowing it.
+// SetPaused pauses or resumes the links of a parameter. Resuming retries immediately. The caller
+// becomes the creator only if there is none, so that nobody lends their permissions unknowingly.
 func SetPaused(c *api.Call, p policy.Parameter, paused bool) error {
 	if p.Value = c.Policies().Parameter(p); p.Value == nil || !IsComponent(p.Component) || p.Component == UpstreamSet {
 		return api.ErrNotFound
@@ -196,7 +198,7 @@ func SetPaused(c *api.Call, p policy.Parameter, paused bool) error {
 		s.Creator = creatorOf(c)
 	}
 	s.Paused, s.IsImported, s.MayReplay = paused, false, s.MayReplay && paused
-	// A link may be what fills the disk, or what makes room.
+	// This must work on a full disk, because a link may be what fills the disk or what drains it.
 	_, err := c.Store.Commit(c.Ctx, logstore.Txn{Do: storing(c, p, s), MakesRoom: true})
 	return err
 }
@@ -221,7 +223,8 @@ func Delete(ctx context.Context, b *api.Broker, p policy.Parameter) error {
 	return forget(ctx, b.Store, p, raw)
 }
 
-// forget removes the keys of a parameter that is gone, unless they are a new one's by now.
+// forget removes the keys of a deleted parameter, unless a new parameter of that name now owns
+// them.
 func forget(ctx context.Context, store *logstore.Store, p policy.Parameter, raw []byte) error {
 	key := keyOf(statePrefix, p)
 	_, err := store.Commit(ctx, logstore.Txn{
@@ -234,28 +237,28 @@ func forget(ctx context.Context, store *logstore.Store, p policy.Parameter, raw 
 	return err
 }
 
-// progress is how far a shovel has come.
+// progress is a shovel's stored position.
 type progress struct {
-	// Offsets has for each partition of a stream the next offset, or -1 for where the definition
-	// begins. In names the stream and the start that was asked for, without which they mean nothing.
-	// It also names a source that is a queue.
+	// Offsets holds the next offset of each partition of a stream, or -1 for the definition's start
+	// position. In identifies the stream and the requested start, and the offsets are valid only for
+	// those. In also identifies a source that is a queue.
 	Offsets []int64 `json:"offsets,omitempty"`
 	In      string  `json:"in,omitempty"`
-	// Marks has for each partition of a remote stream a checksum of the last message, or 0.
+	// Marks holds a checksum of the last message in each partition of a remote stream, or 0.
 	Marks []uint32 `json:"marks,omitempty"`
-	// Stream names the source if that has shown to be a stream or a topic.
+	// Stream is the source's name, if the source has turned out to be a stream or a topic.
 	Stream string `json:"stream,omitempty"`
-	// IsQueue says that a remote source has shown to be no stream.
+	// IsQueue means that a remote source has turned out not to be a stream.
 	IsQueue bool `json:"queue,omitempty"`
 	// Began is when the shovel first read a remote stream from its end, in Unix milliseconds.
 	Began int64 `json:"began,omitempty"`
-	// Left is how many messages the shovel moves before it deletes itself. It holds only for the
-	// value of the parameter that has the digest Of.
+	// Left is how many messages the shovel moves before it deletes itself. It applies only to the
+	// parameter value whose digest is Of.
 	Left int64  `json:"left,omitempty"`
 	Of   string `json:"of,omitempty"`
 	// Bound has the exchange and the key of each binding that the shovel's own queue may have.
 	Bound [][2]string `json:"bound,omitempty"`
-	// Consumer is the key of the last consumer that has taken from a local queue.
+	// Consumer is the key of the link's last consumer of a local queue.
 	Consumer []byte `json:"consumer,omitempty"`
 }
 

@@ -24,19 +24,19 @@ const (
 	Paused  = "paused"
 )
 
-// These reasons are no trouble.
+// These reasons for waiting are not problems.
 const (
 	Starting = "it is starting"
 	Imported = "it was imported, and the old broker may still run it"
 )
 
 const (
-	// silentTime is how long a target may take for a batch before the link counts as waiting. After as
-	// long without a further refusal it counts as running again.
+	// silentTime is how long a target may take for a batch before the link counts as waiting. After
+	// the same time without another refusal, the link counts as running again.
 	silentTime = 5 * time.Second
-	// stuckTime is how long a link waits before that is a problem.
+	// stuckTime is how long a link may wait before that is reported as a problem.
 	stuckTime = 30 * time.Second
-	// logPause is the least time between two warnings of one kind about a link.
+	// logPause is the minimum interval between two warnings of the same kind about a link.
 	logPause  = time.Minute
 	reasonMax = 500
 )
@@ -56,11 +56,11 @@ type Status struct {
 	Reason string `json:"reason,omitempty"`
 	Since  int64  `json:"since_ms,omitempty"`
 	Node   string `json:"node,omitempty"`
-	// IsStuck says that the wait is a problem.
+	// IsStuck means that the link has waited long enough to be a problem.
 	IsStuck bool `json:"stuck,omitempty"`
 
 	Backlog     *int64  `json:"backlog,omitempty"` // nil if it is not known
-	Moved       int64   `json:"moved"`             // since this node leads
+	Moved       int64   `json:"moved"`             // messages moved since this node became the leader
 	Undelivered int64   `json:"undelivered"`
 	Rate        float64 `json:"rate"`
 
@@ -73,7 +73,7 @@ type Status struct {
 	Target Place `json:"-"`
 }
 
-// Place is an end in the words of RabbitMQ's API.
+// Place describes a link's end in the terms of RabbitMQ's API.
 type Place struct{ URI, Queue, Exchange, Key string }
 
 func (e *end) place() Place {
@@ -84,18 +84,18 @@ func (e *end) place() Place {
 	return p
 }
 
-// meter is what a link has done at this node. Any goroutine may use it.
+// meter holds a link's statistics on this node. It is safe for concurrent use.
 type meter struct {
 	mu                    sync.Mutex
 	isReady               bool
-	since                 time.Time // of the state
+	since                 time.Time // when the current state began
 	trouble               error
 	unbound               error     // why a shovel that still moves its backlog gets no new messages
-	standby               time.Time // since when another consumer gets all of the source's messages
-	troubled, busy        time.Time // when the trouble was last seen, and since when a batch is out
+	standby               time.Time // since when another consumer has been getting all of the source's messages
+	troubled, busy        time.Time // when a failure was last seen, and when the batch in flight was sent
 	moved, kept, measured int64
 	rate                  float64
-	backlog               *int64 // of a remote source, or of a bridge that has nothing to send
+	backlog               *int64 // known for a remote source, and for a bridge that has nothing to send
 	peer                  *importapi.LinkPeer
 
 	quietOfTrouble, quietOfKept loglimit.Limiter
@@ -131,8 +131,8 @@ func (m *meter) noteStandby(is bool) {
 	}
 }
 
-// noteReady says that both ends are open. That alone ends no trouble, which may come
-// right after it.
+// noteReady records that both ends are open. That does not clear a failure, because the failure may
+// recur immediately.
 func (r *run) noteReady() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -141,7 +141,7 @@ func (r *run) noteReady() {
 	}
 }
 
-// recover ends the trouble, if there is any. The caller holds mu.
+// recover clears the current failure, if any. The caller holds mu.
 func (r *run) recover() {
 	if r.trouble != nil && time.Since(r.since) >= stuckTime {
 		r.b.Log.Infof("%s runs again", r.link)
@@ -151,7 +151,7 @@ func (r *run) recover() {
 	}
 }
 
-// noteTrouble says why the link waits. The caller holds mu.
+// noteTrouble records why the link is waiting. The caller holds mu.
 func (r *run) noteTrouble(why error) {
 	if r.trouble == nil {
 		r.since = time.Now()
@@ -162,7 +162,7 @@ func (r *run) noteTrouble(why error) {
 	}
 }
 
-// noteFailure says that an attempt has ended.
+// noteFailure records that an attempt has failed.
 func (r *run) noteFailure(why error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -176,7 +176,7 @@ func (r *run) noteBusy() {
 	r.busy = time.Now()
 }
 
-// noteStored says how a batch has ended.
+// noteStored records the outcome of a batch.
 func (r *run) noteStored(n int, err error) {
 	r.runner.moved.Add(int64(n))
 	r.mu.Lock()
@@ -190,7 +190,7 @@ func (r *run) noteStored(n int, err error) {
 	}
 }
 
-// noteKept says that a message which noteStored will count has gone to __undelivered.
+// noteKept records that a message went to __undelivered. noteStored counts that message too.
 func (r *run) noteKept(vhost string, why error) {
 	r.runner.kept.Add(1)
 	r.mu.Lock()
@@ -207,7 +207,7 @@ func (r *run) noteBacklog(n *int64) {
 	r.backlog = n
 }
 
-// measure updates the rates, and ends the troubles that no target has repeated.
+// measure updates the rates, and clears the failures that have not recurred.
 func (r *Runner) measure(span time.Duration) {
 	for _, run := range r.all() {
 		run.mu.Lock()
@@ -219,7 +219,7 @@ func (r *Runner) measure(span time.Duration) {
 	}
 }
 
-// describe returns what the log says of a link.
+// describe returns a link's status as far as it is stored in the log.
 func (l *link) describe() Status {
 	s := Status{
 		Vhost: l.Vhost, Name: l.Name, Component: l.Component, Kind: l.kind, Object: l.object, From: l.from.describe(), To: l.to.describe(),
@@ -277,7 +277,7 @@ func (r *run) status() Status {
 	return s
 }
 
-// Live returns the links that this node runs, without the backlogs that any node can count.
+// Live returns the links that this node runs. It omits the backlogs that any node can count itself.
 func (r *Runner) Live() (all []Status) {
 	if r == nil {
 		return nil
@@ -288,7 +288,8 @@ func (r *Runner) Live() (all []Status) {
 	return all
 }
 
-// Totals returns how many messages this node's links have finished, and kept among them.
+// Totals returns how many messages this node's links have completed, and how many of those went to
+// __undelivered.
 func (r *Runner) Totals() (finished, kept int64) { return r.moved.Load(), r.kept.Load() }
 
 // List returns the links of a vhost, and completes them from live, which is the leader's report.
@@ -319,7 +320,7 @@ func (r *Runner) List(vhost string, live []Status, census func() (*queue.Census,
 	return all
 }
 
-// backlog counts what waits in a source of this broker, if the link's creator may know that.
+// backlog counts the messages that wait in a local source, if the link's creator may see that.
 func (r *Runner) backlog(l *link, census func() (*queue.Census, error)) (n int64, known bool) {
 	if l.err != nil || l.raw == nil || l.kind == Upstream {
 		return 0, false

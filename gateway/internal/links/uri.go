@@ -19,18 +19,18 @@ import (
 
 const defaultHeartbeat = 10 * time.Second
 
-// uri is the address of an end.
+// uri is the parsed address of a link's end.
 type uri struct {
 	scheme         string
 	address        string // HOST:PORT, or "" for this broker
 	vhost          string
 	user, password string
 	isTLS          bool
-	serverName     string // if it is not the host
-	isExternal     bool   // the certificate logs in
+	serverName     string // the TLS server name, if it differs from the host
+	isExternal     bool   // log in with the client certificate
 	heartbeat      time.Duration
 	namesFiles     bool
-	shown          string // without the login and the query
+	shown          string // the URI for display, without the credentials and the query
 	// isAmbiguous means that an @ follows the host, so the host may be a part of the password.
 	isAmbiguous bool
 	// needsRevision means that nodes before revision.LinkOptions refuse the URI.
@@ -44,7 +44,7 @@ const escapeAdvice = "in a password or vhost, write %2F for /, %23 for #, %3F fo
 var errMalformedURI = errors.New("is not a valid URI: expected SCHEME://USER:PASSWORD@HOST:PORT/VHOST; " + escapeAdvice)
 
 // uriParts splits a URI into scheme, login, host, port, path and query. Like RabbitMQ, and unlike
-// net/url, it allows any character in a login that does not end it.
+// net/url, it allows any character in the credentials except the delimiters.
 var uriParts = regexp.MustCompile(`^([A-Za-z]+)://([^/?#]*@)?(\[[^]/?#@]+\]|[^][/?#@:\s]*)(?::(\d*))?(/[^?#]*)?(?:\?([^#]*))?(?:#.*)?$`)
 
 // parseURI reads a URI of a protocol, with or without TLS. Its errors quote nothing of the text,
@@ -66,8 +66,8 @@ func parseURI(text, protocol, vhost string) (uri, error) {
 	return u, nil
 }
 
-// splitURI reads a URI of any scheme. It refuses the typos that would put a password into the
-// host or the vhost, which are shown.
+// splitURI reads a URI of any scheme. It rejects typos that would put a password into the host or
+// the vhost, because those parts are displayed.
 func splitURI(text string) (uri, error) {
 	if scheme, rest, has := strings.Cut(text, ":"); has && (rest == "" || rest[0] == '/') &&
 		!strings.HasPrefix(rest, "//") && !strings.ContainsAny(unescaped(rest), ":@") {
@@ -128,7 +128,7 @@ func (u *uri) readQuery(text string) {
 	}
 }
 
-// readURIs reads a field with one URI, or a list of those that stand in for each other.
+// readURIs reads a field that holds one URI, or a list of alternative URIs.
 func readURIs(f *api.Fields, name, protocol, vhost string) (all []uri) {
 	values, isList := f.Values[name].([]any)
 	if !isList && f.Has(name) {
@@ -156,7 +156,8 @@ var (
 	uriValue = regexp.MustCompile(`(?i)(amqp|mqtt)s?(:|//)`)
 )
 
-// WithoutPasswords returns the value of a parameter for a user who may not export it.
+// WithoutPasswords returns a parameter's value with its passwords hidden, for a user who may not
+// export it.
 func WithoutPasswords(value json.RawMessage) any {
 	f, err := api.ParseFields([]byte(`{"value":` + string(value) + `}`))
 	if err != nil {
@@ -171,7 +172,7 @@ func hide(name string, value any) any {
 	}
 	switch v := value.(type) {
 	case string:
-		if strings.HasPrefix(strings.TrimSpace(v), "{") { // some tools write the object as a text
+		if strings.HasPrefix(strings.TrimSpace(v), "{") { // some tools write the object as a JSON string
 			return WithoutPasswords(json.RawMessage(v))
 		}
 		isURI := uriKey.MatchString(name) || uriValue.MatchString(v)
@@ -179,7 +180,7 @@ func hide(name string, value any) any {
 			return printable.Hidden
 		}
 		if isURI || strings.Contains(v, "://") {
-			// Such an @ may end a login, whose password would be shown once the @ is hidden.
+			// Such an @ may end the credentials, whose password would be exposed once the @ is hidden.
 			if strings.Contains(strings.Join(passwordInQuery.FindAllString(v, -1), ""), "@") {
 				return printable.Hidden
 			}

@@ -12,9 +12,9 @@ import (
 // Use is a queue or exchange of this broker at one end of a link. Paused links count too.
 type Use struct {
 	Vhost    string
-	Queue    string // at a source exchange, the queue that the link binds, if its name is known
+	Queue    string // for a source exchange, the queue that the link binds, if its name is known
 	Exchange string
-	Key      string // of that binding
+	Key      string // the binding key of that queue
 	// Consumes means that the link stops working if a Kafka group takes the queue over.
 	Consumes bool
 }
@@ -29,7 +29,7 @@ func (r *Runner) Uses() (all []Use) {
 	return all
 }
 
-// UsesInFile is Uses for one vhost of a definitions file. The maps have the policies by name.
+// UsesInFile is like Uses, for one vhost of a definitions file. The maps hold the policies by name.
 func UsesInFile(parameters []policy.Parameter, queues, exchanges map[string]policy.Applied) (all []Use) {
 	f := federator{sets: map[string][]member{}, chosen: map[string][]*link{}, used: map[string]bool{}}
 	for _, p := range parameters {
@@ -51,7 +51,7 @@ func UsesInFile(parameters []policy.Parameter, queues, exchanges map[string]poli
 		}
 	}
 	for _, l := range f.all {
-		// A file does not say what its broker is called, so if no end looks local, either may be.
+		// A file does not name its own broker, so if neither end looks local, either one may be.
 		hasLocalEnd := slices.ContainsFunc(slices.Concat(l.from.uris, l.to.uris), looksLocal)
 		all = append(all, l.uses(func(u uri) bool { return !hasLocalEnd || looksLocal(u) })...)
 	}
@@ -88,6 +88,6 @@ func (l *link) uses(isLocal func(uri) bool) (all []Use) {
 	return all
 }
 
-// IsFederationQueue reports whether a name is that of the queue which a federated exchange declares
-// at its upstream.
+// IsFederationQueue reports whether a queue name is one that a federated exchange declares at its
+// upstream.
 func IsFederationQueue(name string) bool { return strings.HasPrefix(name, federationPrefix) }

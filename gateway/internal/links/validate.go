@@ -45,7 +45,7 @@ func CheckEnds(c *api.Call, p policy.Parameter) (warnings []string, err error) {
 	return warnings, nil
 }
 
-// IsStart reports whether x-stream-offset can have a text as its value.
+// IsStart reports whether a string is a valid value of x-stream-offset.
 func IsStart(text string) bool {
 	arguments := withStart(message.Table{}, func(b *message.TableBuilder) { b.Text(argStreamOffset, text) })
 	start, has := arguments.Get(argStreamOffset)

@@ -12,8 +12,7 @@ import (
 )
 
 // ParseACL reads an ACL file. The result always names anonymous clients, since an ACL file limits
-// them even if it has no line for them. The warnings are about lines that hardly mean what they
-// say.
+// them even if it has no line for them. The warnings are about lines that are probably mistakes.
 func ParseACL(file []byte) (acl access.MQTTACL, warnings []string, err error) {
 	acl = access.MQTTACL{access.AnonymousName: nil}
 	user, rules := access.AnonymousName, 0
@@ -71,7 +70,7 @@ func checkUser(name string) error {
 	return (&access.User{Name: name}).Check()
 }
 
-// parseRule reads what follows the keyword topic or pattern.
+// parseRule parses the text after the keyword "topic" or "pattern".
 func parseRule(text string) (access.MQTTRule, error) {
 	word, filter := cutWord(text)
 	rule := access.MQTTRule{Access: access.MQTTAccess(strings.ToLower(word)), Filter: filter}

@@ -11,20 +11,20 @@ import (
 	"strings"
 )
 
-// Bridge is a connection of mosquitto.conf.
+// Bridge is a "connection" section of mosquitto.conf.
 type Bridge struct {
 	Name string
 	// Value is the definition of the link.
 	Value map[string]any
-	// Addresses and the files are what the setting remotes needs for it.
+	// Addresses and the files are needed for the bridge's entry in the setting "remotes".
 	Addresses     []string
 	CA, Cert, Key string
 	Warnings      []string
-	Obstacle      string // why no link can stand for it, or ""
+	Obstacle      string // why the bridge cannot be converted to a link, or ""
 
 	user, password                    string
 	isTLS                             bool
-	isSilent                          bool // it has no notifications
+	isSilent                          bool // the bridge sends no notifications
 	notifiesOnlyLocally, isRoundRobin bool
 	hasQoS2, hasIncoming, hasTwoWay   bool
 	topics                            []any
@@ -33,7 +33,7 @@ type Bridge struct {
 // Bridges reads the connections of a configuration, which may have several files.
 type Bridges struct {
 	All []*Bridge
-	// Folders are those of include_dir, whose files the caller has yet to pass to Read.
+	// Folders lists the folders of include_dir, whose files the caller must still pass to Read.
 	Folders []string
 
 	// These options of the broker also govern its bridges.
@@ -41,10 +41,10 @@ type Bridges struct {
 	warnings   []string
 }
 
-// Read reads one file. It passes over the options that concern no bridge.
+// Read reads one file. It ignores the options that do not concern bridges.
 func (bs *Bridges) Read(file []byte) error {
 	var b *Bridge
-	if len(bs.All) > 0 { // an included file may go on with the last connection
+	if len(bs.All) > 0 { // an included file may continue the last connection
 		b = bs.All[len(bs.All)-1]
 	}
 	return eachLine(file, func(_ int, line string) error {
@@ -161,8 +161,8 @@ func (b *Bridge) setBehaviour(queuesQoS0 bool) {
 
 func (b *Bridge) warn(text string) { b.Warnings = append(b.Warnings, text) }
 
-// brokerOptions are general options that change what Mosquitto's bridges forward, each with what
-// happens here.
+// brokerOptions lists the general options that change what Mosquitto's bridges forward, each with
+// its effect here.
 var brokerOptions = map[string]string{
 	"max_queued_messages":   "the bridge's backlog has the limits of an MQTT session",
 	"max_queued_bytes":      "the bridge's backlog has the limits of an MQTT session",
@@ -223,7 +223,7 @@ var bridgeOptions = map[string]bridgeOption{
 	"local_username":             warnUnless("", "local_username has no effect: the bridge has the permissions of the user who imports it"),
 	"local_clientid":             warnUnless("", "local_clientid has no effect: the local session is named after the bridge"),
 
-	// These only qualify an option above.
+	// These options only qualify an option above.
 	"bridge_identity": ignore, "local_password": ignore, "idle_timeout": ignore, "threshold": ignore,
 }
 
@@ -258,7 +258,8 @@ func flagOf(key string) bridgeOption {
 	}
 }
 
-// numberOf takes the highest number, which of restart_timeout is the longest pause. 0 is no limit.
+// numberOf returns an option's highest number, which for restart_timeout is the longest delay. 0
+// means no limit.
 func numberOf(key string) bridgeOption {
 	return func(b *Bridge, value string) error {
 		var most uint64
@@ -308,7 +309,8 @@ func readVersion(b *Bridge, value string) error {
 	return nil
 }
 
-// readAddresses takes what follows the last colon for the port, as Mosquitto does for IPv6 too.
+// readAddresses parses a bridge's addresses. Like Mosquitto, it takes the text after the last colon
+// as the port, even for IPv6.
 func readAddresses(b *Bridge, value string) error {
 	for _, word := range wordsOf(strings.ReplaceAll(value, ",", " ")) {
 		host, port := word, "1883"
@@ -323,8 +325,8 @@ func readAddresses(b *Bridge, value string) error {
 	return nil
 }
 
-// readTopic reads PATTERN [[DIRECTION [QOS [LOCAL-PREFIX [REMOTE-PREFIX]]]]]. Quotes stand around a
-// word that has spaces, or is empty.
+// readTopic reads PATTERN [[DIRECTION [QOS [LOCAL-PREFIX [REMOTE-PREFIX]]]]]. A word is quoted if
+// it has spaces or is empty.
 func readTopic(b *Bridge, value string) error {
 	var words []string
 	for value != "" && (len(words) == 0 || value[0] != '#') {

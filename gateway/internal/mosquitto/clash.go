@@ -7,7 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// Clash decides on a user of a password file whose name the broker knows already. The two may be
+// Clash decides what happens to a password file's user whose name already exists. The two may be
 // different people, so a user with tags keeps its password: a device's password must not open the
 // management API. The warning is empty if the user came from an earlier import.
 func Clash(known access.User, password auth.Password) (isLeftOut bool, warning string) {

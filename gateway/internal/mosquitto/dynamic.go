@@ -12,19 +12,19 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// The dynamic security plugin asks a client's rules in the order of their priorities, and apart for
-// publishing, subscribing and receiving. An ACL file has no order, and its deny holds for both
-// directions. Where the two differ, the translation allows less, and says so.
+// The dynamic security plugin evaluates a client's rules in priority order, and separately for
+// publishing, subscribing and receiving. An ACL file has no order, and its deny applies to both
+// directions. Where the two differ, the translation allows less, and warns about it.
 
-// Translation is the file of the dynamic security plugin as the two classic files. Passwords is nil
-// if it would be empty.
+// Translation is the dynamic security plugin's file, converted to a password file and an ACL file.
+// Passwords is nil if it would be empty.
 type Translation struct {
 	Passwords, ACL []byte
 	Left           []Left
 	Warnings       []string
 }
 
-// Left is a user or a right that the translation lacks.
+// Left is a user or a permission that the translation omits.
 type Left struct{ What, Why string }
 
 type dynamicFile struct {
@@ -36,10 +36,10 @@ type dynamicFile struct {
 
 	groups  map[string]dynamicGroup
 	roles   map[string]dynamicRole
-	members map[string][]reference // the groups that list a client, by its name
+	members map[string][]reference // the groups that list a client, by client name
 }
 
-// defaults are what the plugin allows where no rule matches. It denies what the file omits.
+// defaults holds what the plugin allows if no rule matches. Anything that the file omits is denied.
 type defaults struct{ PublishClientSend, PublishClientReceive, Subscribe bool }
 
 type dynamicClient struct {
@@ -79,7 +79,7 @@ const (
 	subscribe        = "subscribePattern"
 	subscribeLiteral = "subscribeLiteral"
 
-	// dynamicRulesMax bounds the rules of one client, all pairs of which are compared.
+	// dynamicRulesMax limits the rules of one client, because all pairs of them are compared.
 	dynamicRulesMax = 2000
 	// translatedMax bounds the rules of all clients, which can share their roles.
 	translatedMax = 1 << 20
@@ -105,7 +105,7 @@ func TranslateDynamicSecurity(file []byte) (t Translation, err error) {
 			t.Left = append(t.Left, Left{who, why})
 			continue
 		}
-		if c.Disabled { // an earlier import may have brought the user, who now loses its rules
+		if c.Disabled { // an earlier import may have created the user, who now loses its rules
 			acl[c.Username] = nil
 			continue
 		}
@@ -139,7 +139,7 @@ func readDynamic(file []byte) (*dynamicFile, error) {
 	for _, r := range f.Roles {
 		for i, rule := range r.ACLs {
 			for _, kind := range []string{send, receive, subscribe, subscribeLiteral} {
-				if strings.EqualFold(rule.Type, kind) { // as the plugin compares them
+				if strings.EqualFold(rule.Type, kind) { // the plugin ignores case too
 					r.ACLs[i].Type = kind
 				}
 			}
@@ -174,7 +174,7 @@ func (c dynamicClient) obstacle() string {
 	return ""
 }
 
-// fitsLine reports whether a text is read back as it is from a line of a file.
+// fitsLine reports whether a text can be written to a line of a file and read back unchanged.
 func fitsLine(text string) bool {
 	return text != "" && text == strings.TrimSpace(text) && !strings.ContainsFunc(text, isInvisible) && !strings.Contains(text, " #")
 }
@@ -187,8 +187,8 @@ func inOrder(references []reference) []reference {
 	})
 }
 
-// rulesOf returns a client's rules in the order in which the plugin asks them. It stops when there
-// are more than dynamicRulesMax.
+// rulesOf returns a client's rules in the order in which the plugin evaluates them. It stops when
+// there are more than dynamicRulesMax.
 func (f *dynamicFile) rulesOf(c dynamicClient) (rules []dynamicRule) {
 	roles := inOrder(c.Roles)
 	for _, g := range inOrder(slices.Concat(c.Groups, f.members[c.Username])) {
@@ -212,7 +212,7 @@ func (f *dynamicFile) rulesOf(c dynamicClient) (rules []dynamicRule) {
 	return rules
 }
 
-// translate returns the lines for some rules, which allow nothing that the rules deny.
+// translate returns the ACL lines for some rules. The lines allow nothing that the rules deny.
 func (t *Translation) translate(who string, otherwise defaults, rules []dynamicRule) (lines []access.MQTTRule) {
 	leave := func(filter, why string) {
 		t.Left = append(t.Left, Left{fmt.Sprintf("a right of %s on %.200q", who, filter), why})
@@ -221,7 +221,7 @@ func (t *Translation) translate(who string, otherwise defaults, rules []dynamicR
 		leave("#", fmt.Sprintf("it has more than %d rules, and gets none", dynamicRulesMax))
 		return nil
 	}
-	allowed, denied := map[string][]string{}, map[string][]string{} // by type
+	allowed, denied := map[string][]string{}, map[string][]string{} // keyed by rule type
 	var overruled []string                                          // the allowed filters that come before a deny
 	for _, r := range rules {
 		kind := strings.Replace(r.Type, subscribeLiteral, subscribe, 1)
@@ -260,7 +260,7 @@ func (t *Translation) translate(who string, otherwise defaults, rules []dynamicR
 	for _, filter := range distinct(slices.Concat(denied[send], noReads)) {
 		stopsWrites, stopsReads := slices.Contains(denied[send], filter), slices.Contains(noReads, filter)
 		if !(stopsWrites && overlaps(filter, writes)) && !(stopsReads && overlaps(filter, reads)) {
-			continue // nothing allows what it denies
+			continue // no rule allows what this rule denies
 		}
 		add(access.MQTTDeny, filter)
 		if slices.Contains(overruled, filter) || !stopsWrites && overlaps(filter, writes) || !stopsReads && overlaps(filter, reads) {
@@ -270,7 +270,8 @@ func (t *Translation) translate(who string, otherwise defaults, rules []dynamicR
 	return lines
 }
 
-// widened returns a filter that a line can have, and that matches at least as much as a rule's.
+// widened returns a filter that is valid in an ACL line, and that matches at least what a rule's
+// filter matches.
 func widened(filter string) (_ string, isExact bool) {
 	if !fitsLine(filter) || (access.MQTTRule{Access: access.MQTTRead, Filter: filter}).Check() != nil {
 		return "#", false

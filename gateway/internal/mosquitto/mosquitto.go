@@ -23,7 +23,7 @@ func eachLine(file []byte, read func(number int, line string) error) error {
 	number := 0
 	for line := range strings.Lines(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(decoded))) {
 		number++
-		// Files that were joined have a byte order mark in the middle.
+		// Concatenated files have a byte order mark in the middle.
 		if line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff")); line == "" || line[0] == '#' {
 			continue
 		}

@@ -33,7 +33,7 @@ const (
 	sourceMax                  = 1024
 )
 
-// ErrRefused is the cause of the errors that the request itself has.
+// ErrRefused is the cause of errors that are due to the request itself.
 var ErrRefused = errors.New("the node cannot keep that")
 
 func refuse(format string, args ...any) error {
@@ -59,7 +59,7 @@ func CheckUpgraded(s *logstore.Store) error {
 	return nil
 }
 
-// SaveReport replaces the last report of the same job, or ends that job's move.
+// SaveReport replaces the last report of the same job, or ends that job's migration.
 func SaveReport(ctx context.Context, s *logstore.Store, vhost string, r importapi.Report, now time.Time) error {
 	if r.Kind != importapi.KindRabbitMQ && r.Kind != importapi.KindKafka {
 		return refuse("a report is of the kind %s or %s", importapi.KindRabbitMQ, importapi.KindKafka)
@@ -91,8 +91,8 @@ func SaveReport(ctx context.Context, s *logstore.Store, vhost string, r importap
 	return err
 }
 
-// removePredecessors returns the removals of the reports that have r's source, and whose topics r
-// has too. Otherwise a command that is restarted with more topics would count as stopped.
+// removePredecessors returns operations that remove the reports that have r's source and a subset
+// of r's topics. Otherwise an importer that is restarted with more topics would count as stopped.
 func removePredecessors(s *logstore.Store, vhost string, r importapi.Report) (ops []logstore.Op) {
 	isTopic := func(row importapi.Row) bool { return row.Kind == "topic" }
 	topics := map[string]bool{}
@@ -114,7 +114,7 @@ func removePredecessors(s *logstore.Store, vhost string, r importapi.Report) (op
 	return ops
 }
 
-// HasWayBack reports whether a vhost's topics from this source may flow back to a Kafka. Only an
+// HasWayBack reports whether a vhost's topics from this source may be copied back to Kafka. Only an
 // import with -back reports, and its report stays while it is stopped.
 func HasWayBack(s *logstore.Store, vhost, source string) (found bool) {
 	if strings.HasPrefix(source, importapi.KafkaSource) {
@@ -126,7 +126,7 @@ func HasWayBack(s *logstore.Store, vhost, source string) (found bool) {
 	return found
 }
 
-// Stamp says when a move was last reported.
+// Stamp says when a migration was last reported.
 type Stamp struct {
 	Vhost, Kind string
 	Age         time.Duration
@@ -134,10 +134,10 @@ type Stamp struct {
 	deflated    []byte
 }
 
-// IsLate reports whether no copy of the command seems to work.
+// IsLate reports whether the report is so old that no importer seems to be running.
 func (s Stamp) IsLate() bool { return s.Age > importapi.ReportLate }
 
-// Stamps lists the moves of all vhosts, without reading their reports.
+// Stamps lists the migrations of all vhosts, without reading their reports.
 func Stamps(s *logstore.Store, now time.Time) (all []Stamp) {
 	s.Scan(reportPrefix, func(key string, value []byte) bool {
 		if at := strings.LastIndexByte(key, 0); at >= 0 && len(value) >= timeBytes {
@@ -150,13 +150,13 @@ func Stamps(s *logstore.Store, now time.Time) (all []Stamp) {
 	return all
 }
 
-// Report returns the move's last report. A brief one has only what the stamp says.
+// Report returns the migration's last report. A brief report has only the stamp's fields.
 func (s Stamp) Report(isBrief bool) (r importapi.Report, err error) {
 	if !isBrief {
 		err = json.NewDecoder(flate.NewReader(bytes.NewReader(s.deflated))).Decode(&r)
 	}
 	r.Vhost, r.Kind, r.AgeMillis, r.IsLate = s.Vhost, s.Kind, s.Age.Milliseconds(), s.IsLate()
-	r.Rows, r.Clients = append([]importapi.Row{}, r.Rows...), append([]importapi.Client{}, r.Clients...) // never null
+	r.Rows, r.Clients = append([]importapi.Row{}, r.Rows...), append([]importapi.Client{}, r.Clients...) // the lists must not be encoded as null
 	if r.IsStale() {
 		r.Withhold("the report is stale; check that the importer runs")
 	}
@@ -170,7 +170,7 @@ func IsJoined(s *logstore.Store, vhost string) bool {
 	return is
 }
 
-// IsJoinedWith is IsJoined for a source with this cluster name.
+// IsJoinedWith is like IsJoined, but only for a source with this cluster name.
 func IsJoinedWith(s *logstore.Store, vhost, clusterName string) bool {
 	_, is := s.Get(inVhost(agreedPrefix, vhost) + importapi.SourceItem(clusterName))
 	return is
@@ -190,7 +190,7 @@ func Agreed(s *logstore.Store, vhost string) (a importapi.Agreed) {
 	return a
 }
 
-// Agree changes the items of a vhost. It refuses another old broker than the first.
+// Agree changes a vhost's agreed items. It rejects a source broker other than the first one.
 func Agree(ctx context.Context, s *logstore.Store, vhost string, change importapi.Agreed) error {
 	prefix := inVhost(agreedPrefix, vhost)
 	source, _ := s.Get(prefix)
@@ -221,15 +221,16 @@ func Agree(ctx context.Context, s *logstore.Store, vhost string, change importap
 	return err
 }
 
-// Forget removes all keys of a vhost, while the conditions hold.
+// Forget removes all keys of a vhost, provided that the conditions hold.
 func Forget(ctx context.Context, s *logstore.Store, vhost string, only ...logstore.Condition) error {
 	return remove(ctx, s, only, inVhost(agreedPrefix, vhost), inVhost(reportPrefix, vhost))
 }
 
-// ForgetStopped removes what the vhost's imports have stored, apart from those that work. Such an
-// import would go on with what it remembers, and store only its later changes. One from Kafka works
-// until its report is late. One from RabbitMQ works while isLocked. Beside other imports it too
-// gets that time, because it may be reconnecting while the caller means another.
+// ForgetStopped deletes the state of a vhost's stopped imports, and keeps that of running ones. A
+// running import would continue from its memory, and store only its later changes. An import from
+// Kafka counts as running until its report is late. An import from RabbitMQ counts as running while
+// isLocked is set. If the vhost has other imports, it also counts as running until its report is
+// late, because it may be reconnecting while the caller means another import.
 func ForgetStopped(ctx context.Context, s *logstore.Store, vhost string, isLocked bool, now time.Time) error {
 	stamps := slices.DeleteFunc(Stamps(s, now), func(stamp Stamp) bool { return stamp.Vhost != vhost })
 	var stopped []logstore.Op
@@ -259,12 +260,13 @@ func ForgetStopped(ctx context.Context, s *logstore.Store, vhost string, isLocke
 	return err
 }
 
-// WorkingError says that ForgetStopped has found only imports that work.
+// WorkingError means that ForgetStopped has found only running imports.
 type WorkingError string
 
 func (e WorkingError) Error() string { return string(e) }
 
-// remove takes the id of the old broker away after its items, so that no other broker inherits any.
+// remove deletes a vhost's agreed items, and then the source's id, so that no other broker inherits
+// any item.
 func remove(ctx context.Context, s *logstore.Store, only []logstore.Condition, prefixes ...string) error {
 	return removeUnless(ctx, s, only, func(string) bool { return false }, prefixes...)
 }

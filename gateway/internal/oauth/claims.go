@@ -52,12 +52,13 @@ func (v *Verifier) readClaims(s *issuer, payload []byte) (string, *access.Token,
 	return s.NamePrefix + name, grants, nil
 }
 
-// isOfAnother reports whether a user or role in an issuer's token would pass for another issuer's.
+// isOfAnother reports whether a user or role in an issuer's token could be mistaken for another
+// issuer's.
 func (v *Verifier) isOfAnother(from *issuer, name string) bool {
 	return from.NamePrefix == "" && slices.ContainsFunc(v.issuers[1:], func(i *issuer) bool { return strings.HasPrefix(name, i.NamePrefix) })
 }
 
-// firstText returns the first of some comma-separated claims that is a string and not empty.
+// firstText returns the first non-empty string among some claims, whose names are comma-separated.
 func firstText(claims map[string]any, names string) string {
 	for name := range strings.SplitSeq(names, ",") {
 		if text, _ := lookUp(claims, strings.TrimSpace(name)).(string); text != "" {
@@ -74,12 +75,12 @@ func timeOf(claim any, now time.Time) (time.Time, bool) {
 	return time.Unix(int64(seconds), 0).UTC(), is
 }
 
-// lookUp returns the claim of this name, or else the nested one that its dots lead to.
+// lookUp returns the claim of this name, or else the nested claim at that dotted path.
 func lookUp(claims map[string]any, name string) any {
 	if value, found := claims[name]; found {
 		return value
 	}
-	for i := range len(name) { // an outer name may have dots too, as kubernetes.io has
+	for i := range len(name) { // an outer name may contain dots too, as in kubernetes.io
 		if inner, is := claims[name[:i]].(map[string]any); is && name[i] == '.' {
 			return lookUp(inner, name[i+1:])
 		}

@@ -23,7 +23,7 @@ import (
 // fetchTimeout covers discovery and the key set together.
 const fetchTimeout = 5 * time.Second
 
-// endpointMax is a length of URLs that browsers and proxies accept.
+// endpointMax is a URL length that browsers and proxies accept.
 const endpointMax = 2048
 
 // fetcher gets an issuer's key set. It follows no redirect, which could leave HTTPS.
@@ -102,7 +102,8 @@ func isSameServer(a, b string) bool {
 	return err == nil && otherErr == nil && own.Scheme == other.Scheme && own.Host == other.Host
 }
 
-// bearerToken reads the file each time, because Kubernetes rotates it.
+// bearerToken returns the token from its file. It reads the file each time, because Kubernetes
+// rotates the token.
 func (f *fetcher) bearerToken() (string, error) {
 	if f.JWKSTokenFile == "" {
 		return "", nil

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// loadPause is the least time between two loads, so that clients cannot flood the issuer.
+	// loadPause is the minimum interval between two loads, so that clients cannot flood the issuer.
 	loadPause = 2 * time.Second
 	// waitMax bounds a login's wait for keys. It is less than the time that clients have for a login.
 	waitMax = loadPause + fetchTimeout
-	// keysAge is after how long keys are loaded again, so that a withdrawn key stops working.
+	// keysAge is the age at which keys are reloaded, so that a withdrawn key stops working.
 	keysAge = 10 * time.Minute
 	// retryPause replaces keysAge after a failed load.
 	retryPause = 15 * time.Second
@@ -33,7 +33,7 @@ type keyring struct {
 
 	mu       sync.Mutex
 	keys     []jose.JSONWebKey
-	failure  error         // of the last load
+	failure  error         // the error of the last load
 	tried    time.Time     // when the last load began
 	pending  chan struct{} // closed when the requested load has ended; nil if none is requested
 	hasBegun bool          // the requested load no longer waits for loadPause
@@ -127,7 +127,7 @@ func (k *keyring) reload() {
 	k.failure, k.pending, k.hasBegun = err, nil, false
 }
 
-// verifyWith tries the keys that the token's header fits. A key without an id fits every id.
+// verifyWith tries the keys that match the token's header. A key without an id matches every id.
 func verifyWith(keys []jose.JSONWebKey, signed *jose.JSONWebSignature) ([]byte, error) {
 	header := signed.Signatures[0].Header
 	keys = slices.DeleteFunc(slices.Clone(keys), func(key jose.JSONWebKey) bool {

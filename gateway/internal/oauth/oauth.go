@@ -27,8 +27,8 @@ import (
 const (
 	tokenMax = 64 << 10
 	nameMax  = 255 - len(access.TokenPrefix)
-	// headerValuesMax bounds what a token's header becomes. It is decoded before the signature is
-	// checked.
+	// headerValuesMax limits the JSON values in a token's header, which is decoded before the
+	// signature is checked.
 	headerValuesMax = 256
 	// clockSkew is how far the issuer's clock may be ahead. Expiry has no such allowance.
 	clockSkew = time.Minute
@@ -40,7 +40,7 @@ var algorithms = []jose.SignatureAlgorithm{
 	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
 }
 
-// Verifier implements auth.Tokens. Any goroutine may use it.
+// Verifier implements auth.Tokens. It is safe for concurrent use.
 type Verifier struct {
 	issuers []*issuer // the first has no NamePrefix
 	roles   map[string][]string
@@ -124,6 +124,6 @@ func (v *Verifier) Verify(token string) (name string, grants *access.Token, err 
 // countHeaderValues returns an upper bound of the JSON values in a token's header.
 func countHeaderValues(token string) int {
 	encoded, _, _ := strings.Cut(token, ".")
-	header, _ := base64.RawURLEncoding.DecodeString(encoded) // the parser refuses what is no base64
+	header, _ := base64.RawURLEncoding.DecodeString(encoded) // the token parser rejects invalid base64
 	return bytes.Count(header, []byte("{")) + bytes.Count(header, []byte("[")) + bytes.Count(header, []byte(","))
 }

@@ -30,8 +30,8 @@ func (v *Verifier) scopesOf(from *issuer, claims map[string]any) (scopes []strin
 	}
 	for claim := range strings.SplitSeq(from.ScopeClaim, ",") {
 		claim = strings.TrimSpace(claim)
-		// Many providers let users create groups, and so name one like a scope. Without roles, such
-		// names are the only reason to list the claim.
+		// Many providers let users create groups, which they could name like a scope. If no roles are
+		// configured, such names are the only reason to list the claim, so they count.
 		hasOnlyRoles := len(v.roles) > 0 && strings.HasSuffix(claim, "groups")
 		for _, value := range texts(lookUp(claims, claim)) {
 			addRole(value)
@@ -65,7 +65,7 @@ func readScopes(scopes []string, claims map[string]any) (*access.Token, error) {
 			switch parts := strings.Split(value, "/"); {
 			case len(parts) == 2:
 				grants.Scopes = append(grants.Scopes, access.Scope{Permission: kind, Vhost: parts[0], Name: parts[1]})
-			case len(parts) == 3 && parts[2] != "": // An empty Key would stand for all keys.
+			case len(parts) == 3 && parts[2] != "": // An empty Key would mean all keys.
 				if mqttKey != parts[2] {
 					size += len(mqttKey)
 					if grants.MQTTKeys == nil {
@@ -83,7 +83,8 @@ func readScopes(scopes []string, claims map[string]any) (*access.Token, error) {
 var (
 	variable     = regexp.MustCompile(`\{[^{}/]{1,100}\}`)
 	wildcardWord = regexp.MustCompile(`(^|\.)[*#](\.|$)`)
-	// nameVariables stand for one level of an MQTT topic. Another claim may hold several on purpose.
+	// nameVariables lists the variables that must fill exactly one level of an MQTT topic. Another
+	// claim may hold several levels on purpose.
 	nameVariables = []string{"{username}", "{sub}", "{client_id}", "{preferred_username}", "{user_name}", "{email}", "{upn}"}
 )
 

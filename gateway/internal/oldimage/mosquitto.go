@@ -20,7 +20,7 @@ var (
 	pluginOptions   = []string{"plugin", "auth_plugin", "global_plugin", "plugin_load"}
 	// knownPlugin matches the plugins that only read a password or ACL file, or store sessions.
 	knownPlugin = regexp.MustCompile(`\bmosquitto_(password_file|acl_file|persist_sqlite)\.so$`)
-	// listenerLimits are the options with which a listener asks more of a client than a password.
+	// listenerLimits lists the options with which a listener requires more than a password.
 	listenerLimits = []string{"certfile", "keyfile", "psk_hint", "require_certificate", "use_identity_as_username", "use_subject_as_username", "mount_point"}
 )
 
@@ -35,20 +35,20 @@ type Mosquitto struct {
 	unsupported unsupported
 	dataPath    string
 	plugin      string // the known plugin that the following plugin options belong to
-	hasPlugin   bool   // one that is not known
-	prefixes    string // the place of clientid_prefixes
+	hasPlugin   bool   // an unknown plugin is configured
+	prefixes    string // the file and line of clientid_prefixes
 
 	isPerListener   bool
-	allowsAnonymous bool   // all listeners do
+	allowsAnonymous bool   // all listeners allow anonymous clients
 	usersSource     string // the option that defines users
-	sharesUsers     bool   // all listeners have those users
+	sharesUsers     bool   // all listeners have the same users
 	// listeners begins with the default listener, which has the options before the first listener.
 	listeners []mosquittoListener
 }
 
 type mosquittoListener struct {
 	port, source    string // empty for a default listener that is not declared
-	limit           string // the line because of which other machines needed more than a password
+	limit           string // the line that required more than a password from other machines
 	allowsAnonymous bool
 	hasUsers        bool
 }
@@ -57,7 +57,7 @@ type mosquittoListener struct {
 // MQTT listeners, so the strictest listener decides.
 func (c Container) ReadMosquitto() (m Mosquitto) {
 	files := c.glob("/mosquitto/config/mosquitto.conf", "/etc/mosquitto/mosquitto.conf")
-	if files == nil { // the old service's command has named the file
+	if files == nil { // the old service named the file in its command
 		files = c.glob("/mosquitto/config/*.conf", "/mosquitto/*.conf", "/mosquitto*.conf", "/etc/mosquitto/conf.d/*.conf")
 	}
 	if files == nil {
@@ -96,8 +96,8 @@ func (m *Mosquitto) Restrictions() []string { return m.unsupported.describe(true
 // Ignored describes the other options that have no effect.
 func (m *Mosquitto) Ignored() []string { return m.unsupported.describe(false) }
 
-// ClosedListener returns the line because of which a password was not enough for other machines, or
-// "". The listener at the port decides, and without one the most open listener.
+// ClosedListener returns the line that required more than a password from other machines, or "". It
+// checks the listener at the port or, if there is none, the most open listener.
 func (m *Mosquitto) ClosedListener(port string) (limit string) {
 	listeners := slices.DeleteFunc(slices.Clone(m.listeners), func(l mosquittoListener) bool { return l.port != port })
 	if len(listeners) == 0 {
@@ -111,7 +111,7 @@ func (m *Mosquitto) ClosedListener(port string) (limit string) {
 	return cmp.Or(limit, m.prefixes)
 }
 
-// read applies a file and those that it includes, unless it has been seen.
+// read applies a file and those that it includes, unless the file was already read.
 func (m *Mosquitto) read(c Container, name string, seen map[string]bool) {
 	if seen[name] {
 		return
@@ -149,7 +149,7 @@ func (m *Mosquitto) read(c Container, name string, seen map[string]bool) {
 	}
 }
 
-// apply notes what a line means for access, and reports whether the line is fully supported.
+// apply records a line's effect on access, and reports whether the line is fully supported.
 func (m *Mosquitto) apply(c Container, option, value, source string) bool {
 	words, current := strings.Fields(strings.ToLower(value)), &m.listeners[len(m.listeners)-1]
 	isTrue, isAnonymous := words[0] == "true" || words[0] == "1", strings.HasSuffix(option, "allow_anonymous")

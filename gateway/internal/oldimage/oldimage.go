@@ -131,7 +131,7 @@ func (c Container) secret(names ...string) (Setting, error) {
 func (f *File) lines() []string {
 	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(f.Text)), "\n")
 	for i, line := range lines {
-		lines[i] = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff")) // joined files have several marks
+		lines[i] = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff")) // concatenated files have several byte order marks
 	}
 	return lines
 }

@@ -18,7 +18,8 @@ var (
 	erlangComment = regexp.MustCompile(`(?m)^\s*%.*`)
 	shellComment  = regexp.MustCompile(`#.*`)
 	pluginName    = regexp.MustCompile(`rabbitmq_\w+`)
-	// harmlessRabbitMQ matches the assignments that are followed, or affect neither data nor access.
+	// harmlessRabbitMQ matches the assignments that Polylog applies, or that affect neither data nor
+	// access.
 	harmlessRabbitMQ = regexp.MustCompile(`^((log|prometheus|cluster_formation|tcp_listen_options|num_acceptors|raft|management_agent|deprecated_features)\.|` +
 		`vm_memory|total_memory|disk_free|collect_statistics|cluster_|(heartbeat|channel_max|frame_max|handshake_timeout|hipe_compile)=|` +
 		`(management\.)?load_definitions=|definitions\.(local\.|skip_|hashing\.|import_backend=local)|` +
@@ -71,7 +72,7 @@ func (c Container) ReadRabbitMQ() *RabbitMQ {
 		}
 	}
 	r.substitute()
-	for _, name := range c.globRabbitMQ("rabbitmq-env.conf") { // it can name other files, and add arguments
+	for _, name := range c.globRabbitMQ("rabbitmq-env.conf") { // this file can name other files, and add arguments
 		f := c.read(name)
 		if f.Err != nil {
 			r.unsupported = append(r.unsupported, unsupportedLine{file: name, restricts: true})
@@ -110,7 +111,7 @@ func (r *RabbitMQ) Get(key string) Setting {
 	return Setting{}
 }
 
-// place names the line that sets a key.
+// place returns the file and line that set a key.
 func (r *RabbitMQ) place(key string) string {
 	return fmt.Sprintf("%s in line %d of %s", key, r.settings[key].number, r.settings[key].file)
 }
@@ -152,7 +153,7 @@ func (r *RabbitMQ) SkipsDefaultUser() bool {
 	return r.namedDefinitions() != "" && r.DefinedUsers() != nil
 }
 
-// Replaces reports whether RabbitMQ took a user from definitions that its settings name.
+// Replaces reports whether RabbitMQ took a user from the definitions that its settings name.
 func (r *RabbitMQ) Replaces(user string) bool {
 	return r.namedDefinitions() != "" && slices.Contains(r.DefinedUsers(), user)
 }

@@ -104,8 +104,8 @@ func (r *RabbitMQ) LocalSource(user string) string {
 	return cmp.Or(r.lacking("auth_backends", "internal", "rabbit_auth_backend_internal"), r.lacking("auth_mechanisms", "PLAIN"))
 }
 
-// lacking returns the place of a list that has none of the given entries, or "". An entry that is
-// split into .authn and .authz counts only if both halves have such a value.
+// lacking returns the position of a list that has none of the given entries, or "". An entry that
+// is split into .authn and .authz counts only if both halves have such a value.
 func (r *RabbitMQ) lacking(list string, entries ...string) string {
 	keys := r.under(list)
 	for _, key := range keys {
@@ -124,8 +124,8 @@ func (r *RabbitMQ) lacking(list string, entries ...string) string {
 	return r.place(keys[0])
 }
 
-// ClosedListener returns the setting because of which other machines could not use a port without
-// TLS, or "". The prefix is "" for AMQP and "mqtt." for MQTT.
+// ClosedListener returns the setting that kept other machines from using a port without TLS, or "".
+// The prefix is "" for AMQP and "mqtt." for MQTT.
 func (r *RabbitMQ) ClosedListener(prefix, port string) string {
 	for _, key := range r.under(prefix + "listeners.ssl.") {
 		if value := r.settings[key].value; value == port || strings.HasSuffix(value, ":"+port) {
@@ -150,8 +150,8 @@ func (r *RabbitMQ) ClosedListener(prefix, port string) string {
 	return ""
 }
 
-// ClosedManagement is ClosedListener for the management API. RabbitMQ opens its plain listener next
-// to one with TLS only if both are configured.
+// ClosedManagement is like ClosedListener, for the management API. RabbitMQ opens its plaintext
+// listener next to a TLS listener only if both are configured.
 func (r *RabbitMQ) ClosedManagement(port string) string {
 	hasPlain := len(r.under("management.tcp.")) > 0 || r.settings["management.listener.port"].value != "" && r.settings["management.listener.ssl"].value != "true"
 	for _, key := range r.under("management.") {

@@ -42,7 +42,7 @@ var (
 	erlangPlugins = regexp.MustCompile(`(?s)rabbitmq_(mqtt|stomp)\b.*?(\{\s*rabbit\s*,|-rabbit\s|$)`)
 )
 
-// confLine is an assignment, and where it stands.
+// confLine is an assignment with its file and line.
 type confLine struct {
 	value, file string
 	number      int
@@ -94,7 +94,7 @@ func (r *RabbitMQ) readConf(f *File, includedBy ...string) {
 	}
 }
 
-// resolve returns the path that a name in the file stands for.
+// resolve returns the path that a name in the file refers to.
 func (f *File) resolve(name string) string {
 	if path.IsAbs(name) {
 		return path.Clean(name)
@@ -149,7 +149,7 @@ func (r *RabbitMQ) readErlang(source, text string) {
 			r.settings[closed.key] = confLine{closed.value, source, lineAt(at[1])}
 		}
 	}
-	// Paths and other strings are no keys. In arguments, however, quotes may surround whole terms.
+	// Paths and other strings are not keys. In arguments, however, quotes may surround whole terms.
 	if strings.HasSuffix(source, ".config") {
 		rest = erlangStringOrComment.ReplaceAllFunc(rest, func(s []byte) []byte {
 			if string(s) == `"guest"` {

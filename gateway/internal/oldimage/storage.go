@@ -32,7 +32,7 @@ var (
 		"/tmp/kafka-logs", "/tmp/kraft-combined-logs", "/mosquitto/data", "/var/lib/mosquitto",
 		"/opt/bitnami/rabbitmq/.rabbitmq/mnesia",
 	}
-	// generalPaths are never taken for the old broker's volume.
+	// generalPaths are never mistaken for the old broker's volume.
 	generalPaths = []string{"/", "/tmp", "/var", "/var/lib", "/opt", imageData}
 	// anonymousVolume matches the host paths of volumes that an engine has named at random.
 	anonymousVolume = regexp.MustCompile(`/[0-9a-f]{64}(/_data)?$`)
@@ -142,7 +142,7 @@ func (c Container) hasOldData(dir string, depth int) bool {
 }
 
 func (c Container) hasEntry(dir string, counts func(name string) bool) bool {
-	entries, _ := os.ReadDir(c.path(dir)) // a missing directory has none
+	entries, _ := os.ReadDir(c.path(dir)) // a missing directory has no entries
 	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return counts(e.Name()) })
 }
 

@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-// kafkaFiles are where the images of Apache, Confluent and Bitnami take a broker's properties.
+// kafkaFiles lists the paths from which the Apache, Confluent and Bitnami images read a broker's
+// properties.
 var kafkaFiles = []string{
 	"/etc/kafka/server.properties", "/etc/kafka/kafka.properties", "/etc/kafka/kraft/server.properties",
 	"/mnt/shared/config/server.properties", "/opt/kafka/config/server.properties", "/opt/kafka/config/kraft/server.properties",
@@ -21,9 +22,10 @@ var kafkaFiles = []string{
 var (
 	replicaCount   = regexp.MustCompile(`(_REPLICATION_FACTOR|MIN_ISR|MIN_INSYNC_REPLICAS)$`)
 	trailingNumber = regexp.MustCompile(`\d+$`)
-	// addressName matches the names that clouds make of an IP address, whose number counts nothing.
+	// addressName matches host names that clouds derive from an IP address. Their trailing number is
+	// not a broker number.
 	addressName = regexp.MustCompile(`\d+(-\d+){3}$`)
-	// controllerName matches the hosts that are taken for controllers without a broker's role.
+	// controllerName matches the hosts that are assumed to be controllers without a broker role.
 	controllerName = regexp.MustCompile(`controller|ctrl|kraft`)
 )
 
@@ -33,7 +35,8 @@ type kafka struct {
 	hostname string
 }
 
-// readKafka lets a variable win over a file, and Bitnami's spelling over the plain one.
+// readKafka reads a broker's settings. A variable overrides a file, and Bitnami's spelling
+// overrides the plain one.
 func readKafka(env map[string]string, root fs.FS) kafka {
 	k := kafka{map[string]setting{}, env["HOSTNAME"]}
 	for file, text := range readFiles(root, kafkaFiles...) {
@@ -89,7 +92,7 @@ func (k kafka) find() Finding {
 	voterID, host := splitVoter(quorum.value)
 	roles := k.settings["PROCESS_ROLES"].value
 	switch isController := strings.Contains(roles, "controller"); {
-	case isController && !strings.Contains(roles, "broker"): // no client comes here
+	case isController && !strings.Contains(roles, "broker"): // no client connects to a pure controller
 		return Finding{}
 	case voterID != "" && voterID == k.id().value, voterID == "" && isController && k.isOwnHost(host):
 		return Finding{}
@@ -99,14 +102,15 @@ func (k kafka) find() Finding {
 	return k.beside(quorum, voterID)
 }
 
-// beside judges a broker whose ZooKeeper or controller is another service. The id of that service
-// is "" if it is not known. Brokers that share one have different ids, and only the first may pass.
-// Some count from 0 or leave the id to Kafka, so there the number in the host's name decides too.
+// beside evaluates a broker whose ZooKeeper or controller is a separate service. That service's id
+// is "" if it is unknown. Brokers that share such a service have different ids, and only the first
+// may start. Some setups count from 0 or let Kafka choose the id, so the number in the host name is
+// considered too.
 func (k kafka) beside(shared setting, sharedID string) Finding {
 	id, number := k.id(), k.hostNumber()
 	var isFirst bool
 	switch id.value {
-	case "1", "1001": // The latter is the first id that Kafka generates.
+	case "1", "1001": // 1001 is the first id that Kafka generates.
 		isFirst = true
 	case "0":
 		isFirst = number == ""

@@ -17,7 +17,8 @@ import (
 type Finding struct {
 	// Several says why the container is, or may well be, one of several brokers.
 	Several string
-	// Doubt says what other brokers could share with this one, although nothing points to them.
+	// Doubt describes what other brokers could share with this one, although nothing indicates that
+	// they exist.
 	Doubt string
 }
 
@@ -36,7 +37,7 @@ func Find(environ []string, root fs.FS) Finding {
 	return rabbitMQ
 }
 
-// setting is a value, and the words that tell the operator where it stands.
+// setting is a value, with a description of where it is set.
 type setting struct{ value, source string }
 
 // readFiles yields the names and contents of the readable files that match a pattern.

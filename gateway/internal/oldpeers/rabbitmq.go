@@ -9,11 +9,12 @@ import (
 )
 
 var (
-	// rabbitMQFolders are where the official image and Bitnami's take their files.
+	// rabbitMQFolders lists the folders from which the official image and Bitnami's read their files.
 	rabbitMQFolders = []string{"/etc/rabbitmq", "/bitnami/rabbitmq/conf", "/opt/bitnami/rabbitmq/etc/rabbitmq"}
 	// joinVariables name the node to join: Bitnami's, and those of widely copied entrypoints.
 	joinVariables = []string{"RABBITMQ_CLUSTER_NODE_NAME", "CLUSTER_WITH", "JOIN_CLUSTER_HOST"}
-	// erlangVariables hold arguments of the Erlang machine, which can set what the files set.
+	// erlangVariables lists the variables with arguments for the Erlang VM, which can set anything
+	// that the files can.
 	erlangVariables = []string{"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "RABBITMQ_SERVER_START_ARGS"}
 
 	erlangComment   = regexp.MustCompile(`%.*`)

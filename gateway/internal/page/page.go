@@ -62,7 +62,7 @@ func serve(w http.ResponseWriter, r *http.Request, name, policy string) {
 		http.NotFound(w, r)
 		return
 	}
-	h, sum := w.Header(), sha256.Sum256(append(content, policy...)) // a cache keeps the policy too
+	h, sum := w.Header(), sha256.Sum256(append(content, policy...)) // the ETag covers the policy, because a cache stores that header too
 	h.Set("Content-Type", contentTypes[path.Ext(name)])
 	h.Set("Content-Security-Policy", policy)
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")

@@ -12,7 +12,7 @@ import (
 // SingleSignOn tells the web UI how to log in at an identity provider. None of it is secret.
 type SingleSignOn struct {
 	Issuer     string `json:"issuer"`
-	ClientID   string `json:"client_id"` // empty: single sign-on is off
+	ClientID   string `json:"client_id"` // empty if single sign-on is disabled
 	Scope      string `json:"scope"`
 	Parameters string `json:"parameters"`
 	Endpoints         // empty until they are discovered

@@ -7,7 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// planFinish deletes the queues that event topics replace, and the exchanges left without work.
+// planFinish plans the deletion of the queues that event topics replace, and of the exchanges that
+// become unused.
 func (p *planner) planFinish() {
 	if p.Partial {
 		return

@@ -18,7 +18,7 @@ const (
 	// writesMax is the number of an exchange's topics above which a publisher is assumed to use only
 	// some of them.
 	writesMax = 50
-	// namesShown keeps a line readable.
+	// namesShown limits the names in one line, to keep it readable.
 	namesShown = 10
 )
 
@@ -78,13 +78,13 @@ func (p *planner) planReading(s *Service, topics []string) {
 	}
 }
 
-// use says that a user's service may read a topic.
+// use records that a user's service may read a topic.
 type use struct {
 	user  *user
 	topic string
 }
 
-// grant names a command of permission, and its user.
+// grant identifies a `polylog permission` subcommand and its user.
 type grant struct{ user, verb, flag string }
 
 func (p *planner) grant(g grant, names ...string) {
@@ -153,7 +153,8 @@ func (u *user) mayWant(x string, to target, isSeen bool) bool {
 	return wildcard >= 0 && rule.write.match != nil && (isSeen || strings.Contains(strings.ReplaceAll(rule.writeText, `\`, ""), to.key[:wildcard]))
 }
 
-// mayPut also reports true if an ACL denies it, because no grant would help then.
+// mayPut reports whether a user needs no grant to write to a topic. That includes a topic that an
+// ACL denies, because no grant would help then.
 func (p *planner) mayPut(u *user, name string) bool {
 	v := u.judge(access.OperationWrite, access.KindTopic, name)
 	return v.allowed || v.denied || p.Queues[name] == nil && u.write.matches(name)

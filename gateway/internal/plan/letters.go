@@ -8,13 +8,13 @@ import (
 )
 
 // This file finds the queues that get only rejected messages. A file does not show publishers, so a
-// queue counts as an ordinary service whenever its bindings leave room for one.
+// queue counts as an ordinary service whenever its bindings could match a publisher's messages.
 
 // arrivals holds the routing keys with which messages reach one exchange.
 type arrivals struct {
 	rejected, other keySet
-	fixed           map[string]bool // the dead-letter routing keys among the rejected ones
-	isShared        bool            // it serves publishers too, with unknown keys
+	fixed           map[string]bool // the rejected messages' keys that are set by x-dead-letter-routing-key
+	isShared        bool            // publishers also use the exchange, with unknown keys
 }
 
 // deadLetterQueues returns the names of the queues that get only rejected messages.
@@ -51,7 +51,7 @@ func (p *planner) findArrivals() map[string]*arrivals {
 		if hasKey {
 			a.fixed[key] = true
 		} else if len(p.into[name]) == 0 && x != "" {
-			key = eventtopic.AnyKey // it may be bound at run time
+			key = eventtopic.AnyKey // the queue may be bound at run time
 		} else {
 			key = name
 		}

@@ -79,7 +79,7 @@ func (p *pattern) matches(name string) bool {
 		return true
 	}
 	is, err := p.match(name)
-	if err != nil { // it has backtracked until its timeout, and the broker would refuse too
+	if err != nil { // the match has timed out, and the broker would deny access too
 		p.budget.spend(budgetMax / 200)
 	}
 	return is
@@ -124,7 +124,7 @@ func shortest(texts []string) int {
 // nameIndex finds the names that a pattern matches.
 type nameIndex struct {
 	names []string
-	ends  []int // of each name in the indexed text
+	ends  []int // the end offset of each name in the indexed text
 	text  *suffixarray.Index
 }
 
@@ -155,7 +155,7 @@ func (x *nameIndex) candidates(p *pattern) (names []string) {
 	var offsets []int
 	for _, text := range p.required {
 		offsets = append(offsets, x.text.Lookup([]byte(text), len(x.names)/4-len(offsets)+1)...)
-		if len(offsets) > len(x.names)/4 { // trying all names is as quick
+		if len(offsets) > len(x.names)/4 { // trying all names is just as fast
 			return x.names
 		}
 	}

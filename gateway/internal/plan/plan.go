@@ -24,13 +24,13 @@ type Plan struct {
 // Vhost is the plan of one vhost.
 type Vhost struct {
 	Name        string      `json:"name"`
-	Migration   string      `json:"migration,omitempty"` // a warning, while one has not finished
+	Migration   string      `json:"migration,omitempty"` // a warning, while a migration is unfinished
 	Login       string      `json:"login"`
-	Done        []string    `json:"done,omitempty"`         // parts of the setup
+	Done        []string    `json:"done,omitempty"`         // the setup steps that are already done
 	BeforeSetup string      `json:"before_setup,omitempty"` // a warning
 	Setup       []Command   `json:"setup,omitzero"`
 	Queues      []Service   `json:"queues,omitzero"`
-	Producers   []Producer  `json:"producers,omitzero"` // the first that matches counts
+	Producers   []Producer  `json:"producers,omitzero"` // the first matching entry applies
 	Publishers  []Publisher `json:"publishers,omitempty"`
 	Finish      []Command   `json:"finish,omitzero"`
 	Notes       []string    `json:"notes,omitempty"`
@@ -58,12 +58,12 @@ type Service struct {
 // Producer says where a Kafka producer writes in place of an exchange.
 type Producer struct {
 	Exchange string `json:"exchange"`
-	Key      string `json:"key,omitempty"` // a binding key; absent: any
+	Key      string `json:"key,omitempty"` // a binding key; absent means any key
 	Topic    string `json:"topic"`
 	RouteKey string `json:"route_key"`
 }
 
-// address stands for the publishes that a binding matches.
+// address represents the publishes that a binding matches.
 type address struct{ exchange, key string }
 
 type planner struct {
@@ -76,16 +76,16 @@ type planner struct {
 	letters    map[string]bool                // dead-letter exchanges
 	byName     keySet                         // the keys of dead letters to the default exchange
 
-	created  map[string]bool     // topics
+	created  map[string]bool     // the topics that the plan creates
 	paired   map[string][]string // existing and planned topics, by exchange
-	pairs    int                 // their number
+	pairs    int                 // total number of paired topics
 	events   map[address]string  // the topics that get exactly these publishes
-	served   map[address]bool    // by an entry of out.Producers
+	served   map[address]bool    // the addresses that an entry of out.Producers covers
 	needed   map[string]bool     // exchanges that outlast the plan
 	replaced map[string]bool     // queues that the plan deletes
 	holds    map[string]address  // the publishes that each paired or entry topic has
 	targets  map[string][]target // by exchange
-	texts    map[string]string   // one copy of each
+	texts    map[string]string   // interned strings
 
 	budget       *budget
 	users        map[string]*user   // nil if there are none
@@ -197,7 +197,8 @@ func (p *planner) note(format string, args ...any) {
 	p.out.Notes = append(p.out.Notes, fmt.Sprintf(format, args...))
 }
 
-// command puts the flags last, unless an argument would be taken for one.
+// command builds a command. It puts the flags last, unless an argument would be mistaken for a
+// flag.
 func (p *planner) command(verb string, arguments []string, flags ...string) Command {
 	if p.Vhost != topic.DefaultNamespace {
 		flags = append(flags, "-vhost", p.Vhost)
@@ -236,7 +237,7 @@ func (s *keySet) otherMayMatch(key string) bool {
 		slices.ContainsFunc(s.wildcards, func(other string) bool { return other != key && eventtopic.Overlap(other, key) })
 }
 
-// mayOverlapKey is mayMatch for a binding key. In a large set, a wildcard counts as a match.
+// mayOverlapKey is like mayMatch, for a binding key. In a large set, a wildcard counts as a match.
 func (s *keySet) mayOverlapKey(key string) bool {
 	if eventtopic.IsLiteral(key) || len(s.keys) > wildcardsCompared {
 		return !eventtopic.IsLiteral(key) || s.mayMatch(key)

@@ -20,8 +20,8 @@ type Publisher struct {
 	ContentType string `json:"content_type,omitempty"`
 	Last        int64  `json:"last"` // Unix ms
 
-	Topic     string   `json:"topic,omitempty"`     // to which its producer switches
-	Wildcards []string `json:"wildcards,omitempty"` // the binding keys that it is behind
+	Topic     string   `json:"topic,omitempty"`     // the topic to which this publisher switches
+	Wildcards []string `json:"wildcards,omitempty"` // the wildcard binding keys that match its routing key
 }
 
 // planPublishers finds the topic and the wildcard bindings of each remembered routing key.
@@ -57,10 +57,10 @@ func (p *planner) planPublishers() {
 }
 
 // mayBeAddressed reports whether any queue may get messages through the default exchange, because
-// the broker could not remember all that do.
+// the broker could not remember all queues that do.
 func (p *planner) mayBeAddressed() bool { return slices.Contains(p.Incomplete, "") }
 
-// wildcardsOf returns a bounded number of an exchange's wildcard binding keys.
+// wildcardsOf returns a limited number of an exchange's wildcard binding keys.
 func (p *planner) wildcardsOf(name string) []string {
 	var keys keySet
 	for _, b := range p.from[name] {

@@ -13,10 +13,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// delayMax is the TTL in ms from which a file's queue is assumed to have consumers.
+// delayMax is the TTL in ms at or above which a file's queue is assumed to have consumers, and not
+// to be a delay queue.
 const delayMax = 5 * 60 * 1000
 
-// retentionLoss is the code that says that unread records expire.
+// retentionLoss is the code for the fact that unread records now expire.
 const retentionLoss = "retention"
 
 // losses has the code of each feature that a consumer group lacks, and its policy key.
@@ -85,7 +86,7 @@ func (p *planner) planSwitch(s *Service, q *Queue, moved []string, ordered map[s
 			Quote(blocked.name)+" from the event topics")
 	}
 	if topics != nil && !slices.ContainsFunc(q.Cutover, func(name string) bool { return !slices.Contains(topics, name) }) {
-		p.replaced[s.Name] = !s.DeadLetters || q.Cutover != nil // its switch may never happen
+		p.replaced[s.Name] = !s.DeadLetters || q.Cutover != nil // a dead-letter queue's switch may never happen
 	} else if topics = q.Cutover; topics != nil && q.Addressed {
 		s.Advice = append(s.Advice, "its group misses what AMQP clients publish to it through the default exchange; roll back, and plan again")
 	} else if topics != nil && !p.Partial {
@@ -190,7 +191,7 @@ func (p *planner) addLosses(s *Service, q *Queue, topics []string, ordered map[s
 		p.addPartitions(s, q, topics, ordered)
 	}
 	if advice := p.retryAdvice(q); advice != "" {
-		p.texts[advice] = cmp.Or(p.texts[advice], advice) // a policy can give a long one to every queue
+		p.texts[advice] = cmp.Or(p.texts[advice], advice) // intern the text, because a policy can give the same long advice to every queue
 		s.Advice = append(s.Advice, p.texts[advice])
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The values of route.key.
+// These are the values of route.key.
 const fromKey, fromTopic, fromPartition = "key", "topic", "topic-partition"
 
 // entryRetention can be short, because the queues have their own copies of the records.
@@ -45,7 +45,8 @@ func (p *planner) planSetup() {
 	for _, x := range all {
 		p.addEntry(x)
 	}
-	// A pairing warns about the keys that get no topic, unless the other steps have provided for them.
+	// A pairing warns about the keys that get no topic, unless the other steps have already covered
+	// them.
 	isPairing := func(c Command) int { return strings.Count(c[1], "pair") }
 	slices.SortStableFunc(p.out.Setup, func(a, b Command) int { return isPairing(a) - isPairing(b) })
 	for name, q := range p.Queues {
@@ -97,14 +98,14 @@ func (p *planner) keepPaired(x *Exchange) {
 			p.events[a] = name
 		}
 		if t.Route.Key == fromTopic && a.key != name && !p.takesAll(x) {
-			a.key = name // its records have no other routing key
+			a.key = name // the topic's records have no other routing key
 		}
 		p.serve(a, name, t.Route.Key)
 	}
 }
 
 func (p *planner) isPairable(x *Exchange) bool {
-	// A paired topic would take from the alternate exchange what such a binding lets pass.
+	// A paired topic would take the messages that such a binding leaves to the alternate exchange.
 	isUnsteady := func(b *exchange.Binding) bool { return !b.Arguments.IsEmpty() || p.leadsToTemporary(b) }
 	if _, has := x.alternate(); has && slices.ContainsFunc(p.from[x.Name], isUnsteady) {
 		return false
@@ -127,7 +128,7 @@ func (p *planner) isSettled(x *Exchange) bool {
 	})
 }
 
-// takesAll reports whether the routing key makes no difference to any binding.
+// takesAll reports whether no binding depends on the routing key.
 func (p *planner) takesAll(x *Exchange) bool {
 	return x.Type != exchange.Direct &&
 		!slices.ContainsFunc(p.from[x.Name], func(b *exchange.Binding) bool { return p.addressOf(b).key != eventtopic.AnyKey })
@@ -151,7 +152,8 @@ func (p *planner) addEvent(a address, name, routeKey string) {
 	p.serve(a, name, routeKey)
 }
 
-// topicsOfKeys returns the binding keys for which a pairing wants topics, by the topics' names.
+// topicsOfKeys returns the binding keys for which a pairing would create topics, keyed by topic
+// name.
 func (p *planner) topicsOfKeys(x *Exchange) map[string]string {
 	var keys []string
 	for _, b := range p.from[x.Name] {
@@ -204,7 +206,7 @@ func (p *planner) pairKeys(x *Exchange) {
 	p.setUp("exchange pair", []string{x.Name}, flags...)
 }
 
-// routeNamesakes makes each queue that is named like its only binding key that event's topic.
+// routeNamesakes uses a queue as its event's topic if it has the same name as its only binding key.
 func (p *planner) routeNamesakes(x *Exchange) {
 	for _, b := range p.from[x.Name] {
 		q := p.Queues[b.Destination]
@@ -214,7 +216,7 @@ func (p *planner) routeNamesakes(x *Exchange) {
 		}
 		switch q.Route {
 		case Route{}:
-			if q.Addressed { // the records of those publishers would reach the other queues too
+			if q.Addressed { // the messages of those publishers would then reach the other queues too
 				continue
 			}
 			p.setUp("topic set", []string{b.Key, "route.exchange=" + x.Name, "route.key=topic"})

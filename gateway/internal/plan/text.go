@@ -15,7 +15,7 @@ import (
 
 var plainWord = regexp.MustCompile(`^[\w./:+-][\w./:+,=@-]*$`)
 
-// Quote returns a text as one word of a POSIX shell, without control characters.
+// Quote returns a text as a single POSIX shell word, without control characters.
 func Quote(text string) string {
 	if plainWord.MatchString(text) {
 		return text
@@ -40,7 +40,7 @@ func Quote(text string) string {
 func (c Command) String() string {
 	words := []string{"polylog"}
 	for _, word := range c {
-		if strings.Contains(word, "\x00") { // a shell would cut it short, and so name something else
+		if strings.Contains(word, "\x00") { // a shell would truncate the word, which would then name something else
 			return "# use the HTTP API for this step, because a shell cannot pass " + Quote(word)
 		}
 		words = append(words, Quote(word))
@@ -53,7 +53,8 @@ func (p *Plan) JoinCommands() {
 	p.rewrite(func(c Command) Command { return Command{c.String()} })
 }
 
-// AddFlags adds flags to each command. They come first in one with "--", which ends the flags.
+// AddFlags adds flags to each command. In a command with "--", they go first, because "--" ends the
+// flags.
 func (p *Plan) AddFlags(flags []string) {
 	p.rewrite(func(c Command) Command {
 		if !slices.Contains(c, "--") {

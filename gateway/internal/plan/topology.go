@@ -8,13 +8,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// Topology is the planner's input for one vhost. The maps are by name.
+// Topology is the planner's input for one vhost. The maps are keyed by name.
 type Topology struct {
 	Vhost     string
 	Exchanges map[string]*Exchange
 	Queues    map[string]*Queue
 	Topics    map[string]*Topic
-	Bindings  []exchange.Binding // one whose source or destination is missing is ignored
+	Bindings  []exchange.Binding // a binding whose source or destination is missing is ignored
 	FromFile  bool               // consumers and run-time bindings are unknown
 	Partial   bool               // the user may not see everything
 	Notes     []string
@@ -23,9 +23,10 @@ type Topology struct {
 	Reserved  map[string]bool // the queues that links will declare
 	Migrating bool
 
-	Publishers []Publisher // those that the user may see
+	Publishers []Publisher // only the publishers that the user may see
 	Incomplete []string    // exchanges with more routing keys than are remembered
-	// MixedReleases says that the broker could not report a publisher that outlasts its pairing.
+	// MixedReleases means that the cluster could not report a publisher that outlasts its pairing,
+	// because it runs several releases.
 	MixedReleases bool
 }
 
@@ -40,9 +41,9 @@ func NewTopology(vhost string) *Topology {
 type Exchange struct {
 	exchange.Declaration
 	Policies policy.Applied
-	TopicPer string // of its pairing, or ""
+	TopicPer string // the mode of the exchange's pairing, or ""
 
-	Partitions int  // of its pairing's new topics; 0: one
+	Partitions int  // partitions of the pairing's new topics; 0 means one
 	Linked     bool // a link reads from it or publishes to it
 	Restricted bool // a topic permission limits its keys
 }
@@ -50,12 +51,12 @@ type Exchange struct {
 // Route holds the settings route.exchange and route.key.
 type Route struct{ Exchange, Key string }
 
-// Topic is a Kafka topic that is no queue.
+// Topic is a Kafka topic that is not a queue.
 type Topic struct {
 	Route      Route
 	Partitions int
 	PairedWith string
-	Unpairable bool // pairing skips its name
+	Unpairable bool // a pairing skips the topic's name
 	NoCutover  bool // move -topics refuses it
 }
 
@@ -65,16 +66,16 @@ type Queue struct {
 	Arguments             message.Table
 	Policies              policy.Applied
 	AutoDelete, Exclusive bool
-	Validates             bool // it checks a schema
-	Delays                bool // the broker takes it for a delay queue, perhaps by its messages' TTL
+	Validates             bool // the queue validates messages against a schema
+	Delays                bool // the broker treats it as a delay queue, perhaps because of its messages' TTL
 	Addressed             bool // AMQP clients or links publish to it through the default exchange
 	Linked                bool // a link consumes from it, or federates it
 
 	Route                 Route
 	Consumers, Partitions int
-	Users                 []string // of its current consumers
-	Group                 string   // to which it is moved or cut over
-	Cutover               []string // the topics that the group reads in its place
+	Users                 []string // the users of the queue's current consumers
+	Group                 string   // the group to which the queue is moved or cut over
+	Cutover               []string // the topics that the group reads instead of the queue
 }
 
 // KindOf returns the kind of the queue with these arguments.

@@ -26,7 +26,7 @@ type user struct {
 	keys        map[string]keyRule // by exchange
 	acls        *aclSet
 	everyone    *aclSet
-	putsAll     bool // it may write to the default exchange, and so to every topic
+	putsAll     bool // the user may write to the default exchange, and therefore to every topic
 }
 
 type keyRule struct {
@@ -100,7 +100,7 @@ func indexACLs(all []access.ACL) map[string]*aclSet {
 	return sets
 }
 
-// verdict is what the ACLs say of one operation on one name.
+// verdict is the ACLs' decision for one operation on one name.
 type verdict struct{ allowed, byName, denied bool }
 
 func (u *user) judge(op access.Operation, kind access.Kind, name string) (v verdict) {
@@ -134,7 +134,7 @@ func (u *user) mayRead(kind access.Kind, name string) bool {
 // the topic has keys outside the user's topic permission.
 func (p *planner) isKeptFrom(u *user, name string) bool {
 	a, isKnown := p.holds[name]
-	if !isKnown { // it may have messages that the user has never had
+	if !isKnown { // the topic may hold messages that the user could never read
 		return !u.mayRead(access.KindTopic, name)
 	}
 	v := u.judge(access.OperationRead, access.KindTopic, name)
@@ -142,9 +142,9 @@ func (p *planner) isKeptFrom(u *user, name string) bool {
 	return v.denied || isLimited && !v.byName && !rule.read.matches(a.key)
 }
 
-// consumersOf returns the users that consume from a queue now. Without any, it returns those whose
-// patterns single the queue out, or else those that may read everything. isSure says that each of
-// them is a consumer.
+// consumersOf returns the users that currently consume from a queue. If there are none, it returns
+// the users whose patterns name the queue specifically, or else the users that may read everything.
+// isSure means that each of them is a consumer.
 func (p *planner) consumersOf(name string) (all []*user, isSure bool) {
 	if current := p.Queues[name].Users; len(current) > 0 {
 		for _, each := range current {
@@ -164,13 +164,13 @@ func (p *planner) consumersOf(name string) (all []*user, isSure bool) {
 	return all, len(all) == 1
 }
 
-// readersOf is consumersOf without the users that are kept from one of the topics. blocked is such
-// a user if the queue's service would run as one.
+// readersOf is like consumersOf, but omits the users that may not be granted one of the topics.
+// blocked is such a user, if the queue's service would run as one.
 func (p *planner) readersOf(queue string, topics []string) (able []*user, isSure bool, blocked *user) {
 	all, isSure := p.consumersOf(queue)
 	hasBroad := false
 	for _, u := range all {
-		if u.read.isEverything && hasBroad && !isSure { // it needs no grant, so one stands for all
+		if u.read.isEverything && hasBroad && !isSure { // such a user needs no grant, so one of them represents all
 			continue
 		}
 		if !slices.ContainsFunc(topics, func(name string) bool { return p.isKeptFrom(u, name) }) {

@@ -16,7 +16,7 @@ import (
 // Line escapes all control characters, so that the text stays within one line and one column.
 func Line(text string) string { return escape(text, false) }
 
-// Lines is Line for text with a layout: it keeps line feeds and tabs.
+// Lines is like Line, but keeps line feeds and tabs.
 func Lines(text string) string { return escape(text, true) }
 
 func escape(text string, keepLayout bool) string {
@@ -57,7 +57,7 @@ func Shorten(text string, limit int) string {
 // Writer applies Lines to all that is written.
 type Writer struct {
 	to   io.Writer
-	rest string // the beginning of a character that the last Write has split
+	rest string // the start of a character that the last Write split
 }
 
 // NewWriter returns a Writer that writes to w.

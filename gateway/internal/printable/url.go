@@ -2,7 +2,7 @@ package printable
 
 import "strings"
 
-// Hidden stands in the place of a secret.
+// Hidden is printed instead of a secret.
 const Hidden = "(not shown)"
 
 // URL hides the password or token of a URL. It does not parse the URL, because a malformed one is

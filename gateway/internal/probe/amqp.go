@@ -10,7 +10,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// amqpClient also owns the queue. It acknowledges nothing, so the messages stay for the others.
+// amqpClient is the probe's AMQP client, which also owns the queue. It acknowledges nothing, so the
+// messages stay for the other clients.
 type amqpClient struct {
 	conn       *amqp.Connection
 	channel    *amqp.Channel

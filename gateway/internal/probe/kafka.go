@@ -18,8 +18,8 @@ func (b *Broker) connectKafka(ctx context.Context, queue string) (client, error)
 	opts := []kgo.Opt{
 		kgo.SeedBrokers(seed), kgo.SASL(plain.Auth{User: b.loginName(), Pass: b.Password}.AsMechanism()),
 		kgo.DefaultProduceTopic(queue), kgo.ConsumeTopics(queue),
-		kgo.ClientID("polylog-probe"), // the broker does not warn of its own commands
-		kgo.DisableIdempotentWrite(),  // an idempotent write cannot be given up at the deadline
+		kgo.ClientID("polylog-probe"), // the broker does not warn about its own commands
+		kgo.DisableIdempotentWrite(),  // an idempotent write cannot be cancelled at the deadline
 	}
 	if secure {
 		opts = append(opts, kgo.DialTLSConfig(&tls.Config{RootCAs: b.Trust}))

@@ -17,19 +17,19 @@ import (
 	"time"
 )
 
-// tlsPrefix begins the address of a listener with TLS.
+// tlsPrefix is the address prefix of a TLS listener.
 const tlsPrefix = "tls://"
 
-// Broker says how to reach a broker. An address is HOST:PORT or tls://HOST:PORT. All but AMQP are
-// left out if their address is empty.
+// Broker says how to reach a broker. An address is HOST:PORT or tls://HOST:PORT. A protocol other
+// than AMQP is skipped if its address is empty.
 type Broker struct {
 	AMQP, Kafka, MQTT, STOMP string
 	User, Password           string
-	Vhost                    string         // empty: /, which the logins then do not name
-	Trust                    *x509.CertPool // nil: the system's authorities
+	Vhost                    string         // empty means /, which the logins then do not name
+	Trust                    *x509.CertPool // nil means the system's CAs
 }
 
-// loginName returns the user name for Kafka and MQTT, in which it also chooses the vhost.
+// loginName returns the user name for Kafka and MQTT, where the name also selects the vhost.
 func (b *Broker) loginName() string {
 	if b.Vhost == "" {
 		return b.User
@@ -37,7 +37,7 @@ func (b *Broker) loginName() string {
 	return b.Vhost + ":" + b.User
 }
 
-// client is a connection by one protocol, which is subscribed to the queue.
+// client is a connection over one protocol that is subscribed to the queue.
 type client interface {
 	send(ctx context.Context, body string) error
 	receive(ctx context.Context) (bodies []string, err error)

@@ -9,7 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
 )
 
-// stompClient would compete with the consumer of AMQP, so it subscribes when that one has left.
+// stompClient is the probe's STOMP client. It would compete with the AMQP consumer, so it
+// subscribes after that consumer has left.
 type stompClient struct {
 	conn         *stompclient.Conn
 	socket       net.Conn
@@ -22,7 +23,7 @@ func (b *Broker) connectSTOMP(ctx context.Context, queue string) (client, error)
 	if err != nil {
 		return nil, err
 	}
-	context.AfterFunc(ctx, func() { socket.SetDeadline(time.Now()) }) // the next read tells
+	context.AfterFunc(ctx, func() { socket.SetDeadline(time.Now()) }) // the next read reports a failure
 	c := &stompClient{socket: socket, destination: "/amq/queue/" + queue}
 	if c.conn, err = stompclient.Open(socket, b.User, b.Password, b.Vhost); err != nil {
 		socket.Close()

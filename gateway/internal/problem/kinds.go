@@ -1,7 +1,7 @@
 package problem
 
 var kinds = []Kind{
-	// The node and its cluster. The code that finds one of these words it for the case at hand.
+	// The node and its cluster. The code that detects one of these problems supplies its text.
 	{
 		Name: "node", Alert: "PolylogNodeDown", Manual: "operate/cluster.md#check-fault-tolerance-before-a-rolling-restart",
 		Says: "A node is not running, or cannot be reached.",
@@ -259,7 +259,7 @@ var kinds = []Kind{
 		Step: "Check that node with 'polylog cluster status'. It applies the changes as soon as it catches up.",
 	},
 
-	// Messages that did not reach somebody, who was not told.
+	// Messages that a reader has missed without being told.
 	{
 		Name: "undelivered", Acceptable: true, IsLogged: true, Manual: "develop/undelivered.md",
 		Says: "The broker could not deliver {messages} in vhost {vhost}, and keeps them in the queue __undelivered.",

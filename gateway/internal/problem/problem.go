@@ -21,21 +21,21 @@ const GeneralAlert = "PolylogProblem"
 // Kind is a row of the table.
 type Kind struct {
 	Name string
-	// Says is the problem as a sentence. {name}, {vhost} and {detail} stand for those Facts. Any other
-	// words in braces are a plural noun, and get the count before them.
+	// Says is the problem's text. {name}, {vhost} and {detail} are replaced by those Facts. Any other
+	// words in braces are a plural noun, which is prefixed with the count.
 	Says   string
-	Step   string // that fixes it
+	Step   string // the action that fixes the problem
 	Manual string // the page below docs/ that explains it
-	Alert  string // empty: GeneralAlert
-	// Acceptable says that an operator may choose to live with it, by problems.accept.
+	Alert  string // empty means GeneralAlert
+	// Acceptable means that an operator may suppress the problem with problems.accept.
 	Acceptable bool
-	// IsLogged says that its cause writes a line to the log, so that the problem needs none.
+	// IsLogged means that the problem's cause is already logged, so the problem itself is not.
 	IsLogged bool
 }
 
-// Facts are what one problem fills into the sentence of its kind.
+// Facts holds the values that one problem fills into its kind's text.
 type Facts struct {
-	Vhost, Name string // a user's text; it is quoted and cut
+	Vhost, Name string // users' text, which is quoted and truncated
 	Detail      string
 	Count       int64
 }
@@ -51,7 +51,7 @@ func Find(name string) Kind {
 	return Kind{Name: name}
 }
 
-// Acceptable returns the names that problems.accept takes.
+// Acceptable returns the names that problems.accept allows.
 func Acceptable() (names []string) {
 	for _, k := range kinds {
 		if k.Acceptable {

@@ -21,11 +21,11 @@ import (
 const headerTimeout = 10 * time.Second
 
 // Listener requires a header on each connection from a proxy. Other connections pass unchanged, so
-// nobody else can name an address.
+// nobody else can claim a client address.
 type Listener struct {
 	net.Listener
 	Proxies []netip.Prefix
-	// Refused is told why a connection of a proxy is closed.
+	// Refused is called with the reason when a proxy's connection is closed.
 	Refused func(proxy net.Addr, err error)
 	// IsHTTP makes the header optional. The server must then call ClientOf for each request.
 	IsHTTP bool
@@ -72,11 +72,11 @@ func (c *Conn) Handshake() error {
 		if c.err = c.readClient(); c.err == nil {
 			return
 		}
-		// A health check may connect and leave, which is worth no line in the log.
+		// A health check may connect and disconnect, which is not worth logging.
 		if _, isOp := errors.AsType[*net.OpError](c.err); !isOp && !errors.Is(c.err, io.EOF) {
 			c.listener.Refused(c.remote, c.err)
 		}
-		c.Close() // it is gone either way
+		c.Close() // the connection is closed either way
 	})
 	return c.err
 }
@@ -97,7 +97,8 @@ func (c *Conn) readClient() error {
 		return err
 	}
 	c.remote = clientAddress(c.remote, client)
-	// A health check leaves after its header. No protocol gets to see it, or it would log a failure.
+	// A health check disconnects after its header. Wait for a first byte, so that no protocol sees
+	// such a connection and logs a failure.
 	first := make([]byte, 1)
 	n, err := c.TCPConn.Read(first)
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -107,9 +108,9 @@ func (c *Conn) readClient() error {
 	return c.SetReadDeadline(time.Time{})
 }
 
-// clientAddress returns the address that a connection counts as coming from. The loopback of a
-// proxy on another machine is not the broker's, so a client there counts as the proxy. A client
-// that the proxy does not name may be anywhere, so it must not pass for local.
+// clientAddress returns the effective address of a connection. The loopback of a proxy on another
+// machine is not the broker's, so a client there gets the proxy's address. A client that the proxy
+// does not name may be anywhere, so it must not count as local.
 func clientAddress(proxy *net.TCPAddr, named netip.AddrPort) *net.TCPAddr {
 	ip := named.Addr().Unmap()
 	if !ip.IsValid() {
@@ -140,7 +141,7 @@ func (c *Conn) Read(p []byte) (int, error) {
 	return c.TCPConn.Read(p)
 }
 
-// WriteTo hides the socket's method, which would copy the header too.
+// WriteTo overrides the socket's method, which would copy the header too.
 func (c *Conn) WriteTo(w io.Writer) (int64, error) {
 	return io.Copy(w, struct{ io.Reader }{c})
 }

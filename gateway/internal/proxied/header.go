@@ -13,7 +13,7 @@ import (
 const (
 	signatureV1 = "PROXY "
 	signatureV2 = "\r\n\r\n\x00\r\nQUIT\n"
-	lineMax     = 107 // of version 1, with its line end
+	lineMax     = 107 // maximum length of a version 1 header, including its line ending
 
 	commandLocal, commandProxy = 0x20, 0x21 // with the version 2 in the high bits
 	tcpOverIPv4, tcpOverIPv6   = 0x11, 0x21
@@ -21,10 +21,11 @@ const (
 
 var errNoHeader = errors.New("the connection does not begin with a PROXY protocol header")
 
-// readHeader reads a header of version 1 or 2, and no byte behind it. It returns the client's
+// readHeader reads a header of version 1 or 2, and nothing beyond it. It returns the client's
 // address, or the zero value if the header names no TCP client, as in a proxy's health check.
 func readHeader(r io.Reader) (netip.AddrPort, error) {
-	// The first byte is judged alone, because a client without a header may wait for an answer.
+	// Check the first byte on its own, because a client without a header may be waiting for a
+	// response.
 	var first [1]byte
 	if _, err := io.ReadFull(r, first[:]); err != nil {
 		return netip.AddrPort{}, err
@@ -83,7 +84,7 @@ func readV2(r io.Reader) (source netip.AddrPort, err error) {
 		return source, err
 	}
 	command, family, length := head[12], head[13], int(binary.BigEndian.Uint16(head[14:]))
-	size := 0 // of one address
+	size := 0 // size of one address
 	switch {
 	case string(head[:12]) != signatureV2:
 		return source, errNoHeader

@@ -8,10 +8,10 @@ import (
 )
 
 // withholdTime is how long the source may be silent before a pump near its limit acknowledges
-// everything. The rest of the messages may take days to arrive.
+// everything. The remaining messages may take days to arrive.
 const withholdTime = 2 * time.Second
 
-// acknowledge settles the stored messages. isAll says that the pump holds no others before them.
+// acknowledge settles the stored messages. isAll means that the pump holds no earlier messages.
 //
 // Consecutive tags share one acknowledgement. RabbitMQ buffers a burst of acknowledgements for a
 // quorum queue in the channel, and discards that buffer when the channel closes.
@@ -37,7 +37,7 @@ func (p *Pump) acknowledge(isAll bool) error {
 }
 
 // acknowledgeWithinLimit withholds the acknowledgements that would make the source send more than
-// the target wants. The surplus would have to be returned, which a delivery limit counts.
+// the target wants. The surplus would have to be requeued, which a delivery limit counts.
 func (p *Pump) acknowledgeWithinLimit(prefetch int) error {
 	surplus := int(min(max(int64(prefetch)-p.Left(), 0), int64(len(p.stored))))
 	slices.Sort(p.stored)

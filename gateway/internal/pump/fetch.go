@@ -9,11 +9,12 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
-// fetchMax is how many gets are sent ahead of their answers.
+// fetchMax is how many gets are pipelined.
 const fetchMax = 100
 
-// fetch carries what a queue has by gets. The end of a consumer would delete an auto-delete queue
-// that has had no other. It counts first, because an empty get would look like a client's poll.
+// fetch forwards a queue's messages with basic.get, because cancelling a consumer would delete an
+// auto-delete queue that has had no other. It counts the messages first, because an empty get would
+// look like a polling client.
 func (p *Pump) fetch() (isEmpty bool, err error) {
 	if p.in, err = p.Owner.Channel(); err != nil {
 		return false, err
@@ -36,7 +37,7 @@ func (p *Pump) fetch() (isEmpty bool, err error) {
 	return false, p.close()
 }
 
-// carryGets sends gets, and carries their messages.
+// carryGets sends gets, and forwards their messages.
 func (p *Pump) carryGets(n int) error {
 	p.asked = n
 	err := p.in.Send(slices.Repeat([]wire.Method{&wire.BasicGet{Queue: []byte(p.From.Name)}}, n)...)
@@ -52,7 +53,7 @@ func (p *Pump) carryGets(n int) error {
 	return err
 }
 
-// asDelivery returns the method of a message, and counts the answers to gets.
+// asDelivery converts an event to a delivery, and counts the responses to gets.
 func (p *Pump) asDelivery(method wire.Method) (d *wire.BasicDeliver, is bool) {
 	switch m := method.(type) {
 	case *wire.BasicGetOk:

@@ -8,12 +8,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// The pause between two attempts to store a held message grows between these bounds.
+// The delay between attempts to store a held message grows within these limits.
 const holdPauseMin, holdPauseMax = 20 * time.Millisecond, time.Second
 
-// carryHolding is carry for a pump with Hold. It retries the first refused message until the target
-// accepts it, even after a consumer timeout has requeued that message. The price is one duplicate,
-// whereas consuming again would cost the message a return at each timeout.
+// carryHolding is like carry, for a pump with Hold. It retries the first refused message until the
+// target accepts it, even after a consumer timeout has requeued that message. That causes one
+// duplicate, whereas consuming again would add a requeue at each timeout.
 func (p *Pump) carryHolding(batch []*Delivery) error {
 	for most, wait := len(batch), holdPauseMin; len(batch) > 0; {
 		err := p.Owner.Prepare(batch)
@@ -46,7 +46,7 @@ func (p *Pump) carryHolding(batch []*Delivery) error {
 	return nil
 }
 
-// hasCounter reports whether a redelivered message shows that its queue counts returns. A classic
+// hasCounter reports whether a redelivered message shows that its queue counts requeues. A classic
 // queue without a delivery limit adds neither header.
 func hasCounter(properties []byte) bool {
 	var props message.Properties

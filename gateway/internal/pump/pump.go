@@ -137,7 +137,7 @@ type Pump struct {
 	acknowledged time.Time // time of the last acknowledgement
 	settled      uint64    // all tags up to this one are acknowledged
 	asked        int       // outstanding basic.get requests
-	size         int       // of the largest recent message; 0 before the first
+	size         int       // size of the largest recent message; 0 before the first
 	isFresh      bool      // the last message had no requeue counted against it
 }
 

@@ -6,13 +6,15 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
-// A target that is blocked may still take what it was sent, so a pump cannot give that back without
-// repeating it. It can give up all else, and then the queue can flow the other way meanwhile.
+// A blocked target may still accept what it was sent, so a pump cannot requeue those messages
+// without duplicating them. It can give up all other messages, so that the queue can meanwhile be
+// forwarded in the other direction.
 
-// HasYielded reports whether the pump takes no further message. Any goroutine may call it.
+// HasYielded reports whether the pump has stopped taking messages. It is safe for concurrent use.
 func (p *Pump) HasYielded() bool { return p.hasYielded.Load() }
 
-// store hands the pump's channel to another goroutine, if Yield ends before the target answers.
+// store stores a batch. If Yield is cancelled before the target responds, it hands the pump's
+// channel to another goroutine.
 func (p *Pump) store(batch []*Delivery) (isOpen bool, err error) {
 	if p.Yield == nil || p.HasYielded() {
 		return p.To.Store(p.grace, batch)
@@ -29,7 +31,7 @@ func (p *Pump) store(batch []*Delivery) (isOpen bool, err error) {
 	return isOpen, err
 }
 
-// yield cancels the consumer, and returns the messages that have come after the batch. The pump's
+// yield cancels the consumer, and requeues the messages that arrived after the batch. The pump's
 // next use of the channel notices a failure.
 func (p *Pump) yield() {
 	consumes := !p.From.IsFetched

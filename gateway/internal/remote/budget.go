@@ -13,7 +13,7 @@ const lagTime = 500 * time.Millisecond
 type budget struct {
 	mu       sync.Mutex
 	free     int
-	room     chan struct{} // is closed when free is no longer negative; nil unless it is
+	room     chan struct{} // closed when free is no longer negative; nil unless free is negative
 	refilled time.Time     // when room was last closed
 }
 
@@ -44,7 +44,7 @@ func (b *budget) awaitRoom(stop <-chan struct{}) {
 	}
 }
 
-// wasSpent reports whether the budget was used up at any moment within the last span of time.
+// wasSpent reports whether the budget was exhausted at any time within the given period.
 func (b *budget) wasSpent(within time.Duration) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -12,16 +12,16 @@ import (
 // ErrCancelled means that the broker has cancelled the channel's consumer.
 var ErrCancelled = errors.New("the broker has cancelled the consumer")
 
-// Event is a method of the broker, and the content of a delivery, a get or a return.
+// Event is a method from the broker, with the content of a delivery, a get or a return.
 type Event struct {
 	Method           wire.Method
 	Properties, Body []byte // Body is nil if Size is over record.MaxBatchSize
-	Size             uint64 // of the body
+	Size             uint64 // size of the body
 }
 
-// cost returns what the event counts in the budget.
+// cost returns the event's size for the budget.
 func (e *Event) cost() int {
-	const overhead = 256 // about the event and its method
+	const overhead = 256 // approximate size of the event and its method
 	switch e.Method.(type) {
 	case *wire.BasicDeliver, *wire.BasicGetOk:
 		return overhead + len(e.Properties) + len(e.Body)
@@ -29,30 +29,30 @@ func (e *Event) cost() int {
 	return 0
 }
 
-// Channel belongs to one goroutine, which must call Drop in the end. Its deliveries count in the
-// budget from their arrival until Release. So a slow owner holds up the connection's other channels
-// only when the budget is used up.
+// Channel is an AMQP channel. It belongs to one goroutine, which must finally call Drop. Its
+// deliveries count against the budget from their arrival until Release, so a slow owner blocks the
+// connection's other channels only when the budget is exhausted.
 type Channel struct {
 	c       *conn
 	id      uint16
 	arrived chan struct{}
 
-	// These belong to the owner.
+	// These fields belong to the channel's owner.
 	taken     int    // the cost of the events that Next has returned since Release
-	published uint64 // the messages that AwaitConfirms was given
+	published uint64 // number of messages passed to AwaitConfirms
 	hasLeft   bool
 	onLeave   func() // may be nil
 
-	// These belong to the connection's reader.
+	// These fields belong to the connection's reader.
 	expected byte // the type of the next frame
 	partial  Event
-	received uint64 // of the partial event's body
+	received uint64 // body bytes received for the incomplete event
 
 	isClosing bool // either side has sent channel.close; guarded by conn.writing
 
 	mu    sync.Mutex
 	inbox []Event
-	err   error // why no further event comes
+	err   error // why no more events will arrive
 }
 
 func newChannel(c *conn, id uint16) *Channel {
@@ -69,8 +69,8 @@ func (ch *Channel) put(e Event) {
 	}
 }
 
-// fail also drops the deliveries in the inbox. They cannot be acknowledged, so the broker delivers
-// them again.
+// fail ends the channel, and drops its buffered deliveries. They cannot be acknowledged, so the
+// broker redelivers them.
 func (ch *Channel) fail(why error) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -114,7 +114,7 @@ func (ch *Channel) Next(late <-chan time.Time) (Event, error) {
 	}
 }
 
-// Poll is Next that does not wait.
+// Poll is like Next, but does not wait.
 func (ch *Channel) Poll() (e Event, err error) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -126,22 +126,23 @@ func (ch *Channel) Poll() (e Event, err error) {
 	return e, nil
 }
 
-// Release gives the deliveries that Next has returned back to the budget.
+// Release returns the memory of the deliveries from Next to the budget.
 func (ch *Channel) Release() {
 	ch.c.budget.add(ch.taken)
 	ch.taken = 0
 }
 
-// Lags reports whether the budget holds the connection up, so that silence says nothing of the
-// broker.
+// Lags reports whether the budget is stalling the connection. In that case, silence does not mean
+// that the broker is unresponsive.
 func (ch *Channel) Lags() bool { return ch.c.budget.wasSpent(lagTime) }
 
-// IsSilent reports whether the broker has had its time for a request that was sent then.
+// IsSilent reports whether the broker has exceeded its timeout for a request that was sent at the
+// given time.
 func (ch *Channel) IsSilent(sent time.Time) bool {
 	return time.Since(sent) >= answerTimeout && !ch.c.budget.wasSpent(answerTimeout)
 }
 
-// Arrived signals that Poll may have something.
+// Arrived returns a channel that is signalled when Poll may have an event.
 func (ch *Channel) Arrived() <-chan struct{} { return ch.arrived }
 
 // IsBlocked reports whether an alarm keeps the broker from reading the connection.
@@ -153,18 +154,19 @@ func (ch *Channel) Sibling() (*Channel, error) { return ch.c.open() }
 // Abort ends the whole connection at once. Any goroutine may call it.
 func (ch *Channel) Abort() { ch.c.fail(errEnded) }
 
-// Ended is closed when the connection has ended. Any goroutine may call it.
+// Ended returns a channel that is closed when the connection has ended. It is safe for concurrent
+// use.
 func (ch *Channel) Ended() <-chan struct{} { return ch.c.failed }
 
-// Quit ends the whole connection with a farewell, and does not wait for a broker that is blocked.
+// Quit closes the whole connection cleanly, but does not wait for a broker that is blocking it.
 func (ch *Channel) Quit() {
-	if !ch.IsBlocked() { // the connection ends whatever the answer
+	if !ch.IsBlocked() { // the connection is closed regardless of the response
 		_, _ = Call[*wire.ConnectionCloseOk](ch.c.control, &wire.ConnectionClose{ReplyCode: uint16(wire.Success)})
 	}
 	ch.Abort()
 }
 
-// PropertiesMax returns the most bytes of a message's properties, which must fit into one frame.
+// PropertiesMax returns the maximum size of a message's properties, which must fit in one frame.
 func (ch *Channel) PropertiesMax() int {
 	const contentHeader = 12 // the class, the weight and the size of the body
 	return ch.c.frameMax - wire.FrameOverhead - contentHeader
@@ -207,7 +209,7 @@ func Call[M wire.Method](ch *Channel, request wire.Method) (answer M, err error)
 	return Await[M](ch)
 }
 
-// Await is Call for a request that was sent before.
+// Await is like Call, for a request that was already sent.
 func Await[M wire.Method](ch *Channel) (M, error) {
 	sent, late := time.Now(), time.NewTicker(answerTimeout)
 	defer late.Stop()
@@ -233,7 +235,7 @@ func (ch *Channel) sendClose() {
 	}
 }
 
-// Close ends the channel when the broker has taken all acknowledgements.
+// Close closes the channel once the broker has processed all acknowledgements.
 func (ch *Channel) Close() error {
 	ch.sendClose()
 	_, err := Await[*wire.ChannelCloseOk](ch)
@@ -244,7 +246,7 @@ func (ch *Channel) Close() error {
 	return err
 }
 
-// Drop ends the channel without waiting for the broker. It does nothing after a successful Close.
+// Drop closes the channel without waiting for the broker. It does nothing after a successful Close.
 func (ch *Channel) Drop() {
 	if ch.leave() {
 		ch.c.fail(errEnded)

@@ -11,26 +11,26 @@ type Sent struct {
 	Exchange, RoutingKey, Properties, Body []byte
 	Outcome                                Outcome
 
-	isReturned bool // its confirm is yet to come
+	isReturned bool // the message was returned, and its confirm has not arrived yet
 }
 
 // Outcome is what the broker has done with a published message.
 type Outcome uint8
 
-// The outcomes.
 const (
 	Unconfirmed Outcome = iota
 	Taken
 	Nacked
-	Returned // no queue has it
+	Returned // the message reached no queue
 )
 
-// AwaitConfirms sets the outcomes of the messages that were published since its last call, in their
-// order. next returns the channel's next event. After its error, the outcomes that are set hold.
+// AwaitConfirms sets the outcomes of the messages that were published since its last call, in
+// order. next returns the channel's next event. After an error from next, the outcomes that were
+// already set are still valid.
 func (ch *Channel) AwaitConfirms(sent []Sent, next func() (Event, error)) error {
 	first := ch.published + 1
 	ch.published += uint64(len(sent))
-	for open := 0; open < len(sent); { // all before open have an outcome
+	for open := 0; open < len(sent); { // all messages before the index open have an outcome
 		e, err := next()
 		if err != nil {
 			return err
@@ -66,9 +66,9 @@ func (ch *Channel) AwaitConfirms(sent []Sent, next func() (Event, error)) error 
 	return nil
 }
 
-// markReturned finds the message of a return, which has no tag and comes before its confirm. Equal
-// messages stand in for each other. If the broker has changed the address or the properties, all
-// that it may be count as returned, so that none is lost.
+// markReturned finds the message that a return refers to. A return has no tag, and precedes its
+// confirm. Identical messages are interchangeable. If the broker has changed the address or the
+// properties, all candidates count as returned, so that none is lost.
 func markReturned(sent []Sent, m *wire.BasicReturn, e *Event) {
 	var sameBody, sameAddress []*Sent
 	for i := range sent {

@@ -43,7 +43,6 @@ var (
 // Scope says what the broker has closed or refused.
 type Scope int
 
-// The scopes of a CloseError.
 const (
 	OfConnection Scope = iota
 	OfVhost

@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
-// redialPause is how long a failed dial also answers the other callers, of which there can be
+// redialPause is how long a failed dial's error is reused for other callers, of which there can be
 // hundreds.
 const redialPause = 250 * time.Millisecond
 
@@ -21,19 +21,20 @@ type Pool struct {
 
 	mu         sync.Mutex
 	vhosts     map[string]*shared
-	open, most int       // channels
+	open, most int       // current and maximum number of channels
 	refused    time.Time // when Open last returned ErrNoChannel
 }
 
-// shared is the connection to one vhost. Its fields belong to the caller that has filled busy.
+// shared is the connection to one vhost. The semaphore busy guards its fields.
 type shared struct {
 	busy   chan struct{}
 	c      *conn
-	err    error // of the last dial
+	err    error // the error of the last dial
 	dialed time.Time
 }
 
-// NewPool returns a pool that has at most so many channels, and about so many bytes of deliveries.
+// NewPool returns a pool with a limit on its channels, and an approximate limit on the bytes of its
+// deliveries.
 func NewPool(d Dialer, channels, bytes int) *Pool {
 	return &Pool{dialer: d, budget: newBudget(bytes), vhosts: map[string]*shared{}, most: channels}
 }
@@ -49,7 +50,7 @@ func (p *Pool) Open(ctx context.Context, vhost string) (*Channel, error) {
 	return ch, err
 }
 
-// HasRefused reports whether Open has returned ErrNoChannel within the last span of time.
+// HasRefused reports whether Open has returned ErrNoChannel within the given period.
 func (p *Pool) HasRefused(within time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 func (c *conn) read() {
 	frames := wire.NewReader(stream.NewReader(c.socket, frameMax+wire.FrameOverhead), frameMax+wire.FrameOverhead)
 	for {
-		if c.heartbeat > 0 { // the time in which the budget lets it read nothing does not count
-			_ = c.socket.SetReadDeadline(time.Now().Add(3 * c.heartbeat)) // the read tells of a closed socket
+		if c.heartbeat > 0 { // time spent waiting for the budget does not count as silence
+			_ = c.socket.SetReadDeadline(time.Now().Add(3 * c.heartbeat)) // the read reports a closed socket
 		}
 		f, err := frames.Next()
 		if err != nil {
@@ -92,8 +92,8 @@ func (c *conn) forget(ch *Channel) {
 	delete(c.channels, ch.id)
 }
 
-// readContent adds a header or a body frame to a delivery or a return. It waits for the budget
-// only behind a whole one, because nobody could release a part.
+// readContent adds a header or a body frame to a delivery or a return. It waits for the budget only
+// after a complete message, because nobody could release a partial one.
 func (c *conn) readContent(ch *Channel, payload []byte) error {
 	e := &ch.partial
 	if ch.expected == wire.FrameHeader {

@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// Only the age of its files tells a snapshot of a volume from the volume. The snapshot lacks what
-// has happened in that time.
+// Only the age of its files distinguishes a restored volume snapshot from the original volume. The
+// snapshot lacks everything that happened since it was taken.
 
 const (
-	// absentName is an empty file with the time of the last write before a long absence. It keeps
-	// that time for the next start if this one fails, because opening the log writes.
+	// absentName is an empty file with the time of the last write before a long absence. It preserves
+	// that time in case this start fails, because opening the log updates the files.
 	absentName = "absent"
-	// restartTime is the longest absence that is taken for a restart. A volume takes longer to be
-	// copied, to be used further, and to be restored.
+	// restartTime is the longest downtime that is assumed to be an ordinary restart. Snapshotting a
+	// volume, using it further and restoring it takes longer.
 	restartTime = 5 * time.Minute
 )
 
-// LastWrite returns when a file of the directory was last written, or the zero time. It ignores
-// the mark, which an operator adds to old files.
+// LastWrite returns when a file of the directory was last written, or the zero time. It ignores the
+// marker file, which an operator adds to old files.
 func LastWrite(dir string) time.Time {
 	entries, _ := os.ReadDir(dir) // the log reports a directory that cannot be read
 	var last time.Time
@@ -31,7 +31,8 @@ func LastWrite(dir string) time.Time {
 	return last
 }
 
-// NoteAbsence marks a directory that has not been written for long. It precedes opening the log.
+// NoteAbsence marks a directory that has not been written for a long time. Call it before opening
+// the log.
 func NoteAbsence(dir string, now time.Time) error {
 	last := LastWrite(dir)
 	if last.IsZero() || now.Sub(last) <= restartTime || Absence(dir, now) > 0 {
@@ -43,7 +44,7 @@ func NoteAbsence(dir string, now time.Time) error {
 	return os.Chtimes(filepath.Join(dir, absentName), last, last)
 }
 
-// Absence returns how long ago the absence began that was noted, or 0.
+// Absence returns how long ago the recorded downtime began, or 0.
 func Absence(dir string, now time.Time) time.Duration {
 	info, err := os.Lstat(filepath.Join(dir, absentName))
 	if err != nil {

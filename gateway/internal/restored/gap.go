@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// A restore cannot know of an earlier restore of the same data, but the data is older by then. So a
-// gap that grows with the data's age also skips the offsets that the earlier restore has used.
+// A restore cannot detect an earlier restore of the same data, but the data is older by then. A gap
+// that grows with the data's age therefore also skips the offsets that the earlier restore used.
 
 const (
-	// AutoGap is the value of restore.offset_gap that stands for "auto".
+	// AutoGap is the value of restore.offset_gap that means "auto".
 	AutoGap = -1
 	// GapMax is the largest gap.
 	GapMax = 1 << 30
@@ -33,8 +33,8 @@ func Gap(setting int, age time.Duration) int64 {
 	return min(gapMin+int64(gapGrowth*math.Sqrt(max(age.Seconds(), 0))), GapMax)
 }
 
-// Date writes the time of a marked directory's data into its mark, because copying the directory or
-// opening its log changes the times of its files. An earlier call's time is kept.
+// Date writes the time of a marked directory's data into its marker file, because copying the
+// directory or opening its log changes the times of its files. An earlier call's time is kept.
 func Date(dir string, taken time.Time) error {
 	if !IsPending(dir) || !dateOf(dir).IsZero() {
 		return nil
@@ -55,11 +55,11 @@ func dateOf(dir string) time.Time {
 	}
 	defer f.Close() // it was only read
 	text, _ := io.ReadAll(io.LimitReader(f, int64(len(time.RFC3339Nano))))
-	taken, _ := time.Parse(time.RFC3339Nano, string(text)) // an operator's mark is empty
+	taken, _ := time.Parse(time.RFC3339Nano, string(text)) // a marker that an operator created is empty
 	return taken
 }
 
-// DataTime returns the time of a directory's data, from its mark or else from its files.
+// DataTime returns the time of a directory's data, from its marker file or else from its files.
 func DataTime(dir string) time.Time {
 	if taken := dateOf(dir); !taken.IsZero() {
 		return taken

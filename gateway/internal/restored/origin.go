@@ -2,9 +2,10 @@ package restored
 
 import "path/filepath"
 
-// lockName is the file that a store locks. It stays from start to start, and no archive has it.
+// lockName is the file that a store locks. It persists across restarts, and is in no backup.
 const lockName = "lock"
 
-// Origin returns a text that a copy of the directory does not share with it, or "" if the system
-// tells none. Renaming the directory, or changing its owner, keeps the text.
+// Origin returns an identifier that differs between a directory and any copy of it, or "" if the
+// system provides none. Renaming the directory, or changing its owner, does not change the
+// identifier.
 func Origin(dir string) string { return birthOf(filepath.Join(dir, lockName)) }

@@ -6,8 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// birthOf prefers the time of a file's creation, because the number of a deleted file is used
-// again.
+// birthOf identifies a file. It prefers the creation time, because inode numbers are reused.
 func birthOf(file string) string {
 	var st unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, file, 0, unix.STATX_BTIME|unix.STATX_INO, &st); err != nil {

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// birthOf returns the number of a file. macOS copies the time of its creation, and gives no number
-// twice.
+// birthOf returns a file's inode number. macOS preserves the creation time in copies, but never
+// reuses a number.
 func birthOf(file string) string {
 	var st unix.Stat_t
 	if unix.Stat(file, &st) != nil {

@@ -13,17 +13,17 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// The marks are files, so a copy of the directory has them too.
+// The markers are files, so a copy of the directory has them too.
 const (
 	markName = "restored"
-	// resubscribeName asks that MQTT clients be made to subscribe again.
+	// resubscribeName is the marker that makes MQTT clients subscribe again.
 	resubscribeName = "restored-resubscribe"
-	// recordedName replaces markName once the restore is handled. A cluster may have been founded
-	// with the log since, and would not recognize it after a second event.
+	// recordedName replaces markName once the restore is handled. A cluster may have been created from
+	// the log since, and would not recognize it after a second event.
 	recordedName = "restored-recorded"
 )
 
-// Mark marks a directory, durably.
+// Mark durably marks a directory as restored.
 func Mark(dir string) error {
 	if err := errors.Join(remove(dir, recordedName, resubscribeName), create(dir, markName)); err != nil {
 		return fmt.Errorf("marking %s as restored: %w", dir, err)
@@ -31,7 +31,7 @@ func Mark(dir string) error {
 	return nil
 }
 
-// create makes an empty file, durably. It follows no link.
+// create durably creates an empty file. It follows no symbolic link.
 func create(dir, name string) error {
 	f, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
@@ -43,11 +43,11 @@ func create(dir, name string) error {
 	return err
 }
 
-// MarkResubscribe adds to the mark that MQTT clients must subscribe again.
+// MarkResubscribe adds the marker that makes MQTT clients subscribe again.
 func MarkResubscribe(dir string) error { return create(dir, resubscribeName) }
 
-// MarkRecorded notes that the restore is handled. It renames the mark, because a full disk may have
-// no room for another file.
+// MarkRecorded records that the restore is handled. It renames the marker, because a full disk may
+// have no room for another file.
 func MarkRecorded(dir string) error {
 	if err := os.Rename(filepath.Join(dir, markName), filepath.Join(dir, recordedName)); err != nil {
 		return err
@@ -55,10 +55,11 @@ func MarkRecorded(dir string) error {
 	return vfs.OS.SyncDir(dir)
 }
 
-// IsMarked reports whether a directory has the mark.
+// IsMarked reports whether a directory is marked as restored.
 func IsMarked(dir string) bool { return IsPending(dir) || has(dir, recordedName) }
 
-// IsPending reports whether a directory has the mark, and its log still lacks the restore event.
+// IsPending reports whether a directory is marked as restored, and its log still lacks the restore
+// event.
 func IsPending(dir string) bool { return has(dir, markName) }
 
 // WantsResubscribe reports whether MarkResubscribe was called.
@@ -69,7 +70,7 @@ func has(dir, name string) bool {
 	return err == nil
 }
 
-// Clear removes the marks and the note of an absence, durably.
+// Clear durably removes the markers and the record of a downtime.
 func Clear(dir string) error {
 	if err := remove(dir, absentName, recordedName, resubscribeName, markName); err != nil {
 		return err

@@ -27,7 +27,7 @@ var errNotFound = errors.New("not found")
 type API struct {
 	url, namespace, token string
 	client                *http.Client
-	pause                 time.Duration // between two looks at the pods
+	pause                 time.Duration // interval between two checks of the pods
 }
 
 // FromPod returns the API of the cluster in which this process runs.

@@ -21,7 +21,7 @@ import (
 	"time"
 )
 
-// manager is the name under which Kubernetes notes this package's changes.
+// manager is the field manager name under which Kubernetes records this package's changes.
 const manager = "polylog-halt"
 
 type metadata struct {
@@ -58,8 +58,8 @@ func (p pod) isReady() bool {
 	return p.Metadata.DeletionTimestamp == "" && slices.Contains(p.Status.Conditions, condition{"Ready", "True"})
 }
 
-// Halt returns nil once a change of the StatefulSet can stop no second pod. If ctx ends before, it
-// returns what is in the way. It writes to log what it does and waits for.
+// Halt returns nil once a change to the StatefulSet cannot stop a second pod. If ctx ends first, it
+// returns the obstacle. It writes its actions and waits to log.
 func (a *API) Halt(ctx context.Context, name string, log io.Writer) error {
 	var obstacle error
 	for {
@@ -79,7 +79,7 @@ func (a *API) Halt(ctx context.Context, name string, log io.Writer) error {
 	}
 }
 
-// step makes at most one change, and returns why Halt must look again.
+// step makes at most one change, and returns why Halt must check again.
 func (a *API) step(ctx context.Context, name string) error {
 	var set statefulSet
 	if err := a.call(ctx, http.MethodGet, "statefulsets", name, "", &set); errors.Is(err, errNotFound) {
@@ -119,7 +119,7 @@ func (a *API) step(ctx context.Context, name string) error {
 	return fmt.Errorf("the pod %s is not ready", down[0].name)
 }
 
-// patch changes the StatefulSet, and returns done as the reason to look again.
+// patch changes the StatefulSet, and returns done as the reason to check again.
 func (a *API) patch(ctx context.Context, name, done, operations string) error {
 	if err := a.call(ctx, http.MethodPatch, "statefulsets", name, operations, nil); err != nil {
 		return err
@@ -127,8 +127,9 @@ func (a *API) patch(ctx context.Context, name, done, operations string) error {
 	return errors.New(done)
 }
 
-// canReturn reports whether an update is unfinished, and pods may go back to the revision before
-// it. They may not while a single node grows: each would be a broker of its own.
+// canReturn reports whether an update is unfinished, and pods may return to the previous revision.
+// They may not while a single node is being scaled to a cluster, because each pod would become a
+// separate broker.
 func (a *API) canReturn(ctx context.Context, set statefulSet) (bool, error) {
 	if set.Status.CurrentRevision == set.Status.UpdateRevision {
 		return false, nil
@@ -138,9 +139,8 @@ func (a *API) canReturn(ctx context.Context, set statefulSet) (bool, error) {
 	return strings.Contains(string(former.Data), `"POLYLOG_CLUSTER_SEEDS"`), err
 }
 
-// podsInTheWay returns the pods that are down while a later one is ready. Pods at the end are not
-// in the way, because Kubernetes begins with them, and the change may be just what brings them
-// back.
+// podsInTheWay returns the pods that are down while a later one is ready. The highest-numbered pods
+// are no obstacle, because Kubernetes starts with them, and the change may be what repairs them.
 func (a *API) podsInTheWay(ctx context.Context, name string, replicas int) (down []pod, err error) {
 	laterIsReady := false
 	for i := replicas - 1; i >= 0; i-- {

@@ -21,14 +21,14 @@ import (
 // quoteMax is how many characters of a server's message an error repeats.
 const quoteMax = 200
 
-// Stores have no common code for these refusals, so their words decide.
+// Object stores have no common error code for these failures, so their messages are matched.
 var (
 	saysFull        = regexp.MustCompile(`(?i)quota|storage ?full|cap exceeded|insufficient ?(storage|capacity)|no space left`)
 	saysVirtualHost = regexp.MustCompile(`(?i)virtual.?host|path.?style|SecondLevelDomain`)
 )
 
-// explain turns minio-go's error into one that names the cause and the setting to look at. It keeps
-// only the text, and removes the keys from that, because servers repeat them in their messages.
+// explain turns minio-go's error into one that names the cause and the setting to check. It keeps
+// only the text, with the access keys removed, because servers repeat them in their messages.
 func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 	server := b.opts.Endpoint.String()
 	switch ended := ctx.Err(); {
@@ -57,7 +57,7 @@ func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 	switch status := answer.StatusCode; {
 	case answer.Code == minio.NoSuchKey && op == "get":
 		return bucket.ErrNotFound
-	case answer.Code == minio.NoSuchKey: // minio-go's word for any bare 404
+	case answer.Code == minio.NoSuchKey: // minio-go's code for any 404 without a body
 		return fmt.Errorf("%s returned status 404; check that tier.endpoint is an S3 server's address, without the bucket name", server)
 	case answer.Code == minio.NoSuchBucket:
 		return fmt.Errorf("%w: %s has no bucket %q; create it, or correct tier.url or tier.addressing", bucket.ErrNoBucket, server, b.opts.Bucket)
@@ -83,9 +83,9 @@ func (b *Bucket) explain(ctx context.Context, op string, err error) error {
 	return errors.New(said + b.endpointAdvice())
 }
 
-// endpointAdvice is for the failures that have no known cause. A server that finds the bucket in
-// the host's name takes the one in the path for a part of the key, and each fails in its own way
-// then.
+// endpointAdvice returns advice for failures without a known cause. A server that finds the
+// bucket's name in the host name treats the one in the path as part of the key, and each server
+// then fails differently.
 func (b *Bucket) endpointAdvice() string {
 	if !strings.HasPrefix(strings.ToLower(b.opts.Endpoint.Hostname()), b.opts.Bucket+".") {
 		return ""
@@ -93,8 +93,8 @@ func (b *Bucket) endpointAdvice() string {
 	return "; check that tier.endpoint omits the bucket name, which tier.addressing=virtual adds"
 }
 
-// withoutNames returns a server's message without the names that the operator has chosen, so that
-// a bucket called "quotas" is not taken for full.
+// withoutNames returns a server's message without the names that the operator has chosen, so that a
+// bucket called "quotas" is not mistaken for a quota error.
 func (b *Bucket) withoutNames(answer minio.ErrorResponse) string {
 	text := strings.ReplaceAll(answer.Message, b.opts.Bucket, "")
 	if b.prefix != "" {
@@ -103,7 +103,7 @@ func (b *Bucket) withoutNames(answer minio.ErrorResponse) string {
 	return text
 }
 
-// quote makes a server's text one short line without the keys.
+// quote turns a server's message into one short line, with the access keys removed.
 func (b *Bucket) quote(text string) string {
 	keys := []string{b.opts.SecretKey, b.opts.AccessKey}
 	if len(keys[0]) < len(keys[1]) { // one may contain the other

@@ -32,7 +32,7 @@ import (
 )
 
 const (
-	// credentialsLimit is how long the machine may take to hand out its credentials.
+	// credentialsLimit is the timeout for getting the machine's instance credentials.
 	credentialsLimit = 5 * time.Second
 	// smallUpload is the size up to which a body fits into the buffers of a connection.
 	smallUpload = 64 << 10
@@ -41,12 +41,12 @@ const (
 // Options say where the bucket is, and how to sign requests.
 type Options struct {
 	Endpoint *url.URL // http or https, and a host
-	Region   string   // empty: the server is asked
+	Region   string   // if empty, the server is asked
 	Bucket   string
 	Prefix   string // without a slash at either end; it may be empty
 
-	// Addressing is path, virtual for the bucket's name before the endpoint's host, or else a guess
-	// by the endpoint.
+	// Addressing is "path", or "virtual" for the bucket's name in front of the endpoint's host. Any
+	// other value chooses based on the endpoint.
 	Addressing string
 
 	AccessKey, SecretKey string
@@ -56,7 +56,7 @@ type Options struct {
 	dial func(ctx context.Context, network, address string) (net.Conn, error) // for tests
 }
 
-// Bucket implements bucket.Bucket. Its callers repeat failed requests.
+// Bucket implements bucket.Bucket. Its callers retry failed requests.
 type Bucket struct {
 	core   minio.Core
 	opts   Options
@@ -98,8 +98,8 @@ func New(o Options) (*Bucket, error) {
 	return b, nil
 }
 
-// askingFirst lets the server refuse an upload before its body is sent, if the request's context
-// has this type as a key.
+// askingFirst is a transport that lets the server reject an upload before its body is sent. It does
+// so if the request's context has this type as a key.
 type askingFirst struct{ next http.RoundTripper }
 
 func (t askingFirst) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -110,8 +110,9 @@ func (t askingFirst) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.next.RoundTrip(r)
 }
 
-// notingMarkers notes whether a deletion has left a marker in front of a kept version. The version
-// id of an upload would not tell: Garage gives one, and keeps no versions.
+// notingMarkers is a transport that records whether a deletion left a delete marker in front of a
+// retained version. An upload's version id would not show that, because Garage returns one but
+// keeps no versions.
 type notingMarkers struct {
 	next      http.RoundTripper
 	versioned *atomic.Bool
@@ -145,8 +146,8 @@ func (b *Bucket) request(ctx context.Context, op, name string, invalid error, do
 // Put implements bucket.Bucket.
 func (b *Bucket) Put(ctx context.Context, name string, data []byte) error {
 	return b.request(ctx, "put", name, bucket.CheckName(name), func() error {
-		// The signature covers the whole body. That is the oldest way, and the one that all stores
-		// know. But some do not compare the body with it, as all do with Content-MD5.
+		// Sign the whole body, which is the oldest method and the only one that all stores support. Some
+		// stores do not verify the body against the signature, but all verify Content-MD5.
 		signed, checked := sha256.Sum256(data), md5.Sum(data)
 		send := func(ctx context.Context) error {
 			body := &loan{ctx: ctx, data: data}
@@ -158,8 +159,9 @@ func (b *Bucket) Put(ctx context.Context, name string, data []byte) error {
 			return err
 		}
 		err := send(ctx)
-		// A server closes the connection when it refuses a large upload, and the sender sees only that.
-		// Asking first each time would cost a round trip, or a second if the server does not answer.
+		// A server closes the connection when it rejects a large upload, so the sender does not see the
+		// reason. Always asking first would cost a round trip, or a second if the server does not
+		// respond.
 		if err != nil && len(data) > smallUpload && ctx.Err() == nil && !errors.As(err, new(minio.ErrorResponse)) {
 			err = send(context.WithValue(ctx, askingFirst{}, true))
 		}
@@ -170,8 +172,8 @@ func (b *Bucket) Put(ctx context.Context, name string, data []byte) error {
 // KeepsVersions reports whether the last deletion has only hidden its object.
 func (b *Bucket) KeepsVersions() bool { return b.versioned.Load() }
 
-// loan reads the caller's memory until end. An HTTP transport may go on reading a request's body
-// after the response has come.
+// loan reads the caller's memory until end is called. An HTTP transport may keep reading a
+// request's body after the response has arrived.
 type loan struct {
 	ctx   context.Context
 	mu    sync.Mutex
@@ -228,8 +230,8 @@ func (b *Bucket) Get(ctx context.Context, name string, off int64, p []byte) (n i
 	return n, nil
 }
 
-// fill reads a response until p is full or the response ends. Unlike io.ReadFull, it tells a short
-// object from a broken connection.
+// fill reads a response until p is full or the response ends. Unlike io.ReadFull, it distinguishes
+// a short object from a broken connection.
 func fill(ctx context.Context, p []byte, body io.Reader) (n int, err error) {
 	for n < len(p) && err == nil {
 		var more int
@@ -286,7 +288,8 @@ func (b *Bucket) Delete(ctx context.Context, name string) error {
 	})
 }
 
-// DeleteBatch is for bucket.DeleteBatch. It succeeds only if the server names each object as gone.
+// DeleteBatch supports bucket.DeleteBatch. It succeeds only if the server confirms the deletion of
+// each object.
 func (b *Bucket) DeleteBatch(ctx context.Context, names []string) error {
 	var invalid error
 	objects, left := make([]minio.ObjectInfo, len(names)), map[string]bool{}

@@ -17,7 +17,7 @@ import (
 	"strings"
 )
 
-// The exit statuses of sh(1).
+// These are the exit statuses of sh(1).
 const (
 	exitSyntax   = 2
 	exitNotFound = 127
@@ -72,7 +72,7 @@ func (c command) run(ctx context.Context, stdout, stderr io.Writer) int {
 	}
 	err := program.Run()
 	if ended, is := errors.AsType[*exec.ExitError](err); is {
-		return max(ended.ExitCode(), 1) // it is -1 after a signal
+		return max(ended.ExitCode(), 1) // the exit code is -1 after a signal
 	} else if err != nil {
 		fmt.Fprintf(stderr, "sh: %s: not found in Polylog's image; use the check 'polylog ready'\n", c.words[0])
 		return exitNotFound

@@ -28,8 +28,8 @@ import (
 const (
 	// markName exists until a broker has promoted the directory.
 	markName = "standby"
-	// Opening a log removes all files that end in ".tmp". So no list outlives the state that it
-	// describes, and settle cannot cut off what a broker of any release has written.
+	// Opening a log removes all files that end in ".tmp". No list therefore outlives the state that it
+	// describes, and settle cannot truncate anything that a broker of any release has written.
 	currentList  = "standby-list.tmp"
 	nextList     = "standby-next.tmp"
 	partialList  = "standby-partial.tmp"
@@ -71,7 +71,7 @@ func (d directory) mark(name string) error {
 	return errors.Join(f.Close(), d.fs.SyncDir(d.dir))
 }
 
-// remove durably removes those of the files that exist.
+// remove durably removes the given files, if they exist.
 func (d directory) remove(names ...string) error {
 	for _, name := range names {
 		if err := d.fs.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -93,7 +93,7 @@ func (d directory) removeStaged(keep func(name string) bool) error {
 	})...)
 }
 
-// renameList makes all earlier changes of names durable, and then renames a list durably.
+// renameList makes all earlier renames durable, and then durably renames a list.
 func (d directory) renameList(from, to string) error {
 	if err := d.fs.SyncDir(d.dir); err != nil {
 		return err
@@ -104,7 +104,7 @@ func (d directory) renameList(from, to string) error {
 	return d.fs.SyncDir(d.dir)
 }
 
-// commit is step 3.
+// commit performs step 3 of an update.
 func (d directory) commit(s *tier.Snapshot) error {
 	text, err := json.Marshal(s)
 	if err != nil {
@@ -171,7 +171,8 @@ func sizesOf(s *tier.Snapshot) map[string]int64 {
 	return sizes
 }
 
-// settle is step 4. It returns the directory's snapshot, or nil if it has no list.
+// settle performs step 4 of an update. It returns the directory's snapshot, or nil if the directory
+// has no list.
 func (d directory) settle() (*tier.Snapshot, error) {
 	if err := d.completeCommit(); err != nil {
 		return nil, err

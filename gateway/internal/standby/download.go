@@ -15,8 +15,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
 
-// errDiffers means that a file cannot be extended in place. Each node of a cluster has other bytes
-// under the same file name.
+// errDiffers means that a file cannot be extended in place. Each node of a cluster has different
+// bytes under the same file name.
 var errDiffers = errors.New("the file differs from that of the current snapshot")
 
 // download writes the files of a snapshot, and commits it. The staged files of a failed download
@@ -61,8 +61,8 @@ func (f *Follower) download(ctx context.Context, s *tier.Snapshot) error {
 	return nil
 }
 
-// fill makes a file consist of the pieces, durably. The first inUse bytes belong to the current
-// snapshot: if they would have to change, the error is errDiffers.
+// fill durably writes the pieces of a file. The first inUse bytes belong to the current snapshot.
+// If they would have to change, fill returns errDiffers.
 func (f *Follower) fill(ctx context.Context, name string, all []pieces.Piece, inUse int64, progress func(end int64)) error {
 	info, err := f.dir.fs.Stat(f.dir.path(name))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -17,7 +17,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
 
-// relistsMax is how often an update begins again after a missing piece, before it reports that.
+// relistsMax is how many times an update restarts after a missing piece before it reports the
+// error.
 const relistsMax = 2
 
 // ErrAmbiguous means that Options.Cluster is needed.
@@ -34,11 +35,11 @@ type Options struct {
 	Cluster  string
 	Progress tier.Progress
 
-	fs vfs.FS // nil is the operating system's
+	fs vfs.FS // nil means the operating system's
 }
 
-// Follower updates a standby's directory, and holds its lock until Close. One goroutine calls
-// Update, and any may call Current and Metrics.
+// Follower updates a standby's directory, and holds its lock until Close. Only one goroutine may
+// call Update. Current and Metrics are safe for concurrent use.
 type Follower struct {
 	opts Options
 	dir  directory
@@ -46,7 +47,7 @@ type Follower struct {
 
 	// verified has the leading pieces that this process has read or written in each file.
 	verified      map[string][]pieces.Piece
-	isVerified    bool   // all of the current snapshot
+	isVerified    bool   // the whole current snapshot has been verified
 	isSettled     bool   // the last settle has succeeded
 	local, remote []byte // each holds one piece
 	// incomplete has the lists of newer snapshots that lacked a piece, by number.
@@ -111,8 +112,8 @@ func (f *Follower) Close() error { return f.lock.Close() }
 // Current returns the snapshot in the directory, or nil before the first one is complete.
 func (f *Follower) Current() *tier.Snapshot { return f.current.Load() }
 
-// Update brings the directory to the newest snapshot. If that one has a missing or corrupt part,
-// Update returns the error, but still advances to an earlier snapshot where it can. The first
+// Update brings the directory to the newest snapshot. If that snapshot has a missing or corrupt
+// part, Update returns the error, but still advances to an earlier snapshot where it can. The first
 // successful call has also verified the existing files, and replaced damaged ones.
 func (f *Follower) Update(ctx context.Context) error {
 	err := f.update(ctx)

@@ -16,7 +16,7 @@ var errIncomplete = errors.New("it has no complete snapshot yet; run 'polylog ti
 
 // Promote turns a standby's directory into a restored log that awaits the adoption of its bucket.
 // It does not need the bucket, and can be repeated after a crash. It returns the snapshot, or nil
-// if the log was opened before.
+// if the log was already opened.
 func Promote(ctx context.Context, o logstore.Options) (*tier.Snapshot, error) {
 	d := directory{vfs.OS, o.Dir}
 	s, err := d.release()
@@ -32,7 +32,7 @@ func Promote(ctx context.Context, o logstore.Options) (*tier.Snapshot, error) {
 // RequireAdoption lets a restored log start without its former cluster, and keeps it from using
 // the bucket and remote brokers until it has adopted the bucket.
 func RequireAdoption(ctx context.Context, o logstore.Options) error {
-	o.Offline, o.CleanRate = true, 1 // the rate keeps the cleaner from beginning anything
+	o.Offline, o.CleanRate = true, 1 // the low rate keeps the cleaner from starting
 	store, err := logstore.Open(o)
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func RequireAdoption(ctx context.Context, o logstore.Options) error {
 	return err
 }
 
-// release leaves the files of one complete snapshot, and ends all further updates.
+// release leaves exactly the files of one complete snapshot, and prevents further updates.
 func (d directory) release() (_ *tier.Snapshot, err error) {
 	lock, err := logstore.Lock(d.fs, d.dir)
 	if err != nil {
@@ -69,7 +69,7 @@ func (d directory) release() (_ *tier.Snapshot, err error) {
 	return s, d.remove(currentList)
 }
 
-// LeaveCluster lets the log found a new cluster, or be served by a single node. It does what
+// LeaveCluster lets the log start a new cluster, or be served by a single node. It does what
 // `polylog cluster recover -apply` does.
 func LeaveCluster(ctx context.Context, dir string) error {
 	survivor, err := cluster.Examine(dir)

@@ -27,7 +27,8 @@ const (
 	consecutiveTries = 8
 )
 
-// incompleteSnapshot is a snapshot whose download has failed for lack of the object missing.
+// incompleteSnapshot is a snapshot whose download failed because the object in the field missing
+// did not exist.
 type incompleteSnapshot struct {
 	*tier.Snapshot
 	missing string
@@ -56,7 +57,7 @@ func (f *Follower) candidates(listed []tier.Listed) (all []tier.Listed) {
 // try applies a candidate, or remembers which piece it lacks.
 func (f *Follower) try(ctx context.Context, l tier.Listed) (err error) {
 	s, isKnown := f.incomplete[l.Number]
-	if isKnown { // this spares downloading the other pieces again
+	if isKnown { // this check avoids downloading the other pieces again
 		_, err = pieces.Get(ctx, f.opts.Bucket, s.missing, make([]byte, 1))
 	} else {
 		s.Snapshot, err = l.Read(ctx, f.opts.Bucket)

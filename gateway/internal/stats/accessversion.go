@@ -10,7 +10,7 @@ import (
 
 var errNoAccessVersion = errors.New("the node's release is too old to confirm changes to users and permissions")
 
-// OtherNodes returns the way by which the table of rights asks the other nodes of a cluster.
+// OtherNodes returns the function with which the access table queries the other nodes of a cluster.
 func (st *Stats) OtherNodes() access.OtherNodes {
 	return access.OtherNodes{Live: st.liveOthers, Version: st.accessVersionOf}
 }
@@ -25,7 +25,7 @@ func (st *Stats) liveOthers() (names []string) {
 }
 
 func (st *Stats) accessVersionOf(ctx context.Context, node string) (uint64, error) {
-	text, _ := json.Marshal(Question{AccessVersion: true}) // a question has only texts, numbers and flags
+	text, _ := json.Marshal(Question{AccessVersion: true}) // the request has only strings, numbers and booleans
 	r := Report{Name: node}
 	if err := st.askNode(ctx, text, &r); err != nil {
 		return 0, err

@@ -11,8 +11,9 @@ import (
 )
 
 // Admit refuses a new connection or channel that would exceed a limit of its vhost or user. here is
-// what this node has, with the new one. Other nodes are asked only if a limit is set and this node
-// alone stays within it. It also refuses a connection whose SoleID a client of another node keeps.
+// this node's count, including the new one. Other nodes are asked only if a limit is set and this
+// node alone stays within it. It also refuses a connection whose SoleID a client of another node
+// holds.
 func (st *Stats) Admit(ctx context.Context, c *stream.Client, isChannel bool, here stream.Counts) error {
 	var elsewhere *stream.Counts
 	check := func(h policy.Holder, limit string, count func(stream.Counts) int) error {
@@ -58,11 +59,12 @@ func namesOf(c *stream.Client) []string {
 	return append(c.Aliases(), c.User)
 }
 
-// soleID is the id that a new connection wants.
+// soleID is the exclusive id that a new connection requests.
 type soleID struct{ User, Vhost, ID string }
 
-// contestID asks the other nodes for a client's id, which this node has given it already. So of two
-// that come at once, at most one gets it. A node that does not answer has no clients.
+// contestID asks the other nodes whether one of their clients holds an id. This node has already
+// granted the id, so at most one of two concurrent clients gets it. A node that does not respond
+// counts as having no clients.
 func (st *Stats) contestID(ctx context.Context, c *stream.Client) error {
 	if c.SoleID == "" {
 		return nil

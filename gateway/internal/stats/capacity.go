@@ -10,14 +10,15 @@ import (
 // capacitySamples is the number of samples over which the capacity of consumers is measured.
 const capacitySamples = 12
 
-// capacity holds a queue's latest samples since it has had consumers. Sampling costs the deliveries
-// nothing, as a clock in the dispatcher would.
+// capacity holds a queue's latest samples since it has had consumers. Sampling adds no cost to
+// deliveries, unlike a clock in the dispatcher.
 type capacity struct {
 	samples int
-	hadRoom uint // a bit for each sample, the latest in the lowest
+	hadRoom uint // one bit per sample, with the latest in the lowest bit
 }
 
-// with adds a sample. Messages wait beside consumers only while none of those has room for another.
+// with adds a sample. A queue with consumers has ready messages only while none of its consumers
+// has capacity.
 func (c capacity) with(d queue.Depth) capacity {
 	c.samples, c.hadRoom = min(c.samples+1, capacitySamples), c.hadRoom<<1&(1<<capacitySamples-1)
 	if d.Ready == 0 {
@@ -26,8 +27,8 @@ func (c capacity) with(d queue.Depth) capacity {
 	return c
 }
 
-// ConsumerCapacity returns the share of the recent time in which the consumers of a queue with this
-// depth could take a message at once. It is 0 without consumers.
+// ConsumerCapacity returns the fraction of recent time in which the consumers of a queue with this
+// depth could accept a message immediately. It is 0 without consumers.
 func (st *Stats) ConsumerCapacity(id topic.ID, d queue.Depth) float64 {
 	if d.Consumers == 0 {
 		return 0

@@ -65,7 +65,7 @@ func (ch *channel) describe(withConsumers bool) object {
 	return o
 }
 
-// describeLinks describes the links of a session of AMQP 1.0. The role is the client's.
+// describeLinks describes the links of an AMQP 1.0 session. The role is the client's.
 func describeLinks(links []stream.Link) []object {
 	all := make([]object, len(links))
 	for i, l := range links {
@@ -77,8 +77,8 @@ func describeLinks(links []stream.Link) []object {
 	return all
 }
 
-// consumersHere lists the consumers of every queue that the caller may see, whichever user has
-// them.
+// consumersHere lists the consumers of every queue that the caller may see, regardless of their
+// user.
 func (st *Stats) consumersHere(f ClientFilter) api.Indexed {
 	caller, principals := f.Caller, map[string]*access.Principal{}
 	maySee := func(vhost, queue string) bool {
@@ -94,7 +94,7 @@ func (st *Stats) consumersHere(f ClientFilter) api.Indexed {
 		for i := range ch.Consumers {
 			of, vhost := &ch.Consumers[i], ch.conn.Vhost
 			if (f.Queue == "" || f.Queue == of.Queue) && (caller == nil || maySee(vhost, of.Queue)) {
-				// A consumer has no name of its own. This one orders the list, and is searched.
+				// A consumer has no name of its own, so this one is used for sorting and searching.
 				l = append(l, api.Item{Vhost: vhost, Name: of.Queue + " " + of.Tag + " " + ch.name, Describe: func() (object, error) { return ch.describeConsumer(of), nil }})
 			}
 		}

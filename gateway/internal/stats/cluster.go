@@ -24,7 +24,8 @@ import (
 
 type object = map[string]any
 
-// Stats has a node's samples, and its way to the other nodes. Any goroutine may call its methods.
+// Stats holds a node's samples and its connection to the other nodes. It is safe for concurrent
+// use.
 type Stats struct {
 	*api.Broker
 	Cluster Cluster
@@ -33,47 +34,48 @@ type Stats struct {
 	samples samples
 }
 
-// Reader reads the figures of the cluster for one call. It fetches each kind only once.
+// Reader reads the cluster's statistics for one call. It fetches each kind only once.
 type Reader struct {
 	*api.Call
 	Stats     *Stats
 	census    *queue.Census       // nil until it is needed
-	elsewhere map[Place][]reading // of the other nodes; see fetchReadings
-	restarted int64               // the latest Report.Started that has come with the readings
+	elsewhere map[Place][]reading // the other nodes' readings; see fetchReadings
+	restarted int64               // the latest Report.Started among those readings
 }
 
 // Reader returns the Reader of a call.
 func (st *Stats) Reader(c *api.Call) *Reader { return &Reader{Call: c, Stats: st} }
 
-// Cluster is this node and the way to the others. A node that is alone leaves the last three nil.
+// Cluster describes this node and how to reach the others. A single node leaves the last three
+// fields nil.
 type Cluster struct {
 	Name, Node string
 	ID         string // the cluster ID that Kafka clients see
 	// Self describes this node. Counting its open files takes time, and is done only on request.
 	Self    func(withFiles bool) Node
-	Clients *stream.Registry // of this node
+	Clients *stream.Registry // this node's clients
 	// Problems returns what is wrong with this node. It may be nil.
 	Problems func() []Problem
 	// DiskFiles measures this node's data directory. It may be nil.
 	DiskFiles func() *DiskFiles
 	// Ready returns why this node should get no clients, or nil. It may be nil.
 	Ready func() error
-	// HungDisk returns an error while the disk of a single node does not answer. It may be nil.
+	// HungDisk returns an error while a single node's disk hangs. It may be nil.
 	HungDisk func() error
-	// IsFull reports whether this node refuses AMQP connections for their number. It may be nil.
+	// IsFull reports whether this node has reached its limit of AMQP connections. It may be nil.
 	IsFull func() bool
 	// CertificateDays returns when this node's certificates expire, by the setting that names them.
 	CertificateDays func() map[string]float64
 
 	// Others lists the other members, each with whether it is live.
 	Others func() map[string]bool
-	// Ask brings a question to Stats.Answer on another node.
+	// Ask sends a request to Stats.Answer on another node.
 	Ask func(ctx context.Context, node string, question []byte) ([]byte, error)
 	// Tolerates says how many more nodes may fail.
 	Tolerates func(context.Context) Tolerance
 }
 
-// Node is what a node says of itself. Nodes of different releases exchange it as JSON.
+// Node is a node's description of itself. Nodes of different releases exchange it as JSON.
 type Node struct {
 	UptimeMillis          int64
 	PID, Processors       int
@@ -84,14 +86,14 @@ type Node struct {
 	Disk                  logstore.Room
 	Listeners             []Listener
 	Leads                 bool
-	DiskUsed              int64            // by the log
-	Connections           map[string]int64 // for each protocol that is served
-	Counters              map[string]int64 // overview.go has their names
+	DiskUsed              int64            // bytes used by the log
+	Connections           map[string]int64 // keyed by each enabled protocol
+	Counters              map[string]int64 // the keys are defined in overview.go
 
-	// Each node says how many bytes wait for its uploads, and why.
+	// Each node reports how many bytes are waiting for its uploads, and why.
 	TierWaiting int64  `json:",omitempty"`
 	TierProblem string `json:",omitempty"`
-	// IsRetired says that the node has ended its clients and links for a switchover.
+	// IsRetired means that the node has closed its clients and links for a switchover.
 	IsRetired bool `json:",omitempty"`
 	// DirectProblem says why the node writes direct topics through the log.
 	DirectProblem string `json:",omitempty"`
@@ -99,12 +101,13 @@ type Node struct {
 
 // Listener is a socket for clients.
 type Listener struct {
-	Protocol string // as RabbitMQ calls it, such as amqp/ssl
+	Protocol string // RabbitMQ's name for the protocol, such as amqp/ssl
 	Host     string
 	Port     int
 }
 
-// Question is what one node asks of all. Without one of the pointers, it asks for the Node.
+// Question is a request from one node to all nodes. If none of its pointers is set, it requests the
+// Node.
 type Question struct {
 	Files             bool // count the open files
 	Problems, History bool
@@ -124,8 +127,8 @@ type Question struct {
 	QueueHistory *topic.ID `json:",omitempty"`
 	Credit       *topic.ID `json:",omitempty"`
 	ContestID    *soleID   `json:",omitempty"`
-	Publishes    *string   `json:",omitempty"` // in this vhost, or in all if it is empty
-	QueueUsers   *string   `json:",omitempty"` // in this vhost, or in all if it is empty
+	Publishes    *string   `json:",omitempty"` // the vhost whose publishes are requested; empty means all
+	QueueUsers   *string   `json:",omitempty"` // the vhost whose publishes are requested; empty means all
 
 	DeleteGroup   *GroupName `json:",omitempty"`
 	DescribeGroup *GroupName `json:",omitempty"`
@@ -134,15 +137,16 @@ type Question struct {
 // Report is a node's answer.
 type Report struct {
 	Name string `json:"-"`
-	Err  error  `json:"-"` // the node is not running, or is silent
-	// Started is when the node's counts began, in Unix ms. It is 0 from a release that does not tell.
+	Err  error  `json:"-"` // set if the node is not running or did not respond
+	// Started is when the node's counts began, in Unix ms. It is 0 if the node's release does not
+	// report it.
 	Started int64 `json:",omitzero"`
 
 	Node     Node                 `json:",omitzero"`
-	Rates    map[string]float64   `json:",omitzero"` // of the Node's counters
+	Rates    map[string]float64   `json:",omitzero"` // the rates of the Node's counters
 	Problems []Problem            `json:",omitzero"`
 	History  map[string][]float64 `json:",omitzero"`
-	Until    time.Time            `json:"-"` // of this node's History
+	Until    time.Time            `json:"-"` // the time of the last sample in this node's History
 
 	List     api.Selection   `json:",omitzero"`
 	Readings []placedReading `json:",omitzero"`
@@ -154,19 +158,19 @@ type Report struct {
 	Sent    Sent               `json:",omitzero"`
 	Holders []HolderConnection `json:",omitzero"`
 	Links   []links.Status     `json:",omitzero"`
-	Credit  []queue.Credit     `json:",omitzero"` // nil from a release that does not tell
+	Credit  []queue.Credit     `json:",omitzero"` // nil if the node's release does not report it
 
 	Publishes  []exchange.RecentPublish `json:",omitzero"`
 	QueueUsers []QueueUser              `json:",omitzero"`
 
-	AccessVersion *uint64 `json:",omitempty"` // nil from a release that does not tell
-	Followed      *uint64 `json:",omitempty"` // nil from a release that does not tell
+	AccessVersion *uint64 `json:",omitempty"` // nil if the node's release does not report it
+	Followed      *uint64 `json:",omitempty"` // nil if the node's release does not report it
 
-	DiskFiles    *DiskFiles    `json:",omitempty"` // nil from a release that does not tell
-	QueueHistory *QueueHistory `json:",omitempty"` // the same
+	DiskFiles    *DiskFiles    `json:",omitempty"` // nil if the node's release does not report it
+	QueueHistory *QueueHistory `json:",omitempty"` // nil if the node's release does not report it
 
 	Deletion *outcome     `json:",omitempty"` // nil unless the node coordinates the group
-	Group    *coordinated `json:",omitempty"` // the same
+	Group    *coordinated `json:",omitempty"` // nil if the node's release does not report it
 }
 
 // Answer answers the question of another node.
@@ -177,14 +181,14 @@ func (st *Stats) Answer(text []byte) []byte {
 	}
 	r := st.Report(q)
 	encode(&r.List)
-	text, _ = json.Marshal(r) // a report has only texts, numbers and valid JSON
+	text, _ = json.Marshal(r) // a report has only strings, numbers and valid JSON
 	return text
 }
 
 func (st *Stats) Report(q Question) Report {
 	r := Report{Name: st.Cluster.Node, Started: st.Started}
 	switch {
-	case q.Credit != nil: // before AccessVersion, which such a question has too
+	case q.Credit != nil: // check this before AccessVersion, which such a request also sets
 		r.Credit = st.creditHere(*q.Credit)
 	case q.AccessVersion:
 		r.AccessVersion = new(st.Table.Version())
@@ -246,12 +250,13 @@ func (c *Reader) Ask(q Question) []Report {
 	return append([]Report{c.Stats.Report(q)}, others()...)
 }
 
-// askOthers sends a question to the other members. The result waits for their reports.
+// askOthers sends a request to the other members. It returns a function that waits for their
+// reports.
 func (st *Stats) askOthers(ctx context.Context, q Question) (wait func() []Report) {
 	var all []Report
 	var asking sync.WaitGroup
 	if st.Cluster.Others != nil {
-		text, _ := json.Marshal(q) // a question has only texts, numbers and flags
+		text, _ := json.Marshal(q) // the request has only strings, numbers and booleans
 		isLive := st.Cluster.Others()
 		all = make([]Report, len(isLive))
 		for i, name := range slices.Sorted(maps.Keys(isLive)) {

@@ -19,8 +19,8 @@ type ClientFilter struct {
 	Connection, User, Vhost string
 	Channel                 int
 	Queue                   string
-	// Caller is set if the caller lacks the tag that gives all. It then gets its own connections and
-	// channels, and the consumers of the queues that it may see.
+	// Caller is set if the caller lacks the tag for seeing all clients. The caller then gets its own
+	// connections and channels, and the consumers of the queues that it may see.
 	Caller *access.Identity `json:",omitempty"`
 }
 
@@ -30,9 +30,9 @@ type connection struct {
 	name, node string
 }
 
-// selectClients returns the connections of this node that pass a filter. In a cluster a name ends
-// with the node's, because the addresses alone can be the same on two machines. A filter may leave
-// that out.
+// selectClients returns this node's connections that pass a filter. In a cluster, a connection's
+// name ends with the node's name, because the addresses can be the same on two machines. A filter
+// may omit that suffix.
 func (st *Stats) selectClients(f ClientFilter) (found []connection) {
 	suffix := ""
 	if st.Cluster.Others != nil {
@@ -114,7 +114,7 @@ func (conn *connection) withPeer(o object) object {
 }
 
 func withAddress(o object, prefix string, address net.Addr) object {
-	host, digits, _ := net.SplitHostPort(address.String()) // an address without a port has neither
+	host, digits, _ := net.SplitHostPort(address.String()) // an address without a port gives an empty host and port
 	o[prefix+"host"] = host
 	o[prefix+"port"], _ = strconv.Atoi(digits)
 	return o
@@ -131,7 +131,8 @@ type CloseQuestion struct {
 	Reason string
 }
 
-// closeHere takes the connections off the lists at once, though their clients may be slow to leave.
+// closeHere closes connections and removes them from the lists immediately, even if their clients
+// are slow to disconnect.
 func (st *Stats) closeHere(q *CloseQuestion) int {
 	all := st.selectClients(q.Of)
 	for _, conn := range all {
@@ -144,7 +145,8 @@ func (st *Stats) closeHere(q *CloseQuestion) int {
 // account names a user and a vhost.
 type account struct{ User, Vhost string }
 
-// CountOnOtherNodes returns what a user and a vhost have open on the other nodes that answer.
+// CountOnOtherNodes returns the connections and channels that a user and a vhost have on the other
+// nodes that respond.
 func (st *Stats) CountOnOtherNodes(ctx context.Context, user, vhost string) (sum stream.Counts) {
 	for _, r := range st.askOthers(ctx, Question{Counts: &account{user, vhost}})() {
 		sum.VhostConnections += r.Counts.VhostConnections

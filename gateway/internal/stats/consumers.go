@@ -13,7 +13,7 @@ type QueueUser struct {
 	IsLink             bool `json:",omitempty"` // a shovel or federation link of another broker
 }
 
-// linkNames begin the connection names of Polylog's and RabbitMQ's links.
+// linkNames lists the prefixes of the connection names of Polylog's and RabbitMQ's links.
 var linkNames = []string{"Polylog link ", "Shovel ", federationName}
 
 const federationName = "Federation link "
@@ -22,8 +22,8 @@ const federationName = "Federation link "
 // random.
 var shovelReceiver = regexp.MustCompile(`_[0-9a-f]{8,}_receiver$`)
 
-// QueueUsers returns the consumers in the call's vhost, or in all, without repeats from one node.
-// A node that is silent adds nothing.
+// QueueUsers returns the consumers in the call's vhost, or in all, without duplicates within a
+// node. Unresponsive nodes are omitted.
 func (c *Reader) QueueUsers() (all []QueueUser) {
 	for _, report := range c.Ask(Question{QueueUsers: &c.Vhost}) {
 		all = append(all, report.QueueUsers...)

@@ -7,22 +7,24 @@ import (
 )
 
 // Each node counts the deliveries of queues and the publishes to exchanges for its own clients. The
-// asked node fetches the counts of the objects that it describes (docs/internals/gateway.md).
+// node that serves a request fetches the counts of the objects that it describes
+// (docs/internals/gateway.md).
 
 // readingsQuestion asks a node for its readings of queues, or of exchanges.
 type readingsQuestion struct {
 	Exchanges bool
-	Places    []Place // nil: all that the node has counted something for
-	Vhosts    bool    // in place of queues: the sums of each vhost's queues
+	Places    []Place // nil means all objects for which the node has counts
+	Vhosts    bool    // request the totals of each vhost instead of single queues
 }
 
-// placedReading is an answer's reading of one object.
+// placedReading is one object's reading in a response.
 type placedReading struct {
 	Place   Place
 	Reading reading
 }
 
-// FetchReadings asks the other nodes for their readings of the rows, unless the call has them.
+// FetchReadings asks the other nodes for their readings of the rows, unless this call already has
+// them.
 func (c *Reader) FetchReadings(exchanges bool, rows []api.Row) {
 	if c.Stats.Cluster.Others == nil || c.elsewhere != nil || len(rows) == 0 {
 		return
@@ -57,7 +59,7 @@ func (st *Stats) answerReadings(q *readingsQuestion) (all []placedReading) {
 		return all
 	}
 	if q.Exchanges {
-		st.Router.Refresh() // the exchange may have been declared again on another node
+		st.Router.Refresh() // the exchange may have been redeclared on another node
 		places := q.Places
 		if places == nil {
 			for _, c := range st.ExchangeCounts() {
@@ -71,7 +73,7 @@ func (st *Stats) answerReadings(q *readingsQuestion) (all []placedReading) {
 	}
 	var topics []*topic.Topic
 	if q.Places == nil {
-		topics, _ = st.Topics.All() // the asking node has the same log, and reports its errors
+		topics, _ = st.Topics.All() // the requesting node has the same log, and reports its errors
 	}
 	for _, p := range q.Places {
 		if t, err := st.Topics.Find(p.Vhost, p.Name); err == nil {
@@ -98,11 +100,11 @@ func (c *Reader) ExchangeStats(p Place) object {
 	for _, other := range c.elsewhere[p] {
 		r.add(other, 0)
 	}
-	// A count falls when its exchange is deleted and declared again.
+	// A count decreases when its exchange is deleted and redeclared.
 	return WithRate(WithRate(object{}, "publish_in", r.value(0), max(r.Rate(0), 0)), "publish_out", r.value(1), max(r.Rate(1), 0))
 }
 
-// QueueReading returns the figures of a queue on all nodes.
+// QueueReading returns a queue's statistics, summed over all nodes.
 func (c *Reader) QueueReading(t *topic.Topic, d queue.Depth) reading {
 	r := c.Stats.samples.queues.read(t.ID, queueFigures(nil, t, d), c.Now())
 	for _, other := range c.elsewhere[Place{t.Namespace, t.Name}] {
@@ -111,10 +113,10 @@ func (c *Reader) QueueReading(t *topic.Topic, d queue.Depth) reading {
 	return r
 }
 
-// ReadingSince returns the time from which on all nodes have counted for QueueReading, in Unix ms.
+// ReadingSince returns since when all nodes have been counting for QueueReading, in Unix ms.
 func (c *Reader) ReadingSince(t *topic.Topic) int64 { return max(c.CountedSince(t), c.restarted) }
 
-// LatestStart returns the time from which on all nodes that have answered have counted, in Unix ms.
+// LatestStart returns since when all responding nodes have been counting, in Unix ms.
 func LatestStart(reports []Report) (millis int64) {
 	for _, r := range reports {
 		millis = max(millis, r.Started)
@@ -125,7 +127,7 @@ func LatestStart(reports []Report) (millis int64) {
 // VhostReading returns the sums of a vhost's queues on all nodes, as of each node's last sample.
 func (c *Reader) VhostReading(vhost string) reading {
 	if c.Stats.Cluster.Others != nil && c.elsewhere == nil {
-		// A node of an earlier release does not know Vhosts, and has nothing for no places.
+		// An older node ignores Vhosts, and returns nothing for an empty list of places.
 		c.askForReadings(readingsQuestion{Vhosts: true, Places: []Place{}})
 	}
 	r := noFigures()
@@ -159,7 +161,7 @@ func QueueStats(r reading) object {
 	return WithRate(o, "deliver_get", out, outRate)
 }
 
-// AppendRate returns the records a second that were appended to a topic, as of the last sample.
+// AppendRate returns the records per second that were appended to a topic, as of the last sample.
 func (st *Stats) AppendRate(t *topic.Topic) float64 {
 	return entry(st.samples.queues.rates(t.ID), FigureAppended)
 }

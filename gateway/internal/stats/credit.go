@@ -11,12 +11,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// creditWait bounds the wait for a queue that is dispatching, because a node answers one question
-// at a time.
+// creditWait bounds the wait for a queue that is dispatching, because a node serves one request at
+// a time.
 const creditWait = 100 * time.Millisecond
 
-// CreditOn returns the credit of a queue's consumers on some other nodes. A silent node has none.
-// A node of a release that does not report credit counts as 1, so that its consumers do not starve.
+// CreditOn returns the credit of a queue's consumers on some other nodes. An unresponsive node has
+// no credit. A node of a release that does not report credit counts as 1, so that its consumers do
+// not starve.
 func (st *Stats) CreditOn(ctx context.Context, nodes []string, id topic.ID) []queue.Credit {
 	if st.Cluster.Others == nil {
 		return nil
@@ -40,7 +41,8 @@ func (st *Stats) CreditOn(ctx context.Context, nodes []string, id topic.ID) []qu
 	return slices.Concat(all...)
 }
 
-// creditHere never returns nil, which would look like an older release.
+// creditHere returns the credit of this node's consumers. It never returns nil, which would look
+// like an older release.
 func (st *Stats) creditHere(id topic.ID) []queue.Credit {
 	ctx, cancel := context.WithTimeout(context.Background(), creditWait)
 	defer cancel()

@@ -2,12 +2,13 @@ package stats
 
 import "cmp"
 
-// DiskFiles is what a node finds in its data directory, in bytes. Nodes exchange it as JSON.
+// DiskFiles holds the sizes of the files in a node's data directory, in bytes. Nodes exchange it as
+// JSON.
 type DiskFiles struct {
-	Size   int64 // of the file system; 0 if it is not known
-	IsFull bool  // a node without a disk alarm has found no room
+	Size   int64 // size of the file system; 0 if unknown
+	IsFull bool  // a node without a disk alarm has run out of space
 
-	Segments   int64 // with spare files, and with the space that open ones have reserved
+	Segments   int64 // including spare files and the space that open segments have reserved
 	Reserves   int64
 	Replicated int64
 	SetAside   int64
@@ -30,9 +31,9 @@ type DiskUse struct {
 	Outside    int64 `json:"outside"`
 }
 
-// Use divides a disk, given its free space and the sum of the topics' sizes. That sum counts a
-// shared batch once for each topic, and no index. So it only stands in for the log's own estimate
-// in the open segment, where the log makes none.
+// Use breaks down a disk's usage, given its free space and the total size of the topics. That total
+// counts a shared batch once per topic, and excludes indexes. It is therefore used only for the
+// open segment, for which the log has no estimate of its own.
 func (f *DiskFiles) Use(free, topics int64) *DiskUse {
 	written := min(f.Written, f.Segments) // a file system may compress
 	live := min(max(topics, f.SealedLive), f.SealedLive+f.OpenMax, written)
@@ -43,7 +44,8 @@ func (f *DiskFiles) Use(free, topics int64) *DiskUse {
 	}
 }
 
-// CompareRoom puts the node first whose disk will block publishers first, and silent nodes last.
+// CompareRoom orders nodes by how soon their disks will block publishers. Unresponsive nodes come
+// last.
 func CompareRoom(a, b Report) int {
 	rank := func(r Report) int {
 		switch {

@@ -9,20 +9,21 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Account says how a topic's messages have ended, why they came back, and which readers have missed
-// some. Nodes exchange it with names, so that a release can show a reason that it does not know.
+// Account summarizes the outcomes of a topic's messages, the reasons for requeues, and the readers
+// that missed records. Nodes exchange the reasons by name, so that a release can show a reason that
+// it does not know.
 type Account struct {
 	Ends   []End  `json:"ends,omitempty"`
 	Misses []Miss `json:"misses,omitempty"`
-	// Returns counts the deliveries that came back to the queue, by reason.
+	// Returns counts the requeued deliveries, by reason.
 	Returns map[string]int64 `json:"returns,omitempty"`
-	// Written has the bytes that clients have sent to a direct topic, by the way that they took.
+	// Written holds the bytes that clients have sent to a direct topic, by write path.
 	Written map[string]int64 `json:"written_bytes,omitempty"`
 	// UploadMillis is how long the last uploads took, on the slowest node that has such bytes.
 	UploadMillis int64 `json:"upload_ms,omitempty"`
-	// CountedSince is the time, in Unix ms, from which on all nodes that have answered have counted.
+	// CountedSince is since when all responding nodes have been counting, in Unix ms.
 	CountedSince int64 `json:"counted_since_ms,omitempty"`
-	// Groupless are the client ids of the Kafka consumers for which the topic does not wait.
+	// Groupless are the client ids of the Kafka consumers for which the topic does not keep records.
 	Groupless []string `json:"groupless,omitempty"`
 }
 
@@ -33,14 +34,14 @@ type End struct {
 	Messages int64  `json:"messages"`
 }
 
-// Miss counts the removed records that one kind of reader has passed.
+// Miss counts the deleted records that one kind of reader has skipped.
 type Miss struct {
 	Reader   string `json:"reader"`
 	Messages int64  `json:"messages"`
 }
 
-// AccountOf sums what the nodes have counted since they started. A node that is silent, or of a
-// release that does not count ends, adds nothing.
+// AccountOf sums what the nodes have counted since they started. It omits nodes that do not
+// respond, or whose release does not count outcomes.
 func (c *Reader) AccountOf(t *topic.Topic) (sum Account) {
 	for _, r := range c.Ask(Question{Account: &t.ID}) {
 		sum.CountedSince = max(sum.CountedSince, r.Account.CountedSince)
@@ -68,7 +69,7 @@ func (c *Reader) AccountOf(t *topic.Topic) (sum Account) {
 			}
 		}
 	}
-	// Every node gives the same order.
+	// Sort, so that every node returns the same order.
 	slices.SortFunc(sum.Ends, func(a, b End) int { return cmp.Or(cmp.Compare(a.Reason, b.Reason), cmp.Compare(a.Outcome, b.Outcome)) })
 	slices.SortFunc(sum.Misses, func(a, b Miss) int { return cmp.Compare(a.Reader, b.Reader) })
 	slices.Sort(sum.Groupless)

@@ -14,38 +14,40 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// historyGroups is how many groups are followed, and how many more a round looks at in search of
-// busier ones. So neither the history, of about 2 MB, nor a round grows with the number of groups.
+// historyGroups is how many groups are tracked, and how many more each round examines to find
+// busier ones. Neither the history, of about 2 MB, nor a round's cost therefore grows with the
+// number of groups.
 const historyGroups = 1000
 
-// GroupHistory is a group's past. The last value is the newest.
+// GroupHistory holds a group's samples. The last value is the newest.
 type GroupHistory struct {
 	StepMillis int64   `json:"step_ms"`
 	Lag        []int64 `json:"lag"`
-	// BehindRate is the records a second by which the group falls behind, if it does.
+	// BehindRate is how fast the group's lag grows, in records per second, if it does.
 	BehindRate float64 `json:"behind_rate,omitempty"`
 }
 
 // followedGroup is a group whose lag is sampled in each round.
 type followedGroup struct {
 	series lagSeries // never empty
-	isBusy bool      // it has moved, or one of its topics is being written
+	isBusy bool      // the group has advanced, or one of its topics is being written
 }
 
-// groupRounds holds the followed groups. Offsets are in the log, so every node finds the same lags
-// without asking another. One goroutine samples, and any may read.
+// groupRounds holds the tracked groups. Offsets are in the log, so every node computes the same
+// lags without querying others. One goroutine samples, and any goroutine may read.
 type groupRounds struct {
 	mu       sync.Mutex
 	followed map[GroupName]*followedGroup
 
-	// Only the sampling goroutine uses these.
-	until time.Time // the time that the series' last samples stand for
-	seq   uint64    // of the log at the last round
-	next  string    // where the search goes on; see group.Coordinator.EachNameFrom
+	// Only the sampling goroutine uses these fields.
+	until time.Time // the time of the last sample in each series
+	seq   uint64    // the log's sequence number at the last round
+	next  string    // where the search continues; see group.Coordinator.EachNameFrom
 	cost  tick.Cost
 }
 
-// SampleGroups samples the lag of groups, and returns when it is due again. One goroutine calls it.
+// SampleGroups samples the lag of groups, and returns the delay before the next call. One goroutine
+// calls it.
 func (st *Stats) SampleGroups(ctx context.Context) (time.Duration, error) {
 	began, h := st.Now(), &st.samples.groups
 	steps := max(int(began.Sub(h.until).Round(SampleStep)/SampleStep), 1)
@@ -61,7 +63,7 @@ func (st *Stats) SampleGroups(ctx context.Context) (time.Duration, error) {
 	}
 	h.seq = seq
 
-	names := map[string][]string{} // by vhost
+	names := map[string][]string{} // keyed by vhost
 	for n := range h.followed {    // only this goroutine changes the map
 		names[n.Vhost] = append(names[n.Vhost], n.Name)
 	}
@@ -111,7 +113,8 @@ func (st *Stats) sampleGroup(ctx context.Context, vhost string, g *group.Summary
 	return &followedGroup{lagSeries{sum}, isWritten}
 }
 
-// add gives the groups of a round their past, and follows the busy ones with the largest lags.
+// add appends a round's samples to each group's history, and tracks the busy groups with the
+// largest lags.
 func (h *groupRounds) add(found map[GroupName]*followedGroup, steps int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -142,7 +145,7 @@ func (h *groupRounds) add(found map[GroupName]*followedGroup, steps int) {
 	}
 }
 
-// HistoryOfGroup returns a group's past, which is empty unless the group is followed.
+// HistoryOfGroup returns a group's history, which is empty unless the group is tracked.
 func (st *Stats) HistoryOfGroup(n GroupName) GroupHistory {
 	h, past := &st.samples.groups, GroupHistory{StepMillis: SampleStep.Milliseconds(), Lag: []int64{}}
 	h.mu.Lock()
@@ -156,8 +159,8 @@ func (st *Stats) HistoryOfGroup(n GroupName) GroupHistory {
 	return past
 }
 
-// FallingBehind returns the groups of a vhost that fall behind, each with the records a second by
-// which its lag grows.
+// FallingBehind returns the groups of a vhost that fall behind, each with its lag's growth in
+// records per second.
 func (st *Stats) FallingBehind(vhost string) map[string]float64 {
 	h, all := &st.samples.groups, map[string]float64{}
 	h.mu.Lock()
@@ -200,8 +203,8 @@ func (st *Stats) TopicsOfGroup(vhost string, g *group.Summary) (ids []topic.ID) 
 	return slices.Compact(ids)
 }
 
-// LagAt returns the records that a partition has from an offset on, and its end. A topic that has
-// just been deleted has none.
+// LagAt returns the number of a partition's records from an offset on, and its end offset. A topic
+// that has just been deleted has no records.
 func (st *Stats) LagAt(t *topic.Topic, partition int, committed int64) (lag, end int64) {
 	sh := t.Shards[partition]
 	_, end, err := st.Store.Bounds(sh)

@@ -9,16 +9,18 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
-// GroupName names a group in a question to other nodes.
+// GroupName names a group in a request to other nodes.
 type GroupName struct{ Vhost, Name string }
 
-// coordinated is what only a group's coordinator knows. The partitions go by Kafka's names.
+// coordinated holds the state that only a group's coordinator knows. Its partitions are keyed by
+// Kafka's topic names.
 type coordinated struct {
 	State   string
 	Members []Member
 }
 
-// describeOwnGroup returns nil if another node coordinates the group.
+// describeOwnGroup describes a group that this node coordinates, or returns nil if another node
+// does.
 func (st *Stats) describeOwnGroup(g *GroupName) *coordinated {
 	d, err := st.Groups.Describe(g.Vhost, g.Name)
 	if err != nil {
@@ -31,19 +33,19 @@ func (st *Stats) describeOwnGroup(g *GroupName) *coordinated {
 	return known
 }
 
-// outcome is how a call has ended on another node. Status is 0 for success.
+// outcome is the result of a call on another node. Status is 0 for success.
 type outcome struct {
 	Status int
 	Reason string
 }
 
-// catchUpWait is shorter than the time for which the asking node waits.
+// catchUpWait is shorter than the requesting node's timeout.
 const catchUpWait = 1500 * time.Millisecond
 
-// deleteOwnGroup returns nil if another node coordinates the group.
+// deleteOwnGroup deletes a group that this node coordinates, or returns nil if another node does.
 func (st *Stats) deleteOwnGroup(g *GroupName) *outcome {
 	err := st.Groups.Delete(g.Vhost, g.Name)
-	if errtype.Is[*group.NotFoundError](err) { // a reset on another node may just have created it
+	if errtype.Is[*group.NotFoundError](err) { // a reset on another node may just have created the group
 		ctx, cancel := context.WithTimeout(context.Background(), catchUpWait)
 		defer cancel()
 		if st.Store.CatchUp(ctx) == nil {

@@ -6,15 +6,15 @@ import (
 )
 
 // A claim names its holder by protocol and address, as in "amqp 10.0.0.7:40112 channel 1". Only the
-// holder's node knows what the client calls itself.
+// holder's node knows the client's own name.
 
 // Holder names a channel or a member with unacknowledged messages, as its claims do.
 type Holder struct{ Name, Node string }
 
 // HolderConnection is the connection of a Holder. It is empty if the connection has ended, if its
-// node is silent, or if the caller may not see it.
+// node does not respond, or if the caller may not see it.
 type HolderConnection struct {
-	Connection string `json:"connection,omitempty"`      // its name in the list of connections
+	Connection string `json:"connection,omitempty"`      // the connection's name in the list of connections
 	Name       string `json:"connection_name,omitempty"` // AMQP's connection_name or container, or Kafka's client id
 }
 
@@ -43,7 +43,7 @@ func (c *Reader) ConnectionsOf(holders []Holder) []HolderConnection {
 		}
 	}
 	for _, r := range elsewhere {
-		for i, found := range r.Holders[:min(len(r.Holders), len(all))] { // an earlier release answers with none
+		for i, found := range r.Holders[:min(len(r.Holders), len(all))] { // an older release returns no holders
 			all[i] = cmp.Or(all[i], found)
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// ListLinks returns the links of the vhosts that the caller may look at, as the leader sees them.
-// The tag monitoring or policymaker is needed, because links name the queues of any user.
+// ListLinks returns the links of the vhosts that the caller may view, as the leader sees them. The
+// tag monitoring or policymaker is needed, because links name the queues of any user.
 func (c *Reader) ListLinks() (all []links.Status) {
 	if c.Stats.Links == nil || !c.SeesAll() && !c.Table.HasTag(c.Caller.Identity, access.TagPolicymaker) {
 		return nil

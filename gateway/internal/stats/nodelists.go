@@ -11,10 +11,10 @@ import (
 )
 
 // Connections, channels and consumers are known only to their node. Each node filters and sorts its
-// own, and sends those up to the page's end. The asked node merges them
+// own, and sends the rows up to the end of the page. The node that serves the request merges them
 // (docs/internals/gateway.md).
 
-// The lists that each node has a part of.
+// These are the lists of which each node has a part.
 const (
 	ConnectionList = "connections"
 	ChannelList    = "channels"
@@ -31,7 +31,7 @@ type ListQuestion struct {
 	Query url.Values
 }
 
-// Gather merges the parts of the nodes. A node that is silent adds nothing.
+// Gather merges the nodes' parts of a list. Unresponsive nodes are omitted.
 func (c *Reader) Gather(q ListQuestion) (api.Selection, error) {
 	others, asked := c.Stats.askOthers(c.Ctx, Question{List: &q}), c.Stats.callOf(&q)
 	s, err := asked.SelectRows(c.Stats.partOf(&q))
@@ -49,7 +49,7 @@ func (c *Reader) Gather(q ListQuestion) (api.Selection, error) {
 	return s, nil
 }
 
-// GatherOne returns the only member of a list.
+// GatherOne returns the only element of a list.
 func (c *Reader) GatherOne(kind string, of ClientFilter) (any, error) {
 	s, err := c.Gather(ListQuestion{kind, of, url.Values{"columns": c.Query["columns"]}})
 	if err != nil {
@@ -61,7 +61,7 @@ func (c *Reader) GatherOne(kind string, of ClientFilter) (any, error) {
 	return s.Value(s.Rows[0])
 }
 
-// callOf returns a call that has the parameters of a question, and no caller.
+// callOf returns a call that has the parameters of another node's request, and no caller.
 func (st *Stats) callOf(q *ListQuestion) *api.Call {
 	return &api.Call{Broker: st.Broker, Ctx: context.Background(), Query: q.Query}
 }
@@ -75,7 +75,7 @@ func (st *Stats) partOf(q *ListQuestion) api.Indexed {
 	case ConsumerList:
 		return st.consumersHere(q.Of)
 	}
-	return api.Indexed{} // a later release has asked
+	return api.Indexed{} // the request is from a newer release
 }
 
 func (st *Stats) answerList(q *ListQuestion) api.Selection {

@@ -2,10 +2,10 @@ package stats
 
 import "github.com/polylog-broker/polylog/viewlayer/topic"
 
-// outRates is how many of a topic's messages a second go to the clients of each protocol.
+// outRates holds a topic's delivery rates to the clients of each protocol, in messages per second.
 type outRates struct {
 	amqp, kafka, mqtt float64
-	share             float64 // the part of kafka that a queue's own share group takes
+	share             float64 // the part of the Kafka rate that a queue's own share group consumes
 }
 
 func outRatesOf(rates []float64) outRates {
@@ -17,8 +17,9 @@ func outRatesOf(rates []float64) outRates {
 	return o
 }
 
-// of returns the rate that lists, views and plots call Out. For a queue that is what its workers
-// take. Counting its readers too would make a queue whose workers have stopped seem to drain.
+// of returns the rate that lists, views and plots call Out. For a queue, that is the rate at which
+// its workers consume. Including its other readers would make a queue seem to drain although its
+// workers have stopped.
 func (o outRates) of(t *topic.Topic) float64 {
 	if t.HasBacklog() {
 		return o.amqp + o.share

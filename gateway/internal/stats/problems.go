@@ -8,15 +8,15 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
 
-// Problem is something that an operator should put right.
+// Problem is a condition that an operator should fix.
 type Problem struct {
 	Kind     string `json:"kind"`
 	Severity string `json:"severity"`
-	Node     string `json:"node,omitempty"` // empty if the problem is the cluster's
+	Node     string `json:"node,omitempty"` // empty if the problem concerns the whole cluster
 	Problem  string `json:"problem"`
 	NextStep string `json:"next_step"`
 	Manual   string `json:"manual,omitempty"` // the page that explains it, such as docs/operate/tls.md
-	// CountedSince is when the sentence's count of past losses began, in Unix ms.
+	// CountedSince is when the count of past losses in the problem's text began, in Unix ms.
 	CountedSince int64 `json:"counted_since_ms,omitempty"`
 }
 
@@ -26,16 +26,16 @@ const (
 	SeverityWarning = "warning"
 )
 
-// Tolerance says how many more nodes may fail while writes go on.
+// Tolerance says how many more nodes may fail without stopping writes.
 type Tolerance struct {
 	Failures int      `json:"failures"`
 	Reasons  []string `json:"reasons"`
-	Holders  []string `json:"holders,omitempty"` // of a copy of the replicated log
-	// FewReplicas says that cluster.replicas lets no node fail, however many there are.
+	Holders  []string `json:"holders,omitempty"` // the nodes that hold a replica of the replicated log
+	// FewReplicas means that cluster.replicas tolerates no failure, however many nodes there are.
 	FewReplicas bool `json:"-"`
 }
 
-// nextStep says how a cluster of so many nodes comes to tolerate a failure.
+// nextStep says how a cluster of the given size can be made to tolerate a failure.
 func (t *Tolerance) nextStep(nodes int) string {
 	step := problem.Find("tolerance").Step
 	if t.FewReplicas {
@@ -47,8 +47,8 @@ func (t *Tolerance) nextStep(nodes int) string {
 	return step
 }
 
-// ProblemsOf returns the problems of all nodes, errors first. The first report is this node's.
-// t is nil on a node that is alone.
+// ProblemsOf returns the problems of all nodes, errors first. The first report is this node's. t is
+// nil on a single node.
 func ProblemsOf(reports []Report, t *Tolerance) []Problem {
 	all := []Problem{}
 	// Without a majority no node can be removed or added, so only that problem's step works.
@@ -79,5 +79,5 @@ func ProblemsOf(reports []Report, t *Tolerance) []Problem {
 	slices.SortFunc(all, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Problem, b.Problem))
 	})
-	return slices.Compact(all) // every node tells of what is the cluster's
+	return slices.Compact(all) // every node reports the cluster-wide problems, so remove the duplicates
 }

@@ -15,7 +15,8 @@ import (
 // of all queues at 6 MB.
 const historyQueues = 1000
 
-// QueueHistory is a queue's past. The series have one length, and their last values are the newest.
+// QueueHistory holds a queue's samples. All series have the same length, and their last values are
+// the newest.
 type QueueHistory struct {
 	StepMillis     int64     `json:"step_ms"`
 	Ready          []float64 `json:"ready"`
@@ -24,7 +25,7 @@ type QueueHistory struct {
 	Out            []float64 `json:"out_rate"`
 }
 
-// queuePoint is a queue in one round. Only out differs between the nodes.
+// queuePoint is a queue's sample in one round. Only the field out differs between nodes.
 type queuePoint struct {
 	id                              topic.ID
 	messages, ready, unacknowledged int64
@@ -36,16 +37,16 @@ func pointOf(t *topic.Topic, d queue.Depth, rates []float64) queuePoint {
 	return queuePoint{t.ID, d.Messages(), d.Ready, d.Unacknowledged, float32(entry(rates, FigureAppended)), float32(out)}
 }
 
-// weight is the number of messages that the queue has had or moved within a step.
+// weight returns the number of messages that the queue has held or moved within a step.
 func (p queuePoint) weight() float32 {
 	return float32(p.messages) + (p.in+p.out)*float32(SampleStep.Seconds())
 }
 
-// queueRound has the queues of one round that were not empty and idle.
+// queueRound holds one round's samples of the queues that were not both empty and idle.
 type queueRound struct {
 	at     time.Time
 	points []queuePoint // sorted by ID
-	isCut  bool         // the lightest queues are left out, so nothing is known of a queue without a point
+	isCut  bool         // the least active queues were dropped, so a queue without a sample is unknown
 }
 
 func (p queuePoint) compareID(id topic.ID) int { return bytes.Compare(p.id[:], id[:]) }
@@ -57,7 +58,7 @@ func (r queueRound) find(id topic.ID) (_ queuePoint, isKnown bool) {
 	return queuePoint{}, !r.isCut
 }
 
-// queueRounds holds the last HistoryMax rounds, the oldest first. Any goroutine may use it.
+// queueRounds holds the last HistoryMax rounds, the oldest first. It is safe for concurrent use.
 type queueRounds struct {
 	mu  sync.Mutex
 	all []queueRound
@@ -75,8 +76,9 @@ func (h *queueRounds) add(at time.Time, points []queuePoint) {
 	h.all = append(slices.Delete(h.all, 0, max(len(h.all)+1-HistoryMax, 0)), queueRound{at, slices.Clone(points), isCut})
 }
 
-// of returns a queue's past, back to the first round that knows nothing of it. With many queues the
-// rounds are further apart than a step, and a round then fills the steps since the one before.
+// of returns a queue's history, back to the first round in which it is unknown. With many queues,
+// the rounds are more than a step apart, and each round then fills the steps since the previous
+// one.
 func (h *queueRounds) of(id topic.ID) *QueueHistory {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -110,8 +112,8 @@ func (h *queueRounds) of(id topic.ID) *QueueHistory {
 	}
 }
 
-// HistoryOf returns a queue's past, with the deliveries of all nodes. It aligns the nodes' series
-// at their ends, so their clocks do not matter.
+// HistoryOf returns a queue's history, with the deliveries of all nodes. It aligns the nodes'
+// series at their ends, so their clocks do not matter.
 func (c *Reader) HistoryOf(t *topic.Topic) *QueueHistory {
 	reports := c.Ask(Question{QueueHistory: &t.ID})
 	own := reports[0].QueueHistory

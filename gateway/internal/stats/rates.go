@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// reading is the figures of a queue, an exchange or a node, with how they change. Nodes exchange it
-// as JSON, and a node of another release may have more figures or fewer.
+// reading holds the statistics of a queue, an exchange or a node, with their rates. Nodes exchange
+// it as JSON, and a node of another release may have more or fewer values.
 type reading struct {
 	Values  []int64
-	Rates   []float64 `json:",omitzero"` // per second; nil if nothing has changed lately
+	Rates   []float64 `json:",omitzero"` // per second; nil if nothing has changed recently
 	Changed int64     `json:",omitzero"` // Unix ms of the last change that was seen
 }
 
@@ -27,7 +27,7 @@ func entry[T any](all []T, i int) (v T) {
 	return v
 }
 
-// add adds the figures of another node, from an index on.
+// add adds another node's values, starting at an index.
 func (r *reading) add(other reading, from int) {
 	rates := make([]float64, len(r.Values))
 	for i := range r.Values {
@@ -40,7 +40,7 @@ func (r *reading) add(other reading, from int) {
 	r.Rates, r.Changed = rates, max(r.Changed, other.Changed)
 }
 
-// WithRate puts a figure X into an object, with X_details.rate.
+// WithRate sets a value X in an object, and its rate as X_details.rate.
 func WithRate(o object, name string, value int64, rate float64) object {
 	o[name], o[name+"_details"] = value, object{"rate": RoundRate(rate)}
 	return o
@@ -48,24 +48,24 @@ func WithRate(o object, name string, value int64, rate float64) object {
 
 func RoundRate(rate float64) float64 { return math.Round(10*rate) / 10 }
 
-// meter finds the rates of the same figures for many subjects. One goroutine samples, and any may
-// read.
+// meter computes the rates of the same statistics for many subjects. One goroutine samples, and any
+// goroutine may read.
 type meter[K comparable] struct {
 	mu      sync.RWMutex
-	samples map[K]sample // of the subjects that have a figure other than 0
-	at      time.Time    // of the last round
+	samples map[K]sample // only the subjects that have a nonzero value
+	at      time.Time    // time of the last round
 	round   int
 }
 
 // sample is a subject's last reading. It is packed, because every queue that was ever used has one.
 type sample struct {
 	values  string     // see pack
-	changes *[]float64 // per second; nil if nothing has changed lately
+	changes *[]float64 // per second; nil if nothing has changed recently
 	changed int64      // Unix ms
-	round   int        // the last that had the subject
+	round   int        // the last round that included the subject
 }
 
-// pack appends figures as varints, without the zeros at their end.
+// pack appends values as varints, without trailing zeros.
 func pack(b []byte, values []int64) []byte {
 	for len(values) > 0 && values[len(values)-1] == 0 {
 		values = values[:len(values)-1]
@@ -87,18 +87,19 @@ func (s sample) rates() []float64 {
 	return *s.changes
 }
 
-// ratesTo returns how fast the sample's figures have changed into values.
+// ratesTo returns the rates of change from the sample to the given values.
 func (s sample) ratesTo(values []int64, seconds float64) *[]float64 {
 	rates, packed := make([]float64, len(values)), []byte(s.values)
 	for i, v := range values {
-		before, n := binary.Varint(packed) // 0 at the end
+		before, n := binary.Varint(packed) // returns 0 after the last packed value
 		rates[i], packed = float64(v-before)/seconds, packed[n:]
 	}
 	return &rates
 }
 
-// sampleAll runs a round, in which each passes all subjects to note. The result of note is the
-// subject's rates. The first round finds no rates, and a subject that comes later began at 0.
+// sampleAll runs a sampling round, in which each passes every subject to note. note returns the
+// subject's rates. The first round has no rates, and a subject that appears later is assumed to
+// have started at 0.
 func (m *meter[K]) sampleAll(now time.Time, each func(note func(K, []int64) []float64)) {
 	seconds, isFirst := now.Sub(m.at).Seconds(), m.at.IsZero()
 	m.at = now
@@ -138,7 +139,7 @@ func (m *meter[K]) last(subject K) sample {
 // rates returns the rates of the last round. The caller must not change them.
 func (m *meter[K]) rates(subject K) []float64 { return m.last(subject).rates() }
 
-// read joins the present figures of a subject with the rates of the last round.
+// read combines a subject's current values with the rates of the last round.
 func (m *meter[K]) read(subject K, values []int64, now time.Time) reading {
 	s := m.last(subject)
 	if !s.has(values) {

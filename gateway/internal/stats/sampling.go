@@ -18,7 +18,7 @@ import (
 const (
 	// SampleStep is the time between two samples, and so the time over which a rate is measured.
 	SampleStep = 5 * time.Second
-	// The pause after a round of samples is samplingRest times as long as a round takes, and at most
+	// The pause after a round of samples is samplingRest times the round's duration, and at most
 	// sampleStepMax.
 	samplingRest  = 200
 	sampleStepMax = time.Minute
@@ -28,8 +28,9 @@ const (
 	ManyQueues = 2000
 )
 
-// The figures of a queue. The first come from the log, and are the same on all nodes. They are
-// followed by a node's own topic.Counts, and by the topic's OtherCounts and UnstoredReplies.
+// These are the indexes of a queue's statistics. The first ones come from the log, and are the same
+// on all nodes. They are followed by a node's own topic.Counts, and by the topic's OtherCounts and
+// UnstoredReplies.
 const (
 	FigureAppended = iota
 	figureMessages
@@ -49,13 +50,13 @@ func pauseAfter(cost time.Duration) time.Duration {
 // Place names a queue or an exchange.
 type Place struct{ Vhost, Name string }
 
-// samples is what the sampling has found.
+// samples holds the results of sampling.
 type samples struct {
 	queues    meter[topic.ID]
 	exchanges meter[Place]
 	node      meter[string]
 	rounds    queueRounds
-	cost      tick.Cost // of a round of queues
+	cost      tick.Cost // the cost of one round over the queues
 	groups    groupRounds
 	totals    atomic.Pointer[sampledTotals] // nil before the first round, and after one that failed
 
@@ -67,9 +68,9 @@ type samples struct {
 type sampledTotals struct {
 	all     tally
 	byVhost map[string]*tally
-	figures map[string]*reading // the sums of the queues' figures on this node, by vhost
+	figures map[string]*reading // the totals of this node's queue statistics, by vhost
 
-	capacities map[topic.ID]capacity // of the queues that have consumers
+	capacities map[topic.ID]capacity // only for the queues that have consumers
 }
 
 func queueFigures(dst []int64, t *topic.Topic, d queue.Depth) []int64 {
@@ -84,8 +85,8 @@ func noFigures() *reading {
 	return &reading{Values: make([]int64, n), Rates: make([]float64, n)}
 }
 
-// SampleQueues samples all queues and exchanges, and returns when it is due again. One goroutine
-// calls it.
+// SampleQueues samples all queues and exchanges, and returns the delay before the next call. One
+// goroutine calls it.
 func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 	began, s := st.Now(), &st.samples
 	s.exchanges.sampleAll(began, func(note func(Place, []int64) []float64) {
@@ -99,7 +100,7 @@ func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 		census, err = st.Queues.Census(ctx)
 	}
 	if err != nil {
-		s.totals.Store(nil) // a request then counts by itself, and reports the error
+		s.totals.Store(nil) // requests then count for themselves, and report the error
 		return SampleStep, nil
 	}
 	totals := &sampledTotals{byVhost: map[string]*tally{}, figures: map[string]*reading{}, capacities: map[topic.ID]capacity{}}
@@ -160,8 +161,8 @@ func (st *Stats) ExchangeCounts() []exchange.Count {
 	return st.Router.Counts(func(vhost string) bool { return vhosts[vhost] })
 }
 
-// SampleNode samples this node's own figures, and returns when it is due again. One goroutine calls
-// it.
+// SampleNode samples this node's own figures, and returns the delay before the next call. One
+// goroutine calls it.
 func (st *Stats) SampleNode(context.Context) (time.Duration, error) {
 	n, now, s := st.Cluster.Self(false), st.Now(), &st.samples
 	s.node.sampleAll(now, func(note func(string, []int64) []float64) {

@@ -7,7 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
-// SentQuestion asks what the nodes remember to have sent to Kafka consumers and MQTT sessions.
+// SentQuestion asks the nodes which records they remember sending to Kafka consumers and MQTT
+// sessions.
 type SentQuestion struct {
 	Partitions []group.TopicPartition
 	Records    []recordPlace
@@ -18,7 +19,7 @@ type recordPlace struct {
 	Offset int64
 }
 
-// Sent has an entry for each partition and each record of the question.
+// Sent has an entry for each partition and each record of the request.
 type Sent struct {
 	Partitions []group.Activity
 	Sessions   []int
@@ -38,7 +39,7 @@ func (q *SentQuestion) AddRecord(sh logstore.Shard, offset int64) int {
 	return len(q.Records) - 1
 }
 
-// AskSent sums the answers of all nodes. A silent node, or one of an earlier release, adds nothing.
+// AskSent merges the responses of all nodes. It omits unresponsive nodes and older releases.
 func (c *Reader) AskSent(q *SentQuestion) Sent {
 	reports := c.Ask(Question{Sent: q})
 	sum := reports[0].Sent

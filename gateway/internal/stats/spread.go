@@ -16,10 +16,10 @@ type followedQuestion struct{ Topics []topic.ID }
 
 var errNotTold = errors.New("the node's release is too old to report which transactions it has applied")
 
-// Spread is the topic.Spread of a cluster's node. A node that it leaves behind becomes a problem,
-// except one of an older release, which is a problem already.
+// Spread is the topic.Spread of a cluster node. A node that does not catch up with a change is
+// reported as a problem, unless it runs an older release, which is already a problem.
 func (st *Stats) Spread(ctx context.Context, seq uint64, topics []topic.ID) (isEverywhere bool) {
-	question, _ := json.Marshal(Question{Followed: &followedQuestion{topics}}) // it has only numbers
+	question, _ := json.Marshal(Question{Followed: &followedQuestion{topics}}) // the request has only numbers
 	followed := func(ctx context.Context, node string) (uint64, error) {
 		r := Report{Name: node}
 		if err := st.askNode(ctx, question, &r); err != nil {
@@ -32,7 +32,7 @@ func (st *Stats) Spread(ctx context.Context, seq uint64, topics []topic.ID) (isE
 	var isLate atomic.Bool
 	access.OtherNodes{Live: st.liveOthers, Version: followed}.Await(ctx, seq, time.AfterFunc, func(node string, why error) {
 		isLate.Store(true)
-		if ctx.Err() == nil && !errors.Is(why, errNotTold) { // an author who has left gets no answer
+		if ctx.Err() == nil && !errors.Is(why, errNotTold) { // nothing is reported if the change's author has disconnected
 			st.Topics.NoteIncident(topic.IncidentSchemaLate, "", node, 1, nil)
 		}
 	})

@@ -12,11 +12,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// tally sums the figures of queues.
+// tally sums the statistics of queues.
 type tally struct {
 	Queues, Consumers               int64
 	messages, ready, unacknowledged int64
-	Backlog                         int64 // the messages without those that streams and Kafka's topics retain
+	Backlog                         int64 // excludes the messages that streams and Kafka topics retain
 	rates                           [FigureCounts]float64
 }
 
@@ -37,15 +37,15 @@ func (t *tally) add(o tally) {
 	}
 }
 
-// WithDepths puts the depths into an object. The messages that wait for a retry count among all
-// messages, though they are neither ready nor unacknowledged.
+// WithDepths adds the queue depths to an object. Messages that wait for a retry count toward the
+// total, although they are neither ready nor unacknowledged.
 func (t tally) WithDepths(o object) object {
 	WithRate(o, "messages", t.messages, t.rates[figureMessages])
 	WithRate(o, "messages_ready", t.ready, t.rates[figureReady])
 	return WithRate(o, "messages_unacknowledged", t.unacknowledged, t.rates[figureUnacknowledged])
 }
 
-// QueueCensus returns the census that serves the whole call.
+// QueueCensus returns the queue statistics, which are collected once per call.
 func (c *Reader) QueueCensus() (_ *queue.Census, err error) {
 	if c.census == nil {
 		c.census, err = c.Queues.Census(c.Ctx)
@@ -53,8 +53,8 @@ func (c *Reader) QueueCensus() (_ *queue.Census, err error) {
 	return c.census, err
 }
 
-// Describe returns a topic as a queue. A stale call takes the counts of the census, because an
-// exact count waits for the queue's transactions, which do not end without a majority.
+// Describe describes a topic as a queue. A stale call uses the cached counts, because an exact
+// count waits for the queue's transactions, which cannot finish without a majority.
 func (c *Reader) Describe(t *topic.Topic) (queue.Description, error) {
 	if !c.IsStale {
 		return c.Queues.Describe(t)
@@ -107,8 +107,8 @@ func (st *Stats) Depths(ctx context.Context) *metrics.Depths {
 	return &metrics.Depths{Queues: sum.Queues, Ready: sum.ready, Unacknowledged: sum.unacknowledged, Backlog: sum.Backlog, Bytes: st.Topics.Quotas().TotalBytes()}
 }
 
-// StoredBytes returns what a topic's records take in the log. The sum of their bodies, which
-// RabbitMQ gives, could only be found by reading them all.
+// StoredBytes returns the size of a topic's records in the log. RabbitMQ reports the total size of
+// the bodies instead, which would require reading them all.
 func (c *Reader) StoredBytes(t *topic.Topic) (sum int64, err error) {
 	for _, sh := range t.Shards {
 		size, err := c.Topics.Store().Size(c.Ctx, sh)

@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
 )
 
-// Conn is a connection. One goroutine reads, and any may write.
+// Conn is a connection. One goroutine reads, and any goroutine may write.
 type Conn struct {
 	socket       io.ReadWriter
 	parser       wire.Parser
@@ -38,7 +38,7 @@ func Open(socket io.ReadWriter, user, password, vhost string) (*Conn, error) {
 	return c, err
 }
 
-// Append appends a frame. The headers are names and values in turn.
+// Append appends a frame. The headers alternate between names and values.
 func Append(b []byte, command string, body []byte, headers ...string) []byte {
 	e, start := wire.Encoder{Version: wire.V12}, len(b)
 	b = e.Begin(b, command)
@@ -57,7 +57,8 @@ func (c *Conn) Write(command string, body []byte, headers ...string) error {
 	return err
 }
 
-// Next returns the next frame, which is valid until the next call. An ERROR is an error.
+// Next returns the next frame, which is valid until the next call. An ERROR frame is returned as an
+// error.
 func (c *Conn) Next() (*wire.Frame, error) {
 	c.parser.Forget()
 	for {
@@ -81,11 +82,11 @@ func (c *Conn) Next() (*wire.Frame, error) {
 
 // Load configures the driver of `polylog bench stomp`.
 type Load struct {
-	URL      string         // stomp://user:password@host:port/vhost, or several with commas between
-	Trust    *x509.CertPool // the authorities for stomps://; nil: those of the system
-	Name     string         // begins the names of the queues and of the topic
-	Prefetch int            // of a queue's consumer
-	Backlog  int            // of a broadcast: the messages that are sent and not delivered
+	URL      string         // stomp://user:password@host:port/vhost, comma-separated for several nodes
+	Trust    *x509.CertPool // CAs for stomps://; nil means the system's
+	Name     string         // prefix of the names of the queues and of the topic
+	Prefetch int            // per consumer of a queue
+	Backlog  int            // for a broadcast, the limit on messages that are sent but not delivered
 }
 
 // NewDriver returns a bench.Broker. Package bench sets it, so that it need not export the driver.

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// Read returns the text of a regular file of at most limit bytes. A byte order mark is removed, and
-// the UTF-16 that one announces is converted to UTF-8.
+// Read returns the text of a regular file of at most limit bytes. It removes a byte order mark, and
+// converts UTF-16 with such a mark to UTF-8.
 func Read(name string, limit int64) ([]byte, error) {
 	raw, err := ReadRaw(name, limit)
 	if err != nil {
@@ -23,7 +23,7 @@ func Read(name string, limit int64) ([]byte, error) {
 
 // ReadRaw is Read without any conversion.
 func ReadRaw(name string, limit int64) ([]byte, error) {
-	// Opening a pipe could block for ever.
+	// Opening a pipe could block forever.
 	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {
 		return nil, fmt.Errorf("%s is not a regular file", name)
 	}

@@ -7,7 +7,8 @@ type GivenUp struct {
 	Finding
 	Count  int64 `json:"count"` // the live records of all parts
 	DryRun bool  `json:"dry_run"`
-	// Parts has all ranges that go, and Records only the first. Only a pack has more than one.
+	// Parts lists all ranges that are deleted, and Records only the first. Only a pack has more than
+	// one range.
 	Parts []Part `json:"parts"`
 }
 

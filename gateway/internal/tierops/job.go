@@ -12,21 +12,20 @@ import (
 )
 
 const (
-	// jobWait is how long a call waits for a job to end, before it answers with its progress.
+	// jobWait is how long a call waits for a job to end before it responds with the job's progress.
 	jobWait = time.Second
 	// findingsMax bounds the findings that a job lists.
 	findingsMax = 1000
-	// attempts is how often a check or a restore sends a request that fails.
+	// attempts is how many times a check or a restore tries a failing request.
 	attempts = 5
 )
 
-// The kinds of jobs.
 const (
 	Check    = "check"
 	Snapshot = "snapshot"
 )
 
-// ErrBusy means that the node runs another job.
+// ErrBusy means that the node is running another job.
 var ErrBusy = errors.New("this node is running another job")
 
 // Job is the state of a check or a snapshot. It lives in the memory of the node that runs it. A
@@ -40,16 +39,16 @@ type Job struct {
 	DoneBytes  int64  `json:"done_bytes"`
 	TotalBytes int64  `json:"total_bytes"`
 
-	Snapshot *SnapshotInfo `json:"snapshot,omitempty"` // that was taken or verified
-	Objects  int           `json:"objects"`            // that were verified
-	Bytes    int64         `json:"bytes"`              // of those objects
-	Lost     int           `json:"lost"`               // objects; Findings has the first
+	Snapshot *SnapshotInfo `json:"snapshot,omitempty"` // the snapshot that was taken or verified
+	Objects  int           `json:"objects"`            // number of verified objects
+	Bytes    int64         `json:"bytes"`              // size of the verified objects
+	Lost     int           `json:"lost"`               // number of lost objects; Findings lists the first ones
 	Findings []Finding     `json:"findings"`
 
-	PackedBytes int64 `json:"packed_bytes,omitempty"` // that were verified in packs
+	PackedBytes int64 `json:"packed_bytes,omitempty"` // bytes verified in packs
 }
 
-// Finding is an object that is missing or damaged. A pack has one for each partition.
+// Finding is an object that is missing or damaged. A pack has one Finding per partition.
 type Finding struct {
 	Object  string `json:"object"`
 	Missing bool   `json:"missing"`
@@ -57,7 +56,7 @@ type Finding struct {
 	Records *Records `json:"records,omitempty"`
 }
 
-// Records are the offsets from From up to To of a partition.
+// Records is the offset range [From, To) of a partition.
 type Records struct {
 	Vhost     string `json:"vhost"`
 	Topic     string `json:"topic"`
@@ -67,7 +66,7 @@ type Records struct {
 }
 
 type job struct {
-	Job    // the Node's lock guards it
+	Job    // guarded by the Node's lock
 	cancel context.CancelFunc
 	ended  chan struct{}
 }
@@ -123,7 +122,7 @@ func (n *Node) run(ctx context.Context, j *job, kind string) {
 	}
 }
 
-// pauseAfter waits longer after each failure of a request, and reports whether to send it again.
+// pauseAfter backs off after a failed request, and reports whether to retry it.
 func pauseAfter(ctx context.Context, failures int) bool {
 	if failures >= attempts {
 		return false
@@ -143,7 +142,7 @@ func (n *Node) describe(found []tier.Finding) []Finding {
 		return described
 	}
 	partitions := map[logstore.Shard]Records{}
-	topics, _ := n.Topics.All() // without them, the findings still name the objects
+	topics, _ := n.Topics.All() // without the topics, the findings still name the objects
 	for _, t := range topics {
 		for i, sh := range t.Shards {
 			partitions[sh] = Records{Vhost: t.Namespace, Topic: t.Name, Partition: i}
@@ -183,7 +182,7 @@ func (n *Node) Await(ctx context.Context) (_ Job, ok bool) {
 	return j.Job, true
 }
 
-// Cancel ends the job that runs, and waits for it. With an id, it leaves any other job alone.
+// Cancel cancels the running job, and waits for it. If an id is given, it cancels only that job.
 func (n *Node) Cancel(id string) {
 	if j := n.lastJob(); j != nil && (id == "" || id == j.ID) {
 		j.cancel()

@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
-// Open returns the bucket of settings that config.Load has checked. It makes no request.
+// Open returns the bucket for settings that config.Load has validated. It makes no request.
 func Open(c config.Tier) (bucket.Bucket, error) {
 	name, prefix, isS3 := c.S3()
 	if !isS3 {

@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
-// Patient returns a bucket that repeats failed requests, and downloads for longer than usual, so
-// that one of them does not end a restore of hours.
+// Patient returns a bucket that retries failed requests and allows longer downloads, so that one
+// failure does not abort a restore that takes hours.
 func Patient(b bucket.Bucket) bucket.Bucket { return patient{bucketretry.New(b, time.After)} }
 
 type patient struct{ bucket.Bucket }

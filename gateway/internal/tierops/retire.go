@@ -36,7 +36,7 @@ func (n *Node) IsSwitchedOver(ctx context.Context) bool {
 	if !IsRetired(n.Topics.Store()) {
 		return false
 	}
-	_, _ = n.Owner.Confirm(ctx) // after an error, the last result holds
+	_, _ = n.Owner.Confirm(ctx) // after an error, the last result still applies
 	return n.Owner.IsReplaced()
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Node is one node's access to the bucket. Its methods may be called from any goroutine.
+// Node is one node's access to the bucket. It is safe for concurrent use.
 type Node struct {
 	Name             string
 	URL              string
@@ -20,15 +20,15 @@ type Node struct {
 	Owner            *tier.Owner
 	Topics           *topic.Catalog
 	Now              func() time.Time
-	// Bucket is the one that Open has returned.
+	// Bucket is the result of Open.
 	Bucket bucket.Bucket
 
 	mu      sync.Mutex
-	job     *job // the last one that was begun
+	job     *job // the most recently started job
 	stopped bool
 }
 
-// The roles of a broker towards its bucket.
+// These are the roles that a broker can have for its bucket.
 const (
 	RoleOwner   = "owner"
 	RoleCopy    = "copy"
@@ -41,24 +41,25 @@ type Status struct {
 	ClusterID string `json:"cluster_id"`
 	Role      string `json:"role"`
 	Round     uint64 `json:"round"`
-	Problem   string `json:"problem,omitempty"` // why the role is not that of the owner
+	Problem   string `json:"problem,omitempty"` // why the broker is not the bucket's owner
 	// RequestProblem is the first failure among requests of all kinds that the role needs.
 	RequestProblem string `json:"request_problem,omitempty"`
 	Versioned      bool   `json:"versioned,omitempty"` // the bucket keeps deleted objects as versions
 
-	Objects        int   `json:"objects"` // with live records
+	Objects        int   `json:"objects"` // objects that hold live records
 	Bytes          int64 `json:"bytes"`
 	DeadObjects    int   `json:"dead_objects"`
-	UnsweptObjects int   `json:"unswept_objects"` // the dead ones that the manifest still names
+	UnsweptObjects int   `json:"unswept_objects"` // dead objects that the manifest still lists
 	MissingObjects int   `json:"missing_objects"`
-	PackedBytes    int64 `json:"packed_bytes,omitempty"` // of live records in packs
+	PackedBytes    int64 `json:"packed_bytes,omitempty"` // size of the live records in packs
 
-	// These come from all nodes that answer. WaitingBytes is absent if the leader does not.
+	// These fields are collected from all responding nodes. WaitingBytes is absent if the leader does
+	// not respond.
 	WaitingBytes  *int64 `json:"waiting_bytes,omitempty"`
 	UploadProblem string `json:"upload_problem,omitempty"`
 	DirectProblem string `json:"direct_problem,omitempty"` // why direct writes go through the log
 
-	SnapshotIntervalMillis int64         `json:"snapshot_interval_ms"` // 0: none are taken
+	SnapshotIntervalMillis int64         `json:"snapshot_interval_ms"` // 0 means that no snapshots are taken
 	Snapshot               *SnapshotInfo `json:"snapshot,omitempty"`
 }
 

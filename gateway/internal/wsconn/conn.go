@@ -24,8 +24,8 @@ import (
 
 const (
 	pongTimeout = 10 * time.Second
-	// closeTimeout is short because callers expect Close not to block. It only passes when the
-	// socket is full, and then the client would not see the close frame soon anyway.
+	// closeTimeout is short because callers expect Close not to block. It expires only when the
+	// socket's buffer is full, and then the client would not see the close frame soon anyway.
 	closeTimeout = 100 * time.Millisecond
 )
 
@@ -51,10 +51,10 @@ type Conn struct {
 	header   bytes.Buffer // the unsent part of that frame's header
 	parts    [2][]byte
 	frame    net.Buffers
-	mark     []byte // the part of a message's mark that has been written
+	mark     []byte // the part of a message's boundary marker that has been written
 }
 
-// Server returns the stream that the client of conn sends and receives by WebSocket.
+// Server returns the byte stream that the client of conn exchanges over WebSocket.
 func Server(conn net.Conn, o *Options) *Conn { return &Conn{Conn: conn, options: o} }
 
 // IsWebSocket reports true. A front-end shows it to operators.
@@ -145,7 +145,7 @@ func (c *Conn) writeControl(op ws.OpCode, payload []byte, timeout time.Duration)
 	return c.Conn.SetWriteDeadline(c.writeDeadline)
 }
 
-// SetWriteDeadline is part of net.Conn.
+// SetWriteDeadline implements net.Conn.
 func (c *Conn) SetWriteDeadline(t time.Time) error {
 	c.deadlineMu.Lock()
 	defer c.deadlineMu.Unlock()
@@ -153,7 +153,7 @@ func (c *Conn) SetWriteDeadline(t time.Time) error {
 	return c.Conn.SetWriteDeadline(t)
 }
 
-// SetDeadline is part of net.Conn.
+// SetDeadline implements net.Conn.
 func (c *Conn) SetDeadline(t time.Time) error {
 	if err := c.SetReadDeadline(t); err != nil {
 		return err

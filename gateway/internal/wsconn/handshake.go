@@ -23,9 +23,10 @@ type Options struct {
 	// Subprotocols must not be empty. A client must offer one of them, unless it is optional.
 	Subprotocols        []string
 	SubprotocolOptional bool
-	// Ranked chooses the first of Subprotocols that the client offers, and not the client's first.
+	// Ranked chooses the subprotocol by the order of Subprotocols, instead of by the client's order.
 	Ranked bool
-	// Messages lets the client send text too, and has Write take marked messages.
+	// Messages also allows text frames from the client, and makes Write expect messages with boundary
+	// markers.
 	Messages bool
 	// Origins are the web pages that may connect besides those from localhost, each in the form
 	// "https://host" or "https://host:port". "*" allows all pages.
@@ -137,9 +138,9 @@ func reject(status int, reason string) error {
 // allowsOrigin keeps foreign web pages out. A browser lets any page open a WebSocket to localhost
 // or into a private network, where a broker may need no password.
 //
-// Some libraries send the broker's own address as their origin, so that origin is allowed, but not
-// for a browser: the broker serves no pages, so the page's DNS name was rebound to the broker. A
-// page can change neither Origin nor User-Agent of a handshake.
+// Some libraries send the broker's own address as their origin, so that origin is allowed, except
+// from a browser. This listener serves no pages, so such a page's DNS name must have been rebound
+// to the broker. A page can change neither Origin nor User-Agent of a handshake.
 func (o *Options) allowsOrigin(r request) bool {
 	listed := func(origin string) bool { return origin == "*" || strings.EqualFold(origin, r.origin) }
 	if r.origin == "" || slices.ContainsFunc(o.Origins, listed) {

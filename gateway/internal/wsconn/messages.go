@@ -11,16 +11,17 @@ import (
 	"github.com/gobwas/ws"
 )
 
-// Many clients of STOMP expect one frame in each message, and text unless the frame is binary. A
-// front-end writes many frames at once, and in pieces. So it puts a mark before each frame, with
-// the length and the kind of the message, and Write replaces the mark by a header.
+// Many STOMP clients expect exactly one STOMP frame per WebSocket message, as text unless the frame
+// is binary. A front-end writes many frames at once, and in pieces. It therefore puts a marker with
+// the message's length and kind before each frame, and Write replaces the marker with a WebSocket
+// header.
 
 const (
 	markBytes = 4
 	binaryBit = 1 << 31
 )
 
-// MarkMessage writes the mark of a message into the four bytes of room before it.
+// MarkMessage writes a message's marker into the four bytes that were reserved before it.
 func (c *Conn) MarkMessage(room []byte) {
 	message := room[markBytes:]
 	mark := uint32(len(message))
@@ -33,11 +34,11 @@ func (c *Conn) MarkMessage(room []byte) {
 // frameBuffers let many messages share a system call, without a buffer for each connection.
 var frameBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
-// copiedMax bounds what is copied at once. No budget counts it while a slow client blocks the
-// write.
+// copiedMax limits how much is copied at once, because no budget counts that memory while a slow
+// client blocks the write.
 const copiedMax = 24 << 10
 
-// writeMessages sends a part of a run of marked messages. After an error it cannot be repeated.
+// writeMessages sends part of a sequence of marked messages. It cannot be retried after an error.
 func (c *Conn) writeMessages(p []byte) (n int, err error) {
 	for piece := range slices.Chunk(p, copiedMax) {
 		if err := c.writePiece(piece); err != nil {
@@ -62,7 +63,7 @@ func (c *Conn) writePiece(p []byte) error {
 	return err
 }
 
-// appendFrames replaces marks by headers. The caller holds writeMu.
+// appendFrames replaces markers with WebSocket headers. The caller holds writeMu.
 func (c *Conn) appendFrames(out *bytes.Buffer, p []byte) error {
 	if !c.writable {
 		return net.ErrClosed

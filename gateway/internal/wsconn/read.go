@@ -9,26 +9,26 @@ import (
 	"github.com/gobwas/ws"
 )
 
-// reader is the position in the client's frames. A read may end anywhere in a frame.
+// reader holds the read position in the client's frames. A read may end anywhere in a frame.
 type reader struct {
 	onActivity func() // may be nil
 	upgraded   bool
-	err        error // ends all further reading
+	err        error // once set, all further reads fail
 
 	partial [ws.MaxHeaderSize]byte // the start of a header
 	have    int                    // bytes in partial
-	source  bytes.Reader           // over partial
+	source  bytes.Reader           // reads from partial
 	scratch [ws.MaxHeaderSize]byte
 
 	inPayload  bool
 	header     ws.Header
-	offset     int64  // in the payload
+	offset     int64  // position in the frame's payload
 	fragmented bool   // a message waits for its continuation
 	control    []byte // the payload of a control frame, at most 125 bytes
 }
 
-// Read returns the payload of the client's frames, without their borders. It answers pings, and
-// returns io.EOF after a close frame.
+// Read returns the payload of the client's frames, without the frame boundaries. It answers pings,
+// and returns io.EOF after a close frame.
 func (c *Conn) Read(p []byte) (int, error) {
 	r := &c.reader
 	if !r.upgraded {
@@ -111,7 +111,7 @@ func (c *Conn) endFrame() error {
 	return nil
 }
 
-// refuse keeps the reason for the close frame, and returns the error for Read.
+// refuse records the reason for the close frame, and returns the error for Read.
 func (c *Conn) refuse(status ws.StatusCode, reason error) error {
 	c.closeFrame.Store(new(ws.NewCloseFrameBody(status, reason.Error())))
 	return fmt.Errorf("WebSocket: %w", reason)

@@ -30,8 +30,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// ManagementPrefix is where the management listener has the same routes, for the commands and the
-// page.
+// ManagementPrefix is the prefix under which the management listener serves the same routes, for
+// the CLI and the web UI.
 const ManagementPrefix = api.Prefix + "schemas/"
 
 const (
@@ -39,7 +39,7 @@ const (
 	bodyMax     = 3 * schema.TextMax // a schema grows when it is quoted
 )
 
-// API answers the registry's requests. Its methods may be called from any goroutine.
+// API serves the schema registry's requests. It is safe for concurrent use.
 type API struct{ *api.Broker }
 
 // call is one request.
@@ -74,7 +74,7 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, prefix string, logIn
 	if err == nil {
 		answer, err = c.serve(w, caller, prefix, routes)
 	}
-	if err == nil { // a crash must not take back an id that a client has seen
+	if err == nil { // a crash must not lose an id that a client has seen
 		err = a.Store.AwaitDurable(c.ctx)
 	}
 	if err != nil {
@@ -88,7 +88,7 @@ func (c *call) serve(w http.ResponseWriter, caller httpcall.Caller, prefix strin
 	// The path is split before it is decoded, because names may contain a slash.
 	parts := strings.Split(strings.Trim(strings.TrimPrefix(c.request.URL.EscapedPath(), prefix), "/"), "/")
 	for i, part := range parts {
-		parts[i], _ = url.PathUnescape(part) // the server has refused a wrong escape
+		parts[i], _ = url.PathUnescape(part) // the HTTP server has already rejected invalid escapes
 	}
 	vhost := topic.DefaultNamespace
 	if len(parts) >= 2 && parts[0] == "vhosts" && parts[1] != "" {
@@ -104,7 +104,7 @@ func (c *call) serve(w http.ResponseWriter, caller httpcall.Caller, prefix strin
 		}
 	}
 	if c.principal, err = caller.Enter(vhost); errtype.Is[*access.NotFoundError](err) {
-		return nil, httpcall.Refuse(http.StatusForbidden, "%w", err) // a 404 would stand for a missing subject
+		return nil, httpcall.Refuse(http.StatusForbidden, "%w", err) // a 404 would mean that the subject is missing
 	} else if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func (c *call) serve(w http.ResponseWriter, caller httpcall.Caller, prefix strin
 	}
 	if rt.method != http.MethodGet {
 		limit := int64(bodyMax)
-		if rt.path == "import/check" { // it brings the schema's references along
+		if rt.path == "import/check" { // this request includes the schema's references
 			limit *= 3
 		}
 		if err := c.readBody(w, limit); err != nil {
@@ -128,7 +128,7 @@ func (c *call) serve(w http.ResponseWriter, caller httpcall.Caller, prefix strin
 	return answer, err
 }
 
-// audit records a request for a change. It leaves the error's text out, which may quote a schema.
+// audit records a request for a change. It omits the error's text, which may quote a schema.
 func (c *call) audit(rt *route, err error) {
 	e := audit.Event{Vhost: c.principal.Vhost(), Action: rt.method + " " + rt.path, Object: c.path["subject"], Outcome: audit.Success}
 	if errtype.Is[*schema.Error](err) {
@@ -153,7 +153,7 @@ func (c *call) findRoute(routes []route, parts []string) (*route, error) {
 	return nil, httpcall.Refuse(status, "the registry does not support %s on this path", c.request.Method)
 }
 
-// matches sets c.path if the parts are the route's path.
+// matches reports whether the segments match the route's path, and sets c.path if they do.
 func (c *call) matches(path string, parts []string) bool {
 	if path == "" || strings.Count(path, "/") != len(parts)-1 {
 		c.path = nil
@@ -177,7 +177,7 @@ func (c *call) readBody(w http.ResponseWriter, limit int64) (err error) {
 	} else if err != nil {
 		return api.BadRequest("reading the body: %v", err)
 	}
-	// A caller that asks for a dry run, as the management API offers it, must not change anything.
+	// A caller that asks for a dry run, as it can in the management API, must not change anything.
 	return httpcall.ParametersOf(c.request, nil, true).CheckDryRun(false)
 }
 
@@ -212,7 +212,8 @@ func Sees(p *access.Principal, subject string) bool {
 	return p.May(access.Describe, p.Subject(access.Describe, subject))
 }
 
-// allow checks a right on a subject. A change of the whole registry needs the right on the cluster.
+// allow checks a permission on a subject. A change to the whole registry needs the permission on
+// the cluster.
 func (c *call) allow(right access.Right, subject string) error {
 	switch {
 	case right == 0 || subject == "" && right == access.Describe:
@@ -234,11 +235,11 @@ func (c *call) logChange(what, subject string) {
 	c.Log.Infof("%q %s %q in vhost %q", c.principal.Name(), what, subject, c.principal.Vhost())
 }
 
-// text is an answer that is sent as it is.
+// text is a response body that is sent unchanged.
 type text string
 
-// write sends an answer: a text, a sequence that becomes a list without being held whole, or a
-// value. It ignores errors, after which the client is gone.
+// write sends a response: a text, a sequence that is streamed as a JSON list, or any other value as
+// JSON. It ignores write errors, which mean that the client is gone.
 func write(w http.ResponseWriter, status int, answer any) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -265,11 +266,11 @@ func encode(value any) []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
-	e.Encode(value) // answers have only types that JSON can hold
+	e.Encode(value) // responses contain only types that JSON can encode
 	return bytes.TrimSpace(b.Bytes())
 }
 
-// WriteError answers with an error in the registry's form.
+// WriteError writes an error response in the registry's format.
 func WriteError(w http.ResponseWriter, err error) {
 	const forbidden, storeError = 40301, 50001
 	status, isKnown := httpcall.Status(err)

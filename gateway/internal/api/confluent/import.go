@@ -8,7 +8,7 @@ func (d *Document) version() schema.Version {
 	return schema.Version{Subject: d.Subject, Number: d.Version, Deleted: d.Deleted}
 }
 
-// Imported is the answer to the import of a version.
+// Imported is the response to the import of a version.
 type Imported struct {
 	New    bool   `json:"new"`
 	Opaque string `json:"opaque,omitempty"` // why the schema cannot be parsed
@@ -29,10 +29,10 @@ func importVersion(c *call) (any, error) {
 	return Imported{isNew, why}, err
 }
 
-// Foreseen asks what the import of a version would answer.
+// Foreseen is the request for a dry run of a version's import.
 type Foreseen struct {
 	Document
-	Assumed []Document `json:"assumed,omitempty"` // the versions that it refers to, directly or not
+	Assumed []Document `json:"assumed,omitempty"` // the versions that the schema refers to, directly or indirectly
 }
 
 func foreseeImport(c *call) (any, error) {

@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Invalid is what one node has seen of the messages that did not fit a topic's schema.
+// Invalid describes the messages that failed a topic's schema check on one node.
 type Invalid struct {
 	Subject  string           `json:"subject"` // empty if the topic checks no values
 	Aside    string           `json:"diverts_to"`
@@ -20,12 +20,12 @@ type Invalid struct {
 	Since    int64            `json:"counted_since_ms"`
 }
 
-// InvalidMessage is one of those messages.
+// InvalidMessage is a message that failed a schema check.
 type InvalidMessage struct {
 	Time      int64         `json:"time_ms"`
 	Outcome   topic.Outcome `json:"outcome"`
 	Reason    string        `json:"reason"`
-	Beginning []byte        `json:"beginning"` // of the body, in base64
+	Beginning []byte        `json:"beginning"` // the start of the body, in base64
 	Bytes     int           `json:"body_bytes"`
 }
 

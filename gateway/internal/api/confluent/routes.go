@@ -11,7 +11,7 @@ type route struct {
 	method, path string
 	needs        access.Right // on the path's subject, or else on the registry
 	serve        func(*call) (answer any, err error)
-	local        bool // the route catches up only if it finds nothing, so it works without a majority
+	local        bool // the route catches up only on a miss, so it works without a majority
 }
 
 const describe, alter = access.Describe, access.Alter
@@ -55,7 +55,7 @@ var routes = []route{
 	{"DELETE", "mode/{subject}", alter, deleteMode, false},
 }
 
-// managementRoutes also have those that Confluent lacks.
+// managementRoutes also includes the routes that Confluent's API lacks.
 var managementRoutes = append(slices.Clip(routes),
 	route{"GET", "summary", describe, summarize, false},
 	route{"GET", "invalid/{topic}", describe, listInvalid, false},

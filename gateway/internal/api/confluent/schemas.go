@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/schema"
 )
 
-// Document is a schema in a request or an answer, with its version where it has one.
+// Document is a schema in a request or a response, with its version if it has one.
 type Document struct {
 	Subject    string             `json:"subject,omitempty"`
 	Version    int                `json:"version,omitempty"`
@@ -23,7 +23,7 @@ type Document struct {
 	RuleSet    json.RawMessage    `json:"ruleSet,omitempty"`
 	Schema     string             `json:"schema"`
 	Deleted    bool               `json:"deleted,omitempty"`
-	MaxID      int                `json:"maxId,omitempty"` // of the registry
+	MaxID      int                `json:"maxId,omitempty"` // the registry's highest id
 }
 
 func (d *Document) schema() schema.Schema {
@@ -153,7 +153,7 @@ func listSchemas(c *call) (any, error) {
 	}
 	return iter.Seq[any](func(yield func(any) bool) {
 		for _, x := range page(c, all) {
-			if d, err := c.versionDocument(x); err == nil && !yield(d) { // it may have been deleted meanwhile
+			if d, err := c.versionDocument(x); err == nil && !yield(d) { // the version may have been deleted meanwhile
 				return
 			}
 		}
@@ -170,12 +170,12 @@ func newest(all []schema.Version) (last []schema.Version) {
 	return last
 }
 
-// Summary is a subject in the list of the commands and the page.
+// Summary is a subject as the CLI and the web UI list it.
 type Summary struct {
 	Subject  string       `json:"subject"`
 	Type     schema.Type  `json:"type"`
 	Versions []int        `json:"versions"`
-	ID       int          `json:"id"` // of the newest version
+	ID       int          `json:"id"` // id of the newest version
 	Level    schema.Level `json:"compatibility"`
 }
 

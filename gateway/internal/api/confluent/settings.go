@@ -22,8 +22,8 @@ func showSettings(c *call) (any, error) {
 	}{c.registry.Level(subject), s.Normalize}, nil
 }
 
-// UnservedSettings are the settings that would change results, and are therefore refused and not
-// ignored.
+// UnservedSettings lists the unsupported settings that would change results. They are rejected
+// rather than ignored.
 var UnservedSettings = []string{"alias", "compatibilityGroup", "defaultMetadata", "overrideMetadata", "defaultRuleSet", "overrideRuleSet"}
 
 func configure(c *call) (any, error) {

@@ -13,7 +13,7 @@ import (
 
 // matching returns the versions that the parameters of a list ask for.
 func (c *call) matching() []schema.Version {
-	prefix := strings.TrimPrefix(c.query.Get("subjectPrefix"), ":*:") // all contexts, of which there is one
+	prefix := strings.TrimPrefix(c.query.Get("subjectPrefix"), ":*:") // this prefix means all contexts, and there is only one
 	return c.visible(c.registry.All(prefix, c.flag("deleted") || c.flag("deletedOnly")))
 }
 
@@ -134,7 +134,7 @@ func lookUp(c *call) (any, error) {
 
 // register adds a schema to a subject. If the subject has the schema already, it returns that
 // version, even to a caller who may only read. Serializers register their schema at each start, and
-// should not need the right to change it.
+// should not need permission to change it.
 func register(c *call) (any, error) {
 	subject := c.path["subject"]
 	d, err := c.readDocument()
@@ -153,7 +153,8 @@ func register(c *call) (any, error) {
 			return nil, err
 		}
 	}
-	// A client that sends descriptors keeps the answer for its deserializer, which reads no text.
+	// A client that sends descriptors passes the response to its deserializer, which cannot parse
+	// text.
 	if _, err := base64.StdEncoding.DecodeString(strings.TrimSpace(d.Schema)); err == nil && d.Type == schema.Protobuf {
 		c.query.Set("format", "serialized")
 	}
@@ -164,7 +165,7 @@ func register(c *call) (any, error) {
 
 func (c *call) addVersion(subject string, d *Document) (schema.Version, error) {
 	err := c.allow(alter, subject)
-	if err == nil && d.ID > 0 { // ids belong to all subjects
+	if err == nil && d.ID > 0 { // ids are shared by all subjects
 		err = c.allow(alter, "")
 	}
 	if err != nil {

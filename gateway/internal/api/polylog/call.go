@@ -17,24 +17,25 @@ import (
 
 type object = map[string]any
 
-// call is a request, with the figures of the cluster.
+// call is a request with access to the cluster's statistics.
 type call struct{ *stats.Reader }
 
-// as returns the call within a principal's vhost and rights, for a list of several vhosts.
+// as returns a copy of the call with a principal's vhost and permissions, for a list that spans
+// vhosts.
 func (c *call) as(p *access.Principal) *call {
 	within := *c.Call
 	within.Vhost, within.Principal = p.Vhost(), p
 	return &call{c.Stats.Reader(&within)}
 }
 
-// action is a call whose parameters have been read. Its answer is sent as JSON.
+// action is a call whose parameters have been parsed. Its result is sent as JSON.
 type action = func(*call) (answer any, err error)
 
 // topicAction is an action on the topic that the path names.
 type topicAction = func(*call, *topic.Topic) (answer any, err error)
 
-// strict serves a call that has its parameters in the URL. The call acts only if read has taken all
-// of them and found none wrong. Its errors get the broker's own statuses.
+// strict serves a call whose parameters are in the URL. The action runs only if read has consumed
+// all parameters and found them valid. Errors get Polylog's own statuses.
 func strict(read func(*httpcall.Parameters) action) action {
 	return func(c *call) (any, error) {
 		p := c.Parameters
@@ -61,12 +62,13 @@ func strict(read func(*httpcall.Parameters) action) action {
 	}
 }
 
-// plain returns the reader of a call that has no parameters.
+// plain returns the parameter reader for a call that has no parameters.
 func plain[A any](act A) func(*httpcall.Parameters) A {
 	return func(*httpcall.Parameters) A { return act }
 }
 
-// onTopic makes an action that refuses unknown parameters, and finds the topic that the path names.
+// onTopic returns an action that rejects unknown parameters, and finds the topic that the path
+// names.
 func onTopic(read func(*httpcall.Parameters) topicAction) action {
 	return strict(func(p *httpcall.Parameters) action {
 		act := read(p)
@@ -80,7 +82,8 @@ func onTopic(read func(*httpcall.Parameters) topicAction) action {
 	})
 }
 
-// withOtherVhost adds a vhost in which the caller can see a topic with the missing one's name.
+// withOtherVhost adds a hint to a not-found error if the caller can see a topic of that name in
+// another vhost.
 func (c *call) withOtherVhost(missing error) error {
 	for _, v := range c.Table.Vhosts() {
 		t, err := c.Topics.Find(v.Name, c.Path["topic"])
@@ -104,7 +107,7 @@ func onMessages(read func(*httpcall.Parameters) topicAction) action {
 	})
 }
 
-// checkReadable refuses the topics whose messages the right to read does not open.
+// checkReadable rejects the topics whose messages cannot be read even with the read permission.
 func (c *call) checkReadable(t *topic.Topic) error {
 	if t.Owner != "" {
 		return httpcall.Refuse(http.StatusForbidden, "'%s' is an exclusive queue", t.Name)

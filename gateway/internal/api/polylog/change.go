@@ -32,7 +32,7 @@ func pairs(p *httpcall.Parameters, parameter string) (all []pair) {
 }
 
 func create(p *httpcall.Parameters) action {
-	// The topic is one that Kafka's CreateTopics would make.
+	// Create the same topic as Kafka's CreateTopics would.
 	spec := topic.Spec{
 		Partitions: int(p.Number("partitions", 1, topic.PartitionsMax, 1)),
 		AckPolicy:  topic.Retain, Durable: true, Config: map[string]string{},
@@ -77,7 +77,7 @@ func set(p *httpcall.Parameters) topicAction {
 			}
 		}
 		err := cmp.Or(checkChangeable(t), c.Principal.AllowChanges(c.Topics, t, changes))
-		// The present number is no error, so that a script can be run again.
+		// The current partition count is not an error, so that a script can be run again.
 		grows := partitions != 0 && partitions != len(t.Shards)
 		if err == nil && grows {
 			err = c.Principal.Allow(access.Alter, access.Topic(t))
@@ -88,7 +88,7 @@ func set(p *httpcall.Parameters) topicAction {
 		if err == nil && p.IsDryRun() {
 			return c.previewChange(t, changes, partitions)
 		}
-		var missed []string // counted first, because the records go as soon as the setting has changed
+		var missed []string // count first, because the records are deleted as soon as the setting changes
 		if err == nil && slices.ContainsFunc(changes, isOfAckPolicy) {
 			missed = c.unreadWarnings(t)
 		}
@@ -137,7 +137,7 @@ func deleteTopic(p *httpcall.Parameters) topicAction {
 		if !t.IsQueue() {
 			return nil, httpcall.Refuse(http.StatusBadRequest, "'if-empty' requires a queue, and '%s' is not one", t.Name)
 		}
-		// A plan finishes with this request, which must spare a queue whose switch was skipped.
+		// This request is a plan's last step. It must not affect a queue whose switch was skipped.
 		group, _ := c.Queues.CutoverOf(t)
 		_, err := c.Queues.Delete(c.Ctx, t.Namespace, t.Name, t.Owner, group == "", true)
 		return last, err
@@ -173,7 +173,7 @@ func bind(p *httpcall.Parameters) topicAction {
 		if err := c.Router.Bind(c.Ctx, b); err != nil {
 			return nil, err
 		}
-		t, err := c.Topics.MakeLasting(c.Ctx, t) // no application repeats an operator's binding
+		t, err := c.Topics.MakeLasting(c.Ctx, t) // no application would recreate an operator's binding after a restart
 		if err != nil {
 			return nil, err
 		}
@@ -181,7 +181,8 @@ func bind(p *httpcall.Parameters) topicAction {
 	})
 }
 
-// unbind refuses a binding that does not exist. AMQP accepts that, but here it is a typing error.
+// unbind removes a binding, and fails if it does not exist. AMQP accepts that, but here it is
+// probably a typo.
 func unbind(p *httpcall.Parameters) topicAction {
 	return onBinding(p, func(c *call, t *topic.Topic, b exchange.Binding) ([]string, error) {
 		if !slices.ContainsFunc(c.Router.BindingsTo(t), b.Equals) {

@@ -11,11 +11,12 @@ import (
 type Decoded struct {
 	ID    int         `json:"schema_id"`
 	Type  schema.Type `json:"schema_type"`
-	JSON  string      `json:"json"`  // its beginning
-	Bytes int         `json:"bytes"` // of the whole JSON
+	JSON  string      `json:"json"`  // the start of the JSON text
+	Bytes int         `json:"bytes"` // size of the whole JSON text
 }
 
-// decode returns nil for a key or a body that names no schema which the caller may read.
+// decode decodes a key or a body. It returns nil unless the data names a schema that the caller may
+// read.
 func (c *call) decode(page *messagePage, t *topic.Topic, rec record.Record) (key, body *Decoded) {
 	contents := topic.Contents{Key: rec.Key, Value: rec.Value}
 	for it := rec.Headers(); it.Next(); {

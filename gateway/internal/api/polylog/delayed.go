@@ -17,14 +17,14 @@ import (
 // DelayedList is the answer to listDelayed.
 type DelayedList struct {
 	Messages []Delayed `json:"messages"` // the soonest first
-	More     bool      `json:"more"`     // further messages wait, or the call has reached its bound
+	More     bool      `json:"more"`     // more messages are waiting, or the call reached its limit
 }
 
 // Delayed is a message that waits for the end of its x-delay. It has no offset yet.
 type Delayed struct {
 	Due    int64  `json:"due_ms"`
 	HeldBy string `json:"held_by,omitempty"` // the exchange of an AMQP message
-	Topic  string `json:"topic,omitempty"`   // of a Kafka record
+	Topic  string `json:"topic,omitempty"`   // the topic of a Kafka record
 
 	Exchange     string         `json:"exchange"`
 	RoutingKey   string         `json:"routing_key"`
@@ -33,10 +33,11 @@ type Delayed struct {
 	BodyEncoding string         `json:"body_encoding"`
 	BodyBytes    int            `json:"body_bytes"`
 
-	bytes int // that it adds to the answer
+	bytes int // the size that the message adds to the response
 }
 
-// delayedList collects the soonest messages, while the buckets give them only roughly in order.
+// delayedList collects the messages that are due soonest. The buckets return them only roughly in
+// order.
 type delayedList struct {
 	DelayedList
 	count, bytes int
@@ -74,7 +75,7 @@ func (c *call) purgeDelayed() (any, error) {
 	return map[string]int64{"dropped": n}, after(n, "dropped", err)
 }
 
-// mayRead asks for the rights with which the caller could get the message when it is due.
+// mayRead checks the permissions that the caller would need to consume the message once it is due.
 func (c *call) mayRead(w *delay.Waiting) bool {
 	if w.Topic != nil {
 		return c.Principal.May(access.Read, access.Topic(w.Topic))
@@ -84,7 +85,7 @@ func (c *call) mayRead(w *delay.Waiting) bool {
 
 func (l *delayedList) lastDue() int64 { return l.Messages[len(l.Messages)-1].Due }
 
-// add inserts a message, and removes the latest ones that the answer has no room for.
+// add inserts a message, and removes the latest ones that do not fit in the response.
 func (l *delayedList) add(w *delay.Waiting, bodyMax int) error {
 	rec, err := w.Record()
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Disks says what fills the disks of all nodes.
+// Disks describes the disk usage of all nodes.
 type Disks struct {
 	Nodes      []NodeDisk  `json:"nodes"`  // the fullest first
 	Topics     []TopicSize `json:"topics"` // the largest first
@@ -25,13 +25,13 @@ type Disks struct {
 type NodeDisk struct {
 	Name    string         `json:"name"`
 	Running bool           `json:"running"`
-	Full    bool           `json:"full"` // it blocks publishers
+	Full    bool           `json:"full"` // the disk is blocking publishers
 	Free    int64          `json:"free_bytes"`
 	Min     int64          `json:"free_min_bytes"`  // 0 without a disk alarm
-	Bytes   *stats.DiskUse `json:"bytes,omitempty"` // nil from a release that does not tell
+	Bytes   *stats.DiskUse `json:"bytes,omitempty"` // nil if the node's release does not report it
 }
 
-// TopicSize is what a topic's records take on each node.
+// TopicSize is the disk space that a topic's records use on each node.
 type TopicSize struct {
 	Vhost     string `json:"vhost"`
 	Name      string `json:"name"`
@@ -93,8 +93,8 @@ func (c *call) measureTopics(d *Disks) (total int64, err error) {
 	return total, nil
 }
 
-// localBytes returns the size of a topic's records that are not in the bucket. A topic that has
-// just been deleted has none.
+// localBytes returns the size of a topic's records that are not in the bucket. It returns 0 for a
+// topic that has just been deleted.
 func (c *call) localBytes(t *topic.Topic) (sum int64, err error) {
 	for _, sh := range t.Shards {
 		size, err := c.Store.LocalSize(c.Ctx, sh)

@@ -8,13 +8,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// featureKeys are the settings that a list marks a queue with.
+// featureKeys lists the settings that are shown as features in a list of queues.
 var featureKeys = []string{
 	"message-ttl", "expires", "max-age", "max-length", "max-length-bytes", "dead-letter-exchange", "dead-letter-routing-key",
 	"delivery-limit", "max-priority", "single-active-consumer",
 }
 
-// features returns the values in force of those featureKeys that an argument or a policy sets.
+// features returns the effective values of the featureKeys that an argument or a policy sets.
 func (c *call) features(t *topic.Topic) (object, error) {
 	found := object{}
 	if !isDeclared(t) || !c.Principal.May(access.DescribeConfigs, access.Topic(t)) {
@@ -29,5 +29,5 @@ func (c *call) features(t *topic.Topic) (object, error) {
 	return found, err
 }
 
-// isDeclared reports whether the topic is a queue or a stream, and so what RabbitMQ calls a queue.
+// isDeclared reports whether the topic is a queue or a stream, both of which RabbitMQ calls queues.
 func isDeclared(t *topic.Topic) bool { return t.IsQueue() || t.Arguments != nil }

@@ -45,8 +45,8 @@ func (c *call) listGroups() (any, error) {
 	return l, nil
 }
 
-// groupsAmong returns those of the named groups whose samples the caller may see. It reads no other
-// group, so the overview costs the same with any number of them.
+// groupsAmong returns the named groups whose samples the caller may see. It reads no other group,
+// so the overview's cost does not depend on the number of groups.
 func (c *call) groupsAmong(names map[string]float64) ([]group.Summary, error) {
 	all, err := c.Groups.SummariesOf(c.Vhost, slices.Sorted(maps.Keys(names)))
 	return slices.DeleteFunc(all, func(g group.Summary) bool {
@@ -74,8 +74,8 @@ func (c *call) showGroupHistory() (any, error) {
 	return c.Stats.HistoryOfGroup(stats.GroupName{Vhost: c.Vhost, Name: g.Name}), nil
 }
 
-// getGroup adds the state and the members' partitions to what the log has, if the coordinator
-// answers.
+// getGroup returns a group as stored in the log. If the coordinator responds, it adds the group's
+// state and the members' partitions.
 func (c *call) getGroup() (any, error) {
 	answer, err := strict(plain((*call).showGroup))(c)
 	g, ok := answer.(Group)
@@ -88,7 +88,7 @@ func (c *call) getGroup() (any, error) {
 		}
 		g.State, g.Members = r.Group.State, api.OrEmpty(r.Group.Members)
 		for i, m := range g.Members {
-			visible := map[string][]int32{} // g.Topics has only those that the caller may see
+			visible := map[string][]int32{} // g.Topics has only the topics that the caller may see
 			for _, p := range g.Topics {
 				if numbers := m.Partitions[topic.KafkaName(p.Topic)]; len(numbers) > 0 {
 					visible[p.Topic] = slices.Sorted(slices.Values(numbers))

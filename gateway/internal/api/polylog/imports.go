@@ -23,7 +23,7 @@ import (
 
 // importRoutes serve `polylog import kafka`, `rabbitmq` and `mosquitto`. They are for
 // administrators, because an imported message may name any user as its sender. Each also checks the
-// caller's rights on what it changes.
+// caller's permissions on what it changes.
 func importRoutes(with binder) []api.Route {
 	return []api.Route{
 		{Method: get, Path: "polylog/imports/{vhost}", Tag: admin, Serve: with((*call).listImports)},
@@ -45,8 +45,8 @@ func importRoutes(with binder) []api.Route {
 	}
 }
 
-// importRoute returns a route that answers when its changes are durable. 412 means that the caller
-// has not known the present state, and may ask for it and go on.
+// importRoute returns a route that responds once its changes are durable. Status 412 means that the
+// caller's view of the state is stale, so the caller can reload it and continue.
 func importRoute(with binder, name string, serve action) api.Route {
 	return api.Route{
 		Method: post, Path: "polylog/imports/{vhost}/" + name, Tag: admin, BodyMax: importapi.BodyMax, IsData: true, Long: true, Enters: true,
@@ -65,8 +65,8 @@ func importRoute(with binder, name string, serve action) api.Route {
 	}
 }
 
-// despiteDenies serves a step of an import from Kafka. That import copies ACLs from which Kafka had
-// exempted its super users, and they must not stop it halfway.
+// despiteDenies serves a step of an import from Kafka, ignoring deny ACLs. The import copies ACLs
+// from which Kafka exempted its super users, and those ACLs must not stop it halfway.
 func despiteDenies(serve action) action {
 	return func(c *call) (any, error) {
 		c.Principal = c.Principal.DespiteDenies()
@@ -185,8 +185,8 @@ func (c *call) lastWritten(sh logstore.Shard, start, end int64) int64 {
 	return 0
 }
 
-// onlyHere names the settings that an unfinished topic has and its source lacks. It resets only
-// those that the import asks for, because the operator may have set the others here.
+// onlyHere lists the settings that an unfinished topic has but its source lacks. It resets only
+// those that the import requests, because the operator may have set the others here.
 func onlyHere(t *topic.Topic, wish *importapi.Topic) (resets []topic.Change, warnings []string) {
 	if !t.Importing {
 		return nil, nil
@@ -213,7 +213,8 @@ func (c *call) setImported(spec *topic.Spec, name, value string) error {
 	return spec.Set(name, value)
 }
 
-// adjustImported makes an existing topic what the spec says. It leaves a finished import alone.
+// adjustImported updates an existing topic to match the spec. It does not change a topic whose
+// import has finished.
 func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, wish *importapi.Topic, changes []topic.Change, dryRun bool) (_ *topic.Topic, err error) {
 	if err := c.Topics.CheckImport(t, wish.Source); err != nil {
 		return nil, err
@@ -222,7 +223,7 @@ func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, wish *importapi.
 	if !isNew && !t.Importing {
 		return t, nil
 	}
-	if len(t.Shards) > spec.Partitions { // keys would go to other partitions than before
+	if len(t.Shards) > spec.Partitions { // keys would map to different partitions than before
 		return nil, api.BadRequest("topic '%s' has %d partitions here, and %d at the source", t.Name, len(t.Shards), spec.Partitions)
 	}
 	for name, value := range spec.Config {
@@ -274,7 +275,7 @@ func (c *call) finishImport() (any, error) {
 		return nil, fmt.Errorf("%w: topic '%s' ends at other offsets", logstore.ErrConflict, t.Name)
 	}
 	for i, end := range state.Ends {
-		// Without Ends the operator gives the import up, and wants the topic as it is.
+		// Without Ends, the operator is abandoning the import and keeps the topic as it is.
 		_, err := publish.OpenImport(c.Ctx, c.Store, t, i, end)
 		if err != nil && (wish.Ends != nil || !httpcall.IsAny(err, new(*topic.ImportError))) {
 			return nil, err

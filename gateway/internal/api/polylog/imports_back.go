@@ -23,7 +23,8 @@ import (
 )
 
 // backRoutes serve `polylog import kafka -follow -back` and `polylog import reopen`. Like all
-// routes of imports they answer after a sync, so Kafka gets nothing that a crash could undo here.
+// import routes, they respond only after an fsync, so Kafka gets nothing that a crash could undo
+// here.
 func backRoutes(with binder) []api.Route {
 	return []api.Route{
 		importRoute(with, "back-records", despiteDenies((*call).readBack)),
@@ -34,11 +35,12 @@ func backRoutes(with binder) []api.Route {
 }
 
 const (
-	backAnswerBytes = 4 << 20 // an answer ends with the batch that exceeds this
+	backAnswerBytes = 4 << 20 // a response ends with the batch that exceeds this size
 	backWaitMax     = 5 * time.Second
 )
 
-// addWayBack adds what an import needs to know of the records that a topic has got since.
+// addWayBack adds the information that the reverse copy needs about the records that a topic has
+// received since its import.
 func (c *call) addWayBack(s *importapi.State, t *topic.Topic) {
 	for i := range t.Shards {
 		if p := publish.BackPositionOf(c.Store, t, i); p != nil {
@@ -50,11 +52,12 @@ func (c *call) addWayBack(s *importapi.State, t *topic.Topic) {
 			_, next, _ := c.Store.Bounds(sh) // a deleted topic has none
 			s.Heads = append(s.Heads, next)
 		}
-		s.Deletes = t.AckPolicy != topic.Retain // until-read does not wait for the way back
+		s.Deletes = t.AckPolicy != topic.Retain // until-read does not keep records for the reverse copy
 	}
 }
 
-// findFromKafka returns a topic that was imported from a Kafka, if the caller has a right on it.
+// findFromKafka returns a topic that was imported from Kafka, if the caller has the given
+// permission on it.
 func (c *call) findFromKafka(name string, right access.Right) (*topic.Topic, error) {
 	t, err := c.findImported(name)
 	if err == nil {
@@ -74,7 +77,7 @@ func (c *call) findBackPartition(name string, partition int) (*topic.Topic, erro
 	return t, err
 }
 
-// readBack answers with the partitions that have news, and waits a while if none has.
+// readBack returns the partitions that have new records. If none has, it waits briefly for some.
 func (c *call) readBack() (any, error) {
 	var fetch importapi.BackFetch
 	if err := c.decodeBody(&fetch); err != nil {
@@ -107,7 +110,8 @@ func (c *call) readBack() (any, error) {
 			if err != nil {
 				piece.Error = err.Error()
 			}
-			// Records that an import has brought since must not flow back, so this follows the read.
+			// Check this after the read, because records that were imported meanwhile must not be copied
+			// back.
 			if p := publish.BackPositionOf(c.Store, t, r.Partition); p == nil || p.Producer != r.Producer {
 				piece = importapi.BackPiece{IsOver: true}
 			}
@@ -171,7 +175,7 @@ func (c *call) storeBackPositions() (any, error) {
 	return api.NoContent, api.InParallel(positions, func(p importapi.BackPosition) error {
 		t, err := c.findBackPartition(p.Topic, p.Partition)
 		if err != nil {
-			return nil // the other topics go on, and the route back-records names the reason
+			return nil // the other topics continue, and the route back-records reports the reason
 		}
 		return publish.StoreBackPosition(c.Ctx, c.Store, t, p.Partition, p.Position)
 	})
@@ -186,7 +190,7 @@ func (c *call) listBackGroups() (any, error) {
 			continue
 		}
 		g := importapi.Group{Name: s.Name, Members: len(s.Members)}
-		var latest []int64 // in the topic of the offset
+		var latest []int64 // the committed offsets in the current topic
 		for _, b := range s.Offsets {
 			t, err := c.Topics.FindID(b.Topic)
 			if err != nil || b.Offset < 0 || c.Principal.Allow(access.Read, access.Topic(t)) != nil {
@@ -228,7 +232,8 @@ func (c *call) reopenImport() (any, error) {
 	return answer, err
 }
 
-// importedUpTo returns the highest offset of a partition that can stand for one at the source.
+// importedUpTo returns the highest offset of a partition that can correspond to an offset at the
+// source.
 func (c *call) importedUpTo(t *topic.Topic, partition int) int64 {
 	if next, err := c.Store.Next(t.Shards[partition]); err == nil && publish.BackPositionOf(c.Store, t, partition) != nil {
 		return next

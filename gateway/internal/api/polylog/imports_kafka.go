@@ -21,7 +21,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 )
 
-// importRecords stores record batches at their offsets. Each piece succeeds or fails by itself.
+// importRecords stores record batches at their offsets. Each piece succeeds or fails independently.
 func (c *call) importRecords() (any, error) {
 	line, body, _ := bytes.Cut(c.Body, []byte("\n"))
 	if err := c.HoldDecoded(line); err != nil {
@@ -47,7 +47,8 @@ func (c *call) importPiece(p importapi.Piece, raw []byte) error {
 	if err != nil {
 		return err
 	}
-	// With -back, -finish runs beside a copy that follows, and that copy must look again.
+	// With -back, -finish runs while a following importer is copying, and that importer must reload
+	// the topic's state.
 	if !t.Importing && strings.HasPrefix(c.Topics.ImportSource(t), importapi.KafkaSource) {
 		return fmt.Errorf("%w: the import of topic '%s' is finished", logstore.ErrConflict, t.Name)
 	}
@@ -64,7 +65,7 @@ func (c *call) importPiece(p importapi.Piece, raw []byte) error {
 		return err
 	}
 	if p.Before != nil && p.From > 0 {
-		last, _, _ := publish.ReadCommitted(c.Store, t.Shards[p.Partition], p.From-1, 1) // a record that is gone proves nothing
+		last, _, _ := publish.ReadCommitted(c.Store, t.Shards[p.Partition], p.From-1, 1) // a deleted record cannot be compared
 		if own := importapi.Checksum(last, p.From-1); own != nil && *own != *p.Before {
 			return api.BadRequest("partition %d of topic '%s' has another record at offset %d at the source, which has lost records; "+
 				"only the topic here still has those, so save them before you delete it and import it afresh", p.Partition, t.Name, p.From-1)
@@ -73,7 +74,7 @@ func (c *call) importPiece(p importapi.Piece, raw []byte) error {
 	return im.Store(c.Ctx, batches, p.To)
 }
 
-// importOffsets stores groups' offsets. It passes over a group that has members here.
+// importOffsets stores groups' offsets. It skips a group that has members here.
 func (c *call) importOffsets() (any, error) {
 	var all []importapi.Offsets
 	if err := c.decodeBody(&all); err != nil {
@@ -106,7 +107,8 @@ func (c *call) importOffsets() (any, error) {
 
 var errFurther = errors.New(importapi.IsFurther)
 
-// importGroup returns errFurther if it has stored all offsets except those that would be lowered.
+// importGroup stores a group's offsets, but never lowers one. It returns errFurther if it skipped
+// an offset for that reason.
 func (c *call) importGroup(name string, topics []importapi.Offsets) (further error) {
 	if err := c.Principal.Allow(access.Read, access.Group(name)); err != nil {
 		return err
@@ -118,7 +120,7 @@ func (c *call) importGroup(name string, topics []importapi.Offsets) (further err
 		}
 		var bookmarks []group.Bookmark
 		for _, o := range in.Offsets {
-			// An offset beyond the imported ones would name another record than it does at the source.
+			// An offset beyond the imported records would refer to a different record than at the source.
 			if _, ok := t.Partition(o.Partition); !ok || o.Offset > c.importedUpTo(t, int(o.Partition)) {
 				return api.BadRequest("offset %d of partition %d of topic '%s' is not imported", o.Offset, o.Partition, t.Name)
 			}
@@ -138,8 +140,8 @@ func (c *call) importGroup(name string, topics []importapi.Offsets) (further err
 	return further
 }
 
-// importACLs adds ACLs, and warns of their principals that cannot log in and of the ACLs that
-// only the vhost has.
+// importACLs adds ACLs. It warns about principals that cannot log in, and about ACLs that exist
+// only in this vhost.
 func (c *call) importACLs() (any, error) {
 	var acls []access.ACL
 	if err := c.decodeBody(&acls); err != nil {

@@ -14,8 +14,8 @@ import (
 )
 
 // importMessages appends AMQP messages to a queue, or stores them at their offsets in a stream that
-// is being imported. Without messages it only checks that the caller could. Each call restarts the
-// queue's x-expires.
+// is being imported. Without messages it only checks the caller's permissions. Each call restarts
+// the queue's x-expires.
 func (c *call) importMessages() (any, error) {
 	in, err := importapi.DecodeMessages(c.Body)
 	if err != nil {
@@ -37,7 +37,7 @@ func (c *call) importMessages() (any, error) {
 			return nil, api.BadRequest("an exchange and a routing key have at most 255 bytes")
 		}
 		isRefused := len(m.Body) > c.MessageMax && !in.Taken
-		if isRefused && i > 0 && in.Token != nil { // a queue takes the messages before it
+		if isRefused && i > 0 && in.Token != nil { // a queue accepts the messages before the rejected one
 			messages = messages[:i]
 			break
 		}
@@ -66,7 +66,7 @@ func (c *call) importMessages() (any, error) {
 		}
 		return importapi.Stored{Messages: stored}, err
 	}
-	isAdoptable := dryRun && t.Implicit != topic.Explicit // the queue's declaration is still to come
+	isAdoptable := dryRun && t.Implicit != topic.Explicit // the import has not declared the queue yet
 	switch {
 	case len(in.Token) != 16:
 		return nil, api.BadRequest("a token has 16 bytes")
@@ -74,7 +74,7 @@ func (c *call) importMessages() (any, error) {
 		return nil, api.BadRequest("'%s' is an internal topic of the broker", t.Name)
 	case t.Owner != "" && !in.ForClient:
 		return nil, api.BadRequest("'%s' is an exclusive queue of a client here", t.Name)
-	case in.ForClient && feed.IsName(t.Name): // it stands for its subscribers' private queues
+	case in.ForClient && feed.IsName(t.Name): // a feed represents its subscribers' private queues
 	case in.ForTopic:
 	case !t.IsQueue() && !isAdoptable:
 		return nil, api.BadRequest("'%s' is a queue at the source, but a stream or topic here, which keeps what is acknowledged; "+
@@ -108,8 +108,9 @@ func (c *call) importMessages() (any, error) {
 	return answer, err
 }
 
-// selectFor returns the messages that a queue or topic takes by the selectors of its bindings,
-// which the source ignores. places has the index of each among all, and then the number of all.
+// selectFor returns the messages that pass the selectors of a queue's or topic's bindings, which
+// the source ignores. places holds each selected message's original index, followed by the total
+// number of messages.
 func (c *call) selectFor(t *topic.Topic, all []message.Published) (selected []message.Published, places []int) {
 	selects := c.Router.Selecting(t)
 	for i := range all {
@@ -120,7 +121,7 @@ func (c *call) selectFor(t *topic.Topic, all []message.Published) (selected []me
 	return selected, append(places, len(all))
 }
 
-// roomForImport returns nil if nothing limits a queue's further messages.
+// roomForImport returns how many more messages a queue accepts, or nil if it has no limit.
 func (c *call) roomForImport(t *topic.Topic) (*int64, error) {
 	if c.Store.Stats().DiskFull {
 		return new(int64), nil

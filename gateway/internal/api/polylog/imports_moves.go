@@ -22,7 +22,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// These routes serve an import that runs beside its old broker (docs/internals/side-by-side.md).
+// These routes serve an import that runs side by side with the old broker
+// (docs/internals/side-by-side.md).
 
 // listMoves returns the last reports of the vhosts that the caller sees.
 func (c *call) listMoves() (any, error) {
@@ -135,14 +136,15 @@ func (c *call) changeAgreed() (any, error) {
 	return api.NoContent, moves.Agree(c.Ctx, c.Store, c.Vhost, change)
 }
 
-// showTopology is asked twice a second. Unlike RabbitMQ's lists it loads no queue, and asks no
-// other node. It refuses a caller who sees only a part, which the import would take for deletions.
+// showTopology is called twice a second, so unlike RabbitMQ's lists it loads no queue and queries
+// no other node. It rejects a caller who can see only part of the topology, because the import
+// would treat the hidden objects as deleted.
 func (c *call) showTopology() (any, error) {
 	if !c.Principal.IsUnrestricted() {
 		return nil, httpcall.Refuse(http.StatusForbidden, "the user needs all permissions in the vhost, and no ACL may deny it anything")
 	}
 	all := importapi.Topology{Exchanges: []importapi.Exchange{}, Bindings: []importapi.Binding{}}
-	if c.Query.Has("bindings_since") { // an import asks this before each batch of messages
+	if c.Query.Has("bindings_since") { // an import sends this request before each batch of messages
 		if all.Stamp = fmt.Sprintf("v%x", c.Router.Stamp()); all.Stamp == c.Query.Get("bindings_since") {
 			return all, nil
 		}
@@ -179,8 +181,8 @@ func (c *call) showTopology() (any, error) {
 	return all, err
 }
 
-// boundTopics leaves out declared streams, because a client may yet declare one at the source, and
-// only an empty stream can import it.
+// boundTopics lists the topics that have bindings. It omits declared streams, because a client may
+// still declare one at the source, and only an empty stream can import it.
 func (c *call) boundTopics(bindings []importapi.Binding) []importapi.BoundTopic {
 	all, seen := []importapi.BoundTopic{}, map[string]bool{}
 	for _, b := range bindings {
@@ -189,7 +191,7 @@ func (c *call) boundTopics(bindings []importapi.Binding) []importapi.BoundTopic 
 		}
 		seen[b.Destination] = true
 		t, err := c.Topics.Find(c.Vhost, b.Destination)
-		if err == nil && !t.IsDeclared() && !t.IsReadOnly() && !t.Undelivered { // it may just have been deleted
+		if err == nil && !t.IsDeclared() && !t.IsReadOnly() && !t.Undelivered { // the topic may just have been deleted
 			all = append(all, importapi.BoundTopic{Name: t.Name, IsImporting: t.Importing})
 		}
 	}
@@ -200,7 +202,7 @@ func argumentsAsJSON(t message.Table) json.RawMessage {
 	if t.IsEmpty() {
 		return nil
 	}
-	text, _ := json.Marshal(t.Describe()) // the fields are JSON already
+	text, _ := json.Marshal(t.Describe()) // the fields are already valid JSON
 	return text
 }
 
@@ -252,8 +254,8 @@ func (c *call) queuesForImport() ([]importapi.Queue, error) {
 	return all, nil
 }
 
-// takingMembers counts the members of the groups that do the work of a queue's consumers: the group
-// that it was moved to, and share groups. Other groups only read along.
+// takingMembers counts the members of the groups that consume a queue's messages: the group that
+// the queue was moved to, and share groups. Other groups only read copies.
 func (c *call) takingMembers(topics []*topic.Topic) (map[topic.ID]int64, error) {
 	groups, err := c.Groups.Summaries(c.Vhost)
 	members, sizes := map[topic.ID]int64{}, map[string]int64{}

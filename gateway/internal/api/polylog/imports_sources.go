@@ -11,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// noteSources records which of the copied settings are the topic's own at the source. Only an
-// import from Kafka sends a replication factor, and older importers send none.
+// noteSources records which of the copied settings were set on the topic itself at the source. Only
+// an import from Kafka sends a replication factor, and older importers send none.
 func (c *call) noteSources(t *topic.Topic, wish *importapi.Topic, copied map[string]string) error {
 	if wish.ReplicationFactor <= 0 || !c.Store.AllHaveRevision(revision.SettingSources) {
 		return nil // toolWarnings reports the revision

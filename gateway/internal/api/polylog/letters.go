@@ -15,23 +15,23 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// originsMax ends a call, because any publisher can make up origins.
+// originsMax limits the distinct origins in one call, because any publisher can invent origins.
 const originsMax = 1000
 
-// Counted is the answer to countLetters. It has only the messages that this call has gone through.
+// Counted is the response of countLetters. It covers only the messages that this call has scanned.
 type Counted struct {
 	Origins []*Origin `json:"origins"` // the largest first
-	Others  int64     `json:"others"`  // ready messages that are no dead letters
+	Others  int64     `json:"others"`  // ready messages that are not dead letters
 	Scanned
 }
 
-// Origin counts the ready letters that died last in one queue for one reason.
+// Origin counts the ready dead letters whose latest death was in one queue for one reason.
 type Origin struct {
 	Queue     string `json:"queue"`
 	Reason    string `json:"reason"`
 	Messages  int64  `json:"messages"`
 	DeathsMax int64  `json:"deaths_max"`
-	First     int64  `json:"first_ms"` // when the first letter arrived
+	First     int64  `json:"first_ms"` // when the first dead letter arrived
 	Last      int64  `json:"last_ms"`
 	Waited    bool   `json:"waited,omitempty"` // the origin is a delay queue, so nothing has failed
 }
@@ -73,17 +73,18 @@ func countLetters(p *httpcall.Parameters) topicAction {
 type LetterQueues struct {
 	Queues []LetterQueue `json:"queues"`
 	Done   bool          `json:"done"`
-	Next   string        `json:"next"` // the parameter next of the following call
+	Next   string        `json:"next"` // the value of the parameter "next" for the following call
 }
 
 // LetterQueue is a queue that has dead letters.
 type LetterQueue struct {
 	Name  string `json:"name"`
-	Ready int64  `json:"ready"` // letters or not
+	Ready int64  `json:"ready"` // all ready messages, including those that are not dead letters
 }
 
-// findLetters looks only at both ends of each queue that the caller may read. Nothing else marks a
-// queue as one of dead letters, because any queue may be bound to a dead-letter exchange.
+// findLetters finds the queues that hold dead letters, by checking both ends of each queue that the
+// caller may read. Nothing else identifies a dead-letter queue, because any queue may be bound to a
+// dead-letter exchange.
 func findLetters(p *httpcall.Parameters) action {
 	bound, after := readBound(p), p.Text("next")
 	return func(c *call) (any, error) {
@@ -114,11 +115,12 @@ func findLetters(p *httpcall.Parameters) action {
 	}
 }
 
-// waitedMax bounds the delayed jobs at each end of a queue behind which a dead letter is found.
+// waitedMax limits how many delayed jobs are skipped at each end of a queue in the search for a
+// dead letter.
 const waitedMax = 100
 
 // readyIfLetters counts the ready messages of a queue whose oldest or newest record is a dead
-// letter. It looks past the jobs that have only passed a delay queue.
+// letter. It skips the jobs that have only passed through a delay queue.
 func (c *call) readyIfLetters(t *topic.Topic) (ready int64, bytesRead int, err error) {
 	var converter message.Converter
 	hasLetters := false

@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// linkRoutes show, pause and resume links. RabbitMQ's routes of parameters make and delete them.
+// linkRoutes show, pause and resume links. RabbitMQ's parameter routes create and delete them.
 func linkRoutes(with binder) []api.Route {
 	const linkPath = "polylog/links/{vhost}/{component}/{link}"
 	return []api.Route{
@@ -56,7 +56,7 @@ func (c *call) preventReplays() error {
 }
 
 func (c *call) addLinks(o *metrics.Objects) {
-	seen := map[[4]string]bool{} // a set of upstreams can make two links with the same labels
+	seen := map[[4]string]bool{} // an upstream set can create two links with the same labels
 	for _, s := range c.ListLinks() {
 		if labels := [4]string{s.Vhost, s.Name, s.Kind, s.Object}; !seen[labels] {
 			seen[labels] = true

@@ -34,7 +34,7 @@ func (c *call) describeMessage(page *messagePage, t *topic.Topic, m *stream.Mess
 	return shown, err
 }
 
-// Found is a message with what its queue knows of it.
+// Found is a message with its state in the queue.
 type Found struct {
 	KeyedMessage
 	State    queue.State           `json:"state"`
@@ -46,7 +46,7 @@ type Found struct {
 	Waited   bool                  `json:"waited,omitempty"` // the death was only the end of a delay
 }
 
-// browser looks at the messages of one topic during one call.
+// browser reads the messages of one topic during one call.
 type browser struct {
 	*call
 	topic     *topic.Topic
@@ -63,7 +63,7 @@ func (c *call) browse(t *topic.Topic) (b *browser, err error) {
 	return b, err
 }
 
-// deathOf returns where and why a dead letter or an undelivered message has ended, or nil.
+// deathOf returns where and why a message was dead-lettered or became undelivered, or nil.
 func deathOf(converter *message.Converter, t *topic.Topic, m *stream.Message) *message.DeathSummary {
 	if t.Undelivered {
 		u := message.UndeliveredOf(m.Record)
@@ -88,7 +88,8 @@ func (b *browser) describe(page *messagePage, m *stream.Message) (*Found, error)
 	}, err
 }
 
-// addRetries gives the delayed messages their due time, unless that has come meanwhile.
+// addRetries adds the due time to messages that wait for a retry, unless they have become due
+// meanwhile.
 func (b *browser) addRetries(all ...*Found) error {
 	delayed := map[queue.Position]*Found{}
 	for _, f := range all {
@@ -108,7 +109,8 @@ func (b *browser) addRetries(all ...*Found) error {
 	})
 }
 
-// Viewed is one message in all protocols. Key and body are the same in all of them.
+// Viewed is one message as each protocol sees it. The key and the body are the same in all
+// protocols.
 type Viewed struct {
 	*Found
 	Kafka KafkaView      `json:"kafka"`
@@ -127,7 +129,6 @@ type KafkaView struct {
 	Tombstone bool          `json:"tombstone"`
 }
 
-// KafkaHeader is a header of a record.
 type KafkaHeader struct {
 	Key           string  `json:"key"`
 	Value         *string `json:"value"`

@@ -15,10 +15,10 @@ import (
 // MosquittoFileMax bounds the bytes of an ACL file or a password file.
 const MosquittoFileMax = 32 << 20
 
-// These are about the memory that a line of an ACL file and of a password file becomes.
+// These constants estimate the memory that one parsed line of an ACL file or a password file takes.
 const ruleBytes, userBytes = 256, 768
 
-// readLines returns the body, once the budget has room for what its lines become.
+// readLines returns the body, once the budget has granted the memory for its parsed lines.
 func (c *call) readLines(lineBytes int) ([]byte, error) {
 	file, err := textfile.Decode(c.Body)
 	if err != nil {
@@ -61,8 +61,8 @@ func (c *call) putMQTTACL() (any, error) {
 	return answer, c.Table.SetMQTTACL(c.Ctx, c.By(), c.Vhost, acl)
 }
 
-// importPasswords adds the users of the password file in the body. mosquitto.Clash decides on a
-// name that is taken.
+// importPasswords adds the users of the password file in the body. mosquitto.Clash decides what
+// happens to a name that already exists.
 func (c *call) importPasswords() (any, error) {
 	file, err := c.readLines(userBytes)
 	if err != nil {

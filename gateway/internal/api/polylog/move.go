@@ -49,7 +49,7 @@ func move(p *httpcall.Parameters) queueAction {
 		if err := c.Principal.Allow(access.Read, access.Group(m.Group)); err != nil {
 			return nil, err
 		}
-		if err := c.Store.CatchUp(c.Ctx); err != nil { // permissions depend on what the names are now
+		if err := c.Store.CatchUp(c.Ctx); err != nil { // permissions depend on what the names currently refer to
 			return nil, err
 		}
 		if cut.With, err = c.findMovable(answer.With); err != nil {
@@ -120,7 +120,8 @@ func (c *call) awaitingMembers(m *queue.Move, rollBack func() (queue.Moved, erro
 	}
 }
 
-// findMovable returns the further queues of a move, which need the route's permissions too.
+// findMovable returns the additional queues of a move, and checks the route's permissions on them
+// too.
 func (c *call) findMovable(names []string) (queues []*queue.Queue, _ error) {
 	for _, name := range names {
 		if err := c.Queues.Allow(c.Principal, access.Take|access.Alter, name); err != nil {
@@ -179,7 +180,7 @@ func (c *call) allowMove(t *topic.Topic, eventTopics []string, isBack bool) erro
 	switch {
 	case isBack && eventTopics != nil: // a rollback copies records into the queue
 		return c.Principal.Allow(access.Put, access.Topic(t))
-	case isBack && t.MovedTo == "": // such a move changes settings
+	case isBack && t.MovedTo == "": // this kind of move changes settings
 		return c.Principal.Allow(access.AlterConfigs, access.Topic(t))
 	}
 	return nil

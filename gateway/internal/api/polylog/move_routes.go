@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// autoTopics stands for the paired topics that overlap the queues' bindings.
+// autoTopics is the value that selects the paired topics whose keys overlap the queues' bindings.
 const autoTopics = "auto"
 
 // resolveTopics replaces autoTopics. The result includes the topics of an existing cutover.
@@ -18,7 +18,7 @@ func (c *call) resolveTopics(queues []*queue.Queue, listed []string, isBack bool
 		return listed, nil
 	}
 	if t, err := c.Topics.Find(c.Vhost, autoTopics); err == nil && !t.IsDeclared() && (t.IsRouted() || t.Captures() || c.Router.IsBound(t)) {
-		return listed, nil // the name of a real event topic
+		return listed, nil // an event topic really has this name
 	}
 	named := slices.DeleteFunc(slices.Clone(listed), func(name string) bool { return name == autoTopics })
 	for _, q := range queues {

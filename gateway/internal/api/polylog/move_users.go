@@ -16,8 +16,8 @@ import (
 const idleLinkWarning = "another broker's federation link is connected but idle, so its queue is unknown; " +
 	"check that broker's policies, because a federated queue gets nothing from a queue that is moved"
 
-// checkConsumers refuses to take a queue from a link, unless isForced is set. It warns about users
-// that could not read the group's topics.
+// checkConsumers refuses to move a queue that a link consumes, unless isForced is set. It warns
+// about users that could not read the group's topics.
 func (c *call) checkConsumers(queues []*queue.Queue, cut queue.Cutover, isForced bool) (warnings []string, _ error) {
 	consumers, uses := c.QueueUsers(), c.Stats.Links.Uses()
 	if slices.ContainsFunc(consumers, func(u stats.QueueUser) bool { return u.Queue == "" }) {
@@ -54,7 +54,7 @@ func (c *call) checkConsumers(queues []*queue.Queue, cut queue.Cutover, isForced
 // readerWarning says what keeps a consumer's user from reading topics in a group, or returns "".
 func (c *call) readerWarning(name, group string, topics []string, areNew bool) string {
 	user := c.Table.Principal(access.Identity{Name: name, Anonymous: name == access.AnonymousName}, c.Vhost, "")
-	if user.Err() != nil { // a token or a directory has its permissions
+	if user.Err() != nil { // the user's permissions are in a token or a directory
 		if !areNew {
 			return ""
 		}

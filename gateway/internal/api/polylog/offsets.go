@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// These limits bound an answer to showOffsets.
+// These constants limit the size of showOffsets' response.
 const (
 	partitionsShown = 256
 	bucketsMax      = 240
@@ -22,11 +22,12 @@ const (
 	rangesShown     = 20 // for each holder
 )
 
-// Offsets is the answer to showOffsets: where the queue, the groups and the sessions stand.
+// Offsets is the response of showOffsets. It holds the positions of the queue, the groups and the
+// sessions.
 type Offsets struct {
 	PartitionCount int         `json:"partition_count"`
 	Partitions     []Partition `json:"partitions"`
-	Holders        []*Holder   `json:"holders"` // of all partitions, the largest first
+	Holders        []*Holder   `json:"holders"` // over all partitions, largest first
 }
 
 // Partition is one partition in Offsets.
@@ -44,7 +45,7 @@ type Partition struct {
 }
 
 // States counts records by their state in the queue. Kafka's markers and aborted records count too,
-// because only reading tells them from messages.
+// because only reading them would distinguish them from messages.
 type States struct {
 	Settled int64 `json:"settled"`
 	Held    int64 `json:"held"`
@@ -52,41 +53,41 @@ type States struct {
 	Delayed int64 `json:"delayed"`
 }
 
-// Bucket is one of the equal parts of a partition.
+// Bucket is one of the equal offset ranges into which a partition is divided.
 type Bucket struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
 	States
 }
 
-// GroupPlace is where a group stands in a partition.
+// GroupPlace is a group's position in a partition.
 type GroupPlace struct {
 	Name      string `json:"name"`
 	Members   int    `json:"members"`
-	Committed int64  `json:"committed"` // -1: nothing
+	Committed int64  `json:"committed"` // -1 if nothing is committed
 	Lag       int64  `json:"lag"`
 	Missed    int64  `json:"missed,omitempty"`
 }
 
-// SessionPlace is where an MQTT session stood in a partition when it was last saved.
+// SessionPlace is an MQTT session's last saved position in a partition.
 type SessionPlace struct {
 	ClientID  string `json:"client_id"`
 	Share     string `json:"share"`
 	Connected bool   `json:"connected"`
 	Offset    int64  `json:"offset"`
-	Lag       int64  `json:"lag"` // records, whether or not they match its filters
+	Lag       int64  `json:"lag"` // in records, whether or not they match the session's filters
 }
 
 // Holder is a channel with unacknowledged messages.
 type Holder struct {
 	queue.Holding
 	stats.HolderConnection
-	Since         int64       `json:"since_ms"`       // when it took the oldest
-	DeliveriesMax uint32      `json:"deliveries_max"` // of the message that was delivered most often
+	Since         int64       `json:"since_ms"`       // when the oldest message was delivered to it
+	DeliveriesMax uint32      `json:"deliveries_max"` // the highest delivery count among its messages
 	Ranges        []HeldRange `json:"ranges"`
 }
 
-// HeldRange is a range of offsets in which a holder has all messages that are in the log.
+// HeldRange is a range of offsets in which every remaining message belongs to one holder.
 type HeldRange struct {
 	Partition int   `json:"partition"`
 	From      int64 `json:"from"`
@@ -109,7 +110,7 @@ func showOffsets(p *httpcall.Parameters) topicAction {
 	}
 }
 
-// live counts no records in a topic that has just been deleted.
+// live returns the number of records in a range, or 0 if the topic has just been deleted.
 func (b *browser) live(part int, r logstore.Range) int64 {
 	n, _ := b.Store.LiveBetween(b.topic.Shards[part], r.From, r.To)
 	return n

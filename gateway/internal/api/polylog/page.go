@@ -11,14 +11,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// These limits bound the memory of an answer, and the time for which a peek holds up deliveries.
+// These constants limit a response's memory, and the time for which a peek blocks deliveries.
 const (
 	countMax      = 1000
 	shownBytesMax = 1 << 20
 	readBytesMax  = 64 << 20
 	propertiesMax = 128 << 10
 
-	headersMax     = 256 // of Kafka's headers, and of MQTT's user properties
+	headersMax     = 256 // limit for Kafka headers and for MQTT user properties
 	headerBytesMax = 4 << 10
 )
 
@@ -32,15 +32,16 @@ type Message struct {
 	Properties   map[string]any `json:"properties"`
 	Body         string         `json:"body"`
 	BodyEncoding string         `json:"body_encoding"` // "string" or "base64"
-	BodyBytes    int            `json:"body_bytes"`    // of the whole body
-	// BinaryHeaders names the headers that are arrays of bytes. Properties has those in base64.
+	BodyBytes    int            `json:"body_bytes"`    // size of the whole body
+	// BinaryHeaders names the headers that are arrays of bytes. Their values in Properties are in
+	// base64.
 	BinaryHeaders []string `json:"binary_headers,omitempty"`
 }
 
-// messagePage describes the messages of one answer, and says when there are enough.
+// messagePage formats the messages of one response, and tracks when the response is full.
 type messagePage struct {
 	left, bodyMax int
-	shown, read   int // bytes
+	shown, read   int // in bytes
 	converter     message.Converter
 }
 
@@ -59,7 +60,7 @@ func readBytes(p *httpcall.Parameters, absent int64) int {
 	return int(p.Number("bytes", 0, shownBytesMax, absent))
 }
 
-// newPage returns a page for so many messages, with so many bytes of each body.
+// newPage returns a page with limits on the number of messages and on the bytes shown of each body.
 func newPage(count, bodyMax int) *messagePage {
 	return &messagePage{left: count, bodyMax: bodyMax, converter: message.Converter{PropertiesMax: propertiesMax}}
 }
@@ -67,12 +68,12 @@ func newPage(count, bodyMax int) *messagePage {
 // Shown returns the bytes of the bodies and properties that the page has described.
 func (pg *messagePage) Shown() int { return pg.shown }
 
-// Full reports whether the answer takes no further message.
+// Full reports whether the response has reached its limit.
 func (pg *messagePage) Full() bool {
 	return pg.left == 0 || pg.shown >= shownBytesMax || pg.read >= readBytesMax
 }
 
-// Describe returns a copy of a record for the answer, and counts it.
+// Describe returns a copy of a record for the response, and counts it against the limits.
 func (pg *messagePage) Describe(rec record.Record, timestamp int64, origin message.Origin) (Message, error) {
 	var m message.Delivered
 	var properties message.Properties
@@ -91,8 +92,8 @@ func (pg *messagePage) Describe(rec record.Record, timestamp int64, origin messa
 	}, err
 }
 
-// binaryNames returns the names of a table's arrays of bytes. Of a repeated name the last field
-// counts.
+// binaryNames returns the names of a table's byte array fields. If a name is repeated, its last
+// field counts.
 func binaryNames(t message.Table) []string {
 	names := map[string]bool{}
 	for it := t.Fields(); it.Next(); {
@@ -105,15 +106,15 @@ func binaryNames(t message.Table) []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// beginning returns as much of a body or key as was asked for, and counts it.
+// beginning returns the requested prefix of a body or key, and counts it against the limits.
 func (pg *messagePage) beginning(b []byte) (text, encoding string) {
 	text, encoding = beginning(b, pg.bodyMax)
 	pg.shown += len(text)
 	return text, encoding
 }
 
-// beginning returns up to n bytes as a text, or in base64 if they are not UTF-8. It cuts a text
-// between two characters.
+// beginning returns up to n bytes as a string, or in base64 if they are not UTF-8. It never splits
+// a character.
 func beginning(b []byte, n int) (text, encoding string) {
 	n = min(n, len(b))
 	if !utf8.Valid(b) {

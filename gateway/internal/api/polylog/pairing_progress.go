@@ -34,7 +34,7 @@ type service struct {
 	Queues  []string  `json:"queues,omitempty"`
 	Ready   int64     `json:"ready"`
 	Group   *GroupLag `json:"group,omitempty"`
-	Topics  []string  `json:"topics,omitempty"`  // that the group reads
+	Topics  []string  `json:"topics,omitempty"`  // the topics that the group reads
 	Lacking []string  `json:"lacking,omitempty"` // paired topics that the cutover should include
 }
 

@@ -30,10 +30,10 @@ func showPlan(p *httpcall.Parameters) action {
 }
 
 func (c *call) plannedVhosts() (all []*plan.Topology, _ error) {
-	if err := c.Router.CatchUp(c.Ctx); err != nil { // the last step may have run on another node
+	if err := c.Router.CatchUp(c.Ctx); err != nil { // the plan's previous step may have run on another node
 		return nil, err
 	}
-	var current []exchange.RecentPublish // the snapshots stand in for a node that does not answer
+	var current []exchange.RecentPublish // the stored snapshots cover any node that does not respond
 	for _, report := range c.Ask(stats.Question{Publishes: &c.Vhost})[1:] {
 		current = append(current, report.Publishes...)
 	}
@@ -61,7 +61,8 @@ func (c *call) plannedVhosts() (all []*plan.Topology, _ error) {
 	return all, nil
 }
 
-// addPlannedUsers adds the permissions only for an administrator, who can list them anyway.
+// addPlannedUsers adds the users' permissions to the plan's input, but only for an administrator,
+// who can list them anyway.
 func (c *call) addPlannedUsers(v *plan.Topology, consumers []stats.QueueUser) {
 	if slices.ContainsFunc(consumers, func(u stats.QueueUser) bool { return u.Queue == "" && u.Vhost == v.Vhost }) {
 		v.Notes = append(v.Notes, "Before any switch: "+idleLinkWarning+".")

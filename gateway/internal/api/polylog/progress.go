@@ -29,7 +29,7 @@ type GroupLag struct {
 	Members int    `json:"members"`
 	Lag     int64  `json:"lag"`
 	Missed  int64  `json:"missed,omitempty"`
-	// Competes is set in a topic's list, as in Progress.
+	// Competes is set only in the list for one topic. See Progress.Competes.
 	Competes bool `json:"competes,omitempty"`
 }
 
@@ -68,15 +68,15 @@ type Progress struct {
 	Competes bool `json:"competes,omitempty"`
 	queue.ShareFailures
 
-	isRolledBack bool // a queue has taken over from the stopped group
+	isRolledBack bool // the queue has taken over again from the stopped group
 }
 
 // Position says how far a group has read a partition.
 type Position struct {
-	Committed int64 `json:"committed"` // -1: nothing
+	Committed int64 `json:"committed"` // -1 if nothing is committed
 	End       int64 `json:"end"`
-	Lag       int64 `json:"lag"` // the records that are in the log from Committed on
-	// Missed counts the records from Committed on that were deleted, if the group has no members.
+	Lag       int64 `json:"lag"` // number of records in the log at or after Committed
+	// Missed counts the deleted records at or after Committed, if the group has no members.
 	Missed int64 `json:"missed,omitempty"`
 }
 
@@ -113,7 +113,7 @@ func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
 	}
 	p.Competes = g.Type == group.Share && queue.Competes(t, g.Name)
 	p.isRolledBack = isRolledBack && len(g.Members) == 0
-	// Members may have read more than they have committed. The gaps of compaction are no loss, and
+	// Members may have read more than they have committed. Gaps from compaction are not a loss, and
 	// neither are the messages that a moved queue's workers have settled.
 	if len(g.Members) > 0 || isRolledBack || g.Type == group.Share || t.Compacts() || t.IsReadOnly() || t.IsQueue() && t.MovedTo == g.Name {
 		return p
@@ -127,7 +127,7 @@ func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
 	return p
 }
 
-// progressAt counts no lag in a topic that has just been deleted.
+// progressAt returns a group's progress. A topic that has just been deleted has no lag.
 func (c *call) progressAt(t *topic.Topic, committed []int64) Progress {
 	p := Progress{Topic: t.Name}
 	for i := range t.Shards {
@@ -180,18 +180,18 @@ func (c *call) groupsOf(t *topic.Topic) ([]group.Summary, error) {
 	return slices.DeleteFunc(all, func(g group.Summary) bool { return !slices.Contains(c.topicsOf(&g), t.ID) }), err
 }
 
-// showGroup shows what the log knows of a group.
+// showGroup returns a group as it is stored in the log.
 func (c *call) showGroup() (any, error) {
 	g, err := c.Groups.Summary(c.Vhost, c.Path["group"])
 	return c.describeGroup(&g), err
 }
 
-// resetting is a call of reset.
+// resetting holds the parameters of a group reset.
 type resetting struct {
 	group     string
 	to        target
 	isByTime  bool
-	partition int // -1: all
+	partition int // a negative value means all partitions
 	dryRun    bool
 }
 
@@ -275,7 +275,7 @@ func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
 	return done, err
 }
 
-// restartShare sets the start offsets of a share group in the partitions from first on.
+// restartShare sets the start offsets of a share group in the partitions numbered first and higher.
 func (r *resetting) restartShare(c *call, t *topic.Topic, first int, offsets []int64) error {
 	starts := map[int]int64{}
 	for i, offset := range offsets {

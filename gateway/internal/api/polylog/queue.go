@@ -15,7 +15,8 @@ import (
 // queueAction is an action on the queue that the path names.
 type queueAction = func(*call, *queue.Queue) (answer any, err error)
 
-// onQueue makes an action that refuses unknown parameters, and finds the queue that the path names.
+// onQueue returns an action that rejects unknown parameters, and finds the queue that the path
+// names.
 func onQueue(read func(*httpcall.Parameters) queueAction) action {
 	return strict(func(p *httpcall.Parameters) action {
 		act := read(p)
@@ -51,7 +52,7 @@ func (c *call) resume(q *queue.Queue) (any, error) {
 // Purged is the answer to purge.
 type Purged struct {
 	Purged      int64    `json:"purged"`                // ready, or waiting for a retry
-	Parked      int64    `json:"parked,omitempty"`      // dead letters that no target had taken
+	Parked      int64    `json:"parked,omitempty"`      // dead letters that no target had accepted
 	Undelivered int64    `json:"undelivered,omitempty"` // the queue's messages in __undelivered
 	DryRun      bool     `json:"dry_run,omitempty"`
 	Warnings    []string `json:"warnings,omitempty"`
@@ -98,7 +99,7 @@ func peek(p *httpcall.Parameters) queueAction {
 				return false
 			}
 			origin := d.Origin(message.Origin{Topic: d.Queue.Topic().Name, Counted: d.Queue.Counted()})
-			origin.Acquired, origin.Failed = d.Acquired, d.Failed // an operator sees them in every queue
+			origin.Acquired, origin.Failed = d.Acquired, d.Failed // an operator sees these counters in every type of queue
 			var m Message
 			m, undescribed = page.Describe(d.Record, d.Timestamp, origin)
 			peeked.Messages = append(peeked.Messages, m)

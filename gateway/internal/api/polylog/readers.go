@@ -18,45 +18,46 @@ import (
 // groupsShown bounds the groups that are listed for one message.
 const groupsShown = 100
 
-// ReaderState says what has become of a message for one of its topic's readers.
+// ReaderState is a message's state for one of its topic's readers.
 type ReaderState struct {
 	Kind  string `json:"kind"`           // queue, group, share group or MQTT
-	Name  string `json:"name,omitempty"` // of a group
+	Name  string `json:"name,omitempty"` // the group's name
 	State string `json:"state"`
-	// Detail is the fields below in words. It continues the state and the holder's name.
+	// Detail describes the fields below in words. It is displayed after the state and the holder's
+	// name.
 	Detail string `json:"detail"`
 
 	Holder string `json:"holder,omitempty"`
 	Node   string `json:"node,omitempty"`
 	stats.HolderConnection
 	Since      int64              `json:"since_ms,omitempty"`
-	Deliveries uint32             `json:"deliveries,omitempty"` // with the one that is held
+	Deliveries uint32             `json:"deliveries,omitempty"` // including the current unacknowledged delivery
 	Due        int64              `json:"due_ms,omitempty"`
-	Behind     int64              `json:"behind,omitempty"` // the records that the reader has before this one
+	Behind     int64              `json:"behind,omitempty"` // number of records that the reader must read before this one
 	Sessions   *session.Reception `json:"sessions,omitempty"`
 }
 
-// The states of a ReaderState besides those of queue.State.
+// These states of a ReaderState are in addition to those of queue.State.
 const (
 	stateRead     = "read"
-	statePassed   = "passed" // the reader is beyond the message, and no node knows that it got it
+	statePassed   = "passed" // the reader is past the message, but no node knows whether it received the message
 	stateUnread   = "not read yet"
 	stateRetrying = "retrying"
 	stateMoved    = "moved"
 	stateUnknown  = "unknown"
 )
 
-// readerFinder finds the states of messages during one call. It keeps what several messages of a
-// topic have in common.
+// readerFinder finds the states of messages during one call. It caches the data that a topic's
+// messages share.
 type readerFinder struct {
 	*call
-	byTopic map[topic.ID][]*group.Summary // nil at first
+	byTopic map[topic.ID][]*group.Summary // filled on first use
 	topic   *topic.Topic
-	layouts map[string][]queue.Layout // of that topic, by share group; "" is its own queue
+	layouts map[string][]queue.Layout // the current topic's layouts, by share group; "" is the topic's own queue
 	held    []*ReaderState
 
 	question stats.SentQuestion
-	passed   []func(*stats.Sent) // each turns a state from passed to read, if the answer says so
+	passed   []func(*stats.Sent) // callbacks that change a state from passed to read, if the nodes' response confirms it
 }
 
 // groupsOf returns a topic's visible groups. It lists the vhost's groups once for each call.
@@ -92,8 +93,8 @@ func (f *readerFinder) layoutsOf(t *topic.Topic, shareGroup string) (all []queue
 	return all, err
 }
 
-// isTakenFrom reports whether a topic serves as a queue. A topic of Kafka or MQTT does so only once
-// an AMQP consumer has taken from it.
+// isTakenFrom reports whether a topic is used as a queue. A Kafka or MQTT topic is, once an AMQP
+// consumer has consumed from it.
 func isTakenFrom(t *topic.Topic, layouts []queue.Layout) bool {
 	return t.IsQueue() || t.MovedTo != "" || slices.ContainsFunc(layouts, func(l queue.Layout) bool { return l.Cursor > 0 })
 }
@@ -110,7 +111,8 @@ func movedReturns(m *stream.Message) uint32 {
 	return 0
 }
 
-// of returns the state of a message for each reader that the caller may see. finish completes them.
+// of returns the state of a message for each reader that the caller may see. The caller must then
+// call finish.
 func (f *readerFinder) of(t *topic.Topic, at queue.Position, movedReturns uint32) (all []*ReaderState, err error) {
 	layouts, err := f.layoutsOf(t, "")
 	if err != nil {
@@ -154,7 +156,7 @@ func (f *readerFinder) ofGroup(g *group.Summary, t *topic.Topic, at queue.Positi
 			return nil, err
 		}
 		if !queue.Competes(t, g.Name) {
-			movedReturns = 0 // those were the queue's
+			movedReturns = 0 // those requeues belong to the queue, and not to this reader
 		}
 		return s, f.setTaken(s, t, at, &layouts[at.Partition], movedReturns)
 	}
@@ -200,7 +202,7 @@ func (f *readerFinder) setTaken(s *ReaderState, t *topic.Topic, at queue.Positio
 			return r.Position != at
 		})
 	case run.State == queue.StateSettled:
-		s.Deliveries = 0 // the log forgets the count
+		s.Deliveries = 0 // the log does not keep the count in this state
 	case isQueue && t.MovedTo != "":
 		s.State, s.Detail = stateMoved, fmt.Sprintf(" to group %q", t.MovedTo)
 	default:
@@ -278,7 +280,7 @@ func (f *readerFinder) ofSessions(r session.Reception, t *topic.Topic, at queue.
 	return s
 }
 
-// finish adds what only the nodes' memories know to all states that were found.
+// finish completes the states with the information that exists only in the nodes' memory.
 func (f *readerFinder) finish() {
 	f.nameHolders()
 	if len(f.passed) > 0 {
@@ -289,8 +291,7 @@ func (f *readerFinder) finish() {
 	}
 }
 
-// nameHolders adds the connections of all holders that were found, with one question to the
-// cluster.
+// nameHolders adds the connections of all holders that were found, with one request to the cluster.
 func (f *readerFinder) nameHolders() {
 	holders := make([]stats.Holder, len(f.held))
 	for i, s := range f.held {
@@ -301,7 +302,7 @@ func (f *readerFinder) nameHolders() {
 	}
 }
 
-// roughly writes a number of milliseconds in the unit that suits it, as the page does.
+// roughly formats a number of milliseconds in a suitable unit, as the web UI does.
 func roughly(millis int64) string {
 	switch d := time.Duration(max(millis, 0)) * time.Millisecond; {
 	case d < 90*time.Second:

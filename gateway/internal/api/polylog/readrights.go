@@ -26,7 +26,7 @@ func (c *call) listReadRights() (any, error) {
 	return api.OrEmpty(all), nil
 }
 
-// readRight returns the right that the path names, with its user and its resource.
+// readRight returns the permission that the path names, with its user and its resource.
 func (c *call) readRight() (access.ReadRight, *access.Principal, access.Resource) {
 	r := access.ReadRight{User: c.Path["user"], Vhost: c.Vhost, Kind: access.Kind(c.Path["kind"]), Name: c.Path["name"]}
 	user := c.Table.Principal(access.Identity{Name: r.User, Anonymous: r.User == access.AnonymousName}, r.Vhost, "")

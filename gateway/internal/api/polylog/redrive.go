@@ -39,9 +39,10 @@ func redrive(p *httpcall.Parameters) queueAction {
 	})
 }
 
-// allowRedrive asks for put on the origin. Without one it asks for put on all queues, because any
-// publisher can write the header that names a letter's origin. The broker has noted where an
-// undelivered message goes, when its publisher had the right to send it there.
+// allowRedrive requires the put permission on the origin queue. If no origin is given, it requires
+// put on all queues, because any publisher can write the header that names a dead letter's origin.
+// An undelivered message needs no such check, because the broker recorded its destination when its
+// publisher was authorized.
 func (c *call) allowRedrive(q *queue.Queue, origin string) error {
 	if q.Topic().Undelivered {
 		return nil
@@ -71,7 +72,7 @@ func dropLetters(p *httpcall.Parameters) queueAction {
 	})
 }
 
-// after adds to an error how far the call had come.
+// after adds the call's progress to an error.
 func after(n int64, done string, err error) error {
 	if err != nil && n > 0 {
 		return fmt.Errorf("after %d messages were %s: %w", n, done, err)

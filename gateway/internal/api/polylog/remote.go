@@ -13,17 +13,18 @@ const noBucket = "the broker has no tier.url"
 type Remote struct {
 	Records    int64 `json:"records"`
 	Bytes      int64 `json:"bytes"`
-	Objects    int   `json:"objects"` // that have live records
+	Objects    int   `json:"objects"` // number of objects that hold live records
 	LocalBytes int64 `json:"local_bytes"`
-	// StaysLocal says why no records move although the topic asks for that.
+	// StaysLocal explains why no records are offloaded although the topic enables tiering.
 	StaysLocal string `json:"stays_local,omitempty"`
 	// PackedBytes is the part of Bytes that is in packs, and not yet in objects.
 	PackedBytes int64 `json:"packed_bytes,omitempty"`
-	// NotDirect says why large writes go through the log although the topic asks for direct ones.
+	// NotDirect says why large writes go through the log although the topic enables direct writes.
 	NotDirect string `json:"not_direct,omitempty"`
 }
 
-// remoteOf returns nil for a topic that has nothing to do with the bucket.
+// remoteOf describes a topic's records in the bucket. It returns nil for a topic that does not use
+// the bucket.
 func (c *call) remoteOf(t *topic.Topic) (*Remote, error) {
 	moves, reason := t.Tiering(c.Defaults)
 	r := &Remote{StaysLocal: reason, NotDirect: c.whyNotDirect(t)}
@@ -32,7 +33,7 @@ func (c *call) remoteOf(t *topic.Topic) (*Remote, error) {
 	}
 	for _, sh := range t.Shards {
 		totals := c.Store.CountObjects(sh)
-		records, _ := c.Store.LiveBetween(sh, 0, c.Store.Floor(sh)) // none, if the topic was just deleted
+		records, _ := c.Store.LiveBetween(sh, 0, c.Store.Floor(sh)) // 0 if the topic was just deleted
 		packed, bytes := tierops.CountPacked(c.Ctx, c.Store, sh)
 		r.Objects, r.Records = r.Objects+totals.Live, r.Records+records+packed
 		r.Bytes, r.PackedBytes = r.Bytes+totals.LiveBytes+bytes, r.PackedBytes+bytes
@@ -45,7 +46,8 @@ func (c *call) remoteOf(t *topic.Topic) (*Remote, error) {
 	return r, err
 }
 
-// whyNotDirect leaves out the bucket's answer, which is only for users with the tag monitoring.
+// whyNotDirect explains why writes are not direct. It omits the bucket's error, which only users
+// with the monitoring tag may see.
 func (c *call) whyNotDirect(t *topic.Topic) string {
 	switch {
 	case !t.WritesDirect():

@@ -11,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/stream"
 )
 
-// A call that goes through messages ends at the first of these bounds, and says where to go on. The
-// node keeps nothing between two calls, so a client stops a long search by not calling again.
+// A call that scans messages stops at the first of these limits, and returns a cursor. The node
+// keeps no state between calls, so a client cancels a long search by not calling again.
 const (
 	scanRecordsMax = 200_000
 	scanBytesMax   = 64 << 20
@@ -21,7 +21,7 @@ const (
 	scanPartitionsMax = 1000
 )
 
-// bound counts what a call has read.
+// bound tracks how much a call may still read.
 type bound struct {
 	records, bytes int64
 	recordsMax     int64
@@ -38,21 +38,21 @@ func (b *bound) spend(bytes int) bool {
 	return b.records < b.recordsMax && b.bytes < scanBytesMax && time.Now().Before(b.until)
 }
 
-// Scanned is the progress of a call that goes through messages.
+// Scanned is the progress of a call that scans messages.
 type Scanned struct {
-	Scanned   int64  `json:"scanned"`   // by this call
-	Remaining int64  `json:"remaining"` // records that further calls would go through
+	Scanned   int64  `json:"scanned"`   // records scanned by this call
+	Remaining int64  `json:"remaining"` // records left for further calls
 	Done      bool   `json:"done"`
-	Next      string `json:"next"` // the parameter next of the following call
+	Next      string `json:"next"` // the value of the parameter "next" for the following call
 }
 
-// scan says which messages a call goes through.
+// scan selects the messages that a call scans.
 type scan struct {
 	*bound
-	partition int // negative: all
+	partition int // a negative value means all partitions
 	backward  bool
-	start     target // where a forward scan begins, or the end of a backward one; nil: everything
-	next      string // replaces start
+	start     target // where a forward scan starts or a backward scan ends; nil means the whole partition
+	next      string // the cursor, which overrides start
 	state     queue.State
 }
 
@@ -60,8 +60,8 @@ func readScan(p *httpcall.Parameters) *scan {
 	return &scan{bound: readBound(p), partition: int(p.Number("partition", 0, math.MaxInt32, -1)), next: p.Text("next")}
 }
 
-// merged goes through the partitions together, in the order of time. goOn may end the scan before
-// its bound does.
+// merged scans all partitions together, in timestamp order. goOn may stop the scan before it
+// reaches its limit.
 func (s *scan) merged(b *browser, match func(*stream.Message) bool, found func(*stream.Message), goOn func() bool) (Scanned, error) {
 	return s.run(b, func(left []logstore.Range) error {
 		search := stream.Search{
@@ -73,8 +73,8 @@ func (s *scan) merged(b *browser, match func(*stream.Message) bool, found func(*
 	})
 }
 
-// each goes forward through one partition after the other, until visit returns false. It reads each
-// message only once.
+// each scans forward, one partition after another, until visit returns false. It reads each message
+// only once.
 func (s *scan) each(b *browser, visit func(*stream.Message) bool) (Scanned, error) {
 	return s.run(b, func(left []logstore.Range) (err error) {
 		for part, goOn := 0, true; goOn && err == nil && part < len(left); part++ {
@@ -92,8 +92,8 @@ func (s *scan) hasState(b *browser, m *stream.Message) bool {
 	return s.state == "" || b.layouts[m.Partition].At(m.Offset).State == s.state
 }
 
-// run gives read the offsets to go through in each partition, and reports what read has left of
-// them.
+// run calls read with the offset range of each partition, and reports how much of the ranges read
+// left unscanned.
 func (s *scan) run(b *browser, read func(left []logstore.Range) error) (done Scanned, err error) {
 	first, end := 0, len(b.topic.Shards)
 	if s.partition >= 0 {
@@ -122,7 +122,7 @@ func (s *scan) run(b *browser, read func(left []logstore.Range) error) (done Sca
 	return done, err
 }
 
-// setRanges sets the offsets to go through in the partitions from first on.
+// setRanges sets the offset ranges to scan in the partitions numbered first and higher.
 func (s *scan) setRanges(b *browser, left []logstore.Range, first int) (err error) {
 	shards := b.topic.Shards[first : first+len(left)]
 	var starts []int64
@@ -151,7 +151,7 @@ func (s *scan) setRanges(b *browser, left []logstore.Range, first int) (err erro
 	return nil
 }
 
-// narrow cuts the ends off a range that have no message in the wanted state.
+// narrow trims the ends of a range that have no message in the requested state.
 func (s *scan) narrow(layout *queue.Layout, r logstore.Range) logstore.Range {
 	if s.state == "" {
 		return r

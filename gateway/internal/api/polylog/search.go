@@ -19,7 +19,7 @@ type Searched struct {
 	Scanned
 }
 
-// wanted is what a message must have. An empty field asks for nothing.
+// wanted holds the search criteria. An empty field matches every message.
 type wanted struct {
 	key            string
 	text           []byte // in lower case
@@ -93,7 +93,7 @@ func (w *wanted) matches(b *browser, m *stream.Message) bool {
 	return death != nil && death.Matches(w.origin, w.reason)
 }
 
-// hasText looks for a text in the body, the key and the values of the headers, in any letter case.
+// hasText searches the body, the key and the header values for a text, ignoring case.
 func hasText(rec record.Record, lower []byte) bool {
 	has := func(b []byte) bool { return bytes.Contains(bytes.ToLower(b), lower) }
 	for it := rec.Headers(); it.Next(); {

@@ -14,8 +14,8 @@ import (
 // A command is a POST outside /api/ that takes names as parameters and returns errors as text.
 // Commands accept http.secret, as do /backup and /metrics/per-object. Routes under /api/ do not.
 
-// Commands has the route below /api/polylog/ that serves each command. Its wildcards name
-// parameters.
+// Commands maps each command to its route below /api/polylog/. The route's wildcards name the
+// command's parameters.
 var Commands = map[string]string{
 	"/queue/peek":         "GET topics/{vhost}/{queue}/ready",
 	"/queue/redrive":      "POST topics/{vhost}/{queue}/redrive",
@@ -41,7 +41,7 @@ var Commands = map[string]string{
 	"/group/reset":        "POST groups/{vhost}/{group}/reset/{topic}",
 }
 
-// ownAnswers are the commands whose answers differ from those of their routes.
+// ownAnswers lists the commands whose responses differ from those of their routes.
 var ownAnswers = map[string]action{
 	"/topic/list":   strict(plain((*call).listSummaries)),
 	"/topic/create": strict(create),
@@ -55,7 +55,7 @@ func ServeCommand(s *stats.Stats, caller httpcall.Caller, w http.ResponseWriter,
 	api.WriteCommand(w, answer, err)
 }
 
-// Perform runs a command. One below /queue/ needs only the broker's Queues.
+// Perform runs a command. A command below /queue/ needs only Broker.Queues.
 func Perform(ctx context.Context, s *stats.Stats, caller httpcall.Caller, command string, p *httpcall.Parameters) (any, error) {
 	commandRoutes := Routes(s)
 	method, pattern, _ := strings.Cut(Commands[command], " ")
@@ -69,7 +69,7 @@ func Perform(ctx context.Context, s *stats.Stats, caller httpcall.Caller, comman
 	rt := commandRoutes[i]
 	rt.Enters, rt.AnyVhost, rt.Local, rt.SaysTopic = true, isQueue, isQueue, !isQueue
 	rt.Needs = slices.Clone(rt.Needs)
-	slices.Reverse(rt.Needs) // a command names a refused topic before a refused group
+	slices.Reverse(rt.Needs) // a command reports a denied topic before a denied group
 	if serve := ownAnswers[command]; serve != nil {
 		rt.Serve = func(c *api.Call) (any, error) { return serve(&call{s.Reader(c)}) }
 	}

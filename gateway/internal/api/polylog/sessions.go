@@ -12,7 +12,7 @@ import (
 // listedBodyMax is how much of a retained message a list shows.
 const listedBodyMax = 256
 
-// backlogTopicsMax is how many topics a session's backlog names.
+// backlogTopicsMax limits how many topics are listed in a session's backlog.
 const backlogTopicsMax = 100
 
 // listSessions shows a user without the tag monitoring only its own sessions, as with connections.
@@ -41,7 +41,8 @@ func (c *call) getSession() (any, error) {
 	return o, c.addBacklog(o, c.Path["client"])
 }
 
-// addBacklog is not for lists, because a session with a wildcard costs a look at each topic.
+// addBacklog adds a session's backlog. Lists omit it, because a session with a wildcard requires
+// reading every topic.
 func (c *call) addBacklog(o object, client string) error {
 	lags, err := c.Sessions.Lags(c.Vhost, client)
 	if err != nil {

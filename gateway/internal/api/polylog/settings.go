@@ -7,7 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// listSettings lists the settings that are in force on a queue, each with its origin.
+// listSettings lists a queue's effective settings, each with its origin.
 func (c *call) listSettings() (any, error) {
 	t, err := c.FindQueue()
 	if err != nil {

@@ -10,14 +10,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Topic is a topic in a list, and the answer to a change.
+// Topic is a topic in a list, and the response to a change.
 type Topic struct {
 	Name       string            `json:"name"`
 	Kind       string            `json:"kind"`
 	Partitions int               `json:"partitions"`
 	AckPolicy  string            `json:"ack_policy"`
-	Records    int64             `json:"records"`  // in the log, settled or not
-	Settings   map[string]string `json:"settings"` // those that the topic sets
+	Records    int64             `json:"records"`  // records in the log, whether settled or not
+	Settings   map[string]string `json:"settings"` // only the settings that are set on the topic itself
 	Warnings   []string          `json:"warnings,omitempty"`
 }
 
@@ -30,19 +30,19 @@ type Topics struct {
 type Shown struct {
 	Topic
 	KafkaName  string     `json:"kafka_name"`
-	Arguments  any        `json:"arguments"` // of queue.declare
+	Arguments  any        `json:"arguments"` // the arguments of queue.declare
 	Bindings   []Binding  `json:"bindings"`
 	Queue      *Queue     `json:"queue"` // nil if AMQP consumers cannot be counted
 	Groups     []GroupLag `json:"groups"`
-	Sessions   int        `json:"sessions"` // of MQTT that subscribe
+	Sessions   int        `json:"sessions"` // number of subscribed MQTT sessions
 	Importing  bool       `json:"importing,omitempty"`
 	HasSchema  bool       `json:"has_schema,omitempty"`
-	Priorities []int      `json:"priorities,omitempty"` // of each partition, if they hold priorities
+	Priorities []int      `json:"priorities,omitempty"` // each partition's priority, if the topic has priorities
 	Remote     *Remote    `json:"remote,omitempty"`
 	stats.Account
 }
 
-// Binding leads from an exchange to the topic.
+// Binding is a binding from an exchange to the topic.
 type Binding struct {
 	Exchange  string   `json:"exchange"`
 	Key       string   `json:"key"`
@@ -54,7 +54,7 @@ type Binding struct {
 type Queue struct {
 	Ready          int64  `json:"ready"`
 	Unacknowledged int64  `json:"unacknowledged"`
-	Delayed        int64  `json:"delayed"` // wait for a retry
+	Delayed        int64  `json:"delayed"` // messages that wait for a retry
 	Consumers      int64  `json:"consumers"`
 	Paused         bool   `json:"paused"`
 	MovedTo        string `json:"moved_to"` // the group that has taken the queue over, if any
@@ -66,7 +66,7 @@ type Queue struct {
 type Cutover struct {
 	Group  string   `json:"group"`
 	Topics []string `json:"topics"`
-	Lag    *int64   `json:"lag,omitempty"` // of the group in these topics; nil if the caller may not see all
+	Lag    *int64   `json:"lag,omitempty"` // the group's lag in these topics; nil if the caller may not see all of them
 }
 
 // cutoverOf returns nil for a queue that is not cut over.
@@ -103,7 +103,7 @@ func kindOf(t *topic.Topic) string {
 	return "topic"
 }
 
-// summarize counts no records in a topic that has just been deleted.
+// summarize describes a topic for a list. A topic that has just been deleted has no records.
 func (c *call) summarize(t *topic.Topic) Topic {
 	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), c.records(t), map[string]string{}, nil}
 	if c.Principal.May(access.DescribeConfigs, access.Topic(t)) {
@@ -180,7 +180,7 @@ func (c *call) showTopic(t *topic.Topic) (any, error) {
 
 func (c *call) showHistory(t *topic.Topic) (any, error) { return c.HistoryOf(t), nil }
 
-// Setting is one that the call set can change.
+// Setting is a setting that `topic set` can change.
 type Setting struct {
 	Name      string `json:"name"`
 	Value     string `json:"value"`
@@ -197,7 +197,7 @@ func (c *call) showSettings(t *topic.Topic) (any, error) {
 		if !isSet {
 			value = s.Default
 		}
-		if inherited, ok := t.Inherited(s.Name); ok && t.IsExplicit(s.Name) { // a reset restores it
+		if inherited, ok := t.Inherited(s.Name); ok && t.IsExplicit(s.Name) { // a reset restores the inherited value
 			s.Default = inherited
 		}
 		all = append(all, Setting{s.Name, value, s.Default, isSet, !s.Ignored, s.About})

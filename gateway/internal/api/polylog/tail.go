@@ -17,14 +17,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// tailWait is how long a call waits for a message. It is short, because a stop waits for the call.
+// tailWait is how long a call waits for a message. It is short, because a shutdown waits for the
+// call.
 const tailWait = time.Second
 
-// Tailed is the answer to tail. The node keeps nothing between two calls.
+// Tailed is the response of tail. The node keeps no state between calls.
 type Tailed struct {
 	Messages []KeyedMessage `json:"messages"`
-	Removed  int64          `json:"removed"` // records that left the log before they could be read
-	Next     string         `json:"next"`    // the parameter next of the following call
+	Removed  int64          `json:"removed"` // records that were deleted before they could be read
+	Next     string         `json:"next"`    // the value of the parameter "next" for the following call
 }
 
 func tail(p *httpcall.Parameters) topicAction {
@@ -38,7 +39,7 @@ func tail(p *httpcall.Parameters) topicAction {
 		if err := tl.read(c); err != nil {
 			return nil, err
 		}
-		// The right may have been revoked while the call waited.
+		// The permission may have been revoked while the call waited.
 		if err := c.Principal.Allow(access.Read, access.Topic(t)); err != nil {
 			return nil, err
 		}
@@ -78,15 +79,15 @@ func (c *call) parseOffsets(shards []logstore.Shard, parameter, from string) ([]
 	return offsets, nil
 }
 
-// tailing collects one answer.
+// tailing collects one response of tail.
 type tailing struct {
 	Tailed
 	topic   *topic.Topic
 	page    *messagePage
-	offsets []int64 // for each partition, the first that was not shown
+	offsets []int64 // the next offset to show in each partition
 }
 
-// read returns when it has messages and no more are there, or when tailWait is over.
+// read returns once it has read all available messages, or after tailWait if there are none.
 func (tl *tailing) read(c *call) error {
 	ctx, cancel := context.WithTimeout(c.Ctx, tailWait)
 	defer cancel()
@@ -135,8 +136,8 @@ func (tl *tailing) add(c *call, messages []stream.Message) error {
 		if err != nil {
 			return err
 		}
-		// The offsets that the reader has passed and that are still in the log were no messages: they
-		// hold the markers and aborted records of transactions.
+		// Skipped offsets that are still in the log are not messages. They are transaction markers and
+		// aborted records.
 		from, sh := tl.offsets[m.Partition], tl.topic.Shards[m.Partition]
 		hidden, err := c.Store.LiveBetween(sh, from, m.Offset)
 		if err != nil {
@@ -149,7 +150,7 @@ func (tl *tailing) add(c *call, messages []stream.Message) error {
 	return nil
 }
 
-// passRemoved counts the removed records at the end of the partitions, which no message follows.
+// passRemoved counts the deleted records at the end of each partition, after its last message.
 func (tl *tailing) passRemoved(c *call) error {
 	for i, sh := range tl.topic.Shards {
 		next, err := c.Store.NextLive(sh, tl.offsets[i])

@@ -8,10 +8,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// target returns the offset in a partition that a call asks for. It may lie outside the bounds.
+// target returns the requested offset in a partition. The result may be outside the partition's
+// bounds.
 type target func(*call, logstore.Shard) (int64, error)
 
-// parseTarget reads what parseOffset does, or a time such as 2026-01-31T08:00:00Z.
+// parseTarget parses an offset like parseOffset, or a time such as 2026-01-31T08:00:00Z.
 func parseTarget(text string) (target, bool) {
 	if at, err := time.Parse(time.RFC3339, text); err == nil {
 		return atTime(at.UnixMilli()), true
@@ -45,7 +46,7 @@ func atOffset(offset int64) target {
 	return func(*call, logstore.Shard) (int64, error) { return offset, nil }
 }
 
-// atTime is the first record that is not older than a time.
+// atTime returns a target for the first record that is not older than a time.
 func atTime(millis int64) target {
 	return func(c *call, sh logstore.Shard) (int64, error) {
 		offset, _, found, err := c.Store.OffsetByTime(c.Ctx, sh, millis)

@@ -17,7 +17,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
 
-// tierRoutes serve `polylog tier`. A job belongs to the node that was asked.
+// tierRoutes serve `polylog tier`. A job runs on the node that received the request.
 func tierRoutes(with binder) []api.Route {
 	return []api.Route{
 		{Method: get, Path: "polylog/tier", Tag: access.TagMonitoring, Serve: with(onTier(plain((*call).tierStatus)))},
@@ -31,7 +31,7 @@ func tierRoutes(with binder) []api.Route {
 	}
 }
 
-// onTier makes an action that refuses unknown parameters, and fails if the node has no bucket.
+// onTier returns an action that rejects unknown parameters, and fails if the node has no bucket.
 func onTier(read func(*httpcall.Parameters) action) action {
 	return strict(func(p *httpcall.Parameters) action {
 		act := read(p)

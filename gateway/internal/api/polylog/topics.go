@@ -14,7 +14,7 @@ import (
 
 func (c *call) listTopics() (any, error) {
 	var all []*topic.Topic
-	vhosts := map[string]*call{} // by vhost, as is lags
+	vhosts := map[string]*call{} // keyed by vhost, like lags
 	lags := map[string]func() (map[string][]int64, error){}
 	for _, p := range c.Visible() {
 		within := c.as(p)

@@ -23,27 +23,27 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A trace finds a message by its id in all topics of a vhost. Like a search it is a series of
-// bounded calls. It begins with the delayed messages, because those move on into topics. Then it
-// goes through the topics by name: through the partitions of each, and then its parked dead
-// letters. trace_ranges.go chooses the offsets, and readers.go says what has become of a message.
+// A trace finds a message by its id in all topics of a vhost. Like a search, it is a series of
+// bounded calls. It starts with the delayed messages, because those later move into topics. It then
+// scans the topics in name order: first each topic's partitions, and then its parked dead letters.
+// trace_ranges.go chooses the offsets, and readers.go determines a message's state for each reader.
 
-// Traced is the answer to trace. It has only what this call has gone through.
+// Traced is the response of trace. It covers only what this call has scanned.
 type Traced struct {
 	Messages   []*TracedMessage `json:"messages"`
 	Unsearched []Unsearched     `json:"unsearched"`
-	Since      int64            `json:"since_ms"` // older messages are searched only if they still wait
+	Since      int64            `json:"since_ms"` // older messages are searched only if they are still unconsumed
 	Scanned                     // Remaining is an upper bound
 }
 
 // TracedMessage is a message that has the id.
 type TracedMessage struct {
 	Place     string `json:"place"`              // one of the constants below
-	Topic     string `json:"topic,omitempty"`    // absent if an exchange holds the message back
-	Exchange  string `json:"exchange,omitempty"` // that exchange
-	Partition int    `json:"partition"`          // only the place topic has a partition and an offset
+	Topic     string `json:"topic,omitempty"`    // absent while an exchange delays the message
+	Exchange  string `json:"exchange,omitempty"` // the exchange that delays the message
+	Partition int    `json:"partition"`          // Partition and Offset are set only if Place is a topic
 	Offset    int64  `json:"offset"`
-	Time      int64  `json:"time_ms"` // of the record; when a delayed message is due
+	Time      int64  `json:"time_ms"` // the record's timestamp, or a delayed message's due time
 	Protocol  string `json:"protocol"`
 	// Header names the header that matched. It is absent if the key matched.
 	Header  *string               `json:"header,omitempty"`
@@ -53,27 +53,27 @@ type TracedMessage struct {
 	Readers []*ReaderState        `json:"readers"`
 }
 
-// The places of a message.
+// These are the values of TracedMessage.Place.
 const (
 	PlaceTopic   = "topic"
-	PlaceDelayed = "delayed" // it waits for the end of its x-delay
-	PlaceParked  = "parked"  // it is a dead letter that its targets have not taken yet
+	PlaceDelayed = "delayed" // the message waits for the end of its x-delay
+	PlaceParked  = "parked"  // the message is a dead letter that its targets have not accepted yet
 )
 
-// Unsearched is something that a trace has left out.
+// Unsearched describes something that a trace has skipped.
 type Unsearched struct {
 	Reason string `json:"reason"`
 	Topic  string `json:"topic,omitempty"`
 	Text   string `json:"text"`
 }
 
-// unsearchedMax bounds the topics that an answer names for one reason.
+// unsearchedMax limits how many topics a response lists for one reason.
 const unsearchedMax = 20
 
-// tracePlace is where a trace goes on. Its text is the parameter next.
+// tracePlace is a trace's cursor. Its text form is the parameter "next".
 type tracePlace struct {
-	since  int64  // Unix ms; it stays that of the first call
-	topic  string // empty: the delayed messages
+	since  int64  // in Unix ms; fixed by the first call
+	topic  string // empty while the delayed messages are scanned
 	part   uint64 // a partition, parkedPart, or a shard of delayed messages
 	offset int64
 }
@@ -85,7 +85,7 @@ func (p tracePlace) String() string {
 }
 
 func parseTracePlace(text string) (p tracePlace, ok bool) {
-	_, _ = fmt.Sscanf(text, "%d,%d,%d,%x", &p.since, &p.part, &p.offset, &p.topic) // the comparison finds any error
+	_, _ = fmt.Sscanf(text, "%d,%d,%d,%x", &p.since, &p.part, &p.offset, &p.topic) // the comparison below detects any error
 	return p, p.String() == text && p.offset >= 0
 }
 
@@ -99,12 +99,12 @@ type tracer struct {
 	count        int
 
 	at      tracePlace
-	spent   bool // the call has reached one of its bounds
+	spent   bool // the call has reached one of its limits
 	answer  Traced
 	reasons map[string]int // counts the entries of answer.Unsearched
 	readers readerFinder
 
-	foreign int64 // the delayed messages of other vhosts that were read, whose number is not told
+	foreign int64 // delayed messages of other vhosts that were read; this count is not revealed
 }
 
 func trace(p *httpcall.Parameters) action {
@@ -177,8 +177,8 @@ func isGone(err error) bool {
 	return api.IsGone(err) || httpcall.IsAny(err, new(*logstore.UnknownShardError), new(*topic.UnknownIDError))
 }
 
-// topicsLeft returns the topics that are still to be searched, by name. The rules are those of the
-// routes that read one topic's messages.
+// topicsLeft returns the topics that are still to be searched, by name. It applies the same
+// permission rules as the routes that read one topic's messages.
 func (t *tracer) topicsLeft() (all []*topic.Topic, err error) {
 	if t.only != "" {
 		if err := t.Queues.Allow(t.Principal, access.Read, t.only); err != nil {
@@ -225,7 +225,7 @@ func (t *tracer) countLeft(left []*topic.Topic) (n int64) {
 	return n
 }
 
-// leaveOut notes something that is not searched, once.
+// leaveOut records something that is not searched, unless it is already recorded.
 func (t *tracer) leaveOut(reason, topicName, text string) {
 	if topicName != "" && t.reasons[reason] >= unsearchedMax {
 		topicName, text = "", "parts of further topics ("+reason+")"
@@ -236,7 +236,8 @@ func (t *tracer) leaveOut(reason, topicName, text string) {
 	}
 }
 
-// survive turns the errors that concern only some records into a note, and reports whether it did.
+// survive records an error that affects only some records as an Unsearched entry, and reports
+// whether it did.
 func (t *tracer) survive(err error, topicName string) bool {
 	switch {
 	case httpcall.IsAny(err, new(*logstore.BucketError), new(*logstore.NoBucketError)):
@@ -249,8 +250,8 @@ func (t *tracer) survive(err error, topicName string) bool {
 	return true
 }
 
-// match compares the id with a record's key and the values of its headers. The mapping of each
-// protocol stores ids as plain headers, so no record has to be converted, and no body is looked at.
+// match compares the id with a record's key and the values of its headers. Every protocol stores
+// ids as plain headers, so no record has to be converted, and no body is read.
 func (t *tracer) match(rec record.Record) (header *string, ok bool) {
 	contents := topic.Contents{Key: rec.Key}
 	for it := rec.Headers(); it.Next(); {
@@ -291,7 +292,7 @@ func (t *tracer) matchKey(key, schemaHeader []byte) bool {
 	return false
 }
 
-// judge returns nil for a message that does not have the id.
+// judge returns the result for a message that has the id, or nil.
 func (t *tracer) judge(in *topic.Topic, m *stream.Message) *TracedMessage {
 	header, ok := t.match(m.Record)
 	if !ok {
@@ -302,7 +303,7 @@ func (t *tracer) judge(in *topic.Topic, m *stream.Message) *TracedMessage {
 	}
 }
 
-// protocolOf returns the protocol in whose form a record is stored.
+// protocolOf returns the protocol in whose format a record is stored.
 func protocolOf(rec record.Record) string {
 	protocol := "Kafka"
 	if message.IsFromKafka(rec) {
@@ -326,8 +327,8 @@ func protocolOf(rec record.Record) string {
 	return protocol
 }
 
-// scan goes through a range of a shard from t.at.offset on, until the call is spent. It calls found
-// between two reads, because a visit must not block.
+// scan scans a range of a shard from t.at.offset until the call reaches its limit. It calls found
+// between reads, because a read's visitor must not block.
 func (t *tracer) scan(sh logstore.Shard, within logstore.Range, judge func(*stream.Message) *TracedMessage, found func(*TracedMessage) error) (err error) {
 	alone := &topic.Topic{Shards: []logstore.Shard{sh}}
 	for within.From = max(within.From, t.at.offset); err == nil && !t.spent && within.From < within.To; {
@@ -406,7 +407,7 @@ func (t *tracer) judgeDelayed(envelope *stream.Message) *TracedMessage {
 	return hit
 }
 
-// searchTopic goes on in a topic, and reports whether it has reached the topic's end.
+// searchTopic continues the search in a topic, and reports whether it reached the topic's end.
 func (t *tracer) searchTopic(one *topic.Topic) (isDone bool, err error) {
 	ranges := traceRanges{tracer: t, topic: one}
 	for ; t.at.part < uint64(len(one.Shards)); t.at.part, t.at.offset = t.at.part+1, 0 {
@@ -416,7 +417,7 @@ func (t *tracer) searchTopic(one *topic.Topic) (isDone bool, err error) {
 		if err := t.searchPartition(&ranges, int(t.at.part)); err != nil || t.spent {
 			return false, err
 		}
-		t.spent = !time.Now().Before(t.until) // partitions without a record to read take time too
+		t.spent = !time.Now().Before(t.until) // even partitions with nothing to read take time
 	}
 	if t.at.part != parkedPart {
 		t.at.part, t.at.offset = parkedPart, 0
@@ -438,7 +439,7 @@ func (t *tracer) searchTopic(one *topic.Topic) (isDone bool, err error) {
 func (t *tracer) searchPartition(ranges *traceRanges, part int) error {
 	one := ranges.topic
 	all, err := ranges.of(part)
-	if t.bound.records == 0 && len(all) > 0 { // however long the choice took, a call must get on
+	if t.bound.records == 0 && len(all) > 0 { // a call must make progress, however long choosing the ranges took
 		t.until = time.Now().Add(scanTime)
 	}
 	var moved uint32

@@ -11,21 +11,21 @@ import (
 	"strings"
 )
 
-// soughtID is the id of a trace in the forms in which serializers write it. Comparing bytes rules
-// out nearly all records, so few keys have to be parsed.
+// soughtID holds a trace's id in each encoding that serializers use. A byte comparison rules out
+// nearly all records, so few keys have to be parsed.
 type soughtID struct {
 	text   string
-	whole  [][]byte // of a key or a header
-	framed [][]byte // after a schema's id, if the schema has only one field
-	parts  [][]byte // one of them occurs in a key that has the id in a field
+	whole  [][]byte // encodings that match a whole key or header
+	framed [][]byte // encodings that follow a schema id, if the schema has only one field
+	parts  [][]byte // byte strings of which one must occur in a key that has the id in a field
 }
 
-// parsedKeyMax bounds the bytes of a key whose fields are searched.
+// parsedKeyMax is the maximum size of a key whose fields are searched.
 const parsedKeyMax = 64 << 10
 
 func newSoughtID(id string) *soughtID {
 	text, size := []byte(id), len(id)
-	quoted, _ := json.Marshal(id) // a string has no error
+	quoted, _ := json.Marshal(id) // encoding a string cannot fail
 	s := &soughtID{
 		text: id,
 		// AMQP 1.0's uuids are stored with a prefix.
@@ -45,14 +45,14 @@ func newSoughtID(id string) *soughtID {
 	return s
 }
 
-// addNumber adds the forms of Kafka's serializers for numbers, of Avro and of Protobuf.
+// addNumber adds a number's encodings in Kafka's serializers, in Avro and in Protobuf.
 func (s *soughtID) addNumber(n int64) {
 	long := binary.BigEndian.AppendUint64(nil, uint64(n))
 	s.whole = append(s.whole, long)
 	if n == int64(int32(n)) {
 		s.whole = append(s.whole, long[4:], binary.BigEndian.AppendUint64(nil, math.Float64bits(float64(n))))
 	}
-	if n == int64(int16(n)) && min(long[6], long[7]) < ' ' { // otherwise 17477 would find each "DE"
+	if n == int64(int16(n)) && min(long[6], long[7]) < ' ' { // otherwise the number 17477 would match every "DE"
 		s.whole = append(s.whole, long[6:])
 	}
 	zigzag, varint := binary.AppendVarint(nil, n), binary.AppendUvarint(nil, uint64(n))
@@ -81,9 +81,9 @@ func (s *soughtID) isFieldOf(key []byte) bool {
 	var value any
 	d := json.NewDecoder(bytes.NewReader(key))
 	d.UseNumber()
-	_ = d.Decode(&value) // it is valid
+	_ = d.Decode(&value) // the key is valid JSON
 	if o, _ := value.(map[string]any); len(o) == 2 && o["schema"] != nil && o["payload"] != nil {
-		value = o["payload"] // Kafka Connect puts the names of types and fields beside it
+		value = o["payload"] // Kafka Connect puts the schema's type and field names next to the payload
 	}
 	return s.isWithin(value)
 }

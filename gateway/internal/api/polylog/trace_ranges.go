@@ -12,20 +12,20 @@ import (
 )
 
 // directRecent is how far back a trace downloads the records of a direct topic without being asked
-// to. It exceeds the default of the parameter since, also for a search that takes many calls.
+// to. It exceeds the default of the parameter "since", even for a search that takes many calls.
 const directRecent = 2 * time.Hour
 
 // traceRanges chooses the offsets of a topic that a trace reads: the recent ones, and those that a
-// reader still waits for. It asks for the readers only if a partition has older records.
+// reader has not consumed yet. It looks up the readers only if a partition has older records.
 type traceRanges struct {
 	*tracer
 	topic   *topic.Topic
-	unread  []int64        // by partition, the lowest offset that a group or a session needs; nil at first
-	layouts []queue.Layout // nil if nothing takes from the topic as a queue
+	unread  []int64        // per partition, the lowest offset that a group or a session needs; filled on first use
+	layouts []queue.Layout // nil if the topic is not consumed as a queue
 }
 
-// of returns ascending ranges, and notes what they leave out. Objects, packs and the local
-// records behind them get separate ranges, because an error of the bucket ends a range.
+// of returns the ranges to read in ascending order, and records what they omit. Objects, packs and
+// the local records after them get separate ranges, because a bucket error ends a range.
 func (r *traceRanges) of(part int) (ranges []logstore.Range, err error) {
 	sh, name := r.topic.Shards[part], r.topic.Name
 	first, end, err := r.Store.Bounds(sh)
@@ -78,7 +78,7 @@ func (r *traceRanges) searchedFrom(sh logstore.Shard, floor int64) (int64, error
 }
 
 func (r *traceRanges) wanted(part int, all logstore.Range) (ranges []logstore.Range, err error) {
-	if r.at.since == 0 || !r.topic.MayHoldSettled() { // each record of such a queue waits
+	if r.at.since == 0 || !r.topic.MayHoldSettled() { // in such a queue, every record is unconsumed
 		return []logstore.Range{all}, nil
 	}
 	recent, err := atTime(r.at.since)(r.call, r.topic.Shards[part])

@@ -12,9 +12,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// summarizeWarning is summarize, with warnings if a restart takes records that the topic keeps for
-// Kafka or MQTT, or if it routes to an exchange that does not exist. The latter is no error,
-// because an application may declare the exchange later.
+// summarizeWarning is like summarize, but adds warnings. It warns if a restart would delete records
+// that the topic keeps for Kafka or MQTT, and if the topic routes to a missing exchange. A missing
+// exchange is not an error, because an application may declare it later.
 func (c *call) summarizeWarning(t *topic.Topic) Topic {
 	s, name := c.summarize(t), t.Config[topic.ConfigRouteExchange]
 	if !t.OutlivesRestart() && t.IsQueue() && (t.AckPolicy != topic.Delete || t.IsRouted()) {
@@ -46,7 +46,8 @@ func (c *call) unreadWarnings(t *topic.Topic) []string {
 	return nil
 }
 
-// bindingWarnings says if a restart removes a binding, because the queue could not be made lasting.
+// bindingWarnings warns if a restart would remove a binding, because the queue could not be made
+// durable.
 func bindingWarnings(t *topic.Topic) []string {
 	if t.OutlivesRestart() {
 		return nil

@@ -22,7 +22,7 @@ func (c *call) listWriteRights() (any, error) {
 	return api.OrEmpty(all), nil
 }
 
-// writeRight returns the right that the path names, with its user and its queue.
+// writeRight returns the permission that the path names, with its user and its queue.
 func (c *call) writeRight() (access.WriteRight, *access.Principal, access.Resource) {
 	w := access.WriteRight{User: c.Path["user"], Vhost: c.Vhost, Queue: c.Path["queue"]}
 	id := access.Identity{Name: w.User, Anonymous: w.User == access.AnonymousName}

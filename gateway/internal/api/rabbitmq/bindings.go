@@ -13,12 +13,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// defaultBinding is the one that every queue has to the default exchange.
+// defaultBinding returns the implicit binding from the default exchange to a queue.
 func defaultBinding(t *topic.Topic) exchange.Binding {
 	return exchange.Binding{Namespace: t.Namespace, Destination: t.Name, Key: t.Name}
 }
 
-// candidates returns a vhost's bindings, or only those at one of the ends that the path names.
+// candidates returns a vhost's bindings, or only those of the source or destination that the path
+// names.
 func (c *call) candidates(p *access.Principal) ([]exchange.Binding, error) {
 	if _, named := c.Path["queue"]; named {
 		t, err := c.FindQueue()
@@ -41,7 +42,8 @@ func (c *call) candidates(p *access.Principal) ([]exchange.Binding, error) {
 	return append(all, c.Router.Bindings(p.Vhost())...), err
 }
 
-// bindings returns the bindings that have the ends of the path, and whose ends the caller may see.
+// bindings returns the bindings that match the path's source and destination, if the caller may see
+// both ends.
 func (c *call) bindings() (all []exchange.Binding, err error) {
 	_, hasSource := c.Path["exchange"]
 	_, hasDestination := c.Path["destination"]
@@ -90,8 +92,8 @@ func (c *call) getBinding() (any, error) {
 	return definitions.DescribeBinding(b), err
 }
 
-// allowBinding checks the key rule. It refuses an exclusive queue, as AMQP does for other
-// connections.
+// allowBinding checks the topic permission for a binding's key. It rejects an exclusive queue, as
+// AMQP does for other connections.
 func (c *call) allowBinding(b exchange.Binding) error {
 	if !b.ToExchange {
 		if _, err := c.Queues.Find(c.Vhost, b.Destination, ""); err != nil {
@@ -122,7 +124,8 @@ func (c *call) postBinding(f *api.Fields) (any, error) {
 	return api.Reply{Status: http.StatusCreated, Location: url.PathEscape(b.Destination) + "/" + escapeAgain.Replace(definitions.PropertiesKey(b))}, err
 }
 
-// escapeAgain escapes a properties key so that it reads the same as a path and as a form's value.
+// escapeAgain escapes a properties key so that it decodes the same way in a path and in a form
+// value.
 var escapeAgain = strings.NewReplacer("%", "%25", "+", "%2B")
 
 func (c *call) deleteBinding() (any, error) {

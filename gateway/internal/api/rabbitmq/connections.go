@@ -10,10 +10,11 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 )
 
-// reasonMax bounds the text with which an operator closes a connection.
+// reasonMax limits the length of the reason with which an operator closes a connection.
 const reasonMax = 200
 
-// clientFilter returns what the path names. A caller without the tag gets only its own.
+// clientFilter returns the filter for the clients that the path names. A caller without the given
+// tag is limited to its own.
 func (c *call) clientFilter(tag string) stats.ClientFilter {
 	f := stats.ClientFilter{Connection: c.Path["connection"], User: c.Path["user"], Vhost: c.Vhost, Queue: c.Path["queue"]}
 	if !c.Table.HasTag(c.Caller.Identity, tag) {
@@ -22,7 +23,7 @@ func (c *call) clientFilter(tag string) stats.ClientFilter {
 	return f
 }
 
-// listOfNodes returns the route of a list.
+// listOfNodes returns the handler for a list that is collected from all nodes.
 func listOfNodes(kind string) func(*call) (any, error) {
 	return func(c *call) (any, error) {
 		if user := c.Path["user"]; user != "" && user != c.By() {
@@ -45,7 +46,7 @@ func (c *call) listChannelsOfConnection() (any, error) {
 	return listOfNodes(stats.ChannelList)(c)
 }
 
-// getChannel reads a name of the form "CONNECTION (NUMBER)".
+// getChannel returns a channel, whose name has the form "CONNECTION (NUMBER)".
 func (c *call) getChannel() (any, error) {
 	name, isClosed := strings.CutSuffix(c.Path["channel"], ")")
 	i := strings.LastIndex(name, " (")
@@ -69,7 +70,8 @@ func (c *call) consumersOfQueue() ([]any, error) {
 	return s.Values(s.Rows)
 }
 
-// closeClients closes the connections that the path names. The error is that of a silent node.
+// closeClients closes the connections that the path names. The error reports a node that did not
+// respond.
 func (c *call) closeClients() (closed int, err error) {
 	reason := cmp.Or(c.Request.Header.Get("X-Reason"), "Closed via management plugin")
 	q := stats.CloseQuestion{Of: c.clientFilter(admin), Reason: strings.ToValidUTF8(reason[:min(len(reason), reasonMax)], "")}
@@ -89,7 +91,7 @@ func (c *call) closeConnection() (any, error) {
 	if _, err := c.getConnection(); err != nil {
 		return nil, err
 	}
-	if closed, err := c.closeClients(); closed == 0 { // it has just ended, or is another user's
+	if closed, err := c.closeClients(); closed == 0 { // the connection has just ended, or belongs to another user
 		return api.NoContent, cmp.Or(c.Table.AllowTag(c.Caller.Identity, admin), err)
 	}
 	return api.NoContent, nil

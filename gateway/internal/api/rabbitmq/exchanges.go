@@ -17,7 +17,7 @@ func (c *call) listExchanges() (any, error) {
 	return all, nil
 }
 
-// describeLiveExchange adds what an export leaves out.
+// describeLiveExchange describes an exchange, including the fields that an export omits.
 func (c *call) describeLiveExchange(d exchange.Declaration) object {
 	o := addPolicies(definitions.DescribeExchange(d), c.Router.AppliedTo(d.Namespace, d.Name))
 	o["message_stats"] = c.ExchangeStats(stats.Place{Vhost: d.Namespace, Name: d.Name})

@@ -6,7 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 )
 
-// featureFlags are those of RabbitMQ that tools ask for. They cannot be switched off.
+// featureFlags lists the RabbitMQ feature flags that tools check. They cannot be disabled.
 var featureFlags = [][2]string{
 	{"implicit_default_bindings", "Every queue is bound to the default exchange"},
 	{"quorum_queue", "Queues of the type quorum"},

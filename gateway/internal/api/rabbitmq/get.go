@@ -13,13 +13,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// An answer to get ends at either limit. Its last message is whole.
+// A get response ends at whichever limit is reached first. Its last message is never truncated.
 const (
 	gotMax      = 1000
 	gotBytesMax = 4 << 20
 )
 
-// getting collects the messages of one answer.
+// getting collects the messages of one get response.
 type getting struct {
 	left, truncate int64
 	asBase64       bool
@@ -82,7 +82,8 @@ func (c *call) getMessages(f *api.Fields) (any, error) {
 	return api.OrEmpty(g.messages), err
 }
 
-// peek stands for a get that requeues. It changes nothing, so it counts against no delivery limit.
+// peek implements a get that requeues. It changes nothing, so it does not count toward a delivery
+// limit.
 func (c *call) peek(q *queue.Queue, g *getting) error {
 	err := q.Peek(c.Ctx, queue.Position{Partition: queue.AllPartitions}, func(d *queue.Delivery) bool {
 		if !g.isFull() {
@@ -100,10 +101,11 @@ func (c *call) peek(q *queue.Queue, g *getting) error {
 	return cmp.Or(g.err, err)
 }
 
-// take settles the messages together at the end, so that an error on the way puts all of them back.
+// take implements a get that consumes. It settles all messages at the end, so that an error
+// requeues all of them.
 func (c *call) take(q *queue.Queue, g *getting, settle func(*queue.Holder, context.Context, []queue.Lease) error) error {
 	h := c.Queues.NewHolder("http "+c.Request.RemoteAddr, func(*queue.Queue, *queue.Consumer) {})
-	defer h.Close(context.WithoutCancel(c.Ctx), queue.Undelivered) // the sweep tries again
+	defer h.Close(context.WithoutCancel(c.Ctx), queue.Undelivered) // the sweep retries a failure
 	var leases []queue.Lease
 	for !g.isFull() {
 		left, ok, err := q.Get(c.Ctx, h, false, func(d *queue.Delivery) {

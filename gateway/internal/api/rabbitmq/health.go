@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 )
 
-// verdict returns the answer of a health check, which has failed if there is a reason.
+// verdict returns a health check's response. A non-empty reason means that the check failed.
 func verdict(reason string, details object) (any, error) {
 	details["status"] = "ok"
 	if reason == "" {
@@ -21,9 +21,9 @@ func verdict(reason string, details object) (any, error) {
 	return api.Reply{Status: http.StatusServiceUnavailable, Body: details}, nil
 }
 
-// checkWrites passes if the log takes a transaction. All vhosts share the log.
+// checkWrites passes if the log commits a transaction. All vhosts share the log.
 func (c *call) checkWrites() (any, error) {
-	if hung := c.Stats.Cluster.HungDisk; hung != nil { // an idle log has nothing to wait for
+	if hung := c.Stats.Cluster.HungDisk; hung != nil { // on an idle log, a commit would not wait for the disk
 		if err := hung(); err != nil {
 			return verdict(err.Error(), object{})
 		}
@@ -131,13 +131,13 @@ func (c *call) checkPort() (any, error) {
 	return verdict("", object{"port": port})
 }
 
-// protocolAliases are the other names that RabbitMQ takes for a listener's protocol.
+// protocolAliases are the other names that RabbitMQ accepts for a listener's protocol.
 var protocolAliases = map[string]string{
 	"amqp091": "amqp", "amqp0-9-1": "amqp", "amqps": "amqp/ssl", "mqtts": "mqtt/ssl", "web-mqtt": "http/web-mqtt",
 	"stomps": "stomp/ssl", "web-stomp": "http/web-stomp",
 }
 
-// checkProtocol takes several protocols with commas between them.
+// checkProtocol passes if the given protocols have listeners. The protocols are comma-separated.
 func (c *call) checkProtocol() (any, error) {
 	var served, missing []string
 	for _, l := range c.Stats.Cluster.Self(false).Listeners {

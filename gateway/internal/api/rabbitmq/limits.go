@@ -6,7 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// listLimits lists the holders that have any limit.
+// listLimits lists the vhosts or users that have any limit.
 func (c *call) listLimits(holders []policy.Holder) api.List {
 	var all []object
 	for _, h := range holders {

@@ -24,7 +24,7 @@ func (c *call) putLink(f *api.Fields) (any, error) {
 		err = cmp.Or(links.CheckKeys(p), links.CheckEchoes(c.Broker, p), links.CheckRevision(c.Store, p))
 	}
 	if err != nil {
-		return nil, api.BadRequest("Validation failed: %v", err) // tools look for RabbitMQ's words
+		return nil, api.BadRequest("Validation failed: %v", err) // tools expect RabbitMQ's error text
 	}
 	if err := links.CheckVhosts(c.Call, p); err != nil {
 		return nil, err
@@ -47,7 +47,8 @@ func (c *call) putLink(f *api.Fields) (any, error) {
 	return answer, nil
 }
 
-// withoutPasswords hides them in a parameter, unless the caller may export the definitions.
+// withoutPasswords hides the passwords in a parameter, unless the caller may export the
+// definitions.
 func (c *call) withoutPasswords(o object) object {
 	if value, isStored := o["value"].(json.RawMessage); isStored && !c.Table.HasTag(c.Caller.Identity, admin) {
 		o["value"] = links.WithoutPasswords(value)
@@ -59,8 +60,8 @@ func (c *call) linksOf(kinds ...string) []links.Status {
 	return slices.DeleteFunc(c.ListLinks(), func(s links.Status) bool { return !slices.Contains(kinds, s.Kind) })
 }
 
-// describeLink returns the fields that shovels and federation links share, and RabbitMQ's word for
-// the state. down is its word for a link that does not work.
+// describeLink returns the fields that shovels and federation links share, and RabbitMQ's name for
+// the state. down is the name to use for a link that is not working.
 func (c *call) describeLink(s links.Status, down string) (o object, state string) {
 	o = object{"vhost": s.Vhost, "node": s.Node, "timestamp": time.UnixMilli(s.Since).UTC().Format(time.DateTime)}
 	switch {

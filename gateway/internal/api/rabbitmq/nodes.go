@@ -27,7 +27,7 @@ func describeNode(r stats.Report) object {
 		"disk_free": n.Disk.Free, "disk_free_limit": n.Disk.Min, "disk_free_alarm": n.Disk.Alarm,
 		"rabbitmq_version": api.DialectVersion, "erlang_version": "0", "erlang_full_version": "0",
 		"run_queue": 0, "enabled_plugins": []string{}, "sockets_used": sockets, "sockets_total": n.FilesMax,
-		"proc_used": n.Goroutines, "proc_total": math.MaxInt32, // Go has no limit, and checks divide by it
+		"proc_used": n.Goroutines, "proc_total": math.MaxInt32, // Go has no such limit, but monitoring checks divide by this value
 	}
 	for _, name := range churnNames {
 		stats.WithRate(o, name, n.Counters[name], r.Rates[name])
@@ -40,7 +40,7 @@ func (c *call) listNodes() (any, error) {
 }
 
 // findNode returns the report of the node that the path names. Monitoring scripts ask for
-// rabbit@NAME, and take the name from the host that they call, which is then this node.
+// rabbit@NAME, where NAME is the host that they call, so that name means this node.
 func (c *call) findNode() (stats.Report, error) {
 	question := stats.Question{Files: true}
 	name, isRabbits := strings.CutPrefix(c.Path["node"], "rabbit@")

@@ -16,7 +16,7 @@ import (
 // overviewWait bounds each wait for the cluster, because the overview must report a lost majority.
 const overviewWait = 2 * time.Second
 
-// These are the names in Node.Counters. A protocol P has P_in, P_out, P_bytes_in and P_bytes_out.
+// These are the keys of Node.Counters. Each protocol P has P_in, P_out, P_bytes_in and P_bytes_out.
 var (
 	messageNames = []string{
 		"publish", "confirm", "return_unroutable", "drop_unroutable", "deliver_get", "deliver", "deliver_no_ack", "get", "get_no_ack",
@@ -30,7 +30,7 @@ var (
 func (c *call) overview() (any, error) {
 	wait, cancel := context.WithTimeout(c.Ctx, overviewWait)
 	defer cancel()
-	c.Store.CatchUp(wait) // the problems tell of it, and the figures are this node's last
+	c.Store.CatchUp(wait) // a failure appears among the problems, and the statistics are then this node's latest
 	vhosts := c.Visible()
 	sum, err := c.SumQueues(vhosts...)
 	if err != nil {
@@ -75,7 +75,7 @@ func (c *call) overview() (any, error) {
 	}
 	own["counted_since_ms"] = stats.LatestStart(reports)
 	own["fullest_node"] = slices.MinFunc(reports, stats.CompareRoom).Name
-	own["time"] = c.Now().UnixMilli() // the page compares it with the browser's
+	own["time"] = c.Now().UnixMilli() // the web UI compares this with the browser's clock
 	var tolerance *stats.Tolerance
 	if c.Stats.Cluster.Tolerates != nil {
 		wait, cancel := context.WithTimeout(c.Ctx, overviewWait)
@@ -101,8 +101,8 @@ func (c *call) countExchanges(vhosts []*access.Principal) (n int) {
 	return n
 }
 
-// nodeSums is the figures of all running nodes. Each node measures its own rates, so one that comes
-// or goes makes no leap in them.
+// nodeSums holds the summed statistics of all running nodes. Each node measures its own rates, so
+// the sums do not jump when a node joins or leaves.
 type nodeSums struct {
 	counts, connections  map[string]int64
 	rates                map[string]float64
@@ -136,7 +136,7 @@ func sumNodes(reports []stats.Report) nodeSums {
 	return s
 }
 
-// describe returns the counters whose names follow a prefix, with their rates.
+// describe returns the counters whose names start with a prefix, with their rates.
 func (s nodeSums) describe(prefix string, names ...string) object {
 	o := object{}
 	for _, name := range names {
@@ -158,11 +158,11 @@ func (s nodeSums) describeProtocols() object {
 func sumHistories(reports []stats.Report) object {
 	o := object{"step_ms": stats.SampleStep.Milliseconds(), "until": reports[0].Until.UnixMilli()}
 	sums := map[string][]float64{}
-	fullest := slices.Clone(slices.MinFunc(reports, stats.CompareRoom).History["disk_used"]) // summing changes it
+	fullest := slices.Clone(slices.MinFunc(reports, stats.CompareRoom).History["disk_used"]) // clone the history, because the summing modifies it
 	for i, r := range reports {
 		for name, series := range r.History {
 			if name == "backlog" && i > 0 {
-				continue // every node has that of the whole cluster
+				continue // every node reports this series for the whole cluster
 			}
 			sum := sums[name]
 			if len(sum) < len(series) {

@@ -106,7 +106,7 @@ func (c *call) deleteParameter() (any, error) {
 	return c.Done(err, "deleted the parameter", c.Path["component"]+"/"+c.Path["name"])
 }
 
-// noClusterTags stands in for the parameter cluster_tags until a user sets it.
+// noClusterTags is the value of the parameter cluster_tags until a user sets it.
 var noClusterTags = policy.Parameter{Name: "cluster_tags", Value: []byte("[]")}
 
 // clusterTags returns no tags unless the parameter is an object.
@@ -131,8 +131,9 @@ func (c *call) listGlobalParameters() (any, error) {
 	return api.ListOf(all, definitions.DescribeGlobalParameter), err
 }
 
-// getGlobalParameter does not serve the listed internal_cluster_id. Importers identify a source
-// without it by name, so a running migration would mistake an upgrade of its source for a reset.
+// getGlobalParameter does not serve the listed internal_cluster_id. Importers identify a source by
+// its name if this parameter is missing, so a running migration would mistake an upgrade of its
+// source for a reset.
 func (c *call) getGlobalParameter() (any, error) {
 	p := policy.Parameter{Name: c.Path["name"]}
 	if p.Value = c.Policies().Parameter(p); p.Value == nil && p.Name == noClusterTags.Name {
@@ -167,11 +168,11 @@ func (c *call) deleteGlobalParameter() (any, error) {
 	return api.NoContent, err
 }
 
-// shownName returns the cluster's name in the API. The global parameter cluster_name replaces that
-// of the settings there, and nowhere else.
+// shownName returns the cluster's name in the API. The global parameter cluster_name overrides the
+// configured name, but only in the API.
 func (c *call) shownName() string {
 	name := c.Stats.Cluster.Name
-	_ = json.Unmarshal(c.Policies().Parameter(policy.Parameter{Name: definitions.ClusterNameParameter}), &name) // it is a text or absent
+	_ = json.Unmarshal(c.Policies().Parameter(policy.Parameter{Name: definitions.ClusterNameParameter}), &name) // the value is a string or absent
 	return name
 }
 

@@ -11,8 +11,8 @@ import (
 
 func isNotInTable(err error) bool { return errtype.Is[*access.NotFoundError](err) }
 
-// granted returns the answer to the PUT of a grant. RabbitMQ answers 400 if its user or vhost is
-// absent.
+// granted returns the response to the PUT of a permission. RabbitMQ returns 400 if the user or
+// vhost does not exist.
 func granted(created bool, err error) (any, error) {
 	if e, ok := errors.AsType[*access.NotFoundError](err); ok {
 		return nil, api.Absent(api.BadRequest("%v", err), e.What, e.Name)

@@ -48,8 +48,8 @@ func (k policyKind) get(c *call) (any, error) {
 	return definitions.DescribePolicy(all[i]), nil
 }
 
-// mayMakePolicies checks that a policymaker has a permission in the vhost. The tag monitoring,
-// which lets it look at all vhosts, is not enough.
+// mayMakePolicies checks that a policymaker has a permission in the vhost. The monitoring tag is
+// not enough, although it allows viewing all vhosts.
 func (c *call) mayMakePolicies(vhost string) (err error) {
 	if !c.Table.HasTag(c.Caller.Identity, access.TagAdministrator) {
 		_, err = c.Caller.Enter(vhost)

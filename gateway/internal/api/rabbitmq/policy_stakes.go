@@ -14,7 +14,7 @@ import (
 // Only one policy applies to a queue. So a new policy that says nothing about the ack policy ends
 // the until-read of another, and the queue's Kafka groups and MQTT sessions begin to miss messages.
 
-// keepingQueues returns the queues of the call's vhost that may keep settled records by a policy.
+// keepingQueues returns the queues of the call's vhost in which a policy may keep settled records.
 func (c *call) keepingQueues() ([]*topic.Topic, error) {
 	all, err := c.Topics.List(c.Vhost)
 	return slices.DeleteFunc(all, func(t *topic.Topic) bool {
@@ -23,7 +23,7 @@ func (c *call) keepingQueues() ([]*topic.Topic, error) {
 }
 
 // endedKeeping returns a warning for each policy whose queues no longer keep settled records. It
-// names no queue, because a policymaker may have no right to see them.
+// names no queue, because a policymaker may not be allowed to see them.
 func (c *call) endedKeeping(before []*topic.Topic) (warnings []string) {
 	ended := map[string]int{}
 	for _, t := range before {
@@ -38,13 +38,14 @@ func (c *call) endedKeeping(before []*topic.Topic) (warnings []string) {
 	return warnings
 }
 
-// skipped returns warnings of what matches a policy and gets nothing from it. It counts only what
-// the caller may see, because patterns could otherwise find out names.
+// skipped returns warnings about the objects that match a policy but are not affected by it. It
+// counts only objects that the caller may see, because patterns could otherwise be used to probe
+// for names.
 func (c *call) skipped(p policy.Policy) (warnings []string) {
 	for _, visible := range c.Visible() {
 		all, err := c.QueuesOf(visible)
 		if err != nil {
-			return nil // the policy is set, and the call must say so
+			return nil // the policy is stored, so the call must succeed
 		}
 		s := queue.SkipsOf(p, all)
 		skips := fmt.Sprintf("the %s %q of vhost %q does not apply to", p.Title(), p.Name, p.Vhost)
@@ -59,7 +60,8 @@ func (c *call) skipped(p policy.Policy) (warnings []string) {
 	return warnings
 }
 
-// warnOfCap says that a retention cap, unlike all other policies, reaches Kafka and MQTT topics.
+// warnOfCap warns that a retention cap, unlike all other policies, also applies to Kafka and MQTT
+// topics.
 func warnOfCap(p policy.Policy) string {
 	for _, key := range []string{policy.MaxRetentionMillis, policy.MaxRetentionBytes} {
 		if _, caps := p.Definition.Get(key); caps && p.ApplyTo == "all" {

@@ -9,8 +9,8 @@ import (
 
 const headTimestampField = "head_message_timestamp"
 
-// addAgentFields adds the fields of a queue that agents for RabbitMQ collect. The queue's records
-// take size bytes.
+// addAgentFields adds the queue fields that RabbitMQ monitoring agents collect. size is the size of
+// the queue's records.
 func (c *call) addAgentFields(o object, t *topic.Topic, d queue.Depth, size int64) {
 	var records int64
 	for _, sh := range t.Shards {

@@ -22,7 +22,7 @@ func (c *call) addDepthSamples(o object, t *topic.Topic, depth queue.Depth) {
 			samples[i], sum = object{"sample": value(s), "timestamp": s.At.UnixMilli()}, sum+value(s)
 		}
 		details["samples"], details["avg"] = samples, float64(sum)/float64(len(past))
-		details["avg_rate"] = details["rate"] // the best figure for a single sample
+		details["avg_rate"] = details["rate"] // the best estimate from a single sample
 		if newest, oldest := past[0], past[len(past)-1]; newest.At.After(oldest.At) {
 			details["avg_rate"] = float64(value(newest)-value(oldest)) / newest.At.Sub(oldest.At).Seconds()
 		}
@@ -35,6 +35,6 @@ func (c *call) addDepthSamples(o object, t *topic.Topic, depth queue.Depth) {
 // querySeconds returns 0 for a parameter that is absent or invalid. Release 0.9.0 accepted any
 // value, so none is refused.
 func (c *call) querySeconds(name string) time.Duration {
-	n, _ := strconv.ParseUint(c.Query.Get(name), 10, 32) // too large a number gives the largest
+	n, _ := strconv.ParseUint(c.Query.Get(name), 10, 32) // an overflow returns the maximum value
 	return time.Duration(n) * time.Second
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// idleFormat is RabbitMQ's.
+// idleFormat is the time format of RabbitMQ's idle_since.
 const idleFormat = "2006-01-02T15:04:05.000-07:00"
 
 func (c *call) describeQueue(t *topic.Topic) (object, error) {
@@ -39,7 +39,7 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 		"arguments": api.DescribeTable(d.Arguments), "consumers": d.Consumers,
 		"message_stats": stats.QueueStats(r), "message_bytes": size,
 		"internal": false, "internal_owner": false, "policy": nil, "operator_policy": nil,
-		"memory": 0, // that of the queue's Erlang process
+		"memory": 0, // in RabbitMQ, the memory of the queue's Erlang process
 		"polylog": stats.WithOutRates(object{
 			"partitions": len(t.Shards), "ack_policy": t.AckPolicy.String(), "paused": c.Queues.IsPaused(t), "messages_delayed": d.Delayed,
 			"moved_to": t.MovedTo, "open_transaction": c.Queues.HasOpenTransaction(t), "counted_since_ms": c.ReadingSince(t),
@@ -58,7 +58,7 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 	if c.Now().Sub(used) >= stats.SampleStep && !slices.ContainsFunc(r.Rates, func(rate float64) bool { return rate != 0 }) {
 		o["idle_since"] = used.UTC().Format(idleFormat)
 	}
-	depth.Ready, depth.Delayed = d.Ready, d.Delayed // these are exact
+	depth.Ready, depth.Delayed = d.Ready, d.Delayed // these counts are exact
 	c.addAgentFields(o, t, depth, size)
 	o = stats.TallyOf(t, depth, r.Rates).WithDepths(o)
 	c.addDepthSamples(o, t, depth)

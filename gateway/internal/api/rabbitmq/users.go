@@ -54,7 +54,7 @@ func (c *call) deleteUser() (any, error) {
 	return api.NoContent, c.removeUser(c.Path["user"])
 }
 
-// deleteUsers passes over users that do not exist.
+// deleteUsers deletes several users, and skips those that do not exist.
 func (c *call) deleteUsers(f *api.Fields) (any, error) {
 	names := f.Words("users")
 	if !f.Has("users") {

@@ -282,7 +282,7 @@ func IgnoreNotFound(err error) error {
 }
 
 // Abandonable runs a step that cannot be interrupted, such as a read from a pipe, and returns as
-// soon as done is closed. The step then goes on, so the caller must not use its results.
+// soon as done is closed. The step then keeps running, so the caller must not use its results.
 func Abandonable(done <-chan struct{}, step func() error) error {
 	ended := make(chan error, 1)
 	go func() { ended <- step() }()

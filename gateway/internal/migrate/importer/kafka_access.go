@@ -7,14 +7,15 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
 
-// KafkaAccess returns the zero value if the node is too old to tell. vhost may be empty.
+// KafkaAccess returns how Kafka clients can reach a vhost, or the zero value if the node is too old
+// to report that. vhost may be empty.
 func (j *Job) KafkaAccess(ctx context.Context, vhost string) (a importapi.KafkaAccess, err error) {
 	err = j.Get(ctx, "/api/polylog/kafka-access?vhost="+url.QueryEscape(vhost), &a)
 	return a, IgnoreNotFound(err)
 }
 
-// WarnOfAnonymousKafka serves the dry run of an import that stores users or grants. In a real run,
-// the node sends the warning.
+// WarnOfAnonymousKafka warns, in a dry run, that storing users or grants would end anonymous Kafka
+// access. In a real run, the node sends that warning.
 func (j *Job) WarnOfAnonymousKafka(ctx context.Context) error {
 	if !j.DryRun {
 		return nil

@@ -10,25 +10,25 @@ import (
 	"github.com/polylog-broker/polylog/internal/errtype"
 )
 
-// The trouble of one queue, topic, group or definition does not end an import. The job leaves that
-// object at the source, goes on with the others, and names it at its end. Only a side that is away
-// ends the job (docs/internals/imports.md#skipped-objects).
+// A failure of one queue, topic, group or definition does not end an import. The job leaves that
+// object at the source, continues with the others, and lists it at the end. Only an unreachable
+// broker ends the job (docs/internals/imports.md#skipped-objects).
 
-// Away is the error of a step that has run out of patience with a whole side.
+// Away is the error of a step that gave up because a whole broker is unreachable.
 type Away struct{ Err error }
 
 func (e Away) Error() string { return e.Err.Error() }
 func (e Away) Unwrap() error { return e.Err }
 
-// Local is an error that may pass, and that concerns only the object of its step.
+// Local is a temporary error that concerns only the object of its step.
 type Local struct{ Err error }
 
 func (e Local) Error() string { return e.Err.Error() }
 func (e Local) Unwrap() error { return e.Err }
 
-// Leave notes that an object stays at the source. The first reason counts.
+// Leave records that an object is skipped and stays at the source. Only the first reason is kept.
 func (j *Job) Leave(object string, why error) {
-	if j.LeaveQuietly(object, why) && j.Follow { // the list comes only after Ctrl-C
+	if j.LeaveQuietly(object, why) && j.Follow { // with Follow, the final list appears only after Ctrl-C
 		j.WarnOnce("not imported: %s: %v", object, why)
 	}
 }
@@ -47,7 +47,7 @@ func (j *Job) LeaveQuietly(object string, why error) (isNew bool) {
 	return true
 }
 
-// OrLeave leaves an object if the error of its step is the object's own, and returns other errors.
+// OrLeave skips an object if its step failed because of that object, and returns any other error.
 func (j *Job) OrLeave(ctx context.Context, object string, err error) error {
 	if err == nil || ctx.Err() != nil || errtype.Is[Away](err) || !IsLasting(err) && !errtype.Is[Local](err) {
 		return err
@@ -63,7 +63,7 @@ func (j *Job) IsLeft(object string) bool {
 	return j.left[object] != nil
 }
 
-// Left returns a line with the reason for each object that was not imported whole.
+// Left returns a line with the reason for each object that was not completely imported.
 func (j *Job) Left() (lines []string) {
 	j.leftMu.Lock()
 	defer j.leftMu.Unlock()
@@ -80,17 +80,17 @@ func (j *Job) LeftObjects() map[string]error {
 	return maps.Clone(j.left)
 }
 
-// TryAgain forgets that the chosen objects were left.
+// TryAgain removes the selected objects from the skipped ones, so that they are tried again.
 func (j *Job) TryAgain(isChosen func(object string) bool) {
 	j.leftMu.Lock()
 	defer j.leftMu.Unlock()
 	maps.DeleteFunc(j.left, func(object string, _ error) bool { return isChosen(object) })
 }
 
-// LeftState stands in a summary for an object that was left.
+// LeftState is a skipped object's state in a summary.
 const LeftState = "LEFT, see below"
 
-// namesShown bounds a warning's names, because a source can have thousands of objects.
+// namesShown limits the names in a warning, because a source can have thousands of objects.
 const namesShown = 20
 
 // WarnOfOnlyHere names objects of one kind that the node has and the source lacks.

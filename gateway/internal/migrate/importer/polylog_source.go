@@ -1,12 +1,12 @@
 package importer
 
-// An import sees its source through one protocol, and a Polylog has more than any protocol shows.
-// So each import finds out whether its source is a Polylog, and then warns of what it does not
-// carry (docs/internals/imports.md#polylog-as-the-source).
+// An import sees its source through one protocol, but a Polylog source holds more than any one
+// protocol shows. Each import therefore detects whether its source is Polylog, and then warns about
+// what it does not copy (docs/internals/imports.md#polylog-as-the-source).
 
 const wholeMove = "a backup moves a whole vhost (docs/operate/sizing.md#split-vhosts-over-clusters)"
 
-// WarnOfPolylog says that the source is a Polylog, and what the import lacks of it.
+// WarnOfPolylog warns that the source is Polylog, and lists what the import does not copy.
 func (j *Job) WarnOfPolylog(lacks string) {
 	j.fromPolylog.Store(true)
 	j.WarnOnce("the source is a Polylog, and this import does NOT carry: %s. Only %s", lacks, wholeMove)
@@ -15,7 +15,7 @@ func (j *Job) WarnOfPolylog(lacks string) {
 // IsFromPolylog reports whether WarnOfPolylog was called.
 func (j *Job) IsFromPolylog() bool { return j.fromPolylog.Load() }
 
-// Remind repeats in short that the source is a Polylog. It belongs below the summary, which would
+// Remind briefly repeats that the source is Polylog. Call it after the summary, which would
 // otherwise look complete.
 func (j *Job) Remind() {
 	if j.fromPolylog.Load() {

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Handler calls fill for each request of /metrics.
+// Handler returns a handler that calls fill for each request to /metrics.
 func Handler(fill func(*Page), isReady func() bool) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
@@ -30,10 +30,10 @@ func Handler(fill func(*Page), isReady func() bool) http.Handler {
 	return mux
 }
 
-// Page is one answer in Prometheus's text format.
+// Page is one response in Prometheus's text format.
 type Page struct{ families []*Family }
 
-// Family is a metric, and its lines.
+// Family is a metric with its samples.
 type Family struct {
 	name, kind, help string
 	lines            bytes.Buffer
@@ -46,7 +46,7 @@ func (p *Page) Define(name, kind, help string) *Family {
 	return f
 }
 
-// Add takes labels with commas between them, and a number or a bool.
+// Add adds a sample. The labels are comma-separated, and the value is a number or a bool.
 func (f *Family) Add(labels string, value any) {
 	if is, isBool := value.(bool); isBool {
 		value = map[bool]int{true: 1}[is]
@@ -56,7 +56,7 @@ func (f *Family) Add(labels string, value any) {
 
 var labelEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
-// Label escapes the value.
+// Label formats a label, and escapes its value.
 func Label(name, value string) string {
 	return name + `="` + labelEscapes.Replace(strings.ToValidUTF8(value, "\uFFFD")) + `"`
 }

@@ -26,7 +26,8 @@ type Cluster struct {
 	seen  map[string]bool // see readFromVhosts
 }
 
-// New takes the cluster name and the node from an overview. Some users are not shown the node.
+// New returns a Cluster for the cluster name and the node in an overview. Some users are not shown
+// the node.
 func New(get Getter, name, node string) *Cluster {
 	return &Cluster{get: get, name: name, node: node, names: map[string]bool{name: true}, seen: map[string]bool{}}
 }
@@ -41,14 +42,15 @@ func (c *Cluster) Names() []string {
 	return slices.Sorted(maps.Keys(c.names))
 }
 
-// HasName asks the API before it rejects a name. A node may have joined, and a load balancer may
-// lead to a node whose name cannot be derived.
+// HasName reports whether a name is one of the cluster's. It queries the API before it rejects a
+// name, because a node may have joined, and a load balancer may lead to a node whose name cannot be
+// derived.
 func (c *Cluster) HasName(ctx context.Context, name string) bool {
 	isKnown := func() bool { return slices.Contains(c.Names(), name) }
 	if c == nil || isKnown() {
 		return c != nil
 	}
-	const triesPerNode = 8  // a random balancer then hides a node once in 3,000 times at most
+	const triesPerNode = 8  // a random load balancer then misses a node at most once in 3,000 times
 	nodes, _ := c.Read(ctx) // without a response the name stays unknown
 	for i := 0; nodes.IsCluster() && i < triesPerNode*len(nodes) && !isKnown(); i++ {
 		var reported struct{ Name string }

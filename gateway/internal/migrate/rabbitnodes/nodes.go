@@ -18,10 +18,10 @@ import (
 type Node struct {
 	Name       string
 	Running    bool
-	Partitions []string // the running nodes that it is cut off from
+	Partitions []string // the running nodes that this node is partitioned from
 }
 
-// Nodes is sorted by name. It is empty if the source is not a RabbitMQ.
+// Nodes is a list of nodes, sorted by name. It is empty if the source is not RabbitMQ.
 type Nodes []Node
 
 // Getter decodes the response for a path below /api/. Its HTTP errors have an HTTPStatus method.
@@ -56,8 +56,9 @@ func (c *Cluster) Read(ctx context.Context) (nodes Nodes, err error) {
 	return nodes, nil
 }
 
-// readFromVhosts serves a user without the tag monitoring. The vhosts show no partitions, and
-// RabbitMQ may omit stopped nodes from them, so a node that has vanished counts as stopped.
+// readFromVhosts derives the nodes from the vhosts, for a user without the monitoring tag. The
+// vhosts show no partitions, and RabbitMQ may omit stopped nodes from them, so a node that has
+// vanished counts as stopped.
 func (c *Cluster) readFromVhosts(ctx context.Context) (nodes Nodes, err error) {
 	var vhosts []struct {
 		States map[string]string `json:"cluster_state"`
@@ -111,7 +112,8 @@ func (ns Nodes) Split() string {
 	return ""
 }
 
-// Problem returns "" if all nodes are running and connected.
+// Problem describes a stopped or partitioned node, or returns "" if all nodes are running and
+// connected.
 func (ns Nodes) Problem() string {
 	for _, n := range ns {
 		if ns.IsDown(n.Name) {

@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// A crossing message must reach its queue and no other, and keep its routing key. Properties that
-// cannot be parsed stay as they are, and the broker that gets them decides.
+// A forwarded message must reach only its own queue, and must keep its routing key. Properties that
+// cannot be parsed are left unchanged, for the receiving broker to accept or reject.
 
 // address is how a message is published at the source.
 type address struct {
@@ -19,8 +19,8 @@ type address struct {
 	userID          string
 }
 
-// addressShared uses the default exchange only if that changes nothing. An inlet ignores the
-// message's own key and the header CC.
+// addressShared addresses a message to a shared queue. It uses the default exchange only if that
+// changes nothing. An inlet ignores the message's own key and its CC header.
 func addressShared(m importapi.Message, queue string, passesRetries bool) address {
 	var p message.Properties
 	a := address{key: m.RoutingKey, properties: m.Properties}
@@ -53,8 +53,9 @@ func addBCC(b *message.TableBuilder, key string) {
 	b.Close()
 }
 
-// addressPrivate reaches a queue that no other connection can bind: by its name as the key, or as
-// BCC. keyIsTaken says that the message's own key names a queue, which must not get it.
+// addressPrivate addresses a message to a queue that no other connection can bind, using the
+// queue's name as the key or as BCC. keyIsTaken means that the message's own key names another
+// queue, which must not get the message.
 func addressPrivate(m importapi.Message, queue string, keyIsTaken bool) address {
 	var p message.Properties
 	a := address{key: []byte(queue), properties: m.Properties}
@@ -70,8 +71,8 @@ func addressPrivate(m importapi.Message, queue string, keyIsTaken bool) address 
 	return a
 }
 
-// Restore returns the messages that a one-way import has taken from the source, without the names
-// that -both has given them.
+// Restore returns the messages that a one-way import has taken from the source, with the names that
+// -both added removed.
 func Restore(messages []importapi.Message) []importapi.Message {
 	restored := make([]importapi.Message, len(messages))
 	for i, m := range messages {
@@ -79,7 +80,7 @@ func Restore(messages []importapi.Message) []importapi.Message {
 		if m = withoutInlet(m); bytes.Contains(m.Properties, []byte(twinPrefix)) && p.Parse(m.Properties) == nil {
 			if original, isTwin := originalOf(string(p.ReplyTo)); isTwin {
 				p.ReplyTo = []byte(original)
-				if changed, err := p.AppendTo(nil); err == nil { // parsed properties can be written again
+				if changed, err := p.AppendTo(nil); err == nil { // properties that were parsed can always be encoded
 					m.Properties = changed
 				}
 			}
@@ -121,8 +122,8 @@ func withoutInlet(m importapi.Message) importapi.Message {
 	return m
 }
 
-// copyDeath copies a dead letter's history without the inlets, because tools publish
-// it again to the exchange that it names.
+// copyDeath copies a dead letter's history without the inlets, because tools republish a dead
+// letter to the exchange in its history.
 func copyDeath(b *message.TableBuilder, name string, v message.Value) {
 	text, _ := v.Text()
 	if table, is := v.Table(); is {
@@ -163,7 +164,7 @@ func withoutCounters(m importapi.Message) importapi.Message {
 	return m
 }
 
-// CCWarning follows the name of a queue that has a message for which MayRepeatCC is true.
+// CCWarning is the text that follows a queue's name if MayRepeatCC is true for one of its messages.
 const CCWarning = "has dead letters with a CC header; if one is dead-lettered again at the other broker, " +
 	"the queues that CC selects can get an extra copy"
 
@@ -193,7 +194,7 @@ func withHeaders(p *message.Properties, unchanged []byte, add func(*message.Tabl
 		p.Flags &^= message.FlagHeaders
 	}
 	changed, appendErr := p.AppendTo(nil)
-	if err != nil || appendErr != nil { // parsed properties can be written again
+	if err != nil || appendErr != nil { // properties that were parsed can always be encoded
 		return unchanged
 	}
 	return changed

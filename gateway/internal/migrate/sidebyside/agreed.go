@@ -9,18 +9,18 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
 
-// agreed is the set of objects that both sides have had. Only the durable ones are stored, so an
-// object that a broker has lost by a restart does not count as deleted.
+// agreed is the set of objects that both brokers have had. Only the durable ones are stored, so an
+// object that a broker has lost in a restart does not count as deleted.
 type agreed struct {
 	node    side
 	source  string
 	items   map[item]bool // true if the item is to be stored
-	changes map[item]bool // that the node lacks: true adds the item, and false removes it
+	changes map[item]bool // changes that the node has not stored yet: true adds the item, and false removes it
 	isNew   bool          // the node has no state yet
 }
 
-// Unidentified is the ID of a source that hides its own from the user. It matches any ID, so only
-// the missing mark shows that such a source was replaced.
+// Unidentified is the ID of a source that hides its real ID from the user. It matches any ID, so
+// only a missing mark exchange shows that such a source was replaced.
 const Unidentified = "unidentified"
 
 var errTooOld = errors.New("the node at -http is too old for -both, or has no such vhost")
@@ -75,7 +75,7 @@ func (a *agreed) remove(i item) {
 	delete(a.items, i)
 }
 
-// save tells the node of the changes.
+// save sends the changes to the node.
 func (a *agreed) save(ctx context.Context) error {
 	for len(a.changes) > 0 || a.isNew {
 		request := importapi.Agreed{Source: a.source}

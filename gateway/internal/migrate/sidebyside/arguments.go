@@ -14,14 +14,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// A binding by a header without a value matches each message that has the header. RabbitMQ's API
-// lists the missing value as the text "undefined".
+// A binding on a header without a value matches every message that has the header. RabbitMQ's API
+// lists the missing value as the string "undefined".
 
 const undefined = "undefined"
 
 var (
 	undefinedValue = regexp.MustCompile(`:\s*"undefined"`)
-	// needsAMQP finds what an API would refuse or change: a missing value, bytes, or a float.
+	// needsAMQP reports whether arguments contain a value that the HTTP API would reject or change: a
+	// missing value, bytes, or a float.
 	needsAMQP = regexp.MustCompile(`null|\d[.eE]|` + importapi.NotUTF8)
 )
 
@@ -33,9 +34,9 @@ func RestoreVoids(arguments json.RawMessage) json.RawMessage {
 	return undefinedValue.ReplaceAll(arguments, []byte(":null"))
 }
 
-// readBack returns the new bindings that a look will recognize. A broker may list arguments
-// otherwise than it was given them. The copy would then seem deleted, so such a binding is not
-// agreed on until a look shows the copy.
+// readBack returns the new bindings that a poll will recognize. A broker may list arguments
+// differently from how they were given. The copy would then seem deleted, so such a binding is not
+// recorded as agreed until a poll shows the copy.
 func (s *session) readBack(ctx context.Context, bound []change) []change {
 	hasArguments := func(c change) bool { return canonical(c.binding.Arguments, "") != "{}" }
 	for _, w := range bothSides {
@@ -43,7 +44,7 @@ func (s *session) readBack(ctx context.Context, bound []change) []change {
 		if slices.ContainsFunc(bound, isDoubtful) {
 			began := time.Now()
 			v, err := s.view(ctx, w)
-			if w == there { // the next look waits for longer, so that the source is not kept busy
+			if w == there { // delay the next poll, so that the source is not kept busy
 				s.listed, s.listing = time.Now(), s.listing+time.Since(began)
 			}
 			bound = slices.DeleteFunc(bound, func(c change) bool { return isDoubtful(c) && (err != nil || !v.has(c.item)) })
@@ -74,7 +75,7 @@ func (s *session) bindByAMQP(ctx context.Context, on where, b *importapi.Binding
 	switch e, ok := errors.AsType[*remote.CloseError](err); {
 	case !ok || e.Scope != remote.OfChannel:
 		return err
-	case e.Code == wire.NotFound: // one of its ends has just gone, which the next look shows
+	case e.Code == wire.NotFound: // the binding's source or destination was just deleted, which the next poll shows
 		return nil
 	}
 	return declined{err}

@@ -174,13 +174,13 @@ type vhost struct {
 	compared  Comparison
 	omitted   []importapi.Omission // the source's queues that are not joined
 	departed  map[string]time.Time // see noteDeparture
-	users     map[string]time.Time // when each last had a client at the source
-	certified map[string]time.Time // the same for logins by certificate
+	users     map[string]time.Time // when each user last had a client at the source
+	certified map[string]time.Time // when each user last had a client with a certificate login at the source
 	onlyHere  []string             // the streams and topics that miss the source's messages
 	deserted  time.Time            // time of the last check for clients on the source, if it found none
 	mine      *view                // the node's state at the last complete poll
 	listedAt  time.Time            // when the last complete poll began
-	nodes     rabbitnodes.Nodes    // the source's, at the last poll
+	nodes     rabbitnodes.Nodes    // the source's nodes at the last poll
 	outages   map[string]string    // by queue, why it is unavailable at the source
 	postponed map[string]bool      // the queues for which a deletion waits for the source's nodes
 }

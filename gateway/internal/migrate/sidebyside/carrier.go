@@ -21,12 +21,12 @@ type carrier struct {
 	traits
 	from    where
 	began   time.Time
-	stop    context.CancelFunc // lets the pump store what it holds, and end
-	dismiss func()             // also lets it yield, if it does not end
+	stop    context.CancelFunc // lets the pump store the messages that it holds, and exit
+	dismiss func()             // like stop, but also makes the pump yield if it does not exit
 	carried time.Time          // when the pump last took a message; vhost.mu guards it
 }
 
-// startPump is called with vhost.mu held.
+// startPump starts a queue's pump. The caller holds vhost.mu.
 func (s *session) startPump(q *queue) {
 	ctx, stop := context.WithCancel(s.ctx)
 	yielding, yield := context.WithCancel(context.Background())
@@ -55,7 +55,7 @@ func (s *session) startPump(q *queue) {
 			return
 		}
 		q.pump, q.refused = blocked, p.Refused
-		if errtype.Is[fatal](err) { // another try would only count towards the delivery limit
+		if errtype.Is[fatal](err) { // a retry would only count toward the delivery limit
 			q.retryAt = time.Now().Add(24 * time.Hour)
 		} else if err != nil {
 			q.retryAt = time.Now().Add(failedPause)
@@ -63,12 +63,12 @@ func (s *session) startPump(q *queue) {
 	})
 }
 
-// isIdle is called with vhost.mu held.
+// isIdle reports whether the pump has been idle. The caller holds vhost.mu.
 func (c *carrier) isIdle() bool {
 	return time.Since(c.began) > lingerTime && time.Since(c.carried) > lingerTime
 }
 
-// keepsConsumer reports whether the end of a consumer would make another one active, or might
+// keepsConsumer reports whether cancelling a consumer would activate another consumer, or might
 // delete the queue.
 func (c *carrier) keepsConsumer() bool { return c.isSingleActive || c.isAutoDelete }
 
@@ -76,7 +76,7 @@ func (c *carrier) Channel() (*remote.Channel, error) { return c.s.locks[c.from].
 func (c *carrier) IsGone(err error) bool             { return isGone(err) }
 func (c *carrier) NoteRefusal()                      { c.q.refusals.Add(1) }
 
-// NoteTrouble leaves the queue's trouble to the next pump, once that has begun.
+// NoteTrouble records the queue's failure, unless a newer pump has already started.
 func (c *carrier) NoteTrouble(err error) {
 	c.s.mu.Lock()
 	isCurrent := c.q.pump == c
@@ -92,8 +92,8 @@ func (c *carrier) noteMiss() {
 	c.q.demand.missed[c.from]++
 }
 
-// noteBlocked lets the pump yield. Its deliveries would else use up the budget of its connection,
-// and no other pump could end.
+// noteBlocked makes a blocked pump yield. Otherwise its deliveries would use up its connection's
+// budget, and no other pump could finish.
 func (c *carrier) noteBlocked() {
 	c.NoteTrouble(remote.ErrBlocked)
 	if !c.From.KeepsConsumer {
@@ -112,7 +112,8 @@ func (c *carrier) NoteStored(messages int) {
 	c.s.Crossed.Add(int64(messages))
 }
 
-// NoteConsumer tells the counts whether the pump is a consumer, and whether that is changing.
+// NoteConsumer records, for the consumer counts, whether the pump is a consumer and whether that is
+// changing.
 func (c *carrier) NoteConsumer(consumes, isChanging bool) {
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
@@ -124,7 +125,8 @@ func (c *carrier) NoteConsumer(consumes, isChanging bool) {
 	}
 }
 
-// noteTrouble keeps why a queue's messages wait, or with nil that they cross again.
+// noteTrouble records why a queue's messages are waiting. nil means that they are being forwarded
+// again.
 func (s *session) noteTrouble(q *queue, err error) {
 	s.mu.Lock()
 	q.trouble = ""
@@ -141,8 +143,8 @@ func (s *session) noteTrouble(q *queue, err error) {
 	}
 }
 
-// Prepare gives each request the reply-to that leads back from the other side, and lets the
-// bindings cross that its answer may need.
+// Prepare rewrites each request's reply-to so that the reply comes back from the other broker. It
+// also mirrors the bindings that the reply may need.
 func (c *carrier) Prepare(batch []*pump.Delivery) error {
 	if batch[len(batch)-1].IsPrepared || c.q.isRelay() { // a topic records messages unchanged
 		return nil
@@ -173,7 +175,7 @@ func (c *carrier) Prepare(batch []*pump.Delivery) error {
 		}
 		m.IsPrepared = true
 	}
-	if mayLook { // else a look has begun after the batch had come
+	if mayLook { // otherwise a poll has started since this batch arrived
 		c.awaitBindings(batch, replyTos)
 	}
 	return nil

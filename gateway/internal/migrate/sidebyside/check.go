@@ -15,24 +15,26 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// Findings are what Check has learnt of a vhost.
+// Findings holds the results of Check for one vhost.
 type Findings struct {
 	// Obstacle is why the vhost cannot be joined, or nil.
 	Obstacle error
-	// Conflicts has the reasons for the objects whose declarations differ.
+	// Conflicts holds the reason for each object whose declarations differ.
 	Conflicts map[string]string
-	// These name the objects whose messages do not cross as the others do.
+	// These fields list the objects whose messages are not forwarded in the usual way.
 	Sessions, Unchosen, Hashing, AutoDelete, Expiring []string
 	// Topics are the bound topics that get relays, and Relays the names of those queues.
 	Topics, Relays []string
 	// ExcludedTopics get no relays. CutOver lists the queues that have the CutoverProblem.
 	ExcludedTopics, CutOver []string
-	// Users may not publish to the exchanges that their messages will show at the source.
+	// Users lists the users that may not publish to the exchanges that their messages will show at the
+	// source.
 	Users  []string
-	Queues int // that both sides will have
+	Queues int // number of queues that both brokers will have
 }
 
-// Check changes nothing. isNew allows that the node lacks the vhost so far.
+// Check examines whether a vhost can be joined, and changes nothing. isNew means that the node may
+// not have the vhost yet.
 func (b *Bridge) Check(ctx context.Context, name string, isNew bool) (f Findings, err error) {
 	v := &vhost{Bridge: b, name: name, sides: [2]side{{&b.Here, here, name}, {&b.There, there, name}}}
 	isNew = isNew && statusOf(v.sides[here].get(ctx, v.sides[here].path("vhosts"), nil)) == http.StatusNotFound
@@ -108,7 +110,8 @@ func (f *Findings) note(views [2]*view, v *vhost) {
 	}
 }
 
-// checkRights logs in, and reads the user's permissions. A user of LDAP or OAuth has none to read.
+// checkRights logs in, and reads the user's permissions. An LDAP or OAuth user has no permissions
+// that can be read.
 func (v *vhost) checkRights(ctx context.Context, w where) error {
 	s := v.sides[w]
 	ch, err := s.Dialer.Open(ctx, v.name)
@@ -119,7 +122,7 @@ func (v *vhost) checkRights(ctx context.Context, w where) error {
 		return fmt.Errorf("connecting by AMQP %v: %w; %s names another address", w, err, [...]string{"-amqp-here", "-amqp"}[w])
 	}
 	defer ch.Drop()
-	_ = ch.Close() // it holds nothing
+	_ = ch.Close() // the channel holds no messages
 	var p struct{ Configure, Write, Read *string }
 	if err := s.get(ctx, s.path("permissions", s.Dialer.User), &p); err != nil && !isRefusal(err) {
 		return err
@@ -136,7 +139,8 @@ func (v *vhost) checkRights(ctx context.Context, w where) error {
 	return nil
 }
 
-// matchesAll tries a permission on the command's own names, and on one that nobody would list.
+// matchesAll tests a permission on the importer's own names, and on a name that nobody would list
+// explicitly.
 func matchesAll(pattern string) bool {
 	matches, err := access.CompilePattern(pattern)
 	return err == nil && !slices.ContainsFunc([]string{lockName, inletName("a", "b"), twinName("amq.gen-a"), "amq.default", "Q7 ~"}, func(name string) bool {

@@ -18,7 +18,7 @@ func checksumOf(arguments message.Table) string {
 	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, uint32(h)))
 }
 
-// termHash takes the parts of a term from left to right. The term must begin with a tuple.
+// termHash hashes the parts of an Erlang term from left to right. The term must begin with a tuple.
 type termHash uint32
 
 // Each kind of term is salted with a multiple of the golden ratio.
@@ -55,7 +55,7 @@ func (h *termHash) typed(v message.Value) {
 	} else if n, is := v.Int(); is {
 		h.integer(n)
 	} else if f, is := v.Float(); is {
-		bits := math.Float64bits(f + 0) // the sum makes -0 positive
+		bits := math.Float64bits(f + 0) // adding 0 turns -0 into +0
 		h.add(saltFloat, uint32(bits>>32), uint32(bits))
 	} else if digits, scale, is := v.Decimal(); is {
 		h.add(saltTuple, 2, 0)

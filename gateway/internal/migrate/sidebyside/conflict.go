@@ -10,7 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
 
-// conflict is an object that the sides do not have alike, and that the command does not change.
+// conflict is an object that differs between the brokers, and that the importer does not change.
 type conflict struct {
 	object
 	reason string
@@ -69,19 +69,19 @@ func reasonsOf(conflicts []conflict, vhost string) map[string]string {
 	return reasons
 }
 
-// End is an exchange or a queue, as the destination of a binding names it.
+// End is an exchange or a queue, in the form of a binding's destination.
 type End struct{ Kind, Name string }
 
-// cause is a difference between the sides, and where it first changes what arrives.
+// cause is a difference between the brokers, with the first destination whose messages it affects.
 type cause struct {
 	name string
 	at   End
 }
 
-// hinderedBy returns for each queue the name of a conflict on the way to it.
+// hinderedBy returns, for each queue, the name of a conflict on a route to that queue.
 func hinderedBy(conflicts []conflict, views [2]*view, vhost string) map[string]string {
 	var causes []cause
-	slices.SortFunc(conflicts, func(a, b conflict) int { return cmp.Compare(a.version, b.version) }) // the same cause each time
+	slices.SortFunc(conflicts, func(a, b conflict) int { return cmp.Compare(a.version, b.version) }) // sort, so that the same cause is reported each time
 	for _, c := range conflicts {
 		switch {
 		case c.binding != nil:
@@ -122,7 +122,7 @@ func queuesBehind(causes []cause, views ...*view) map[string]string {
 	return queues
 }
 
-// links yields each exchange with each end to which it can pass a message.
+// links yields each exchange with each destination to which it can route a message.
 func (v *view) links(yield func(exchange string, to End) bool) {
 	for _, o := range v.objects {
 		if b := o.binding; b != nil && !yield(b.Source, End{b.DestinationType, b.Destination}) {
@@ -134,7 +134,7 @@ func (v *view) links(yield func(exchange string, to End) bool) {
 	}
 }
 
-// alternateOf returns nil unless an argument names an alternate exchange. x may be nil.
+// alternateOf returns the alternate exchange that an argument names, or nil. x may be nil.
 func alternateOf(x *importapi.Exchange) *string {
 	var arguments struct {
 		Alternate *string `json:"alternate-exchange"`
@@ -145,7 +145,7 @@ func alternateOf(x *importapi.Exchange) *string {
 	return arguments.Alternate
 }
 
-// noteConflicts warns of those that are new.
+// noteConflicts records the conflicts, and warns about the new ones.
 func (s *session) noteConflicts(views [2]*view) {
 	all := append(differences(views), s.planner.stale...)
 	for _, r := range s.refusals {
@@ -167,5 +167,5 @@ func (s *session) noteConflicts(views [2]*view) {
 	}
 }
 
-// queueObject names a queue as the conflicts do.
+// queueObject returns a queue's key in the map of conflicts.
 func (v *vhost) queueObject(name string) string { return importapi.Object("queue", name, v.name) }

@@ -10,17 +10,19 @@ import (
 )
 
 const (
-	// idleCounts is how many idle queues a look counts at the source.
+	// idleCounts is how many idle queues one poll counts at the source.
 	idleCounts = 500
-	// overdueTime is when an idle queue is counted beyond those, so that its verdict stays fresh.
+	// overdueTime is the time after which an idle queue is counted even beyond idleCounts, so that its
+	// verdict stays fresh.
 	overdueTime = importapi.VerdictLife / 3
-	// youngTime is how long a queue counts as busy after its last consumer, or its first look.
+	// youngTime is how long a queue counts as busy after its last consumer left, or after it was first
+	// seen.
 	youngTime = 6 * time.Second
-	// settleTime is how long a broker may still count a consumer that has ended.
+	// settleTime is how long a broker may still count a consumer that was cancelled.
 	settleTime = 200 * time.Millisecond
 )
 
-// tally counts messages by the side that they have come to.
+// tally counts forwarded messages by their destination broker.
 type tally struct {
 	crossed           [2]atomic.Int64
 	refusals, dropped atomic.Int64
@@ -35,58 +37,59 @@ type queue struct {
 	relayState
 	demand  demand
 	traffic traffic
-	counts  [2]count // without the command's own consumers
-	isFresh [2]bool  // the count is of the last look
+	counts  [2]count // excluding the importer's own consumers
+	isFresh [2]bool  // the count is from the last poll
 	counted time.Time
-	read    time.Time // when the last reading at the source began, also if it was only a list
+	read    time.Time // when the last reading at the source began, even if that was only a listing
 	lost    []importapi.Loss
-	active  time.Time // when it was new, last had consumers, or was last used here
+	active  time.Time // when the queue was first seen, last had consumers, or was last used here
 
-	// These describe the queue on a source with several nodes.
-	isSilent       bool // its last count timed out
-	isDegraded     bool // it is a quorum queue, and a node is down
-	mayCountDead   bool // its count may include consumers on that node
-	isUnreplicated bool // it is a relay or a twin on one node
+	// These fields describe the queue on a source with several nodes.
+	isSilent       bool // the queue's last count timed out
+	isDegraded     bool // the queue is a quorum queue, and one of its nodes is down
+	mayCountDead   bool // the queue's count may include consumers on the node that is down
+	isUnreplicated bool // the queue is a relay or a twin on a single node
 
-	lastSpill spill // the last refusal whose dead letter is in doubt
+	lastSpill spill // the last refused message, which may have been dead-lettered
 
 	own             [2]own
 	flow            flow
-	pump            *carrier // until its goroutine has ended
+	pump            *carrier // set until the pump's goroutine has exited
 	blocked         *carrier // an earlier pump that has yielded, and still waits for its target
-	plainBatches    int      // that have needed no new binding, in a row
+	plainBatches    int      // consecutive batches that needed no new binding
 	retryAt         time.Time
 	trouble         string
 	warned, refused time.Time
 	hasWarnedOfCC   atomic.Bool
 
-	// These belong to the goroutine that looks.
+	// These fields belong to the polling goroutine.
 	holdAfter   time.Time
 	holdsFailed int
 
-	// These are of a twin, whose active is when a message last named it.
+	// These fields apply to a twin. A twin's active is when a message last named it.
 	original     string
-	gone, probed time.Time // gone is since when the original is missing
+	gone, probed time.Time // gone is when the original was first found missing
 }
 
-// traits are what the declaration and the policies of a queue mean for its pump.
+// traits holds the parts of a queue's declaration and policies that affect its pump.
 type traits struct {
 	isQuorum, isAutoDelete, isSingleActive bool
-	expires                                time.Duration // 0 if it does not
+	expires                                time.Duration // 0 if the queue does not expire
 	hasTTL, dropsReturned, spillsRefused   bool
-	isDelay                                bool // it has a TTL and a dead-letter exchange, as a retry queue does
+	isDelay                                bool // the queue has a TTL and a dead-letter exchange, like a retry queue
 	retains                                bool // acknowledged records stay for Kafka consumers
 	isCutOver                              bool // a Kafka group reads topics instead of the queue
-	// isUnread says that the node has yet to tell expires, hasTTL, dropsReturned and spillsRefused.
+	// isUnread means that the node has not reported expires, hasTTL, dropsReturned and spillsRefused
+	// yet.
 	isUnread bool
 }
 
-// own is the command's own consumers of a queue on one side.
+// own tracks the importer's own consumers of a queue on one broker.
 type own struct {
 	consumes, holds bool
 	isChanging      bool
-	isRenewing      bool      // keepAlive is a consumer for a moment
-	settled         time.Time // a count that begins before this may be off by one
+	isRenewing      bool      // keepAlive is briefly a consumer
+	settled         time.Time // a count that began before this time may be off by one
 }
 
 func (o *own) settle(at time.Time) {
@@ -95,10 +98,10 @@ func (o *own) settle(at time.Time) {
 	}
 }
 
-// note takes a count that began at a time. It keeps the last number of consumers if the command's
-// own may have changed since.
+// note records a count that began at the given time. It keeps the previous number of consumers if
+// the importer's own consumers may have changed since.
 func (q *queue) note(w where, n count, began time.Time) {
-	if n.consumers > 0 || n.exists && w == there && !q.isQuorum { // RabbitMQ takes a count for a use
+	if n.consumers > 0 || n.exists && w == there && !q.isQuorum { // RabbitMQ treats a count as a use of the queue
 		q.noteRenewal(w, began)
 	}
 	if n.ready > 0 {
@@ -122,7 +125,8 @@ func (q *queue) note(w where, n count, began time.Time) {
 	}
 }
 
-// count brings the shared queues up to date, and returns those whose counts are new on both sides.
+// count updates the counts of the shared queues, and returns the queues whose counts are fresh on
+// both brokers.
 func (s *session) count(views [2]*view) ([]*queue, error) {
 	counted, asked := s.chooseCounts(views)
 	began := time.Now()
@@ -150,8 +154,8 @@ func (s *session) count(views [2]*view) ([]*queue, error) {
 	return append(counted, asked...), nil
 }
 
-// chooseCounts takes the node's counts from its view. It returns the queues that the source must
-// be asked about, and those of which it need not.
+// chooseCounts takes the node's counts from its view. It returns the queues that must be counted at
+// the source, and those that need no count.
 func (s *session) chooseCounts(views [2]*view) (known, asked []*queue) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,22 +223,22 @@ func (s *session) chooseCounts(views [2]*view) (known, asked []*queue) {
 	return known, append(asked, idle[:n]...)
 }
 
-// isLeftToExpire reports whether the source must not be asked about a queue. A count would keep it
-// from expiring, so the API's late list must show a consumer first. A queue that a client has just
-// deleted here needs a count for its deletion.
+// isLeftToExpire reports whether a queue must not be counted at the source. A count would keep it
+// from expiring, so the API's delayed list must first show a consumer. A queue that a client has
+// just deleted here is still counted, because its deletion needs a count.
 func (s *session) isLeftToExpire(q *queue) bool {
 	isUnused := !s.consumed[q.name]
-	if s.consumed == nil { // without that list, a new consumer shows only once it matters
+	if s.consumed == nil { // without that list, a new consumer is detected only once it matters
 		isUnused = q.counts[there].consumers == 0 && q.counted.After(s.began) && !q.awaitsConsumer()
 	}
 	return q.expires > 0 && time.Since(q.active) > youngTime && (q.pump == nil || q.pump.from == here) &&
 		isUnused && (q.counts[here].exists || q.mayHaveExpired(here))
 }
 
-// awaitsConsumer reports whether a new consumer at the source would change something at once.
+// awaitsConsumer reports whether a new consumer at the source would require immediate action.
 func (q *queue) awaitsConsumer() bool { return q.counts[here].ready > 0 || q.isSingleActive }
 
-// traitsOf reads a queue of the node, whose policies are those of the source.
+// traitsOf returns the traits of the node's queue, whose policies are the same as the source's.
 func traitsOf(q *importapi.Queue) traits {
 	return traits{
 		isQuorum: q.Type == "quorum", isAutoDelete: q.AutoDelete, isSingleActive: hasSingleActiveConsumer(q),
@@ -252,7 +256,7 @@ func (s *session) noteLostHolds(q *queue) {
 	}
 }
 
-// usageOf serves the planner.
+// usageOf returns a queue's usage, for the planner.
 func (s *session) usageOf(w where, name string) usage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -263,18 +267,19 @@ func (s *session) usageOf(w where, name string) usage {
 	}
 }
 
-// noteCreated lets a queue that the mirror has just declared be steered in the same look.
+// noteCreated records a queue that the mirror has just declared, so that it is steered in the same
+// poll.
 func (s *session) noteCreated(c change, v *view, hasExpired bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v.add(c.queue, shared)
 	q := s.queues[c.queue.Name]
-	if hasExpired && !c.queue.AutoDelete { // that copy has gone with the hold of the last command
+	if hasExpired && !c.queue.AutoDelete { // that copy was deleted when the previous importer stopped holding it
 		s.noteExpiry(q, c.on)
 	}
 	q.counts[c.on], q.isOnBoth = count{exists: true}, true
 	if c.on == here {
-		expires := q.expires // the source may be away before the next look tells it again
+		expires := q.expires // keep the value, because the source may go down before the next poll reports it
 		q.traits = traitsOf(c.queue)
 		q.expires, q.isUnread = expires, true
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// countsAtOnce is how many declarations are sent ahead of their answers.
+	// countsAtOnce is how many passive declarations are pipelined.
 	countsAtOnce = 100
 	// countTimeout is how long one queue of a cluster may delay the counts of the others. RabbitMQ
 	// 3.13 takes over a minute to report that a queue's node is down.
@@ -26,13 +26,14 @@ type count struct {
 	isUnknown        bool // the queue has not responded in time
 }
 
-// counter counts by passive declarations, because the figures of RabbitMQ's API lag by seconds. It
-// belongs to one goroutine.
+// counter counts messages and consumers with passive declarations, because RabbitMQ's API lags by
+// seconds. It belongs to one goroutine.
 type counter struct {
 	conn        *remote.Channel // keeps the connection open
 	ch          *remote.Channel // nil after a refusal has closed it
 	isImpatient bool            // countTimeout applies
-	// overdue has the channels that still wait for a queue, which is skipped until it responds.
+	// overdue holds the channels that are still waiting for a queue. That queue is skipped until it
+	// responds.
 	overdue map[string]*remote.Channel
 }
 
@@ -65,7 +66,7 @@ func (c *counter) count(names []string) (counts []count, err error) {
 	return counts, nil
 }
 
-// appendCounts stops at the first queue that fails.
+// appendCounts appends the counts of queues, and stops at the first queue that fails.
 func (c *counter) appendCounts(counts []count, names []string) (_ []count, err error) {
 	if c.ch == nil {
 		if c.ch, err = c.conn.Sibling(); err != nil {

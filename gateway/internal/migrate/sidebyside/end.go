@@ -14,7 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
-// WasJoined reports whether the node remembers a move of the vhost.
+// WasJoined reports whether the node remembers a migration of the vhost.
 func (b *Bridge) WasJoined(ctx context.Context, name string) (bool, error) {
 	var stored importapi.Agreed
 	node := b.vhost(name).sides[here]
@@ -49,7 +49,7 @@ func (b *Bridge) Dismantle(ctx context.Context, name string) error {
 			}
 		}
 		for _, x := range t.Exchanges {
-			if IsOwn(x.Name) && x.Name != markName && !kept[x.Name] { // the mark stays as long as the agreed state
+			if IsOwn(x.Name) && x.Name != markName && !kept[x.Name] { // the mark exchange stays as long as the agreed state does
 				exchanges = append(exchanges, x.Name)
 			}
 		}
@@ -61,7 +61,8 @@ func (b *Bridge) Dismantle(ctx context.Context, name string) error {
 	return err
 }
 
-// awaitUnlocked allows for a broker that is still deleting the lock of a copy that has just ended.
+// awaitUnlocked waits for a broker that is still deleting the lock queue of an importer that has
+// just exited.
 func (s side) awaitUnlocked(ctx context.Context) error {
 	for began := time.Now(); ; {
 		if _, err := s.freeLock(ctx); !errtype.Is[lockedError](err) || time.Since(began) > 3*takeoverPause {
@@ -79,7 +80,8 @@ func (b *Bridge) Clients(ctx context.Context, name string) ([]importapi.Client, 
 }
 
 // Forget removes a vhost's relays, then its report and agreed state from the node, and then the
-// source's mark. The node keeps the source's past if the move is finished, and not given up.
+// source's mark. The node keeps the history of the source's rules if the migration was finished
+// rather than abandoned.
 func (b *Bridge) Forget(ctx context.Context, name string, isFinished bool) error {
 	if err := b.vhost(name).removeRelays(ctx); err != nil {
 		return err
@@ -112,8 +114,8 @@ func (b *Bridge) RollbackEffects(ctx context.Context, name string) (retaining, t
 	return retaining, topics, nil
 }
 
-// Drain joins a vhost until the queues that are fixed at the source are empty here. It gives up if
-// none of their messages crosses for as long as the patience lasts.
+// Drain joins a vhost until the queues that are pinned to the source are empty here. It gives up if
+// none of their messages is forwarded within the timeout.
 func (b *Bridge) Drain(ctx context.Context, name string, patience time.Duration) error {
 	v := b.vhost(name)
 	defer v.releaseAll()
@@ -138,9 +140,9 @@ func (b *Bridge) Drain(ctx context.Context, name string, patience time.Duration)
 		for _, q := range listed {
 			switch {
 			case s.queues[q.Name] == nil:
-			case q.Unacked > 0: // such a message returns to its queue when the client leaves
+			case q.Unacked > 0: // such a message is requeued when its client leaves
 				obstacle = errors.New(s.queueObject(q.Name) + " has messages that a client here has not acknowledged; stop that client")
-			case q.Ready > 0 && obstacle == nil: // it may have returned since the look has counted
+			case q.Ready > 0 && obstacle == nil: // the message may have been requeued since the poll counted
 				obstacle = errors.New(s.queueObject(q.Name) + " still has messages here")
 			}
 		}

@@ -18,7 +18,7 @@ func (s *session) exchangeRows(rows []importapi.Row) (exchanges []importapi.Row)
 	s.mu.Lock()
 	views, upstream := s.views, s.compared.Upstream
 	forward, backward := s.publishObstacles(rows)
-	conflicts := s.conflicts // a look replaces the map
+	conflicts := s.conflicts // a poll replaces the map
 	s.mu.Unlock()
 	if views[here] == nil {
 		return nil

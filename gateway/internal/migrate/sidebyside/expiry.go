@@ -11,26 +11,26 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// A queue with x-expires must live while a client of either side uses it. RabbitMQ does not report
-// a use, so its copy is the clock for both: each use here renews that copy, and the copy here is
-// renewed for as long as that one exists.
+// A queue with x-expires must exist as long as a client of either broker uses it. RabbitMQ does not
+// report a use, so its copy is the timer for both. Each use here renews RabbitMQ's copy, and the
+// local copy is renewed for as long as RabbitMQ's exists.
 
-// unheardTime is how long looks may fail or hang before each queue counts as used here.
+// unheardTime is how long polls may fail or hang before every queue counts as used here.
 const unheardTime = 10 * time.Second
 
-// lease is what the command knows of the expiry of a queue's copies.
+// lease tracks the expiry of a queue's two copies.
 type lease struct {
 	isOnBoth  bool
-	wasHere   bool         // the node has listed it, and so has told whether it expires
-	isSuspect bool         // the node has not, and a policy may have let it expire while no copy ran
-	listed    time.Time    // when the source last listed it
-	stamp     string       // the node changes it with each use by a client
-	used      time.Time    // when a look last showed a new stamp
-	renewed   [2]time.Time // x-expires has restarted at this time, or later
-	seenEmpty [2]time.Time // of the last count of a copy, unless that had messages
+	wasHere   bool         // the node has listed the queue, and so has reported whether it expires
+	isSuspect bool         // the node has not listed the queue, and a policy may have expired it while no importer ran
+	listed    time.Time    // when the source last listed the queue
+	stamp     string       // the node changes this with each use by a client
+	used      time.Time    // when a poll last showed a new stamp
+	renewed   [2]time.Time // x-expires was restarted at or after this time
+	seenEmpty [2]time.Time // time of each copy's last count, unless that found messages
 }
 
-// noteUse is called with vhost.mu held, as are all methods of a queue.
+// noteUse records a use of the queue. Like all methods of queue, it is called with vhost.mu held.
 func (q *queue) noteUse(views [2]*view) {
 	q.isOnBoth = views[here].classes[q.name] == shared && views[there].classes[q.name] == shared
 	q.wasHere = q.wasHere || views[here].classes[q.name] == shared
@@ -49,7 +49,8 @@ func (q *queue) noteRenewal(w where, at time.Time) {
 	}
 }
 
-// mayHaveExpired is false if only a client can have deleted the queue on that side.
+// mayHaveExpired reports whether a queue may have expired on one broker. If not, only a client can
+// have deleted it.
 func (q *queue) mayHaveExpired(w where) bool {
 	return q.isSuspect || q.expires > 0 && time.Since(q.renewed[w]) >= q.expires
 }
@@ -59,26 +60,27 @@ func (q *queue) isAbandoned() bool {
 	return q.expires > 0 && time.Since(q.active) > q.expires+youngTime
 }
 
-// needsRenewal lets the source's copy outlast a use here by youngTime more than x-expires, because
-// the next use may come at the last moment, and is seen only by a later look.
+// needsRenewal reports whether the source's copy must be renewed. That copy should outlast a use
+// here by x-expires plus youngTime, because the next use may come at the last moment, and only a
+// later poll sees it.
 func (q *queue) needsRenewal(w where, isUnheard bool) bool {
 	return q.expires > 0 && q.isOnBoth && time.Since(q.renewed[w]) > q.expires/4 &&
 		(w == here || isUnheard || q.renewed[there].Before(q.active.Add(youngTime)))
 }
 
-// expiresArgument returns 0 for a queue without x-expires.
+// expiresArgument returns a queue's x-expires, or 0 if it has none.
 func expiresArgument(q *importapi.Queue) time.Duration {
 	var arguments struct {
 		Millis int64 `json:"x-expires"`
 	}
 	if bytes.Contains(q.Arguments, []byte(`"x-expires"`)) {
-		_ = json.Unmarshal(q.Arguments, &arguments) // a broker takes only a number
+		_ = json.Unmarshal(q.Arguments, &arguments) // brokers accept only a number here
 	}
 	return time.Duration(arguments.Millis) * time.Millisecond
 }
 
-// keepAlive renews the copies of one side until ctx ends. It runs beside the sessions, because a
-// side that is away or hangs must not cost the other side its queues.
+// keepAlive renews the queue copies on one broker until ctx ends. It runs independently of the
+// sessions, because a broker that is down or hung must not make the other broker's queues expire.
 func (v *vhost) keepAlive(ctx context.Context, w where) {
 	renew := [...]func(context.Context, []*queue) []bool{v.renewHere, v.renewThere}[w]
 	var readAfter time.Time
@@ -97,7 +99,7 @@ func (v *vhost) keepAlive(ctx context.Context, w where) {
 		for i, q := range due {
 			if isRenewed[i] {
 				q.noteRenewal(w, began)
-			} else { // the sessions tell of a side that is away
+			} else { // the sessions report a broker that is down
 				wait = retryPause
 			}
 		}
@@ -105,18 +107,18 @@ func (v *vhost) keepAlive(ctx context.Context, w where) {
 	}
 }
 
-// missesLooks reports whether this copy should work, and no look has read the node of late.
+// missesLooks reports whether this importer should be active, but no recent poll has read the node.
 func (v *vhost) missesLooks() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.state != inReserve && len(v.queues) > 0 && time.Since(v.heard) > 2*lookEvery
 }
 
-// readExpiries asks the node which queues expire. A look needs the source too, so it cannot find
-// a queue or a policy that has come here just before the source went away.
+// readExpiries asks the node which queues expire. A regular poll needs the source too, so it would
+// miss a queue or a policy that arrived just before the source went down.
 func (v *vhost) readExpiries(ctx context.Context) {
 	t, err := v.sides[here].list(ctx)
-	if err != nil { // the sessions tell of a side that is away
+	if err != nil { // the sessions report a broker that is down
 		return
 	}
 	v.mu.Lock()
@@ -140,7 +142,7 @@ func (v *vhost) dueRenewals(w where) (due []*queue) {
 			due = append(due, q)
 		}
 	}
-	for _, q := range v.relays { // a policy could let them expire while Polylog is down
+	for _, q := range v.relays { // a policy could expire the relays while Polylog is down
 		if w == there && isUnheard && time.Since(q.renewed[there]) > retryPause && v.limitOn(q) != "" && v.outages[q.name] == "" {
 			due = append(due, q)
 		}
@@ -148,14 +150,15 @@ func (v *vhost) dueRenewals(w where) (due []*queue) {
 	return due
 }
 
-// renewHere imports no messages, which the node does not take for a client's use.
+// renewHere renews a local queue with an empty import, which the node does not count as a client's
+// use.
 func (v *vhost) renewHere(ctx context.Context, queues []*queue) []bool {
 	ctx, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	isRenewed := make([]bool, len(queues))
 	logstore.InParallel(nil, changesAtOnce, len(queues), func(i int) {
 		_, err := (&nodeQueue{node: v.sides[here], q: queues[i]}).Room(ctx, true)
-		if err != nil && statusOf(err) == 0 { // the node is away
+		if err != nil && statusOf(err) == 0 { // the node is down
 			giveUp()
 		}
 		isRenewed[i] = err == nil
@@ -163,7 +166,8 @@ func (v *vhost) renewHere(ctx context.Context, queues []*queue) []bool {
 	return isRenewed
 }
 
-// renewThere declares the queues passively, and visits the quorum queues.
+// renewThere renews queues at the source with passive declarations, and briefly consumes from the
+// quorum queues.
 func (v *vhost) renewThere(ctx context.Context, queues []*queue) []bool {
 	isRenewed := make([]bool, len(queues))
 	conn, err := v.declaring[there].Open(ctx, v.name)
@@ -174,7 +178,7 @@ func (v *vhost) renewThere(ctx context.Context, queues []*queue) []bool {
 	defer context.AfterFunc(ctx, conn.Abort)()
 	c := counter{conn: conn}
 	defer c.close()
-	counts, _ := c.count(namesOf(queues)) // a failure returns none
+	counts, _ := c.count(namesOf(queues)) // after a failure, there are no counts
 	for i, n := range counts {
 		isRenewed[i] = n.exists
 	}
@@ -188,7 +192,7 @@ func (v *vhost) renewThere(ctx context.Context, queues []*queue) []bool {
 	return isRenewed
 }
 
-// visitQuorum holds a quorum queue for a moment, because only a consumer renews that type.
+// visitQuorum briefly holds a quorum queue, because only a consumer renews that type.
 func (v *vhost) visitQuorum(ctx context.Context, h Holder, q *queue) error {
 	v.mu.Lock()
 	o := &q.own[there]

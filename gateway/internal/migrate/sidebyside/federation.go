@@ -9,7 +9,7 @@ import (
 )
 
 // A broker that federates an exchange declares a queue, an internal exchange and bindings at its
-// upstream. The bridge mirrors them like any others, so the link gets the messages of both sides.
+// upstream. The bridge mirrors them like any others, so the link gets the messages of both brokers.
 
 // boundFrom is the argument in which a federation link records the hops of a binding.
 const boundFrom = "x-bound-from"
@@ -25,7 +25,8 @@ func acceptFederationBindings(bindings []importapi.Binding) {
 }
 
 // checkFederation fails if an exchange of the source federates from its own copy here. A link into
-// another vhost or exchange duplicates nothing, and its queue's name continues after the cluster's.
+// another vhost or exchange duplicates nothing, and its queue's name has a suffix after the cluster
+// name.
 func (v *vhost) checkFederation(mine *view) error {
 	for name := range mine.queues {
 		isFor := func(cluster string) bool { return strings.HasSuffix(name, " -> "+cluster) }

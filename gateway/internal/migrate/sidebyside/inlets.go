@@ -11,13 +11,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// A delivery at the source shows the inlet through which it has come, and a worker may publish to
-// that. So an inlet is a direct exchange that passes all to the exchange that it stands for, as its
-// alternate exchange. Only inletKey leads to the queue, through a fanout. Without that step, a
-// message for a queue that is down would be routed again and not returned. Both go with the queue.
+// An inlet is the exchange through which the importer publishes to a queue at the source. A
+// delivery shows that exchange, and a worker may publish to it. An inlet is therefore a direct
+// exchange whose alternate exchange is the exchange that it stands for. Only inletKey leads to the
+// queue, through a fanout exchange. Without that step, a message for a queue that is down would be
+// rerouted instead of returned. Both exchanges are deleted with the queue.
 
-// mayStandFor is false if an inlet would let its users past a guard of the exchange, because
-// RabbitMQ checks only the exchange to which they publish. Such messages take the fanout alone.
+// mayStandFor reports whether an inlet may forward to an exchange. It may not if its users could
+// bypass a restriction on that exchange, because RabbitMQ checks only the exchange to which they
+// publish. Such messages use only the fanout exchange.
 func (t *sourceQueue) mayStandFor(ctx context.Context, exchange string) bool {
 	if may, isKnown := t.isOpen[exchange]; isKnown || exchange == "" || IsOwn(exchange) {
 		return may
@@ -28,14 +30,14 @@ func (t *sourceQueue) mayStandFor(ctx context.Context, exchange string) bool {
 	type permission struct{ Exchange string }
 	var guarded []permission
 	source := t.s.sides[there]
-	x, _ := source.exchange(ctx, exchange) // in doubt it is not open
+	x, _ := source.exchange(ctx, exchange) // in doubt, the exchange counts as restricted
 	t.isOpen[exchange] = x != nil && !x.Internal &&
 		source.get(ctx, source.path("vhosts", "topic-permissions"), &guarded) == nil && !slices.Contains(guarded, permission{exchange}) &&
 		(v == nil || v.classes[t.q.name+inletSeparator+exchange] == absent) // an older release has given the name to that queue
 	return t.isOpen[exchange]
 }
 
-// declareInlet makes an inlet, unless this channel has done so.
+// declareInlet declares an inlet, unless this channel has already done so.
 func (t *sourceQueue) declareInlet(name string) error {
 	if t.inlets[name] {
 		return nil
@@ -51,7 +53,7 @@ func (t *sourceQueue) declareInlet(name string) error {
 		}
 		var b message.TableBuilder
 		b.Text("alternate-exchange", exchange)
-		arguments, _ := b.Table() // it is well formed
+		arguments, _ := b.Table() // the table is well formed
 		requests = []wire.Method{
 			&wire.ExchangeDeclare{Exchange: []byte(name), Type: []byte("direct"), Durable: true, AutoDelete: true, Arguments: arguments.Bytes()},
 			&wire.ExchangeBind{Destination: []byte(fanout), Source: []byte(name), RoutingKey: []byte(inletKey)},
@@ -66,7 +68,7 @@ func (t *sourceQueue) declareInlet(name string) error {
 	return nil
 }
 
-// inletsThatStay returns the inlets of the queues that are fixed at the source.
+// inletsThatStay returns the inlets of the queues that are pinned to the source.
 func (b *Bridge) inletsThatStay(t importapi.Topology) map[string]bool {
 	kept := map[string]bool{}
 	for _, kind := range []string{"queue", "exchange"} {

@@ -6,7 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
 
-// The gate must also know the queues whose messages the bridge does not forward.
+// The migration gate must also know the queues whose messages the bridge does not forward.
 
 const (
 	// departedTime is how long a queue keeps its row after it was deleted with its last client, and
@@ -18,7 +18,8 @@ const (
 
 const excludedReason = "-queues or -except-queues excludes it; restart the importer with it included"
 
-// omittedIn lists the source's queues that are not joined. The caller of the bridge judges streams.
+// omittedIn lists the source's queues that are not joined. The bridge's caller computes the
+// verdicts of streams.
 func (v *vhost) omittedIn(source *view) (all []importapi.Omission) {
 	for name, c := range source.classes {
 		if c != unjoined || IsOwn(name) {
@@ -56,7 +57,7 @@ func (v *vhost) excludedTopics(views [2]*view) (all []importapi.Omission) {
 // These methods are called with vhost.mu held.
 
 // noteDeparture keeps a row for a queue that was deleted because its clients have stopped. Their
-// deployment asks the gate at exactly that time.
+// deployment checks the migration gate at exactly that time.
 func (v *vhost) noteDeparture(q *queue) {
 	if !q.isAutoDelete && q.expires == 0 {
 		return
@@ -83,7 +84,7 @@ func (v *vhost) departedRows() (rows []importapi.Row) {
 		if policy := v.policyObstacle(name); policy != "" {
 			row.Withhold(policy)
 		}
-		if len(v.queues)+len(rows) < importapi.RowsMax { // it must not displace an existing queue
+		if len(v.queues)+len(rows) < importapi.RowsMax { // the row must not displace an existing queue's
 			rows = append(rows, row)
 		}
 	}
@@ -95,11 +96,11 @@ func (v *vhost) departedRows() (rows []importapi.Row) {
 type traffic struct {
 	isKnown   bool
 	total     int64 // the highest sum of the queue depth at the source and the messages forwarded from it
-	forwarded int64 // at the previous count, so that no message is in both terms of the sum
+	forwarded int64 // messages forwarded as of the previous count, so that no message is in both terms of the sum
 	published time.Time
 }
 
-// noteTraffic follows a count at the source.
+// noteTraffic updates the traffic after a count at the source.
 func (q *queue) noteTraffic(at time.Time) {
 	t, forwarded := &q.traffic, q.crossed[here].Load()
 	// Requeued messages, and those that the importer itself publishes, would look like new ones.
@@ -109,7 +110,7 @@ func (q *queue) noteTraffic(at time.Time) {
 		t.total = depth + forwarded
 	case depth+t.forwarded > t.total:
 		t.total, t.published = depth+t.forwarded, at
-	case depth == 0 && forwarded == t.forwarded && (q.pump == nil || q.pump.isIdle()): // some may have expired
+	case depth == 0 && forwarded == t.forwarded && (q.pump == nil || q.pump.isIdle()): // some messages may have expired
 		t.total = forwarded
 	}
 	t.isKnown, t.forwarded = isComparable, forwarded

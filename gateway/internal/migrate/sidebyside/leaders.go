@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// leaderChecks is how many healthy quorum queues a scan checks again. Each takes a request.
+	// leaderChecks is how many healthy quorum queues a scan checks again. Each check needs a request.
 	leaderChecks = 4
-	// leaderCheckEvery is the least time between two checks of a healthy queue.
+	// leaderCheckEvery is the minimum interval between two checks of a healthy queue.
 	leaderCheckEvery = 2 * time.Second
 )
 
@@ -22,7 +22,7 @@ type leaderCheck struct {
 }
 
 // checkLeaders marks the quorum queues whose replicas have crashed on running nodes. It checks new
-// and failed queues at once, and the others in turn.
+// and failed queues immediately, and the others in rotation.
 func (s *session) checkLeaders(ctx context.Context, source *view) {
 	checks := map[string]leaderCheck{}
 	var names, due []string
@@ -45,7 +45,7 @@ func (s *session) checkLeaders(ctx context.Context, source *view) {
 	results := make([]leaderCheck, len(names))
 	logstore.InParallel(nil, leaderChecks, len(names), func(i int) {
 		results[i] = checks[names[i]]
-		if ctx.Err() != nil { // the queue keeps its turn
+		if ctx.Err() != nil { // the queue will be checked next time
 			return
 		}
 		results[i].at = time.Now()

@@ -10,10 +10,10 @@ import (
 )
 
 // RabbitMQ 4 keeps the exclusive queues of a dead node, and refuses to delete them. A cluster
-// therefore has as many lock names as nodes. The lock at Polylog still excludes an importer whose
-// node is only cut off.
+// therefore has one lock name per node. The lock at Polylog still excludes an importer whose node
+// is only partitioned.
 
-// spareLockPrefix has inletPrefix, so that older importers ignore these queues.
+// spareLockPrefix starts with inletPrefix, so that older importers ignore these queues.
 const spareLockPrefix = inletPrefix + "lock."
 
 // freeLock returns the name of the lock to take, or a lockedError if a running node has one. It
@@ -23,7 +23,7 @@ func (s side) freeLock(ctx context.Context) (free string, err error) {
 	if err != nil {
 		return "", err
 	}
-	for i := 0; i == 0 || i < len(nodes) || i == len(nodes) && free == ""; i++ { // a node may be unlisted
+	for i := 0; i == 0 || i < len(nodes) || i == len(nodes) && free == ""; i++ { // a node may be missing from the list
 		name := lockName
 		if i > 0 {
 			name = fmt.Sprint(spareLockPrefix, i)

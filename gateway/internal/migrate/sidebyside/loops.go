@@ -73,8 +73,9 @@ func (b *Bridge) LinksToSource(ctx context.Context, isChosen func(vhost string) 
 	return found, nil
 }
 
-// isSource caches the source's connections by vhost. MQTT does not tell a broker's name, so it
-// recognizes a bridge by its address, or else by its client ID.
+// isSource reports whether a link's remote is the source. It caches the source's connections by
+// vhost. MQTT has no broker name, so a bridge is recognized by its address, or else by its client
+// ID.
 func (b *Bridge) isSource(ctx context.Context, p *importapi.LinkPeer, connections map[string][]connection) (bool, error) {
 	if b.handshakeName.Load() == nil {
 		ch, err := b.There.Dialer.Open(ctx, p.Vhost)
@@ -141,7 +142,7 @@ func (s *session) stopLinks(ctx context.Context) error {
 	return s.planner.agreed.save(ctx)
 }
 
-// stopBridges tells the node of further names and addresses by which links reach the source. told
+// stopBridges sends the node any further names and addresses by which links reach the source. told
 // belongs to the caller's goroutine.
 func (s *session) stopBridges(told *agreed) error {
 	links, err := s.linksToSource(s.ctx)
@@ -157,9 +158,9 @@ func (s *session) stopBridges(told *agreed) error {
 	return told.save(s.ctx)
 }
 
-// pauseBlockedLinks precedes the end of a migration. Such a link would then resume, and its backlog
-// would repeat the messages that the importer has forwarded. A link without a connection may lead
-// to another broker, so it gets only a warning.
+// pauseBlockedLinks pauses the links to the source before a migration ends. Such a link would
+// otherwise resume, and its backlog would repeat the messages that the importer has forwarded. A
+// link without a connection may lead to another broker, so it only causes a warning.
 func (v *vhost) pauseBlockedLinks(ctx context.Context) error {
 	links, err := v.links(ctx)
 	for _, l := range links {

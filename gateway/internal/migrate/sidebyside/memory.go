@@ -9,14 +9,14 @@ import (
 	"github.com/polylog-broker/polylog/internal/errtype"
 )
 
-// The node's agreed state has three more kinds of item, which a prefix tells from the topology's.
-// Each depends on the source's id, so another source inherits none.
+// The node's agreed state has three more kinds of item, which a prefix distinguishes from topology
+// items. Each item depends on the source's id, so a different source inherits none.
 const (
 	// An object that the source had at -finish.
 	pastObject = importapi.KeptItem + "o"
-	// A value that a user, a policy or the like has had at the source.
+	// A value that a rule, such as a user or a policy, has had at the source.
 	pastValue = importapi.KeptItem + "v"
-	// The name of a user, a policy or the like that both sides have had in this move.
+	// The name of a rule that both brokers have had during this migration.
 	followedName = "."
 )
 
@@ -26,15 +26,15 @@ func isOfDefinitions(i item) bool {
 
 func (a *agreed) marked(prefix, text string) item { return item(prefix) + itemOf(a.source, text) }
 
-// Memory is what the node remembers of the definitions that have followed the source into a vhost.
-// One goroutine uses it.
+// Memory holds what the node remembers about the definitions that were copied from the source into
+// a vhost. It is not safe for concurrent use.
 type Memory struct {
 	stored *agreed
 	next   map[item]bool
 }
 
-// Recall returns nil if the node lacks the vhost, or if the source's is not the one that was
-// joined, or is being deleted.
+// Recall loads a vhost's Memory. It returns nil if the node lacks the vhost, or if the source's
+// vhost is not the one that was joined or is being deleted.
 func (b *Bridge) Recall(ctx context.Context, name string) (*Memory, error) {
 	s := &session{vhost: &vhost{Bridge: b, name: name, sides: [2]side{{&b.Here, here, name}, {&b.There, there, name}}}}
 	err := s.loadAgreed(ctx)
@@ -49,10 +49,11 @@ func (b *Bridge) Recall(ctx context.Context, name string) (*Memory, error) {
 	return &Memory{s.planner.agreed, map[item]bool{}}, nil
 }
 
-// HasName reports whether both sides have had a definition of this name since they were joined.
+// HasName reports whether both brokers have had a definition of this name since they were joined.
 func (m *Memory) HasName(name string) bool { return m.stored.has(m.stored.marked(followedName, name)) }
 
-// HasValue reports whether the source had this value at the last Save, also before -finish.
+// HasValue reports whether the source had this value at the last Save, even if that was before
+// -finish.
 func (m *Memory) HasValue(value string) bool { return m.stored.has(m.stored.marked(pastValue, value)) }
 
 // KeepName makes HasName true after Save.
@@ -61,8 +62,8 @@ func (m *Memory) KeepName(name string) { m.next[m.stored.marked(followedName, na
 // KeepValue makes HasValue true after Save.
 func (m *Memory) KeepValue(value string) { m.next[m.stored.marked(pastValue, value)] = true }
 
-// Save replaces what the node remembers by what was kept. It stores nothing, and returns false,
-// until a look has joined the vhost.
+// Save replaces the node's memory with the kept names and values. Until a poll has joined the
+// vhost, it stores nothing and returns false.
 func (m *Memory) Save(ctx context.Context) (isSaved bool, err error) {
 	if m.stored.isNew {
 		return false, nil
@@ -78,8 +79,8 @@ func (m *Memory) Save(ctx context.Context) (isSaved bool, err error) {
 	return true, m.stored.save(ctx)
 }
 
-// NotePast lets the node keep which objects the source has, so that a later move brings back none
-// that is deleted here meanwhile.
+// NotePast records at the node which objects the source has, so that a later migration does not
+// restore those that are deleted here meanwhile.
 func (b *Bridge) NotePast(ctx context.Context, name string) error {
 	m, err := b.Recall(ctx, name)
 	if m == nil || m.stored.isNew {
@@ -97,7 +98,7 @@ func (b *Bridge) NotePast(ctx context.Context, name string) error {
 	return m.stored.save(ctx)
 }
 
-// isTemporary reports whether an object goes by itself, and a client declares it again.
+// isTemporary reports whether an object is deleted automatically, and redeclared by clients.
 func (o object) isTemporary() bool {
 	return o.exchange != nil && o.exchange.AutoDelete || o.queue != nil && (o.queue.AutoDelete || expiresArgument(o.queue) > 0)
 }

@@ -13,7 +13,8 @@ import (
 // Handler serves /metrics and /readyz.
 func (b *Bridge) Handler() http.Handler { return importmetrics.Handler(b.fillMetrics, b.isReady) }
 
-// isReady counts a copy in reserve as ready, so that it can replace the one that works.
+// isReady reports readiness. A standby importer counts as ready, so that it can replace the active
+// one.
 func (b *Bridge) isReady() bool {
 	all := b.allVhosts()
 	return len(all) > 0 && !slices.ContainsFunc(all, func(v *vhost) bool {

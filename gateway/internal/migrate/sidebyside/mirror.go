@@ -14,22 +14,24 @@ import (
 )
 
 const (
-	// changesAtOnce is how many changes the brokers get at a time. They share the syncs.
+	// changesAtOnce is how many changes are sent to the brokers concurrently, so that they share
+	// fsyncs.
 	changesAtOnce = 16
-	// refusedPause is how long a change that a broker has refused is not tried again.
+	// refusedPause is the delay before a rejected change is retried.
 	refusedPause = 10 * time.Second
-	// writesMax is how many looks in a row may create a binding before it counts as a conflict.
+	// writesMax is how many consecutive polls may create the same binding before it counts as a
+	// conflict.
 	writesMax = 3
 )
 
-// refusal is why a broker did not take a change.
+// refusal records why a broker rejected a change.
 type refusal struct {
 	conflict
 	at time.Time
 }
 
-// mirror makes the changes that one side has and the other lacks. It adds the queues that it has
-// declared to the views. A refused change is no error, and becomes a conflict.
+// mirror applies to each broker the changes that only the other one has. It adds the queues that it
+// declares to the views. A rejected change becomes a conflict, and not an error.
 func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	defer func() {
 		s.mu.Lock()
@@ -37,8 +39,8 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		s.isBehind = err != nil
 	}()
 	p := s.planner.plan(views, time.Now(), s.usageOf)
-	// The plan has taken the bindings of a restored queue out of the agreed state. If that were not
-	// stored first, a crash would make them look deleted.
+	// The plan has removed a restored queue's bindings from the agreed state. If that were not stored
+	// first, a crash would make them look deleted.
 	if err := s.planner.agreed.save(ctx); err != nil {
 		return err
 	}
@@ -59,7 +61,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 			switch status := statusOf(errs[i]); {
 			case errs[i] == nil:
 				done(c)
-			case status == http.StatusNotFound: // one of its ends has just gone
+			case status == http.StatusNotFound: // the binding's source or destination was just deleted
 			case status == 0, importapi.IsTransient(status) && status != http.StatusInternalServerError: // one bad object can cause a 500
 				failure = cmp.Or(failure, errs[i])
 			default:
@@ -78,7 +80,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	})
 	isMislisted := func(c change) bool { return c.on == here && views[here].mislists(c.binding) }
 	p.twinBindings = slices.DeleteFunc(p.twinBindings, isMislisted)
-	p.bindings = slices.DeleteFunc(p.bindings, func(c change) bool { // each is a conflict
+	p.bindings = slices.DeleteFunc(p.bindings, func(c change) bool { // each of these bindings is a conflict
 		return c.on == there && c.binding.IsInexact || isMislisted(c)
 	})
 	wasWritten := s.planner.written
@@ -89,7 +91,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	var bound []change
 	step(p.bindings, s.create, func(c change) {
 		s.planner.madeOn[c.item], bound = c.on, append(bound, c)
-		views[c.on].bindings = append(views[c.on].bindings, *c.binding) // no message need wait for it
+		views[c.on].bindings = append(views[c.on].bindings, *c.binding) // no message has to wait for this binding
 		if s.planner.written[c.item]++; s.planner.written[c.item] >= writesMax {
 			s.refusals[c.item] = refusal{conflict{c.object, fmt.Sprintf("it is listed with other arguments %v than it was given, "+
 				"so it may match other messages", c.on)}, time.Now()}
@@ -126,7 +128,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		}
 	})
 	for _, c := range deletions {
-		if _, isRefused := s.refusals[c.item]; isRefused && c.binding == nil { // it is in use after all
+		if _, isRefused := s.refusals[c.item]; isRefused && c.binding == nil { // the object is in use after all
 			s.planner.restored[c.item] = c.queue != nil
 			delete(s.refusals, c.item)
 		}
@@ -134,14 +136,14 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	return cmp.Or(failure, s.planner.agreed.save(ctx))
 }
 
-// checkAdmitted fails while the source deletes the vhost, which must delete nothing here. RabbitMQ
-// removes the permissions first, then the queues one by one, and the vhost last.
+// checkAdmitted fails while the source is deleting the vhost, because that must not delete anything
+// here. RabbitMQ removes the permissions first, then the queues one by one, and the vhost last.
 func (v *vhost) checkAdmitted(ctx context.Context) error {
 	source := v.sides[there]
 	if err := source.get(ctx, source.path("permissions", source.Dialer.User), nil); !isRefusal(err) {
 		return err
 	}
-	ch, err := source.Dialer.Open(ctx, v.name) // a user of LDAP or OAuth has no permission to read
+	ch, err := source.Dialer.Open(ctx, v.name) // an LDAP or OAuth user has no permission entry to read
 	if err != nil {
 		return fmt.Errorf("the source may be deleting the vhost: %w", err)
 	}
@@ -149,8 +151,8 @@ func (v *vhost) checkAdmitted(ctx context.Context) error {
 	return ch.Close()
 }
 
-// withoutHeldQueues spares a queue while a client holds one of its messages, as a poller does. A
-// count and a broker's if-empty see only the ready ones.
+// withoutHeldQueues exempts a queue from deletion while a client holds one of its messages, as a
+// polling client does. A count and a broker's if-empty check see only ready messages.
 func (s *session) withoutHeldQueues(ctx context.Context, deletions []change) (free []change) {
 	isHeld := make([]bool, len(deletions))
 	logstore.InParallel(nil, changesAtOnce, len(deletions), func(i int) {
@@ -189,7 +191,7 @@ func (s *session) withoutDownQueues(deletions []change) ([]change, error) {
 	return sure, err
 }
 
-// asTable mends RabbitMQ's [] for an empty table.
+// asTable converts RabbitMQ's [] for an empty table to {}.
 func asTable(arguments json.RawMessage) json.RawMessage {
 	if len(arguments) == 0 || arguments[0] != '{' {
 		return json.RawMessage("{}")
@@ -197,8 +199,8 @@ func asTable(arguments json.RawMessage) json.RawMessage {
 	return arguments
 }
 
-// create uses the API, which takes the arguments as the other side's API has given them. Only AMQP
-// can give those of a binding their types.
+// create creates an object through the HTTP API, which accepts the arguments as the other broker's
+// API returned them. Only AMQP can preserve the types of a binding's arguments.
 func (s *session) create(ctx context.Context, c change) error {
 	type fields = map[string]any
 	side := s.sides[c.on]
@@ -225,8 +227,8 @@ func (s side) bindingsPath(b *importapi.Binding, more ...string) string {
 	return s.path("bindings", append([]string{"e", b.Source, kind, b.Destination}, more...)...)
 }
 
-// delete lets the broker check again that the object is unused. RabbitMQ cannot do that for a
-// quorum queue, which was counted in this look.
+// delete deletes an object, and lets the broker verify that it is unused. RabbitMQ cannot verify
+// that for a quorum queue, so this poll's count is used.
 func (s *session) delete(ctx context.Context, c change) error {
 	side := s.sides[c.on]
 	switch q := c.queue; {

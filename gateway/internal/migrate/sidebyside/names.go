@@ -9,29 +9,31 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// These are the names of the command's own objects.
+// These are the names of the importer's own objects.
 const (
 	lockName = importapi.LockQueue
-	// markName is an exchange at the source. A vhost that has lost it was deleted and created again.
+	// markName is the name of a marker exchange at the source. A vhost that has lost it was deleted
+	// and recreated.
 	markName = importapi.MarkExchange
-	// twinPrefix begins the name of a queue that stands for a private one of the other side.
+	// twinPrefix is the name prefix of a twin, a queue that represents a private queue of the other
+	// broker.
 	twinPrefix = "polylog.for."
-	// inletPrefix begins the name of an exchange at the source that leads to one queue. The exchange
-	// that it stands for follows inletSeparator.
+	// inletPrefix is the name prefix of an inlet, an exchange at the source that leads to one queue.
+	// The name of the exchange that it stands for follows inletSeparator.
 	inletPrefix, inletSeparator = "polylog.to.", "~"
-	// relayPrefix begins the name of a queue at the source that collects a topic's messages. Older
-	// importers ignore such a queue, because it has inletPrefix.
+	// relayPrefix is the name prefix of a relay, a queue at the source that collects a topic's
+	// messages. Older importers ignore such a queue, because its name starts with inletPrefix.
 	relayPrefix = importapi.RelayPrefix
-	// inletKey leads through an inlet, as BCC. It has many words, because dead letters keep it, and it
-	// must match no binding of their exchange.
+	// inletKey is the BCC key that routes a message through an inlet. It has many words, because dead
+	// letters keep it, and it must match no binding of their exchange.
 	inletKey = "polylog.to.the.queue.of.this.inlet.and.no.other"
-	// exchangeHeader has the exchange of a message that has gone through an inlet.
+	// exchangeHeader holds the original exchange of a message that went through an inlet.
 	exchangeHeader = "x-polylog-exchange"
 
 	nameMax = 255
 )
 
-// IsOwn reports whether a queue or exchange belongs to the command.
+// IsOwn reports whether a queue or exchange belongs to the importer.
 func IsOwn(name string) bool {
 	return name == lockName || name == markName || strings.HasPrefix(name, twinPrefix) || strings.HasPrefix(name, inletPrefix)
 }
@@ -43,7 +45,7 @@ var (
 	unescapeSlash = strings.NewReplacer("%25", "%", "%2F", "/")
 )
 
-// twinName may be longer than nameMax.
+// twinName returns the name of a queue's twin. The result may be longer than nameMax.
 func twinName(original string) string { return twinPrefix + escapeSlash.Replace(original) }
 
 func originalOf(name string) (original string, isTwin bool) {
@@ -56,8 +58,9 @@ func topicOfRelay(name string) (topic string, isRelay bool) {
 	return topic, isRelay && topic != ""
 }
 
-// inletName names the inlet that stands for an exchange, or for "" the fanout behind all inlets of
-// the queue. That also serves an exchange whose name is too long.
+// inletName returns the name of the inlet that stands for an exchange. For "", it returns the
+// fanout exchange behind all of the queue's inlets, which is also used for an exchange whose name
+// is too long.
 func inletName(queue, exchange string) string {
 	if exchange != "" {
 		exchange = inletSeparator + exchange

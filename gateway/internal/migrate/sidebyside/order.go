@@ -12,32 +12,32 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A binding must cross before the messages that were published after it, or their answers find no
-// queue. The node tells by a stamp whether its bindings have changed, so each batch asks it. The
-// source can only list them, which takes too long for each batch. It is asked before the messages
-// that may be requests with a new address.
+// A binding must be mirrored before the messages that were published after it, or their replies
+// find no queue. The node has a stamp that shows whether its bindings have changed, so each batch
+// checks it. The source can only list its bindings, which is too slow for every batch. It is
+// queried only before messages that may be requests with a new reply address.
 
 const (
-	// orderPatience bounds the wait of a batch. Late bindings are better than messages that stand.
+	// orderPatience limits how long a batch waits. Late bindings are better than stalled messages.
 	orderPatience = 10 * time.Second
-	// plainAfter is how many broadcasts in a row must follow no new binding before a queue counts as a
-	// plain subscription.
+	// plainAfter is how many consecutive broadcasts must need no new binding before a queue counts as
+	// a plain subscription.
 	plainAfter = 8
 	// envelopeBytes is how much of a body is searched for an address.
 	envelopeBytes = 2 << 10
 )
 
-// gate lets the pumps of one side share the requests for its bindings.
+// gate lets one broker's pumps share the requests for its bindings.
 type gate struct {
-	turn chan struct{} // whoever has filled it owns the other fields
+	turn chan struct{} // semaphore that guards the other fields
 
-	passed time.Time // all bindings from before this have crossed
-	stamp  string    // of the node's bindings at that time
+	passed time.Time // all bindings from before this time have been mirrored
+	stamp  string    // the stamp of the node's bindings at that time
 	lacks  bool      // the node is too old for stamps
 }
 
-// awaitBindings returns when the bindings that the batch may rely on are on the other side.
-// replyTos are those of its messages.
+// awaitBindings waits until the bindings that a batch may rely on exist on the other broker.
+// replyTos holds the reply-to addresses of the batch's messages.
 func (c *carrier) awaitBindings(batch []*pump.Delivery, replyTos []string) {
 	s, arrived := c.s, time.Now()
 	ctx, cancel := context.WithTimeout(s.ctx, orderPatience)
@@ -60,13 +60,13 @@ func (c *carrier) awaitBindings(batch []*pump.Delivery, replyTos []string) {
 	case len(queues) == 1:
 		var bindings []importapi.Binding
 		if source := s.sides[there]; source.get(ctx, source.path("queues", queues[0], "bindings"), &bindings) == nil && s.hasNews(there, bindings) {
-			_ = s.awaitLook(ctx) // the looks tell why they fail
+			_ = s.awaitLook(ctx) // the polls report their own failures
 		}
 	}
 }
 
-// pass waits for a look if a side has a binding that the last look has not seen. With byStamp it
-// leaves a node alone that has no stamps.
+// pass waits for a poll if a broker has a binding that the last poll has not seen. With byStamp, it
+// skips a node that has no stamps.
 func (s *session) pass(ctx context.Context, w where, arrived time.Time, byStamp bool) (hasWaited, isExact bool) {
 	g, side := &s.gates[w], s.sides[w]
 	select {
@@ -86,17 +86,17 @@ func (s *session) pass(ctx context.Context, w where, arrived time.Time, byStamp 
 	} else if err = side.get(ctx, side.importPath("topology")+"?bindings_since="+url.QueryEscape(g.stamp), &t); err == nil {
 		g.lacks = t.Stamp == ""
 	}
-	if err != nil { // the looks tell of a side that is away
+	if err != nil { // the polls report a broker that is down
 		return false, true
 	}
 	if hasWaited = s.hasNews(w, t.Bindings); hasWaited {
-		_ = s.awaitLook(ctx) // the looks tell why they fail
+		_ = s.awaitLook(ctx) // the polls report their own failures
 	}
 	g.passed, g.stamp = began, t.Stamp
 	return hasWaited, true
 }
 
-// hasNews reports whether the last look has missed one of a side's bindings.
+// hasNews reports whether a broker has a binding that the last poll has not seen.
 func (s *session) hasNews(w where, bindings []importapi.Binding) bool {
 	type id struct{ source, kind, destination, properties string }
 	unseen := map[id]bool{}
@@ -115,9 +115,9 @@ func (s *session) hasNews(w where, bindings []importapi.Binding) bool {
 	return len(unseen) > 0
 }
 
-// suspect returns the queues that the batch is the first to name in a reply-to. needsAll says that
-// it may name any binding: by a new address in a body, or as a broadcast to a temporary queue,
-// which is how control commands travel.
+// suspect returns the queues that this batch is the first to name in a reply-to. needsAll means
+// that the batch may rely on any binding. That is the case for a new address in a body, and for a
+// broadcast to a temporary queue, which is how control commands travel.
 func (c *carrier) suspect(batch []*pump.Delivery, replyTos []string) (needsAll bool, queues []string) {
 	addresses := make([][]byte, len(batch))
 	for i, m := range batch {
@@ -149,7 +149,8 @@ func (c *carrier) suspect(batch []*pump.Delivery, replyTos []string) (needsAll b
 	return needsAll, queues
 }
 
-// isFanout takes an exchange that the view lacks for one.
+// isFanout reports whether an exchange is a fanout. An exchange that the view lacks is assumed to
+// be one.
 func (v *view) isFanout(name string) bool {
 	if v == nil || isBuiltIn(name) {
 		return name == "amq.fanout"
@@ -160,8 +161,8 @@ func (v *view) isFanout(name string) bool {
 
 var addressField = regexp.MustCompile(`"(?:[rR]eply_?[tT]o|[rR]esponse_?[aA]ddress)"\s*:\s*("[^"]*"|\{[^}]*\})`)
 
-// addressInBody returns where a request in JSON wants its answer, as Celery and MassTransit write
-// that, or nil.
+// addressInBody returns the reply address in a JSON request, as Celery and MassTransit write it, or
+// nil.
 func addressInBody(body []byte) []byte {
 	body = body[:min(len(body), envelopeBytes)]
 	if bytes.Contains(body, []byte("eply")) || bytes.Contains(body, []byte("esponse")) {

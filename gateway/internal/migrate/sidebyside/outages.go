@@ -19,11 +19,12 @@ import (
 // all nodes behind a load balancer to notice the change.
 const stableTime = 15 * time.Second
 
-// listing is a topology, and for a RabbitMQ the state of the nodes after it was read.
+// listing is a broker's topology. For RabbitMQ, it includes the state of the nodes after the
+// topology was read.
 type listing struct {
 	importapi.Topology
 	nodes      rabbitnodes.Nodes
-	placements map[string]rabbitnodes.Placement // by queue
+	placements map[string]rabbitnodes.Placement // keyed by queue
 }
 
 // outage returns why a listed queue is unavailable, or "".
@@ -67,8 +68,8 @@ func (h *stability) trusts(queue string) bool {
 	return time.Since(h.changed) >= stableTime && h.nodes.Split() == "" && h.unavailable[queue].IsZero()
 }
 
-// allows reports whether a deletion is safe. While a node is down, it may have the only record of
-// a durable object, or a quorum queue's consumers.
+// allows reports whether a deletion is safe. A node that is down may have the only record of a
+// durable object, or a quorum queue's consumers.
 func (h *stability) allows(c change) bool {
 	needsAllNodes := c.binding == nil && c.isDurable && !c.isTemporary() || c.queue != nil && c.queue.Type == "quorum"
 	return h.trusts(c.queueName()) && (!needsAllNodes || h.nodes.Problem() == "")

@@ -12,21 +12,21 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
-// Under reject-publish-dlx the source makes a dead letter of a message that it refuses. That one
-// has arrived, as on one broker, and each further try would add a copy. In any doubt the message
-// waits as for another full queue, because its publisher has a confirm.
+// Under reject-publish-dlx, the source dead-letters a message that it rejects. That message counts
+// as delivered, as it would on a single broker, and each retry would add another dead letter. In
+// any doubt, the message waits as it would for any full queue, because its publisher has a confirm.
 
-// spill is a refusal that may have made a dead letter.
+// spill is a rejection that may have created a dead letter.
 type spill struct {
 	at    time.Time
-	ready uint32 // the length of the queue just after it
+	ready uint32 // the queue's length just after the rejection
 }
 
 // spillPause is how long a message waits for a full queue to get shorter. Its limit may have been
-// raised, so the message is then tried all the same.
+// raised, so the message is then retried anyway.
 const spillPause = time.Minute
 
-// checkRoom keeps a message from adding a dead letter with each try.
+// checkRoom keeps a message from adding a dead letter with each retry.
 func (t *sourceQueue) checkRoom() error {
 	t.s.mu.Lock()
 	last := t.q.lastSpill
@@ -65,7 +65,7 @@ func (s settings) get(name string) any {
 	return s.policy[name]
 }
 
-// readSettings fails if the source does not tell the queue's policy.
+// readSettings reads a queue's settings, and fails if the source does not report its policy.
 func (t *sourceQueue) readSettings(ctx context.Context, name string) (s settings, isRead bool) {
 	var q struct {
 		Type      string
@@ -74,7 +74,7 @@ func (t *sourceQueue) readSettings(ctx context.Context, name string) (s settings
 	}
 	source := t.s.sides[there]
 	err := source.get(ctx, source.path("queues", name)+"?disable_stats=true", &q)
-	if err == nil && q.Policy == nil { // RabbitMQ 3.13 shows the policy only with the statistics
+	if err == nil && q.Policy == nil { // RabbitMQ 3.13 shows the policy only with statistics enabled
 		err = source.get(ctx, source.path("queues", name), &q)
 	}
 	if err != nil || q.Policy == nil {
@@ -85,15 +85,15 @@ func (t *sourceQueue) readSettings(ctx context.Context, name string) (s settings
 	return s, true
 }
 
-// takesLetters reports whether a queue is up, and refuses nothing. The source confirms no dead
-// letter. A policy can win over an argument, so neither may say that it refuses.
+// takesLetters reports whether a queue is available and rejects nothing, because the source does
+// not confirm dead letters. A policy can override an argument, so neither may enable rejection.
 func (t *sourceQueue) takesLetters(ctx context.Context, name string) bool {
 	s, isRead := t.readSettings(ctx, name)
 	refuses := func(overflow any) bool { return overflow != nil && overflow != "drop-head" }
 	if !isRead || refuses(s.arguments["x-overflow"]) || refuses(s.policy["overflow"]) {
 		return false
 	}
-	ch, err := t.s.declaring[there].Open(ctx, t.s.name) // a refusal would close the channel that publishes
+	ch, err := t.s.declaring[there].Open(ctx, t.s.name) // use a separate channel, because a refusal would close the publishing one
 	if err != nil {
 		return false
 	}
@@ -102,7 +102,7 @@ func (t *sourceQueue) takesLetters(ctx context.Context, name string) bool {
 	return err == nil
 }
 
-// noteSpilled marks the refused messages whose dead letters have reached a queue.
+// noteSpilled marks the rejected messages whose dead letters have reached a queue.
 func (t *sourceQueue) noteSpilled(ctx context.Context, refused []*pump.Delivery) (areAll bool) {
 	if t.q.original != "" {
 		return false
@@ -121,7 +121,7 @@ func (t *sourceQueue) noteSpilled(ctx context.Context, refused []*pump.Delivery)
 	if own.kind != "classic" || setting("overflow") != "reject-publish-dlx" || !hasExchange {
 		return false
 	}
-	// A queue that crashes refuses too, so it must be up, and near its limit.
+	// A crashing queue rejects messages too, so check that it is up and near its limit.
 	ready, err := t.count()
 	limit, hasLimit := setting("max-length").(float64)
 	if err != nil || !(hasLimit && 2*float64(ready) >= limit || setting("max-length-bytes") != nil && ready > 0) {
@@ -157,7 +157,8 @@ func (t *sourceQueue) awaitRoom(ready uint32) {
 	}
 }
 
-// route returns queues that surely get a message. It knows only the types that route by the key.
+// route returns queues that certainly get a message. It supports only the exchange types that route
+// by key.
 func (v *view) route(exchange, key string, seen map[string]bool) (queues []string) {
 	if exchange == "" {
 		return []string{key}
@@ -193,7 +194,7 @@ func matchesTopic(pattern, key string) bool {
 	if key == "" {
 		words = nil
 	}
-	reached := make([]bool, len(words)+1) // how many words the pattern so far can have taken
+	reached := make([]bool, len(words)+1) // how many words the pattern so far can have matched
 	reached[0] = true
 	for part := range strings.SplitSeq(pattern, ".") {
 		next := make([]bool, len(reached))

@@ -8,60 +8,60 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
 
-// goneAfter is how long an object must be missing on one side before it counts as deleted. That
-// takes two looks, because the lists of one look are not of one moment.
+// goneAfter is how long an object must be missing on one broker before it counts as deleted. That
+// takes two polls, because one poll's lists are not a consistent snapshot.
 const goneAfter = 400 * time.Millisecond
 
-// change creates or deletes an object on one side.
+// change creates or deletes an object on one broker.
 type change struct {
 	on   where
 	item item
 	object
 }
 
-// plan is what one look changes.
+// plan holds the changes that one poll makes.
 type plan struct {
-	exchanges, queues, bindings []change // to create, in this order
+	exchanges, queues, bindings []change // objects to create, in this order
 	deletions                   []change
 	twinBindings, twinUnbinds   []change
 	expired                     map[item]bool // the queues that are created because they have expired
 }
 
-// usage is how the last copy of a queue is used.
+// usage describes how the remaining copy of a queue is used.
 type usage struct {
 	count
-	isKnown bool // it was counted in this look, and the command has no consumer on it
-	// hasExpired says that the other copy may have expired. isUsed then says that this one is wanted:
-	// the source still has it, or a client here has used it since the source last had it.
+	isKnown bool // the queue was counted in this poll, and the importer has no consumer on it
+	// hasExpired means that the other copy may have expired. isUsed then means that this copy is still
+	// needed: the source still has it, or a local client has used it since the source last had it.
 	hasExpired, isUsed bool
 	lingers            bool // see queue.lingers
-	isOrphan           bool // it belongs to a Polylog shovel that was deleted
+	isOrphan           bool // the queue belongs to a Polylog shovel that was deleted
 }
 
-// planner compares the sides with what they have agreed on. It does no I/O.
+// planner compares both brokers with the agreed state. It does no I/O.
 type planner struct {
 	agreed *agreed
-	missed map[item]time.Time // since when one side has lacked an agreed object
-	lastOn map[item]where     // the side that has had such an object at the last look
-	madeOn map[item]where     // the side on which the last look has created an object
+	missed map[item]time.Time // since when one broker has lacked an agreed object
+	lastOn map[item]where     // the broker that had such an object at the last poll
+	madeOn map[item]where     // the broker on which the last poll created an object
 	// restored are the queues whose deletion was refused.
 	restored map[item]bool
-	// stale are the objects that the last plan has not brought back from before a -finish.
+	// stale holds the objects from before a -finish that the last plan did not restore.
 	stale []conflict
-	// written counts the looks in a row that have created a binding, and not read it back.
+	// written counts the consecutive polls that have created a binding without reading it back.
 	written map[item]int
-	// isUndecided says that the last plan has neither restored nor deleted a queue that a side lacks.
+	// isUndecided means that the last plan neither restored nor deleted a queue that one broker lacks.
 	isUndecided bool
 }
 
-// planning is the making of one plan.
+// planning holds the state while one plan is computed.
 type planning struct {
 	plan
 	views   [2]*view
 	created [2]map[item]bool // the exchanges and queues that the plan creates
 }
 
-// plan also brings the agreed state up to date with what it sees.
+// plan computes the changes, and updates the agreed state with what it sees.
 func (p *planner) plan(views [2]*view, now time.Time, use func(where, string) usage) plan {
 	lone, past := p.compare(views, now)
 	isGone := func(c change) bool { return p.agreed.has(c.version) && now.Sub(p.missed[c.item]) >= goneAfter }
@@ -74,7 +74,7 @@ func (p *planner) plan(views [2]*view, now time.Time, use func(where, string) us
 		case c.exchange != nil && !p.agreed.has(c.version):
 			g.createExchange(lacks, c.exchange.Name)
 		case c.queue == nil:
-		case views[lacks].classes[c.queue.Name] != absent: // a conflict, whose end is no deletion
+		case views[lacks].classes[c.queue.Name] != absent: // this is a conflict, and its end must not look like a deletion
 			p.agreed.remove(c.version)
 		case !p.agreed.has(c.version), p.restored[c.item]:
 			g.createQueue(c)
@@ -88,7 +88,7 @@ func (p *planner) plan(views [2]*view, now time.Time, use func(where, string) us
 	}
 	clear(p.restored)
 	g.planTwins()
-	for _, c := range lone { // a binding that is to be made needs its exchanges
+	for _, c := range lone { // a new binding needs its exchanges
 		if b := c.binding; b != nil && g.hasQueueOf(c) && (!p.agreed.has(c.item) && !past[c.item] || g.created[c.on.other()][destinationItem(b)]) {
 			g.createExchange(c.on.other(), b.Source)
 			if b.DestinationType == "exchange" {
@@ -127,8 +127,8 @@ func (p *planner) plan(views [2]*view, now time.Time, use func(where, string) us
 	return g.plan
 }
 
-// forgetBindings takes the bindings of what the plan creates out of the agreed state. A side may
-// have listed them just before it lost them with their queue or exchange.
+// forgetBindings removes the bindings of the objects that the plan creates from the agreed state. A
+// broker may have listed them just before it lost them together with their queue or exchange.
 func (p *planner) forgetBindings(g *planning) {
 	for _, w := range bothSides {
 		made := g.created[w]
@@ -143,8 +143,8 @@ func (p *planner) forgetBindings(g *planning) {
 	}
 }
 
-// compare returns the objects that only one side has, each with that side. past marks those that
-// the source has had since an earlier move was finished.
+// compare returns the objects that only one broker has, each with that broker. past marks those
+// that the source has had since an earlier migration was finished.
 func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past map[item]bool) {
 	missed, stays, past := map[item]time.Time{}, make(map[item]bool, len(p.agreed.items)), map[item]bool{}
 	lastOn := map[item]where{}
@@ -159,12 +159,12 @@ func (p *planner) compare(views [2]*view, now time.Time) (lone []change, past ma
 			}
 			lone, stays[o.version] = append(lone, change{w, i, o}), true
 			lastOn[i] = w
-			if o.version != i && p.agreed.has(i) { // version 0.6.0 has stored the name alone
+			if o.version != i && p.agreed.has(i) { // version 0.6.0 stored only the name
 				p.agreed.add(o.version, o.isDurable)
 			}
-			if on, wasMade := p.madeOn[i]; wasMade && on == w { // only the command's copy is left
+			if on, wasMade := p.madeOn[i]; wasMade && on == w { // only the importer's copy is left
 				p.agreed.add(o.version, o.isDurable)
-			} else if was, wasLone := p.lastOn[i]; wasLone && was != w { // a client has declared it again
+			} else if was, wasLone := p.lastOn[i]; wasLone && was != w { // a client has redeclared the object
 				p.agreed.remove(o.version)
 			}
 			if missed[i] = p.missed[i]; missed[i].IsZero() {
@@ -202,7 +202,7 @@ func (p *planner) noteShovelQueues(views [2]*view, stays map[item]bool) {
 
 func shovelItem(queue string) item { return itemOf("shovel", queue) }
 
-// settleQueue decides of a queue that the other side has deleted.
+// settleQueue decides whether to delete or restore a queue that the other broker has deleted.
 func (g *planning) settleQueue(c change, u usage) {
 	switch {
 	case u.isOrphan && u.consumers == 0:
@@ -216,7 +216,7 @@ func (g *planning) settleQueue(c change, u usage) {
 		if u.hasExpired {
 			g.expired[c.item] = true
 		}
-	case u.hasExpired: // this copy is renewed no more, and a client can still use it until it expires
+	case u.hasExpired: // this copy is no longer renewed, and a client can still use it until it expires
 	case !u.isKnown || !u.exists, u.lingers:
 	case u.ready > 0 && !c.queue.AutoDelete:
 		g.createQueue(c)
@@ -230,7 +230,7 @@ func (g *planning) createQueue(c change) {
 	g.queues = append(g.queues, change{c.on.other(), c.item, c.object})
 }
 
-// createExchange copies an exchange to a side, unless that has it.
+// createExchange copies an exchange to a broker, unless that broker has it.
 func (g *planning) createExchange(on where, name string) {
 	i := exchangeItem(name)
 	if o, has := g.views[on.other()].objects[i]; has && !g.views[on].hasExchange(name) && !g.created[on][i] {
@@ -241,8 +241,8 @@ func (g *planning) createExchange(on where, name string) {
 
 func destinationItem(b *importapi.Binding) item { return itemOf(b.DestinationType, b.Destination) }
 
-// hasQueueOf is false for a binding whose queue the other side neither has nor gets. Such a binding
-// shares the fate of its queue.
+// hasQueueOf reports whether the other broker has, or will get, a binding's queue. If not, the
+// binding is handled together with its queue.
 func (g *planning) hasQueueOf(c change) bool {
 	to, name := destinationItem(c.binding), c.binding.Destination
 	switch other := c.on.other(); {
@@ -255,8 +255,9 @@ func (g *planning) hasQueueOf(c change) bool {
 	}
 }
 
-// hasDifferingEnd reports whether one side has declared an end of a binding again, differently.
-// That side has lost the binding with the old copy, which must not unbind the other.
+// hasDifferingEnd reports whether one broker has redeclared a binding's source or destination with
+// different properties. That broker lost the binding with the old object, which must not remove the
+// binding on the other broker.
 func (g *planning) hasDifferingEnd(b *importapi.Binding) bool {
 	differs := func(i item) bool {
 		return g.views[here].has(i) && g.views[there].has(i) && g.views[here].objects[i].version != g.views[there].objects[i].version

@@ -8,36 +8,38 @@ import (
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
-// A queue without consumers flows to the side on which a client polls it in vain. Both brokers
-// count such gets in their statistics. Until one of them shows a poll, the queue flows to the side
-// from which a request has named it in its reply-to.
+// The messages of a queue without consumers flow to the broker on which a client's basic.get finds
+// it empty. Both brokers count such gets in their statistics. Until one of them shows a get, the
+// messages flow to the broker from which a request named the queue in its reply-to.
 
 const (
 	// pollReads is how many queues have their statistics read in a round.
 	pollReads = 10
-	// pollReadMax is the longest pause between two readings of a queue, if there are few.
+	// pollReadMax is the maximum interval between two readings of a queue's statistics, if there are
+	// few queues.
 	pollReadMax = 5 * time.Second
-	// pollerGone is how long a side must show no poll before it loses its messages to the other.
-	// RabbitMQ's statistics move every five seconds.
+	// pollerGone is how long a broker must show no empty get before its messages flow to the other
+	// broker. RabbitMQ updates its statistics every five seconds.
 	pollerGone = 15 * time.Second
-	// callerGone is the same for a side whose requests have named the queue.
+	// callerGone is the equivalent of pollerGone for a broker whose requests have named the queue.
 	callerGone = 10 * time.Minute
 )
 
-// demand is what the command knows of the clients of a queue without consumers.
+// demand holds what the importer knows about the clients of a queue without consumers.
 type demand struct {
-	polls          [2]int64     // as the statistics last had them
-	polled, before [2]time.Time // when they last rose, and the time before
-	first, read    time.Time    // when they were first and last read
-	named          [2]time.Time // when a request of that side last named the queue
-	missed         [2]int64     // the command's own gets that have found nothing, and are yet to show
+	polls          [2]int64     // the count of empty gets in the latest statistics
+	polled, before [2]time.Time // the last two times at which that count rose
+	first, read    time.Time    // when the statistics were first and last read
+	named          [2]time.Time // when a request from each broker last named the queue
+	missed         [2]int64     // the importer's own empty gets that the statistics do not show yet
 }
 
-// wanted returns the side whose clients want the messages. A side takes them from another poller
-// only by polling twice in a row, or two that take turns would each find nothing.
+// wanted returns the broker whose clients want the messages. A broker takes them from a client on
+// the other broker only after two consecutive empty gets. Otherwise two clients that alternate
+// would each find nothing.
 func (q *queue) wanted() (on where, is bool) {
 	d := &q.demand
-	isCurrent := func(use time.Time) bool { // the command's gets must not keep an unused queue
+	isCurrent := func(use time.Time) bool { // the importer's own gets must not keep an unused queue alive
 		return !use.IsZero() && (q.expires == 0 || time.Since(use) < q.expires)
 	}
 	for _, w := range bothSides {
@@ -46,7 +48,7 @@ func (q *queue) wanted() (on where, is bool) {
 			return w, true
 		}
 	}
-	for _, w := range bothSides { // with callers on both sides, the answers stay
+	for _, w := range bothSides { // with callers on both brokers, the replies stay where they are
 		if isCurrent(d.named[w]) && d.named[w].Sub(d.named[w.other()]) > callerGone {
 			return w, d.polled[here].IsZero() && d.polled[there].IsZero()
 		}
@@ -56,22 +58,23 @@ func (q *queue) wanted() (on where, is bool) {
 
 func (q *queue) hasConsumers() bool { return q.counts[here].consumers+q.counts[there].consumers > 0 }
 
-// noteNamed tells that a request from a side has a queue in its reply-to.
+// noteNamed records that a request from a broker has a queue in its reply-to.
 func (s *session) noteNamed(name string, from where) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if q := s.queues[name]; q != nil && !q.hasConsumers() && !q.isSingleActive { // it may refuse gets
+	if q := s.queues[name]; q != nil && !q.hasConsumers() && !q.isSingleActive { // the queue may refuse gets
 		q.demand.named[from], q.active = time.Now(), time.Now()
 	}
 }
 
-// watchPolls reads the statistics of the queues whose messages wait for nobody, until the session
-// ends. It runs beside the looks, because a cluster asks all its nodes for them.
+// watchPolls reads the statistics of the queues that have messages but no consumer, until the
+// session ends. It runs separately from the topology polls, because a cluster queries all its nodes
+// for statistics.
 func (s *session) watchPolls() {
 	for tick.Sleep(s.ctx, lookEvery) == nil {
 		for _, q := range s.duePollReads() {
 			var answers [2]struct {
-				Stats struct { // the command's own gets are seldom one of these
+				Stats struct { // the importer's own gets rarely count here
 					Empty int64 `json:"get_empty"`
 					NoAck int64 `json:"get_no_ack"`
 				} `json:"message_stats"`
@@ -80,9 +83,9 @@ func (s *session) watchPolls() {
 				if err := s.sides[w].get(s.ctx, s.sides[w].path("queues", q.name), &answers[w]); !isRefusal(err) {
 					return err
 				}
-				return nil // a side without statistics shows no poll
+				return nil // a broker without statistics shows no gets
 			}
-			err := cmp.Or(read(here), read(there)) // the looks tell of a side that is away
+			err := cmp.Or(read(here), read(there)) // the polls report a broker that is down
 			s.mu.Lock()
 			d, now := &q.demand, time.Now()
 			d.read = now
@@ -103,7 +106,8 @@ func (s *session) watchPolls() {
 	}
 }
 
-// duePollReads reads a queue ever more seldom, because most of them are backlogs that nobody polls.
+// duePollReads returns the queues whose statistics are due. A queue is read less and less often,
+// because most such queues are backlogs that nobody reads.
 func (s *session) duePollReads() (due []*queue) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

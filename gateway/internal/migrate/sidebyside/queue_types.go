@@ -15,9 +15,9 @@ func NamesType(arguments json.RawMessage) bool {
 	return json.Unmarshal(arguments, &named) == nil && named.Type != "" && named.Type != undefined
 }
 
-// queueCreator returns a create that gives Polylog's copy of a queue the original's type. It adds
-// the type only if the vhost has another default. The copy may be restored to RabbitMQ 3, which
-// would then refuse declarations without the type.
+// queueCreator returns a create function that gives Polylog's copy of a queue the original's type.
+// It adds the type only if the vhost has another default. The copy may be restored to RabbitMQ 3,
+// which would then refuse declarations without the type.
 func (s *session) queueCreator(ctx context.Context) func(context.Context, change) error {
 	var vhost struct {
 		Default string `json:"default_queue_type"`
@@ -34,9 +34,9 @@ func (s *session) queueCreator(ctx context.Context) func(context.Context, change
 		}
 		delete(arguments, "x-queue-type")
 		if cmp.Or(vhost.Default, "classic") != q.Type {
-			arguments["x-queue-type"], _ = json.Marshal(q.Type) // it is a string
+			arguments["x-queue-type"], _ = json.Marshal(q.Type) // a string always encodes
 		}
-		q.Arguments, _ = json.Marshal(arguments) // they came from JSON
+		q.Arguments, _ = json.Marshal(arguments) // the values were decoded from JSON
 		c.queue = &q
 		return s.create(ctx, c)
 	}

@@ -29,7 +29,7 @@ type relayState struct {
 
 var relayLoss = []importapi.Loss{{What: "its relay queue at the source expired, was deleted or lost a binding, so it may have LOST messages"}}
 
-// errOldForRelays replaces such a node's own refusal, which advises deleting the topic.
+// errOldForRelays replaces an older node's own error, which advises deleting the topic.
 var errOldForRelays = errors.New("the node at -http is too old to forward messages to topics, so they wait at the source; upgrade it")
 
 func (q *queue) isRelay() bool { return q.topic != "" }
@@ -88,8 +88,9 @@ type relayPlan struct {
 	wanted                    map[item]bool // all bindings that the relays should have; nil for an older node
 }
 
-// planRelays is given the exchanges that this scan creates. It does not restore an exchange that
-// was deleted at the source, because its owner may be about to declare it with another type.
+// planRelays plans the changes to the relays, given the exchanges that this scan creates. It does
+// not restore an exchange that was deleted at the source, because its owner may be about to declare
+// it with another type.
 func (b *Bridge) planRelays(views [2]*view, created []change) (p relayPlan) {
 	if views[here].boundTopics == nil {
 		return p
@@ -199,7 +200,7 @@ func (q *queue) relayFlow() flow {
 
 const lacksTopic = "RabbitMQ has no such topic, so its clients cannot roll back"
 
-// relayRows is called with vhost.mu held.
+// relayRows returns the report's rows for these objects. The caller holds vhost.mu.
 func (v *vhost) relayRows() (rows []importapi.Row) {
 	for _, q := range v.relays {
 		if q.isRetired && q.counts[there].ready == 0 {
@@ -257,7 +258,7 @@ func (v *vhost) relayObstacle(q *queue) string {
 	return q.forwardingObstacle()
 }
 
-// RelayWarning precedes the names of the topics that get relays.
+// RelayWarning is the text that precedes the names of the topics that get relays.
 const RelayWarning = "each bound topic gets a queue " + relayPrefix + "NAME at the source, which grows while Polylog or the importer is down, " +
 	"and affects returns, alternate exchanges and nacks like any queue; a message whose own TTL expires there does NOT reach the topic; " +
 	"-except-queues excludes a topic"
@@ -271,7 +272,7 @@ func RelayLimitWarning(policy string) string {
 const CutoverProblem = "a queue that is cut over to topics gets the source's messages twice, in the topics and in the queue; " +
 	"roll the cutover back with `polylog move -from-group`"
 
-// noteDeclaredRelays warns of the relays that the warning at the start has not covered.
+// noteDeclaredRelays warns about the relays that the warning at startup did not cover.
 func (s *session) noteDeclaredRelays(declared []string) {
 	s.mu.Lock()
 	for _, name := range declared {

@@ -9,14 +9,14 @@ import (
 
 // An application that recreates an exchange at the source binds its own queues again, but not the
 // relays. The agreed state records the bindings that the relays have had, so that any importer can
-// tell a lost binding from a new one.
+// distinguish a lost binding from a new one.
 
-// relayBound precedes the item of such a binding.
+// relayBound is the prefix of such a binding's item.
 const relayBound = ">"
 
 func isOfRelay(i item) bool { return strings.HasPrefix(string(i), relayBound) }
 
-// rememberRelayBindings keeps a binding from when the source lists it until its topic is unbound.
+// rememberRelayBindings records a binding from when the source lists it until its topic is unbound.
 func (a *agreed) rememberRelayBindings(source *view, p relayPlan) {
 	if p.wanted == nil {
 		return
@@ -39,7 +39,7 @@ func (a *agreed) lostAmong(missing []change, source *view) []change {
 	return slices.DeleteFunc(missing, func(c change) bool { return !a.has(relayBound+c.item) || !source.hasExchange(c.binding.Source) })
 }
 
-// noteLostBindings is given the relays' bindings that this scan has created.
+// noteLostBindings records the lost bindings among those that this scan has created.
 func (s *session) noteLostBindings(created []change, source *view) {
 	lost := s.planner.agreed.lostAmong(created, source)
 	s.mu.Lock()

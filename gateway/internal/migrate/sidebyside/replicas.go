@@ -15,7 +15,7 @@ import (
 // their publishers. On a cluster, the importer's relays and twins are therefore quorum queues.
 
 const (
-	// noDeliveryLimit stands for no limit, which RabbitMQ 3 and 4 express differently.
+	// noDeliveryLimit is effectively unlimited. RabbitMQ 3 and 4 have no common value for no limit.
 	noDeliveryLimit = 1_000_000_000
 	// quorumNameMax limits the names of a vhost and a quorum queue together, because RabbitMQ joins
 	// them into an Erlang atom of at most 255 characters.
@@ -34,8 +34,9 @@ const (
 
 var outageLoss = importapi.Loss{What: "the node of its unreplicated relay queue at the source was down, so it may have LOST messages"}
 
-// ownQueue returns the declaration of a relay or a twin at the source. The mark has no bindings, so
-// as the dead-letter exchange it keeps a policy from sending the queue's copies to an application.
+// ownQueue returns the declaration of a relay or a twin at the source. Its dead-letter exchange is
+// the marker exchange, which has no bindings, so that no policy can send the queue's copies to an
+// application.
 func ownQueue(name string, isQuorum bool, expires time.Duration) change {
 	q := &importapi.Queue{Name: name, Type: "classic", Durable: true}
 	arguments := map[string]any{"x-dead-letter-exchange": markName}
@@ -46,12 +47,13 @@ func ownQueue(name string, isQuorum bool, expires time.Duration) change {
 		arguments["x-expires"] = expires.Milliseconds()
 	}
 	arguments["x-queue-type"] = q.Type
-	q.Arguments, _ = json.Marshal(arguments) // it has only strings and numbers
+	q.Arguments, _ = json.Marshal(arguments) // the arguments have only strings and numbers
 	return change{there, queueItem(name), object{queue: q}}
 }
 
-// needsQuorumRelays follows the vhost's own queues on a source that is too small to replicate. A
-// relay keeps its type, so the choice does not depend on which nodes are up.
+// needsQuorumRelays reports whether relays should be quorum queues. On a source that is too small
+// to replicate, it follows the type of the vhost's own queues. A relay keeps its type, so the
+// choice does not depend on which nodes are up.
 func (v *view) needsQuorumRelays() bool {
 	for _, q := range v.queues {
 		if q.Type == "quorum" {
@@ -101,7 +103,7 @@ func (s *session) checkReplicas(source *view) {
 			switch {
 			case !q.isUnreplicated, q.isRetired:
 			case source.outage(name) != "" && !slices.Contains(q.lost, outageLoss):
-				q.lost = append(slices.Clone(q.lost), outageLoss) // a report may have the old list
+				q.lost = append(slices.Clone(q.lost), outageLoss) // clone the list, because a report may still refer to it
 				lines = append(lines, fmt.Sprintf("the node of the importer's %s is down, so its messages may be LOST; start that node", s.queueObject(name)))
 			case time.Since(s.warnedOfReplicas) > 60*warnEvery:
 				s.warnedOfReplicas = time.Now()

@@ -15,21 +15,22 @@ import (
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
-// clientsEvery is how often the source's clients are listed. Its statistics are no faster.
+// clientsEvery is how often the source's clients are listed. The source does not update its
+// statistics more often.
 const clientsEvery = 5 * time.Second
 
 // desertedAfter is how long the source must list no client before it counts as having none. A
-// publisher may connect only now and then.
+// publisher may connect only occasionally.
 const desertedAfter = time.Minute
 
-// temporaryRow names the row that stands for all twins.
+// temporaryRow is the name of the row that represents all twins.
 const temporaryRow = "*"
 
-// farewellTime bounds the last report of a session.
+// farewellTime is the timeout for a session's last report.
 const farewellTime = 2 * time.Second
 
-// report tells the node how the move stands, until the session ends. It falls silent if looks keep
-// failing, so that the node shows a problem. Its last report lets nothing move.
+// report sends the migration's status to the node until the session ends. It stops reporting while
+// polls keep failing, so that the node raises a problem. Its last report withholds all verdicts.
 func (s *session) report(sourceID string) {
 	var last importapi.Report
 	var clients []importapi.Client
@@ -43,7 +44,7 @@ func (s *session) report(sourceID string) {
 	for wait := lookEvery; tick.Sleep(s.ctx, wait) == nil; {
 		if began := time.Now(); began.After(listed) {
 			now, err := s.clients(s.ctx)
-			if err == nil { // a failure does not mean that they have left
+			if err == nil { // a failure does not mean that the clients have left
 				clients = now
 			}
 			s.mu.Lock()
@@ -88,14 +89,14 @@ func (s *session) report(sourceID string) {
 		last.Withhold(areApart)
 		ctx, cancel := context.WithTimeout(s.grace, farewellTime)
 		defer cancel()
-		_ = post(ctx, last, sent) // else the node withholds the verdicts when they are old
+		_ = post(ctx, last, sent) // if this fails, the node withholds the verdicts once they are stale
 	}
 }
 
 // connection is an entry in the source's list of connections.
 type connection struct {
 	User, Name, Vhost, Protocol string
-	Host                        any `json:"peer_host"` // a direct connection has none
+	Host                        any `json:"peer_host"` // a direct connection has no host
 	Properties                  any `json:"client_properties"`
 
 	Mechanism any `json:"auth_mechanism"`
@@ -112,12 +113,12 @@ func (c *connection) isByCertificate() bool {
 	return subject != "" && (subject == c.User || strings.Contains(","+strings.ReplaceAll(subject, `\`, "")+",", ",CN="+c.User+","))
 }
 
-// clients returns the source's connections, without those of the command.
+// clients returns the source's connections, excluding the importer's own.
 func (v *vhost) clients(ctx context.Context) ([]importapi.Client, error) {
 	var connections []connection
 	source := v.sides[there]
 	path := source.path("vhosts", "connections")
-	if v.lacksStatistics() { // then the list of a vhost is always empty
+	if v.lacksStatistics() { // without statistics, a vhost's list of connections is always empty
 		path = "/api/connections"
 	}
 	if err := source.get(ctx, path, &connections); err != nil {
@@ -137,7 +138,7 @@ func (v *vhost) clients(ctx context.Context) ([]importapi.Client, error) {
 			if c.Vhost != v.name || v.IsOwnAddress(from) {
 				continue
 			}
-			host, _, _ = net.SplitHostPort(from) // a direct connection has none
+			host, _, _ = net.SplitHostPort(from) // a direct connection has no host
 		}
 		if name != source.Dialer.Name {
 			counts[importapi.Client{Name: cut(cmp.Or(name, product)), User: cut(c.User), Host: host, ByCertificate: c.isByCertificate()}]++
@@ -156,7 +157,8 @@ func (v *vhost) clients(ctx context.Context) ([]importapi.Client, error) {
 
 func cut(text string) string { return text[:min(len(text), nameMax)] }
 
-// rows returns the troubles first, then the queues with consumers or messages, then the others.
+// rows returns the report's rows: failing queues first, then queues with consumers or messages,
+// then the rest.
 func (v *vhost) rows() (rows []importapi.Row) {
 	v.mu.Lock()
 	conflicts := map[string]string{}
@@ -199,7 +201,7 @@ func (v *vhost) rows() (rows []importapi.Row) {
 		if doubt != "" {
 			row.Withhold(doubt)
 		}
-		for _, loss := range row.Lost { // the status and the page show the troubles
+		for _, loss := range row.Lost { // the status and the web UI show Trouble
 			row.Trouble = strings.TrimPrefix(row.Trouble+"; "+loss.What, "; ")
 		}
 	}
@@ -210,7 +212,7 @@ func (v *vhost) rows() (rows []importapi.Row) {
 		rows = append(rows, row)
 	}
 	rank := func(r importapi.Row) int {
-		// No row that must wait is cut off behind a clear one.
+		// This order ensures that no waiting row is truncated in favour of a clear one.
 		return slices.Index([]bool{len(rows) > importapi.RowsMax && !r.IsClear(), r.Trouble != "",
 			r.Waiting+r.CrossedHere+r.CrossedThere > 0, r.ConsumersHere+r.ConsumersThere > 0, true}, true)
 	}
@@ -222,7 +224,7 @@ func (t *tally) row(kind, name string) importapi.Row {
 	return importapi.Row{Kind: kind, Name: name, CrossedHere: t.crossed[here].Load(), CrossedThere: t.crossed[there].Load()}
 }
 
-// Rows returns how a vhost stood at its last look.
+// Rows returns a vhost's status as of its last poll.
 func (b *Bridge) Rows(vhost string) []importapi.Row { return b.vhost(vhost).rows() }
 
 // HasReported reports whether this importer joins a vhost, and the node has a current report of it.
@@ -238,7 +240,7 @@ func (b *Bridge) HasReported(name string) bool {
 	return v.state == joined && time.Since(v.reported) < importapi.VerdictLife
 }
 
-// Conflicts returns what differed in a vhost at its last look, with the reasons.
+// Conflicts returns the objects that differed in a vhost at its last poll, with the reasons.
 func (b *Bridge) Conflicts(vhost string) map[string]string {
 	v := b.vhost(vhost)
 	v.mu.Lock()

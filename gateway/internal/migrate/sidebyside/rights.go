@@ -11,8 +11,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// RabbitMQ shows the exchange to which a message was published, and routes by it. So a message that
-// must reach one queue shows an inlet, and a worker that retries by it needs the right to do so.
+// A RabbitMQ delivery shows the exchange to which the message was published, and RabbitMQ routes by
+// that exchange. A message that must reach only one queue therefore shows an inlet, and a worker
+// that retries through that exchange needs permission to publish to it.
 
 // shortOfRights returns the source's users who may consume a queue and publish to an exchange that
 // leads to it, but not to the inlet that stands for that exchange.
@@ -65,7 +66,7 @@ func (v *view) feeds() map[string][]string {
 	return feeds
 }
 
-// matcher reads a permission. An invalid pattern allows nothing.
+// matcher compiles a permission's pattern. An invalid pattern allows nothing.
 func matcher(pattern string) func(name string) bool {
 	matches, err := access.CompilePattern(pattern)
 	return func(name string) bool {

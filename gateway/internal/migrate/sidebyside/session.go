@@ -17,65 +17,67 @@ import (
 )
 
 const (
-	// lookEvery is the least time from one look to the next. A large vhost is looked at less often.
+	// lookEvery is the minimum interval between polls. A large vhost is polled less often.
 	lookEvery = 500 * time.Millisecond
-	// takeoverPause lets the consumers of the copy before end, which could outlast its lock.
+	// takeoverPause gives the previous importer's consumers time to end, because they could outlast
+	// its lock.
 	takeoverPause = time.Second
-	// blindMax is how long looks may fail before the locks are left to another copy.
+	// blindMax is how long polls may fail before the locks are released for another importer.
 	blindMax = 30 * time.Second
-	// graceTime is how long the pumps of a session that ends may store what they hold.
+	// graceTime is how long a closing session's pumps may take to store the messages that they hold.
 	graceTime = 10 * time.Second
 )
 
-// session is the time in which this copy has a vhost's locks on both sides. It ends with the first
-// connection that fails, so no pump outlives the lock of its connection.
+// session is the period during which this importer holds a vhost's locks on both brokers. It ends
+// when any connection fails, so no pump outlives the lock on its connection.
 type session struct {
 	*vhost
 	began time.Time
-	ctx   context.Context // ends with the session
-	grace context.Context // ends graceTime later
+	ctx   context.Context // is cancelled when the session ends
+	grace context.Context // is cancelled graceTime later
 	locks [2]*remote.Channel
-	hurry chan struct{} // asks for a look at once
+	hurry chan struct{} // requests an immediate poll
 	pumps sync.WaitGroup
 	gates [2]gate
 	// impersonates is fixed for the session, because RabbitMQ reads a user's tags at login.
 	impersonates bool
 	lockNames    [2]string // see freeLock
 
-	// These belong to the goroutine that looks.
+	// These fields belong to the polling goroutine.
 	counter      counter
 	planner      planner
 	refusals     map[item]refusal
 	listed       time.Time     // when the source was last listed
 	listing      time.Duration // how long that took
 	warnedOfRoom time.Time
-	thisLook     chan struct{} // is closed when a whole look has succeeded
+	thisLook     chan struct{} // closed when a complete poll has succeeded
 
 	stability        stability
 	leaders          map[string]leaderCheck // by quorum queue
 	warnedOfReplicas time.Time
 
-	// vhost.mu guards these.
-	views     [2]*view      // of the last whole look
-	nextLook  chan struct{} // becomes thisLook
+	// vhost.mu guards these fields.
+	views     [2]*view      // the results of the last complete poll
+	nextLook  chan struct{} // becomes the current poll's channel when the next poll starts
 	twins     [2]map[string]*queue
-	strangers map[string]bool // the reply addresses that a look has shown to be no queues
-	addresses map[string]bool // the reply addresses whose bindings were looked for
+	strangers map[string]bool // reply addresses that a poll has shown not to be queues
+	addresses map[string]bool // reply addresses whose bindings were already checked
 	pumping   int
-	consumed  map[string]bool // the source's queues with consumers, by its API; nil if it does not tell
-	idleLook  time.Duration   // the longest time between two counts of a queue, at the last look
+	consumed  map[string]bool // the source's queues with consumers, according to its API; nil if unknown
+	idleLook  time.Duration   // the longest interval between two counts of a queue, as of the last poll
 	// liveConsumers counts the applications' consumers on the source's running nodes, if known.
 	liveConsumers map[string]int64
 }
 
-// lockedError means that another copy of the command works.
+// lockedError means that another importer is active.
 type lockedError struct{ on where }
 
 func (e lockedError) Error() string {
 	return fmt.Sprintf("another importer has locked the vhost %v; stop it first", e.on)
 }
 
-// join runs one session. isDone, if not nil, ends it after a look.
+// join runs one session. If isDone is not nil, it is called after each poll and can end the
+// session.
 func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -97,14 +99,14 @@ func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) e
 	if err := s.loadAgreed(ctx); err != nil {
 		return err
 	}
-	for _, w := range []where{there, here} { // every copy takes them in this order
+	for _, w := range []where{there, here} { // every importer takes the locks in this order
 		unlock, err := s.lock(w, end)
 		if err != nil {
 			return err
 		}
 		defer unlock()
 	}
-	for _, w := range bothSides { // these keep the connections for declaring open
+	for _, w := range bothSides { // these channels keep the declaring connections open
 		conn, err := v.declaring[w].Open(ctx, v.name)
 		if err != nil {
 			return fmt.Errorf("connecting %v: %w", w, err)
@@ -147,7 +149,7 @@ func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) e
 	return err
 }
 
-// loadAgreed also checks that the sides may be joined.
+// loadAgreed loads the agreed state, and checks that the brokers may be joined.
 func (s *session) loadAgreed(ctx context.Context) error {
 	list := "vhosts"
 	if s.IsTenant { // only an administrator may read the vhost itself
@@ -180,7 +182,7 @@ func (s *session) lock(w where, end context.CancelCauseFunc) (unlock func(), err
 	}
 	stop := context.AfterFunc(s.ctx, ch.Abort)
 	_, err = remote.Call[*wire.QueueDeclareOk](ch, &wire.QueueDeclare{Queue: []byte(s.lockNames[w]), Exclusive: true})
-	if err == nil { // no policy lets a queue with a consumer expire, and its deletion cancels that one
+	if err == nil { // no policy expires a queue that has a consumer, and deleting the queue cancels that consumer
 		_, err = remote.Call[*wire.BasicConsumeOk](ch, &wire.BasicConsume{Queue: []byte(s.lockNames[w]), NoAck: true})
 	}
 	stop()
@@ -195,15 +197,15 @@ func (s *session) lock(w where, end context.CancelCauseFunc) (unlock func(), err
 	return watch(s.grace, ch, w, end), nil
 }
 
-// watch ends the session when an idle channel fails, and aborts its connection when the grace is
-// over. The function that it returns closes the channel.
+// watch ends the session when an idle channel fails, and aborts its connection after the grace
+// period. The returned function closes the channel.
 func watch(grace context.Context, ch *remote.Channel, w where, end context.CancelCauseFunc) (closeChannel func()) {
 	stopAbort := context.AfterFunc(grace, ch.Abort)
 	closing := make(chan time.Time)
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		e, err := ch.Next(closing)
-		for ; e.Method != nil; e, err = ch.Next(closing) { // a client may publish to the lock
+		for ; e.Method != nil; e, err = ch.Next(closing) { // a client may publish to the lock queue
 			ch.Release()
 		}
 		if errors.Is(err, remote.ErrCancelled) {
@@ -215,15 +217,16 @@ func watch(grace context.Context, ch *remote.Channel, w where, end context.Cance
 	return func() {
 		close(closing)
 		watching.Wait()
-		_ = ch.Close() // a broker that does not answer notices the end by itself
+		_ = ch.Close() // an unresponsive broker notices the disconnect by itself
 		ch.Drop()
 		stopAbort()
 	}
 }
 
-// awaitPumps is called when the session has ended, so that no further pump starts.
+// awaitPumps waits for the pumps to exit. Call it after the session has ended, so that no new pump
+// starts.
 func (s *session) awaitPumps() {
-	s.mu.Lock() // a start that has not seen the end yet holds the lock
+	s.mu.Lock() // a pump that is starting, and has not seen the session end, holds this lock
 	s.state = apart
 	s.mu.Unlock()
 	s.pumps.Wait()
@@ -248,8 +251,8 @@ func (s *session) lookAgainAndAgain(isDone func(*session) (bool, error)) error {
 		if isWhole || err == nil {
 			seen = time.Now()
 		}
-		// A copy that went with the previous importer is restored only after goneAfter, and its queue
-		// misses that side's messages until then.
+		// A queue copy that was deleted with the previous importer is restored only after goneAfter.
+		// Until then, the queue misses that broker's messages.
 		isComplete := isWhole && err == nil
 		if isComplete && firstWhole.IsZero() {
 			firstWhole = time.Now()
@@ -263,11 +266,11 @@ func (s *session) lookAgainAndAgain(isDone func(*session) (bool, error)) error {
 			}
 		}
 		took := min(time.Since(began), 5*time.Second)
-		if tick.Sleep(s.ctx, took/2) != nil { // the brokers get time for their clients
+		if tick.Sleep(s.ctx, took/2) != nil { // pause, to leave the brokers time for their clients
 			return nil
 		}
 		wait := lookEvery - took*3/2
-		if isUrgent { // a caller may begin to consume only after its request
+		if isUrgent { // an RPC caller may start consuming only after sending its request
 			wait /= 5
 		}
 		select {
@@ -280,14 +283,14 @@ func (s *session) lookAgainAndAgain(isDone func(*session) (bool, error)) error {
 	}
 }
 
-// look steers all flows. If the source's lists are due, it also mirrors the topology. isWhole says
-// that it has done both, apart from changes that have failed.
+// look polls both brokers and steers all flows. If the source's lists are due, it also mirrors the
+// topology. isWhole means that it did both, apart from any changes that failed.
 func (s *session) look(ctx context.Context, isUrgent bool) (isWhole bool, err error) {
-	views := s.views // only this goroutine writes them
+	views := s.views // only this goroutine writes the views
 	isWhole = isUrgent || time.Since(s.listed) >= 3*s.listing
 	if isWhole {
 		s.mu.Lock()
-		if s.thisLook == nil { // else the last one has failed, and this one stands in for it
+		if s.thisLook == nil { // otherwise the last poll has failed, and this one replaces it
 			s.thisLook, s.nextLook = s.nextLook, make(chan struct{})
 		}
 		s.mu.Unlock()
@@ -344,7 +347,7 @@ func (v *vhost) view(ctx context.Context, w where) (*view, error) {
 	return listed, nil
 }
 
-// awaitLook returns after a whole look that begins from now on.
+// awaitLook waits for a complete poll that starts after this call.
 func (s *session) awaitLook(ctx context.Context) error {
 	s.mu.Lock()
 	done := s.nextLook

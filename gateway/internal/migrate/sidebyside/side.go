@@ -38,7 +38,7 @@ func (s side) path(list string, parts ...string) string {
 
 func (s side) importPath(route string) string { return s.path("polylog/imports", route) }
 
-// ask calls the API. The body is nil, bytes or a value for JSON, and the answer may be nil.
+// ask calls the API. The body is nil, bytes or a value for JSON, and answer may be nil.
 func (s side) ask(ctx context.Context, method, path string, body, answer any) (err error) {
 	text, isText := body.([]byte)
 	if body != nil && !isText {
@@ -69,7 +69,7 @@ func (s side) remove(ctx context.Context, path string) error {
 	return nil
 }
 
-// statusOf returns the status of an API's answer, or 0 if the error is none.
+// statusOf returns the HTTP status of an error, or 0 if it is not an HTTP error.
 func statusOf(err error) int {
 	var answer interface{ HTTPStatus() int }
 	if errors.As(err, &answer) {
@@ -84,7 +84,8 @@ func isRefusal(err error) bool {
 }
 
 // list returns the topology. RabbitMQ's lists do not lag with disable_stats. The bindings come
-// first, so that the ends of each are in the other lists, unless they are gone.
+// first, so that each binding's source and destination are in the later lists unless they were
+// deleted.
 func (s side) list(ctx context.Context) (t listing, err error) {
 	if s.where == here {
 		return t, s.get(ctx, s.importPath("topology"), &t.Topology)
@@ -111,8 +112,8 @@ func (s side) list(ctx context.Context) (t listing, err error) {
 	return t, err
 }
 
-// exchange returns nil if the side has none of that name. RabbitMQ 3.10 without statistics fails to
-// show one exchange, but lists them all.
+// exchange returns an exchange, or nil if the broker has none of that name. RabbitMQ 3.10 without
+// statistics fails to return a single exchange, but can list them all.
 func (s side) exchange(ctx context.Context, name string) (*importapi.Exchange, error) {
 	all := make([]importapi.Exchange, 1)
 	err := s.get(ctx, s.path("exchanges", name)+"?disable_stats=true", &all[0])
@@ -136,7 +137,7 @@ func (s side) removeAll(ctx context.Context, list string, names []string) error 
 	return cmp.Or(errs...)
 }
 
-// declined is a refusal that does not come from an API, and counts like one.
+// declined is a refusal that does not come from an API, but is treated like one.
 type declined struct{ error }
 
 func (declined) HTTPStatus() int { return http.StatusConflict }

@@ -9,15 +9,16 @@ import (
 )
 
 const (
-	// eagerPumps is how many queues get a pump before they have a message. The others wait for a look.
+	// eagerPumps is how many queues get a pump before they have a message. The others get one when a
+	// poll finds a message.
 	eagerPumps = 250
-	// lingerTime is how long a pump may be idle among more than eagerPumps.
+	// lingerTime is how long a pump may be idle if there are more than eagerPumps pumps.
 	lingerTime = 30 * time.Second
 	// turnTime is how long a pump may run while others lack a channel.
 	turnTime = 5 * time.Second
-	// yieldAfter is how long a pump may wait for its target while the queue should flow otherwise.
+	// yieldAfter is how long a pump may wait for its target while the queue's direction should change.
 	yieldAfter = time.Second
-	// failedPause is the pause before a pump or a hold that has failed is tried again.
+	// failedPause is the delay before a failed pump or hold is retried.
 	failedPause = 2 * time.Second
 )
 
@@ -27,7 +28,7 @@ type flow struct {
 	from where
 }
 
-// to returns the flow as a report names it.
+// to returns the flow's name in a report.
 func (f flow) to() string {
 	switch {
 	case !f.isOn:
@@ -38,7 +39,8 @@ func (f flow) to() string {
 	return importapi.FlowsThere
 }
 
-// chooseFlow sends a queue's messages to the side that has all its consumers, or else its pollers.
+// chooseFlow directs a queue's messages to the broker that has all its consumers, or else its
+// polling clients.
 func (b *Bridge) chooseFlow(q *queue) flow {
 	hasHere, hasThere := q.counts[here].consumers > 0, q.counts[there].consumers > 0
 	switch {
@@ -46,14 +48,14 @@ func (b *Bridge) chooseFlow(q *queue) flow {
 		return q.relayFlow()
 	case !q.counts[here].exists || !q.counts[there].exists:
 		return flow{}
-	case b.IsHere(q.name) && q.isAbandoned(): // a pump would keep the source's copy for ever
+	case b.IsHere(q.name) && q.isAbandoned(): // a pump would keep the source's copy from ever expiring
 		return flow{}
 	case b.IsHere(q.name):
 		return flow{true, there}
 	case b.IsThere(q.name):
 		return flow{true, here}
 	case hasHere && hasThere && q.isSingleActive && q.pump != nil:
-		return q.flow // the pump stays the active consumer, so the new one waits
+		return q.flow // the pump stays the active consumer, so the new consumer waits
 	case hasHere && hasThere:
 		return flow{}
 	case hasHere:
@@ -67,7 +69,7 @@ func (b *Bridge) chooseFlow(q *queue) flow {
 	return flow{}
 }
 
-// isFetched reports whether the queue flows to a client that polls.
+// isFetched reports whether the queue's messages flow to a client that uses basic.get.
 func (q *queue) isFetched() bool {
 	_, is := q.wanted()
 	return is && q.flow.isOn
@@ -75,7 +77,7 @@ func (q *queue) isFetched() bool {
 
 // steer starts and stops the pumps of the queues that were just counted, and of the twins.
 func (s *session) steer(counted []*queue) {
-	for _, q := range counted { // a pump that ends must not be the last consumer of an auto-delete queue
+	for _, q := range counted { // a stopping pump must not be the last consumer of an auto-delete queue
 		s.steerHolds(q)
 	}
 	var lines []string
@@ -124,8 +126,9 @@ func (s *session) describeFlow(q *queue) string {
 	return object + [...]string{" flows to the source", " flows here"}[q.flow.from]
 }
 
-// steerPump reports false if the queue needs a pump and no channel is free. A pump starts only when
-// the one before has ended or yielded, so a queue never flows both ways.
+// steerPump starts or stops a queue's pump. It returns false if the queue needs a pump and no
+// channel is free. A pump starts only after the previous one has exited or yielded, so a queue
+// never flows in both directions.
 func (s *session) steerPump(q *queue) bool {
 	isUrgent := q.isSingleActive || q.expires > 0 || q.hasTTL || q.isAutoDelete || q.original != ""
 	isNeeded := isUrgent || q.counts[q.flow.from].ready > 0
@@ -147,7 +150,7 @@ func (s *session) steerPump(q *queue) bool {
 	return true
 }
 
-// makeRoom stops the pumps that have been without a message for longest.
+// makeRoom stops the pumps that have been idle the longest.
 func (s *session) makeRoom(pumps int) {
 	var old []*carrier
 	for _, queues := range []map[string]*queue{s.queues, s.relays, s.twins[here], s.twins[there]} {
@@ -164,19 +167,20 @@ func (s *session) makeRoom(pumps int) {
 	}
 }
 
-// lingers reports whether an auto-delete queue has just lost one copy, and the other is kept. A
-// client that moves may have declared that one, and would get 404 for its binding. No broker tells.
+// lingers reports whether one copy of an auto-delete queue was just deleted, and the other is being
+// kept. A migrating client may have declared the remaining copy, and would get 404 for its binding.
+// No broker reports such a declaration.
 func (q *queue) lingers() bool {
 	return q.isAutoDelete && q.counts[here].exists != q.counts[there].exists && time.Since(q.active) < youngTime
 }
 
-// steerHolds keeps each copy of an auto-delete queue alive while the other copy has consumers. With
-// a single active consumer the hold could become the active one.
+// steerHolds keeps each copy of an auto-delete queue alive while the other copy has consumers. It
+// skips a queue with a single active consumer, where the hold could become the active one.
 func (s *session) steerHolds(q *queue) {
 	for _, w := range bothSides {
 		s.mu.Lock()
 		holds := q.own[w].holds
-		// A copy that outlives its consumers without a hold was declared again, and will get new ones.
+		// A copy that outlives its consumers without a hold was redeclared, and will get new consumers.
 		isRenewed := holds && q.counts[w.other()].exists && !q.own[w.other()].holds && time.Since(q.active) < youngTime
 		isRenewed = isRenewed || holds && q.lingers()
 		wanted := q.isAutoDelete && !q.isSingleActive && q.counts[w].exists && (q.counts[w.other()].consumers > 0 || isRenewed)
@@ -189,7 +193,7 @@ func (s *session) steerHolds(q *queue) {
 			s.holders[w].Release(q.name)
 		} else if err := s.holders[w].Hold(s.ctx, q.name); err != nil {
 			wanted, q.holdAfter = false, time.Now().Add(failedPause)
-			if q.holdsFailed++; q.holdsFailed == 2 { // at the first, it may just have been deleted
+			if q.holdsFailed++; q.holdsFailed == 2 { // after the first failure, the queue may just have been deleted
 				s.Warn(fmt.Sprintf("%s cannot be kept alive %v, so it is deleted with its last consumer there: %v", importapi.Object("queue", q.name, s.name), w, err))
 			}
 		} else {

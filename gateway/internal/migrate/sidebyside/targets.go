@@ -18,21 +18,23 @@ import (
 
 var errReturned = errors.New("the source has no such queue")
 
-// isGone reports whether a queue was deleted, which the next look shows.
+// isGone reports whether a queue was deleted, which the next poll will show.
 func isGone(err error) bool {
 	e, isClosed := errors.AsType[*remote.CloseError](err)
 	return isClosed && e.Code == wire.NotFound || statusOf(err) == http.StatusNotFound || errors.Is(err, errReturned)
 }
 
-// nodeQueue stores by the node's import route. The node takes all that it is sent, and tells its
-// room, so nothing goes back to the source because of a length limit.
+// nodeQueue is a target that stores messages through the node's import route. The node accepts
+// everything that it is sent and reports its remaining capacity, so no message returns to the
+// source because of a length limit.
 type nodeQueue struct {
 	node side
 	q    *queue
 	// isQuorum is the type of the queue at the source.
 	isQuorum bool
-	left     *int64 // the room as the node last told it; nil without a limit
-	// open is a request without an answer. It is repeated with its token, so nothing is stored twice.
+	left     *int64 // the node's last reported capacity; nil if there is no limit
+	// open is a request that got no response. It is retried with the same token, so nothing is stored
+	// twice.
 	open []byte
 }
 
@@ -68,7 +70,7 @@ func (t *nodeQueue) Store(ctx context.Context, messages []*pump.Delivery) (isOpe
 		return true, err
 	}
 	switch t.open = nil; {
-	case isGone(err) && t.q.original != "": // its client has left
+	case isGone(err) && t.q.original != "": // the twin's client has disconnected
 		stored, err = len(messages), nil
 		t.q.dropped.Add(int64(stored))
 	case statusOf(err) == http.StatusBadRequest && len(messages) == 1:
@@ -94,7 +96,7 @@ func (t *nodeQueue) Room(ctx context.Context, ask bool) (_ int, err error) {
 
 func (t *nodeQueue) Close() {}
 
-// sourceQueue stores by publishing with confirms.
+// sourceQueue is a target that stores messages by publishing with confirms.
 type sourceQueue struct {
 	s           *session
 	q           *queue
@@ -102,14 +104,14 @@ type sourceQueue struct {
 
 	out       *remote.Channel // nil until it is needed, and after a failure
 	stopAbort func() bool
-	inlets    map[string]bool // that out has declared
-	isOpen    map[string]bool // the answers of mayStandFor
+	inlets    map[string]bool // the inlets that were declared on out
+	isOpen    map[string]bool // cached results of mayStandFor
 }
 
 func (t *sourceQueue) Room(context.Context, bool) (int, error) { return math.MaxInt, nil }
 
 func (t *sourceQueue) open(ctx context.Context) (err error) {
-	if t.out != nil && t.out.IsBlocked() { // what is not sent can go back
+	if t.out != nil && t.out.IsBlocked() { // unsent messages can still be requeued
 		return remote.ErrBlocked
 	}
 	if t.out != nil {
@@ -123,7 +125,7 @@ func (t *sourceQueue) open(ctx context.Context) (err error) {
 	return t.call(&wire.ConfirmSelect{})
 }
 
-// call sends a request, and waits for its answer for as long as an alarm lasts.
+// call sends a request, and waits for the response for as long as an alarm lasts.
 func (t *sourceQueue) call(request wire.Method) error {
 	if err := t.out.Send(request); err != nil {
 		return err
@@ -132,7 +134,8 @@ func (t *sourceQueue) call(request wire.Method) error {
 	return err
 }
 
-// next never gives up on a live connection, because the source may still take what it was sent.
+// next reads the next event. It never gives up on a live connection, because the source may still
+// accept the messages that were sent.
 func (t *sourceQueue) next() (remote.Event, error) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
@@ -146,13 +149,14 @@ func (t *sourceQueue) next() (remote.Event, error) {
 	}
 }
 
-// Close does not wait, because an alarm can hold up the connection for all its channels.
+// Close closes the channel without waiting, because a resource alarm can block the connection for
+// all its channels.
 func (t *sourceQueue) Close() {
 	if out, stopAbort := t.out, t.stopAbort; out != nil {
 		t.out = nil
 		t.s.pumps.Go(func() {
 			if !out.IsBlocked() {
-				_ = out.Close() // it has nothing unconfirmed, or has failed
+				_ = out.Close() // the channel has no unconfirmed messages, or has failed
 			}
 			out.Drop()
 			stopAbort()
@@ -160,8 +164,8 @@ func (t *sourceQueue) Close() {
 	}
 }
 
-// Store never leaves the outcome open: the source has no tokens, so a publish without a confirm can
-// only be repeated.
+// Store publishes messages, and waits until their outcome is known. The source has no deduplication
+// tokens, so a publish without a confirm can only be repeated.
 func (t *sourceQueue) Store(ctx context.Context, messages []*pump.Delivery) (isOpen bool, err error) {
 	if err = t.open(ctx); err == nil {
 		err = t.checkRoom()
@@ -226,7 +230,7 @@ func (t *sourceQueue) awaitConfirms(messages []*pump.Delivery, sent []remote.Sen
 	err := t.out.AwaitConfirms(sent, t.next)
 	for i, m := range messages {
 		switch outcome := sent[i].Outcome; {
-		case outcome == remote.Returned && t.q.original != "": // its client has left
+		case outcome == remote.Returned && t.q.original != "": // the twin's client has disconnected
 			m.IsStored = true
 			t.q.dropped.Add(1)
 		case outcome == remote.Returned:

@@ -15,20 +15,22 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A private queue cannot be declared on the other side under its name. So it gets a twin there,
-// which has its bindings, stands for it in a reply-to, and always flows to it.
+// A private queue cannot be declared on the other broker under its own name, so it gets a twin
+// there. The twin has the queue's bindings, replaces it in a reply-to, and is always forwarded to
+// it.
 
 const (
-	// twinExpiry is how long a twin outlives the command.
+	// twinExpiry is how long a twin outlives the importer.
 	twinExpiry = 10 * time.Minute
 	// probeEvery is how often the source is asked whether a caller still waits for direct replies.
 	probeEvery = 5 * time.Second
-	// twinsMax bounds the twins on one side, and strangersMax the reply addresses that are no queues.
+	// twinsMax limits the twins on one broker, and strangersMax the cached reply addresses that are
+	// not queues.
 	twinsMax, strangersMax = 20_000, 10_000
 )
 
-// replyAddress returns the reply-to that a message must have once it has left a side. mayLook is
-// cleared by a look, which then also serves the other messages that have come so far.
+// replyAddress returns the reply-to that a message needs on the other broker. It clears mayLook
+// after a poll, because that poll also covers the other messages that have arrived so far.
 func (s *session) replyAddress(ctx context.Context, from where, name string, mayLook *bool) (string, error) {
 	if original, isTwin := originalOf(name); isTwin {
 		return original, nil
@@ -47,7 +49,8 @@ func (s *session) replyAddress(ctx context.Context, from where, name string, may
 	return twinName(name), s.ensureTwin(s.grace, from.other(), name)
 }
 
-// classOfReply does not know a name that may be a queue which is newer than the last look.
+// classOfReply classifies a reply address. A name is unknown if it may be a queue that is newer
+// than the last poll.
 func (s *session) classOfReply(w where, name string, hasLooked bool) (_ class, isKnown bool) {
 	if isServerNamed(name) {
 		return private, true
@@ -66,7 +69,7 @@ func (s *session) classOfReply(w where, name string, hasLooked bool) (_ class, i
 	return absent, s.strangers[name]
 }
 
-// ensureTwin declares the twin of the other side's queue, and starts its pump.
+// ensureTwin declares the twin of the other broker's queue, and starts its pump.
 func (s *session) ensureTwin(ctx context.Context, on where, original string) error {
 	name := twinName(original)
 	s.mu.Lock()
@@ -105,7 +108,7 @@ func (s *session) declareTwin(ctx context.Context, on where, name string) (isQuo
 	var b message.TableBuilder
 	b.Int64("x-expires", twinExpiry.Milliseconds())
 	b.Text("x-queue-type", "classic")
-	arguments, _ := b.Table() // it is well formed
+	arguments, _ := b.Table() // the table is well formed
 	_, err = remote.Call[*wire.QueueDeclareOk](ch, &wire.QueueDeclare{Queue: []byte(name), Durable: true, Arguments: arguments.Bytes()})
 	return false, err
 }
@@ -119,8 +122,9 @@ func (s *session) addTwin(on where, name string, isQuorum bool) *queue {
 	return s.twins[on][name]
 }
 
-// twinBindings returns what the twin needs for a binding of its original. A server may answer to an
-// exchange with the reply-to in the key, so a key for the original's name needs one for the twin's.
+// twinBindings returns the bindings that a twin needs for one binding of its original. A server may
+// reply to an exchange with the reply-to in the routing key, so a key with the original's name
+// needs a counterpart with the twin's.
 func twinBindings(b importapi.Binding) []importapi.Binding {
 	original := b.Destination
 	b.Destination = twinName(original)
@@ -135,7 +139,7 @@ func twinBindings(b importapi.Binding) []importapi.Binding {
 	return []importapi.Binding{b, alias}
 }
 
-// bindTwin serves the mirror.
+// bindTwin binds a twin, on behalf of the mirror.
 func (s *session) bindTwin(ctx context.Context, c change) error {
 	if len(c.binding.Destination) > nameMax {
 		return declined{errors.New("the name of an exclusive queue is too long to be mirrored, so it gets only its own broker's messages")}
@@ -165,7 +169,7 @@ func (s *session) adoptTwins(views [2]*view) {
 	}
 }
 
-// endTwins deletes the twins whose originals two looks have missed.
+// endTwins deletes the twins whose originals were missing in two polls.
 func (s *session) endTwins(ctx context.Context, views [2]*view) error {
 	waits, err := s.probeCallers()
 	if err != nil {

@@ -14,28 +14,29 @@ import (
 )
 
 // The source's API lists a binding's arguments without their types. A copy with other types may
-// match other messages, and RabbitMQ leaves it when a client unbinds. But a binding's properties
-// key is a checksum that covers the types, so the command guesses until the checksum fits.
+// match other messages, and RabbitMQ does not remove it when a client unbinds. However, a binding's
+// properties key is a checksum that covers the types, so the importer guesses types until the
+// checksum matches.
 
 const (
-	// guessesMax bounds a search, so that a wrong guess fits in one of 200,000 at most.
+	// guessesMax limits a search, so that at most one search in 200,000 accepts a wrong guess.
 	guessesMax = 20_000
 	// guessBytes is the size beyond which a guess counts as several.
 	guessBytes = 256
 )
 
-// mayHideType finds what a copy with other types could match differently: a number, an array or a
-// table.
+// mayHideType reports whether arguments contain a value whose type affects matching: a number, an
+// array or a table.
 var mayHideType = regexp.MustCompile(`"\s*:\s*[-\d\[{]`)
 
-// typeCache has the bindings whose types were restored, by typeKey.
+// typeCache holds the bindings whose types were restored, keyed by typeKey.
 type typeCache map[string]importapi.Binding
 
 // restoreTypes gives the source's bindings their exact arguments, or marks them as inexact. It
 // returns the cache for the next call.
 func (v *vhost) restoreTypes(ctx context.Context, bindings []importapi.Binding, old typeCache) (typeCache, error) {
 	cache, restore := typeCache{}, guessTypes
-	isAsked := v.HidesVoids // a Polylog's keys cover no types, but it tells them
+	isAsked := v.HidesVoids // a Polylog source's keys do not cover types, but it can report them
 	for i := range bindings {
 		b := &bindings[i]
 		if len(b.Arguments) <= len("{}") {
@@ -67,7 +68,8 @@ func (v *vhost) restoreTypes(ctx context.Context, bindings []importapi.Binding, 
 	return cache, nil
 }
 
-// typeKey is the same for bindings with the same types. A Polylog's checksum does not cover them.
+// typeKey returns a key that is equal for bindings with the same types. Polylog's checksum does not
+// cover the types.
 func (v *vhost) typeKey(b *importapi.Binding) string {
 	if v.HidesVoids {
 		return checksumIn(b.PropertiesKey) + string(b.Arguments)
@@ -80,7 +82,8 @@ func checksumIn(propertiesKey string) string {
 	return checksum
 }
 
-// askForTypes serves a source that is a Polylog. A binding that it no longer has stays as listed.
+// askForTypes requests the types from a Polylog source. A binding that the source no longer has
+// stays as listed.
 func (v *vhost) askForTypes(ctx context.Context) (func(importapi.Binding) (importapi.Binding, bool), error) {
 	var t importapi.Topology
 	if err := v.sides[there].get(ctx, v.sides[there].importPath("topology"), &t); err != nil && !isRefusal(err) {
@@ -98,7 +101,8 @@ func (v *vhost) askForTypes(ctx context.Context) (func(importapi.Binding) (impor
 	}, nil
 }
 
-// guessTypes serves RabbitMQ. Its result never changes, so it may always be kept.
+// guessTypes guesses the types for a RabbitMQ source. Its result never changes, so it can always be
+// cached.
 func guessTypes(b importapi.Binding) (_ importapi.Binding, isFinal bool) {
 	b.Arguments = RestoreVoids(b.Arguments)
 	b.IsInexact = mayHideType.Match(b.Arguments)
@@ -106,10 +110,10 @@ func guessTypes(b importapi.Binding) (_ importapi.Binding, isFinal bool) {
 	if err != nil {
 		return b, true
 	}
-	whole, _, _ := message.ParseValue(listed.AppendTo([]byte{byte(message.TypeTable)})) // it is well formed
+	whole, _, _ := message.ParseValue(listed.AppendTo([]byte{byte(message.TypeTable)})) // the encoding is well formed
 	left := guessesMax
 	isLast := func(encoded []byte) bool {
-		table, _, _ := message.ParseTable(encoded[1:]) // so is this
+		table, _, _ := message.ParseTable(encoded[1:]) // the encoding is well formed
 		if checksumOf(table) == checksumIn(b.PropertiesKey) {
 			b.SetArguments(table)
 			return true
@@ -132,7 +136,7 @@ func guessTypes(b importapi.Binding) (_ importapi.Binding, isFinal bool) {
 
 // guess appends each form of a value to the encoding so far, until isLast accepts one.
 func guess(encoded []byte, v message.Value, forms func(message.Value) [][]byte, isLast func([]byte) bool) bool {
-	var names [][]byte // as they are encoded
+	var names [][]byte // the field names, in encoded form
 	var values []message.Value
 	if t, is := v.Table(); is {
 		for it := t.Fields(); it.Next(); {
@@ -209,13 +213,13 @@ func formsOf(v message.Value) (forms [][]byte) {
 	return forms
 }
 
-// mislists reports whether a node of version 0.6.0 would list a binding's copy as another binding,
-// which the source would then get too.
+// mislists reports whether a node of version 0.6.0 would list a binding's copy as a different
+// binding, which would then be mirrored to the source.
 func (v *view) mislists(b *importapi.Binding) bool {
 	if v.hasTables || b.Table == nil {
 		return false
 	}
-	table, _, _ := message.ParseTable(b.Table) // a malformed one has no fields
+	table, _, _ := message.ParseTable(b.Table) // a malformed table has no fields
 	for it := table.Fields(); it.Next(); {
 		if t := it.Field().Value.Type(); t == message.TypeDecimal || t == message.TypeTimestamp {
 			return true
@@ -224,7 +228,8 @@ func (v *view) mislists(b *importapi.Binding) bool {
 	return false
 }
 
-// inexactTwins returns the exchanges to which a private queue is bound by what cannot cross.
+// inexactTwins returns the exchanges to which a private queue has a binding that cannot be mirrored
+// exactly.
 func inexactTwins(views [2]*view) (exchanges []string) {
 	for _, v := range views {
 		for _, b := range v.forTwins {

@@ -13,10 +13,10 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
 
-// A verdict says whether a queue's clients may change their broker. It rests on what the looks have
-// read from both sides (docs/internals/side-by-side.md#the-verdict).
+// A verdict says whether a queue's clients may switch brokers. It is based on what the polls have
+// read from both brokers (docs/internals/side-by-side.md#the-verdict).
 
-// stalledTime is how long a backlog may stay where it is while its queue flows.
+// stalledTime is how long a backlog may make no progress while its queue is being forwarded.
 const stalledTime = 10 * time.Second
 
 const (
@@ -24,19 +24,20 @@ const (
 	misrouted = "the brokers may route different messages to it; fix the "
 )
 
-// Comparison is what the caller has found of the things that it copies itself.
+// Comparison holds the caller's findings about the objects that the caller copies itself.
 type Comparison struct {
-	Began       time.Time // of the oldest reading
+	Began       time.Time // when the oldest reading began
 	Differences []Difference
 	Streams     []importapi.Row // with their verdicts
 	Shovels     []Shovel
 	Omitted     []importapi.Omission // the vhosts that are not joined, and their queues
 	Lockouts    []Lockout
-	// WhyLockedOut covers the users that no definitions list. It may return "", and may be nil.
+	// WhyLockedOut returns why a user that no definitions list could not log in, or "". It may be nil.
 	WhyLockedOut func(user string) string
-	// WhyCertificateFails is asked about logins by certificate. It is set with WhyLockedOut.
+	// WhyCertificateFails returns why a certificate login would fail. It is set together with
+	// WhyLockedOut.
 	WhyCertificateFails func(user string) string
-	// Upstream lists the exchanges that pass messages to each exchange, also because of a policy.
+	// Upstream lists the exchanges that pass messages to each exchange, including through a policy.
 	Upstream map[string][]string
 	// LimitOn names a policy of the source that limits a queue, or returns "". It may be nil.
 	LimitOn func(queue string) string
@@ -50,16 +51,16 @@ type Lockout struct{ User, Reason string }
 // Shovel is a shovel of the source that reads from a joined vhost, and publishes each message to
 // the exchange that its delivery shows. A forwarded message shows another exchange, and is lost.
 type Shovel struct {
-	Vhost, Name string // of its definition
+	Vhost, Name string // the vhost and name of the shovel's definition
 }
 
-// Difference is a user, a policy or the like that is not here as it is at the source.
+// Difference is a rule, such as a user or a policy, that differs between Polylog and the source.
 type Difference struct {
 	Object   string
-	Reason   string                  // empty if it only holds up the queues that it concerns
+	Reason   string                  // empty if the difference blocks only the queues that it concerns
 	Concerns func(queue string) bool // may be nil
-	Obstacle string                  // what holds those queues up, unless it is a policy
-	Feeds    []End                   // where a policy sends messages
+	Obstacle string                  // what blocks those queues, unless it is a policy
+	Feeds    []End                   // the destinations to which a policy sends messages
 }
 
 // NoteComparison replaces the last comparison of a vhost. No queue may move before the first.
@@ -90,7 +91,7 @@ func (v *vhost) doubt() string {
 func (v *vhost) oldestReading() time.Time {
 	oldest := v.listedAt
 	older := func(at time.Time) {
-		if !at.IsZero() && at.Before(oldest) { // without a reading, the rows wait anyway
+		if !at.IsZero() && at.Before(oldest) { // without a reading, the rows must wait anyway
 			oldest = at
 		}
 	}
@@ -123,10 +124,10 @@ func (v *vhost) obstacle(q *queue) string {
 		return CutoverProblem
 	case q.forwardingObstacle() != "":
 		return q.forwardingObstacle()
-	case q.lingers() && !q.hasConsumers(): // it is about to go, and a client may declare it on either side
+	case q.lingers() && !q.hasConsumers(): // the queue is about to be deleted, and a client may declare it on either broker
 	case !q.counts[here].exists:
 		return "it does not exist here"
-	case !q.counts[there].exists && !q.mayHaveExpired(there): // the next use here declares an expired copy again
+	case !q.counts[there].exists && !q.mayHaveExpired(there): // the next use here redeclares an expired copy
 		return "the source lacks it, or cannot reach its node"
 	}
 	return ""
@@ -144,7 +145,7 @@ func (q *queue) forwardingObstacle() string {
 	return ""
 }
 
-// judgePinned blocks the direction that -here or -there works against.
+// judgePinned blocks the direction of migration that contradicts -here or -there.
 func (v *vhost) judgePinned(q *queue, row *importapi.Row) {
 	if v.IsHere(q.name) {
 		row.BlockRollback("-here sends its messages to Polylog, so a consumer at the source gets few or none; restart the import without that")
@@ -153,7 +154,7 @@ func (v *vhost) judgePinned(q *queue, row *importapi.Row) {
 	}
 }
 
-// warnOfRepeats notes that a backlog which returns after a rollback is appended to the log again.
+// warnOfRepeats warns that a backlog that returns after a rollback is appended to the log again.
 func (q *queue) warnOfRepeats(row *importapi.Row) {
 	if row.IsClear() && q.retains && q.counts[here].ready+q.counts[here].consumers > 0 {
 		const warning = "the queue retains its records, so Kafka consumers read any backlog twice that is rolled back and migrated again; drain it first"
@@ -171,7 +172,7 @@ func (v *vhost) shovelRows() (rows []importapi.Row) {
 }
 
 // blockMigrations blocks all rows while a shovel would lose messages or a client could not log in.
-// The gate cannot tell which exchanges and which user a service uses.
+// The gate cannot know which exchanges and which user a service uses.
 func (v *vhost) blockMigrations(rows []importapi.Row) {
 	var reason string
 	if len(v.compared.Shovels) > 0 {
@@ -236,7 +237,7 @@ func (v *vhost) policyObstacle(queue string) string {
 	return v.compared.Effective[queue]
 }
 
-// notePolicyRoutes finds the queues to which a policy that differs can send messages.
+// notePolicyRoutes finds the queues to which a differing policy can send messages.
 func (v *vhost) notePolicyRoutes() {
 	var causes []cause
 	for _, d := range v.compared.Differences {
@@ -249,14 +250,14 @@ func (v *vhost) notePolicyRoutes() {
 	}
 }
 
-// isStalled reports whether a queue flows, and its backlog does not.
+// isStalled reports whether a queue is being forwarded, but its backlog makes no progress.
 func (q *queue) isStalled() bool {
 	p := q.pump
 	return q.flow.isOn && q.counts[q.flow.from].ready > 0 &&
 		(p == nil && !q.isFetched() || p != nil && q.read.Sub(p.began) > stalledTime && q.read.Sub(p.carried) > stalledTime)
 }
 
-// stranded counts the messages on a side that no consumer takes, and that do not cross.
+// stranded counts the messages on a broker that are neither consumed nor forwarded.
 func (q *queue) stranded(w where) int64 {
 	if q.counts[w].consumers > 0 || q.isDelay && !q.flow.isOn || q.isFetched() && q.flow.from != w || q.flow == (flow{true, w}) && q.trouble == "" && !q.isStalled() {
 		return 0
@@ -271,7 +272,8 @@ func messagesAre(n int64) string {
 	return fmt.Sprintf("%d messages are", n)
 }
 
-// judge does not let a backlog without consumers wait, because starting one is what moves it.
+// judge sets a queue's verdict. A backlog without consumers does not block, because starting a
+// consumer is what moves it.
 func (v *vhost) judge(q *queue) (verdict, reason string) {
 	switch reason, mine, theirs := v.obstacle(q), q.stranded(here), q.stranded(there); {
 	case reason != "":
@@ -292,8 +294,8 @@ func (v *vhost) judge(q *queue) (verdict, reason string) {
 	return importapi.MayMove, ""
 }
 
-// caveats are what this source cannot do for a queue. They hold for the whole move, and harm only
-// some uses, so waiting would not help.
+// caveats lists what this source cannot do for a queue. Caveats last for the whole migration and
+// affect only some uses, so waiting would not help.
 func (v *vhost) caveats(q *queue) (all []string) {
 	isBlind := v.lacksStatistics() && !q.hasConsumers()
 	if isBlind && !v.IsHere(q.name) {
@@ -315,8 +317,9 @@ func (v *vhost) caveats(q *queue) (all []string) {
 	return all
 }
 
-// streamsOnlyHere returns those to which a client of the source may publish in vain. A stream is
-// not declared there, because the copy here could then take no other publisher.
+// streamsOnlyHere returns the local streams that miss the messages of the source's publishers. A
+// stream is not declared at the source, because the local copy could then accept no other
+// publisher.
 func (v *vhost) streamsOnlyHere(views [2]*view) (names []string) {
 	isBound := map[string]bool{}
 	for _, b := range views[here].bindings {
@@ -349,7 +352,7 @@ func (v *view) feedersOf(stream string) string {
 	return strings.Join(names[:min(len(names), 3)], " or ")
 }
 
-// streamRows is called with vhost.mu held.
+// streamRows returns the report's rows for these objects. The caller holds vhost.mu.
 func (v *vhost) streamRows() (rows []importapi.Row) {
 	has := map[string]bool{}
 	for _, row := range v.compared.Streams {
@@ -382,15 +385,15 @@ func (v *vhost) streamRows() (rows []importapi.Row) {
 	return rows
 }
 
-// noteExpiry is called when an expired copy of a queue that is still in use was declared again.
+// noteExpiry records that an expired copy of a queue that is still in use was redeclared.
 func (s *session) noteExpiry(q *queue, on where) {
 	loss := importapi.Loss{What: fmt.Sprintf("its copy %v has expired, and any messages in it or for it are LOST", on)}
 	if q.seenEmpty[on].Before(s.began) && !slices.Contains(q.lost, loss) {
-		q.lost = append(slices.Clone(q.lost), loss) // a report may have the old list
+		q.lost = append(slices.Clone(q.lost), loss) // clone the list, because a report may still refer to it
 	}
 }
 
-// recallLosses takes the losses over from the report of the copy before.
+// recallLosses takes over the losses from the previous importer's report.
 func (s *session) recallLosses(ctx context.Context) error {
 	var reports []importapi.Report
 	if err := s.sides[here].get(ctx, "/api/polylog/moves", &reports); err != nil && !isRefusal(err) {
@@ -403,7 +406,7 @@ func (s *session) recallLosses(ctx context.Context) error {
 			q := s.queues[row.Name]
 			if row.Kind == "topic" {
 				q = s.relays[relayPrefix+row.Name]
-				if q != nil && row.Flow != "" && q.declared.After(s.began) { // it vanished between sessions
+				if q != nil && row.Flow != "" && q.declared.After(s.began) { // the queue vanished between sessions
 					row.Lost = relayLoss
 				}
 			}

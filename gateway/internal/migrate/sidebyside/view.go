@@ -15,19 +15,19 @@ import (
 	"github.com/polylog-broker/polylog/internal/feed"
 )
 
-// class is what the command does with a queue.
+// class says how the importer treats a queue.
 type class int
 
 const (
 	absent   class = iota
-	shared         // both sides have it under its name
-	private        // it belongs to one client, and gets a twin on the other side
-	twin           // it stands for a private queue of the other side
-	relay          // it collects the messages for a bound topic; see relays.go
-	unjoined       // a stream, an MQTT session, the lock, or a queue that was not chosen
+	shared         // both brokers have the queue under the same name
+	private        // the queue belongs to one client, and gets a twin on the other broker
+	twin           // the queue represents a private queue of the other broker
+	relay          // the queue collects the messages for a bound topic; see relays.go
+	unjoined       // a stream, an MQTT session, the lock, or a queue that was not selected
 )
 
-// item is the checksum by which the agreed state names an object.
+// item is the checksum that identifies an object in the agreed state.
 type item string
 
 func itemOf(parts ...string) item {
@@ -42,14 +42,14 @@ func bindingItem(b *importapi.Binding) item {
 	return itemOf("binding", b.Source, b.DestinationType, b.Destination, b.Key, canonical(b.Arguments, ""))
 }
 
-// canonical returns arguments as a text that is the same from both brokers.
+// canonical returns arguments as a string that is the same for both brokers.
 func canonical(arguments json.RawMessage, without string) string {
 	var table map[string]any
 	if len(arguments) <= len("{}") || json.Unmarshal(arguments, &table) != nil {
 		return "{}"
 	}
 	delete(table, without)
-	text, _ := json.Marshal(table) // it came from JSON
+	text, _ := json.Marshal(table) // the table was decoded from JSON
 	return string(text)
 }
 
@@ -58,10 +58,10 @@ type object struct {
 	exchange *importapi.Exchange
 	queue    *importapi.Queue
 	binding  *importapi.Binding
-	// isDurable says that a restart of its broker keeps it.
+	// isDurable means that the object survives a restart of its broker.
 	isDurable bool
-	// version stands for it in the agreed state. Two copies that differ have different versions, so
-	// the deletion of one says nothing of the other.
+	// version identifies the object in the agreed state. Two copies that differ have different
+	// versions, so the deletion of one says nothing about the other.
 	version item
 }
 
@@ -76,7 +76,7 @@ func (o object) name(vhost string) string {
 	return fmt.Sprintf("binding of '%s' to '%s' by '%s' in vhost '%s'", b.Source, b.Destination, b.Key, vhost)
 }
 
-// shape returns what a second declaration of a queue or an exchange must repeat.
+// shape returns the properties that a redeclaration of a queue or an exchange must repeat.
 func (o object) shape() string {
 	if q := o.queue; q != nil { // RabbitMQ adds the type to the arguments
 		return fmt.Sprintf("%s, durable=%t, auto-delete=%t, %s", q.Type, q.Durable, q.AutoDelete, canonical(q.Arguments, "x-queue-type"))
@@ -85,21 +85,21 @@ func (o object) shape() string {
 	return fmt.Sprintf("%s, durable=%t, auto-delete=%t, internal=%t, %s", x.Type, x.Durable, x.AutoDelete, x.Internal, canonical(x.Arguments, ""))
 }
 
-// view is the topology of one side at one look. Once a session has published it, nobody changes it.
+// view is one broker's topology at one poll. It is immutable once a session has published it.
 type view struct {
 	began   time.Time
 	queues  map[string]*importapi.Queue
 	classes map[string]class
-	objects map[item]object // all that both sides should have
+	objects map[item]object // all objects that both brokers should have
 	// forTwins are the bindings of the private queues, as their twins should have them. ofTwins are
-	// the bindings that the twins on this side have.
+	// the bindings that the twins on this broker have.
 	forTwins, ofTwins map[item]*importapi.Binding
 	ofRelays          map[item]*importapi.Binding // the bindings that the relays have
 	boundTopics       []importapi.BoundTopic      // nil for the source, and for an older node
 	shovelQueues      []string                    // see importapi.Topology
 	sources           map[string]bool             // the exchanges that have bindings
-	bindings          []importapi.Binding         // as they were listed, or made in this look
-	policyExpires     bool                        // only the node tells
+	bindings          []importapi.Binding         // as listed, plus those created in this poll
+	policyExpires     bool                        // only the node reports this
 	hasTables         bool                        // see importapi.Topology
 
 	nodes      rabbitnodes.Nodes // see listing
@@ -122,7 +122,7 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 	}
 	for i := range t.Queues {
 		q := &t.Queues[i]
-		if feed.IsName(q.Name) { // it stands for its subscribers' private queues
+		if feed.IsName(q.Name) { // a feed represents its subscribers' private queues
 			q.Type, q.Exclusive = "classic", true
 		}
 		q.Type = cmp.Or(q.Type, "classic")

@@ -16,7 +16,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// followACLs is copyACLs for a round. A failure blocks the gate, and does not stop the records.
+// followACLs calls copyACLs in each round of Follow. A failure blocks the migration gate, but does
+// not stop copying records.
 func (k *Kafka) followACLs(ctx context.Context) {
 	err := k.copyACLs(ctx)
 	if importer.IsLasting(err) {
@@ -25,8 +26,9 @@ func (k *Kafka) followACLs(ctx context.Context) {
 	k.acls.failure = err
 }
 
-// copyACLs adds the source's ACLs, whichever topics are imported, and compares both sides. It never
-// deletes one, because operators revoke a service's ACLs at the source once it has migrated.
+// copyACLs adds the source's ACLs, regardless of which topics are imported, and compares both
+// sides. It never deletes one, because operators revoke a service's ACLs at the source once it has
+// migrated.
 func (k *Kafka) copyACLs(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
@@ -57,7 +59,7 @@ func (k *Kafka) copyACLs(ctx context.Context) error {
 					k.WarnOnce("an ACL denies everybody %v on %v %q, which at Polylog includes administrators; if its purpose was to freeze the source, delete it on both brokers",
 						in.Operation, r.ResourceType, r.ResourceName)
 				}
-			case in.PermissionType == kmsg.ACLPermissionTypeDeny: // without it, the others would allow too much
+			case in.PermissionType == kmsg.ACLPermissionTypeDeny: // without this deny, the other ACLs would allow too much
 				return importer.Lastingf("an ACL that denies %q access to %q cannot be copied: %v; -acls=false skips all ACLs", in.Principal, r.ResourceName, err)
 			default:
 				k.Leave(fmt.Sprintf("an ACL of %q on %q", in.Principal, r.ResourceName), err)
@@ -96,15 +98,15 @@ func (k *Kafka) copyACLs(ctx context.Context) error {
 	return k.WarnOfAnonymousKafka(ctx)
 }
 
-// locksOut reports whether an ACL keeps everybody from changing ACLs. Kafka exempts its super users
-// from it. The node has none, so nobody could ever delete it.
+// locksOut reports whether an ACL denies everybody the permission to change ACLs. Kafka exempts its
+// super users from such an ACL. Polylog has no super users, so nobody could ever delete it.
 func locksOut(a access.ACL) bool {
 	return a.Deny && a.Kind == access.KindCluster && a.Principal == access.Everyone && a.Host == "*" &&
 		(a.Operation == access.OperationAlter || a.Operation == access.OperationAll)
 }
 
-// withoutLockout leaves the ACLs that lock everybody out. It also leaves those that allow something
-// on the cluster, because the source's deny may have overruled them.
+// withoutLockout skips the ACLs that lock everybody out. It then also skips the ACLs that allow
+// something on the cluster, because the skipped deny may have overruled them.
 func (k *Kafka) withoutLockout(acls []access.ACL) []access.ACL {
 	if !slices.ContainsFunc(acls, locksOut) {
 		return acls

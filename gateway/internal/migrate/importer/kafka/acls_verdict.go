@@ -13,11 +13,11 @@ import (
 // aclState is the result of the last comparison of both sides' ACLs.
 type aclState struct {
 	source  map[access.ACL]bool // nil before the first copy
-	failure error               // why the last round could not compare them
+	failure error               // why the last round could not compare the ACLs
 
 	groupAllows []access.ACL
-	readAllows  map[string][]access.ACL // on topics, by user
-	userless    []access.ACL            // the allows whose user the node lacks
+	readAllows  map[string][]access.ACL // the ACLs that allow reading topics, by user
+	userless    []access.ACL            // the allow ACLs whose user the node lacks
 	refusing    []access.ACL            // see importapi.ACLsCompared
 }
 
@@ -59,8 +59,8 @@ func nameOrProbe(a access.ACL) string {
 	return a.Name
 }
 
-// topics returns a name or probe for each ACL of topics. A deny counts, because it can be the very
-// ACL that hides a topic from the importer.
+// topics returns a name or probe for each topic ACL. Denies are included, because a deny may be
+// what hides a topic from the importer.
 func (s *aclState) topics() (names []string) {
 	for a := range s.source {
 		if a.Kind == access.KindTopic {
@@ -70,7 +70,7 @@ func (s *aclState) topics() (names []string) {
 	return names
 }
 
-// groups returns the groups that an allow names exactly.
+// groups returns the groups that an allow ACL names literally.
 func (s *aclState) groups() (names []string) {
 	for a := range s.source {
 		if a.Kind == access.KindGroup && !a.Deny && !a.Prefixed && !isWildcard(a) {

@@ -19,38 +19,38 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// With Back, the records that a finished topic gets here are written to Kafka. All copies of the
-// command write a partition with one stored producer id, so Kafka refuses a batch that does not
-// continue its log. Kafka's answers never move a position. Only reading the log does, which
-// tail.go has (docs/internals/kafka-rollback.md).
+// With Back, the records that a finished topic receives here are copied back to Kafka. All
+// instances of the importer write a partition with the same stored producer id, so Kafka rejects a
+// batch that does not continue its log. A position never advances on a produce response. It
+// advances only by reading Kafka's log, which tail.go does (docs/internals/kafka-rollback.md).
 
-// wayBack is the state of a partition that flows back. It belongs to the goroutine of the
-// partition's leader while records are copied, and otherwise to that of the rounds.
+// wayBack is the state of a partition that is copied back to Kafka. While records are copied, it
+// belongs to the goroutine for the partition's leader. Otherwise it belongs to the main loop.
 type wayBack struct {
 	importapi.Position
-	stored importapi.Position // as the node has it
+	stored importapi.Position // the position that the node has stored
 
-	unread int64     // offsets below There that Kafka had removed before the command could read them
-	seen   time.Time // when a request was sent whose answer showed that Kafka ends at There
+	unread int64     // number of offsets below There that Kafka deleted before the importer could read them
+	seen   time.Time // send time of the last request that showed that Kafka's log ends at There
 
-	first   int64 // the offset here of the first record in the last batch that was built
-	trouble error // why the records wait
+	first   int64 // local offset of the first record in the last batch that was built
+	trouble error // why the records are waiting
 	retry   time.Time
 }
 
 const (
-	// freshTime is for how long a look at Kafka's end allows a write. Kafka forgets an idle producer
-	// id, and would then take the outdated batch of a copy that was frozen.
+	// freshTime is how long after reading Kafka's end offset a write is still allowed. Kafka forgets
+	// an idle producer id, and would then accept an outdated batch from an importer that was frozen.
 	freshTime = 10 * time.Second
-	// refusedPause is the rest of a partition whose trouble needs an operator.
+	// refusedPause is the retry delay for a partition whose failure needs an operator.
 	refusedPause  = 3 * time.Second
 	batchBytesMax = 1_000_000
 )
 
-// flowsBack reports whether the topic's writers are here, or were until `import reopen`.
+// flowsBack reports whether the topic's producers use Polylog, or did until `import reopen`.
 func (t *kafkaTopic) flowsBack() bool { return t.state.Finished || t.state.Back != nil }
 
-// adopt takes the node's position, unless the partition is further already.
+// adopt takes over the node's stored position, unless the partition is already further.
 func (p *kafkaPartition) adopt(all []*importapi.Position) {
 	if int(p.index) >= len(all) || all[p.index] == nil {
 		p.back = nil
@@ -67,16 +67,19 @@ func (p *kafkaPartition) adopt(all []*importapi.Position) {
 
 func (b *wayBack) isFresh(within time.Duration) bool { return isWithin(b.seen, within) }
 
-// isWithin also asks the wall clock, because the monotonic one stops while a machine is suspended.
+// isWithin reports whether a time is recent. It also checks the wall clock, because the monotonic
+// clock stops while a machine is suspended.
 func isWithin(at time.Time, d time.Duration) bool {
 	return time.Since(at) < d && time.Since(at.Round(0)) < d
 }
 
-// lookKey gives the context of a write the time of the oldest look at Kafka that it relies on.
+// lookKey is the context key for the time of the oldest reading of Kafka's log that a write relies
+// on.
 type lookKey struct{}
 
-// dial refuses a new connection to a write whose look has grown old. A copy can be frozen after
-// its last check, but Kafka closes its idle connections long before it forgets a producer id.
+// dial refuses to connect for a write whose reading of Kafka's log is too old. An importer can be
+// frozen after its last check, but Kafka closes idle connections long before it forgets a producer
+// id.
 func (k *Kafka) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	conn, err := importer.Dial(ctx, address, k.TLS)
 	if seen, isWrite := ctx.Value(lookKey{}).(time.Time); err == nil && isWrite && !isWithin(seen, freshTime) {
@@ -85,7 +88,7 @@ func (k *Kafka) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	return conn, err
 }
 
-// backlog returns how many offsets are still to flow back.
+// backlog returns how many offsets still have to be copied back.
 func (t *kafkaTopic) backlog() (n int64) {
 	for i, head := range t.state.Heads {
 		from := t.state.Ends[i]
@@ -97,7 +100,7 @@ func (t *kafkaTopic) backlog() (n int64) {
 	return n
 }
 
-// backByLeader returns the chosen ones of the partitions that flow back.
+// backByLeader returns the selected partitions that are copied back, grouped by leader.
 func (k *Kafka) backByLeader(chosen func(*kafkaPartition) bool) [][]*kafkaPartition {
 	byLeader := map[int32][]*kafkaPartition{}
 	for _, t := range k.sortedTopics() {
@@ -110,8 +113,8 @@ func (k *Kafka) backByLeader(chosen func(*kafkaPartition) bool) [][]*kafkaPartit
 	return slices.Collect(maps.Values(byLeader))
 }
 
-// beginBack stores a first position for the partitions of finished topics that have none. Their
-// producer id is a new one, because Kafka may still know an earlier one in a reopened topic.
+// beginBack stores a first position for the partitions of finished topics that have none. They get
+// a new producer id, because Kafka may still know an earlier one in a reopened topic.
 func (k *Kafka) beginBack(ctx context.Context) error {
 	var first []importapi.BackPosition
 	var waiting []*kafkaTopic
@@ -146,7 +149,7 @@ func (k *Kafka) beginBack(ctx context.Context) error {
 	if err := k.Post(ctx, k.Vhost, "back-positions", first, nil); err != nil {
 		return err
 	}
-	return k.readStates(ctx) // a second copy may have stored its id first
+	return k.readStates(ctx) // a second importer may have stored its id first
 }
 
 func (k *Kafka) newProducerID(ctx context.Context) (int64, error) {
@@ -162,7 +165,7 @@ func (k *Kafka) newProducerID(ctx context.Context) (int64, error) {
 	return res.ProducerID, nil
 }
 
-// storePositions gives the node the positions that have moved.
+// storePositions sends the changed positions to the node.
 func (k *Kafka) storePositions(ctx context.Context) error {
 	var moved []importapi.BackPosition
 	for _, p := range slices.Concat(k.backByLeader(func(p *kafkaPartition) bool { return p.back.unread == 0 })...) {
@@ -176,8 +179,8 @@ func (k *Kafka) storePositions(ctx context.Context) error {
 	return k.Post(ctx, k.Vhost, "back-positions", moved, nil)
 }
 
-// copyBack writes to Kafka until a time. Its errors are the node's. The trouble of a broker or
-// partition at Kafka only makes those records wait.
+// copyBack copies records to Kafka until a deadline. It returns only the node's errors. A failure
+// of a Kafka broker or partition just delays the affected records.
 func (k *Kafka) copyBack(ctx context.Context, until time.Time) error {
 	all := k.backByLeader(func(*kafkaPartition) bool { return true })
 	return importer.Each(ctx, len(all), all, func(ctx context.Context, led []*kafkaPartition) (err error) {
@@ -222,7 +225,7 @@ func (k *Kafka) stepBack(ctx context.Context, led []*kafkaPartition, wait time.D
 	batches := map[*kafkaPartition][]byte{}
 	for _, piece := range pieces {
 		p, from := led[piece.Read], fetch.Reads[piece.Read].From
-		if p.back.Here != from || p.back.retry.After(p.served) { // another copy has gone on, or p is held
+		if p.back.Here != from || p.back.retry.After(p.served) { // another importer has advanced the position, or p is waiting for a retry
 			continue
 		}
 		if piece.Removed > 0 {
@@ -257,8 +260,8 @@ func (t *kafkaTopic) batchBytes() int {
 }
 
 // nextBatch builds the batch that continues Kafka's log, or returns nil if there is no record. Only
-// a batch of one record exceeds the limit. The codec is one that the producers have used, because
-// the consumers may know no other.
+// a batch of one record exceeds the limit. It uses a codec that the producers have used, because
+// the consumers may support no other.
 func (b *wayBack) nextBatch(raw []byte, t *kafkaTopic) ([]byte, error) {
 	out, limit := record.NewBuilder(), t.batchBytes()
 	out.SetProducer(b.Producer, 0, int32(b.Sequence))
@@ -284,11 +287,12 @@ func (b *wayBack) nextBatch(raw []byte, t *kafkaTopic) ([]byte, error) {
 				b.first = it.Offset()
 			}
 			headers = r.AppendHeaders(headers[:0])
-			// An application may have copied the header from another record, and it must not mislead.
+			// An application may have copied the header from another record, and that stale value must not
+			// be used.
 			if _, hasOne := offsetInHeader(headers); hasOne || it.Offset() != b.impliedOffset(b.There+n, b.Sequence+n) {
 				headers = append(headers, record.RecordHeader{Key: []byte(offsetHeader), Value: strconv.AppendInt(nil, it.Offset(), 10)})
 			}
-			if r.Key == nil && t.isCompacted { // Kafka would refuse it for good, and all behind it would wait
+			if r.Key == nil && t.isCompacted { // Kafka would reject the record permanently, which would block all later ones
 				r.Key = []byte{}
 			}
 			out.Append(it.Timestamp(), r.Key, r.Value, headers)
@@ -316,13 +320,13 @@ func compressBatch(b *record.Builder, codec record.Codec) ([]byte, error) {
 	return b.AppendTo(nil)
 }
 
-// sendBack writes batches to one leader, and reads what has become of them.
+// sendBack writes batches to one leader, and then reads Kafka's log to learn the outcome.
 func (k *Kafka) sendBack(ctx context.Context, batches map[*kafkaPartition][]byte) {
 	maps.DeleteFunc(batches, func(p *kafkaPartition, _ []byte) bool { return !p.back.isFresh(freshTime) })
 	if len(batches) == 0 || ctx.Err() != nil {
 		return
 	}
-	// After Ctrl-C the stored position and the summary must still count what Kafka has taken.
+	// After Ctrl-C the stored position and the summary must still count what Kafka has accepted.
 	ctx, cancel := importer.WithGrace(ctx)
 	defer cancel()
 	led, before := slices.SortedFunc(maps.Keys(batches), byTopic), map[*kafkaPartition]int64{}
@@ -375,7 +379,7 @@ func (k *Kafka) produce(ctx context.Context, led []*kafkaPartition, batches map[
 	return refusals
 }
 
-// withAdvice adds the cure to Kafka's refusal of a batch.
+// withAdvice adds the remedy to Kafka's error for a batch.
 func (p *kafkaPartition) withAdvice(err error, batch []byte) error {
 	switch {
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
@@ -388,22 +392,22 @@ func (p *kafkaPartition) withAdvice(err error, batch []byte) error {
 	return err
 }
 
-// adviceOnSize names the record that holds up the partition. A dead letter or a will can be too
-// large, and some operators cannot raise Kafka's limit, so the advice has a second way on.
+// adviceOnSize names the record that blocks the partition. A dead letter or a will can be too
+// large, and some operators cannot raise Kafka's limit, so the advice includes an alternative.
 func (p *kafkaPartition) adviceOnSize(batch []byte) string {
 	raise := fmt.Sprintf("Raise max.message.bytes of the topic in Kafka to at least %d", len(batch))
-	if b, _, err := record.Parse(batch); err != nil || b.Count() > 1 { // the next survey finds the lower limit
+	if b, _, err := record.Parse(batch); err != nil || b.Count() > 1 { // the next scan of the source finds the lower limit
 		return raise
 	}
 	advice := fmt.Sprintf("The record at offset %d in Polylog blocks all later records. %s", p.back.first, raise)
-	if p.topic.isCompacted { // it refuses DeleteRecords
+	if p.topic.isCompacted { // a compacted topic rejects DeleteRecords
 		return advice
 	}
 	return fmt.Sprintf("%s. Or skip it: when Polylog's consumers have read it, "+
 		"delete the partition's records before offset %d in Polylog", advice, p.back.first+1)
 }
 
-// hold lets a partition's records wait, and tries again later.
+// hold pauses a partition after a failure, and schedules a retry.
 func (k *Kafka) hold(ctx context.Context, p *kafkaPartition, why error) {
 	p.back.retry = time.Now().Add(importer.RetryPause)
 	if ctx.Err() != nil {
@@ -412,7 +416,7 @@ func (k *Kafka) hold(ctx context.Context, p *kafkaPartition, why error) {
 	if p.back.trouble != nil && importer.IsLasting(why) {
 		p.back.retry = time.Now().Add(refusedPause)
 	}
-	if p.back.trouble != nil { // a change of leaders, or a race with a second copy, passes at once
+	if p.back.trouble != nil { // a leader change, or a race with a second importer, resolves immediately
 		k.warnOfWait(p.topic, why)
 	}
 	p.back.trouble = why

@@ -21,13 +21,13 @@ import (
 
 func backObject(object string) string { return "the reverse replication of " + object }
 
-// checkBack names the rights that the way back lacks on either side, also for the topics that are
-// not finished yet. It changes nothing.
+// checkBack reports the permissions that the reverse copy lacks on either broker, including for
+// unfinished topics. It changes nothing.
 func (k *Kafka) checkBack(ctx context.Context) error {
 	tell := func(object string, why error) {
 		if k.DryRun {
 			k.Leave(backObject(object), why)
-		} else { // the rights may come while the command runs
+		} else { // the permissions may be granted while the importer runs
 			k.WarnOnce("%s will wait: %v", backObject(object), why)
 		}
 	}
@@ -82,8 +82,9 @@ func (k *Kafka) groupsOfTopics() []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// isGroupForbidden sends the heartbeat of a member that does not exist. That needs the same right
-// as a commit, for groups of either protocol and for absent ones, and it changes nothing.
+// isGroupForbidden tests the permission to commit, by sending a heartbeat for a member that does
+// not exist. That request needs the same permission as a commit, works for both group protocols and
+// for absent groups, and changes nothing.
 func (k *Kafka) isGroupForbidden(ctx context.Context, name string) bool {
 	ctx, cancel := context.WithTimeout(ctx, importer.AnswerTimeout)
 	defer cancel()
@@ -96,7 +97,8 @@ func (k *Kafka) isGroupForbidden(ctx context.Context, name string) bool {
 	return errors.Is(err, kerr.GroupAuthorizationFailed)
 }
 
-// conflict returns what keeps some of a topic's records from flowing back, or nil.
+// conflict returns the conflict that keeps some of a topic's records from being copied back, or
+// nil.
 func (t *kafkaTopic) conflict() error {
 	switch {
 	case !t.flowsBack():
@@ -120,7 +122,7 @@ func (k *Kafka) warnOfConflicts() {
 	}
 }
 
-// trouble returns why some of a topic's records do not flow back, or nil.
+// trouble returns why some of a topic's records are not being copied back, or nil.
 func (t *kafkaTopic) trouble() error {
 	why := cmp.Or(t.conflict(), t.notBegun)
 	for _, p := range t.partitions {
@@ -131,7 +133,7 @@ func (t *kafkaTopic) trouble() error {
 	return why
 }
 
-// leaveWaiting lists the topics whose way back has trouble when the job ends.
+// leaveWaiting lists the topics whose reverse copy is failing when the job ends.
 func (k *Kafka) leaveWaiting() {
 	for _, t := range k.sortedTopics() {
 		if why := t.trouble(); why != nil {
@@ -143,8 +145,8 @@ func (k *Kafka) leaveWaiting() {
 	}
 }
 
-// secondChanceTime is how often a job with Back tries again the topics and groups that it has left.
-// It runs for weeks, in which a right that was missing may come.
+// secondChanceTime is how often a job with Back retries the topics and groups that it has skipped.
+// The job runs for weeks, during which a missing permission may be granted.
 const secondChanceTime = 20 * time.Second
 
 func (k *Kafka) retryLeft() {

@@ -17,20 +17,21 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// With Back, a group's offsets go to each side on which it has no members, and are never lowered.
-// The two sides are compared by their offsets here.
+// With Back, a group's offsets are copied to each broker on which the group has no members, and are
+// never lowered. Both brokers' offsets are compared as local offsets.
 
-// groupHere is a consumer group of the node.
+// groupHere is a consumer group at Polylog.
 type groupHere struct {
 	importapi.Group
-	// settled has the offsets here that the source was seen to have reached. If it has lower ones
-	// later, an operator has reset or deleted the group there, and the command does not undo that.
+	// settled holds the local offsets that the source is known to have reached. If the source later
+	// has lower ones, an operator has reset or deleted the group there, and the importer does not undo
+	// that.
 	settled  map[topicPartition]int64
-	hasRun   bool   // this process has seen it with members here
-	isAhead  bool   // the source is still to get some of its offsets
-	obstacle string // why the source lacks some of its offsets, or ""
-	onBoth   int    // the rounds in a row in which it had members on both sides
-	refusal  string // why Kafka has not taken its offsets in the last round
+	hasRun   bool   // this process has seen the group with members at Polylog
+	isAhead  bool   // some of the group's offsets are not copied to the source yet
+	obstacle string // why the source lacks some of the group's offsets, or ""
+	onBoth   int    // consecutive rounds in which the group had members on both brokers
+	refusal  string // why Kafka rejected the group's offsets in the last round
 }
 
 // compare says whether the node lacks one of these offsets, and whether it has a lower one. h is
@@ -62,14 +63,15 @@ type topicPartition struct {
 
 func (p *kafkaPartition) key() topicPartition { return topicPartition{p.topic.name, p.index} }
 
-// searchTime is how often the offsets of a group with members are translated by a search at Kafka.
+// searchTime is how often the offsets of an active group are translated by searching Kafka's log.
 const searchTime = 30 * time.Second
 
-// offsetHere returns the offset at which the group goes on here. If that is not known yet, it
-// returns a lower one, and exact is false.
+// offsetHere returns the local offset at which the group continues. If that is not known yet, it
+// returns a lower offset, and exact is false.
 func (g *kafkaGroup) offsetHere(p *kafkaPartition, there int64) (here int64, exact bool) {
 	b := p.back
-	// A group may have passed the first holes here, and still has the last equal offset at Kafka.
+	// A group may have passed the first gaps here, while its offset at Kafka is still the last equal
+	// one.
 	isBeforeHoles := b != nil && there == b.Equal && b.Here > b.Equal
 	switch {
 	case b == nil || there <= b.Finish && !isBeforeHoles:
@@ -95,7 +97,7 @@ func (g *kafkaGroup) committedIn(p *kafkaPartition) (at int64, found bool) {
 	return -1, false
 }
 
-// translateGroups searches for the offsets here that offsetHere cannot tell by itself.
+// translateGroups searches for the local offsets that offsetHere cannot compute.
 func (k *Kafka) translateGroups(ctx context.Context) error {
 	if k.searchesAll = time.Since(k.searched) >= searchTime; k.searchesAll {
 		k.searched = time.Now()
@@ -145,7 +147,8 @@ func (k *Kafka) readGroupsHere(ctx context.Context) error {
 	return nil
 }
 
-// settle notes offsets that the node has got from the source, so that they never go back.
+// settle records offsets that the node received from the source, so that they are never copied
+// back.
 func (k *Kafka) settle(in importapi.Offsets) {
 	if !k.Back {
 		return
@@ -158,7 +161,7 @@ func (k *Kafka) settle(in importapi.Offsets) {
 	}
 }
 
-// sendGroups gives Kafka the offsets that are further here.
+// sendGroups commits to Kafka the offsets that are ahead at Polylog.
 func (k *Kafka) sendGroups(ctx context.Context) error {
 	return importer.Each(ctx, importer.Calls, slices.Collect(maps.Values(k.groupsHere)), func(ctx context.Context, h *groupHere) error {
 		g := k.groups[h.Name]
@@ -178,7 +181,7 @@ func (k *Kafka) sendGroups(ctx context.Context) error {
 		}
 		if err := k.commitThere(ctx, g, h.Name, offsets); err != nil {
 			h.isAhead, h.obstacle = true, cmp.Or(h.obstacle, onTheirWay)
-			if importer.IsLasting(err) && !errors.Is(err, kerr.UnknownMemberID) { // that is the answer for a group with members
+			if importer.IsLasting(err) && !errors.Is(err, kerr.UnknownMemberID) { // that is Kafka's response for a group with members
 				h.refusal, h.obstacle = err.Error(), "its offsets are not copied back: "+err.Error()
 				k.WarnOnce("the offsets of group %q are not copied back: %v", h.Name, err)
 			}
@@ -199,8 +202,8 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 	h.isAhead, h.obstacle, pairs = false, "", map[topicPartition]offsetPair{}
 	for _, in := range h.Topics {
 		name := topic.KafkaName(in.Topic)
-		// Such a topic was deleted there, and only a finished one is still written. A topic that this
-		// command does not copy may only be hidden from its user.
+		// Such a topic was deleted at the source, and only a finished topic is still copied back. A topic
+		// that this importer does not copy may merely be hidden from its user.
 		if !k.atSource[name] && k.isFromSource(name) && k.Topics.Matches(name) {
 			if k.states[name].Finished {
 				h.OnlyHere = append(h.OnlyHere, in.Topic)
@@ -232,7 +235,7 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 				continue
 			}
 			goal := o.Offset
-			if p.back != nil && p.hasLateRecords(at) { // a group repeats rather than skips
+			if p.back != nil && p.hasLateRecords(at) { // it is safer for a group to repeat records than to skip them
 				goal, h.obstacle = min(goal, p.back.Equal), lacksLateRecords(name)
 			}
 			pair, err := k.offsetThere(ctx, p, goal, h.Members == 0 || k.searchesAll)
@@ -248,7 +251,7 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 			if err == nil && exact && pair.there > at && pair.here > reached {
 				offsets.Add(kadm.Offset{Topic: p.topic.name, Partition: p.index, At: pair.there, LeaderEpoch: -1, Metadata: o.Metadata})
 				pairs[p.key()] = pair
-				// The offset here may be one that an earlier process has copied before a reset.
+				// An earlier process may have copied the local offset before the group was reset.
 				if _, isKnown := h.settled[p.key()]; found && !isKnown && !h.hasRun {
 					k.WarnOnce("group %q has higher offsets here, and resumes at the source at offset %d of %v instead of %d; "+
 						"to repeat a replay, reset it on both sides, here first", h.Name, pair.there, p, at)
@@ -259,8 +262,8 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 	return offsets, pairs
 }
 
-// passHoles returns the highest offset here that stands for the same place at Kafka. A group may
-// have passed holes here since its offset was sent, and then has nothing new to send.
+// passHoles returns the highest local offset that corresponds to the same position at Kafka. A
+// group may have passed gaps here since its offset was sent, and then has nothing new to send.
 func (k *Kafka) passHoles(ctx context.Context, g *kafkaGroup, p *kafkaPartition, known offsetPair) int64 {
 	if b := p.back; b == nil || b.unread > 0 || known.there < b.Equal || known.there >= b.There {
 		return known.here
@@ -272,8 +275,8 @@ func (k *Kafka) passHoles(ctx context.Context, g *kafkaGroup, p *kafkaPartition,
 	return known.here
 }
 
-// offsetThere returns the offset at which a group goes on at Kafka. The pair is a lower one if the
-// records have not flowed back yet, or if it would take a search that is not allowed.
+// offsetThere returns the offset at which a group continues at Kafka. The result is lower if the
+// records are not copied back yet, or if it would need a search that is not allowed.
 func (k *Kafka) offsetThere(ctx context.Context, p *kafkaPartition, here int64, maySearch bool) (offsetPair, error) {
 	b := p.back
 	switch {
@@ -288,8 +291,9 @@ func (k *Kafka) offsetThere(ctx context.Context, p *kafkaPartition, here int64, 
 	return offsetPair{there, here}, err
 }
 
-// commitThere commits as no member, which Kafka refuses for a group that has members. It reads the
-// group's offsets once more, because members may have come and gone since the round began.
+// commitThere commits without a member id, which Kafka rejects for a group that has members. It
+// rereads the group's offsets first, because members may have joined and left since the round
+// began.
 func (k *Kafka) commitThere(ctx context.Context, g *kafkaGroup, name string, offsets kadm.Offsets) error {
 	ctx, cancel := context.WithTimeout(ctx, importer.AnswerTimeout)
 	defer cancel()

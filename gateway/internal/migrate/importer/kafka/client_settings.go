@@ -19,7 +19,7 @@ func (s brokerSettings) clientSettings() (lines []string) {
 	}
 	plain := func(name, key string, standard any) { differs(name, key, s[name], fmt.Sprint(standard)) }
 	duration := func(name string, unit time.Duration, key string, standard time.Duration) {
-		const longest = 36500 * 24 * time.Hour // of any setting; more could overflow
+		const longest = 36500 * 24 * time.Hour // upper limit for any setting, to avoid an overflow
 		if n, err := strconv.ParseInt(s[name], 10, 64); err == nil {
 			differs(name, key, config.FormatDuration(min(time.Duration(n), longest/unit)*unit), config.FormatDuration(standard))
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // addDefaultRetention finds the default behind each topic's own retention.ms. Kafka lists it as a
-// synonym only if the brokers set it in milliseconds, so their settings are read, once.
+// synonym only if the brokers set it in milliseconds, so the brokers' settings are read once.
 func (k *Kafka) addDefaultRetention(ctx context.Context) {
 	const name = topic.ConfigRetentionMillis
 	for _, t := range k.topics {
@@ -27,7 +27,7 @@ func (k *Kafka) addDefaultRetention(ctx context.Context) {
 				k.WarnOnce("reading the source's default retention failed, so a topic whose retention.ms is deleted gets this broker's "+
 					"retention.time; the importer needs the DescribeConfigs permission on the cluster: %v", err)
 				if !errors.Is(err, kerr.ClusterAuthorizationFailed) {
-					return // the next survey asks again
+					return // the next scan of the source asks again
 				}
 			}
 			k.defaultRetention = &millis

@@ -20,16 +20,17 @@ import (
 
 // kafkaGroup is a consumer group of the source.
 type kafkaGroup struct {
-	active    bool // it has members there
-	isPending bool // an open transaction there may yet move its offsets
+	active    bool // the group has members at the source
+	isPending bool // an open transaction at the source may still change the group's offsets
 	committed kadm.OffsetResponses
 	commits   commitWatch
-	obstacle  string                        // why it had to wait in the last round, or ""
-	written   map[string][]importapi.Offset // what the node was last given, by topic
-	refused   map[string][]importapi.Offset // what it has last refused
+	obstacle  string                        // why the group had to wait in the last round, or ""
+	written   map[string][]importapi.Offset // the offsets that were last sent to the node, by topic
+	refused   map[string][]importapi.Offset // the offsets that the node last refused
 	announced bool                          // the operator was told that the group may move
-	refusal   string                        // the reason of which the operator was warned, while it lasts
-	// translated has the last offsets that took a search, in the partitions that flow back.
+	refusal   string                        // the ongoing refusal that the operator was warned about
+	// translated caches the last offsets that needed a search, for the partitions that are copied
+	// back.
 	translated map[topicPartition]offsetPair
 }
 
@@ -74,7 +75,8 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 			}
 		}
 	}
-	// An offset that an open transaction may yet move comes as an error, and is then read as it is.
+	// An offset that an open transaction may still change is returned as an error. It is then fetched
+	// again without that check.
 	if err := k.readOffsets(kadm.RequireStable(ctx), idle); err != nil {
 		return err
 	}
@@ -89,7 +91,8 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 	return k.readOffsets(ctx, rest)
 }
 
-// hasPending takes offsets that were fetched with kadm.RequireStable.
+// hasPending reports whether an open transaction may change the offsets, which must have been
+// fetched with kadm.RequireStable.
 func hasPending(offsets kadm.OffsetResponses) (found bool) {
 	offsets.Each(func(o kadm.OffsetResponse) { found = found || errors.Is(o.Err, kerr.UnstableOffsetCommit) })
 	return found
@@ -114,8 +117,8 @@ func (k *Kafka) readOffsets(ctx context.Context, names []string) error {
 	return nil
 }
 
-// nameGoneGroups names the chosen groups that have offsets in an imported topic here, and that the
-// source does not list. A group that has members here is in use, wherever it came from.
+// nameGoneGroups reports the selected groups that have offsets in an imported topic, but that the
+// source does not list. It omits groups that have members here, because those are in use.
 func (k *Kafka) nameGoneGroups(ctx context.Context) error {
 	var here []struct {
 		Name, Type string
@@ -152,8 +155,8 @@ func (k *Kafka) nameGoneGroups(ctx context.Context) error {
 }
 
 // offsetsOf returns a group's offsets in the imported topics. An offset that lies beyond the copied
-// records is lowered to their end, and obstacle then says why the group must wait. So it does if
-// one of the group's topics is not copied, or differs between the sides.
+// records is lowered to their end, and obstacle then says why the group must wait. obstacle is also
+// set if one of the group's topics is not copied, or differs between the sides.
 func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, obstacle string) {
 	var unchosen []string
 	for _, name := range slices.Sorted(maps.Keys(k.groups[group].committed)) {
@@ -182,7 +185,7 @@ func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, obstacle strin
 			}
 		}
 		in := importapi.Offsets{Group: group, Topic: t.wish.Name}
-		for _, p := range t.partitions[:min(len(t.partitions), len(t.state.Ends))] { // a finished topic grows no more
+		for _, p := range t.partitions[:min(len(t.partitions), len(t.state.Ends))] { // a finished topic gains no more partitions
 			if o, found := committed[p.index]; found && o.Err == nil && o.At >= 0 {
 				here, isExact := k.groups[group].offsetHere(p, o.At)
 				in.Offsets = append(in.Offsets, importapi.Offset{Partition: p.index, Offset: here, Metadata: o.Metadata})
@@ -205,8 +208,8 @@ func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, obstacle strin
 	return all, obstacle
 }
 
-// warnOfUnchosen names a group's other topics. It never advises -finish to choose a topic whose
-// producers may still be at the source.
+// warnOfUnchosen warns about a group's topics that are not selected. It never advises selecting a
+// topic for -finish while its producers may still be at the source.
 func (k *Kafka) warnOfUnchosen(group string, topics []string) {
 	var begun, others []string
 	for _, name := range topics {
@@ -236,7 +239,8 @@ func (p *kafkaPartition) inRange(offset int64) int64 {
 	return min(offset, p.next)
 }
 
-// writeGroups gives the node the offsets that have changed or that it lacks, and judges each group.
+// writeGroups sends the node the offsets that have changed or that it lacks, and computes each
+// group's verdict.
 func (k *Kafka) writeGroups(ctx context.Context) error {
 	for names := range slices.Chunk(slices.Sorted(maps.Keys(k.groups)), groupsPerCall) {
 		var changed []importapi.Offsets
@@ -261,7 +265,7 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 		var refusals importapi.Refusals
 		if len(changed) > 0 {
 			if err := k.Post(ctx, k.Vhost, "offsets", changed, &refusals); k.Follow && importer.HasStatus(err, http.StatusNotFound) {
-				return errors.New(err.Error()) // a topic was just deleted here, and the next round imports it afresh
+				return errors.New(err.Error()) // a topic was just deleted here, and the next round imports it again
 			} else if err != nil {
 				return err
 			}
@@ -278,7 +282,7 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 			if reason != importapi.HasMembers && reason != importapi.IsFurther {
 				k.Leave(groupObject(in.Group), errors.New(reason))
 			} else if k.Back && k.Follow && !slices.Equal(in.Offsets, g.refused[in.Topic]) {
-				g.refused[in.Topic] = in.Offsets // a second copy may have stored newer ones meanwhile
+				g.refused[in.Topic] = in.Offsets // a second importer may have stored newer offsets meanwhile
 			} else if g.refusal != reason {
 				g.refusal = reason
 				k.Warn(fmt.Sprintf("the offsets of group %q are not copied: %s", in.Group, reason))

@@ -17,21 +17,21 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Kafka hides the topics that a user may not describe, also in a group's offsets, and it forgets a
+// Kafka hides the topics that a user may not describe, even in a group's offsets, and it forgets a
 // group that stops without having committed. So the inventory adds the names from subscriptions and
 // ACLs to Kafka's lists, and asks Kafka about each.
 
 // inventory holds the objects of the source beyond those that are copied.
 type inventory struct {
 	excludedTopics             []string
-	listedGroups               map[string]string // the type of each, chosen or not
+	listedGroups               map[string]string // the type of each group, whether selected or not
 	seenGroups                 map[string]seenGroup
 	hiddenTopics, hiddenGroups hiddenNames // the topics include probes
 }
 
-// hiddenNames holds the names that the importer's user may not describe. A name stays for the round
-// in which it becomes visible, because that round may have read the offsets before the grant.
-type hiddenNames map[string]bool // false in that round
+// hiddenNames holds the names that the importer's user may not describe. A name is kept during the
+// round in which it becomes visible, because that round may have read the offsets before the grant.
+type hiddenNames map[string]bool // the value is false in that last round
 
 func (h hiddenNames) has(name string) bool {
 	_, found := h[name]
@@ -55,19 +55,20 @@ func (h hiddenNames) followedBy(names []string) hiddenNames {
 // seenGroup is a group that has had members at the source.
 type seenGroup struct {
 	topics []string  // the last known subscriptions
-	at     time.Time // when the source last listed it
+	at     time.Time // when the source last listed the group
 }
 
 const (
 	// seenTime is how long a group keeps its row after Kafka has forgotten it, and seenMax bounds such
 	// rows. Command-line consumers use a new group each time.
 	seenTime, seenMax = 24 * time.Hour, 1000
-	// probeTopic does not exist. Kafka says so only to a user who may describe any topic. Appended to
-	// the prefix of an ACL, it tests the topics with that prefix.
+	// probeTopic is the name of a topic that does not exist. Kafka reveals that only to a user who may
+	// describe every topic. Appended to an ACL's prefix, it tests access to the topics with that
+	// prefix.
 	probeTopic = "polylog-import-probe"
 )
 
-// recallGroups starts with the subscriptions that earlier importers have reported.
+// recallGroups loads the subscriptions that earlier importers have reported.
 func (k *Kafka) recallGroups(reports []importapi.Report) {
 	k.inventory.seenGroups = map[string]seenGroup{}
 	for _, r := range reports {
@@ -80,12 +81,12 @@ func (k *Kafka) recallGroups(reports []importapi.Report) {
 	}
 }
 
-// noteSubscriptions follows describeMembers.
+// noteSubscriptions records the members' subscriptions. Call it after describeMembers.
 func (k *Kafka) noteSubscriptions() {
 	seen := k.inventory.seenGroups
 	for name, m := range k.reported.members {
 		g := seen[name]
-		if len(m.topics) > 0 { // a rebalance hides them
+		if len(m.topics) > 0 { // the subscriptions are not visible during a rebalance
 			g.topics = slices.Compact(slices.Sorted(slices.Values(m.topics)))
 		}
 		seen[name] = g
@@ -114,7 +115,7 @@ func (k *Kafka) knownGroups() []string {
 	return slices.Compact(names)
 }
 
-// findHidden tells the names that the source hides from those that do not exist.
+// findHidden distinguishes the names that the source hides from those that do not exist.
 func (k *Kafka) findHidden(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, importer.AnswerTimeout)
 	defer cancel()
@@ -200,7 +201,8 @@ const (
 	grantOnAll   = "give the importer's user Describe on all topics, or accept the risk with -except-topics " + probeTopic
 )
 
-// mayBeChosen takes a name or probe. The probe for all topics also stands for those of -topics.
+// mayBeChosen reports whether a topic name or probe may match the selection. The probe for all
+// topics also covers those of -topics.
 func (k *Kafka) mayBeChosen(name string) bool {
 	if name == probeTopic {
 		return importer.Pattern{Except: k.Topics.Except}.Matches(name)
@@ -208,7 +210,8 @@ func (k *Kafka) mayBeChosen(name string) bool {
 	return k.Topics.Matches(name)
 }
 
-// warnOfHidden serves the dry run and a migration with downtime, which have no gate.
+// warnOfHidden warns about hidden objects in a dry run and in a migration with downtime, which have
+// no migration gate.
 func (k *Kafka) warnOfHidden(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, importer.AnswerTimeout)
 	defer cancel()
@@ -273,7 +276,7 @@ func (k *Kafka) omitGroup(name string) (reason string, isExcluded bool) {
 	return "", false
 }
 
-// omissions lists the known objects that have none of the rows.
+// omissions lists the known objects that have no row in the report.
 func (k *Kafka) omissions(rows []importapi.Row) (all []importapi.Omission) {
 	hasRow := map[[2]string]bool{}
 	for _, row := range rows {

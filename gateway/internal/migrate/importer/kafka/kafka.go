@@ -36,28 +36,28 @@ type Kafka struct {
 	Brokers        []string
 	TLS            *tls.Config    // may be nil
 	SASL           sasl.Mechanism // may be nil
-	User           string         // of SASL
+	User           string         // the SASL user
 	Vhost          string
 	Topics, Groups importer.Pattern
 	ACLs           bool
-	Back           bool // with Follow: finished topics and groups' offsets flow back (back.go)
-	ClientsLogIn   bool // the operator gives anonymous clients logins when they migrate
+	Back           bool // with Follow, also copy finished topics and group offsets back to Kafka (back.go)
+	ClientsLogIn   bool // the operator will give anonymous clients credentials when they migrate
 
 	client *kgo.Client
 	admin  *kadm.Client
-	topics map[string]*kafkaTopic // by Kafka's name
+	topics map[string]*kafkaTopic // keyed by Kafka's topic name
 	groups map[string]*kafkaGroup
 
-	states      map[string]importapi.State // of all imported topics, by Kafka's name
-	atSource    map[string]bool            // the names of all its topics, chosen or not
-	shareGroups []string                   // those that have members at the source
+	states      map[string]importapi.State // the states of all imported topics, keyed by Kafka's topic name
+	atSource    map[string]bool            // the names of all topics at the source, whether selected or not
+	shareGroups []string                   // the share groups that have members at the source
 	histories   histories
 	inventory   inventory
 	acls        aclState
 	followed    map[string]bool // the topics that a running import has reported
-	readAt      time.Time       // when the last good round began
+	readAt      time.Time       // when the last successful round began
 
-	backClient *kgo.Client // its fetches do not wait behind those of client
+	backClient *kgo.Client // a separate client, so that its fetches do not wait behind those of client
 	groupsHere map[string]*groupHere
 	reported   kafkaReport
 	figures    atomic.Pointer[kafkaFigures] // nil before the first round
@@ -68,17 +68,17 @@ type Kafka struct {
 	vhostObstacle string // why clients would miss the vhost, or ""
 	loginObstacle string // why Polylog would refuse the clients, or ""
 
-	roundsSinceGrant int // or since the start; see shortRounds
+	roundsSinceGrant int // rounds since the last new permission, or since the start; see shortRounds
 
-	resting map[string]rest // by topic, until a round with that topic succeeds
+	resting map[string]rest // backoff state by topic, until a round with that topic succeeds
 
-	cluster       string // the source's id
-	isSourceKnown bool   // checkForPolylog has had its answer
+	cluster       string // the source's cluster id
+	isSourceKnown bool   // checkForPolylog has got its response
 
 	defaultRetention *string // see addDefaultRetention; nil until the source has answered
 }
 
-// Run imports. The summary may come with an error.
+// Run performs the import. It may return both a summary and an error.
 func (k *Kafka) Run(ctx context.Context) (_ importer.Summary, err error) {
 	if err := k.makeClients(); err != nil {
 		return nil, err
@@ -147,10 +147,11 @@ func (k *Kafka) Run(ctx context.Context) (_ importer.Summary, err error) {
 				k.forgetLastRecords()
 			}
 			if err != nil && k.Back {
-				_ = k.readStates(ctx) // what waits here goes on growing while the source is away
+				_ = k.readStates(ctx) // the local backlog keeps growing while the source is down
 			}
 			k.publishFigures(err)
-			// The round is repeated without a topic that fails for good, so that blocks no other row.
+			// The round is repeated without a topic that fails permanently, so that this topic blocks no
+			// other row.
 			_, isOfTopic := errors.AsType[topicError](err)
 			if k.Back && ctx.Err() == nil && (!isOfTopic || !importer.IsLasting(err)) {
 				k.report(ctx, err)
@@ -164,7 +165,7 @@ func (k *Kafka) Run(ctx context.Context) (_ importer.Summary, err error) {
 	}
 	ctx, cancel := importer.WithGrace(ctx)
 	defer cancel()
-	if k.Back && k.storePositions(ctx) == nil { // otherwise the next run finds them at the source
+	if k.Back && k.storePositions(ctx) == nil { // otherwise the next run recovers the positions from the source
 		k.reportEnd(ctx)
 	}
 	return k.summarize(ctx), err
@@ -173,7 +174,7 @@ func (k *Kafka) Run(ctx context.Context) (_ importer.Summary, err error) {
 func (k *Kafka) makeClients() (err error) {
 	opts := []kgo.Opt{
 		kgo.SeedBrokers(k.Brokers...), kgo.ClientID("polylog-import"), kgo.MetadataMinAge(importer.RetryPause / 2),
-		kgo.RequestRetries(2), // persist tries again, and tells of it
+		kgo.RequestRetries(2), // Persist retries too, and reports it
 		kgo.Dialer(k.dial),
 	}
 	if k.SASL != nil {
@@ -190,8 +191,8 @@ func (k *Kafka) makeClients() (err error) {
 	return nil
 }
 
-// reachBoth asks each side once. A refused login or certificate is lasting, because waiting mends
-// neither.
+// reachBoth sends one request to each broker. A rejected login or certificate is a permanent error,
+// because waiting fixes neither.
 func (k *Kafka) reachBoth(ctx context.Context) error {
 	if _, err := k.States(ctx, k.Vhost); err != nil {
 		return err
@@ -209,7 +210,8 @@ func (k *Kafka) reachBoth(ctx context.Context) error {
 	return err
 }
 
-// fromKafka says what the source has failed at, and whether trying again may help.
+// fromKafka adds the failed step to an error from the source, and marks the error as permanent if a
+// retry cannot help.
 func fromKafka(err error, format string, args ...any) error {
 	if err == nil {
 		return nil
@@ -264,7 +266,7 @@ func (k *Kafka) round(ctx context.Context) error {
 	if err := k.copyBothWays(ctx, until); err != nil {
 		return err
 	}
-	if err := k.readStates(ctx); err != nil { // the copy may have moved the partitions' starts
+	if err := k.readStates(ctx); err != nil { // copying may have moved the partitions' start offsets
 		return err
 	}
 	k.noteProgress(began)
@@ -272,7 +274,7 @@ func (k *Kafka) round(ctx context.Context) error {
 		return err
 	}
 	if k.Follow {
-		if err := k.readGroupsHere(ctx); err != nil && (k.Back || !importer.IsLasting(err)) { // an early release lacks the route
+		if err := k.readGroupsHere(ctx); err != nil && (k.Back || !importer.IsLasting(err)) { // older releases lack the route
 			return err
 		}
 	}
@@ -292,13 +294,15 @@ func (k *Kafka) round(ctx context.Context) error {
 // up to that many to be found, copied and seen idle, and a deployment is probably waiting for it.
 const shortRounds = 5
 
-// copyTime returns for how long a round copies after a survey, so that a large cluster is asked
-// less often. A survey is also slow while a side restarts, and that must not silence the reports.
+// copyTime returns how long a round copies after scanning the source. It grows with the scan's
+// duration, so that a large cluster is queried less often. It is capped, because a scan is also
+// slow while a broker restarts, and the reports must keep coming.
 func copyTime(survey time.Duration) time.Duration {
 	return min(max(importer.RoundTime, 5*survey), importapi.ReportEvery)
 }
 
-// copyBothWays lets neither direction end the other's work, so a full side can still be read.
+// copyBothWays copies in both directions independently, so that a broker with a full disk can still
+// be read.
 func (k *Kafka) copyBothWays(ctx context.Context, until time.Time) error {
 	if !k.Back {
 		return k.copyRecords(ctx, until)
@@ -316,7 +320,7 @@ func (k *Kafka) sortedTopics() []*kafkaTopic {
 	return slices.SortedFunc(maps.Values(k.topics), func(a, b *kafkaTopic) int { return cmp.Compare(a.name, b.name) })
 }
 
-// finish opens the topics, if the source has nothing more for any of them.
+// finish opens the topics to all writers, if the source has no more records for any of them.
 func (k *Kafka) finish(ctx context.Context) error {
 	if err := tick.Sleep(ctx, importer.QuietTime); err != nil {
 		return err
@@ -335,7 +339,7 @@ func (k *Kafka) finish(ctx context.Context) error {
 			}
 			continue
 		}
-		if k.keepsDeletedKeys(t) { // Its advice is to delete the topic, so no producer may write it yet.
+		if k.keepsDeletedKeys(t) { // The advice is to delete the topic, so no producer may write to it yet.
 			continue
 		}
 		for _, p := range t.partitions {
@@ -395,7 +399,8 @@ func (k *Kafka) plan(ctx context.Context) (importer.Summary, error) {
 	return rows, nil
 }
 
-// summarize returns nil if the node cannot be asked. The ends are sums over the partitions.
+// summarize returns the summary, or nil if the node is unreachable. The end offsets are summed over
+// the partitions.
 func (k *Kafka) summarize(ctx context.Context) importer.Summary {
 	if k.readStates(ctx) != nil {
 		return nil

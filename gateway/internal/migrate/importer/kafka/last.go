@@ -6,13 +6,13 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 )
 
-// A Kafka that has lost its last records, as in a power cut, gives their offsets to new ones, which
-// an import would skip. So the first fetch from each leader begins one record earlier, and the node
-// compares that record with its own.
+// A Kafka broker that loses its last records, as in a power cut, reuses their offsets for new
+// records, which an import would skip. The first fetch from each leader therefore starts one record
+// earlier, and the node compares that record with its own.
 
-// lastRecord is what a partition's leader has shown of the last record that was copied.
+// lastRecord is the last copied record as the partition's leader has it.
 type lastRecord struct {
-	epoch    int32 // of the leader
+	epoch    int32 // the leader epoch
 	isSeen   bool
 	offset   int64
 	checksum *uint32 // nil if the source has no record there
@@ -24,7 +24,8 @@ func (p *kafkaPartition) setLeader(leader, epoch int32) {
 	}
 }
 
-// forgetLastRecords follows a failure, which may have been a restart of the source.
+// forgetLastRecords discards the verified records after a failure, which may have been a restart of
+// the source.
 func (k *Kafka) forgetLastRecords() {
 	for _, t := range k.topics {
 		for _, p := range t.partitions {
@@ -41,7 +42,8 @@ func (p *kafkaPartition) fetchFrom() int64 {
 	return p.from()
 }
 
-// noteLast reads the answer to a fetch. It is empty if other partitions have filled it.
+// noteLast takes the last copied record from a fetch response. The response is empty if other
+// partitions have used up its size limit.
 func (p *kafkaPartition) noteLast(in *kmsg.FetchResponseTopicPartition) {
 	if !p.last.isSeen && len(in.RecordBatches) > 0 {
 		batches, _ := batchesOf(p, in) // the caller reports an error

@@ -17,8 +17,8 @@ import (
 func topicObject(name string) string { return fmt.Sprintf("topic '%s'", name) }
 func groupObject(name string) string { return fmt.Sprintf("group %q", name) }
 
-// leftRows returns the topics and groups that are left, so that the status and the metrics show
-// them although nothing of them crosses.
+// leftRows returns rows for the skipped topics and groups, so that the status and the metrics show
+// them although none of their data is copied.
 func (k *Kafka) leftRows() (rows []importapi.Row) {
 	left := k.LeftObjects()
 	for _, object := range slices.Sorted(maps.Keys(left)) {
@@ -44,7 +44,8 @@ func (e topicError) Unwrap() error { return e.error }
 
 func ofTopic(name string, err error) error { return topicError{name, importer.Local{Err: err}} }
 
-// rest keeps a failing topic out of the rounds of Follow for a while, so that the others go on.
+// rest is the backoff that excludes a failing topic from Follow's rounds for a while, so that the
+// other topics continue.
 type rest struct {
 	until time.Time
 	why   error
@@ -52,11 +53,11 @@ type rest struct {
 
 const restTime = 10 * time.Second
 
-// withOthers is persist for a step that serves all topics. It leaves a topic that makes the step
-// fail for good, and repeats the step with the others. With Follow, a topic whose trouble may pass
-// gets a rest instead.
+// withOthers is like Persist, for a step that covers all topics. It skips a topic that makes the
+// step fail permanently, and repeats the step with the others. With Follow, a topic whose failure
+// may be temporary gets a backoff instead.
 func (k *Kafka) withOthers(ctx context.Context, step func() error) error {
-	// The topics share one patience, because many of them can fail for one cause.
+	// The topics share one timeout, because many of them can fail for the same cause.
 	var since time.Time
 	for {
 		mayPass := false
@@ -92,12 +93,12 @@ func (k *Kafka) withOthers(ctx context.Context, step func() error) error {
 	}
 }
 
-// isAside reports whether a topic is left or rests.
+// isAside reports whether a topic is skipped or in backoff.
 func (k *Kafka) isAside(name string) bool {
 	return k.IsLeft(topicObject(name)) || time.Now().Before(k.resting[name].until)
 }
 
-// dropAside takes the topics that are left or rest out of the further steps.
+// dropAside excludes the topics that are skipped or in backoff from the remaining steps.
 func (k *Kafka) dropAside() {
 	maps.DeleteFunc(k.topics, func(name string, _ *kafkaTopic) bool { return k.isAside(name) })
 }

@@ -17,16 +17,17 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A side can remove records before they have crossed, and no later reading shows that. So the
-// reports carry the losses from one command to the next.
+// A broker can delete records before they are copied, and no later reading reveals that. The
+// reports therefore carry the losses from one run of the importer to the next.
 
-// history is what has happened to one topic of the node.
+// history holds the recorded losses of one local topic.
 type history struct {
 	losses   []importapi.Loss
-	complete time.Time // the node had all that the source had then; zero if that was never seen
+	complete time.Time // the last time at which the node had all of the source's records, or zero
 }
 
-// histories belong to a topic's name and id here. Any goroutine may use them.
+// histories holds the history of each local topic, keyed by name and id. It is safe for concurrent
+// use.
 type histories struct {
 	mu  sync.Mutex
 	all map[[2]string]history
@@ -77,8 +78,8 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-// readReports learns what other imports know, also those that have stopped. The job can go on
-// without that.
+// readReports loads the reports of other importers, including stopped ones. A failure does not stop
+// the job.
 func (k *Kafka) readReports(ctx context.Context) (reports []importapi.Report) {
 	if k.Get(ctx, "/api/polylog/moves", &reports) != nil {
 		return nil
@@ -107,7 +108,7 @@ func (k *Kafka) readReports(ctx context.Context) (reports []importapi.Report) {
 }
 
 // isPurged reports whether Kafka Streams has deleted a partition's first records because it had
-// processed them. It reads the offsets anew, because a purge follows its commit at once.
+// processed them. It rereads the offsets, because a purge immediately follows its commit.
 func (k *Kafka) isPurged(ctx context.Context, p *kafkaPartition) (bool, error) {
 	if !strings.HasSuffix(p.topic.name, "-repartition") {
 		return false, nil
@@ -141,8 +142,8 @@ func (k *Kafka) loseOnTheWayBack(p *kafkaPartition, what error) {
 	k.Leave(fmt.Sprintf("the reverse replication of %v", p), what)
 }
 
-// isPurgedHere is isPurged for an application that runs at Polylog. end is the first offset that
-// the partition still has.
+// isPurgedHere is like isPurged, for an application that runs on Polylog. end is the first offset
+// that the partition still has.
 func (k *Kafka) isPurgedHere(ctx context.Context, p *kafkaPartition, end int64) (bool, error) {
 	if !strings.HasSuffix(p.topic.name, "-repartition") {
 		return false, nil
@@ -171,9 +172,10 @@ var missedDeletions = importapi.Loss{
 
 const importAfresh = "; delete the topic here, so that it is imported afresh"
 
-// checkDeletions looks in a fetch's answer for offsets that may have had a tombstone. The source
-// keeps one for delete.retention.ms after it has removed the key's value, so a gap is harmless that
-// long after a moment at which the tombstone was not written yet, or the value not copied yet.
+// checkDeletions searches a fetch response for offset gaps that may have held a tombstone. The
+// source keeps a tombstone for delete.retention.ms after it has removed the key's value. A gap is
+// therefore harmless for that long after any time at which the tombstone was not written yet, or
+// the value was not copied yet.
 func (k *Kafka) checkDeletions(p *kafkaPartition, in *kmsg.FetchResponseTopicPartition) {
 	t, now := p.topic, time.Now()
 	if p.next == 0 {
@@ -196,8 +198,8 @@ func (k *Kafka) checkDeletions(p *kafkaPartition, in *kmsg.FetchResponseTopicPar
 	}
 }
 
-// noteWritten takes the time of a record that the node has or is about to get. Each tombstone that
-// is still to be copied was written after it.
+// noteWritten records the timestamp of a record that the node has or is about to get. Every
+// tombstone that is still to be copied was written after that time.
 func (p *kafkaPartition) noteWritten(millis int64) {
 	if at := time.UnixMilli(millis); at.Before(time.Now()) {
 		p.sound = later(p.sound, at)
@@ -218,7 +220,8 @@ func hasGap(b record.Batch, from int64) bool {
 	return want > 0
 }
 
-// keepsDeletedKeys is false for a finished topic, which can no longer be imported afresh.
+// keepsDeletedKeys reports whether a topic may still hold keys that the source has deleted. It is
+// false for a finished topic, which can no longer be reimported.
 func (k *Kafka) keepsDeletedKeys(t *kafkaTopic) bool {
 	return !t.flowsBack() && slices.Contains(k.histories.of(t.state).losses, missedDeletions)
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
 )
 
-// members are those of one group at the source.
+// members describes the members of one group at the source.
 type members struct {
 	clients []importapi.Client
-	topics  []string // that they read; empty if the source does not tell
+	topics  []string // the topics that the members read; empty if the source does not report them
 }
 
 func (m *members) add(id, host string, topics ...string) {
@@ -33,8 +33,8 @@ func (k *Kafka) activeGroups() []string {
 	return names
 }
 
-// describeMembers asks for a group's members at the source until their topics are known, and then
-// now and then. Each of Kafka's protocols for groups has its own request.
+// describeMembers queries a group's members at the source until their topics are known, and
+// periodically after that. Each of Kafka's group protocols has its own request.
 func (k *Kafka) describeMembers(ctx context.Context) {
 	isAllDue := time.Since(k.reported.described) >= importapi.ReportEvery
 	if isAllDue {
@@ -52,7 +52,7 @@ func (k *Kafka) describeMembers(ctx context.Context) {
 	defer cancel()
 	isAnswered := func(name string) bool { return len(all[name].clients) > 0 }
 	for some := range slices.Chunk(due, groupsPerCall) {
-		classic, _ := k.admin.DescribeGroups(ctx, some...) // a group without an answer counts as one member
+		classic, _ := k.admin.DescribeGroups(ctx, some...) // a group without a response counts as having one member
 		for _, name := range some {
 			g := classic[name]
 			for _, m := range g.Members {

@@ -7,14 +7,14 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importmetrics"
 )
 
-// kafkaFigures are how the job stood after a round. Nobody changes them once they are published.
+// kafkaFigures is an immutable snapshot of the job's state after a round.
 type kafkaFigures struct {
 	rows      []importapi.Row
 	hasFailed bool
-	succeeded time.Time // when the last good round ended; zero before the first
+	succeeded time.Time // when the last successful round ended; zero before the first
 }
 
-// publishFigures is called after each round. failure is that round's, or nil.
+// publishFigures is called after each round. failure is that round's error, or nil.
 func (k *Kafka) publishFigures(failure error) {
 	if k.Metrics == "" {
 		return
@@ -33,7 +33,8 @@ func (k *Kafka) lastFigures() kafkaFigures {
 	return kafkaFigures{}
 }
 
-// isJoined is also false while a round hangs.
+// isJoined reports whether the importer is in contact with both brokers. It is also false while a
+// round hangs.
 func (f kafkaFigures) isJoined() bool {
 	return !f.hasFailed && time.Since(f.succeeded) < importapi.ReportLate
 }

@@ -42,8 +42,9 @@ func oldRecordsError(p *kafkaPartition) error {
 // sampleBytes is enough for a batch's format, which is at its start.
 const sampleBytes = 64
 
-// leaveOldFormats serves the dry run. Records keep their format when a topic's setting is raised,
-// so it reads the first batch that each partition would copy.
+// leaveOldFormats skips the topics that hold records in an old format, during a dry run. Records
+// keep their format when a topic's setting is raised, so it reads the first batch that each
+// partition would copy.
 func (k *Kafka) leaveOldFormats(ctx context.Context) {
 	byLeader := map[int32][]*kafkaPartition{}
 	for _, t := range k.sortedTopics() {

@@ -7,13 +7,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// kafkaLacks is what a Polylog has and this import does not carry.
+// kafkaLacks lists the data of a Polylog source that this import does not copy.
 const kafkaLacks = "exchanges, policies and the bindings of topics; which messages of a queue are acknowledged, as it becomes a plain topic; " +
 	"delayed messages; users; schemas; MQTT sessions and retained messages"
 
-// checkForPolylog asks the source to explain a topic's flush.ms, because Kafka's protocol has no
-// name of the product. Polylog's explanation names its setting sync.policy, which Kafka lacks. The
-// question needs no right beyond those of the import.
+// checkForPolylog detects a Polylog source by requesting the documentation of a topic's flush.ms,
+// because Kafka's protocol has no product name. Polylog's text mentions sync.policy, a setting that
+// Kafka lacks. The request needs no additional permission.
 func (k *Kafka) checkForPolylog(ctx context.Context) error {
 	if k.isSourceKnown {
 		return nil
@@ -28,7 +28,7 @@ func (k *Kafka) checkForPolylog(ctx context.Context) error {
 		return fromKafka(err, "reading a topic's settings")
 	}
 	for _, d := range res.Resources {
-		k.isSourceKnown = d.ErrorCode == 0 // otherwise the next survey asks again
+		k.isSourceKnown = d.ErrorCode == 0 // the next scan of the source asks again
 		for _, c := range d.Configs {
 			if c.Documentation != nil && strings.Contains(*c.Documentation, "sync.policy") {
 				k.WarnOfPolylog(kafkaLacks)

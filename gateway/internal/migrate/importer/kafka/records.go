@@ -19,17 +19,18 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// The records are fetched by plain requests, and their batches are passed on as they are. A
-// consumer of the client library would decompress them, and would not say how far it has read where
-// the last offsets have no records.
+// Records are fetched with raw requests, and their batches are forwarded unchanged. The client
+// library's consumer would decompress them, and would not report its position if the last offsets
+// have no records.
 
 const (
-	// fetchesBytes bounds the answers of all the source's brokers together, and fetchMin that of one.
+	// fetchesBytes limits the responses of all source brokers together, and fetchMin is the minimum
+	// limit for one response.
 	fetchesBytes, fetchMin = 8 << 20, 1 << 20
 	fetchWait              = 250 * time.Millisecond
 )
 
-// copyRecords copies up to the offsets that survey has found, or else until a time.
+// copyRecords copies records up to the end offsets from the last scan, or else until a deadline.
 func (k *Kafka) copyRecords(ctx context.Context, until time.Time) error {
 	byLeader := map[int32][]*kafkaPartition{}
 	for _, t := range k.sortedTopics() {
@@ -44,7 +45,8 @@ func (k *Kafka) copyRecords(ctx context.Context, until time.Time) error {
 	})
 }
 
-// copyFromLeader fetches while the node stores the answer before.
+// copyFromLeader copies from one leader. It fetches the next response while the node stores the
+// previous one.
 func (k *Kafka) copyFromLeader(ctx context.Context, led []*kafkaPartition, maxBytes int32, until time.Time) error {
 	stored := make(chan error, 1)
 	stored <- nil
@@ -55,7 +57,7 @@ func (k *Kafka) copyFromLeader(ctx context.Context, led []*kafkaPartition, maxBy
 		if len(led) == 0 || !until.IsZero() && time.Now().After(until) {
 			return <-stored
 		}
-		// A broker fills its answer in the order of the request, so the order decides who waits.
+		// A broker fills its response in request order, so the order decides which partitions wait.
 		slices.SortStableFunc(led, func(a, b *kafkaPartition) int { return a.served.Compare(b.served) })
 		s, err := k.fetch(ctx, led, maxBytes)
 		if err = cmp.Or(<-stored, err); err != nil {
@@ -70,11 +72,11 @@ func (k *Kafka) copyFromLeader(ctx context.Context, led []*kafkaPartition, maxBy
 	}
 }
 
-// shipment is what one fetch has brought.
+// shipment holds the records from one fetch.
 type shipment struct {
 	pieces  []importapi.Piece
-	topics  []string   // Kafka's names, for each piece
-	batches [][][]byte // for each piece
+	topics  []string   // Kafka's topic name for each piece
+	batches [][][]byte // the batches of each piece
 	offsets int64
 	records map[*kafkaPartition]int64
 }
@@ -115,7 +117,7 @@ func (k *Kafka) findRefused(ctx context.Context, s *shipment, refusal error) err
 			return ofTopic(name, err)
 		}
 	}
-	return errors.New(refusal.Error()) // no piece is refused by itself, so the next round may pass
+	return errors.New(refusal.Error()) // no piece fails on its own, so the next round may succeed
 }
 
 func (k *Kafka) fetch(ctx context.Context, led []*kafkaPartition, maxBytes int32) (*shipment, error) {
@@ -147,8 +149,8 @@ func (k *Kafka) fetch(ctx context.Context, led []*kafkaPartition, maxBytes int32
 	return s, nil
 }
 
-// kafkaPlaces finds the partitions of a request in its answer, which names a topic by its id or its
-// name, as its version has it.
+// kafkaPlaces maps a response's partitions to those of the request. Depending on its version, the
+// response identifies a topic by id or by name.
 type kafkaPlaces map[kafkaPlace]*kafkaPartition
 
 type kafkaPlace struct {
@@ -198,9 +200,9 @@ func (asked kafkaPlaces) fetch(ctx context.Context, client *kgo.Client, leader i
 // from returns the first offset that is still to be fetched.
 func (p *kafkaPartition) from() int64 { return max(p.next, p.start) }
 
-// take adds the committed records of a partition's answer.
+// take adds the committed records from a partition's response.
 func (s *shipment) take(p *kafkaPartition, in *kmsg.FetchResponseTopicPartition) error {
-	if in.ErrorCode == kerr.OffsetOutOfRange.Code { // the next survey finds the new bounds
+	if in.ErrorCode == kerr.OffsetOutOfRange.Code { // the next scan of the source finds the new bounds
 		return fmt.Errorf("the source no longer has offset %d of %v", p.from(), p)
 	}
 	if err := kerr.ErrorForCode(in.ErrorCode); err != nil {
@@ -236,17 +238,17 @@ func (s *shipment) add(p *kafkaPartition, batches []record.Batch, next int64) {
 }
 
 // committed returns the batches that a read_committed consumer gets from an offset on, and the
-// offset at which it goes on.
+// offset at which it continues.
 func committed(in *kmsg.FetchResponseTopicPartition, from int64) (batches []record.Batch, next int64, err error) {
 	aborts := slices.SortedFunc(slices.Values(in.AbortedTransactions), func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
 		return cmp.Compare(a.FirstOffset, b.FirstOffset)
 	})
-	aborted := map[int64]bool{} // by producer
+	aborted := map[int64]bool{} // keyed by producer id
 	next = from
 	for raw := in.RecordBatches; len(raw) > 0; {
 		var b record.Batch
 		if b, raw, err = record.Parse(raw); errors.Is(err, record.ErrTruncated) {
-			break // the answer's size limit may cut its last batch
+			break // the response's size limit may truncate its last batch
 		} else if err != nil {
 			return nil, 0, err
 		}

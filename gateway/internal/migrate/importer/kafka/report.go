@@ -18,29 +18,29 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// kafkaReport is what a job with Back has last told the node of the move.
+// kafkaReport holds the migration status that a job with Back last sent to the node.
 type kafkaReport struct {
 	sent      importapi.Report
 	sentAt    time.Time
-	members   map[string]*members // at the source, by group
+	members   map[string]*members // the members at the source, by group
 	described time.Time
 }
 
-// report tells the node how the move stands. failure is that of the last round, or nil.
+// report sends the migration's status to the node. failure is the last round's error, or nil.
 func (k *Kafka) report(ctx context.Context, failure error) {
 	r := k.newReport(failure)
 	since := time.Since(k.reported.sentAt)
 	if since < importer.RoundTime || since < importapi.ReportEvery/2 && reflect.DeepEqual(r, k.reported.sent) {
 		return
 	}
-	k.readReports(ctx) // a second copy may have reported a loss, and this report replaces that one
+	k.readReports(ctx) // a second importer may have reported a loss, and this report replaces its report
 	r = k.newReport(failure)
 	k.reported.sent, k.reported.sentAt = r, time.Now()
 	r.ReadMillis = k.readAge()
-	_ = k.Post(ctx, k.Vhost, "report", r, nil) // the rounds tell of a node that is away
+	_ = k.Post(ctx, k.Vhost, "report", r, nil) // the rounds already report an unreachable node
 }
 
-// reportEnd tells the node that the move is over, if nothing needs the command any more.
+// reportEnd tells the node that the migration is over, if nothing needs the importer any more.
 func (k *Kafka) reportEnd(ctx context.Context) {
 	r := k.newReport(nil)
 	r.Ended = !slices.ContainsFunc(r.Rows, func(row importapi.Row) bool {
@@ -53,7 +53,7 @@ func (k *Kafka) reportEnd(ctx context.Context) {
 	_ = k.Post(ctx, k.Vhost, "report", r, nil) // the job's result does not depend on it
 }
 
-// readAge returns the milliseconds since the last good round began, or 0 if there was none.
+// readAge returns the milliseconds since the last successful round began, or 0 if there was none.
 func (k *Kafka) readAge() int64 {
 	if k.readAt.IsZero() {
 		return 0
@@ -131,13 +131,13 @@ func (k *Kafka) newReport(failure error) importapi.Report {
 	r.Rows = append(r.Rows, groups...)
 	slices.SortStableFunc(r.Rows, func(a, b importapi.Row) int { return min(len(b.Trouble), 1) - min(len(a.Trouble), 1) })
 	for i := range r.Rows {
-		if row := &r.Rows[i]; row.Verdict == "" { // it is left, rests or is gone
+		if row := &r.Rows[i]; row.Verdict == "" { // the topic is skipped, in backoff or deleted
 			row.Verdict, row.Reason = importapi.MustWait, row.Trouble
 		} else if failure != nil {
 			row.Withhold("the brokers could not be compared: " + failure.Error())
 		}
 	}
-	if len(r.Rows) > importapi.RowsMax { // no row that must wait is cut off behind a clear one
+	if len(r.Rows) > importapi.RowsMax { // sort first, so that no waiting row is truncated in favour of a clear one
 		waiting := slices.DeleteFunc(slices.Clone(r.Rows), importapi.Row.IsClear)
 		r.Rows = append(waiting, slices.DeleteFunc(r.Rows, func(row importapi.Row) bool { return !row.IsClear() })...)
 	}

@@ -15,10 +15,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A topic gets its own settings, and those of the source's brokers that decide what it keeps or
-// takes. Retention is copied even where it is Kafka's default, because the node's default may be
-// shorter. So are the limits on timestamps, or the node would confirm records that cannot flow
-// back. The default size of a batch is the same on both sides.
+// A topic gets its own settings, and those of the source's broker settings that determine what it
+// retains or accepts. Retention is copied even if it is Kafka's default, because the node's default
+// may be shorter. The limits on timestamps are copied too, or the node would confirm records that
+// cannot be copied back. The default batch size limit is the same on both brokers.
 var (
 	alwaysCopied    = []string{topic.ConfigRetentionMillis, topic.ConfigRetentionBytes}
 	copiedIfLimited = []string{topic.ConfigTimestampAfter, topic.ConfigTimestampBefore}
@@ -28,10 +28,11 @@ var (
 	}, copiedIfLimited...)
 )
 
-// timestampDifference is the one limit for both directions that Kafka had up to 3.5.
+// timestampDifference is the setting that limited timestamps in both directions up to Kafka 3.5.
 const timestampDifference = "message.timestamp.difference.max.ms"
 
-// readSettings sends a plain request, because package kadm fails whole over one forbidden topic.
+// readSettings reads the topics' settings with a raw request, because package kadm fails entirely
+// if one topic is forbidden.
 func (k *Kafka) readSettings(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms = true
@@ -85,8 +86,8 @@ func (k *Kafka) readSettings(ctx context.Context) error {
 
 func isLimit(value string) bool { return value != "" && value != strconv.FormatInt(math.MaxInt64, 10) }
 
-// copiesDefault reports whether a value that the topic inherits is copied. A Polylog reports the
-// settings from commands, AMQP and policies as defaults of its cluster.
+// copiesDefault reports whether a value that the topic inherits is copied. A Polylog source reports
+// the settings from commands, AMQP and policies as defaults of its cluster.
 func (t *kafkaTopic) copiesDefault(name, value string, source kmsg.ConfigSource) bool {
 	return slices.Contains(alwaysCopied, name) ||
 		source != kmsg.ConfigSourceDefaultConfig && slices.Contains(copiedIfSet, name) ||
@@ -94,7 +95,7 @@ func (t *kafkaTopic) copiesDefault(name, value string, source kmsg.ConfigSource)
 		t.isOfPolylog && source == kmsg.ConfigSourceDynamicDefaultBrokerConfig
 }
 
-// overridden returns the default that a topic's own setting hides, if that default is copied.
+// overridden returns the default that a topic's own setting overrides, if that default is copied.
 func (t *kafkaTopic) overridden(c kmsg.DescribeConfigsResponseResourceConfig) (value string, ok bool) {
 	for _, s := range c.ConfigSynonyms { // in the order of their precedence
 		if s.Source == kmsg.ConfigSourceDynamicTopicConfig || s.Value == nil {
@@ -109,7 +110,8 @@ func (t *kafkaTopic) overridden(c kmsg.DescribeConfigsResponseResourceConfig) (v
 	return "", false
 }
 
-// takeSettings notes the source's settings of the topic. Only a Polylog has topics that are queues.
+// takeSettings records a topic's settings at the source. Only a Polylog source has topics that are
+// queues.
 func (t *kafkaTopic) takeSettings(configs []kmsg.DescribeConfigsResponseResourceConfig) (isQueue bool) {
 	values, copied, defaults := map[string]string{}, map[string]string{}, map[string]string{}
 	var explicit []string

@@ -21,20 +21,20 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// kafkaTopic is a topic of the source, and what the node has of it.
+// kafkaTopic is a topic of the source, with its state at the node.
 type kafkaTopic struct {
-	name       string // Kafka's
+	name       string // Kafka's name for the topic
 	id         [16]byte
 	partitions []*kafkaPartition
 	wish       importapi.Topic
-	granted    importapi.Topic // the last wish that the node has carried out
+	granted    importapi.Topic // the last request that the node has applied
 	state      importapi.State
 
-	operations   int32 // a bit for each that the source allows the importer
+	operations   int32 // bit set of the operations that the source allows the importer
 	messageBytes int   // the source's limit for a batch; 0 if it is not known
 	isOfPolylog  bool  // the source is a Polylog
-	isCompacted  bool  // at the source
-	notBegun     error // why some partitions have no position for the way back
+	isCompacted  bool  // the topic is compacted at the source
+	notBegun     error // why some partitions have no position for the reverse copy
 	waitWarnings loglimit.Limiter
 	oldFormat    error // see checkFormat
 
@@ -46,15 +46,15 @@ type kafkaTopic struct {
 type kafkaPartition struct {
 	topic              *kafkaTopic
 	index, leader      int32
-	start, stable, end int64     // at the source
-	next               int64     // the node has the offsets below it, or they are on their way
-	copied             int64     // records, by this process
-	served             time.Time // when a fetch last brought something
-	back               *wayBack  // nil unless the partition flows back, by whichever process
-	sentBack           int64     // offsets, while this process was writing
+	start, stable, end int64     // the topic is compacted at the source
+	next               int64     // the offsets below this are stored by the node, or in flight
+	copied             int64     // records copied by this process
+	served             time.Time // when a fetch last returned records
+	back               *wayBack  // nil unless some importer copies the partition back
+	sentBack           int64     // offsets copied back while this process was writing
 	last               lastRecord
-	sound              time.Time // any tombstone that is still to be copied matters only since then
-	purgeChecked       int64     // the start for which isPurged has found wasPurged
+	sound              time.Time // tombstones that are still to be copied matter only if written after this time
+	purgeChecked       int64     // the start offset for which wasPurged was computed
 	wasPurged          bool
 }
 
@@ -112,10 +112,11 @@ func (t *kafkaTopic) setState(s importapi.State) {
 	}
 }
 
-// survey learns the source's topics and bounds, and where the node is. Unless onlyCheck is set, the
-// node creates or adjusts the topics.
+// survey scans the source's topics and offsets, and the node's progress. Unless onlyCheck is set,
+// the node creates or adjusts the topics.
 func (k *Kafka) survey(ctx context.Context, onlyCheck bool) error {
-	// The node is asked first, so that a second import cannot have brought it beyond the source's end.
+	// Query the node first, so that a second importer cannot have advanced it beyond the source's end
+	// offset.
 	if err := k.readStates(ctx); err != nil {
 		return err
 	}
@@ -168,7 +169,7 @@ func (k *Kafka) compare(ctx context.Context, t *kafkaTopic) error {
 		case p.lateEnd() > 0:
 			k.WarnOnce("topic '%s' was written at the source after its import was finished; those records are NOT copied", t.name)
 		case t.flowsBack():
-		case p.end < p.next: // a second import may have been faster, so this may pass
+		case p.end < p.next: // a second importer may have been faster, so this may be temporary
 			return fmt.Errorf("%v ends at offset %d at the source, and at %d here: the source has lost records", p, p.end, p.next)
 		case p.start > p.next && (p.next > 0 || !k.histories.of(t.state).complete.IsZero()):
 			if is, err := k.isPurged(ctx, p); err != nil {
@@ -195,7 +196,7 @@ func (k *Kafka) readStates(ctx context.Context) error {
 		byName[topic.KafkaName(s.Name)] = s
 	}
 	for name, before := range k.states {
-		// A node of an earlier release tells no id, so only a topic's absence shows there.
+		// An older node reports no id, so only a topic's absence can be detected there.
 		if now, exists := byName[name]; !exists || now.ID != before.ID && now.ID != "" && before.ID != "" {
 			k.forget(name, before)
 		}
@@ -207,8 +208,8 @@ func (k *Kafka) readStates(ctx context.Context) error {
 	return nil
 }
 
-// forget drops the offsets that the command remembers of a topic that was deleted here. They would
-// name other records in the next topic of that name.
+// forget drops the cached offsets of a topic that was deleted here. They would refer to different
+// records in a new topic of that name.
 func (k *Kafka) forget(name string, deleted importapi.State) {
 	for _, g := range k.groups {
 		delete(g.written, deleted.Name)
@@ -226,7 +227,7 @@ func (k *Kafka) isFromSource(name string) bool {
 	return strings.HasPrefix(k.states[name].Source, k.sourcePrefix())
 }
 
-// isBegun is isFromSource for a topic that is not finished.
+// isBegun is like isFromSource, but only for an unfinished topic.
 func (k *Kafka) isBegun(name string) bool { return k.isFromSource(name) && !k.states[name].Finished }
 
 func (k *Kafka) readSource(ctx context.Context) error {
@@ -302,7 +303,7 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 			return ofTopic(*in.Topic, fromKafka(err, "describing topic '%s'", *in.Topic))
 		}
 		t := k.topics[*in.Topic]
-		if t == nil || t.id != in.TopicID { // a topic that was created again has only the name of the first
+		if t == nil || t.id != in.TopicID { // a recreated topic shares only its name with the original
 			t = &kafkaTopic{name: *in.Topic, id: in.TopicID}
 		}
 		t.operations = in.AuthorizedOperations
@@ -336,13 +337,13 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 	return nil
 }
 
-// sourcePrefix begins the source of each topic that comes from this cluster.
+// sourcePrefix returns the prefix of Topic.Source for the topics of this cluster.
 func (k *Kafka) sourcePrefix() string { return importapi.KafkaSource + k.cluster + ", topic id " }
 
 var errGone = errors.New("is gone at the source; `polylog import end` opens the partial copy")
 
-// nameGone names the chosen topics that an earlier run has begun, and that the source no longer
-// shows. They are left by -finish, because they go on refusing their writers.
+// nameGone reports the selected topics that an earlier run began to import, and that the source no
+// longer lists. -finish lists them as skipped, because they keep rejecting their writers.
 func (k *Kafka) nameGone(ctx context.Context) error {
 	var states []importapi.State
 	err := k.Persist(ctx, func() (err error) {

@@ -18,9 +18,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// Each record that has flowed back tells its offset here. That offset is the import's end plus the
-// record's sequence number, unless its last header is offsetHeader. So Kafka's log says how far the
-// copy is, whoever wrote it, and it translates the offsets of groups.
+// Each record that was copied back reveals its local offset. That offset is the import's end offset
+// plus the record's sequence number, unless its last header is offsetHeader. Kafka's log therefore
+// shows the progress of the reverse copy, whichever importer wrote it, and it serves to translate
+// group offsets.
 
 const (
 	offsetHeader = "polylog-offset"
@@ -28,8 +29,8 @@ const (
 	probeBytes   = 64 << 10
 )
 
-// impliedOffset returns the offset here of a record without offsetHeader. The offset at Kafka only
-// tells how often the sequence has wrapped.
+// impliedOffset returns the local offset of a record without offsetHeader. The offset at Kafka is
+// used only to count how often the sequence number has wrapped.
 func (b *wayBack) impliedOffset(there, sequence int64) int64 {
 	return there - (there-b.Finish-sequence)&sequenceMask
 }
@@ -49,7 +50,7 @@ func (b *wayBack) isOwn(batch record.Batch) bool {
 	return batch.ProducerID() == b.Producer && !batch.Control()
 }
 
-// pairs returns the offsets of the records of an own batch.
+// pairs returns both offsets of each record in a batch that the importer wrote.
 func (b *wayBack) pairs(batch record.Batch) (all []offsetPair, err error) {
 	var headers []record.RecordHeader
 	it := batch.Iter(new(record.Scratch))
@@ -64,7 +65,7 @@ func (b *wayBack) pairs(batch record.Batch) (all []offsetPair, err error) {
 	return all, it.Err()
 }
 
-// pass moves the position over the next batch of Kafka's log.
+// pass advances the position past the next batch of Kafka's log.
 func (b *wayBack) pass(batch record.Batch) error {
 	base, end := batch.BaseOffset(), batch.LastOffset()+1
 	if end <= b.There {
@@ -93,11 +94,11 @@ func (b *wayBack) pass(batch record.Batch) error {
 	return nil
 }
 
-// explainUnread counts the offsets that could not be read, given the sequence number that follows
-// them. Each own record among them has taken at least one offset here.
+// explainUnread accounts for the offsets that could not be read, given the sequence number that
+// follows them. Each of the importer's records among them used at least one local offset.
 func (b *wayBack) explainUnread(sequence int64) {
 	own := (sequence - b.Sequence) & sequenceMask
-	if own > b.unread { // the sequence has gone back, so a repeated batch follows
+	if own > b.unread { // the sequence number has decreased, so a duplicate batch follows
 		own = 0
 	}
 	if own < b.unread {
@@ -112,7 +113,7 @@ func (b *wayBack) noteEqual() {
 	}
 }
 
-// readAllTails reads what Kafka's partitions have got beyond their positions.
+// readAllTails reads the records that Kafka's partitions hold beyond their positions.
 func (k *Kafka) readAllTails(ctx context.Context) error {
 	all := k.backByLeader(func(p *kafkaPartition) bool { return p.end != p.back.There || p.back.unread > 0 })
 	return importer.Each(ctx, len(all), all, func(ctx context.Context, led []*kafkaPartition) error {
@@ -121,7 +122,8 @@ func (k *Kafka) readAllTails(ctx context.Context) error {
 	})
 }
 
-// readTails brings the positions of a leader's partitions to Kafka's end, or holds them.
+// readTails advances the positions of a leader's partitions to Kafka's end offsets, or pauses the
+// partitions that fail.
 func (k *Kafka) readTails(ctx context.Context, led []*kafkaPartition) {
 	for led = slices.SortedFunc(slices.Values(led), byTopic); len(led) > 0; {
 		asked, moved := time.Now(), false
@@ -141,7 +143,7 @@ func (k *Kafka) readTails(ctx context.Context, led []*kafkaPartition) {
 			default:
 				b.seen, p.end = asked, max(p.end, b.There)
 				if int(p.index) < len(p.topic.state.Heads) && b.Here >= p.topic.state.Heads[p.index] {
-					b.trouble = nil // nothing waits
+					b.trouble = nil // no records are waiting
 				}
 			}
 			return true
@@ -178,8 +180,9 @@ func (k *Kafka) passAnswer(ctx context.Context, p *kafkaPartition, in *kmsg.Fetc
 	return nil
 }
 
-// askForSequence explains removed offsets that no own batch follows. If Kafka has also forgotten
-// the producer, they count as foreign, so their records may come twice and are never skipped.
+// askForSequence accounts for deleted offsets that no batch of the importer follows. If Kafka has
+// also forgotten the producer, they count as another producer's, so their records may be duplicated
+// but are never skipped.
 func (k *Kafka) askForSequence(ctx context.Context, p *kafkaPartition) error {
 	ctx, cancel := context.WithTimeout(ctx, importer.AnswerTimeout)
 	defer cancel()
@@ -217,12 +220,12 @@ func (k *Kafka) fetchUncommitted(ctx context.Context, led []*kafkaPartition, max
 	return asked.fetch(ctx, k.backClient, led[0].leader, req)
 }
 
-// batchesOf returns the whole batches of a partition's answer.
+// batchesOf returns the complete batches in a partition's response.
 func batchesOf(p *kafkaPartition, in *kmsg.FetchResponseTopicPartition) (batches []record.Batch, err error) {
 	if in == nil {
 		return nil, fmt.Errorf("the source's response lacks %v", p)
 	}
-	if in.ErrorCode == kerr.OffsetOutOfRange.Code { // the next survey finds the new bounds
+	if in.ErrorCode == kerr.OffsetOutOfRange.Code { // the next scan of the source finds the new bounds
 		return nil, fmt.Errorf("fetching %v at the source: %w", p, kerr.OffsetOutOfRange)
 	}
 	if err := kerr.ErrorForCode(in.ErrorCode); err != nil {
@@ -231,7 +234,7 @@ func batchesOf(p *kafkaPartition, in *kmsg.FetchResponseTopicPartition) (batches
 	for raw := in.RecordBatches; len(raw) > 0; {
 		var b record.Batch
 		if b, raw, err = record.Parse(raw); errors.Is(err, record.ErrTruncated) {
-			break // the answer's size limit may cut its last batch
+			break // the response's size limit may truncate its last batch
 		} else if err != nil {
 			return nil, fromKafka(err, "reading %v", p)
 		}
@@ -267,11 +270,11 @@ func (k *Kafka) ownRecords(ctx context.Context, p *kafkaPartition, from, to int6
 	return found, nil
 }
 
-// searchHere returns the offset at which a group goes on here, for one at Kafka that lies between
-// Equal and There.
+// searchHere translates a group's offset at Kafka, which lies between Equal and There, to a local
+// offset.
 func (k *Kafka) searchHere(ctx context.Context, p *kafkaPartition, there int64) (int64, error) {
 	b := p.back
-	if there < p.start { // the record is gone, and this is the lowest offset that it can have had
+	if there < p.start { // the record was deleted, and this is the lowest offset that it can have had
 		return max(b.Equal, there-b.Foreign-b.Repeats), nil
 	}
 	found, err := k.ownRecords(ctx, p, there, b.There)
@@ -283,15 +286,15 @@ func (k *Kafka) searchHere(ctx context.Context, p *kafkaPartition, there int64) 
 
 var errRemovedThere = errors.New("the source has removed the records that the group is to read next")
 
-// searchThere returns the offset at which a group goes on at Kafka, for one here that lies between
-// Equal and Here.
+// searchThere translates a group's local offset, which lies between Equal and Here, to an offset at
+// Kafka.
 func (k *Kafka) searchThere(ctx context.Context, p *kafkaPartition, here int64) (int64, error) {
 	b := p.back
 	low, high := max(b.Equal, p.start), b.There
-	probe := high - (b.Here - here) // right if no hole follows, and near for a group without lag
+	probe := high - (b.Here - here) // exact if no gap follows, and close for a group without lag
 	for ; low < high; probe = (low + high) / 2 {
 		probe = min(max(probe, low), high-1)
-		if b.Repeats > 0 { // the offsets do not ascend then
+		if b.Repeats > 0 { // with duplicates, the offsets are not ascending
 			probe = low
 		}
 		found, err := k.ownRecords(ctx, p, probe, high)
@@ -307,7 +310,7 @@ func (k *Kafka) searchThere(ctx context.Context, p *kafkaPartition, here int64) 
 			low = found[len(found)-1].there + 1
 		}
 	}
-	// A later offset would come back here as a higher one, and the group would skip records.
+	// A later offset would be translated back to a higher local one, and the group would skip records.
 	if p.start > b.Equal && low == p.start {
 		return 0, errRemovedThere
 	}

@@ -14,10 +14,11 @@ import (
 )
 
 // The brokers' settings show how clients reach and log in at the source, and which plugins it runs.
-// A dry run names what a client would miss here. These are warnings, because no setting tells
-// whether a client depends on it.
+// A dry run lists the features that a client would miss here. These are warnings, because no
+// setting reveals whether a client depends on it.
 
-// nameUnserved asks each broker, because their listeners and plugins may differ.
+// nameUnserved warns about the source's features that Polylog lacks. It queries each broker,
+// because their listeners and plugins may differ.
 func (k *Kafka) nameUnserved(ctx context.Context) {
 	var overview struct{ Listeners []struct{ Protocol string } }
 	hasTLS := k.Get(ctx, "/api/overview", &overview) == nil &&
@@ -32,7 +33,7 @@ func (k *Kafka) nameUnserved(ctx context.Context) {
 	}
 }
 
-// brokerSettings are those of one broker, by name. A secret that is set has the value "secret".
+// brokerSettings holds one broker's settings by name. A secret that is set has the value "secret".
 type brokerSettings map[string]string
 
 func (k *Kafka) readBrokerSettings(ctx context.Context) (all []brokerSettings, err error) {
@@ -76,7 +77,8 @@ func (s brokerSettings) ofListener(listener, name string) string {
 	return s[name]
 }
 
-// unserved returns a line for each thing that needs a decision. hasTLS is about the node.
+// unserved returns a line for each feature that needs an operator's decision. hasTLS says whether
+// the node has TLS.
 func (s brokerSettings) unserved(hasTLS bool) (lines []string) {
 	protocols := map[string]string{}
 	for _, pair := range items(s["listener.security.protocol.map"]) {
@@ -131,8 +133,8 @@ func (s brokerSettings) unservedAt(listener, protocol string, hasTLS bool) (all 
 	return all
 }
 
-// plugins are the settings that name classes, each with what a move changes. A listener's or a
-// mechanism's prefix may precede the name.
+// plugins lists the settings that name Java classes, each with the effect of a migration. A
+// setting's name may have a listener or mechanism prefix.
 var plugins = []struct{ setting, effect string }{
 	{"authorizer.class.name", "only the rights that it shows as ACLs are copied"},
 	{"sasl.server.callback.handler.class", "the logins that it checks need logins.ldap, logins.http, users or tokens here"},
@@ -156,7 +158,8 @@ func pluginEffect(setting string) string {
 	return ""
 }
 
-// isKafkasOwn is also true of a short name, such as that of the assignor "range".
+// isKafkasOwn reports whether a class ships with Kafka. That includes short names, such as the
+// assignor "range".
 func isKafkasOwn(class string) bool {
 	return strings.HasPrefix(class, "org.apache.kafka.") || strings.HasPrefix(class, "kafka.") || class == "uniform" || class == "range"
 }

@@ -10,10 +10,12 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
 )
 
-// A verdict rests on what the last round has read from both sides. The line that announces a group,
-// the status and the metrics all follow it (docs/internals/kafka-rollback.md#the-verdict).
+// A verdict is based on what the last round read from both brokers. The line that announces a
+// group, the status and the metrics all use the same verdict
+// (docs/internals/kafka-rollback.md#the-verdict).
 
-// stillTime is how long the source's topic must get nothing before its producers count as stopped.
+// stillTime is how long the source's topic must receive no records before its producers count as
+// stopped.
 const stillTime = 5 * time.Second
 
 const (
@@ -29,7 +31,8 @@ func lacksLateRecords(topic string) string {
 	return fmt.Sprintf("it has not read the records that only the source has of topic '%s'; start it there, where it may repeat others", topic)
 }
 
-// noteProgress follows a round's copy. began is before that round's look at the source's ends.
+// noteProgress updates the progress after a round has copied. began is a time before that round
+// read the source's end offsets.
 func (k *Kafka) noteProgress(began time.Time) {
 	for _, t := range k.topics {
 		var ends int64
@@ -65,7 +68,7 @@ func (k *Kafka) groupObstacle(g *kafkaGroup, h *groupHere, ofOffsets string) str
 	return cmp.Or(ofOffsets, h.obstacle)
 }
 
-// judgeGroup needs the row's counts of consumers and its trouble.
+// judgeGroup sets a group's verdict. The row's consumer counts and Trouble must already be set.
 func (k *Kafka) judgeGroup(row *importapi.Row) {
 	g, h := k.groups[row.Name], k.groupsHere[row.Name]
 	row.Verdict = importapi.MustWait
@@ -103,18 +106,19 @@ func (k *Kafka) judgeGroup(row *importapi.Row) {
 	}
 }
 
-// migrationObstacle returns why a group must not start at Polylog despite equal offsets, or "".
+// migrationObstacle returns why a group must not start at Polylog although its offsets are equal,
+// or "".
 func (k *Kafka) migrationObstacle(group string) string {
 	return cmp.Or(k.vhostObstacle, k.loginObstacle, k.accessObstacle(group), k.commitObstacle(group))
 }
 
-// judgeOnlyHere judges an idle group that reads topics which the source lacks.
+// judgeOnlyHere sets the verdict of an idle group that reads topics that the source lacks.
 func (h *groupHere) judgeOnlyHere(row *importapi.Row) {
 	row.Verdict, row.Reason = importapi.MayMove, h.onlyHere()
 	row.BlockRollback("it can start " + h.onlyHere())
 }
 
-// judgeTopic says whether a topic's producers may move.
+// judgeTopic decides whether a topic's producers may move.
 func (k *Kafka) judgeTopic(t *kafkaTopic) (verdict, reason string) {
 	has := func(is func(*kafkaPartition) bool) bool { return slices.ContainsFunc(t.partitions, is) }
 	switch why := t.trouble(); {

@@ -17,13 +17,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// readBridges reads the configuration and the files that it includes, as Mosquitto orders them.
+// readBridges reads the configuration and the files that it includes, in Mosquitto's order.
 func (m *Mosquitto) readBridges() (all []*mosquitto.Bridge, err error) {
 	var bs mosquitto.Bridges
 	if err := bs.Read(m.Config); err != nil {
 		return nil, fmt.Errorf("the configuration: %w", err)
 	}
-	for _, folder := range slices.Clone(bs.Folders) { // an included file includes no further ones
+	for _, folder := range slices.Clone(bs.Folders) { // an included file cannot include other files
 		entries, err := os.ReadDir(folder)
 		if err != nil {
 			m.Leave("the connections in "+folder, fmt.Errorf("%w; import each of its files with -config", err))
@@ -47,13 +47,13 @@ func (m *Mosquitto) readBridges() (all []*mosquitto.Bridge, err error) {
 	return bs.All, nil
 }
 
-// sendBridges stores the bridges paused. Mosquitto still runs them, perhaps with the
+// sendBridges stores the bridges in the paused state. Mosquitto still runs them, perhaps with the
 // same client ids.
 func (m *Mosquitto) sendBridges(ctx context.Context, all []*mosquitto.Bridge) (imported int64, err error) {
 	var parameters []map[string]any
 	var remotes []string
 	for _, b := range all {
-		value, _ := json.Marshal(b.Value) // it has only texts, numbers and flags
+		value, _ := json.Marshal(b.Value) // the value has only strings, numbers and booleans
 		p := policy.Parameter{Vhost: m.Vhost, Component: links.Bridge, Name: b.Name, Value: value}
 		_, err = links.Check(p)
 		if b.Obstacle != "" {
@@ -75,7 +75,7 @@ func (m *Mosquitto) sendBridges(ctx context.Context, all []*mosquitto.Bridge) (i
 	if len(parameters) == 0 {
 		return 0, nil
 	}
-	body, _ := json.Marshal(map[string]any{"parameters": parameters}) // as above
+	body, _ := json.Marshal(map[string]any{"parameters": parameters}) // encoding cannot fail
 	text, err := m.Call(ctx, http.MethodPost, fmt.Sprintf("/api/definitions?links=paused&dry_run=%t", m.DryRun), body)
 	var answer importapi.Loaded
 	if err == nil && len(text) > 0 {

@@ -15,14 +15,14 @@ import (
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
-// Mosquitto drops the retained messages that a subscriber cannot take at once, and does not tell
-// it. Its counts in $SYS do. They are read over a connection of their own, on which nothing is
+// Mosquitto silently drops the retained messages that a subscriber cannot receive at once. Only its
+// counters in $SYS reveal that. They are read over a separate connection, on which nothing is
 // dropped.
 
 const (
 	sysUptime   = "$SYS/broker/uptime" // the first topic of each update
 	sysDropped  = "$SYS/broker/publish/messages/dropped"
-	sysRetained = "$SYS/broker/retained messages/count" // those of $SYS included
+	sysRetained = "$SYS/broker/retained messages/count" // includes the retained messages in $SYS
 	sysOffline  = "$SYS/broker/clients/disconnected"
 
 	// fewRetained is the lowest default of max_queued_messages. Fewer messages need no check.
@@ -37,13 +37,13 @@ const (
 		"restart it once it has saved mosquitto.db, and import again"
 )
 
-// sourceCounts follows the source's $SYS.
+// sourceCounts tracks the source's $SYS topics.
 type sourceCounts struct {
 	client  *paho.Client
-	updated chan struct{} // has an element when an update has begun
+	updated chan struct{} // signalled when an update has begun
 
 	mu           sync.Mutex
-	values       map[string]int64 // of the retained topics; 0 if it is no number
+	values       map[string]int64 // values of the retained topics; 0 if a value is not a number
 	firstDropped int64
 }
 
@@ -63,7 +63,7 @@ func (m *Mosquitto) followCounts(ctx context.Context, lost func(error)) (s *sour
 		disconnect(s.client)
 		return nil, fmt.Errorf("subscribing at %s: %w", m.Address, err)
 	}
-	return s, nil // after a refusal there are no counts
+	return s, nil // if the subscription is refused, there are no counts
 }
 
 func (s *sourceCounts) receive(p *paho.Publish) {
@@ -82,7 +82,7 @@ func (s *sourceCounts) receive(p *paho.Publish) {
 	}
 }
 
-// awaitUpdate reports whether the source has published its counts anew.
+// awaitUpdate waits for the source to republish its counters, and reports whether it did.
 func (s *sourceCounts) awaitUpdate(ctx context.Context) bool {
 	s.mu.Lock()
 	_, counts := s.values[sysDropped]
@@ -95,15 +95,15 @@ func (s *sourceCounts) awaitUpdate(ctx context.Context) bool {
 	}
 	select {
 	case <-s.updated:
-		return tick.Sleep(ctx, importer.QuietTime/2) == nil // the counts follow the uptime
+		return tick.Sleep(ctx, importer.QuietTime/2) == nil // the counters are published after the uptime
 	case <-time.After(updateTimeout):
 	case <-ctx.Done():
 	}
 	return false
 }
 
-// checkComplete returns an error if the source may have dropped messages, of which it has sent so
-// many.
+// checkComplete returns an error if the source may have dropped messages, given how many it has
+// sent.
 func (m *Mosquitto) checkComplete(ctx context.Context, s *sourceCounts, read int64) error {
 	if read < fewRetained {
 		return nil
@@ -129,11 +129,12 @@ func (m *Mosquitto) checkComplete(ctx context.Context, s *sourceCounts, read int
 	return nil
 }
 
-// leaveSessions names the sessions that may hold messages. MQTT gives a session only to its client.
+// leaveSessions reports the sessions that may hold messages. They cannot be imported, because MQTT
+// delivers a session only to its own client.
 func (m *Mosquitto) leaveSessions(s *sourceCounts) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.values) == 0 { // Mosquitto grants a subscription to what the user may not read
+	if len(s.values) == 0 { // Mosquitto grants a subscription even to topics that the user may not read
 		m.WarnOnce("the importer's user cannot read $SYS, so offline sessions are not counted; " +
 			"if the user may not read # either, retained messages are MISSING")
 	}
@@ -145,11 +146,11 @@ func (m *Mosquitto) leaveSessions(s *sourceCounts) {
 
 const sysVersion = "$SYS/broker/version"
 
-// mosquittoLacks is what a Polylog has and this import does not carry.
+// mosquittoLacks lists the data of a Polylog source that this import does not copy.
 const mosquittoLacks = "sessions, with their subscriptions and waiting messages; topics, queues, bindings and schemas; " +
 	"users and rules that are not in the given files"
 
-// checkForPolylog looks at a message of the source's $SYS.
+// checkForPolylog detects a Polylog source from a $SYS message.
 func (m *Mosquitto) checkForPolylog(topic string, payload []byte) {
 	if topic == sysVersion && strings.HasPrefix(string(payload), "polylog ") {
 		m.WarnOfPolylog(mosquittoLacks)

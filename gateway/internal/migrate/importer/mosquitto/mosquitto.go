@@ -36,9 +36,9 @@ import (
 type Mosquitto struct {
 	*importer.Job
 	Vhost          string
-	Passwords, ACL []byte // the files; nil if there is none
-	// DynamicSecurity is the file of the plugin of that name, which takes the place of the other
-	// two.
+	Passwords, ACL []byte // the files' content; nil if a file is not given
+	// DynamicSecurity is the file of Mosquitto's dynamic security plugin, which replaces the other two
+	// files.
 	DynamicSecurity []byte
 	Config          []byte // mosquitto.conf, for its bridges
 
@@ -47,10 +47,10 @@ type Mosquitto struct {
 	User, Password string
 	Filters        []string
 
-	closed map[string]bool // the node's topics for which MQTT's rules are not enough
+	closed map[string]bool // the node's topics that MQTT rules alone do not grant access to
 }
 
-// Run imports. The summary may come with an error.
+// Run performs the import. It may return both a summary and an error.
 func (m *Mosquitto) Run(ctx context.Context) (rows importer.Summary, err error) {
 	// Both files are checked first, so that a wrong line changes nothing. Large ones take long.
 	var users int
@@ -89,7 +89,7 @@ func (m *Mosquitto) Run(ctx context.Context) (rows importer.Summary, err error) 
 		}
 	}
 	rows = importer.Summary{{"WHAT", "AT SOURCE", "IMPORTED"}}
-	// The files are last, because they can change the rights of the importing user.
+	// Import the files last, because they can change the importing user's permissions.
 	if m.Address != "" {
 		c := retainedCopy{Mosquitto: m, seed: maphash.MakeSeed(), atSource: map[uint64]bool{}}
 		if err := c.run(ctx); err != nil {
@@ -124,7 +124,7 @@ func (m *Mosquitto) Run(ctx context.Context) (rows importer.Summary, err error) 
 	return rows, nil
 }
 
-// translateDynamicSecurity makes a password file and an ACL file of the plugin's file.
+// translateDynamicSecurity converts the plugin's file to a password file and an ACL file.
 func (m *Mosquitto) translateDynamicSecurity() error {
 	if m.DynamicSecurity == nil {
 		return nil
@@ -177,7 +177,7 @@ func (m *Mosquitto) findClosed(ctx context.Context) error {
 	return importer.IgnoreNotFound(err)
 }
 
-// warnIfClosed names the topic of an MQTT topic or filter, if it would refuse the devices.
+// warnIfClosed warns if the log topic behind an MQTT topic or filter would deny the devices access.
 func (m *Mosquitto) warnIfClosed(filter string) {
 	if level, _, _ := strings.Cut(filter, "/"); m.closed[level] {
 		m.WarnOnce("the topic %q exists here without %s=true, so it REFUSES devices that have only Mosquitto's rules; "+
@@ -185,8 +185,9 @@ func (m *Mosquitto) warnIfClosed(filter string) {
 	}
 }
 
-// compareUsers names the users of an earlier password file that this one lacks. It also gives a dry
-// run the warnings of the import, whose route an older broker would serve despite the dry run.
+// compareUsers lists the users of an earlier password file that this file lacks. It also returns
+// the import's warnings for a dry run, which cannot call the import route because an older broker
+// would ignore the dry-run flag.
 func (m *Mosquitto) compareUsers(ctx context.Context) error {
 	passwords, err := mosquitto.ParsePasswords(m.Passwords)
 	if err != nil {
@@ -234,11 +235,11 @@ func (m *Mosquitto) sendFile(ctx context.Context, method, path string, file []by
 	var answer struct {
 		Imported int64
 		Warnings []string
-		// FileWarnings lack the one of unknown users. It is nil in the answer of 0.3.0.
+		// FileWarnings omits the warning about unknown users. It is nil in a response from 0.3.0.
 		FileWarnings []string `json:"file_warnings"`
 	}
 	err = json.Unmarshal(text, &answer)
-	// The rules come before their users, of whom checkFiles knows better.
+	// The rules are imported before their users, so checkFiles reports unknown users instead.
 	if m.Passwords != nil && answer.FileWarnings != nil {
 		answer.Warnings = answer.FileWarnings
 	}
@@ -246,7 +247,7 @@ func (m *Mosquitto) sendFile(ctx context.Context, method, path string, file []by
 	return answer.Imported, err
 }
 
-// connect starts a session that ends with its connection. A failure later on is passed to lost.
+// connect starts a session that ends with its connection. A later failure is passed to lost.
 func (m *Mosquitto) connect(ctx context.Context, received func(*paho.Publish), lost func(error)) (_ *paho.Client, err error) {
 	defer func() {
 		if err != nil {

@@ -45,7 +45,7 @@ func (c *retainedCopy) run(ctx context.Context) error {
 	defer disconnect(counts.client)
 	retained := make(chan *paho.Publish)
 	client, err := c.connect(ctx, func(p *paho.Publish) {
-		// Messages that are published meanwhile come without the flag.
+		// Messages that are published during the copy arrive without the retain flag.
 		if p.Retain && !strings.HasPrefix(p.Topic, "$SYS/") {
 			select {
 			case retained <- p:
@@ -60,8 +60,9 @@ func (c *retainedCopy) run(ctx context.Context) error {
 		fail(nil)
 		disconnect(client)
 	}()
-	// MQTT does not say which retained message is the last. A pause may also be the network's, so the
-	// copy ends only when the source has answered a request, and has sent nothing else around it.
+	// MQTT does not say which retained message is the last. A pause may also be caused by the network,
+	// so the copy ends only when the source has answered a request without sending any message before
+	// or after it.
 	for request, before := c.subscribe, int64(-1); err == nil && c.read > before; request = askAnything {
 		before = c.read
 		answered := make(chan error, 1)
@@ -81,7 +82,8 @@ func (c *retainedCopy) run(ctx context.Context) error {
 	return cmp.Or(context.Cause(ctx), err)
 }
 
-// warnOfCleared names the node's retained messages that match a filter, and that the source lacks.
+// warnOfCleared warns about the node's retained messages that match a filter, but that the source
+// lacks.
 func (c *retainedCopy) warnOfCleared(ctx context.Context) error {
 	var cleared []string
 	for _, filter := range c.Filters {
@@ -120,7 +122,7 @@ func (c *retainedCopy) receive(ctx context.Context, retained <-chan *paho.Publis
 			}
 			wait = importer.QuietTime
 		case <-time.After(wait):
-			if wait == importer.AnswerTimeout { // a Mosquitto that drops packets drops its answers too
+			if wait == importer.AnswerTimeout { // a Mosquitto that drops packets drops its responses too
 				return fmt.Errorf("the import is incomplete: %s has stopped after %d retained messages; %s", c.Address, c.read, liftLimit)
 			}
 			return nil
@@ -130,14 +132,14 @@ func (c *retainedCopy) receive(ctx context.Context, retained <-chan *paho.Publis
 	}
 }
 
-// subscribe asks for QoS 2, so that each message keeps its own.
+// subscribe asks for QoS 2, so that each message keeps its QoS.
 func (c *retainedCopy) subscribe(ctx context.Context, client *paho.Client) error {
 	for _, filter := range c.Filters {
 		if _, err := client.Subscribe(ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 2}}}); err != nil {
 			return fmt.Errorf("subscribing to %q: %w", filter, err)
 		}
 	}
-	return askAnything(ctx, client) // its answer comes behind the messages that the source sends at once
+	return askAnything(ctx, client) // the response follows the messages that the source sends immediately
 }
 
 // askAnything makes a round trip that changes nothing.
@@ -168,7 +170,7 @@ func (c *retainedCopy) add(ctx context.Context, p *paho.Publish) error {
 			m.User, c.bytes = append(m.User, record.RecordHeader{Key: []byte(u.Key), Value: []byte(u.Value)}), c.bytes+len(u.Key)+len(u.Value)
 		}
 	}
-	if len(m.Payload) >= retainedBytes { // it goes alone, so that the node's refusal is its own
+	if len(m.Payload) >= retainedBytes { // send a large message on its own, so that a rejection affects only that message
 		err := c.store(ctx, importapi.Retained{m})
 		if importer.HasStatus(err, http.StatusBadRequest) || importer.HasStatus(err, http.StatusRequestEntityTooLarge) {
 			c.Leave(importapi.RetainedObject(string(m.Topic)), err)
@@ -197,7 +199,7 @@ func (c *retainedCopy) store(ctx context.Context, batch importapi.Retained) erro
 	if err := c.Persist(ctx, func() error { return c.Post(ctx, c.Vhost, "retained", batch, &answer) }); err != nil {
 		return err
 	}
-	if answer.Left == nil { // each warning of 0.3.0 names a message that it has passed over
+	if answer.Left == nil { // each warning from 0.3.0 names a skipped message
 		for _, warning := range answer.Warnings {
 			answer.Left = append(answer.Left, importapi.Left{Object: warning, Reason: "the node has not stored it"})
 		}

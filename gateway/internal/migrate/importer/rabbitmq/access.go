@@ -14,27 +14,28 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// accessFollower repeats here what is changed in the source's rules (rules.go), and compares the
-// sides in each round. It belongs to the goroutine that reads the source's definitions.
+// accessFollower copies changes to the source's users, permissions and policies (rules.go) to the
+// node, and compares both brokers in each round. It belongs to the goroutine that reads the
+// source's definitions.
 //
 // The node remembers which values the source has had, so only a change at the source overwrites a
-// rule here, also after a restart or a -finish. It also remembers which rules both sides have had,
-// so a deletion follows that the command has not seen.
+// rule here, even after a restart or -finish. It also remembers which rules both brokers have had,
+// so that it can apply a deletion that happened while no importer ran.
 type accessFollower struct {
 	*RabbitMQ
-	last    map[string]*rule // by path, those of the source that this process has dealt with
-	isSaved bool             // the node remembers them
-	warned  map[string]bool  // the differences of the last round
+	last    map[string]*rule // the source's rules that this process has handled, by path
+	isSaved bool             // the node has stored the rules in last
+	warned  map[string]bool  // the differences that the last round warned about
 
 	backendsThere []string // see sourceBackends
 	effective     effectiveState
 }
 
-// nodeRules is what the node has and remembers.
+// nodeRules holds the node's current and remembered rules.
 type nodeRules struct {
-	rules    map[string]*rule              // by path
+	rules    map[string]*rule              // keyed by path
 	isExempt map[string]bool               // the caller, and the users of the node's settings
-	memories map[string]*sidebyside.Memory // of the vhosts that are intact at the source
+	memories map[string]*sidebyside.Memory // for the vhosts that still exist unchanged at the source
 }
 
 func (a *accessFollower) readNode(ctx context.Context) (*nodeRules, error) {
@@ -56,8 +57,8 @@ func (a *accessFollower) readNode(ctx context.Context) (*nodeRules, error) {
 
 func (n *nodeRules) hasUser(name string) bool { return n.rules[userPath(name)] != nil }
 
-// recall must follow the reading of the source's definitions, so that a reset cannot pass for
-// deletions.
+// recall loads the node's memory of the rules. Call it after reading the source's definitions, so
+// that a reset of the source is not mistaken for deletions.
 func (a *accessFollower) recall(ctx context.Context) (*nodeRules, error) {
 	n, err := a.readNode(ctx)
 	if err != nil {
@@ -74,7 +75,8 @@ func (a *accessFollower) recall(ctx context.Context) (*nodeRules, error) {
 	return n, nil
 }
 
-// remembers asks the memory of a rule's vhost, or for a user those of all vhosts.
+// remembers looks up a rule in its vhost's memory. For a user, it searches the memories of all
+// vhosts.
 func (n *nodeRules) remembers(r *rule, has func(*sidebyside.Memory) bool) bool {
 	for vhost, m := range n.memories {
 		if (r.vhost == "" || r.vhost == vhost) && has(m) {
@@ -88,13 +90,15 @@ func (n *nodeRules) hadBoth(r *rule) bool {
 	return n.remembers(r, func(m *sidebyside.Memory) bool { return m.HasName(r.at) })
 }
 
-// isOld reports whether the source's rule is no news, so that what the node has now is newer. A
-// stream or a vhost that was deleted here during this move counts as news, and is imported afresh.
+// isOld reports whether the source's rule was seen before, which means that the node's current
+// value is newer. A stream or a vhost that was deleted here during this migration counts as new,
+// and is imported again.
 func (n *nodeRules) isOld(r *rule) bool {
 	return n.remembers(r, func(m *sidebyside.Memory) bool { return m.HasValue(r.value) }) && (!r.isKept || n.rules[r.at] != nil || !n.hadBoth(r))
 }
 
-// choose returns the rules to write, without those of a user that the node neither has nor gets.
+// choose returns the rules to write, except those of a user that the node does not have and will
+// not get.
 func (n *nodeRules) choose(rules []*rule, isNews func(*rule) bool) (chosen []*rule) {
 	comes := map[string]bool{}
 	for _, r := range rules {
@@ -105,7 +109,7 @@ func (n *nodeRules) choose(rules []*rule, isNews func(*rule) bool) (chosen []*ru
 	return chosen
 }
 
-// catchUp deletes what the source has deleted while no copy of the command ran.
+// catchUp deletes what the source has deleted while no importer was running.
 func (a *accessFollower) catchUp(ctx context.Context, file definitions) error {
 	if !a.Definitions || a.DryRun {
 		return nil
@@ -117,8 +121,9 @@ func (a *accessFollower) catchUp(ctx context.Context, file definitions) error {
 	return a.removeGone(ctx, n, byPath(rulesOf(file)))
 }
 
-// withoutOld takes out of the first file what would overwrite newer state, and the topology, which
-// package sidebyside mirrors. Only a stream that the node lacks stays, with what leads to it.
+// withoutOld removes from the initial definitions everything that would overwrite newer state. It
+// also removes the topology, which package sidebyside mirrors. Only the streams that the node lacks
+// are kept, with their bindings.
 func (a *accessFollower) withoutOld(ctx context.Context, file definitions) error {
 	n, err := a.recall(ctx)
 	if err != nil {
@@ -143,11 +148,11 @@ func (a *accessFollower) withoutOld(ctx context.Context, file definitions) error
 	for _, k := range ruleKinds {
 		var entries []json.RawMessage
 		if json.Unmarshal(file[k.section], &entries) == nil {
-			file[k.section], _ = json.Marshal(slices.DeleteFunc(entries, func(raw json.RawMessage) bool { return isOld[string(raw)] })) // they are valid JSON
+			file[k.section], _ = json.Marshal(slices.DeleteFunc(entries, func(raw json.RawMessage) bool { return isOld[string(raw)] })) // the entries are valid JSON
 		}
 	}
 	a.last = byPath(rulesOf(file))
-	for _, r := range rules { // these may be deleted at the source before the first round
+	for _, r := range rules { // these rules may be deleted at the source before the first round
 		if n.rules[r.at] != nil && n.isOld(r) {
 			a.last[r.at] = r
 		}
@@ -155,7 +160,8 @@ func (a *accessFollower) withoutOld(ctx context.Context, file definitions) error
 	return nil
 }
 
-// follow also joins the source's new vhosts, and tells the bridge how the sides compare.
+// follow runs one round. It also starts migrating the source's new vhosts, and passes the
+// comparison to the bridge.
 func (a *accessFollower) follow(ctx context.Context, file definitions, began time.Time) error {
 	rules := rulesOf(file)
 	if err := a.copyChanges(ctx, rules); err != nil {
@@ -241,8 +247,9 @@ func (a *accessFollower) copyChanges(ctx context.Context, rules []*rule) error {
 	return nil
 }
 
-// remember stores the rules that concern a vhost. A rule that the node lacks keeps what it had, and
-// copies that differ are not agreed on. A user concerns the vhosts of its permissions, or all.
+// remember stores the rules that concern a vhost. A rule that the node lacks keeps its earlier
+// entry, and a rule whose copies differ is not recorded as agreed. A user concerns the vhosts of
+// its permissions, or all vhosts if it has none.
 func remember(ctx context.Context, m *sidebyside.Memory, vhost string, rules []*rule, here map[string]*rule) (isSaved bool, err error) {
 	isElsewhere := map[string]bool{}
 	for _, r := range rules {
@@ -266,7 +273,7 @@ func remember(ctx context.Context, m *sidebyside.Memory, vhost string, rules []*
 	return m.Save(ctx)
 }
 
-// notePast lets the node keep the source's rules at the end of a move.
+// notePast stores the source's rules at the node when a migration ends.
 func (r *RabbitMQ) notePast(ctx context.Context, file definitions, vhost string) error {
 	m, err := r.bridge.Recall(ctx, vhost)
 	if m != nil {
@@ -290,14 +297,14 @@ func (a *accessFollower) write(ctx context.Context, rules []*rule) error {
 	if err := a.createVhosts(ctx, vhosts); err != nil {
 		return err
 	}
-	if body, _ := json.Marshal(sections); len(sections) > 0 { // they are valid JSON
+	if body, _ := json.Marshal(sections); len(sections) > 0 { // the entries are valid JSON
 		if err := a.postDefinitions(ctx, body, false); err != nil {
 			return err
 		}
 	}
 	for _, r := range rules {
 		if body, _ := json.Marshal(r.fields); r.limit != "" {
-			if _, err := a.Call(ctx, http.MethodPut, r.at, body); err != nil && !importer.IsLasting(err) { // compare names a refused one
+			if _, err := a.Call(ctx, http.MethodPut, r.at, body); err != nil && !importer.IsLasting(err) { // compare reports a rejected rule
 				return err
 			}
 		}
@@ -305,19 +312,20 @@ func (a *accessFollower) write(ctx context.Context, rules []*rule) error {
 	return nil
 }
 
-// removeGone deletes the rules that both sides have had, and that the source lacks now. It spares
-// those of a vhost that is gone or was created again, whose queues stay here.
+// removeGone deletes the rules that both sides have had, and that the source lacks now. It keeps
+// the rules of a vhost that was deleted or recreated at the source, because that vhost's queues
+// stay here.
 func (a *accessFollower) removeGone(ctx context.Context, n *nodeRules, now map[string]*rule) error {
 	var again map[string]*rule
 	for at, r := range n.rules {
-		if a.isTenant && (r.user != "" || r.section == "parameters" && a.last[at] == nil) { // it may only be hidden
+		if a.isTenant && (r.user != "" || r.section == "parameters" && a.last[at] == nil) { // the rule may only be hidden from this user
 			continue
 		}
 		isIntact := r.vhost == "" || n.memories[r.vhost] != nil && now[vhostPath(r.vhost)] != nil
 		if now[at] != nil || r.isKept || n.isExempt[r.user] || !isIntact || !n.hadBoth(r) && (a.last[at] == nil || !a.last[at].isLike(r)) {
 			continue
 		}
-		if again == nil { // another copy of the command may have followed a newer reading
+		if again == nil { // another importer may have applied a newer reading
 			file, err := a.fetchDefinitions(ctx)
 			if err != nil {
 				return err
@@ -342,7 +350,7 @@ func (a *accessFollower) removeGone(ctx context.Context, n *nodeRules, now map[s
 var errRuleMissing, errRuleDiffers = errors.New("only the source has it; add it here, or delete it there"),
 	errors.New("it is not the same here as at the source; make them equal")
 
-// compare returns by vhost the source's rules that differ at the node. A user counts in the vhosts
+// compare returns the source's rules that differ at the node, by vhost. A user counts in each vhost
 // in which it has permissions.
 func (a *accessFollower) compare(n *nodeRules, rules []*rule) map[string][]sidebyside.Difference {
 	vhostsOf := map[string][]string{}
@@ -369,7 +377,7 @@ func (a *accessFollower) compare(n *nodeRules, rules []*rule) map[string][]sideb
 			d.Concerns = func(queue string) bool { return there(queue) || here(queue) }
 			d.Feeds = append(r.feeds(), mine.feeds()...)
 		}
-		if !a.Definitions { // the operator sees to the rules, so a policy only holds up its queues
+		if !a.Definitions { // the operator manages the rules, so a differing policy blocks only its own queues
 			d.Reason = ""
 			all[r.vhost] = append(all[r.vhost], d)
 			continue

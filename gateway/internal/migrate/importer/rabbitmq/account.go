@@ -15,8 +15,8 @@ import (
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
-// An import ends with the status 0 only if it can account for the messages that the source has
-// counted. These are the checks for those that no transfer meets.
+// An import exits with status 0 only if it can account for all messages that the source has
+// counted. This file checks for the messages that no transfer has seen.
 
 var (
 	errAutoDelete = errors.New("cancelling the importer's consumer would delete this auto-delete queue")
@@ -24,7 +24,8 @@ var (
 	errUndefined  = errors.New("it was not among the source's definitions when the command began")
 )
 
-// leaveUnread names the chosen queues that have messages, and that the import does not read.
+// leaveUnread lists as skipped the selected queues that have messages, but that the import does not
+// read.
 func (r *RabbitMQ) leaveUnread(ctx context.Context) error {
 	counts, err := r.listQueues(ctx, countsQuery)
 	if err != nil {
@@ -38,7 +39,7 @@ func (r *RabbitMQ) leaveUnread(ctx context.Context) error {
 		case r.wasJoined && sidebyside.IsOwn(f.Name): // the last step drains the relays
 		case sidebyside.IsOwn(f.Name) && !f.Exclusive:
 			q.withheld, unread = errOfMigration, append(unread, q)
-		case q.isStream && r.source.Product == polylog: // checkForPolylog names the topics
+		case q.isStream && r.source.Product == polylog: // checkForPolylog reports the topics
 		case q.isStream, r.Finish && !f.Exclusive && r.checkAllReady(f) != nil:
 			r.leaveQueue(q, errUndefined)
 		case !f.Exclusive:
@@ -48,7 +49,7 @@ func (r *RabbitMQ) leaveUnread(ctx context.Context) error {
 		}
 	}
 	slices.SortFunc(unread, func(a, b *rabbitQueue) int { return cmp.Compare(a.vhost, b.vhost) })
-	if err := r.readLengths(ctx, unread, func(*rabbitQueue, error) {}); err != nil { // such a queue may be gone
+	if err := r.readLengths(ctx, unread, func(*rabbitQueue, error) {}); err != nil { // such a queue may have been deleted
 		return err
 	}
 	for _, q := range unread {
@@ -59,8 +60,8 @@ func (r *RabbitMQ) leaveUnread(ctx context.Context) error {
 	return nil
 }
 
-// checkDepths is the last reading of -finish. A publisher that connects for each message is in no
-// list of connections, so only its messages show it.
+// checkDepths is the final check of -finish. A publisher that connects for each message appears in
+// no list of connections, so only its messages reveal it.
 func (r *RabbitMQ) checkDepths(ctx context.Context) error {
 	listed, err := r.listQueues(ctx, policiesQuery)
 	if err != nil {
@@ -68,7 +69,7 @@ func (r *RabbitMQ) checkDepths(ctx context.Context) error {
 	}
 	var queues []*rabbitQueue
 	for _, f := range listed {
-		q := &rabbitQueue{vhost: f.Vhost, name: f.Name, withheld: errUndefined} // so no consumer is warned of again
+		q := &rabbitQueue{vhost: f.Vhost, name: f.Name, withheld: errUndefined} // a new value, so that the warning about consumers is not repeated
 		if r.Vhosts.Matches(f.Vhost) && r.Queues.Matches(f.Name) && f.Type != "stream" && !f.Exclusive && !r.IsLeft(q.object()) {
 			queues = append(queues, q)
 		}
@@ -95,7 +96,7 @@ func (r *RabbitMQ) checkDepths(ctx context.Context) error {
 	return r.checkAvailable(ctx)
 }
 
-// leaveDelayed names the exchanges of RabbitMQ's plugin that still hold messages.
+// leaveDelayed reports the delayed message exchanges that still hold messages.
 func (r *RabbitMQ) leaveDelayed(ctx context.Context) error {
 	var exchanges []struct {
 		Name, Vhost string
@@ -113,8 +114,8 @@ func (r *RabbitMQ) leaveDelayed(ctx context.Context) error {
 	return nil
 }
 
-// leaveShortQueues names the queues that have lost more messages at the source than were taken. It
-// only warns if the source reports a reason.
+// leaveShortQueues reports the queues from which more messages have disappeared at the source than
+// the import has taken. If the source reports a reason, that is only a warning.
 func (r *RabbitMQ) leaveShortQueues(ctx context.Context) error {
 	queues := slices.DeleteFunc(r.open(), func(q *rabbitQueue) bool { return q.isStream || q.moved >= q.before })
 	if err := r.readLengths(ctx, queues, r.leaveQueue); err != nil {
@@ -141,7 +142,8 @@ type queueHere struct {
 	} `json:"message_stats"`
 }
 
-// checkKept names a queue that has fewer messages here than were taken, although nobody reads it.
+// checkKept reports a queue that has fewer messages here than were imported, although it has no
+// consumer.
 func (r *RabbitMQ) checkKept(q *rabbitQueue, here queueHere) {
 	if !q.isStream && !q.isDelay && !r.Follow && here.Messages < q.moved && here.Consumers+here.Stats.Delivered == 0 {
 		r.Leave("some messages of "+q.object(), fmt.Errorf("%d were taken and %d are here: a TTL, a length limit or deduplication "+
@@ -149,16 +151,18 @@ func (r *RabbitMQ) checkKept(q *rabbitQueue, here queueHere) {
 	}
 }
 
-// streamCountLag is how long RabbitMQ may give an old length of a stream.
+// streamCountLag is how long RabbitMQ may report a stale stream length.
 const streamCountLag = 6 * time.Second
 
-// errSkipped names several causes, because RabbitMQ's offsets and lengths count them all alike.
+// errSkipped lists several possible causes, because RabbitMQ's offsets and lengths do not
+// distinguish them.
 var errSkipped = errors.New("that is harmless if stream clients store their offsets at the source, because each stored offset occupies a position in the stream; " +
 	"but messages are MISSING if a stream client has compressed them, or retention on either side has removed them. " +
 	"To accept that, stop the publishers, repeat this command until it takes nothing from the stream, and open it with `polylog import end`")
 
-// leaveShortStreams names the streams that have fewer messages here than at the source. A Polylog
-// gives AMQP all its messages, and its length also counts those that were aborted.
+// leaveShortStreams reports the streams that have fewer messages here than at the source. It skips
+// a Polylog source, which delivers all its messages over AMQP, and whose length also counts aborted
+// ones.
 func (r *RabbitMQ) leaveShortStreams(ctx context.Context, began time.Time) error {
 	streams := slices.DeleteFunc(r.open(), func(q *rabbitQueue) bool { return !q.isStream || q.finished })
 	if r.source.Product == polylog || len(streams) == 0 {

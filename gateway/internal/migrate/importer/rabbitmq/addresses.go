@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// addresses are where the command's connections come from. A source without statistics tells
-// nothing else by which they could be told from those of its clients.
+// addresses holds the local addresses of the importer's connections. If the source has statistics
+// disabled, only the address distinguishes them from its clients' connections.
 type addresses struct {
 	mu     sync.Mutex
 	closed map[string]time.Time // zero while the connection is open
@@ -39,7 +39,8 @@ func (a *addresses) note(conn net.Conn, closed time.Time) {
 	a.closed[conn.LocalAddr().String()] = closed
 }
 
-// has also knows a connection that has just ended, which the source may still list.
+// has reports whether an address is the importer's. That includes a connection that has just
+// closed, which the source may still list.
 func (a *addresses) has(address string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -20,16 +20,17 @@ import (
 // amqpChannel is a channel to the source with at most one consumer. It belongs to one goroutine.
 type amqpChannel struct {
 	*remote.Channel
-	isShared bool // other queues have channels on its connection
+	isShared bool // other queues have channels on the same connection
 
-	consumers int // how many it has started
-	prefetch  int // of the last one
-	// These are the delivery tags up to which the node has the messages, and the source knows it.
+	consumers int // number of consumers started on this channel
+	prefetch  int // prefetch of the last consumer
+	// These are the highest delivery tags that the node has stored, and that were acknowledged to the
+	// source.
 	stored, acknowledged uint64
-	unwanted             []uint64 // the tags of deliveries that are not stored, and go back
+	unwanted             []uint64 // tags of the deliveries that are requeued instead of stored
 }
 
-// connectionName tells the command's connections from those of other clients.
+// connectionName distinguishes the importer's connections from those of other clients.
 const connectionName = "polylog import"
 
 func (r *RabbitMQ) dialer() remote.Dialer {
@@ -51,7 +52,7 @@ func (r *RabbitMQ) dialer() remote.Dialer {
 	}
 }
 
-// dial returns a channel on a connection of its own.
+// dial returns a channel on a new connection.
 func (r *RabbitMQ) dial(ctx context.Context, vhost string) (*amqpChannel, error) {
 	return r.openChannel(ctx, vhost, false)
 }
@@ -71,11 +72,12 @@ func (r *RabbitMQ) openChannel(ctx context.Context, vhost string, isShared bool)
 
 var (
 	errSilent = errors.New("the source does not answer")
-	// errAnyQueue is a failure of which any queue on a shared connection may be the cause.
+	// errAnyQueue is a connection failure that any of the queues on a shared connection may have
+	// caused.
 	errAnyQueue = errors.New("the source has closed the connection of several queues")
 )
 
-// explain says of a channel's error whom it concerns, and whether it lasts.
+// explain classifies a channel's error by its scope, and as temporary or permanent.
 func (c *amqpChannel) explain(err error) error {
 	e, isClosed := errors.AsType[*remote.CloseError](err)
 	switch {
@@ -112,15 +114,16 @@ func (c *amqpChannel) consume(queue string, prefetch int, arguments message.Tabl
 		return err
 	}
 	c.consumers, c.prefetch = c.consumers+1, prefetch
-	// A delivery that overtook consume-ok would be dropped by answerOf, so no answer is asked for.
+	// Use no-wait, because answerOf would drop a delivery that overtook consume-ok.
 	return c.send(&wire.BasicConsume{Queue: []byte(queue), ConsumerTag: c.consumerTag(), NoWait: true, Arguments: arguments.Bytes()})
 }
 
-// consumerTag is new for each consumer, because a quorum queue would revive a cancelled one.
+// consumerTag returns a new tag for each consumer, because a quorum queue would revive a cancelled
+// consumer with the same tag.
 func (c *amqpChannel) consumerTag() []byte { return fmt.Appendf(nil, "polylog-import-%d", c.consumers) }
 
-// acknowledge tells the source of all messages that the node has stored. It returns the unwanted
-// ones first, because the acknowledgement would cover them too.
+// acknowledge acknowledges all messages that the node has stored. It requeues the unwanted ones
+// first, because the cumulative acknowledgement would cover them too.
 func (c *amqpChannel) acknowledge() error {
 	for ; len(c.unwanted) > 0; c.unwanted = c.unwanted[1:] {
 		if err := c.send(&wire.BasicNack{DeliveryTag: c.unwanted[0], Requeue: true}); err != nil {
@@ -136,8 +139,8 @@ func (c *amqpChannel) acknowledge() error {
 
 func (c *amqpChannel) close() error { return c.explain(c.Close()) }
 
-// closeAfterAcks first makes a round trip to the queue. In a RabbitMQ cluster the end of a channel
-// can overtake its last acknowledgements, and their messages would be imported again.
+// closeAfterAcks closes the channel after a round trip to the queue. In a RabbitMQ cluster, closing
+// a channel can overtake its last acknowledgements, and those messages would be imported again.
 func (c *amqpChannel) closeAfterAcks(queue string) error {
 	if c.acknowledged > 0 {
 		if _, err := answerOf[*wire.QueueDeclareOk](c, askLength(queue)); errtype.Is[importer.Local](err) {
@@ -147,7 +150,7 @@ func (c *amqpChannel) closeAfterAcks(queue string) error {
 	return c.close()
 }
 
-// giveBack requeues the consumer's messages. A connection that just breaks would count as a failed
+// giveBack requeues the consumer's messages. Simply dropping the connection would count as a failed
 // delivery for each message, and might lose the last acknowledgements.
 func (c *amqpChannel) giveBack() error {
 	if _, err := answerOf[*wire.BasicCancelOk](c, &wire.BasicCancel{ConsumerTag: c.consumerTag()}); err != nil {
@@ -159,7 +162,8 @@ func (c *amqpChannel) giveBack() error {
 	return c.send(&wire.BasicNack{Multiple: true, Requeue: true})
 }
 
-// closedBy tells refusals from failures that may pass. A queue whose node is down gives 404.
+// closedBy classifies a close as a permanent refusal or a temporary failure. A queue whose node is
+// down gives 404.
 func closedBy(e *remote.CloseError) error {
 	err := fmt.Errorf("the source says %v", e)
 	if isAtLimit(e.Text) {
@@ -173,23 +177,23 @@ func closedBy(e *remote.CloseError) error {
 	return err
 }
 
-// isAtLimit finds a refusal of a connection or channel that passes when other clients leave. It
-// has no code of its own.
+// isAtLimit reports whether a connection or channel was refused because of a limit, which clears
+// when other clients leave. That refusal has no error code of its own.
 func isAtLimit(text string) bool {
 	return strings.Contains(text, "connection limit") || strings.Contains(text, "limit max-") || strings.Contains(text, "number of channels")
 }
 
-// deliveries is a run of messages, and what else the source has said meanwhile.
+// deliveries is a batch of messages, with the other events that arrived meanwhile.
 type deliveries struct {
 	messages    []importapi.Message
 	tags        []uint64
 	redelivered []bool
 	length      *wire.QueueDeclareOk
-	paused      bool  // the run has ended because no further message came in time
+	paused      bool  // the batch ended because no further message arrived in time
 	cancelled   bool  // the source has confirmed basic.cancel
-	refused     error // why the message behind these cannot be taken
+	refused     error // why the message after this batch cannot be imported
 
-	// These are of deliveries by AMQP 1.0, which have no tags.
+	// AMQP 1.0 deliveries have these ids instead of tags.
 	ids         []uint32
 	hasSections bool
 }
@@ -201,8 +205,9 @@ const (
 	gatherTime, idleTime = 20 * time.Millisecond, 500 * time.Millisecond
 )
 
-// gather collects messages up to about maxBytes, and half the prefetch: the source sends the other
-// half while the node stores these. It returns what it has got together with an error.
+// gather collects messages up to about maxBytes, and up to half the prefetch, so that the source
+// sends the other half while the node stores these. After an error, it still returns the messages
+// collected so far.
 func (c *amqpChannel) gather(maxBytes int) (d deliveries, err error) {
 	c.Release()
 	timer := time.NewTimer(idleTime)

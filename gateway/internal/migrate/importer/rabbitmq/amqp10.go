@@ -22,9 +22,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// amqp10Conn is an AMQP 1.0 connection to the source, with one session and at most one link. It
-// has one user at a time. It uses the broker's own codec, because a client library would decode
-// the messages, and could not say when the source has used up its credit.
+// amqp10Conn is an AMQP 1.0 connection to the source, with one session and at most one link. It has
+// one user at a time. It uses the broker's own codec, because a client library would decode the
+// messages, and could not report when the source has used up its credit.
 type amqp10Conn struct {
 	conn    net.Conn
 	vhost   string
@@ -33,18 +33,19 @@ type amqp10Conn struct {
 	decoder wire.Decoder
 	closed  chan struct{}
 
-	nextTransfer  uint32 // of the source's session
-	deliveryCount uint32 // of the link
-	credit        int    // what is left of the last grant
+	nextTransfer  uint32 // the source session's next transfer id
+	deliveryCount uint32 // the link's delivery-count
+	credit        int    // remaining credit of the last grant
 	isAttached    bool
 }
 
 const frameMax = 128 << 10
 
-// sessionWindow is so wide that only the link's credit limits the source.
+// sessionWindow is so large that only the link's credit limits the source.
 const sessionWindow = math.MaxInt32
 
-// dial10 must follow a dial by 0-9-1, which has checked who listens at the address.
+// dial10 connects over AMQP 1.0. Call it only after an AMQP 0-9-1 connection has verified who
+// listens at the address.
 func (r *RabbitMQ) dial10(ctx context.Context, vhost string) (*amqp10Conn, error) {
 	c, err := dial10(ctx, r.dialer(), vhost)
 	if err != nil {
@@ -120,14 +121,14 @@ func ownProperties() amqptype.Value {
 	return amqptype.MustParse(amqptype.EndMap(b, mark))
 }
 
-// beat keeps the connection open during a long wait for the node.
+// beat sends heartbeats, which keep the connection open during a long wait for the node.
 func (c *amqp10Conn) beat(every time.Duration) {
 	for {
 		select {
 		case <-c.closed:
 			return
 		case <-time.After(max(every, 100*time.Millisecond)):
-			_ = c.send(nil) // the next read tells of a failure
+			_ = c.send(nil) // the next read reports a failure
 		}
 	}
 }
@@ -142,8 +143,8 @@ func (c *amqp10Conn) write(b []byte) error {
 
 func (c *amqp10Conn) send(p wire.Performative) error { return c.write(wire.AppendFrame(nil, 0, p)) }
 
-// next returns the next performative and its payload, which are valid until the next call. An end
-// of the link, the session or the connection that the source begins is an error.
+// next returns the next performative and its payload, which are valid until the next call. It
+// returns an error if the source closes the link, the session or the connection.
 func (c *amqp10Conn) next() (p wire.Performative, payload []byte, err error) {
 	body, err := c.nextBody()
 	if err != nil {
@@ -167,7 +168,8 @@ func (c *amqp10Conn) next() (p wire.Performative, payload []byte, err error) {
 	return p, payload, err
 }
 
-// nextBody skips heartbeats, which do not show that the source works on a request.
+// nextBody returns the next frame body. It skips heartbeats, because they do not show that the
+// source is processing a request.
 func (c *amqp10Conn) nextBody() ([]byte, error) {
 	if err := c.conn.SetReadDeadline(time.Now().Add(importer.AnswerTimeout)); err != nil {
 		return nil, err
@@ -188,11 +190,11 @@ func (c *amqp10Conn) nextBody() ([]byte, error) {
 	}
 }
 
-// errSourceFailed is how RabbitMQ answers a message that it cannot convert to the reader's
+// errSourceFailed is RabbitMQ's error for a message that it cannot convert to the reader's
 // protocol.
 var errSourceFailed = errors.New("an internal error")
 
-// endedBy tells refusals from failures that may pass.
+// endedBy classifies the source's error as a permanent refusal or a temporary failure.
 func endedBy(e *wire.Error) error {
 	if e == nil {
 		return errors.New("the source has ended the link")
@@ -236,19 +238,19 @@ func (c *amqp10Conn) attach(queue string, filter amqptype.Value) error {
 		Name: linkName(), Role: wire.Receiver, SendMode: wire.SendUnsettled,
 		Source: &wire.Source{Terminus: wire.Terminus{Address: queueAddress(queue)}, Filter: filter}, Target: &wire.Target{},
 	})
-	for err == nil && attached.Source == nil { // the refusal follows
+	for err == nil && attached.Source == nil { // the source sends its refusal next
 		_, _, err = c.next()
 	}
 	if err == nil {
 		c.deliveryCount = attached.InitialDeliveryCount.Value
-	} else if errors.Is(err, errSourceFailed) { // no message is its cause, so another try costs nothing
+	} else if errors.Is(err, errSourceFailed) { // no message caused this failure, so a retry is harmless
 		err = importer.Local{Err: errors.New(err.Error())}
 	}
 	return err
 }
 
-// grant asks for at most so many messages. The source gives up the credit that it cannot use now,
-// so that no message is on its way afterwards.
+// grant grants credit for at most n messages. The source drains the credit that it cannot use now,
+// so that no message is in flight afterwards.
 func (c *amqp10Conn) grant(messages int) error {
 	c.credit = messages
 	return c.send(&wire.Flow{
@@ -288,7 +290,7 @@ func (c *amqp10Conn) receive() (id uint32, payload []byte, err error) {
 	return 0, nil, nil
 }
 
-// settle gives an outcome to some deliveries.
+// settle sends an outcome for some deliveries.
 func (c *amqp10Conn) settle(ids []uint32, outcome wire.StateKind) error {
 	var frames []byte
 	for len(ids) > 0 {
@@ -304,7 +306,8 @@ func (c *amqp10Conn) settle(ids []uint32, outcome wire.StateKind) error {
 	return c.write(frames)
 }
 
-// detach ends the link when the source has taken all outcomes. It requeues the other messages.
+// detach closes the link once the source has processed all outcomes. That requeues the unsettled
+// messages.
 func (c *amqp10Conn) detach() error {
 	c.isAttached = false
 	_, err := answerOf10[*wire.Detach](c, &wire.Detach{Closed: true})
@@ -317,8 +320,9 @@ func (c *amqp10Conn) drop() {
 	c.conn.Close()
 }
 
-// close ends a connection that has no link, so that the source logs no broken one.
+// close cleanly closes a connection that has no link, so that the source does not log a broken
+// connection.
 func (c *amqp10Conn) close() {
-	_, _ = answerOf10[*wire.Close](c, &wire.Close{}) // nothing depends on it
+	_, _ = answerOf10[*wire.Close](c, &wire.Close{}) // the result does not matter
 	c.drop()
 }

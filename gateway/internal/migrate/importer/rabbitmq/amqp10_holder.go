@@ -20,27 +20,27 @@ const (
 	holdingMax = 50
 )
 
-// holder is a bridge.Holder. A link of AMQP 1.0 without credit counts as a consumer and gets no
-// message, which AMQP 0-9-1 cannot do.
+// holder implements sidebyside.Holder. An AMQP 1.0 link without credit counts as a consumer but
+// gets no messages, which AMQP 0-9-1 cannot do.
 type holder struct {
 	dial  func(context.Context) (*amqp10Conn, error)
 	conns []*holding
 }
 
-// holding is a connection with many links. A goroutine of its own reads it.
+// holding is a connection with many links. It has its own reader goroutine.
 type holding struct {
 	*amqp10Conn
-	attached chan error // the outcome of the attach that is under way
+	attached chan error // receives the outcome of the attach in progress
 	ended    chan struct{}
 
 	mu      sync.Mutex
-	links   map[string]*link // by their names; also those whose detach the broker has yet to confirm
-	byQueue map[string]*link // the attached ones
+	links   map[string]*link // keyed by link name; includes links whose detach the broker has not confirmed yet
+	byQueue map[string]*link // the attached links
 }
 
 type link struct {
 	name, queue  string
-	ours, theirs uint32 // the handles
+	ours, theirs uint32 // the link's handles on both sides
 	isAnswered   bool
 	isDetaching  bool
 }
@@ -83,7 +83,7 @@ func (h *holder) Release(queue string) {
 		delete(c.byQueue, queue)
 		if l != nil {
 			l.isDetaching = true
-			_ = c.send(&wire.Detach{Handle: l.ours, Closed: true}) // the end of the connection ends the link too
+			_ = c.send(&wire.Detach{Handle: l.ours, Closed: true}) // if this fails, closing the connection ends the link too
 		}
 		c.mu.Unlock()
 	}
@@ -165,7 +165,7 @@ func (c *holding) read() {
 	defer c.drop()
 	for {
 		body, err := c.nextBody()
-		if errors.Is(err, os.ErrDeadlineExceeded) { // an idle connection says nothing
+		if errors.Is(err, os.ErrDeadlineExceeded) { // an idle connection sends nothing
 			continue
 		}
 		var p wire.Performative
@@ -181,7 +181,7 @@ func (c *holding) read() {
 	}
 }
 
-// take follows a performative of the broker, and reports whether the connection goes on.
+// take handles a performative from the broker, and reports whether the connection stays open.
 func (c *holding) take(p wire.Performative) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -189,7 +189,7 @@ func (c *holding) take(p wire.Performative) bool {
 	case *wire.Attach:
 		if l := c.links[p.Name]; l != nil && !l.isAnswered {
 			l.theirs, l.isAnswered = p.Handle, true
-			if p.Source != nil && !l.isDetaching { // else the refusal follows
+			if p.Source != nil && !l.isDetaching { // otherwise the broker sends its refusal next
 				c.byQueue[l.queue] = l
 				c.tell(nil)
 			}
@@ -211,7 +211,7 @@ func (c *holding) forget(l *link, why *wire.Error) {
 	if l.isDetaching {
 		return
 	}
-	_ = c.send(&wire.Detach{Handle: l.ours, Closed: true}) // the next read tells of a failure
+	_ = c.send(&wire.Detach{Handle: l.ours, Closed: true}) // the next read reports a failure
 	if c.byQueue[l.queue] == l {
 		delete(c.byQueue, l.queue)
 	} else {

@@ -14,7 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// The descriptors of a message's sections (part 3.2 of the specification).
+// These are the descriptors of a message's sections (part 3.2 of the specification).
 const (
 	sectionHeader                = 0x70
 	sectionAnnotations           = 0x72
@@ -25,26 +25,27 @@ const (
 
 const deathsAnnotation = "x-opt-deaths"
 
-// returnCounts are the names under which a quorum queue tells how often it has got a message back.
+// returnCounts lists the annotations in which a quorum queue reports how often a message was
+// requeued.
 var returnCounts = []string{"x-delivery-count", message.HeaderAcquiredCount}
 
-// sighting is what a delivery shows of a message.
+// sighting holds the facts about a message that one delivery reveals.
 type sighting struct {
-	// isPlain says that the message has nothing that 0-9-1 would lose. It may then have been
-	// published by 0-9-1, and have headers that AMQP 1.0 omits.
+	// isPlain means that the message has nothing that AMQP 0-9-1 would lose. It may then have been
+	// published over 0-9-1, and have headers that AMQP 1.0 omits.
 	isPlain     bool
-	isGuess     bool // the source has failed to show the message by AMQP 1.0
+	isGuess     bool // the source failed to deliver the message over AMQP 1.0
 	redelivered bool
-	returns     int64  // as a quorum queue counts them
-	bodySum     uint32 // of its last data section
+	returns     int64  // requeue count, as a quorum queue reports it
+	bodySum     uint32 // checksum of the message's last data section
 }
 
-// repeats reports whether this can be the delivery of a message that was seen and returned.
+// repeats reports whether this delivery can be of a message that was seen and requeued.
 func (s sighting) repeats(seen sighting) bool {
 	return s.redelivered && (seen.isGuess || s.bodySum == seen.bodySum)
 }
 
-// sight091 reads a delivery by 0-9-1, which does not show whether the message is plain.
+// sight091 inspects a delivery over AMQP 0-9-1, which does not show whether the message is plain.
 func sight091(m importapi.Message, redelivered, isQuorum bool) sighting {
 	s := sighting{redelivered: redelivered, bodySum: crc32.ChecksumIEEE(m.Body)}
 	var p message.Properties
@@ -58,7 +59,7 @@ func sight091(m importapi.Message, redelivered, isQuorum bool) sighting {
 	return s
 }
 
-// sight reads a delivery by AMQP 1.0 without checking it.
+// sight inspects a delivery over AMQP 1.0, without validating it.
 func sight(payload []byte, isQuorum bool) (s sighting) {
 	s.isPlain = true
 	bodies, isFirst := 0, false
@@ -92,7 +93,7 @@ func sight(payload []byte, isQuorum bool) (s sighting) {
 		s.returns = 0
 	}
 	s.isPlain = s.isPlain && bodies == 1
-	s.redelivered = s.returns > 0 || !isQuorum && !isFirst // a dead letter is not first either
+	s.redelivered = s.returns > 0 || !isQuorum && !isFirst // a dead letter also lacks the first-acquirer flag
 	return s
 }
 
@@ -148,7 +149,7 @@ func arePlainAnnotations(entries amqptype.Value) bool {
 	return true
 }
 
-// isPlainValue reports whether a header of 0-9-1 can have become this value.
+// isPlainValue reports whether this value can be a converted AMQP 0-9-1 header.
 func isPlainValue(v amqptype.Value) bool {
 	switch v.Kind() {
 	case amqptype.Ulong, amqptype.Decimal, amqptype.Char, amqptype.UUID, amqptype.Symbol, amqptype.Array:
@@ -172,8 +173,9 @@ func isPlainValue(v amqptype.Value) bool {
 	return v.Descriptor().IsNull()
 }
 
-// imported returns a message of AMQP 1.0 as the node stores it, which shares the payload. A plain
-// one becomes what a publisher of 0-9-1 would have sent. The offset is -1 if the message has none.
+// imported converts an AMQP 1.0 message to the form that the node stores. The result shares the
+// payload. A plain message becomes what an AMQP 0-9-1 publisher would have sent. The offset is -1
+// if the message has none.
 func imported(converter *message.AMQP10, payload []byte, isPlain bool, q *rabbitQueue) (m importapi.Message, err error) {
 	var s message.Sections
 	if err := s.Parse(payload); err != nil {
@@ -198,7 +200,7 @@ func imported(converter *message.AMQP10, payload []byte, isPlain bool, q *rabbit
 	if isPlain {
 		unwanted = append(unwanted, message.SectionsHeader)
 	}
-	if isPlain && annotations.Get(message.HeaderRecordKey).IsNull() { // it was made of the app-id
+	if isPlain && annotations.Get(message.HeaderRecordKey).IsNull() { // RabbitMQ derived this from the app-id
 		unwanted = append(unwanted, message.HeaderRecordKey)
 	}
 	m.Body = p.Body
@@ -216,7 +218,7 @@ func withoutAnnotations(annotations amqptype.Value, unwanted ...string) amqptype
 	return amqptype.MustParse(amqptype.EndMap(out, mark))
 }
 
-// addDeaths adds a dead letter's history as RabbitMQ shows it to 0-9-1.
+// addDeaths adds a dead letter's history in the form that RabbitMQ shows over AMQP 0-9-1.
 func addDeaths(b *message.TableBuilder, deaths amqptype.Value) {
 	if deaths.Len() == 0 || deaths.Kind() != amqptype.Array {
 		return

@@ -6,17 +6,17 @@ import (
 	"sync"
 )
 
-// lenderMax is how many connections of AMQP 1.0 the queues have between them.
+// lenderMax is the number of AMQP 1.0 connections that all queues share.
 const lenderMax = 6
 
-// lender lends a connection of AMQP 1.0 to one queue at a time, for one look. Queues do not share
-// one, because RabbitMQ ends the connection over a message that it cannot convert.
+// lender is a pool that lends an AMQP 1.0 connection to one queue at a time. Queues cannot use a
+// connection concurrently, because RabbitMQ closes it for a message that it cannot convert.
 type lender struct {
 	*turns
 	dial func(ctx context.Context, vhost string) (*amqp10Conn, error)
 
 	mu   sync.Mutex
-	idle []*amqp10Conn // the longest unused first
+	idle []*amqp10Conn // least recently used first
 	lent int
 }
 
@@ -42,7 +42,8 @@ func (l *lender) lend(ctx context.Context, vhost string, use func(*amqp10Conn) e
 	})
 }
 
-// take returns an idle connection to the vhost, or else one that must make room, or nil.
+// take returns an idle connection to the vhost. If there is none, it returns a connection that the
+// caller must close to make room, or nil.
 func (l *lender) take(vhost string) (c *amqp10Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -57,7 +58,7 @@ func (l *lender) take(vhost string) (c *amqp10Conn) {
 	return c
 }
 
-// put ends a loan. The connection is nil if it has failed.
+// put returns a connection to the pool. The connection is nil if it has failed.
 func (l *lender) put(c *amqp10Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -67,7 +68,7 @@ func (l *lender) put(c *amqp10Conn) {
 	}
 }
 
-// close is called when no connection is lent.
+// close closes the pool. No connection may be in use.
 func (l *lender) close() {
 	var closing sync.WaitGroup
 	for _, c := range l.idle {

@@ -13,10 +13,11 @@ import (
 // Polylog only if it has the same backend. RabbitMQ's API shows its plugins, but neither their
 // settings nor the backend that has admitted a client.
 
-// loginBackends says for each backend of a Polylog whether it grants permissions.
+// loginBackends says, for each login backend of a Polylog broker, whether it also grants
+// permissions.
 type loginBackends map[string]bool
 
-// needsBackend has the consequence of each backend that only the source has.
+// needsBackend holds the consequence of each backend that only the source has.
 var needsBackend = map[string]string{
 	"ldap": "LDAP users need the logins.ldap settings here, which no import copies",
 	"http": "the users of an HTTP service need the logins.http settings here, which no import copies",
@@ -32,7 +33,8 @@ func (b loginBackends) grantPermissions() bool {
 	return slices.Contains(slices.Collect(maps.Values(b)), true)
 }
 
-// revise replaces the survey's findings, by consequence, for the backends that Polylog has.
+// revise updates the findings, which are keyed by consequence, for the backends that Polylog has
+// too.
 func (b loginBackends) revise(found map[string][]string) {
 	isShared, isMissing := false, false
 	for name, effect := range needsBackend {
@@ -51,7 +53,7 @@ func (b loginBackends) revise(found map[string][]string) {
 	}
 }
 
-// warnOfBackends is the survey of a source that is a Polylog.
+// warnOfBackends warns about the login backends of a source that is itself Polylog.
 func (r *RabbitMQ) warnOfBackends() {
 	for _, name := range slices.Sorted(maps.Keys(needsBackend)) {
 		_, isThere := r.source.Polylog.Backends[name]
@@ -81,15 +83,15 @@ type externalUsers struct {
 	there       []string
 	here        loginBackends
 	node        *nodeRules
-	isPermitted map[[2]string]bool // at Polylog, by vhost and user
+	isPermitted map[[2]string]bool // whether the user has permissions at Polylog, by vhost and user
 
 	asksAboutCertificates bool // Polylog has logins.http.certificates
 }
 
-// readExternalUsers reads Polylog's backends again, because the operator may have added one.
+// readExternalUsers rereads Polylog's backends, because the operator may have added one.
 func (a *accessFollower) readExternalUsers(ctx context.Context, n *nodeRules) (*externalUsers, error) {
 	x := &externalUsers{node: n, isPermitted: map[[2]string]bool{}}
-	if a.Definitions && !a.isTenant { // otherwise clients may get other credentials
+	if a.Definitions && !a.isTenant { // otherwise the operator may give the clients other credentials
 		x.there = a.sourceBackends(ctx)
 	}
 	if len(x.there) == 0 {

@@ -9,21 +9,25 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/remote"
 )
 
-// With Follow, each queue that has messages is read over a channel of its own, on one connection to
+// With Follow, each queue that has messages is read over its own channel, on a shared connection to
 // its vhost (docs/internals/imports.md#many-queues).
 
 const (
 	// channelsMax is how many queues are followed at a time. RabbitMQ allows 2,047 by default.
 	channelsMax = 1000
-	// sharedBytes bounds the deliveries that wait in the command. The others wait at the source.
+	// sharedBytes limits the deliveries that are buffered in the importer. The others wait at the
+	// source.
 	sharedBytes = 32 << 20
-	// fewQueues is how many queues keep their channels while empty, and have the full prefetch.
+	// fewQueues is the number of queues up to which each keeps its channel while it is empty, and gets
+	// the full prefetch.
 	fewQueues = 8
-	// crowdedPrefetch is small, because all that is held must be stored soon after Ctrl-C.
+	// crowdedPrefetch is the prefetch when there are many queues. It is small, because all held
+	// messages must be stored soon after Ctrl-C.
 	crowdedPrefetch = 250
-	// lingerTime is how long an empty queue keeps its channel among many.
+	// lingerTime is how long an empty queue keeps its channel when there are many queues.
 	lingerTime = 5 * time.Second
-	// urgentTTL is the TTL below which a queue never rests. The watcher needs seconds for thousands.
+	// urgentTTL is the TTL below which a queue is always consumed, even while empty. The watcher needs
+	// seconds to poll thousands of queues.
 	urgentTTL = time.Minute
 )
 
@@ -43,8 +47,8 @@ func (r *RabbitMQ) channelsAllowed(file definitions) int {
 	return channelsMax
 }
 
-// moveQueue is one turn of a queue. With Follow it needs a connection of its own only if it gets no
-// channel, or may have made the source close the shared connection.
+// moveQueue moves a queue's messages for one turn. With Follow, the queue needs its own connection
+// only if it gets no channel, or if it may have made the source close the shared connection.
 func (r *RabbitMQ) moveQueue(ctx context.Context, q *rabbitQueue) error {
 	if !r.Follow {
 		return r.moveOver(ctx, q, false)
@@ -70,8 +74,8 @@ func (r *RabbitMQ) warnOfTurns() {
 
 func (r *RabbitMQ) isCrowded() bool { return r.queueTurns.askers.Load() > fewQueues }
 
-// endsTurn reports whether a followed queue should give up its channel. It clears a suspect that is
-// past the messages which the closed connection has returned.
+// endsTurn reports whether a followed queue should give up its channel. It also clears isSuspect
+// once the queue is past the messages that the closed connection requeued.
 func (m *queueMove) endsTurn(isEmpty, isIdle bool) bool {
 	if m.q.isSuspect && (isEmpty || m.isFresh) {
 		m.q.isSuspect = false
@@ -80,8 +84,8 @@ func (m *queueMove) endsTurn(isEmpty, isIdle bool) bool {
 	return m.isWanted(isIdle) || isEmpty && !m.q.isUrgent && m.isCrowded() && time.Since(m.active) > lingerTime
 }
 
-// isWanted reports whether another queue should get this one's turn or channel. A queue that the
-// source refuses waits in no line, so a connection of one's own is never kept.
+// isWanted reports whether another queue should get this queue's turn or channel. A dedicated
+// connection is never kept, because a queue that the source refuses does not count as waiting.
 func (m *queueMove) isWanted(isIdle bool) bool {
 	if !m.c.isShared || m.shared.HasRefused(turnTime) {
 		return isIdle || time.Since(m.began) > turnTime
@@ -89,8 +93,8 @@ func (m *queueMove) isWanted(isIdle bool) bool {
 	return m.queueTurns.isWanted(m.began, isIdle)
 }
 
-// holdsOthersUp reports whether other queues wait for the turn, the memory or the connection of
-// AMQP 1.0 that this one has.
+// holdsOthersUp reports whether other queues wait for the turn, the memory or the AMQP 1.0
+// connection that this one has.
 func (m *queueMove) holdsOthersUp() bool {
 	return m.isWanted(true) || m.c.isShared && m.c.Lags() || m.c10 != nil && m.lender.isWanted(m.began, true)
 }

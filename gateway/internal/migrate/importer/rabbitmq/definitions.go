@@ -23,7 +23,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// overview is what a broker's management API says of it.
+// overview is the overview from a broker's management API.
 type overview struct {
 	Product         string `json:"product_name"`
 	Cluster         string `json:"cluster_name"`
@@ -47,8 +47,8 @@ type listener struct {
 
 const polylog = "Polylog"
 
-// readBy returns the protocols by which the source's messages come whole. RabbitMQ 3 converts a
-// message of AMQP 1.0 when it is published.
+// readBy returns the protocols over which the source delivers its messages without loss. RabbitMQ 3
+// converts an AMQP 1.0 message when it is published.
 func (o *overview) readBy() string {
 	major, _, _ := strings.Cut(o.Version, ".")
 	if n, _ := strconv.Atoi(major); n >= 4 && o.Product != polylog {
@@ -66,8 +66,9 @@ func (o *overview) servesStreamClients() bool {
 	return false
 }
 
-// isServer reports whether an AMQP server with these properties can be a node of the source.
-// A source in a container names its inner port, at which this machine may have Polylog itself.
+// isServer reports whether an AMQP server with these properties can be a node of the source. A
+// source in a container reports its internal port, and Polylog itself may be listening on that port
+// of this machine.
 func (r *RabbitMQ) isServer(properties message.Table) bool {
 	if _, isPolylog := properties.Get("polylog_version"); isPolylog || r.source.Product == polylog {
 		return isPolylog && r.source.Product == polylog
@@ -78,11 +79,11 @@ func (r *RabbitMQ) isServer(properties message.Table) bool {
 }
 
 const (
-	definitionsMax     = 256 << 20 // as the source sends them; -vhosts may leave less
+	definitionsMax     = 256 << 20 // size limit as the source sends them, before -vhosts filters them
 	definitionsTimeout = 15 * time.Minute
 )
 
-// ask reads from the source's management API, which answers 500 for a while after its start.
+// ask reads from the source's management API, which responds with 500 for a while after it starts.
 func (r *RabbitMQ) ask(ctx context.Context, path string, answer any) error {
 	return r.Persist(ctx, func() error {
 		err := r.askOnce(ctx, path, answer)
@@ -93,7 +94,8 @@ func (r *RabbitMQ) ask(ctx context.Context, path string, answer any) error {
 	})
 }
 
-// sourceClient follows no redirect, so that the password stays with the source's address.
+// sourceClient returns an HTTP client that follows no redirects, so that the password is sent only
+// to the source's address.
 func sourceClient(t *http.Transport) *http.Client {
 	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
@@ -131,8 +133,8 @@ func (r *RabbitMQ) askOnce(ctx context.Context, path string, answer any) error {
 	return nil
 }
 
-// meet checks that the two sides are what they should be, and finds the source's AMQP listener.
-// Both sides have the same default ports, so they are easily mixed up.
+// meet checks that the source and the target are the expected brokers, and finds the source's AMQP
+// listener. Both have the same default ports, so they are easily mixed up.
 func (r *RabbitMQ) meet(ctx context.Context) error {
 	var here overview
 	var nodesHere, nodesThere []struct {
@@ -172,7 +174,7 @@ func (r *RabbitMQ) meet(ctx context.Context) error {
 	return nil
 }
 
-// listener returns the AMQP address of the node that has given the overview at this host.
+// listener returns the AMQP address of the node that sent the overview from this host.
 func (o *overview) listener(host string, isSecure bool) (string, error) {
 	protocol := "amqp"
 	if isSecure {
@@ -189,7 +191,7 @@ func (o *overview) listener(host string, isSecure bool) (string, error) {
 // definitions is a definitions file. Its entries stay as the source wrote them.
 type definitions map[string]json.RawMessage
 
-// entry holds the fields of the definitions' entries that the import looks at.
+// entry holds the fields of the definitions' entries that the import reads.
 type entry struct {
 	Name, Vhost, User string
 	Component         string
@@ -202,26 +204,27 @@ type entry struct {
 }
 
 func (d definitions) entries(section string) (all []entry) {
-	_ = json.Unmarshal(d[section], &all) // an absent section has none
+	_ = json.Unmarshal(d[section], &all) // an absent section has no entries
 	return all
 }
 
-// filter keeps the entries of a section that keep accepts. It leaves alone what is not a list.
+// filter keeps the entries of a section that keep accepts. It ignores a section that is not a list.
 func (d definitions) filter(section string, keep func(entry) bool) {
 	var list []json.RawMessage
 	if json.Unmarshal(d[section], &list) != nil || len(list) == 0 {
 		return
 	}
-	d[section], _ = json.Marshal(slices.DeleteFunc(list, func(raw json.RawMessage) bool { // they are valid JSON
+	d[section], _ = json.Marshal(slices.DeleteFunc(list, func(raw json.RawMessage) bool { // the entries are valid JSON
 		var e entry
 		return json.Unmarshal(raw, &e) == nil && !keep(e) // the node reports a malformed entry
 	}))
 }
 
-// deletionMarks are the parameters that RabbitMQ 4 has while it deletes an exchange.
+// deletionMarks lists the parameters that RabbitMQ 4 stores while it deletes an exchange.
 const deletionMarks = "exchange-delete-in-progress"
 
-// fetchDefinitions returns the definitions of the chosen vhosts, without the objects of -both.
+// fetchDefinitions returns the definitions of the selected vhosts, without the importer's own
+// objects for -both.
 func (r *RabbitMQ) fetchDefinitions(ctx context.Context) (file definitions, err error) {
 	if file, err = r.exportDefinitions(ctx); err != nil {
 		return nil, err
@@ -265,7 +268,7 @@ func (r *RabbitMQ) screenAccess(file definitions) {
 			return (!hasVhost || r.Vhosts.Matches(vhost)) && !screen.Keep(section, e)
 		})
 		if isChanged {
-			file[section], _ = json.Marshal(entries) // they came from JSON
+			file[section], _ = json.Marshal(entries) // the values were decoded from JSON
 		}
 	}
 }
@@ -297,7 +300,7 @@ func sortQueues(queues []*rabbitQueue) {
 	slices.SortFunc(queues, func(a, b *rabbitQueue) int { return cmp.Or(cmp.Compare(a.vhost, b.vhost), cmp.Compare(a.name, b.name)) })
 }
 
-// readDefinitions is fetchDefinitions that also finds the chosen queues.
+// readDefinitions is like fetchDefinitions, and also finds the selected queues.
 func (r *RabbitMQ) readDefinitions(ctx context.Context) (definitions, error) {
 	file, err := r.fetchDefinitions(ctx)
 	if err == nil {
@@ -323,7 +326,7 @@ func (r *RabbitMQ) readDefinitions(ctx context.Context) (definitions, error) {
 	r.lowerLimits(file)
 	r.warnOfPriorities(file)
 	sortQueues(r.queues)
-	// All of a joined source's queues may have expired, and its move must still end.
+	// All queues of a joined source may have expired, and its migration must still be able to finish.
 	if len(r.queues) == 0 && !r.Both && !r.wasJoined && (r.Follow || r.Queues.Only != nil || r.Vhosts.Only != nil) {
 		return nil, errors.New("the source has no queue that matches")
 	}
@@ -366,7 +369,7 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 		if err := r.access.withoutOld(ctx, file); err != nil {
 			return err
 		}
-		body, _ = json.Marshal(file) // it has just been encoded
+		body, _ = json.Marshal(file) // the file was just encoded successfully
 	}
 	if err = r.createVhosts(ctx, file.vhostNames()); err == nil {
 		err = r.postDefinitions(ctx, body, false)
@@ -377,8 +380,8 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 	return err
 }
 
-// withoutCaller leaves out the source's user of the caller's name, which could lock the command out
-// halfway.
+// withoutCaller omits the source's user that has the caller's name, because importing it could lock
+// the importer out halfway.
 func (r *RabbitMQ) withoutCaller(file definitions, caller string) {
 	for _, section := range []string{"users", "permissions", "topic_permissions"} {
 		file.filter(section, func(e entry) bool {
@@ -398,8 +401,8 @@ func (d definitions) vhostNames() (names []string) {
 	return names
 }
 
-// createVhosts creates the missing vhosts one by one, because their creator then gets all rights in
-// them, which the messages need.
+// createVhosts creates the missing vhosts one by one, because their creator then gets all
+// permissions in them, which importing the messages needs.
 func (r *RabbitMQ) createVhosts(ctx context.Context, names []string) error {
 	for _, name := range names {
 		if path := vhostPath(name); importer.HasStatus(r.Get(ctx, path, new(struct{})), http.StatusNotFound) {
@@ -411,7 +414,7 @@ func (r *RabbitMQ) createVhosts(ctx context.Context, names []string) error {
 	return nil
 }
 
-// restoreVoids mends the bindings by a header without a value.
+// restoreVoids repairs the bindings that match on a header without a value.
 func (r *RabbitMQ) restoreVoids(file definitions) {
 	var bindings []map[string]json.RawMessage
 	if all := file["bindings"]; bytes.Equal(all, sidebyside.RestoreVoids(all)) || json.Unmarshal(all, &bindings) != nil {
@@ -421,24 +424,24 @@ func (r *RabbitMQ) restoreVoids(file definitions) {
 	for i, b := range bindings {
 		if exact := sidebyside.RestoreVoids(b["arguments"]); !bytes.Equal(exact, b["arguments"]) && i < len(identities) {
 			b["arguments"] = exact
-			if r.Vhosts.Matches(identities[i].Vhost) && !r.Both { // the bridge tells them apart
+			if r.Vhosts.Matches(identities[i].Vhost) && !r.Both { // the bridge distinguishes these itself
 				r.WarnOnce(`the binding of %v has the argument "undefined", and is copied as a test for the header's presence; `+
 					"the source's API shows both alike", identities[i])
 			}
 		}
 	}
-	file["bindings"], _ = json.Marshal(bindings) // they are valid JSON
+	file["bindings"], _ = json.Marshal(bindings) // the entries are valid JSON
 }
 
-// warnOfBinaryArguments names the bindings whose arguments the source's API has changed.
+// warnOfBinaryArguments warns about the bindings whose arguments the source's API has altered.
 func (r *RabbitMQ) warnOfBinaryArguments(file definitions) {
 	var bindings []struct {
 		identity
 		Arguments json.RawMessage
 	}
-	_ = json.Unmarshal(file["bindings"], &bindings) // an absent section has none
+	_ = json.Unmarshal(file["bindings"], &bindings) // an absent section has no entries
 	for _, b := range bindings {
-		if bytes.Contains(b.Arguments, []byte(`"`+importapi.NotUTF8)) && !r.Both { // the bridge binds by AMQP
+		if bytes.Contains(b.Arguments, []byte(`"`+importapi.NotUTF8)) && !r.Both { // the bridge creates bindings over AMQP
 			r.WarnOnce("the binding of %v has an argument that is not UTF-8, which the source's API has replaced by a text; "+
 				"it does NOT match the same messages here until a client binds it again", b.identity)
 		}
@@ -455,7 +458,7 @@ func (r *RabbitMQ) postDefinitions(ctx context.Context, body []byte, dryRun bool
 		err = json.Unmarshal(text, &answer)
 	}
 	r.WarnAll(answer.Warnings)
-	objects := map[string]string{} // the node calls a stream's definition a queue
+	objects := map[string]string{} // the node reports a stream's definition as a queue
 	for _, q := range r.queues {
 		objects[importapi.Object("queue", q.name, q.vhost)] = q.object()
 	}
@@ -469,7 +472,7 @@ func (d definitions) counts() string {
 	var counts []string
 	for _, section := range []string{"vhosts", "users", "policies", "exchanges", "queues", "bindings"} {
 		var list []json.RawMessage
-		_ = json.Unmarshal(d[section], &list) // an absent section has none
+		_ = json.Unmarshal(d[section], &list) // an absent section has no entries
 		counts = append(counts, fmt.Sprintf("%s %d", section, len(list)))
 	}
 	return strings.Join(counts, ", ")

@@ -8,7 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
 )
 
-// These warnings name behaviour that changes for clients although all definitions are copied.
+// These warnings describe behaviour that changes for clients even though all definitions are
+// copied.
 
 // quorumTimeout is Polylog's default consumer timeout for quorum queues. Other queues have none.
 const quorumTimeout = 30 * time.Minute
@@ -35,7 +36,8 @@ func (r *RabbitMQ) warnOfDelays(names []string) {
 	}
 }
 
-// surveyQueues serves the dry run. RabbitMQ's API shows consumer_timeout only for each consumer.
+// surveyQueues warns, in a dry run, about queues that will behave differently. RabbitMQ's API shows
+// consumer_timeout only for each consumer.
 func (r *RabbitMQ) surveyQueues(ctx context.Context) {
 	facts := r.readFacts(ctx)
 	var delays, raised []string
@@ -88,7 +90,8 @@ func (c sourceConsumer) raisedTimeout(queue queueFacts) (ms int64, isRaised bool
 	return int64(timeout), int64(timeout) > quorumTimeout.Milliseconds()
 }
 
-// hasStrictPriorities is false before RabbitMQ 4.3, whose quorum queues treat 0 and none alike.
+// hasStrictPriorities reports whether the source orders priorities strictly. Before RabbitMQ 4.3,
+// quorum queues treat priority 0 and no priority alike.
 func (o *overview) hasStrictPriorities() bool { return o.isLike43() }
 
 // isLike43 reports whether the source behaves as RabbitMQ 4.3 does, which is Polylog's model.

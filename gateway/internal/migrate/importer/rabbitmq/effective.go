@@ -25,11 +25,11 @@ const effectiveQuery = "?columns=name,vhost,type,exclusive,effective_policy_defi
 
 // effectiveState avoids reading all queues' statistics while nothing changes.
 type effectiveState struct {
-	checksum uint32    // of the source's queues, and both brokers' policies
-	until    time.Time // the comparison is repeated until then
+	checksum uint32    // checksum of the source's queues and of both brokers' policies
+	until    time.Time // the comparison is repeated until this time
 }
 
-// compareEffective returns by vhost and queue why the brokers' effective policies differ.
+// compareEffective returns, by vhost and queue, why the brokers' effective policies differ.
 func (a *accessFollower) compareEffective(ctx context.Context, file definitions, n *nodeRules, rules []*rule) (map[string]map[string]string, error) {
 	matchers, checksum := map[string][]func(string) bool{}, crc32.ChecksumIEEE(file["queues"])
 	for _, r := range slices.AppendSeq(slices.Clone(rules), maps.Values(n.rules)) {
@@ -97,7 +97,7 @@ func (o *overview) enforcedPolicy(f queueFacts) json.RawMessage {
 		return f.Policy
 	}
 	delete(keys, "message-ttl")
-	policy, _ := json.Marshal(keys) // they came from JSON
+	policy, _ := json.Marshal(keys) // the values were decoded from JSON
 	return policy
 }
 
@@ -109,18 +109,18 @@ func (f queueFacts) effectivePolicy() string {
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		// RabbitMQ 3.8 lists a classic queue's delivery limit, and ignores it.
 		if policykeys.IsQueueKey(key) && !policykeys.IsOwnKey(key) && (key != "delivery-limit" || f.Type == "quorum") {
-			value, _ := json.Marshal(keys[key]) // it came from JSON
+			value, _ := json.Marshal(keys[key]) // the value was decoded from JSON
 			pairs = append(pairs, key+"="+strings.Trim(string(value), `"`))
 		}
 	}
 	return "{" + strings.Join(pairs, ", ") + "}"
 }
 
-// keepClassicTypes names the type of each queue that is older than its vhost's default type.
-// RabbitMQ exports none for such a queue, so Polylog would apply the default.
+// keepClassicTypes sets the type of each queue that is older than its vhost's default type.
+// RabbitMQ exports no type for such a queue, so Polylog would apply the default.
 func (r *RabbitMQ) keepClassicTypes(file definitions) {
 	var vhosts []fields
-	_ = json.Unmarshal(file["vhosts"], &vhosts) // an absent section has none
+	_ = json.Unmarshal(file["vhosts"], &vhosts) // an absent section has no entries
 	hasDefault := map[string]bool{}
 	for _, v := range vhosts {
 		if kind := cmp.Or(v.object("metadata").text("default_queue_type"), v.text("default_queue_type")); kind == "quorum" || kind == "stream" {
@@ -140,5 +140,5 @@ func (r *RabbitMQ) keepClassicTypes(file definitions) {
 			}
 		}
 	}
-	file["queues"], _ = json.Marshal(queues) // they are valid JSON
+	file["queues"], _ = json.Marshal(queues) // the entries are valid JSON
 }

@@ -85,14 +85,14 @@ func (r *RabbitMQ) assemble(ctx context.Context, lists []apiList) (file definiti
 	file = definitions{}
 	file["rabbitmq_version"], _ = json.Marshal(r.source.Version) // the node warns of version differences
 	for section, entries := range sections {
-		file[section], _ = json.Marshal(entries) // they are valid JSON
+		file[section], _ = json.Marshal(entries) // the entries are valid JSON
 	}
 	file.filter("queues", func(e entry) bool { return !isExclusive[[2]string{e.Vhost, e.Name}] })
 	file.filter("exchanges", func(e entry) bool { return e.Name != "" && !strings.HasPrefix(e.Name, "amq.") })
 	file.filter("bindings", func(e entry) bool {
 		return e.Source != "" && (e.DestinationType != "queue" || !isExclusive[[2]string{e.Vhost, e.Destination}])
 	})
-	var seen []identity // the list of parameters may repeat those with their own lists
+	var seen []identity // the list of parameters may repeat entries that have their own lists
 	file.filter("parameters", func(e entry) bool {
 		id := identity{Vhost: e.Vhost, Name: e.Name, Component: e.Component}
 		isNew := !slices.Contains(seen, id)
@@ -102,7 +102,8 @@ func (r *RabbitMQ) assemble(ctx context.Context, lists []apiList) (file definiti
 	return file, nil
 }
 
-// apiList is a list of the API. An export has the entries of one with a component as parameters.
+// apiList is one of the API's lists. If it has a component, an export holds its entries as
+// parameters of that component.
 type apiList struct{ section, path, component string }
 
 var tenantLists = slices.Concat(topologyLists, []apiList{
@@ -121,14 +122,14 @@ func (e listEntry) text(name string) (text string) {
 	return text
 }
 
-// asParameter converts an operator policy, or a vhost's limits.
+// asParameter converts an operator policy, or a vhost's limits, to a parameter.
 func (e listEntry) asParameter(component string) listEntry {
 	p := listEntry{"vhost": e["vhost"], "name": json.RawMessage(`"limits"`), "value": e["value"], "component": fmt.Appendf(nil, "%q", component)}
 	if e["value"] == nil {
 		p["name"] = e["name"]
 		delete(e, "name")
 		delete(e, "vhost")
-		p["value"], _ = json.Marshal(e) // it is valid JSON
+		p["value"], _ = json.Marshal(e) // the entry is valid JSON
 	}
 	return p
 }

@@ -12,7 +12,7 @@ import (
 type inventory struct {
 	vhosts  []string
 	queues  []entry
-	shovels map[string][]sidebyside.Shovel // by the vhost that they read from
+	shovels map[string][]sidebyside.Shovel // keyed by the vhost that the shovels read from
 }
 
 func inventoryOf(unfiltered definitions) inventory {
@@ -45,9 +45,9 @@ func (r *RabbitMQ) omitted() (all []importapi.Omission) {
 	return all
 }
 
-// omissionsFor returns the part of the omissions that a vhost's report carries. A vhost that is
-// not joined has no report, and may not exist here. Each report names such vhosts, but only that of
-// the carrier lists their queues, which can be thousands.
+// omissionsFor returns the part of the omissions that a vhost's report carries. A vhost that is not
+// joined has no report, and may not exist here. Every report names such vhosts, but only the
+// carrier's report lists their queues, which can be thousands.
 func omissionsFor(all []importapi.Omission, vhost, carrier string) (some []importapi.Omission) {
 	for _, o := range all {
 		if o.Vhost != vhost && (vhost == carrier || carrier == "" || o.Kind == "vhost" && !o.IsExcluded) {

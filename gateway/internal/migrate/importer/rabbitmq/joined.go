@@ -24,10 +24,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// Joining is what -both needs beyond the one-way import (docs/internals/side-by-side.md).
+// Joining holds the options that -both needs in addition to the one-way import's
+// (docs/internals/side-by-side.md).
 type Joining struct {
 	Both bool
-	// Here and There fix on which side the consumers of the matching queues are. They may be nil.
+	// Here and There pin the consumers of the matching queues to Polylog and to the source. They may
+	// be nil.
 	Here, There *regexp.Regexp
 	Node        NodeAMQP
 
@@ -36,22 +38,22 @@ type Joining struct {
 	access    *accessFollower
 	inventory inventory // as of the last definitions that were fetched
 
-	wasJoined bool // this run finishes a move with -both
+	wasJoined bool // this run finishes a migration that used -both
 }
 
-// NodeAMQP is how the command reaches the node by AMQP.
+// NodeAMQP describes how the importer connects to the node over AMQP.
 type NodeAMQP struct {
-	Host           string      // of its API
-	Address        string      // HOST:PORT; if empty, the listener that its API names
+	Host           string      // the host of the node's API
+	Address        string      // HOST:PORT; if empty, the listener that the node's API reports
 	TLS            *tls.Config // may be nil
 	User, Password string
 }
 
-// joins are the vhosts that the command keeps joined. The goroutine that reads the source's
-// definitions adds to them.
+// joins holds the vhosts that the importer keeps in sync. The goroutine that reads the source's
+// definitions adds to it.
 type joins struct {
 	names   []string
-	checked map[string]time.Time // also the vhosts that cannot be joined
+	checked map[string]time.Time // includes the vhosts that cannot be joined
 	running sync.WaitGroup
 
 	mu     sync.Mutex
@@ -64,8 +66,8 @@ const recheckTime = 10 * time.Second
 
 var errNoVhost = errors.New("no vhost can be joined")
 
-// runBoth leaves the queues, exchanges and bindings to package sidebyside. It copies the users,
-// policies and streams as the one-way import does.
+// runBoth runs -both. Package sidebyside handles the queues, exchanges and bindings. The users,
+// policies and streams are copied as in the one-way import.
 func (r *RabbitMQ) runBoth(ctx context.Context) (importer.Summary, error) {
 	file, err := r.readDefinitions(ctx)
 	if err != nil {
@@ -125,7 +127,7 @@ func (r *RabbitMQ) runBoth(ctx context.Context) (importer.Summary, error) {
 	return r.crossings(), context.Cause(ctx)
 }
 
-// join keeps the vhosts joined until ctx ends. The command ends when none is left.
+// join keeps the vhosts joined until ctx ends. The importer exits when no vhost is left.
 func (r *RabbitMQ) join(ctx context.Context, names []string) {
 	j := r.joins
 	j.mu.Lock()
@@ -147,7 +149,7 @@ func (r *RabbitMQ) join(ctx context.Context, names []string) {
 
 func vhostObject(name string) string { return fmt.Sprintf("vhost '%.255s'", name) }
 
-// checkVhosts adds the new vhosts that can be joined to r.joins, and names what will differ.
+// checkVhosts adds the new vhosts that can be joined to r.joins, and warns about what will differ.
 func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (importer.Summary, error) {
 	plan := importer.Summary{{"VHOST", "QUEUES", "WOULD BE"}}
 	var all sidebyside.Findings
@@ -168,7 +170,7 @@ func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (importer.
 			continue
 		}
 		for object, reason := range f.Conflicts {
-			if r.DryRun { // else the first look warns, and the last one decides what is left
+			if r.DryRun { // otherwise the first poll warns, and the last poll decides what is skipped
 				r.Leave(object, errors.New(reason))
 			}
 		}
@@ -224,7 +226,7 @@ func (r *RabbitMQ) readTags(ctx context.Context) error {
 	if r.bridge.Impersonates.Load() {
 		return nil
 	}
-	var caller struct{ Tags json.RawMessage } // a list, or in RabbitMQ 3.8 a text
+	var caller struct{ Tags json.RawMessage } // a list, or in RabbitMQ 3.8 a string
 	if err := r.ask(ctx, "whoami", &caller); err != nil {
 		return err
 	}
@@ -251,7 +253,7 @@ func (r *RabbitMQ) newBridge(channels int) {
 		o.IsOwnAddress = r.addresses.has
 	}
 	o.Identify = func(ctx context.Context) (string, error) {
-		if r.hidesParameters { // the cluster's name would not do, because it can differ by node
+		if r.hidesParameters { // the cluster's name is not usable, because it can differ by node
 			return sidebyside.Unidentified, nil
 		}
 		return identify(ctx, o.There)
@@ -278,7 +280,7 @@ func holders(d remote.Dialer) func(vhost string) sidebyside.Holder {
 	}
 }
 
-// identify returns the id that RabbitMQ draws at its first start, or else the cluster's name.
+// identify returns the id that RabbitMQ generates at its first start, or else the cluster's name.
 func identify(ctx context.Context, source sidebyside.Broker) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, importer.AnswerTimeout)
 	defer cancel()
@@ -332,7 +334,7 @@ func (r *RabbitMQ) findNodeListener(ctx context.Context) (err error) {
 	return nil
 }
 
-// crossings lists the queues whose messages have crossed.
+// crossings lists the queues whose messages have been forwarded.
 func (r *RabbitMQ) crossings() importer.Summary {
 	rows := importer.Summary{{"VHOST", "QUEUE", "CROSSED HERE", "CROSSED THERE", "WAITING"}}
 	for _, vhost := range r.joins.names {

@@ -18,21 +18,22 @@ import (
 // The import pauses shovels and upstreams, because the source still runs them. The operator deletes
 // one there to hand it over, so that deletion is not mirrored.
 
-// isLastingLink is false for a shovel that deletes itself, and so has done its work when
-// it is gone.
+// isLastingLink reports whether a link is permanent. A shovel that deletes itself is not, because
+// it has finished its work when it disappears.
 func isLastingLink(f fields) bool {
 	value := f.object("value")
 	isOnce := func(limit any) bool { return limit != nil && limit != "never" }
 	return links.IsComponent(f.text("component")) && !isOnce(value["src-delete-after"]) && !isOnce(value["delete-after"])
 }
 
-// warnOfHandOvers names the links whose messages no queue keeps once the source has given them up.
+// warnOfHandOvers warns about the links whose messages no queue would keep once they are deleted at
+// the source.
 func (r *RabbitMQ) warnOfHandOvers(file definitions) {
 	const order = `follow the order under "Shovels and federation" in from-rabbitmq.md, or the hand-over LOSES messages`
 	var parameters, policies []fields
-	_ = json.Unmarshal(file["parameters"], &parameters) // an absent section has none
+	_ = json.Unmarshal(file["parameters"], &parameters) // an absent section has no entries
 	_ = json.Unmarshal(file["policies"], &policies)
-	streams := map[string]bool{} // of any vhost, because a shovel's URI may name another
+	streams := map[string]bool{} // covers all vhosts, because a shovel's URI may name another vhost
 	for _, e := range file.entries("queues") {
 		streams[e.Name] = streams[e.Name] || queueOf(e).isStream
 	}
@@ -56,10 +57,10 @@ func (r *RabbitMQ) warnOfHandOvers(file definitions) {
 }
 
 // lossyShovels returns the shovels that name no destination, by the vhost that they read from. A
-// host name does not show whether it is the source's own, so in doubt it counts as that.
+// host name does not show whether it is the source's own, so in doubt it is assumed to be.
 func lossyShovels(file definitions) map[string][]sidebyside.Shovel {
 	var parameters []fields
-	_ = json.Unmarshal(file["parameters"], &parameters) // an absent section has none
+	_ = json.Unmarshal(file["parameters"], &parameters) // an absent section has no entries
 	all := map[string][]sidebyside.Shovel{}
 	for _, p := range parameters {
 		value := p.object("value")
@@ -85,7 +86,7 @@ func vhostOfURI(value any) (vhost string, isLocal bool) {
 	_, text, _ = strings.Cut(text, ":") // RabbitMQ accepts passwords that url.Parse refuses
 	text, _, _ = strings.Cut(strings.TrimPrefix(text, "//"), "?")
 	authority, path, _ := strings.Cut(text, "/")
-	vhost, _ = url.PathUnescape(path) // RabbitMQ has validated it
+	vhost, _ = url.PathUnescape(path) // RabbitMQ has validated the URI
 	return cmp.Or(vhost, "/"), authority == "" || strings.HasSuffix(authority, "@")
 }
 
@@ -109,7 +110,7 @@ func (r *RabbitMQ) keepClusterName(ctx context.Context, file definitions) error 
 func (r *RabbitMQ) startLinks(ctx context.Context, file definitions) error {
 	var here []links.Status
 	if err := r.Get(ctx, "/api/polylog/links", &here); importer.HasStatus(err, http.StatusNotFound) {
-		return nil // the node is too old to run any
+		return nil // the node is too old to run links
 	} else if err != nil {
 		return err
 	}
@@ -117,7 +118,7 @@ func (r *RabbitMQ) startLinks(ctx context.Context, file definitions) error {
 	for _, s := range here {
 		id := identity{Vhost: s.Vhost, Name: s.Name, Component: s.Component}
 		isImported := slices.ContainsFunc(vhosts, func(v identity) bool { return v.Name == s.Vhost })
-		// A bridge has come from Mosquitto, which may still run it.
+		// A bridge was imported from Mosquitto, which may still run it.
 		if s.Reason != links.Imported || s.Component == links.Bridge || !isImported || seen[id] {
 			continue
 		}

@@ -15,7 +15,8 @@ import (
 // RabbitMQ exports no queues and none of their bindings. The importer therefore checks the export
 // against the API's lists, and the lists against the totals of the overview.
 
-// topologyLists has the bindings first, so that their ends are in the later lists.
+// topologyLists has the bindings first, so that their sources and destinations are in the lists
+// that are read later.
 var topologyLists = []apiList{
 	{"bindings", "bindings?columns=source,vhost,destination,destination_type,routing_key,arguments", ""},
 	{"queues", "queues?disable_stats=true&columns=name,vhost,durable,auto_delete,exclusive,arguments", ""},
@@ -45,8 +46,8 @@ func (r *RabbitMQ) exportCompletely(ctx context.Context) (file definitions, isFi
 	missing := after.without(file).without(after.without(before))
 	for section, added := range missing {
 		var have, more []json.RawMessage
-		_, _ = json.Unmarshal(file[section], &have), json.Unmarshal(added, &more) // an absent section has none
-		file[section], _ = json.Marshal(append(have, more...))                    // they are valid JSON
+		_, _ = json.Unmarshal(file[section], &have), json.Unmarshal(added, &more) // an absent section has no entries
+		file[section], _ = json.Marshal(append(have, more...))                    // the entries are valid JSON
 	}
 	if len(missing) > 0 {
 		r.WarnOnce("the source's export lacks some %s, which are copied from its lists instead; "+
@@ -78,7 +79,7 @@ func (d definitions) without(other definitions) definitions {
 	return rest
 }
 
-// totals are the numbers of objects in an overview.
+// totals holds the object counts in an overview.
 type totals struct{ Queues, Exchanges int }
 
 // checkTotals reports the objects that the overview counts, but no list shows. The totals of a user

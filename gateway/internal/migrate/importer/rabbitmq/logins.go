@@ -31,7 +31,8 @@ func (a *accessFollower) lockouts(n *nodeRules, rules []*rule) map[string][]side
 	return all
 }
 
-// hasOtherPassword reports whether the importer's Polylog user has another one at the source.
+// hasOtherPassword reports whether the importer's Polylog user has a different password at the
+// source.
 func (r *RabbitMQ) hasOtherPassword(rules []*rule) bool {
 	path := userPath(r.Node.User)
 	for _, u := range rules {
@@ -49,7 +50,7 @@ func (r *RabbitMQ) warnOfLogins(ctx context.Context, file definitions) error {
 		return nil
 	}
 	read := (&accessFollower{RabbitMQ: r}).readNode
-	if r.Both { // it does not import an entry again that is unchanged at the source
+	if r.Both { // -both does not reimport an entry that is unchanged at the source
 		read = r.access.recall
 	}
 	n, err := read(ctx)

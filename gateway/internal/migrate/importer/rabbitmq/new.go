@@ -12,19 +12,19 @@ import (
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
-// newcomers finds the queues and streams that the source gets while Follow runs. It belongs to one
-// goroutine, which meanwhile owns RabbitMQ.queues and RabbitMQ.defined.
+// newcomers finds the queues and streams that are created at the source while Follow runs. It
+// belongs to one goroutine, which meanwhile owns RabbitMQ.queues and RabbitMQ.defined.
 type newcomers struct {
 	*RabbitMQ
 	keeper *keeper
 
-	seen     map[[2]string]bool // the new queues of the last look, by vhost and name
-	taken    map[place]bool     // the queues that were taken up
+	seen     map[[2]string]bool // the new queues in the last poll, by vhost and name
+	taken    map[place]bool     // the new queues that are being imported
 	old      map[place]bool     // the exchanges that the source had at the start
-	imported map[string]bool    // the entries of the last look's topology, as JSON
+	imported map[string]bool    // the topology entries of the last poll, as JSON
 }
 
-// place is a queue or an exchange.
+// place identifies a queue or an exchange.
 type place struct{ kind, vhost, name string }
 
 func (q *rabbitQueue) place() place { return place{"queue", q.vhost, q.name} }
@@ -48,7 +48,7 @@ func (n *newcomers) run(ctx context.Context, start func([]*rabbitQueue), onDefin
 	for wait := importer.RoundTime; tick.Sleep(ctx, wait) == nil; {
 		began := time.Now()
 		file, err := n.fetchDefinitions(ctx)
-		wait = min(max(importer.RoundTime, 10*time.Since(began)), time.Minute) // a large source is asked less often
+		wait = min(max(importer.RoundTime, 10*time.Since(began)), time.Minute) // a large source is polled less often
 		if err == nil {
 			err = onDefinitions(ctx, file, began)
 		}
@@ -62,7 +62,7 @@ func (n *newcomers) run(ctx context.Context, start func([]*rabbitQueue), onDefin
 	}
 }
 
-// look takes the new queues through the steps that the others have passed at the start.
+// look polls the source, and prepares its new queues like those at the start of the import.
 func (n *newcomers) look(ctx context.Context, file definitions, start func([]*rabbitQueue)) (err error) {
 	n.warnOfFederation(file)
 	part := *n.RabbitMQ
@@ -98,7 +98,8 @@ func (n *newcomers) look(ctx context.Context, file definitions, start func([]*ra
 }
 
 // choose returns the new queues that can be followed now. A new queue with consumers belongs to a
-// service that has not moved. It must show in two looks, so that its consumers have time to start.
+// service that has not moved. A queue must appear in two polls, so that its consumers have time to
+// start.
 func (n *newcomers) choose(ctx context.Context, file definitions) ([]*rabbitQueue, error) {
 	var queues []*rabbitQueue
 	seen := map[[2]string]bool{}
@@ -134,8 +135,8 @@ func (n *newcomers) choose(ctx context.Context, file definitions) ([]*rabbitQueu
 	}), nil
 }
 
-// writeTopology imports the queues that were taken up, and the bindings and new exchanges that lead
-// to them. Each entry is imported once, so what is changed here stays.
+// writeTopology imports the new queues, and the bindings and new exchanges that lead to them. Each
+// entry is imported only once, so local changes are kept.
 func (n *newcomers) writeTopology(ctx context.Context, part *RabbitMQ, file definitions) error {
 	if !n.Definitions || len(n.taken) == 0 {
 		return nil
@@ -143,13 +144,13 @@ func (n *newcomers) writeTopology(ctx context.Context, part *RabbitMQ, file defi
 	imported, fresh := map[string]bool{}, definitions{}
 	for section, entries := range n.topology(file) {
 		var list []json.RawMessage
-		_ = json.Unmarshal(entries, &list) // an absent section has none
+		_ = json.Unmarshal(entries, &list) // an absent section has no entries
 		list = slices.DeleteFunc(list, func(raw json.RawMessage) bool {
 			imported[string(raw)] = true
 			return n.imported[string(raw)]
 		})
 		if len(list) > 0 {
-			fresh[section], _ = json.Marshal(list) // they are valid JSON
+			fresh[section], _ = json.Marshal(list) // the entries are valid JSON
 		}
 	}
 	if len(fresh) > 0 {

@@ -14,9 +14,9 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/rabbitnodes"
 )
 
-// findNodes learns the names of a RabbitMQ's nodes. It precedes the first AMQP connection.
+// findNodes discovers the names of the source's nodes. Call it before the first AMQP connection.
 func (r *RabbitMQ) findNodes(ctx context.Context) error {
-	if r.source.Product == polylog { // each of its nodes serves all queues
+	if r.source.Product == polylog { // every Polylog node serves all queues
 		return nil
 	}
 	call := r.sourceCaller()
@@ -40,7 +40,7 @@ func (r *RabbitMQ) findNodes(ctx context.Context) error {
 		r.WarnOnce("the source has only two nodes, so the importer's queues may not survive the loss of one; " +
 			"RabbitMQ then DROPS their messages, or nacks or stalls their publishers")
 	}
-	if problem := nodes.Problem(); problem != "" && (r.DryRun || !r.Both) { // the sessions of -both warn
+	if problem := nodes.Problem(); problem != "" && (r.DryRun || !r.Both) { // with -both, the sessions report this
 		r.WarnOnce("%s", problem)
 	}
 	return err
@@ -63,7 +63,8 @@ func (r *RabbitMQ) isOwnName(name string) bool {
 	return name == r.source.Cluster || r.cluster.HasName(ctx, name)
 }
 
-// streamSource returns the origin of a stream's copy, which another node may have named before.
+// streamSource returns the origin of a stream's copy. An earlier run may have stored it under
+// another node's name.
 func (r *RabbitMQ) streamSource(ctx context.Context, q *rabbitQueue) (string, error) {
 	const prefix = "RabbitMQ cluster "
 	if len(r.cluster.Names()) <= 1 {
@@ -132,8 +133,8 @@ func (r *RabbitMQ) leaveUnavailable(ctx context.Context) error {
 	return err
 }
 
-// available returns the queues without those that leaveUnavailable has skipped, whose counts can
-// hang.
+// available returns the queues without those that leaveUnavailable has skipped, because counting
+// those can hang.
 func (r *RabbitMQ) available() []*rabbitQueue {
 	if r.cluster == nil {
 		return r.queues

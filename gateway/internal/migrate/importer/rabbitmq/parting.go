@@ -14,9 +14,9 @@ import (
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
-// These steps end a move that has run with -both.
+// These steps finish a migration that has run with -both.
 
-// runFinish serves -finish, whether or not the sides were joined.
+// runFinish implements -finish, whether or not the brokers were joined.
 func (r *RabbitMQ) runFinish(ctx context.Context, began time.Time) (importer.Summary, error) {
 	joined, err := r.dismantle(ctx)
 	if err != nil {
@@ -41,7 +41,8 @@ func (r *RabbitMQ) runFinish(ctx context.Context, began time.Time) (importer.Sum
 	return summary, err
 }
 
-// dismantle removes the command's own objects from the vhosts that were joined, and returns those.
+// dismantle removes the importer's own objects from the vhosts that were joined, and returns those
+// vhosts.
 func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 	var vhosts []struct{ Name string }
 	r.newBridge(channelsMax)
@@ -75,18 +76,18 @@ func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 	return joined, nil
 }
 
-// forgetEmpty takes a queue off the list of what is left if it was empty at the source, and one
-// side has no copy of it. Nothing renews or mirrors the copies once the sides are apart.
+// forgetEmpty removes a queue from the skipped objects if it was empty at the source, and one
+// broker has no copy of it. Nothing renews or mirrors the copies once the brokers are separated.
 func (r *RabbitMQ) forgetEmpty(ctx context.Context, joined []string) {
 	left, isGone := r.LeftObjects(), map[string]bool{}
 	for key := range r.defined {
 		q := &rabbitQueue{vhost: key[0], name: key[1]}
 		why, hadMessages := left[q.object()], func(listed *rabbitQueue) bool { return listed.place() == q.place() }
-		if why == nil || !slices.Contains(joined, q.vhost) || slices.ContainsFunc(r.queues, hadMessages) { // the summary keeps only those
+		if why == nil || !slices.Contains(joined, q.vhost) || slices.ContainsFunc(r.queues, hadMessages) { // the summary keeps only these queues
 			continue
 		}
 		_, err := r.bridge.There.Call(ctx, http.MethodGet, q.path()+"?disable_stats=true", nil)
-		isOver := importer.HasStatus(err, http.StatusNotFound) // AMQP says the same of a queue whose node is down
+		isOver := importer.HasStatus(err, http.StatusNotFound) // AMQP gives the same error for a queue whose node is down
 		if err == nil && importer.HasStatus(why, http.StatusNotFound) {
 			isOver = r.readLengths(ctx, []*rabbitQueue{q}, func(*rabbitQueue, error) { q.left = -1 }) == nil && q.left == 0
 			if isOver {
@@ -102,7 +103,8 @@ func (r *RabbitMQ) forgetEmpty(ctx context.Context, joined []string) {
 // connections can lack a client for that long.
 const connectionsLag = 6 * time.Second
 
-// part names the clients that are still at the source. It ends the move of the vhosts without any.
+// part reports the clients that are still at the source. It finishes the migration of the vhosts
+// that have none.
 func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 	if len(joined) == 0 {
 		return nil
@@ -169,7 +171,7 @@ func (r *RabbitMQ) warnOfRollback(ctx context.Context, vhost string) error {
 	return err
 }
 
-// giveUp ends a move at the source's side.
+// giveUp abandons a migration, and keeps the source.
 func (r *RabbitMQ) giveUp(ctx context.Context) (importer.Summary, error) {
 	if err := r.findNodeListener(ctx); err != nil {
 		return nil, err

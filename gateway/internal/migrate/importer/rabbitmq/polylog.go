@@ -9,11 +9,12 @@ import (
 	"github.com/polylog-broker/polylog/internal/feed"
 )
 
-// rabbitMQLacks is what a Polylog has and this import does not carry.
+// rabbitMQLacks lists the data of a Polylog source that this import does not copy.
 const rabbitMQLacks = "topics other than queues and streams, and their bindings; groups' offsets, and the records that queues keep for them; " +
 	"what `polylog topic set` has changed; delayed messages and retries; schemas; MQTT sessions and retained messages"
 
-// checkForPolylog also leaves the objects of which the source's list of queues tells.
+// checkForPolylog warns if the source is Polylog. It also lists as skipped the objects that only
+// the source's list of queues reveals.
 func (r *RabbitMQ) checkForPolylog(ctx context.Context) error {
 	if r.source.Product != polylog {
 		return nil
@@ -49,8 +50,8 @@ func (r *RabbitMQ) checkForPolylog(ctx context.Context) error {
 	return nil
 }
 
-// noteObstacles notes what keeps a queue's messages from an AMQP consumer, which AMQP does not
-// tell.
+// noteObstacles records what keeps a queue's messages from an AMQP consumer, which AMQP itself does
+// not reveal.
 func (r *RabbitMQ) noteObstacles(q *rabbitQueue, f queueFacts) {
 	if group := f.Polylog.MovedTo; group != "" {
 		q.withheld = fmt.Errorf("it is moved to the group %q at the source; `polylog move` gives it back to AMQP there", group)
@@ -72,7 +73,7 @@ func (f queueFacts) hasOpenTransaction() bool {
 
 var errHeldUp = errors.New("an open Kafka transaction has held up its messages at the source; run this command again when that has ended")
 
-// leaveHeldUp leaves the queues and streams that only look drained, because no length counts the
+// leaveHeldUp skips the queues and streams that only look empty, because their lengths exclude the
 // messages in and behind an open transaction.
 func (r *RabbitMQ) leaveHeldUp(ctx context.Context) error {
 	if r.source.Product != polylog {

@@ -16,12 +16,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// RabbitMQ 4 keeps a message in its publisher's protocol, does not tell which that was, and loses
-// something in each conversion. So the import looks at each message by AMQP 1.0. It stores one that
-// needs that protocol. It returns a plain one, and takes it again by 0-9-1
-// (docs/internals/imports.md#two-protocols).
+// RabbitMQ 4 stores a message in its publisher's protocol, does not reveal which that was, and
+// loses something in each conversion. The import therefore inspects each message over AMQP 1.0. It
+// stores a message that needs that protocol. It requeues a plain message, and consumes it again
+// over 0-9-1 (docs/internals/imports.md#two-protocols).
 
-// The values of RabbitMQ.ReadBy.
+// These are the values of RabbitMQ.ReadBy.
 const (
 	ReadBy091  = "0-9-1"
 	ReadBy10   = "1.0"
@@ -29,13 +29,13 @@ const (
 )
 
 const (
-	// returnsNeeded is how many returns a message should survive: the import's own, and that of a
+	// returnsNeeded is how many requeues a message must survive: the import's own, and one for a
 	// crash.
 	returnsNeeded = 2
-	// shortLook is how many messages are looked at after the queue has shifted. A long look would be
-	// outdated again by the next message with a high priority.
+	// shortLook is how many messages are inspected after the queue's order has changed. Inspecting
+	// more would be wasted by the next high-priority message.
 	shortLook = 16
-	// pollTime is how often an empty queue is asked for its length while it has its turn.
+	// pollTime is how often an empty queue's length is polled during its turn.
 	pollTime = 100 * time.Millisecond
 )
 
@@ -47,12 +47,12 @@ var (
 		"delivery limit; stop its consumers, or " + nameTheProtocol)
 )
 
-// survives reports whether the queue keeps a message that is returned so often in all.
+// survives reports whether the queue keeps a message after the given total number of requeues.
 func (q *rabbitQueue) survives(returns int64) bool { return !q.isQuorum || returns <= q.deliveryLimit }
 
-// noteReturn remembers a message that the import is the first to return.
+// noteReturn remembers a message that the import is the first to requeue.
 func (q *rabbitQueue) noteReturn(s sighting) {
-	if q.ownReturns == nil || len(q.ownReturns) > 2*prefetch { // other consumers have taken them
+	if q.ownReturns == nil || len(q.ownReturns) > 2*prefetch { // other consumers have taken the remembered messages
 		q.ownReturns = map[uint32]int{}
 	}
 	if !s.redelivered {
@@ -60,8 +60,8 @@ func (q *rabbitQueue) noteReturn(s sighting) {
 	}
 }
 
-// isRepeat reports whether a message that is about to be stored may be here already. The import's
-// own return makes no repeat.
+// isRepeat reports whether a message that is about to be stored may be a duplicate. The import's
+// own requeue does not count.
 func (q *rabbitQueue) isRepeat(s sighting) bool {
 	if !s.redelivered || q.isQuorum && s.returns > 1 || q.ownReturns[s.bodySum] == 0 {
 		return s.redelivered
@@ -72,11 +72,11 @@ func (q *rabbitQueue) isRepeat(s sighting) bool {
 	return false
 }
 
-// bothMove is a queueMove that reads by AMQP 1.0 too. It holds no message between its rounds.
+// bothMove is a queueMove that also reads over AMQP 1.0. It holds no message between its rounds.
 type bothMove struct {
 	*queueMove
 	converter message.AMQP10
-	reach     int // bounds the messages of the next look
+	reach     int // maximum number of messages to inspect next
 }
 
 func (m *queueMove) moveByBoth(ctx context.Context) error {
@@ -85,7 +85,8 @@ func (m *queueMove) moveByBoth(ctx context.Context) error {
 }
 
 func (m *bothMove) run(ctx context.Context) error {
-	// A round is finished after Ctrl-C, so that no message stays at the source with a higher count.
+	// A round is finished even after Ctrl-C, so that no message stays at the source with a higher
+	// delivery count.
 	storing, cancel := importer.WithGrace(ctx)
 	defer cancel()
 	for !m.isDone && ctx.Err() == nil {
@@ -120,7 +121,8 @@ func (m *bothMove) run(ctx context.Context) error {
 	return nil
 }
 
-// pollPause is longer for a quiet queue among many, so that the source is not kept busy.
+// pollPause returns the poll interval. It is longer for a quiet queue among many, so that the
+// source is not kept busy.
 func (m *bothMove) pollPause() time.Duration {
 	if m.isCrowded() && time.Since(m.active) > lingerTime {
 		return idleTime
@@ -128,8 +130,8 @@ func (m *bothMove) pollPause() time.Duration {
 	return pollTime
 }
 
-// round looks at the next messages of a queue of this length, unless it knows some. Then it takes
-// the known ones for which the node has room.
+// round inspects the next messages of a queue of this length, unless some are already known. It
+// then consumes the known ones for which the node has room.
 func (m *bothMove) round(ctx context.Context, length uint32) (err error) {
 	q := m.q
 	if len(q.known) == 0 {
@@ -140,7 +142,8 @@ func (m *bothMove) round(ctx context.Context, length uint32) (err error) {
 		if q.isQuorum && m.room != nil {
 			most = int(min(int64(most), *m.room))
 		}
-		// A message that the look has brought to its limit comes alone, so that a crash costs only one.
+		// A message that the inspection has brought to its delivery limit is consumed on its own, so that
+		// a crash can lose only that one.
 		first := q.known[0]
 		n := slices.IndexFunc(q.known[:most], func(s sighting) bool {
 			return s.isPlain != first.isPlain || !q.survives(s.returns+returnsNeeded)
@@ -164,8 +167,8 @@ func (m *bothMove) round(ctx context.Context, length uint32) (err error) {
 	return withAdvice(err, q)
 }
 
-// forget prepares another look at a queue that has shifted since the last one. It gives the queue
-// up while its known messages can still be read twice by a later run.
+// forget prepares another inspection of a queue whose order has changed since the last one. It
+// gives up on the queue while a later run can still read its known messages twice.
 func (m *bothMove) forget() error {
 	isWorn := slices.ContainsFunc(m.q.known, func(s sighting) bool { return !m.q.survives(s.returns + 2*returnsNeeded) })
 	m.warnOfTwins()
@@ -177,7 +180,7 @@ func (m *bothMove) forget() error {
 }
 
 // hasTwins reports whether a message that needs AMQP 1.0 follows a plain one with the same body.
-// Nothing that 0-9-1 shows need differ between them, so the second can pass for the first.
+// The two may look identical over 0-9-1, so the second can be mistaken for the first.
 func hasTwins(known []sighting) bool {
 	isPlain := map[uint32]bool{}
 	for _, s := range known {
@@ -190,7 +193,8 @@ func hasTwins(known []sighting) bool {
 	return false
 }
 
-// warnOfTwins is called for a queue that has shifted since the last look.
+// warnOfTwins warns about such messages in a queue whose order has changed since the last
+// inspection.
 func (m *bothMove) warnOfTwins() {
 	if m.q.hasTwins {
 		m.WarnOnce("%v has changed while it was read, and had equal bodies from both protocols: if it has lost messages to a consumer "+
@@ -198,7 +202,8 @@ func (m *bothMove) warnOfTwins() {
 	}
 }
 
-// look stores the next messages if they need AMQP 1.0, and otherwise makes them known.
+// look inspects the next messages. It stores them if they need AMQP 1.0, and otherwise records them
+// as known.
 func (m *bothMove) look(ctx context.Context, length uint32) (err error) {
 	q, window := m.q, min(max(m.window(), 1), m.reach)
 	m.reach = min(2*m.reach, prefetch)
@@ -207,8 +212,9 @@ func (m *bothMove) look(ctx context.Context, length uint32) (err error) {
 	}
 	_, q.known, err = m.takeBy10(ctx, window)
 	q.hasTwins = hasTwins(q.known)
-	// RabbitMQ cannot give some headers of 0-9-1 to AMQP 1.0, such as a decimal. A classic queue is
-	// searched for that message one by one. In a quorum queue the search would change the order.
+	// RabbitMQ cannot convert some AMQP 0-9-1 headers to AMQP 1.0, such as a decimal. A classic queue
+	// is searched for that message one at a time. In a quorum queue, the search would change the
+	// order.
 	if !errors.Is(err, errSourceFailed) || m.ReadBy != ReadByBoth || q.isQuorum {
 		return err
 	}
@@ -220,8 +226,8 @@ func (m *bothMove) look(ctx context.Context, length uint32) (err error) {
 	return m.awaitReturn(ctx, length)
 }
 
-// withAdvice gives a quorum queue up when the source fails on a message, because each further try
-// would count towards the delivery limit.
+// withAdvice gives up on a quorum queue when the source fails on a message, because each retry
+// would count toward the delivery limit.
 func withAdvice(err error, q *rabbitQueue) error {
 	if !errors.Is(err, errSourceFailed) {
 		return err
@@ -233,7 +239,8 @@ func withAdvice(err error, q *rabbitQueue) error {
 	return err
 }
 
-// awaitReturn waits a while for the messages of a lost link, which the next ones must not overtake.
+// awaitReturn waits briefly until the messages of a lost link are requeued, because later messages
+// must not overtake them.
 func (m *bothMove) awaitReturn(ctx context.Context, length uint32) error {
 	for began := time.Now(); time.Since(began) < 2*time.Second; {
 		if err := tick.Sleep(ctx, gatherTime); err != nil {
@@ -247,15 +254,16 @@ func (m *bothMove) awaitReturn(ctx context.Context, length uint32) error {
 	return nil
 }
 
-// takeAgainBy10 stores messages that were returned only because plain ones came before them. If
-// the queue has shifted meanwhile, a plain one may come in their place, and is returned as ever.
+// takeAgainBy10 stores the messages that were requeued only because plain messages preceded them.
+// If the queue's order has changed meanwhile, a plain message may arrive instead, and is requeued
+// as usual.
 func (m *bothMove) takeAgainBy10(ctx context.Context, seen []sighting) (isAsSeen bool, err error) {
 	stored, _, err := m.takeBy10(ctx, len(seen))
 	return slices.EqualFunc(stored, seen, sighting.repeats), err
 }
 
-// takeBy10 takes at most so many messages. With ReadByBoth it returns the first plain one to the
-// queue, and for their order all that follow it.
+// takeBy10 consumes at most n messages over AMQP 1.0. With ReadByBoth, it requeues the first plain
+// message and, to keep the order, all that follow it.
 func (m *bothMove) takeBy10(ctx context.Context, most int) (stored, returned []sighting, err error) {
 	err = m.lender.lend(ctx, m.q.vhost, func(c *amqp10Conn) (err error) {
 		m.c10 = c
@@ -264,7 +272,7 @@ func (m *bothMove) takeBy10(ctx context.Context, most int) (stored, returned []s
 			m.q.visited = time.Now()
 			stored, returned, err = m.receive10(ctx, most, m.ReadBy == ReadByBoth)
 		}
-		if errtype.Is[storeError](err) { // the source must still get the outcomes of what is stored
+		if errtype.Is[storeError](err) { // the source must still get the outcomes of the stored messages
 			_ = c.detach()
 			m.warnOfReturn()
 		} else if err == nil {
@@ -278,7 +286,7 @@ func (m *bothMove) takeBy10(ctx context.Context, most int) (stored, returned []s
 	return stored, returned, nil
 }
 
-// storeError is the failure of a step that has left the source's link intact.
+// storeError is a failure that has left the link to the source intact.
 type storeError struct{ error }
 
 func (e storeError) Unwrap() error { return e.error }
@@ -317,8 +325,8 @@ func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (stored,
 		}
 		s := sight(payload, m.q.isQuorum)
 		isReturned := looks && m.q.survives(s.returns+1) && (s.isPlain || len(returned) > 0)
-		// A quorum queue puts a returned message behind those that were returned before. They keep
-		// their order only if all are taken and returned together.
+		// A quorum queue puts a requeued message behind those that were requeued before. They keep their
+		// order only if all are consumed and requeued together.
 		wantsMore = m.q.isQuorum && s.redelivered && (isReturned || len(returned) > 0)
 		if isReturned {
 			returned, returning = append(returned, s), append(returning, id)
@@ -347,14 +355,15 @@ func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (stored,
 	return stored, returned, m.c10.settle(returning, wire10.Released)
 }
 
-// leaveAtLimit names a queue of which a message had to be stored as its only reading showed it.
+// leaveAtLimit reports a queue with a message that was at its delivery limit, and so had to be
+// stored as it first arrived.
 func (m *bothMove) leaveAtLimit(protocol, omitted string) {
 	m.Leave("a part of a message of "+m.q.object(), fmt.Errorf("the message has reached its delivery limit, so a requeue "+
 		"would have dropped it; it is here as AMQP %s shows it, which omits %s", protocol, omitted))
 }
 
-// takeBy091 asks for as many messages as were seen, and stores the seen ones. It returns any
-// other, such as a new one with a higher priority, because that may need AMQP 1.0.
+// takeBy091 consumes as many messages as were inspected, and stores the inspected ones. It requeues
+// any other message, such as a new one with a higher priority, because that may need AMQP 1.0.
 func (m *bothMove) takeBy091(ctx context.Context, seen []sighting) (isAsSeen bool, err error) {
 	c, coming, missing := m.c, len(seen), len(seen)
 	if err := c.consume(m.q.name, coming, message.Table{}); err != nil {
@@ -384,7 +393,7 @@ func (m *bothMove) takeBy091(ctx context.Context, seen []sighting) (isAsSeen boo
 			}
 			d.messages, d.tags, d.redelivered = append(d.messages, taken), append(d.tags, got.tags[i]), append(d.redelivered, m.q.isRepeat(s))
 		}
-		// An acknowledgement before the consumer's end would bring further messages.
+		// An acknowledgement before the consumer is cancelled would cause more deliveries.
 		if err := m.store091(ctx, &d, false); err != nil {
 			return false, err
 		}

@@ -20,22 +20,23 @@ type queueMove struct {
 	*RabbitMQ
 	q   *rabbitQueue
 	c   *amqpChannel
-	c10 *amqp10Conn // while one is borrowed
+	c10 *amqp10Conn // set while a connection is borrowed
 
 	began   time.Time
-	active  time.Time // when it began, or last moved a message
+	active  time.Time // when the move began, or last moved a message
 	isDone  bool
-	gaveWay bool // it is done only for this turn
-	// These decide how many messages of a quorum queue may be held (quorum.go).
-	isFresh bool   // nobody has had the last message before
-	room    *int64 // as the node last told it
+	gaveWay bool // the move is done only for this turn
+	// These fields decide how many messages of a quorum queue may be held (quorum.go).
+	isFresh bool   // the last message had never been delivered before
+	room    *int64 // the node's last reported free capacity
 }
 
-// moveOver takes as many messages as the queue had at the start, or with Follow all that come. It
-// acknowledges a message when the node has it on its disk.
+// moveOver moves as many messages as the queue had at the start or, with Follow, all that arrive.
+// It acknowledges a message once the node has stored it durably.
 //
-// After Ctrl-C it cancels its consumer and stores what it holds. A message that went back would
-// count towards the queue's delivery limit, and could not be told from one that is here already.
+// After Ctrl-C it cancels its consumer and stores what it holds. A requeued message would count
+// toward the queue's delivery limit, and could not be distinguished from one that is already
+// imported.
 func (r *RabbitMQ) moveOver(ctx context.Context, q *rabbitQueue, isShared bool) error {
 	c, err := r.openChannel(ctx, q.vhost, isShared)
 	if err != nil {
@@ -52,7 +53,7 @@ func (r *RabbitMQ) moveOver(ctx context.Context, q *rabbitQueue, isShared bool) 
 	}
 	if err := move(ctx); err != nil {
 		if importer.IsLasting(err) {
-			_ = c.closeAfterAcks(q.name) // a source that does not answer requeues the messages by itself
+			_ = c.closeAfterAcks(q.name) // an unresponsive source requeues the messages itself
 		}
 		return err
 	}
@@ -95,7 +96,7 @@ func (m *queueMove) noteProgress(isEmpty, isIdle bool) {
 		m.active = time.Now()
 	}
 	m.gaveWay = m.gaveWay || m.Follow && m.endsTurn(isEmpty, isIdle)
-	// Repeats after a lost connection must not count, or the last messages would stay behind.
+	// Duplicates after a lost connection must not count, or the last messages would stay behind.
 	m.isDone = m.isDone || m.gaveWay || !m.Follow && (isEmpty || m.q.moved-m.q.redelivered >= m.q.before)
 }
 
@@ -109,14 +110,14 @@ func (m *queueMove) runConsumer(ctx context.Context) error {
 	storing, cancel := importer.WithGrace(ctx)
 	defer cancel()
 	var alive liveness
-	var stopping time.Time // since when
+	var stopping time.Time // when stopping began
 	for cancelled := false; ; {
 		d, err := c.gather(batchBytes)
 		if err == nil {
 			err = alive.check(c, q.name, &d)
 		}
 		if err != nil {
-			return err // what was gathered cannot be acknowledged, so the source delivers it again
+			return err // the collected messages cannot be acknowledged, so the source redelivers them
 		}
 		q.visited = time.Now()
 		if err := m.store091(storing, &d, !q.isQuorum); err != nil {
@@ -151,9 +152,9 @@ var (
 	errNoRoom   = fmt.Errorf("%w, or the disk is full", errFull)
 )
 
-// offer sends messages to the node. It waits while the node is away, and while check finds the
-// queue full. Its errors last, because another connection would only hand the messages out once
-// more.
+// offer sends messages to the node. It waits while the node is unreachable, and while check finds
+// the queue full. Its errors are permanent, because another connection would only deliver the
+// messages again.
 func (m *queueMove) offer(ctx context.Context, d *deliveries, check func(importapi.Stored) error) (stored importapi.Stored, err error) {
 	request := importapi.Messages{Queue: m.q.name, Token: make([]byte, 16), Taken: m.q.isQuorum, HasSections: d.hasSections, Messages: sidebyside.Restore(d.messages)}
 	rand.Read(request.Token)
@@ -167,7 +168,7 @@ func (m *queueMove) offer(ctx context.Context, d *deliveries, check func(importa
 		if full = check(stored); full == nil {
 			return nil
 		}
-		// A quorum queue must not get back what is held.
+		// The held messages must not be requeued to a quorum queue.
 		if m.Follow && m.holdsOthersUp() && (len(d.messages) == 0 || !m.q.isQuorum) {
 			m.WarnOnce("%v: %v", m.q, full)
 			m.q.wasFull = true
@@ -185,8 +186,8 @@ func (m *queueMove) offer(ctx context.Context, d *deliveries, check func(importa
 	return stored, nil
 }
 
-// store091 stores deliveries of the consumer. If the node takes only a part of them, the rest may
-// wait for long, and acksParts acknowledges that part meanwhile.
+// store091 stores the consumer's deliveries. If the node accepts only some, the rest may wait for a
+// long time. With acksParts, the accepted ones are acknowledged meanwhile.
 func (m *queueMove) store091(ctx context.Context, d *deliveries, acksParts bool) error {
 	defer m.c.Release()
 	err := m.store(ctx, d, func(_, to int) error {
@@ -197,14 +198,13 @@ func (m *queueMove) store091(ctx context.Context, d *deliveries, acksParts bool)
 		return nil
 	})
 	if importer.IsLasting(err) {
-		_ = m.c.giveBack() // a source that does not answer requeues the messages by itself
+		_ = m.c.giveBack() // an unresponsive source requeues the messages itself
 		m.warnOfReturn()
 	}
 	return err
 }
 
-// store holds on to the messages until the node has them, and calls settle for each run that it
-// has.
+// store keeps the messages until the node has stored them, and calls settle for each stored batch.
 func (m *queueMove) store(ctx context.Context, d *deliveries, settle func(from, to int) error) error {
 	m.warnOfMessages(m.q, d.messages)
 	for done := 0; done < len(d.messages); {

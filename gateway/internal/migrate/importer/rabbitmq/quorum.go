@@ -11,10 +11,11 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
-// A quorum queue of RabbitMQ up to 4.2 counts every return of a message, and drops the message when
-// the count is over its delivery limit. So the import takes only what the node has room for, and
-// the node stores all that was taken. Because a crash still returns what is held, the import holds
-// several messages only if each survives that (docs/internals/imports.md#quorum-queues).
+// Up to RabbitMQ 4.2, a quorum queue counts every requeue of a message, and drops the message when
+// the count exceeds its delivery limit. The import therefore consumes only what the node has room
+// for, and the node stores everything that was consumed. A crash still requeues the held messages,
+// so the import holds several only if each would survive that
+// (docs/internals/imports.md#quorum-queues).
 
 // window returns how many messages may be held.
 func (m *queueMove) window() int {
@@ -29,7 +30,7 @@ func (m *queueMove) window() int {
 		return most
 	case m.room != nil && *m.room <= 0:
 		return 0
-	// A queue delivers its returned messages first, so the ones behind a fresh one are fresh too.
+	// A queue delivers its requeued messages first, so all messages after a fresh one are fresh too.
 	case m.q.deliveryLimit == 0 || !m.isFresh:
 		return 1
 	case m.room != nil:
@@ -39,13 +40,14 @@ func (m *queueMove) window() int {
 }
 
 // needsOtherWindow reports whether the consumer's prefetch is too large, or much too small. A
-// quorum queue changes it only for a new consumer.
+// quorum queue applies a new prefetch only to a new consumer.
 func (m *queueMove) needsOtherWindow() bool {
 	window := m.window()
 	return window < m.c.prefetch || window >= 2*m.c.prefetch
 }
 
-// awaitRoom waits until the node takes a message of a quorum queue, or notes that none is left.
+// awaitRoom waits until the node has room for a message of a quorum queue, or until the source
+// queue is empty.
 func (m *queueMove) awaitRoom(ctx context.Context) error {
 	if !m.q.isQuorum {
 		return nil
@@ -72,8 +74,8 @@ func (m *queueMove) awaitRoom(ctx context.Context) error {
 	return err
 }
 
-// mayCancel reports whether no message is on its way to a consumer that has stopped acknowledging.
-// RabbitMQ would return such a message to a quorum queue.
+// mayCancel reports whether no message is in flight to a consumer that has stopped acknowledging.
+// RabbitMQ would requeue such a message, which a quorum queue counts.
 func (m *queueMove) mayCancel(last *deliveries, stopping time.Time) bool {
 	holdsAll := m.c.stored-m.c.acknowledged >= uint64(m.c.prefetch)
 	return !m.q.isQuorum || holdsAll || last.paused && time.Since(stopping) >= idleTime
@@ -100,10 +102,10 @@ type policy struct {
 	}
 }
 
-// defaultDeliveryLimit is that of RabbitMQ 4.
+// defaultDeliveryLimit is RabbitMQ 4's default.
 const defaultDeliveryLimit = 20
 
-// deliveryLimitOf reads a delivery limit, of which a negative one is none.
+// deliveryLimitOf parses a delivery limit. A negative value means no limit.
 func deliveryLimitOf(value any) int64 {
 	n, is := value.(float64)
 	switch {
@@ -117,14 +119,14 @@ func deliveryLimitOf(value any) int64 {
 
 // lowerLimits gives each queue the lowest delivery limit that a policy may give it. It ignores the
 // policies' priorities, because a limit that is too low only makes the move more careful. The
-// management API's own answer lags behind a new policy.
+// management API's effective policy lags behind a new policy.
 func (r *RabbitMQ) lowerLimits(file definitions) {
 	var policies []policy
 	var parameters []struct {
 		Vhost, Component string
 		Value            policy
 	}
-	_ = json.Unmarshal(file["policies"], &policies)     // an absent section has none
+	_ = json.Unmarshal(file["policies"], &policies)     // an absent section has no entries
 	_ = json.Unmarshal(file["parameters"], &parameters) // other components have other values
 	for _, p := range parameters {
 		if p.Component == "operator_policy" {
@@ -142,8 +144,8 @@ func (r *RabbitMQ) lowerLimits(file definitions) {
 	}
 }
 
-// mayMatcher takes the outcome of compiling a pattern. The function that it returns is false only
-// for the names that the pattern surely does not match.
+// mayMatcher returns a matcher for the result of compiling a pattern. The matcher is false only for
+// names that certainly do not match.
 func mayMatcher(matches func(string) (bool, error), invalid error) func(name string) bool {
 	return func(name string) bool {
 		if invalid != nil {

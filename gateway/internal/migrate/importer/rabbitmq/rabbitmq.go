@@ -32,31 +32,31 @@ import (
 type RabbitMQ struct {
 	*importer.Job
 	Joining
-	Management     *url.URL    // of the source's management API, without a login
+	Management     *url.URL    // the source's management API, without credentials
 	TLS            *tls.Config // for Management; may be nil
-	AMQP           string      // HOST:PORT; if empty, the listener that the API names
+	AMQP           string      // HOST:PORT; if empty, the listener that the API reports
 	AMQPTLS        *tls.Config // may be nil
 	User, Password string
 	Vhosts, Queues importer.Pattern
 	Definitions    bool
-	ReadBy         string // the protocols by which messages are read; if empty, the source decides
+	ReadBy         string // the protocols over which messages are read; if empty, it depends on the source
 
 	source          overview
-	cluster         *rabbitnodes.Cluster // nil if the source is a Polylog
+	cluster         *rabbitnodes.Cluster // nil if the source is Polylog
 	isTenant        bool                 // the user is not an administrator; see hosted.go
 	hidesParameters bool                 // the user is not a policymaker either
 	hasExported     bool
-	trustsExport    bool // the first export had all that the lists have; see listings.go
+	trustsExport    bool // the first export had everything in the lists; see listings.go
 	listenersHere   []listener
 	cancelsHere     bool // a consumer timeout cancels the consumer at the node
 	backendsHere    loginBackends
-	addresses       *addresses // nil if the source names its connections
+	addresses       *addresses // nil if the source reports connection names
 	queues          []*rabbitQueue
-	unread          []*rabbitQueue     // the chosen queues whose messages stay
+	unread          []*rabbitQueue     // the selected queues whose messages stay at the source
 	defined         map[[2]string]bool // all queues of the definitions, by vhost and name
 
 	queueTurns *turns
-	ownTurns   *turns // for the connections of streams, and of followed queues that cannot share one
+	ownTurns   *turns // limits the dedicated connections of streams, and of followed queues that cannot share one
 	shared     *remote.Pool
 	lender     *lender
 }
@@ -66,40 +66,40 @@ type rabbitQueue struct {
 	vhost, name string
 	isStream    bool
 	isQuorum    bool
-	isDelay     bool  // both sides dead-letter its messages after the same TTL, so it empties by itself
-	before      int64 // ready messages at the source when the command began
-	left        int64 // ready messages at the source when it was last asked
+	isDelay     bool  // both brokers dead-letter its messages after the same TTL, so it empties by itself
+	before      int64 // ready messages at the source when the importer started
+	left        int64 // ready messages at the source at the last poll
 	moved       int64
-	redelivered int64  // of the moved ones
-	finished    bool   // the stream takes all writers
-	busy        bool   // the stream was written at the end of its copy, or later
+	redelivered int64  // number of moved messages that had the redelivered flag
+	finished    bool   // the stream is open to all writers
+	busy        bool   // the stream was written to at or after the end of its copy
 	hasRequests bool   // one of its messages had a reply-to
 	hasCC       bool   // one of its messages had a CC header that could route it again
-	isFederated bool   // one of its messages had come by a federation
-	consumers   uint32 // at the source when it was last asked
+	isFederated bool   // one of its messages came through federation
+	consumers   uint32 // consumers at the source at the last poll
 
-	deliveryLimit int64          // the lowest that it may have
-	known         []sighting     // its first messages, which the import has looked at and returned
-	hasTwins      bool           // the last look has found equal bodies from both protocols
-	suspects      int            // so many of its next messages may include one that the source cannot convert
-	ownReturns    map[uint32]int // by bodySum, the messages that nobody but the import has returned
+	deliveryLimit int64          // the lowest delivery limit that the queue may have
+	known         []sighting     // the queue's first messages, which the import has inspected and requeued
+	hasTwins      bool           // the last inspection found equal bodies from both protocols
+	suspects      int            // number of upcoming messages that may include one that the source cannot convert
+	ownReturns    map[uint32]int // the messages that only the import has requeued, by bodySum
 
-	withheld  error     // why the import gets nothing from it, as known when the command began
-	otherExit string    // by what else messages leave it at the source, if the source tells
-	served    time.Time // when the source last delivered from it, or had nothing
+	withheld  error     // why the import gets no messages from the queue, as known when the importer started
+	otherExit string    // how else messages leave the queue at the source, if the source reports that
+	served    time.Time // when the source last delivered from the queue, or had nothing to deliver
 
-	// These are of a stream.
+	// These fields apply to a stream.
 	progress streamProgress
 	seam     seam
 
-	// These are for its turns (turns.go, channels.go).
-	isUrgent   bool // it has a short TTL at the source
-	isSuspect  bool // it was on a shared connection that the source has closed
-	wasFull    bool // it has given way because it was full here, and has stored nothing since
+	// These fields schedule the queue's turns (turns.go, channels.go).
+	isUrgent   bool // the queue has a short TTL at the source
+	isSuspect  bool // the queue was on a shared connection that the source has closed
+	wasFull    bool // the queue gave up its turn because it was full here, and has stored nothing since
 	isResting  atomic.Bool
 	woken      chan struct{}
-	visitEvery time.Duration // 0 if it does not expire at the source
-	visited    time.Time     // when it last had the import as a consumer
+	visitEvery time.Duration // 0 if the queue does not expire at the source
+	visited    time.Time     // when the import last consumed from the queue
 }
 
 func (q *rabbitQueue) String() string { return fmt.Sprintf("'%s' in vhost '%s'", q.name, q.vhost) }
@@ -111,7 +111,7 @@ func (q *rabbitQueue) object() string {
 	return importapi.Object("queue", q.name, q.vhost)
 }
 
-// isDrained reports whether the source had nothing more for the queue when it was last asked.
+// isDrained reports whether the queue was empty at the source at the last poll.
 func (q *rabbitQueue) isDrained() bool { return !q.busy && (q.isStream || q.left == 0) }
 
 // path returns the queue's path in a management API.
@@ -119,15 +119,15 @@ func (q *rabbitQueue) path() string {
 	return "/api/queues/" + url.PathEscape(q.vhost) + "/" + url.PathEscape(q.name)
 }
 
-// open returns the queues that are not left at the source.
+// open returns the queues that are not skipped.
 func (r *RabbitMQ) open() []*rabbitQueue {
 	return slices.DeleteFunc(slices.Clone(r.queues), func(q *rabbitQueue) bool { return r.IsLeft(q.object()) })
 }
 
-// batchBytes bounds the messages that a queue has on their way, unless one message is larger.
+// batchBytes limits the size of a queue's messages in flight, unless a single message is larger.
 const batchBytes = 4 << 20
 
-// Run imports. The summary may come with an error.
+// Run performs the import. It may return both a summary and an error.
 func (r *RabbitMQ) Run(ctx context.Context) (importer.Summary, error) {
 	began := time.Now()
 	if err := r.awaitSides(ctx); err != nil {
@@ -216,12 +216,12 @@ func (r *RabbitMQ) runOneWay(ctx context.Context, began time.Time) (importer.Sum
 	defer cancel()
 	r.warnOfLateFederation(ctx)
 	if r.Follow {
-		_ = r.leaveUnread(ctx) // the source may be away, and -finish asks again
+		_ = r.leaveUnread(ctx) // the source may be down, and -finish checks again
 	}
 	return r.summarize(ctx), err
 }
 
-// checkNode returns an error if the node would damage what only AMQP 1.0 can say of a message.
+// checkNode returns an error if the node would lose the parts of a message that only AMQP 1.0 has.
 func (r *RabbitMQ) checkNode(a importapi.Abilities) error {
 	if r.ReadBy == ReadBy091 || a.KeepsSections {
 		return nil
@@ -229,7 +229,8 @@ func (r *RabbitMQ) checkNode(a importapi.Abilities) error {
 	return importer.Lastingf("the node at -http is too old to import by AMQP 1.0; upgrade it, or use -read-by %s", ReadBy091)
 }
 
-// transferAll calls onDefinitions whenever Follow has read them anew.
+// transferAll transfers all queues and streams. With Follow, it calls onDefinitions whenever it has
+// reread the definitions.
 func (r *RabbitMQ) transferAll(ctx context.Context, file definitions, k *keeper, onDefinitions definitionsFunc) error {
 	r.ownTurns, r.lender = newTurns(turnsMax), &lender{turns: newTurns(lenderMax), dial: r.dial10}
 	defer r.lender.close()
@@ -273,7 +274,7 @@ func (r *RabbitMQ) transfer(ctx context.Context, q *rabbitQueue) error {
 	return r.OrLeave(ctx, q.object(), r.Persist(ctx, func() error {
 		err := r.inTurns(ctx, q, step)
 		q.progress.noteFailure(err)
-		if err != nil && (!importer.IsLasting(err) || errtype.Is[importer.Away](err)) { // the list of what is left has the name
+		if err != nil && (!importer.IsLasting(err) || errtype.Is[importer.Away](err)) { // the list of skipped objects names the queue
 			err = fmt.Errorf("%v: %w", q, err)
 		}
 		return err
@@ -282,8 +283,8 @@ func (r *RabbitMQ) transfer(ctx context.Context, q *rabbitQueue) error {
 
 func (r *RabbitMQ) leaveQueue(q *rabbitQueue, why error) { r.Leave(q.object(), why) }
 
-// readLengths asks the queues themselves, because the management API's figures lag by seconds. It
-// calls refused for each queue that the source does not tell of.
+// readLengths queries the queues over AMQP, because the management API's counts lag by seconds. It
+// calls refused for each queue that the source does not report.
 func (r *RabbitMQ) readLengths(ctx context.Context, queues []*rabbitQueue, refused func(*rabbitQueue, error)) error {
 	for rest := queues; len(rest) > 0; {
 		n := slices.IndexFunc(rest, func(q *rabbitQueue) bool { return q.vhost != rest[0].vhost })
@@ -299,7 +300,8 @@ func (r *RabbitMQ) readLengths(ctx context.Context, queues []*rabbitQueue, refus
 	return nil
 }
 
-// readLengthsOfVhost returns how many queues it has asked. A refusal closes its channel.
+// readLengthsOfVhost reads the lengths of one vhost's queues, and returns how many it has queried.
+// A refusal closes its channel.
 func (r *RabbitMQ) readLengthsOfVhost(ctx context.Context, queues []*rabbitQueue, refused func(*rabbitQueue, error)) (int, error) {
 	c, err := r.dial(ctx, queues[0].vhost)
 	if refusal, ok := errors.AsType[importer.Local](err); ok {
@@ -330,8 +332,8 @@ func (r *RabbitMQ) readLengthsOfVhost(ctx context.Context, queues []*rabbitQueue
 	return len(queues), c.close()
 }
 
-// prepare checks that the node takes each queue's messages before the first one leaves the source,
-// and closes the streams to other writers.
+// prepare checks that the node accepts each queue's messages before the first one leaves the
+// source, and closes the streams to other writers.
 func (r *RabbitMQ) prepare(ctx context.Context, k *keeper) error {
 	return importer.Each(ctx, importer.Calls, r.queues, func(ctx context.Context, q *rabbitQueue) (err error) {
 		q.before = q.left
@@ -364,8 +366,8 @@ func (r *RabbitMQ) prepare(ctx context.Context, k *keeper) error {
 	})
 }
 
-// finish opens the streams, if the source has nothing more for any queue or stream that is not
-// left there.
+// finish opens the streams to all writers, if the source has no more messages for any queue or
+// stream that is not skipped.
 func (r *RabbitMQ) finish(ctx context.Context, transferred time.Time) error {
 	if err := tick.Sleep(ctx, importer.QuietTime); err != nil {
 		return err
@@ -374,15 +376,16 @@ func (r *RabbitMQ) finish(ctx context.Context, transferred time.Time) error {
 	if err := r.leaveHeldUp(ctx); err != nil {
 		return err
 	}
-	// This comes before the lengths, which then have the messages that a consumer returns meanwhile.
+	// This comes before reading the lengths, which then include the messages that a consumer requeues
+	// meanwhile.
 	if err := r.leaveUnacknowledged(ctx, transferred); err != nil {
 		return err
 	}
-	// A queue that the import does not read may have got such a message back too.
+	// Such a message may also have been requeued to a queue that the import does not read.
 	if err := r.leaveUnread(ctx); err != nil {
 		return err
 	}
-	// A stream's length does not tell whether the stream was written since its copy ended.
+	// A stream's length does not show whether it was written to since its copy ended.
 	if err := r.eachStream(ctx, r.checkCopied); err != nil {
 		return fmt.Errorf("nothing was finished: %w", err)
 	}
@@ -411,7 +414,7 @@ func (r *RabbitMQ) finish(ctx context.Context, transferred time.Time) error {
 	})
 }
 
-// eachStream persists in a step for each stream that is not left at the source.
+// eachStream runs a step, with retries, for each stream that is not skipped.
 func (r *RabbitMQ) eachStream(ctx context.Context, step func(context.Context, *rabbitQueue) error) error {
 	return importer.Each(ctx, importer.Calls, r.open(), func(ctx context.Context, q *rabbitQueue) error {
 		if !q.isStream {
@@ -435,8 +438,8 @@ func (r *RabbitMQ) plan() importer.Summary {
 	return rows
 }
 
-// summarize lists the streams, and the queues that have had messages. It shows "?" for what a side
-// cannot tell now.
+// summarize lists the streams, and the queues that have had messages. It shows "?" for a value that
+// a broker cannot report now.
 func (r *RabbitMQ) summarize(ctx context.Context) importer.Summary {
 	r.queues = slices.DeleteFunc(r.queues, func(q *rabbitQueue) bool { return !q.isStream && q.before+q.moved+q.left == 0 })
 	refused := map[*rabbitQueue]bool{}

@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// identity tells an entry of a definitions file from the others of its section.
+// identity distinguishes an entry of a definitions file from the others in its section.
 type identity struct {
 	Vhost, Name, User, Exchange, Component string
 	Source, Destination                    string
@@ -33,14 +33,14 @@ func (id identity) String() string {
 }
 
 func (d definitions) identities(section string) (all []identity) {
-	_ = json.Unmarshal(d[section], &all) // an absent section has none
+	_ = json.Unmarshal(d[section], &all) // an absent section has no entries
 	return all
 }
 
 // limit is one limit of a user or a vhost.
 type limit struct{ key, user, vhost string }
 
-// limits returns those of the users and the vhosts. An import adds to them, and removes none.
+// limits returns the limits of the users and the vhosts. An import adds limits, and removes none.
 func (d definitions) limits() (all []limit) {
 	var users []struct {
 		Name   string
@@ -74,7 +74,7 @@ func (l limit) String() string {
 	return fmt.Sprintf("%s of vhost '%s'", l.key, l.vhost)
 }
 
-// onlyHere returns the names of the entries that the source lacks, of those that matter.
+// onlyHere returns the names of the relevant entries that the source lacks.
 func onlyHere[T interface {
 	comparable
 	fmt.Stringer
@@ -91,9 +91,9 @@ func onlyHere[T interface {
 	return names
 }
 
-// warnOfRemoved names the users, the chosen vhosts, and the definitions of the imported vhosts,
-// that only the node has. It deletes none, because it cannot tell one that was removed at the
-// source from one that was created here.
+// warnOfRemoved warns about the users, the selected vhosts, and the definitions of the imported
+// vhosts that only the node has. It deletes none of them, because it cannot distinguish one that
+// was removed at the source from one that was created here.
 func (r *RabbitMQ) warnOfRemoved(ctx context.Context, file definitions, caller string) error {
 	var here definitions
 	if err := r.Get(ctx, "/api/definitions", &here); err != nil {
@@ -111,7 +111,7 @@ func (r *RabbitMQ) warnOfRemoved(ctx context.Context, file definitions, caller s
 		if r.hidesParameters && section == "parameters" {
 			continue
 		}
-		if r.Both && (section == "exchanges" || section == "queues" || section == "bindings") { // these go both ways
+		if r.Both && (section == "exchanges" || section == "queues" || section == "bindings") { // these are mirrored in both directions
 			continue
 		}
 		r.WarnOfOnlyHere(section, onlyHere(here.identities(section), file.identities(section), func(id identity) bool {

@@ -15,18 +15,19 @@ import (
 	policykeys "github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// ruleKind is a kind of definition that follows the source while the sides are joined. Package
-// bridge mirrors the queues, exchanges and bindings.
+// ruleKind is a kind of definition that is copied from the source while the brokers are joined.
+// Package sidebyside mirrors the queues, exchanges and bindings instead.
 type ruleKind struct {
 	name, section string
-	is            func(fields) bool // which entries of the section; nil for all
-	// path names an entry in the management API, which deletes it there. $field stands for a field.
+	is            func(fields) bool // selects the section's entries; nil selects all
+	// path is an entry's path in the management API, which is used to delete it. $field is replaced by
+	// a field's value.
 	path string
-	// isKept says that the node keeps an entry that the source deletes, for its messages.
+	// isKept means that the node keeps an entry that the source deletes, because it holds messages.
 	isKept bool
 	// compared are the fields that must be read back as they were written.
 	compared []string
-	// limits is the field whose keys are rules of their own, each below the path.
+	// limits names the field whose keys are separate rules, each with its own path below the entry's.
 	limits string
 }
 
@@ -63,7 +64,7 @@ func (f fields) text(name string) string {
 }
 
 func (f fields) object(name string) fields {
-	o, _ := f[name].(map[string]any) // RabbitMQ may write an empty one as []
+	o, _ := f[name].(map[string]any) // RabbitMQ may write an empty object as []
 	return o
 }
 
@@ -73,18 +74,18 @@ type rule struct {
 	entry       json.RawMessage
 	fields      fields
 	limit       string
-	at          string // its path
-	value       string // changes with its path and each of its fields
-	user, vhost string // to which it belongs; may be empty
+	at          string // the rule's path
+	value       string // a digest of the rule's path and fields
+	user, vhost string // the user and the vhost that the rule belongs to; may be empty
 }
 
 // rulesOf returns the rules of a file in the order of creation.
 func rulesOf(file definitions) (all []*rule) {
 	for _, k := range ruleKinds {
 		var entries []json.RawMessage
-		_ = json.Unmarshal(file[k.section], &entries) // an absent section has none
+		_ = json.Unmarshal(file[k.section], &entries) // an absent section has no entries
 		for _, raw := range entries {
-			if k.section != "queues" || bytes.Contains(raw, []byte(`"stream"`)) { // most are no streams
+			if k.section != "queues" || bytes.Contains(raw, []byte(`"stream"`)) { // most queues are not streams
 				all = append(all, k.rulesOf(raw)...)
 			}
 		}
@@ -113,7 +114,7 @@ func (k *ruleKind) rulesOf(raw json.RawMessage) (all []*rule) {
 	}
 	if k.limits == "" {
 		delete(r.fields, "limits")
-		text, _ := json.Marshal(r.fields) // they came from JSON
+		text, _ := json.Marshal(r.fields) // the values were decoded from JSON
 		r.value = r.at + string(text)
 		maps.DeleteFunc(r.policy().object("definition"), func(key string, _ any) bool { return policykeys.IsOwnKey(key) })
 		return []*rule{&r}
@@ -147,7 +148,7 @@ func (r *rule) id() string {
 
 func (r *rule) String() string { return r.name + " " + r.id() }
 
-// isLike takes a number and its text for the same, as the node does.
+// isLike compares two rules. Like the node, it treats a number and its string form as equal.
 func (r *rule) isLike(other *rule) bool {
 	if r.limit != "" {
 		return r.value == other.value
@@ -159,8 +160,8 @@ func (r *rule) isLike(other *rule) bool {
 // ignorePriorities is the policy key that makes Polylog behave like an older RabbitMQ.
 const ignorePriorities = "ignore-priorities"
 
-// affectedQueues is matcher for a policy that only the node has. A policy with only Polylog's own
-// keys matters only where it displaces a policy of the source.
+// affectedQueues is like matcher, for a policy that only the node has. A policy with only Polylog's
+// own keys matters only where it overrides a policy of the source.
 func (r *rule) affectedQueues(source []*rule) func(queue string) bool {
 	matches := r.matcher()
 	if len(r.policy().object("definition")) > 0 {
@@ -210,12 +211,13 @@ func (r *rule) feeds() (ends []sidebyside.End) {
 	return ends
 }
 
-// compilePolicyPattern lets the empty pattern match every name. That of a permission matches none.
+// compilePolicyPattern compiles a policy's pattern. An empty pattern matches every name, unlike in
+// a permission.
 func compilePolicyPattern(pattern string) (func(string) (bool, error), error) {
 	return access.CompilePattern(cmp.Or(pattern, ".*"))
 }
 
-// matcher tells the queues to which a policy may apply.
+// matcher returns a predicate for the queues to which a policy may apply.
 func (r *rule) matcher() func(queue string) bool {
 	policy := r.policy()
 	matches, err := compilePolicyPattern(policy.text("pattern"))
@@ -231,12 +233,13 @@ func (r *rule) matcher() func(queue string) bool {
 	}
 }
 
-// forbidder tells the queues whose messages a permission does not let cross.
+// forbidder returns a predicate for the queues whose messages a permission keeps from being
+// forwarded.
 func (r *rule) forbidder() func(queue string) bool {
 	allower := func(kind string) func(string) bool {
 		matches, err := access.CompilePattern(cmp.Or(r.fields.text(kind), "^$"))
 		return func(name string) bool {
-			if err != nil { // only the source can judge this pattern
+			if err != nil { // only the source can evaluate this pattern
 				return true
 			}
 			is, err := matches(name)

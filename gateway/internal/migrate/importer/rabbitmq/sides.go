@@ -12,35 +12,36 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// An import carries messages one way, and only those of its queues. These checks are for the harm
-// that follows while both sides have clients.
+// A one-way import forwards messages in one direction, and only for its own queues. These checks
+// warn about the harm that can cause while both brokers have clients.
 
-// warnOfFederation names the source's upstreams. It shows no address, which may hold a password,
-// and could not tell by one whether the upstream is this broker.
+// warnOfFederation warns about the source's federation upstreams. It shows no address, because an
+// address may contain a password, and would not prove that the upstream is this broker.
 func (r *RabbitMQ) warnOfFederation(file definitions) {
 	for _, p := range file.identities("parameters") {
-		if p.Component == "federation-upstream" && !r.Both { // -both checks
+		if p.Component == "federation-upstream" && !r.Both { // -both has its own check
 			r.WarnOnce("the source has the federation upstream %v; if that is this broker, the import brings back what was "+
 				"published here, so messages come TWICE or more: remove the federation, or unbind the imported queues there", p)
 		}
 	}
 }
 
-// warnOfLateFederation names the upstreams that have appeared since the definitions were last read.
+// warnOfLateFederation warns about the upstreams that have appeared since the definitions were last
+// read.
 func (r *RabbitMQ) warnOfLateFederation(ctx context.Context) {
 	var parameters json.RawMessage
-	if r.askOnce(ctx, "parameters", &parameters) == nil { // the source may be away, and the next run asks again
+	if r.askOnce(ctx, "parameters", &parameters) == nil { // the source may be down, and the next run checks again
 		file := definitions{"parameters": parameters}
 		file.filter("parameters", func(e entry) bool { return r.Vhosts.Matches(e.Vhost) })
 		r.warnOfFederation(file)
 	}
 }
 
-// federatedHeader is in each message that a federation has carried.
+// federatedHeader is in every message that federation has forwarded.
 const federatedHeader = "x-received-from"
 
-// warnOfMessages names a queue before the first of its messages is stored that asks for an answer,
-// that a federation has brought, or whose CC header could route it again.
+// warnOfMessages warns about a queue before storing its first message that expects a reply, that
+// came through federation, or whose CC header could route it again.
 func (r *RabbitMQ) warnOfMessages(q *rabbitQueue, messages []importapi.Message) {
 	for _, m := range messages {
 		var p message.Properties
@@ -63,8 +64,8 @@ func (r *RabbitMQ) warnOfMessages(q *rabbitQueue, messages []importapi.Message) 
 	}
 }
 
-// dropUnchosen takes the queues that are left out, and their bindings, out of the file. Nobody
-// would read them here, so they would only fill the disk.
+// dropUnchosen removes the unselected queues, and their bindings, from the file. Nothing would
+// consume from them here, so they would only fill the disk.
 func (r *RabbitMQ) dropUnchosen(file definitions) {
 	isChosen := func(name string) bool { return r.Queues.Matches(name) && !(r.Both && isOfClient(name)) }
 	var names []string
@@ -75,15 +76,15 @@ func (r *RabbitMQ) dropUnchosen(file definitions) {
 		return isChosen(e.Name)
 	})
 	file.filter("bindings", func(e entry) bool { return e.DestinationType != "queue" || isChosen(e.Destination) })
-	if len(names) > 0 && !r.Both { // checkVhosts names them
+	if len(names) > 0 && !r.Both { // checkVhosts reports them
 		r.WarnOnce("%s: %s", unchosenWarning, importer.SomeOf(names))
 	}
 }
 
 const unchosenWarning = "the queues that are left out are not declared here by this run, and then get NOTHING that is published or dead-lettered here"
 
-// leaveMisfits leaves the queues whose names belong to a topic, stream or exclusive queue here.
-// It takes their bindings out of the file, which would otherwise feed that stranger.
+// leaveMisfits skips the queues whose names belong to a topic, stream or exclusive queue here. It
+// removes their bindings from the file, because those would feed the unrelated local object.
 func (r *RabbitMQ) leaveMisfits(ctx context.Context, file definitions) error {
 	if !r.Definitions || len(r.queues) == 0 {
 		return nil
@@ -100,7 +101,7 @@ func (r *RabbitMQ) leaveMisfits(ctx context.Context, file definitions) error {
 		if _, err := r.checkQueue(ctx, q, true); importer.HasStatus(err, http.StatusBadRequest) {
 			misfits[q.place()] = true
 			r.leaveQueue(q, err)
-		} else if err != nil && !errtype.Is[*importer.StatusError](err) { // prepare tells of other refusals
+		} else if err != nil && !errtype.Is[*importer.StatusError](err) { // prepare reports other refusals
 			return err
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 const streamOffset = "x-stream-offset"
 
-// openStream closes a stream of the node to other writers, and returns how far it is.
+// openStream closes a stream of the node to other writers, and returns its import state.
 func (r *RabbitMQ) openStream(ctx context.Context, q *rabbitQueue) (state importapi.State, err error) {
 	// Without this check the node would create a topic that lacks the stream's arguments.
 	if err := r.Get(ctx, q.path(), new(struct{})); err != nil {
@@ -73,15 +73,16 @@ func (r *RabbitMQ) checkCopied(ctx context.Context, q *rabbitQueue) error {
 }
 
 const (
-	// quietAnswers is how often an idle source must have answered before a stream counts as read.
+	// quietAnswers is how many times an idle source must respond before a stream counts as fully read.
 	quietAnswers = 2
-	// seamAnswers is how often it must have answered before it counts as lacking a message.
+	// seamAnswers is how many times the source must respond before it counts as lacking the last
+	// copied message.
 	seamAnswers = 6
 	// busyTime is how long a stream is read beyond the end that it had at the start.
 	busyTime = 5 * time.Second
 )
 
-// copyStream copies up to the stream's end, or with Follow all that comes.
+// copyStream copies up to the stream's end, or with Follow all messages that arrive.
 func (r *RabbitMQ) copyStream(ctx context.Context, q *rabbitQueue) error {
 	state, err := r.openStream(ctx, q)
 	if err != nil {
@@ -92,7 +93,7 @@ func (r *RabbitMQ) copyStream(ctx context.Context, q *rabbitQueue) error {
 	}
 	next, last := state.Ends[0], int64(-1)
 	if !r.Follow {
-		if last, err = r.firstOffset(ctx, q, 0, true); err != nil { // where the newest chunk begins
+		if last, err = r.firstOffset(ctx, q, 0, true); err != nil { // the offset at which the newest chunk begins
 			return err
 		}
 		r.Total.Add(max(last-next, 0))
@@ -128,7 +129,7 @@ func (r *RabbitMQ) copyFrom(ctx context.Context, s streamReader, q *rabbitQueue,
 			q.progress.noteFailure(errShorter)
 			r.WarnOnce("%v: %v", q, errShorter)
 		}
-		if err == nil && len(d.messages) > 0 && q.finished { // its offsets belong to this side's publishers
+		if err == nil && len(d.messages) > 0 && q.finished { // the stream's offsets now belong to local publishers
 			r.WarnOnce("%v %s", q, importer.WrittenLate)
 			return nil
 		}
@@ -141,7 +142,8 @@ func (r *RabbitMQ) copyFrom(ctx context.Context, s streamReader, q *rabbitQueue,
 		if err = cmp.Or(withAdvice(err, q), d.refused); err != nil {
 			return err
 		}
-		// Until the source is heard, a message may be on its way, which each turn would begin anew.
+		// Until the source responds, a message may be in flight, and each new turn would restart its
+		// transfer.
 		if isHeard := isQuiet && (!isAtSeam || answers > seamAnswers) || len(d.messages) > 0; r.Follow && isHeard && r.ownTurns.isWanted(began, isQuiet) {
 			return errGaveWay
 		}
@@ -158,7 +160,7 @@ func (r *RabbitMQ) copyFrom(ctx context.Context, s streamReader, q *rabbitQueue,
 	return ctx.Err()
 }
 
-// storeStreamed returns the stream's new end.
+// storeStreamed stores a stream's messages, and returns the stream's new end offset.
 func (r *RabbitMQ) storeStreamed(ctx context.Context, s streamReader, q *rabbitQueue, next int64, d *deliveries) (int64, error) {
 	first, n := d.messages[0].Offset, len(d.messages)
 	if first < next {
@@ -172,11 +174,11 @@ func (r *RabbitMQ) storeStreamed(ctx context.Context, s streamReader, q *rabbitQ
 	q.progress.copied.Add(int64(n))
 	r.Done.Add(int64(n))
 	q.seam = seamOf(d.messages[n-1])
-	if next == 0 { // the source may begin later
+	if next == 0 { // the source's stream may begin at a later offset
 		next = first
 	}
 	end := d.messages[n-1].Offset + 1
-	if end-next > int64(n) && r.source.Product != polylog { // a Polylog has holes where transactions end
+	if end-next > int64(n) && r.source.Product != polylog { // a Polylog source has offset gaps where transactions end
 		r.leaveQueue(q, fmt.Errorf("%d of the offsets from %d to %d have no message: %w", end-next-int64(n), next, end-1, errSkipped))
 	}
 	return end, s.stored(d)

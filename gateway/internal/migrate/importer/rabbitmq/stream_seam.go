@@ -14,15 +14,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// A stream that is deleted and declared again at the source gives its offsets to other messages,
-// and RabbitMQ tells no id of it. So a reading begins with the last copied message, and a run
-// that finds a copy looks at that message first.
+// A stream that is deleted and redeclared at the source reuses its offsets, and RabbitMQ has no id
+// for a stream. Reading therefore starts at the last copied message, and a run that finds an
+// existing copy first compares that message.
 
 // seam is the last message of a stream's copy.
 type seam struct {
-	end     int64 // its offset plus one
+	end     int64 // the message's offset plus one
 	sum     uint32
-	isKnown bool // false if retention has removed it here
+	isKnown bool // false if retention has removed the message here
 }
 
 var (
@@ -31,16 +31,17 @@ var (
 	errShorter = fmt.Errorf("the source lacks its last copied message: %w", errDeleted)
 )
 
-// seamOf sums what both protocols show alike. Many messages may have one body.
+// seamOf checksums the parts of a message that both protocols show alike. The body is not enough,
+// because many messages may have the same one.
 func seamOf(m importapi.Message) seam {
 	var p message.Properties
-	_ = p.Parse(m.Properties) // the node has taken them, or will refuse them
+	_ = p.Parse(m.Properties) // the node has accepted these properties, or will reject them
 	marks := fmt.Appendf(nil, "%q %q %d", p.MessageID, p.CorrelationID, p.Timestamp)
 	return seam{m.Offset + 1, crc32.Update(crc32.ChecksumIEEE(m.Body), crc32.IEEETable, marks), true}
 }
 
-// hasSeam reports whether the reading of a stream begins one message before the end of its copy.
-// A one-way run may read by AMQP 1.0, so it compares only with what it has copied itself.
+// hasSeam reports whether the reading of a stream begins one message before the end of its copy. A
+// one-way run may read over AMQP 1.0, so it compares only with what it has copied itself.
 func (r *RabbitMQ) hasSeam(q *rabbitQueue, end int64) bool {
 	return !q.finished && end > 0 && (r.Both || q.seam.end == end)
 }
@@ -79,8 +80,8 @@ func (r *RabbitMQ) readSeam(ctx context.Context, q *rabbitQueue, end int64) erro
 	return nil
 }
 
-// passSeam checks the first messages of a reading, and removes the one that is copied already.
-// Retention may have removed that one at the source.
+// passSeam verifies the first message that is read, and removes it because it is already copied.
+// Retention may have removed that message at the source.
 func (q *rabbitQueue) passSeam(d *deliveries) error {
 	m := d.messages[0]
 	if m.Offset < q.seam.end-1 || m.Offset == q.seam.end-1 && q.seam.isKnown && seamOf(m) != q.seam {
@@ -93,7 +94,7 @@ func (q *rabbitQueue) passSeam(d *deliveries) error {
 }
 
 // checkSeams keeps a one-way run from appending a new stream's messages to the copy of a deleted
-// one, and leaves that stream. In a joined vhost it fails the whole run, so that the vhost stays
+// one, and skips that stream. In a joined vhost it fails the whole run, so that the vhost stays
 // joined. A stream that cannot be checked passes with a warning.
 func (r *RabbitMQ) checkSeams(ctx context.Context) error {
 	findNode := sync.OnceValue(func() error { return r.findNodeListener(ctx) })
@@ -108,10 +109,10 @@ func (r *RabbitMQ) checkSeams(ctx context.Context) error {
 		}
 		if err == nil && q.seam.isKnown {
 			err = r.findSeam(ctx, q)
-		} else if err == nil && state.Records > 0 { // else retention may have emptied both sides
+		} else if err == nil && state.Records > 0 { // otherwise retention may have emptied both copies
 			err = errors.New("the node has not returned its last message")
 		}
-		q.seam = seam{} // the run may read by the other protocol
+		q.seam = seam{} // the run may read over the other protocol
 		switch {
 		case errors.Is(err, errDeleted) && r.wasJoined:
 			replaced.Store(new(fmt.Errorf("nothing was finished: %s: %w", q.object(), err)))
@@ -128,8 +129,8 @@ func (r *RabbitMQ) checkSeams(ctx context.Context) error {
 	return err
 }
 
-// encodedType marks a message whose body RabbitMQ shows by 0-9-1 as the sections of AMQP 1.0. An
-// earlier -finish may have copied it by 1.0, and the node then shows the bare value.
+// encodedType marks a message whose body RabbitMQ shows over AMQP 0-9-1 as AMQP 1.0 sections. An
+// earlier -finish may have copied it over AMQP 1.0, and the node then shows the bare value.
 const encodedType = "amqp-1.0"
 
 // findSeam compares the last copied message with the source's.
@@ -143,7 +144,7 @@ func (r *RabbitMQ) findSeam(ctx context.Context, q *rabbitQueue) error {
 		d, isQuiet, err := s.read(1)
 		if err == nil && len(d.messages) > 0 {
 			var p message.Properties
-			_ = p.Parse(d.messages[0].Properties) // the reader has parsed them
+			_ = p.Parse(d.messages[0].Properties) // the reader has already parsed these properties
 			if err = q.passSeam(&d); err != nil && string(p.Type) == encodedType {
 				return errors.New("its last copied message differs, possibly only in its encoding")
 			}

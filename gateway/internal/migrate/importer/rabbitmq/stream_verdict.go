@@ -14,7 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/sidebyside"
 )
 
-// stillTime is how long a stream must get nothing before its publishers count as stopped.
+// stillTime is how long a stream must receive no messages before its publishers count as stopped.
 const stillTime = 5 * time.Second
 
 const oneSide = "keep its publishers and readers on one side"
@@ -24,7 +24,7 @@ type streamProgress struct {
 	copied atomic.Int64
 
 	mu             sync.Mutex
-	written, quiet time.Time // when it last got a message, and when it last found none
+	written, quiet time.Time // when the reader last got a message, and when it last found none
 	isFinished     bool
 	isWrittenLate  bool
 	failure        error
@@ -61,8 +61,8 @@ func (p *streamProgress) noteFinished(is bool) {
 	p.isFinished = is
 }
 
-// judge says whether the stream's publishers may move. left is why the import has left it, or nil.
-// read is the time of the reading behind the verdict.
+// judge decides whether the stream's publishers may move. left is why the import has skipped the
+// stream, or nil. read is the time of the reading that the verdict is based on.
 func (p *streamProgress) judge(row *importapi.Row, left error) (read time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -124,7 +124,7 @@ func (r *RabbitMQ) judgeStreams(c *sidebyside.Comparison, rules []*rule, vhost s
 	}
 }
 
-// warnOfStreams is called when the node has told which streams are finished.
+// warnOfStreams warns about streams. Call it once the node has reported which streams are finished.
 func (r *RabbitMQ) warnOfStreams(sources upstream) {
 	names := map[bool][]string{}
 	var refusing []place

@@ -13,8 +13,8 @@ import (
 
 // streamReader reads a stream over a connection of its own.
 type streamReader interface {
-	// read returns messages with their offsets. If there are none, isQuiet says whether the source
-	// has shown that it lives.
+	// read returns messages with their offsets. If there are none, isQuiet says whether the source has
+	// shown that it is alive.
 	read(maxBytes int) (d deliveries, isQuiet bool, err error)
 	// stored lets the source send further messages.
 	stored(d *deliveries) error
@@ -54,7 +54,7 @@ type streamReader10 struct {
 }
 
 func (s *streamReader10) read(maxBytes int) (d deliveries, isQuiet bool, err error) {
-	// An idle stream is asked more often than its reader returns, so that a new message comes soon.
+	// An idle stream is polled several times per call, so that a new message arrives soon.
 	for began := time.Now(); time.Since(began) < idleTime; time.Sleep(pollTime) {
 		d, err = s.readOnce(maxBytes)
 		s.hasFailed = err != nil
@@ -120,7 +120,7 @@ func newStreamReader091(c *amqpChannel, q *rabbitQueue, from int64, last bool) (
 	} else {
 		b.Int64(streamOffset, from)
 	}
-	arguments, _ := b.Table() // it is well formed
+	arguments, _ := b.Table() // the table is well formed
 	if err := c.consume(q.name, prefetch, arguments); err != nil {
 		c.Drop()
 		return nil, err
@@ -139,7 +139,7 @@ func (s *streamReader091) read(maxBytes int) (d deliveries, isQuiet bool, err er
 	return d, len(d.messages) == 0 && d.length != nil, err
 }
 
-// stored acknowledges, which in a stream removes nothing, and only gives credit.
+// stored acknowledges the messages. In a stream that deletes nothing, and only grants credit.
 func (s *streamReader091) stored(d *deliveries) error {
 	return s.c.send(&wire.BasicAck{DeliveryTag: d.tags[len(d.tags)-1], Multiple: true})
 }

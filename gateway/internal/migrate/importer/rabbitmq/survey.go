@@ -14,7 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
 )
 
-// awaitSides is meet, which with Follow waits for a side that is away or still starts.
+// awaitSides calls meet. With Follow, it waits for a broker that is down or still starting.
 func (r *RabbitMQ) awaitSides(ctx context.Context) error {
 	if !r.Follow || r.DryRun {
 		return r.meet(ctx)
@@ -30,13 +30,14 @@ func (r *RabbitMQ) awaitSides(ctx context.Context) error {
 		case err == nil:
 			return nil
 		case isAway(err):
-			return errors.New(err.Error()) // it is not Lasting
+			return errors.New(err.Error()) // drop the wrapper, so that the error is not permanent
 		}
 		return importer.Lasting{Err: err}
 	})
 }
 
-// isAway is false for a refused certificate or password, which only the operator can mend.
+// isAway reports whether an error means that a broker is unreachable. It is false for a rejected
+// certificate or password, which only the operator can fix.
 func isAway(err error) bool {
 	op, isOp := errors.AsType[*net.OpError](err)
 	return isOp && op.Op != "remote error" || errors.Is(err, io.EOF) || errors.Is(err, context.DeadlineExceeded) ||
@@ -53,20 +54,21 @@ const (
 	pausesLinks      = "its dynamic shovels and upstreams are imported paused, and dial only what the setting remotes lists; static shovels are not imported"
 )
 
-// unservedListeners has the consequences by the beginning of a listener's protocol.
+// unservedListeners maps the prefix of a listener's protocol to the consequence of migrating.
 var unservedListeners = map[string]string{
 	"stream": noStreamProtocol, "stomp": needsSTOMP, "http/web-stomp": needsWebSTOMP, "https/web-stomp": needsWebSTOMP,
 	"http/web-amqp": noAMQPWebSocket, "https/web-amqp": noAMQPWebSocket, "http/web-mqtt": needsWebSocket, "https/web-mqtt": needsWebSocket,
 }
 
-// servedBy has the listeners of a Polylog with which a consequence is gone.
+// servedBy maps a consequence to the Polylog listeners that prevent it.
 var servedBy = map[string]string{
 	"stomp": needsSTOMP, "stomp/ssl": needsSTOMP, "http/web-stomp": needsWebSTOMP, "https/web-stomp": needsWebSTOMP,
 	"http/web-mqtt": needsWebSocket, "https/web-mqtt": needsWebSocket,
 }
 
-// pluginEffects has the consequences by the beginning of a plugin's name, without "rabbitmq_". The
-// first match counts. An empty one means that Polylog does the same, or that no client needs it.
+// pluginEffects maps the prefix of a plugin's name, without "rabbitmq_", to the consequence of
+// migrating. The first match applies. An empty consequence means that Polylog does the same, or
+// that no client needs the plugin.
 var pluginEffects = [][2]string{
 	{"stream", noStreamProtocol}, {"stomp", needsSTOMP}, {"web_stomp", needsWebSTOMP}, {"web_amqp", noAMQPWebSocket}, {"web_mqtt", needsWebSocket},
 	{"shovel", pausesLinks}, {"federation", pausesLinks}, {"exchange_federation", pausesLinks}, {"queue_federation", pausesLinks},
@@ -82,8 +84,8 @@ type sourceNode struct {
 	Plugins []string `json:"enabled_plugins"`
 }
 
-// survey names what the source serves, and Polylog does not or only with a setting. The definitions
-// show none of that.
+// survey warns about the source's features that Polylog lacks, or provides only with a setting. The
+// definitions do not show those.
 func (r *RabbitMQ) survey(ctx context.Context) {
 	if r.source.Product == polylog {
 		r.warnOfBackends()
@@ -116,7 +118,7 @@ func (r *RabbitMQ) survey(ctx context.Context) {
 		r.WarnOnce("the source does not report its plugins and logins: %v", err)
 		return
 	}
-	found := map[string][]string{} // by consequence
+	found := map[string][]string{} // keyed by consequence
 	for _, l := range r.source.Listeners {
 		for prefix, effect := range unservedListeners {
 			if strings.HasPrefix(l.Protocol, prefix) {

@@ -10,37 +10,37 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
-// A source may allow few connections, and its publishers still need theirs. So only a few queues
-// and streams have connections of their own at a time, and the others wait for their turns. With
-// Follow, the queues share a connection (channels.go), so hundreds are read at once. An
-// empty queue rests until a watcher finds a message in it.
+// A source may allow few connections, and its publishers still need theirs. Only a few queues and
+// streams therefore have dedicated connections at a time, and the others wait for their turns. With
+// Follow, the queues share a connection (channels.go), so hundreds are read at once. An empty queue
+// is not consumed until a watcher finds a message in it.
 //
-// A queue with x-expires must not be deleted at the source while it waits. The watcher's question
-// renews a classic queue. Only a consumer renews a quorum queue, so that one skips the line in
-// time.
+// A queue with x-expires must not be deleted at the source while it waits. The watcher's query
+// renews a classic queue. Only a consumer renews a quorum queue, so such a queue gets a turn before
+// it expires.
 
 const (
-	// turnsMax is how many queues, or streams, are read over connections of their own.
+	// turnsMax is how many queues, or streams, are read over dedicated connections.
 	turnsMax = 4
 	// turnTime is how long a busy queue is read while others wait.
 	turnTime = 2 * time.Second
-	// watchedMax bounds the connections that the watcher keeps. It dials further vhosts anew each
-	// time.
+	// watchedMax bounds the connections that the watcher keeps. For any further vhost, it reconnects
+	// at each poll.
 	watchedMax = 8
 )
 
-// errGaveWay ends a turn after which the queue wants another.
+// errGaveWay ends a turn after which the queue needs another turn.
 var errGaveWay = errors.New("another queue has its turn")
 
-// turns hands out places in the order of the requests.
+// turns is a semaphore that grants turns in request order.
 type turns struct {
 	places chan struct{}
-	askers atomic.Int64 // those that wait or have a turn
+	askers atomic.Int64 // number of callers that wait for or have a turn
 }
 
 func newTurns(places int) *turns { return &turns{places: make(chan struct{}, places)} }
 
-// with runs a step when it has a place, or without one when it is overdue.
+// with runs a step when it gets a turn, or without one when it is overdue.
 func (t *turns) with(ctx context.Context, overdue <-chan time.Time, step func() error) error {
 	t.askers.Add(1)
 	defer t.askers.Add(-1)
@@ -76,8 +76,9 @@ func (r *RabbitMQ) inTurns(ctx context.Context, q *rabbitQueue, step func(contex
 	}
 }
 
-// overdue tells when a queue that only a consumer renews has used up half of its x-expires. Its
-// first turn is overdue at once, because the source does not tell when it was last used.
+// overdue returns a channel that fires when a queue that only a consumer renews has used up half of
+// its x-expires. The first turn is overdue immediately, because the source does not report when the
+// queue was last used.
 func (q *rabbitQueue) overdue() <-chan time.Time {
 	if !q.isQuorum || q.visitEvery == 0 {
 		return nil
@@ -111,9 +112,9 @@ func (q *rabbitQueue) needsVisit() bool {
 	return q.visitEvery > 0 && time.Since(q.visited) >= q.visitEvery
 }
 
-// watch wakes the resting queues that have messages, until ctx ends. It also wakes one that the
-// source does not tell of, so that its turn meets the error. It asks the queues with x-expires
-// even if they do not rest.
+// watch wakes the waiting queues that have messages, until ctx ends. It also wakes a queue that the
+// source does not report, so that its turn gets the error. It polls the queues with x-expires even
+// if they are not waiting.
 func (r *RabbitMQ) watch(ctx context.Context, followed *atomic.Pointer[[]*rabbitQueue]) {
 	conns := map[string]*amqpChannel{}
 	forget := func(vhost string) {
@@ -134,7 +135,7 @@ func (r *RabbitMQ) watch(ctx context.Context, followed *atomic.Pointer[[]*rabbit
 			}
 			isLast := i+1 == len(queues) || queues[i+1].vhost != q.vhost
 			if c := conns[q.vhost]; c != nil && isLast && len(conns) > watchedMax {
-				_ = c.close() // it holds nothing
+				_ = c.close() // the channel holds no messages
 				forget(q.vhost)
 			}
 		}

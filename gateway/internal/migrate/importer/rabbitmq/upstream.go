@@ -29,8 +29,9 @@ func (d definitions) upstream() upstream {
 		ApplyTo        string `json:"apply-to"`
 		Definition     json.RawMessage
 	}
-	_ = json.Unmarshal(d["policies"], &policies) // an absent section has none
-	// A policy counts even where one of a higher priority hides it, because that one may be removed.
+	_ = json.Unmarshal(d["policies"], &policies) // an absent section has no entries
+	// A policy counts even if a higher-priority policy overrides it, because that policy may be
+	// removed.
 	for _, p := range policies {
 		matches, err := compilePolicyPattern(p.Pattern)
 		if err != nil || p.ApplyTo != "" && p.ApplyTo != "all" && p.ApplyTo != "exchanges" {
@@ -45,7 +46,8 @@ func (d definitions) upstream() upstream {
 	return u
 }
 
-// exchangesBefore names the exchanges from which a message can reach one of the places.
+// exchangesBefore returns the exchanges from which a message can reach any of the given queues or
+// exchanges.
 func (u upstream) exchangesBefore(places []place) (names []string) {
 	isNamed := map[place]bool{}
 	for i := 0; i < len(places); i++ {

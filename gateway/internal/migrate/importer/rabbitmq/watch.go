@@ -26,7 +26,7 @@ type queueFacts struct {
 	Messages       int64
 	Ready          int64           `json:"messages_ready"`
 	Unacknowledged int64           `json:"messages_unacknowledged"`
-	Bytes          *int64          `json:"message_bytes"` // nil if the source does not tell
+	Bytes          *int64          `json:"message_bytes"` // nil if the source does not report it
 	PolicyName     any             `json:"policy"`
 	Arguments      json.RawMessage // RabbitMQ may write an empty table as []
 	Policy         json.RawMessage `json:"effective_policy_definition"`
@@ -36,7 +36,7 @@ type queueFacts struct {
 		Paused    bool
 		MovedTo   string `json:"moved_to"`
 
-		OpenTransaction *bool `json:"open_transaction"` // nil if the source's release does not tell
+		OpenTransaction *bool `json:"open_transaction"` // nil if the source's release does not report it
 	}
 }
 
@@ -64,8 +64,8 @@ func byName(all []queueFacts) map[[2]string]queueFacts {
 	return named
 }
 
-// readFacts asks about the limits and sizes of all queues. It only warns of a failure: a limit that
-// the source does not report counts as absent, so that compareLimits assumes the worst.
+// readFacts reads the limits and sizes of all queues. A failure is only a warning. A limit that the
+// source does not report counts as absent, so compareLimits assumes the worst.
 func (r *RabbitMQ) readFacts(ctx context.Context) map[[2]string]queueFacts {
 	facts, err := r.listQueues(ctx, "")
 	if r.source.Product != polylog {
@@ -105,7 +105,7 @@ func (f queueFacts) limit(key string) (n int64, has bool) {
 	return n, has
 }
 
-// foresee warns of the queues that will not keep, or not take, all their messages here.
+// foresee warns about the queues that will not keep or accept all their messages here.
 func (r *RabbitMQ) foresee(ctx context.Context) error {
 	var allHere []queueFacts
 	if err := r.Persist(ctx, func() error { return r.Get(ctx, "/api/queues", &allHere) }); err != nil {
@@ -129,7 +129,7 @@ func (r *RabbitMQ) foresee(ctx context.Context) error {
 		if ms, hasTTL := f.limit("message-ttl"); hasTTL {
 			q.otherExit, q.isUrgent = "a TTL", ms < urgentTTL.Milliseconds()
 		}
-		if f.delay() > 0 && !r.DryRun && (q.left > 0 || r.Follow) { // a dry run has named them all
+		if f.delay() > 0 && !r.DryRun && (q.left > 0 || r.Follow) { // a dry run has already listed them all
 			delays = append(delays, f.describeDelay())
 		}
 		if ms, has := f.limit("expires"); has {
@@ -165,7 +165,8 @@ func (r *RabbitMQ) foresee(ctx context.Context) error {
 	return nil
 }
 
-// dropsAt returns the limit of a key if the queue drops messages at it, and does not refuse them.
+// dropsAt returns a key's limit if the queue drops messages at that limit, rather than rejecting
+// them.
 func (f queueFacts) dropsAt(key string) (n int64, drops bool) {
 	n, drops = f.limit(key)
 	overflow, ofPolicy := f.values("overflow")
@@ -175,11 +176,12 @@ func (f queueFacts) dropsAt(key string) (n int64, drops bool) {
 	return n, drops && (key == "message-ttl" || overflow == nil || overflow == "drop-head")
 }
 
-// shortTTL is the least time in which an operator can be expected to start the consumers.
+// shortTTL is the minimum time in which an operator can be expected to start the consumers.
 const shortTTL = time.Hour
 
-// compareLimits warns of the limits at which a queue drops messages here that the source keeps. It
-// returns an error if the move would run into one, because the source forgets what was taken.
+// compareLimits warns about the limits at which a queue drops messages here that the source keeps.
+// It returns an error if the migration would hit such a limit, because the source deletes the
+// messages that were imported.
 func (r *RabbitMQ) compareLimits(q *rabbitQueue, there, here queueFacts) error {
 	if r.DryRun && r.Definitions { // the import may replace the policies
 		here.Policy = nil
@@ -201,8 +203,8 @@ func (r *RabbitMQ) compareLimits(q *rabbitQueue, there, here queueFacts) error {
 }
 
 // bytesFit reports whether the bodies on both sides are known to stay within a limit. RabbitMQ's
-// figure is too old if it counts fewer messages than the queue has. A Polylog tells only the size
-// of its records, which may be compressed.
+// size is stale if it counts fewer messages than the queue has. A Polylog source reports only the
+// size of its records, which may be compressed.
 func (r *RabbitMQ) bytesFit(q *rabbitQueue, there, here queueFacts, limit int64) bool {
 	if q.left == 0 {
 		return true
@@ -213,11 +215,11 @@ func (r *RabbitMQ) bytesFit(q *rabbitQueue, there, here queueFacts, limit int64)
 	return r.source.Product != polylog && there.Bytes != nil && there.Messages >= q.left && *there.Bytes <= limit
 }
 
-// foreseeUnreadable leaves the queues that the permissions at the source keep from its user. Only a
-// dry run needs that: it cannot try, because a consumer would take messages.
+// foreseeUnreadable skips the queues that the importer's user may not read at the source. Only a
+// dry run needs this check, because it cannot try consuming without taking messages.
 func (r *RabbitMQ) foreseeUnreadable(file definitions) {
 	var permissions []struct{ User, Vhost, Read string }
-	_ = json.Unmarshal(file["permissions"], &permissions) // an absent section has none
+	_ = json.Unmarshal(file["permissions"], &permissions) // an absent section has no entries
 	for _, p := range permissions {
 		if p.User != r.User {
 			continue
@@ -231,13 +233,13 @@ func (r *RabbitMQ) foreseeUnreadable(file definitions) {
 	}
 }
 
-// countsLag is how long RabbitMQ may show an old count of a quorum queue: a little more than the
-// interval at which those report.
+// countsLag is how long RabbitMQ may show a stale count for a quorum queue: slightly more than the
+// interval at which those queues report.
 const countsLag = 6 * time.Second
 
-// leaveUnacknowledged names the queues that have other messages than ready ones at the source. It
-// believes only counts that are newer than the end of the transfers. An older one may have the
-// import's own messages, and lack those of others.
+// leaveUnacknowledged reports the queues that have messages other than ready ones at the source. It
+// trusts only counts that are newer than the end of the transfers. An older count may include the
+// import's own messages, and miss those of other consumers.
 func (r *RabbitMQ) leaveUnacknowledged(ctx context.Context, transferred time.Time) error {
 	queues := slices.DeleteFunc(slices.Concat(r.open(), r.unread), func(q *rabbitQueue) bool { return q.isStream })
 	lags := r.source.Product != polylog
@@ -266,19 +268,19 @@ func (r *RabbitMQ) leaveUnacknowledged(ctx context.Context, transferred time.Tim
 }
 
 // checkAllReady returns an error if a queue counts messages that no consumer can get. A quorum
-// queue that dead-letters at least once keeps each letter until its targets have confirmed it.
+// queue that dead-letters at least once keeps each dead letter until its targets have confirmed it.
 func (r *RabbitMQ) checkAllReady(f queueFacts) error {
 	switch others := f.Messages - f.Ready; {
 	case f.Unacknowledged > 0:
 		return fmt.Errorf("it has %d unacknowledged messages at the source by its last count; stop its consumers there", f.Unacknowledged)
-	case others > 0 && r.source.Product != polylog: // checkForPolylog names the retries
+	case others > 0 && r.source.Product != polylog: // checkForPolylog reports the retries
 		return fmt.Errorf("it holds %d messages at the source that are not ready, such as dead letters that no queue has taken; "+
 			"give them a target there, and run this command again", others)
 	}
 	return nil
 }
 
-// checkQueue asks whether the node takes a queue's messages. That counts as a use of the queue,
+// checkQueue asks whether the node accepts a queue's messages. That counts as a use of the queue,
 // unless it is a dry run.
 func (r *RabbitMQ) checkQueue(ctx context.Context, q *rabbitQueue, dryRun bool) (answer importapi.Stored, err error) {
 	route := "messages"
@@ -290,11 +292,11 @@ func (r *RabbitMQ) checkQueue(ctx context.Context, q *rabbitQueue, dryRun bool) 
 }
 
 // keeper keeps the node's queues with x-expires in use while their consumers are stopped. If the
-// command dies, they expire as usual.
+// importer dies, they expire as usual.
 type keeper struct {
 	ctx     context.Context
 	running sync.WaitGroup
-	slots   chan struct{} // bounds the requests
+	slots   chan struct{} // limits the concurrent requests
 }
 
 func (k *keeper) keep(r *RabbitMQ, q *rabbitQueue, expires time.Duration) {
@@ -303,7 +305,7 @@ func (k *keeper) keep(r *RabbitMQ, q *rabbitQueue, expires time.Duration) {
 			k.slots <- struct{}{}
 			_, err := r.checkQueue(k.ctx, q, r.DryRun)
 			<-k.slots
-			if importer.HasStatus(err, http.StatusNotFound) { // the transfer tells of other failures
+			if importer.HasStatus(err, http.StatusNotFound) { // the transfer reports other failures
 				r.Leave(q.object(), err)
 				return
 			}

@@ -23,13 +23,13 @@ import (
 type Schemas struct {
 	*importer.Job
 	Vhost               string
-	URL, User, Password string // of the source
+	URL, User, Password string // the source's address and credentials
 	Client              *http.Client
 
 	seen         map[subjectVersion]bool
-	foreseen     map[subjectVersion]confluent.Document // by a dry run
-	reserved     int                                   // the highest id
-	ownLevels    []string                              // that only the node has
+	foreseen     map[subjectVersion]confluent.Document // the versions that a dry run would have imported
+	reserved     int                                   // the highest reserved id
+	ownLevels    []string                              // the compatibility levels that only the node has
 	added, known int64
 }
 
@@ -42,10 +42,10 @@ func (v subjectVersion) String() string {
 	return fmt.Sprintf("version %d of the subject %q", v.version, v.subject)
 }
 
-// sourceAnswerMax bounds an answer of the source.
+// sourceAnswerMax limits the size of a response from the source.
 const sourceAnswerMax = 64 << 20
 
-// Run copies each version after those that it refers to, and then the levels of compatibility.
+// Run copies each version after those that it refers to, and then the compatibility levels.
 func (s *Schemas) Run(ctx context.Context) (importer.Summary, error) {
 	s.seen, s.foreseen = map[subjectVersion]bool{}, map[subjectVersion]confluent.Document{}
 	if err := s.ask(ctx, http.MethodGet, "config", nil, nil); err != nil {
@@ -118,8 +118,8 @@ func (s *Schemas) copySubject(ctx context.Context, subject string) error {
 	return s.copyLevel(ctx, "config/"+url.PathEscape(subject))
 }
 
-// copyVersion leaves a version that it cannot copy. isDeleted is nil for one that a reference
-// names; that version is copied once more in its subject's turn.
+// copyVersion copies one version, and skips it if that fails. isDeleted is nil for a version that a
+// reference names. Such a version is copied again when its own subject is imported.
 func (s *Schemas) copyVersion(ctx context.Context, v subjectVersion, isDeleted *bool) error {
 	wasSeen := s.seen[v]
 	if wasSeen && (isDeleted == nil || !*isDeleted) {
@@ -139,7 +139,7 @@ func (s *Schemas) copyVersion(ctx context.Context, v subjectVersion, isDeleted *
 			to.Version = newest.Version
 		}
 		if r := (subjectVersion{d.References[i].Subject, d.References[i].Version}); r.version > 0 {
-			// Here that version may be another schema, which would give this one another meaning.
+			// Locally, that version may be a different schema, which would change this schema's meaning.
 			if err = s.copyVersion(ctx, r, nil); err == nil && s.IsLeft(r.String()) {
 				err = importer.Lastingf("it refers to %v, which is not imported", r)
 			}
@@ -176,15 +176,16 @@ func (s *Schemas) sourcesOf(d confluent.Document, taken map[subjectVersion]bool)
 	return all
 }
 
-// reserve keeps the source's ids from new schemas here. Records name them also if their versions
-// are left, or were deleted permanently. The first call asks the source for its highest id.
+// reserve keeps new local schemas from using the source's ids. Records refer to those ids even if
+// their versions were skipped or permanently deleted. The first call asks the source for its
+// highest id.
 func (s *Schemas) reserve(ctx context.Context, id int) error {
 	if s.DryRun || id <= s.reserved {
 		return nil
 	}
 	var source confluent.Document
 	if s.reserved == 0 {
-		_ = s.fetch(ctx, "/schemas/ids/"+strconv.Itoa(id)+"?fetchMaxId=true", &source) // not every registry tells it
+		_ = s.fetch(ctx, "/schemas/ids/"+strconv.Itoa(id)+"?fetchMaxId=true", &source) // not every registry reports its highest id
 	}
 	s.reserved = max(id, source.MaxID)
 	err := s.ask(ctx, http.MethodPost, "import/ids", confluent.Document{MaxID: s.reserved}, nil)
