@@ -32,7 +32,7 @@ type permissionRow struct {
 	configure, write, read matcher
 }
 
-// allPermission is the permission of the built-in guest and of anonymous clients.
+// allPermission allows everything. The built-in guest and anonymous clients have it.
 var allPermission = &permissionRow{everything("", ""), matchAll, matchAll, matchAll}
 
 func (p *permissionRow) holder() holder { return holder{p.User, p.Vhost} }
@@ -88,8 +88,8 @@ func (p *permissionRow) matcherOf(permission string) matcher {
 	return p.read
 }
 
-// rights returns those of the wanted rights that the permission gives on a resource. After an error
-// a right may be missing.
+// rights returns the subset of the wanted rights that the permission grants on a resource. After an
+// error, the result may be incomplete.
 func (p *permissionRow) rights(wanted Right, r Resource) (given Right, err error) {
 	given = Describe | DescribeConfigs
 	if r.Kind == KindCluster {
@@ -118,8 +118,8 @@ func (t *Table) permission(r *rows, user, vhost string) *permissionRow {
 	return r.of(user, vhost).permission
 }
 
-// Permissions returns the permissions of a user in a vhost, ordered by both. An empty name stands
-// for all.
+// Permissions returns the permissions of a user in a vhost, ordered by both. An empty name matches
+// all.
 func (t *Table) Permissions(user, vhost string) (list []Permission) {
 	t.read(func(r *rows) {
 		t.eachHolder(r, user, vhost, func(h holder) {
@@ -134,7 +134,7 @@ func (t *Table) Permissions(user, vhost string) (list []Permission) {
 }
 
 // eachHolder calls f in order for the principals and vhosts that may have grants. An empty name
-// stands for all.
+// matches all.
 func (t *Table) eachHolder(r *rows, user, vhost string, f func(holder)) {
 	users, vhosts := []string{user}, t.vhostNames(r)
 	if user == "" {
@@ -195,7 +195,7 @@ func (e *edit) setPermission(p Permission) (created bool, err error) {
 	return old == nil, nil
 }
 
-// DeletePermission takes a user's permission in a vhost away.
+// DeletePermission deletes a user's permission in a vhost.
 func (t *Table) DeletePermission(ctx context.Context, by, user, vhost string) error {
 	return t.change(ctx, by, func(e *edit) error {
 		switch {

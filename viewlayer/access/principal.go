@@ -16,7 +16,7 @@ type Principal struct {
 	id       Identity
 	vhost    string
 	clientID string
-	pinned   bool // the principal ends with the user of id.Serial, also if another takes the name
+	pinned   bool // a new user with the same name does not inherit the principal
 	stripe   int
 	exempt   bool // ACLs that deny do not apply
 	state    atomic.Pointer[state]
@@ -63,9 +63,8 @@ func (t *Table) newPrincipal(id Identity, vhost, clientID string) *Principal {
 	return &Principal{table: t, id: id, vhost: vhost, clientID: clientID, stripe: t.stripeFor(&id), delegation: t.delegationOf(&id, vhost, clientID)}
 }
 
-// DespiteDenies returns the principal with only its permissions and the ACLs that allow, if it may
-// delete ACLs and so could have the same rights anyway. Otherwise it returns the principal as it
-// is.
+// DespiteDenies returns a principal that ignores denying ACLs, if this one may delete ACLs and so
+// could remove them anyway. Otherwise it returns the principal unchanged.
 func (p *Principal) DespiteDenies() *Principal {
 	if p.table == nil || !p.May(Alter, Cluster()) {
 		return p
@@ -232,7 +231,7 @@ func (p *Principal) Denies(rights Right, r Resource) bool {
 }
 
 // MayUseKey reports whether the key rules of a topic exchange allow a key: a routing key for the
-// right Publish, a binding key for Read. The right on the exchange itself is a question of its own.
+// right Publish, a binding key for Read. The right on the exchange itself is checked separately.
 func (p *Principal) MayUseKey(right Right, exchange, key string) bool {
 	allowed := p.tableAllowsKey(right, exchange, key)
 	if allowed {
@@ -265,7 +264,7 @@ func (p *Principal) IsUnrestricted() bool {
 	return s.ended == nil && s.allowsAll && !s.limitsKeys && !p.features.Resources
 }
 
-// MayUse is May for a topic. It costs an unrestricted principal next to nothing.
+// MayUse is May for a topic. It has a fast path for unrestricted principals.
 func (p *Principal) MayUse(rights Right, t *topic.Topic) bool {
 	return !t.IsReadOnly() && p.IsUnrestricted() || p.May(rights, Topic(t))
 }

@@ -14,8 +14,8 @@ func (p *Principal) refusal(missing Right, r Resource) *RefusedError {
 	return &RefusedError{User: p.id.Name, Vhost: p.vhost, Right: missing, Resource: r, Advice: p.advice(missing, r)}
 }
 
-// advice names the cause of a refusal, unless a permission that matches the name would mend it. It
-// is short, because AMQP cuts the whole text at 255 bytes.
+// advice explains a refusal that a matching permission would not fix. It is short, because AMQP
+// truncates the whole text at 255 bytes.
 func (p *Principal) advice(missing Right, r Resource) string {
 	s := p.current()
 	switch denied := p.judgeACLs(s, r).denied & missing; {
@@ -42,7 +42,7 @@ func (p *Principal) advice(missing Right, r Resource) string {
 func (p *Principal) mayCreateUnused(name string) bool {
 	missing := p.missing(Create, QueueNamed(name))
 	if missing == 0 && p.features.Resources {
-		missing, _ = p.withheld(Create, QueueNamed(name), p.onAllow) // in an outage, it stays missing
+		missing, _ = p.withheld(Create, QueueNamed(name), p.onAllow) // during an outage, the right stays missing
 	}
 	return missing == 0
 }

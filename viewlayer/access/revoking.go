@@ -1,12 +1,11 @@
 package access
 
-// Two rules give rights because a grant is absent: anonymous clients have a default, and the
-// patterns of an ACL file serve users without a permission. The rows of this file remember a grant
-// that was there, so that taking it away gives nothing
-// (docs/internals/decisions/0122-taking-away-never-gives.md).
+// Two rules grant rights when no row exists: the default for anonymous clients, and an ACL file's
+// patterns for users without a permission. This file records that a grant once existed, so that
+// deleting it never adds rights (docs/internals/decisions/0122-taking-away-never-gives.md).
 
 // hasAnonymousDefault reports whether anonymous clients still have all rights in the default vhost.
-// The first row that allows them something replaces those rights for good.
+// The first row that allows them something replaces those rights permanently.
 func (r *rows) hasAnonymousDefault() bool {
 	if r.anonymousReplaced {
 		return false
@@ -20,16 +19,17 @@ func (r *rows) hasAnonymousDefault() bool {
 }
 
 // keepAnonymousReplaced records that a grant has replaced the default of anonymous clients. Every
-// change calls it, because the grant may go in several ways, and an earlier release may have made
-// it.
+// change calls it, because a grant can be deleted in several ways, and may date from an earlier
+// release.
 func (e *edit) keepAnonymousReplaced() {
 	if !e.rows.anonymousReplaced && !e.rows.hasAnonymousDefault() {
 		e.put(anonymousKey, true)
 	}
 }
 
-// exemption keeps the patterns of a vhost from a principal whose permission there was deleted. It
-// goes with the user or the vhost, and has no effect while the ACL file names the principal.
+// exemption stops a vhost's patterns from applying to a principal whose permission there was
+// deleted. It is deleted with the user or vhost, and has no effect while the ACL file names the
+// principal.
 type exemption struct {
 	Principal string `json:"principal"`
 	Vhost     string `json:"vhost"`

@@ -28,7 +28,7 @@ const (
 	ClusterAction   // no operation needs it, because no client can act as a broker
 	IdempotentWrite // no operation needs it, as in Kafka since 3.0
 
-	// Consume is what a queue's consumer needs: it sees messages and removes them.
+	// Consume is the set of rights that a queue's consumer needs to read and remove messages.
 	Consume = Read | Take
 
 	allRights = IdempotentWrite<<1 - 1
@@ -62,7 +62,7 @@ const (
 )
 
 const (
-	// DefaultExchange is the name by which permissions know the exchange without a name.
+	// DefaultExchange is the default exchange's name in permissions.
 	DefaultExchange = "amq.default"
 	// MQTTExchange is the exchange whose permissions and key rules govern MQTT.
 	MQTTExchange = "amq.topic"
@@ -125,7 +125,7 @@ func Group(name string) Resource { return Resource{Kind: KindGroup, Name: name} 
 // TransactionalID returns the resource of a Kafka producer's transactional id.
 func TransactionalID(name string) Resource { return Resource{Kind: KindTransactionalID, Name: name} }
 
-// Cluster returns the resource that stands for the broker as a whole.
+// Cluster returns the resource that represents the broker as a whole.
 func Cluster() Resource { return Resource{Kind: KindCluster, Name: ClusterName} }
 
 // kindName returns the word for the resource in messages.
@@ -150,7 +150,7 @@ const (
 	TagImpersonator  = "impersonator"
 )
 
-// includes reports whether the tag that a user has stands for the wanted one too.
+// includes reports whether a user's tag implies the wanted tag.
 func includes(has, wanted string) bool {
 	switch has {
 	case TagAdministrator:

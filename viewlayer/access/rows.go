@@ -38,7 +38,7 @@ func rowKey(prefix string, parts ...string) string {
 	return string(key)
 }
 
-// grant is a row that gives rights to one principal in one vhost, or takes them. It never changes.
+// grant is an immutable row that allows or denies rights to one principal in one vhost.
 type grant interface {
 	// holder returns the principal and the vhost.
 	holder() holder
@@ -81,8 +81,8 @@ func newRows() *rows {
 	}
 }
 
-// apply takes in a change of a key. It returns the principal whose rights may have changed,
-// Everyone, or "" for nobody.
+// apply processes a changed key. It returns the principal whose rights may have changed, Everyone,
+// or "" for nobody.
 func (r *rows) apply(e logstore.Event) (principal string, err error) {
 	wasUnreadable := r.unreadable[e.Key]
 	delete(r.unreadable, e.Key)
@@ -131,7 +131,7 @@ func (r *rows) applyReadable(e logstore.Event) (principal string, err error) {
 	if newRow := grantKinds[e.Key[:min(len(e.Key), len(aclPrefix))]]; newRow != nil {
 		return r.applyGrant(e, newRow())
 	}
-	return "", nil // a later release may keep more here; a new kind of deny waits for its revision
+	return "", nil // a later release may add keys; a new kind of deny needs a new revision
 }
 
 func (r *rows) applyGrant(e logstore.Event, row grant) (principal string, err error) {
@@ -189,7 +189,7 @@ type grants struct {
 	exempt     bool // see exemption
 }
 
-// noGrants stands for a holder without rows.
+// noGrants is the empty set of grants.
 var noGrants grants
 
 // of returns a holder's grants, which are never nil.

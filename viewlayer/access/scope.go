@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// scopes are those of a token that hold in one vhost.
+// scopes holds the scopes of a token that apply in one vhost.
 type scopes []Scope
 
 func (t *Token) scopesIn(vhost string) (list scopes) {
@@ -34,9 +34,9 @@ func (t *Token) forMQTT() *Token {
 	return &Token{Scopes: list}
 }
 
-// withoutSlashedNames returns the scopes for AMQP keys on MQTTExchange, given the same scopes for
-// MQTT. A variable that MQTT leaves unfilled stays unfilled here too, because the name "a/b" in a
-// key is the MQTT level of the user "a.b". A value's own braces are escaped.
+// withoutSlashedNames converts MQTT scopes to scopes for AMQP keys on MQTTExchange. A variable that
+// MQTT leaves unfilled stays unfilled, because "a/b" in a key is the MQTT level of the user "a.b".
+// Braces in a value are escaped.
 func (list scopes) withoutSlashedNames(forMQTT scopes) scopes {
 	list = slices.Clone(list)
 	for i, s := range forMQTT {

@@ -59,7 +59,7 @@ func (t *Table) oldestSerial(r *rows, id *Identity) (serial uint64, found bool) 
 	return serial, found
 }
 
-// isSucceeded reports whether a later user has taken the name of an identity's user.
+// isSucceeded reports whether an identity's user was replaced by a new user of the same name.
 func (t *Table) isSucceeded(r *rows, id *Identity) bool {
 	if id.Kind() == ExternalIdentity {
 		return t.hasPassword(r, id.Name)
@@ -92,8 +92,8 @@ func (p *Principal) IsDeleted() (deleted bool) {
 	return deleted
 }
 
-// HasLeftDirectory reports whether the directory has removed the user of a principal from Resume,
-// whose session a successor wants. It may wait for the directory. The error is an ErrUndecided.
+// HasLeftDirectory reports whether a resumed principal's user was removed from the directory, so
+// that another user may take its session. It may block. The error is an ErrUndecided.
 func (p *Principal) HasLeftDirectory(successor *Principal) (bool, error) {
 	if !p.features.Directory {
 		return false, nil

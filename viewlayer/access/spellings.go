@@ -66,7 +66,7 @@ func (t *Table) spellingsOf(r *rows, id *Identity) []spelling {
 	return all
 }
 
-// storedUsersOf returns the stored users that stand for an external user.
+// storedUsersOf returns the stored users that represent an external user.
 func (t *Table) storedUsersOf(r *rows, id *Identity) (users []*User) {
 	for _, s := range t.spellingsOf(r, id) {
 		if u := t.user(r, s.name); u != nil && !s.onlyRestricts {
@@ -98,7 +98,7 @@ func (p *Principal) Aliases() []string {
 	return names
 }
 
-// HasName reports whether a name stands for the principal. A directory user has several.
+// HasName reports whether a name refers to the principal. A directory user has several.
 func (p *Principal) HasName(name string) bool {
 	if name == p.id.Name || !p.features.Directory {
 		return name == p.id.Name
@@ -112,5 +112,5 @@ func (p *Principal) HasName(name string) bool {
 	case user.HasName(name):
 		return stored == nil || stored.AcceptsTokens()
 	}
-	return stored == nil && name == user.Alias // the login has shown that it finds no other entry
+	return stored == nil && name == user.Alias // the login has proved that the name matches no other entry
 }

@@ -19,8 +19,8 @@ import (
 // Options configure a Table.
 type Options struct {
 	Store *logstore.Store
-	// File names the settings file in errors. Vhosts, Users and Permissions are those of that file.
-	// A permission whose Vhost is Everyone holds in all vhosts.
+	// File names the settings file in errors. Vhosts, Users and Permissions are those of that file. A
+	// permission whose Vhost is Everyone applies in all vhosts.
 	File        string
 	Vhosts      []string
 	Users       []User
@@ -37,8 +37,8 @@ type Options struct {
 	Audit     *audit.Log // may be nil
 }
 
-// stripes is the number of generations. Principals share one by the hash of their name, so that a
-// change of one user's rows makes few others decide again.
+// stripes is the number of generation counters. Principals are hashed to them by name, so that a
+// change to one user invalidates few other users' cached decisions.
 const stripes = 1024
 
 // Table is this node's copy of the users, vhosts and grants. Its methods may be called from any
@@ -54,7 +54,7 @@ type Table struct {
 
 	originsOf atomic.Pointer[func(topic.ID) []Origin] // see OnOrigins
 
-	refreshing sync.Mutex // is held while changes are read from watcher
+	refreshing sync.Mutex // held while changes are read from watcher
 	watcher    *logstore.Watcher
 
 	mu   sync.RWMutex
@@ -88,7 +88,7 @@ func (t *Table) Run(ctx context.Context) {
 	keywatch.Notify(ctx, t.opts.Store, prefix, t.Refresh)
 }
 
-// Refresh reads every change that this node's store has applied, and tells the principals.
+// Refresh reads every change that this node's store has applied, and notifies the principals.
 func (t *Table) Refresh() {
 	t.refreshing.Lock()
 	changed := t.readChanges()
@@ -103,7 +103,7 @@ func (t *Table) Refresh() {
 	t.watches.tell(changed)
 }
 
-// allStripes stands for a change that may concern every principal.
+// allStripes marks a change that may affect every principal.
 const allStripes = -1
 
 // readChanges applies the pending changes and returns the stripes that they concern. Readers see

@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// With oauth.local_users, a token can stand for a stored user. Its identity then has that user's
+// With oauth.local_users, a token can represent a stored user. Its identity then has that user's
 // name without TokenPrefix, and ends when the user is deleted or gets a password.
 
-// AcceptsTokens reports whether a token may stand for the user. A user with a password may be
-// another person than the issuer's user of that name.
+// AcceptsTokens reports whether a token may represent the user. A user with a password may not be
+// the same person as the issuer's user of that name.
 func (u User) AcceptsTokens() bool { return !u.Fixed && u.Hash == "" && len(u.Verifiers) == 0 }
 
-// isOnlyToken reports whether an identity is a token that stands for no stored user.
+// isOnlyToken reports whether an identity is a token that represents no stored user.
 func (id *Identity) isOnlyToken() bool {
 	return id.Kind() == TokenIdentity && strings.HasPrefix(id.Name, TokenPrefix)
 }

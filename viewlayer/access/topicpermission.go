@@ -59,7 +59,7 @@ func (p *TopicPermission) index(g *grants, add bool) {
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
 // TopicPermissions returns the key rules of a user in a vhost, ordered by user, vhost and exchange.
-// An empty name stands for all.
+// An empty name matches all.
 func (t *Table) TopicPermissions(user, vhost string) (list []TopicPermission) {
 	t.read(func(r *rows) {
 		t.eachHolder(r, user, vhost, func(h holder) {

@@ -6,10 +6,11 @@ import (
 	"slices"
 )
 
-// A vhost that leaves the settings file is unserved: the table lacks it, but its data stays.
+// A vhost that is removed from the settings file is unserved: it leaves the table, but keeps its
+// data.
 
-// UnservedVhosts returns the unserved ones among the vhosts that have content or grants, by name.
-// It leaves out a vhost that is being deleted.
+// UnservedVhosts returns the unserved vhosts that have content or grants, sorted by name. It omits
+// a vhost that is being deleted.
 func (t *Table) UnservedVhosts(withContent []string) []string {
 	names := slices.Clone(withContent)
 	t.read(func(r *rows) {

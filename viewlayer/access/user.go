@@ -36,12 +36,12 @@ type User struct {
 	raw []byte // the value in the log; nil for other users
 }
 
-// isReserved reports whether a principal's name cannot be that of a user of the log.
+// isReserved reports whether a name is unavailable for stored users.
 func isReserved(name string) bool {
 	return name == AnonymousName || name == Everyone || strings.HasPrefix(name, TokenPrefix)
 }
 
-// Check reports what would keep the user out of the table. The error is an *InvalidError.
+// Check validates the user. The error is an *InvalidError.
 func (u *User) Check() error {
 	if err := checkName("user", u.Name); err != nil {
 		return err
@@ -111,7 +111,7 @@ func (t *Table) Users() (users []User) {
 }
 
 // Decoy returns the user whose password is checked in place of an unknown user's, so that the time
-// of a refusal tells nothing. The same number picks the same user. It reports false if the number
+// of a refusal reveals nothing. The same number picks the same user. It reports false if the number
 // picks a user of the settings file.
 func (t *Table) Decoy(number uint64) (u User, found bool) {
 	t.read(func(r *rows) {
@@ -211,8 +211,8 @@ func (t *Table) DeleteUser(ctx context.Context, by, name string) error {
 // nil verifier deletes one; the error is a *NotFoundError if there is none.
 //
 // A new verifier also replaces the hash and the verifiers that were derived from it, because they
-// stand for the former password. A deletion leaves them, except that the hash goes with the last
-// verifier: the next login would derive the verifiers again.
+// belong to the former password. A deletion leaves them, except that the hash is deleted with the
+// last verifier: the next login would derive the verifiers again.
 func (t *Table) SetVerifiers(ctx context.Context, by, name string, verifiers map[Mechanism]*Verifier) error {
 	_, err := t.SetUser(ctx, by, name, func(u *User, _ bool) error {
 		if u.Fixed {

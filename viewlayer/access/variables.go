@@ -30,9 +30,9 @@ func withoutSlash(name string) string {
 	return name
 }
 
-// asText returns the value of a variable, or else the variable's own name if the value would stand
-// for the keys of others. The expression is matched against binding keys, in which the words * and
-// # are wildcards. An empty value, as the client id of an AMQP client is, begins every key.
+// asText returns a variable's value, or the variable's name if the value could match other users'
+// keys. The expression is matched against binding keys, where * and # are wildcards. An empty
+// value, such as an AMQP client's client id, is a prefix of every key.
 func asText(variable, value string, right Right) string {
 	if value == "" {
 		return variable

@@ -16,7 +16,7 @@ const (
 	SCRAMSHA512 Mechanism = "SCRAM-SHA-512"
 )
 
-// Mechanisms lists them.
+// Mechanisms lists the supported SCRAM mechanisms.
 var Mechanisms = []Mechanism{SCRAMSHA256, SCRAMSHA512}
 
 // The bounds of a verifier's rounds are Kafka's. The lower is the least that RFC 7677 allows.

@@ -30,7 +30,7 @@ type Vhost struct {
 	Fixed bool `json:"-"`
 }
 
-// Check reports what would keep the vhost out of the table. The error is an *InvalidError.
+// Check validates the vhost. The error is an *InvalidError.
 func (v *Vhost) Check() error {
 	switch {
 	case v.Name == Everyone:

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// watches are the callbacks of the principals, by stripe.
+// watches holds the principals' callbacks, by stripe.
 type watches struct {
 	mu       sync.Mutex
 	byStripe [stripes]map[*watch]struct{}
@@ -17,9 +17,10 @@ type watch struct {
 	stopped bool
 }
 
-// Watch calls changed whenever the principal's rights may have changed, and when its token expires.
-// The owner then ends the connection if Err is not nil, and else checks again what is under way.
-// A change before Watch returns may go untold, so the owner checks once after the call too.
+// Watch calls changed whenever the principal's permissions may have changed, and when its token
+// expires. The owner must then end the connection if Err is not nil, and otherwise recheck its
+// ongoing operations. A change before Watch returns may not be reported, so the owner also checks
+// once after the call.
 //
 // The callback runs on any goroutine that uses the table, perhaps shortly after stop. It must
 // not block, or take a lock that is held during calls of the table.
@@ -56,7 +57,7 @@ func (p *Principal) Watch(changed func()) (stop func()) {
 	}
 }
 
-// awaitExpiry sets the timer of a token. It sets it again if the clock was put back meanwhile. The
+// awaitExpiry sets the timer of a token. It sets it again if the clock was set back meanwhile. The
 // caller holds the lock of the watches.
 func (p *Principal) awaitExpiry(w *watch) {
 	t, expires := p.table, p.id.Token.Expires

@@ -7,9 +7,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// WriteRight lets a user put messages on one queue or topic, which no permission can express. It
-// goes by the name alone, so it holds before the queue exists and after an adoption. It is stored
-// as the ACL that allows Write on that name from every host.
+// WriteRight lets a user publish to one queue or topic, which a permission pattern cannot express.
+// It applies by name, so it is valid before the queue exists and after an adoption. It is stored as
+// the ACL that allows Write on that name from every host.
 type WriteRight struct {
 	User  string `json:"user"`
 	Vhost string `json:"vhost"`
@@ -18,7 +18,7 @@ type WriteRight struct {
 
 func (w WriteRight) acl() ACL {
 	name := w.Queue
-	if !topic.IsDigest(name) { // a list shows a digest, because it cannot be turned back
+	if !topic.IsDigest(name) { // a digest cannot be reversed, so lists show it as it is
 		name = topic.KafkaName(name)
 	}
 	return ACL{Vhost: w.Vhost, Principal: w.User, Host: Everyone, Kind: KindTopic, Name: name, Operation: OperationWrite}
@@ -33,7 +33,8 @@ func (a ACL) writeRight() (w WriteRight, is bool) {
 	return w, w.acl() == a
 }
 
-// WriteRights returns those of a user, ordered by user and vhost. An empty name stands for all.
+// WriteRights returns a user's write rights, ordered by user and vhost. An empty name selects all
+// users.
 func (t *Table) WriteRights(user string) (list []WriteRight) {
 	t.eachACL(user, func(a ACL) {
 		if w, is := a.writeRight(); is {
@@ -56,7 +57,8 @@ func (t *Table) eachACL(user string, f func(ACL)) {
 	})
 }
 
-// AddWriteRight gives the right. The error is a *NotFoundError if its user or vhost is absent.
+// AddWriteRight grants the right. The error is a *NotFoundError if its user or vhost does not
+// exist.
 func (t *Table) AddWriteRight(ctx context.Context, by string, w WriteRight) (created bool, err error) {
 	if err := checkName("queue", w.Queue); err != nil {
 		return false, err
@@ -64,7 +66,7 @@ func (t *Table) AddWriteRight(ctx context.Context, by string, w WriteRight) (cre
 	return t.addOwnACL(ctx, by, w.acl(), "write to "+quote(w.Queue))
 }
 
-// DeleteWriteRight takes the right away. The error is a *NotFoundError if the user lacks it.
+// DeleteWriteRight revokes the right. The error is a *NotFoundError if the user lacks it.
 func (t *Table) DeleteWriteRight(ctx context.Context, by string, w WriteRight) error {
 	return t.deleteOwnACL(ctx, by, w.acl(), "write to "+quote(w.Queue), &NotFoundError{"write right on", w.Queue})
 }

@@ -27,7 +27,7 @@ import (
 const (
 	idPrefix   = "dedup/id/"
 	readPrefix = "dedup/read/"
-	// digestLength makes a chance collision of two ids as unlikely as one of two UUIDs.
+	// digestLength makes an accidental collision of two IDs as unlikely as a UUID collision.
 	digestLength = 16
 )
 
@@ -42,9 +42,9 @@ func Key(queue *topic.Topic, id []byte) string {
 
 // entry is the value of an id's key.
 type entry struct {
-	until  int64          // Unix milliseconds; it rises with each use of the id
-	shard  logstore.Shard // 0, which no shard has, until the message is located
-	offset int64          // without a shard, it only differs after each move to the tail
+	until  int64          // the end of the window in Unix ms; each use of the ID raises it
+	shard  logstore.Shard // 0 until the message is located
+	offset int64          // before the message is located, this only changes with each move to the tail
 }
 
 // number returns the i-th number of a value, or 0 if the value is shorter.
@@ -69,8 +69,8 @@ func decode(raw []byte) entry {
 
 func (e entry) encode() []byte { return numbers(e.until, int64(e.shard), e.offset) }
 
-// Settled reports whether a queue has settled a message whose record is still in the log. A nil
-// Settled stands for queues that delete what they settle.
+// Settled reports whether a queue has settled a message whose record is still in the log. It is nil
+// for queues that delete settled records.
 type Settled func(ctx context.Context, queue topic.ID, sh logstore.Shard, offset int64) (bool, error)
 
 func queueOf(key string) (id topic.ID) {
@@ -90,9 +90,10 @@ func (e entry) isQueued(ctx context.Context, s *logstore.Store, queue topic.ID, 
 	return !gone || err != nil, err
 }
 
-// Check decides on the ids of one transaction. After a conflict the caller begins a new Check.
+// Check checks the IDs of one transaction for duplicates. After a conflict the caller starts a new
+// Check.
 type Check struct {
-	// If and Do belong into the transaction that stores the messages.
+	// If and Do must be added to the transaction that stores the messages.
 	If []logstore.Condition
 	Do []logstore.Op
 	// Settled may be set before the first use.
@@ -126,9 +127,10 @@ func (c *Check) Repeat(failed *Check) {
 	}
 }
 
-// hasMoved reports whether the id's message has moved to the tail since an earlier retry. It was in
-// the queue then, so a message that keeps moving starves no publisher. The first attempt does not
-// count, because a node that lags may have read the key from before an acknowledgement.
+// hasMoved reports whether the id's message has moved to the tail since an earlier retry. The
+// message was in the queue at that time, so one that keeps moving cannot starve a publisher. The
+// first attempt does not count, because a node that lags may have read the key from before an
+// acknowledgement.
 func (c *Check) hasMoved(key string, e entry) bool {
 	before, known := c.since[key]
 	if !known && c.since != nil {
@@ -147,7 +149,7 @@ func (c *Check) Locate(ctx context.Context, queue *topic.Topic, key string) erro
 	return locate(ctx, c.store, queue)
 }
 
-// IsDuplicate reports whether the id of a Key is taken.
+// IsDuplicate reports whether the id of a Key is in use.
 func (c *Check) IsDuplicate(ctx context.Context, key string) (bool, error) {
 	c.read, _ = c.store.Get(key)
 	e := decode(c.read)
@@ -163,7 +165,7 @@ func (c *Check) IsDuplicate(ctx context.Context, key string) (bool, error) {
 	return e.isQueued(ctx, c.store, queueOf(key), c.Settled)
 }
 
-// Take takes the id that IsDuplicate has just found free.
+// Take reserves the ID that IsDuplicate has just found free.
 func (c *Check) Take(queue *topic.Topic, key string) {
 	c.taken[key] = true
 	c.If = append(c.If, logstore.KeyUnchanged(key, c.read))
@@ -183,8 +185,8 @@ func (c *Check) Watch(queue *topic.Topic, key string) {
 	c.noteReuse(queue)
 }
 
-// IsOutdated reports whether a watched id may only have seemed free. It does for a refusal what the
-// conditions do for a commit. The store must have caught up before the Check began.
+// IsOutdated reports whether a watched id may only have seemed free. It protects a refusal in the
+// way that conditions protect a commit. The store must have caught up before the Check began.
 func (c *Check) IsOutdated(ctx context.Context) (bool, error) {
 	if err := c.Finish(ctx); err != nil {
 		return false, err

@@ -8,14 +8,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Evict forgets the oldest ids of a queue that has more than size, although they are taken. It
-// returns how many ids were too many.
+// Evict forgets the oldest ids of a queue that has more than size, even though they are in use. It
+// returns the number of excess IDs.
 func Evict(ctx context.Context, s *logstore.Store, queue *topic.Topic, size int) (excess int, err error) {
 	prefix := idPrefix + string(queue.ID[:])
 	if s.Count(prefix) <= size {
 		return 0, nil
 	}
-	var ends []int64 // of the windows; all windows of a queue are equally long
+	var ends []int64 // the end of each ID's window; all windows of a queue are equally long
 	s.Scan(prefix, func(_ string, raw []byte) bool {
 		ends = append(ends, decode(raw).until)
 		return true
@@ -26,7 +26,7 @@ func Evict(ctx context.Context, s *logstore.Store, queue *topic.Topic, size int)
 	slices.Sort(ends)
 	last := ends[excess-1]
 	older, _ := slices.BinarySearch(ends, last)
-	ties := excess - older // how many of the ids from the last millisecond have to go
+	ties := excess - older // how many of the IDs from the last millisecond must be evicted
 
 	sw := sweep{store: s, free: map[string][]byte{}}
 	s.Scan(prefix, func(key string, raw []byte) bool {

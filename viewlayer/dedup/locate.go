@@ -14,8 +14,8 @@ import (
 
 const readBytes = 256 << 10
 
-// locate notes the offsets of a queue's messages in the keys of their ids. A publisher cannot,
-// because it learns the offsets after its commit. locate reads each message once.
+// locate stores the offsets of a queue's messages in the keys of their ids. A publisher cannot do
+// that, because it learns the offsets after its commit. locate reads each message once.
 func locate(ctx context.Context, s *logstore.Store, queue *topic.Topic) error {
 	// A key is visible before its message is readable.
 	if err := s.AwaitDurable(ctx); err != nil {
@@ -46,7 +46,7 @@ func AppendMoved(ops []logstore.Op, s *logstore.Store, queue *topic.Topic, rec r
 }
 
 // lookUp returns the key of a record's id and its value, which is nil if the queue knows no such
-// id. A Kafka record takes no id, also where it has copied that of a message in the queue.
+// id. A Kafka record reserves no ID, even if it has copied the ID of a queued message.
 func lookUp(s *logstore.Store, queue *topic.Topic, rec record.Record) (key string, raw []byte) {
 	var few [32]record.RecordHeader
 	if id := message.DedupID(rec.AppendHeaders(few[:0])); len(id) > 0 && !message.IsFromKafka(rec) {
@@ -87,9 +87,10 @@ func (l *locator) run(ctx context.Context) error {
 	return err
 }
 
-// read adds the places of some messages to the transaction, and returns the offset after them.
+// read adds the offsets of some messages to the transaction, and returns the offset after them.
 func (l *locator) read(from int64, memory *budget.Reservation) (next int64, err error) {
-	// Messages also wait behind an open transaction. Its own records are Kafka's, and take no ids.
+	// Messages also wait behind an open transaction. The transaction's own records come from Kafka,
+	// and reserve no IDs.
 	r := partition.Reader{Memory: memory, PassOpen: true, HeadersOnly: true}
 	if _, err := r.Load(l.store, l.shard, from, readBytes); err != nil {
 		return from, err

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// A sweep looks at every id, so the pause after it grows with their number.
+	// A sweep examines every id, so the pause after it grows with their number.
 	sweepPause      = time.Second
 	sweepPausePerID = 10 * time.Microsecond
 	// forgottenAtOnce keeps a transaction small enough to be accepted on a full disk.
@@ -66,9 +66,9 @@ func SweepSettled(ctx context.Context, topics *topic.Catalog, nowMillis int64, s
 // sweep collects keys to remove. A queue that fails does not stop the others.
 type sweep struct {
 	store *logstore.Store
-	queue *topic.Topic // of the keys in free; nil if they go even while their messages wait
+	queue *topic.Topic // the queue of the keys in free; nil if they are removed even while their messages wait
 	free  map[string][]byte
-	err   error // the first
+	err   error // the first error
 }
 
 func (sw *sweep) add(ctx context.Context, key string, raw []byte) {

@@ -10,8 +10,8 @@ import (
 
 // CountFor returns how many records wait for a topic. Messages to an exchange do not count, because
 // they are routed only when they are due. It reads all delayed messages, in the order in which they
-// travel. So a record that the scheduler moves meanwhile may count twice, but is missed only if it
-// has reached the topic.
+// move between shards. A record that the scheduler moves meanwhile may therefore count twice, but
+// is missed only if it has reached the topic.
 func (s *Scheduler) CountFor(ctx context.Context, t *topic.Topic) (n int64, err error) {
 	inbox, exists := publish.FindInbox(s.store)
 	if !exists {
@@ -56,9 +56,9 @@ func (s *Scheduler) CountFor(ctx context.Context, t *topic.Topic) (n int64, err 
 	return n, err
 }
 
-// awaitReadable waits for the envelopes that have left another shard, and cannot be read here yet.
+// awaitReadable waits for envelopes that were moved from another shard and are not readable yet.
 func (s *Scheduler) awaitReadable(ctx context.Context, sh logstore.Shard) error {
-	next, _ := s.store.Next(sh) // a bucket that has been emptied has none
+	next, _ := s.store.Next(sh) // an emptied bucket has no offsets
 	if _, readable, _ := s.store.Bounds(sh); readable >= next {
 		return nil
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // Shards returns the shards that hold envelopes, in the order of their creation. It serves a reader
-// that must be able to stop and go on. The scheduler mostly moves an envelope to a newer shard, so
-// such a reader seldom misses one.
+// that must be able to pause and resume. The scheduler mostly moves an envelope to a newer shard,
+// so such a reader seldom misses one.
 func Shards(s *logstore.Store) (all []logstore.Shard, err error) {
 	inbox, exists := publish.FindInbox(s)
 	if !exists {

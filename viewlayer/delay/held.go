@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A record that is due for a topic that is being imported moves into a shard of that topic's own.
-// It is not written again until the import ends, however long that takes.
+// A record that is due for a topic that is being imported moves into a shard dedicated to that
+// topic. It is not written again until the import ends, however long that takes.
 
 const heldPrefix = "delay/held/"
 

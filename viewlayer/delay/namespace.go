@@ -18,10 +18,10 @@ import (
 const deletedAtOnce = 1024
 
 // DeleteNamespace removes the delayed messages of a namespace whose topics are deleted. Each step
-// has the condition only, and the error is logstore.ErrConflict if that fails. After an error it
-// may be called again.
+// is conditional on the argument "only", and the error is logstore.ErrConflict if that fails. After
+// an error it may be called again.
 func DeleteNamespace(ctx context.Context, topics *topic.Catalog, namespace string, only logstore.Condition) error {
-	// A Kafka record names no namespace, so the records of all deleted topics go.
+	// A Kafka record names no namespace, so the records of all deleted topics are removed.
 	_, err := deleteAll(ctx, topics, topic.EndDeleted, func(envelope record.Record) bool {
 		if publish.IsRecordEnvelope(envelope) {
 			return isOrphan(topics, envelope)
@@ -75,8 +75,8 @@ func deleteAll(ctx context.Context, topics *topic.Catalog, why topic.Reason, cho
 		if err := fenceSteps(ctx, s); err != nil {
 			return n, err
 		}
-		// Envelopes travel from the inbox to ever later buckets, so this order misses none. The
-		// scheduler itself drops the records that it has held for a deleted topic.
+		// Envelopes only move from the inbox to later buckets, so this order misses none. The scheduler
+		// itself drops the records that it has held for a deleted topic.
 		err := d.deleteIn(ctx, inbox)
 		for b := (bucket{}); err == nil; {
 			if b, err = nextBucket(s, b.start+1); err != nil || b.start == never {
@@ -91,7 +91,7 @@ func deleteAll(ctx context.Context, topics *topic.Catalog, why topic.Reason, cho
 	}
 }
 
-// fenceSteps makes sure that no step which has begun before the call takes effect after it.
+// fenceSteps ensures that no step that began before the call takes effect after it.
 func fenceSteps(ctx context.Context, s *logstore.Store) error {
 	c, unchanged := readClock(s)
 	c.steps++
@@ -114,7 +114,7 @@ type deletion struct {
 }
 
 func (d *deletion) deleteIn(ctx context.Context, sh logstore.Shard) error {
-	end, _ := d.store.Next(sh) // a bucket that has been emptied has none
+	end, _ := d.store.Next(sh) // an emptied bucket has no offsets
 	err := d.awaitReadable(ctx, sh)
 	for from := int64(0); err == nil && from < end; {
 		chunk, more, unread := d.store.ReadFrom(sh, from, readBytes, &d.buffer)
@@ -124,7 +124,7 @@ func (d *deletion) deleteIn(ctx context.Context, sh logstore.Shard) error {
 		err, from = d.deleteOf(ctx, sh, chunk), chunk.Next
 	}
 	if errtype.Is[*logstore.UnknownShardError](err) {
-		return nil // the envelopes have moved on
+		return nil // the envelopes were moved to another shard
 	}
 	return err
 }

@@ -17,7 +17,8 @@ func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard
 	return publish.Split(b, t, partition, inbox, nowMillis)
 }
 
-// openProduced gathers the Kafka record of an envelope, and reports whether a topic gets it now.
+// openProduced adds the Kafka record of an envelope to the write batch, and reports whether a topic
+// gets it now.
 func (st *step) openProduced(envelope record.Record, now int64) (released bool, err error) {
 	st.headers = envelope.AppendHeaders(st.headers[:0])
 	id, partition, err := publish.ParseTarget(st.headers[0])

@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/overdue"
 )
 
-// NoteRestore has the delayed messages of a restored log flagged as redelivered if they are due by
-// now, because consumers may have processed them after the backup.
+// NoteRestore flags the delayed messages of a restored log as redelivered if they are due by now,
+// because consumers may have processed them after the backup.
 func NoteRestore(ctx context.Context, store *logstore.Store, now time.Time) error {
 	_, err := store.Commit(ctx, logstore.Txn{Do: []logstore.Op{overdue.Period{Restored: now.UnixMilli()}.Put()}})
 	return err

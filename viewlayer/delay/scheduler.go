@@ -13,13 +13,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Options configure a scheduler. All must be set.
+// Options configure a scheduler. All fields are required.
 type Options struct {
 	Topics *topic.Catalog
 	Router *exchange.Router
 	Now    func() time.Time
 	After  func(time.Duration) <-chan time.Time
-	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may be
+	// nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
 }
@@ -37,8 +38,8 @@ type Scheduler struct {
 func NewScheduler(o Options) *Scheduler { return &Scheduler{opts: o, store: o.Topics.Store()} }
 
 const (
-	// awaitMax bounds a wait, so that a change of the clock or of the leader is noticed, and the end
-	// of an import.
+	// awaitMax limits a wait, so that the scheduler notices a change of the clock or the leader, and
+	// the end of an import.
 	awaitMax = time.Second
 	// awaitInbox is the wait while there is no inbox whose growth could end the wait.
 	awaitInbox = 100 * time.Millisecond
@@ -109,8 +110,8 @@ func (s *Scheduler) Release(ctx context.Context) error {
 	}
 }
 
-// IsBehind reports whether messages may wait that were due before a time in Unix milliseconds. Any
-// goroutine may call it.
+// IsBehind reports whether any message that was due before a time in Unix ms may still be waiting.
+// Any goroutine may call it.
 func (s *Scheduler) IsBehind(millis int64) bool {
 	inbox, ok := s.opts.Router.DelayInbox()
 	if !ok {
@@ -134,8 +135,8 @@ func isTooLarge(err error) bool {
 // Figures are a scheduler's metrics.
 type Figures struct {
 	Waiting  int64 // messages in the whole cluster
-	Released int64 // by this node, to at least one queue
-	Dropped  int64 // by this node, because they had no queue when they were due
+	Released int64 // released by this node to at least one queue
+	Dropped  int64 // dropped by this node, because they had no queue when they were due
 }
 
 // Figures returns the current metrics.

@@ -25,16 +25,16 @@ const (
 	readBytes   = 512 << 10
 )
 
-// step is one transaction. It takes the envelopes that an import has held, those of the buckets
-// that have started, and then those of the inbox. It releases each, or moves it to the shard where
-// it waits.
+// step is one transaction of the scheduler. It processes the envelopes that an import has held,
+// then those of the buckets that have started, and then those of the inbox. It releases each
+// envelope, or moves it to the shard where it must wait.
 type step struct {
 	*Scheduler
 	clock clock
 	txn   logstore.Txn
 
 	limit, records, bytes int
-	full                  bool // the step has left envelopes for lack of room
+	full                  bool // the step was full, and has left some envelopes
 	behind                bool // another step should follow at once
 
 	due   *record.Builder
@@ -56,8 +56,7 @@ func newStep(s *Scheduler, limit int) *step {
 	return st
 }
 
-// isOvertaken reports whether the step failed because another scheduler was faster, or
-// DeleteNamespace was.
+// isOvertaken reports whether the step failed because of a concurrent scheduler or DeleteNamespace.
 func (st *step) isOvertaken(err error) bool {
 	c, _ := readClock(st.store)
 	return errors.Is(err, logstore.ErrConflict) || errtype.Is[*logstore.OffsetRangeError](err) || c.steps != st.clock.steps
@@ -87,10 +86,10 @@ func (st *step) run(ctx context.Context, inbox logstore.Shard) error {
 	return nil
 }
 
-// takeAll sets the step's clock and takes as many envelopes as the step has room for.
+// takeAll sets the step's clock and takes as many envelopes as fit into the step.
 func (st *step) takeAll(inbox logstore.Shard) error {
 	b, err := nextBucket(st.store, 0)
-	// The clock stands still until the buckets that have started are empty. Otherwise the end of a
+	// The clock does not advance until the buckets that have started are empty. Otherwise the end of a
 	// bucket could be released while its beginning waits in a narrower one.
 	now := tickAt(st.opts.Now().UnixMilli())
 	if b.start > st.clock.tick || now < st.clock.tick {
@@ -141,7 +140,8 @@ func (st *step) take(sh logstore.Shard) (logstore.Range, error) {
 	return taken, err
 }
 
-// takeChunk adds the envelopes from an offset on, and returns the first offset that it has left.
+// takeChunk adds the envelopes from an offset on, and returns the first offset that it has not
+// added.
 func (st *step) takeChunk(chunk logstore.Chunk, from int64) (int64, error) {
 	for _, batch := range chunk.Batches {
 		it := batch.Iter(nil)
@@ -158,7 +158,8 @@ func (st *step) takeChunk(chunk logstore.Chunk, from int64) (int64, error) {
 	return chunk.Next, nil
 }
 
-// add copies an envelope to where it goes next, and reports false if the step has no room for it.
+// add copies an envelope to its next destination, and reports false if it does not fit into the
+// step.
 func (st *step) add(envelope record.Record, dueMillis int64) bool {
 	st.headers = envelope.AppendHeaders(st.headers[:0])
 	size := len(envelope.Key) + len(envelope.Value)
@@ -187,7 +188,7 @@ func (st *step) movedTo(key string) *record.Builder {
 	return b
 }
 
-// appendMoved adds the appends of the envelopes that go on waiting. It first creates their missing
+// appendMoved adds the appends of the envelopes that keep waiting. It first creates their missing
 // shards, because a transaction cannot append to a shard that it creates.
 func (st *step) appendMoved(ctx context.Context) error {
 	keys := slices.Sorted(maps.Keys(st.moved))
@@ -217,7 +218,8 @@ func (st *step) appendMoved(ctx context.Context) error {
 	return nil
 }
 
-// openDue gathers the due messages for their queues, soonest first, and returns how many have one.
+// openDue adds the due messages to the write batch, soonest first, and returns how many have a
+// queue.
 func (st *step) openDue(ctx context.Context) (released int, err error) {
 	if st.due.Len() == 0 {
 		return 0, nil
@@ -243,7 +245,7 @@ func (st *step) openDue(ctx context.Context) (released int, err error) {
 		switch routed, err := st.open(envelope, now); {
 		case isTooLarge(err) && st.records > 1:
 			return 0, err
-		case err != nil: // the message would fail again, and hold up all others
+		case err != nil: // the message would fail again, and block all others
 			logging.To(st.opts.Logger, st.opts.Logf).Errorf("a delayed message cannot be stored and is dropped: %v", err)
 			st.unstorable++
 		case routed:
@@ -253,7 +255,7 @@ func (st *step) openDue(ctx context.Context) (released int, err error) {
 	return released, nil
 }
 
-// open gathers the message of an envelope, and reports whether it has a queue.
+// open adds an envelope's message to the write batch, and reports whether it has a queue.
 func (st *step) open(envelope record.Record, now int64) (routed bool, err error) {
 	if publish.IsRecordEnvelope(envelope) {
 		return st.openProduced(envelope, now)

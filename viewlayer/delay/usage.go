@@ -24,7 +24,7 @@ type Usage struct {
 	pieces map[logstore.Shard][]piece
 }
 
-// piece has the sums of a range of offsets. It is read again when it has lost some envelopes.
+// piece holds the sums for a range of offsets. It is reread when some of its envelopes are removed.
 type piece struct {
 	logstore.Range
 	records, bytes int64

@@ -18,12 +18,13 @@ type Waiting struct {
 	Bytes     int
 	Namespace string // empty if the message is damaged, or its topic was deleted
 
-	// Exchange holds an AMQP message back, whose key is RoutingKey.
+	// For an AMQP message, these are the delayed exchange and the routing key.
 	Exchange, RoutingKey string
-	// Topic waits for a Kafka record, or for an AMQP message that names it. Otherwise it is nil.
+	// Topic is the destination of a Kafka record, or of an AMQP message that names it. Otherwise it is
+	// nil.
 	Topic *topic.Topic
 
-	target   topic.ID // that a Kafka record names, also if its topic is deleted
+	target   topic.ID // the topic that a Kafka record names, even if it was deleted
 	envelope record.Record
 	message  message.Published
 }

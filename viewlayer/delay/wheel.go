@@ -31,7 +31,7 @@ func tickAt(millis int64) tick { return tick(max(millis, 0) / tickMillis) }
 func dueTick(millis int64) tick { return tickAt(millis) + 1 }
 
 // bucketFor returns the first tick of the widest bucket that holds due and begins after now. The
-// answer stays the same until that tick, so envelopes with one due time stay in order.
+// result stays the same until that tick, so envelopes with one due time stay in order.
 func bucketFor(due, now tick) tick {
 	low := (bits.Len64(uint64(due^now)) - 1) / levelBits * levelBits
 	return due >> low << low

@@ -38,8 +38,8 @@ const (
 	keysAtOnce = 256
 )
 
-// Epochs are the epochs of a log. They do not change while the process runs. A nil Epochs has only
-// epoch 0.
+// Epochs holds a log's leader epochs. They do not change while the process runs. A nil Epochs has
+// only epoch 0.
 type Epochs struct {
 	store    *logstore.Store
 	current  int32
@@ -51,7 +51,7 @@ type Epochs struct {
 // before it syncs. A cluster loses nothing that it has confirmed, so its nodes only read the
 // epochs.
 //
-// If the disk has no room to begin a new epoch, Open returns the old epochs together with the
+// If the disk has no space to begin a new epoch, Open returns the old epochs together with the
 // error. They can be used, and the next start tries again.
 func Open(ctx context.Context, store *logstore.Store, topics *topic.Catalog, unsynced bool) (*Epochs, error) {
 	e, err := load(store)
@@ -99,7 +99,7 @@ func read(store *logstore.Store, key string) (int32, error) {
 	return int32(r.Uvarint()), r.End()
 }
 
-// endCurrent notes the end of each partition, and forgets deleted partitions. The next start
+// endCurrent records the end of each partition, and forgets deleted partitions. The next start
 // repeats it after a crash.
 func (e *Epochs) endCurrent(ctx context.Context, topics *topic.Catalog) error {
 	var ops []logstore.Op
@@ -135,8 +135,8 @@ func (e *Epochs) endCurrent(ctx context.Context, topics *topic.Catalog) error {
 	return nil
 }
 
-// Close records a clean stop, after which the epoch goes on. Nothing may be confirmed after it. It
-// needs no sync: a log that has kept this entry has kept all before it.
+// Close records a clean stop, so that the next start keeps the epoch. Nothing may be confirmed
+// after it. It needs no sync: a log that has kept this entry has kept all before it.
 func (e *Epochs) Close(ctx context.Context) (err error) {
 	if e != nil && e.marked {
 		_, err = e.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Remove(unsyncedKey)}})

@@ -11,7 +11,7 @@ import (
 // History says in which epoch the records of a partition were written.
 type History struct {
 	current int32
-	ends    []end // of the earlier epochs that have records here, ascending
+	ends    []end // the ends of the earlier epochs that have records here, ascending
 }
 
 // end is the offset after the last record of an epoch.
@@ -46,7 +46,7 @@ func (h History) EndOf(epoch int32, next int64) int64 {
 	return 0
 }
 
-// Stamp writes their epochs into batches that were read from the partition.
+// Stamp writes the leader epoch into each batch that was read from the partition.
 func (h History) Stamp(batches ...record.Batch) {
 	if h.current == 0 {
 		return
@@ -81,7 +81,8 @@ func (h History) encode() []byte {
 	return b
 }
 
-// decodeEnds returns as much as it can read. A client then reads records again, and misses none.
+// decodeEnds decodes as much as it can. After a partial result a client rereads records, but misses
+// none.
 func decodeEnds(key string, value []byte) (ends []end) {
 	r := stored.Read(key, value, valueVersion)
 	for n := r.Uvarint(); n > 0 && r.OK(); n-- {

@@ -16,17 +16,17 @@ const (
 	clockZero = 1_735_689_600
 	// clockMax leaves room for the epochs that follow a restore.
 	clockMax = math.MaxInt32 - 1<<24
-	// restoreStep is more than the restarts between a backup and its restore add to an epoch.
+	// restoreStep exceeds the number of epochs that restarts can add between a backup and its restore.
 	restoreStep = 1 << 16
 )
 
 // RestorePoint is where the log continued after its last restore. It is zero if there was none.
 type RestorePoint struct {
 	Time time.Time
-	// Window is how long a client may be one that was running before the restore. The broker cannot
-	// tell such a client from a new one.
+	// Window is how long after a restore a client is assumed to have been running before it. The
+	// broker cannot distinguish such a client from a new one.
 	Window time.Duration
-	Epoch  int32 // the first one after the restore
+	Epoch  int32 // the first epoch after the restore
 	// Offset returns a partition's first offset after the restore. It is 0 in a newer partition.
 	Offset func(logstore.Shard) int64
 }
@@ -64,8 +64,8 @@ func NoteRestore(ctx context.Context, topics *topic.Catalog, now time.Time) erro
 }
 
 // IsOfOtherRestore reports whether a client's epoch comes from a restore between the backup and
-// this restore. The log knows nothing of that one, so both have continued after the same gap. A
-// restore within restoreStep seconds of the backup's own last restore is not recognized.
+// this restore. The log does not know of that restore, so both restores continued after the same
+// gap. A restore within restoreStep seconds of the backup's own last restore is not recognized.
 func (e *Epochs) IsOfOtherRestore(epoch int32) bool {
 	if e == nil || epoch < restoreStep || epoch >= e.restored {
 		return false
@@ -77,7 +77,7 @@ func (e *Epochs) IsOfOtherRestore(epoch int32) bool {
 
 // afterRestore returns an epoch above all that clients may have seen, because they ignore metadata
 // with a lower one. The log has forgotten the restarts and restores since its backup, but the clock
-// has not gone back. A fixed step stands in for a clock that is obviously wrong.
+// has not gone back. A fixed step is used if the clock is obviously wrong.
 func afterRestore(current int32, now time.Time) int32 {
 	if seconds := now.Unix() - clockZero; seconds > int64(current) && seconds <= clockMax {
 		return int32(seconds)

@@ -14,11 +14,11 @@ const (
 	headerBCC = "BCC"
 )
 
-// address is the parts of a message that exchanges route by.
+// address holds the parts of a message by which exchanges route it.
 type address struct {
 	keys       [][]byte // the routing key, then those of CC and BCC
 	properties message.Properties
-	deadLetter bool // no publisher is there to be refused
+	deadLetter bool // a dead letter has no publisher that could get an error
 
 	shown   message.TableBuilder // the headers without BCC
 	encoded []byte               // the properties without BCC
@@ -83,8 +83,8 @@ func (a *address) hideBCC(m *message.Published) (err error) {
 	return err
 }
 
-// keepBCC has the BCC keys of a routed message stored if a dead letter may need them. Otherwise
-// they stay out of the log, where a Kafka consumer could find them.
+// keepBCC stores a routed message's BCC keys if a dead letter may need them. Otherwise they are
+// kept out of the log, where a Kafka consumer could read them.
 func (r *Router) keepBCC(to *Route) {
 	if to.Message.WithBCC != nil && r.gate != nil && slices.ContainsFunc(to.Queues, r.gate.ReusesKeys) {
 		to.Message.Blind = to.blind

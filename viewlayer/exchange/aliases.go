@@ -31,5 +31,5 @@ func AdmitBatch(ctx context.Context, gate Gate, queue *topic.Topic, b record.Bat
 	return publish.AdmitBatch(ctx, gate, queue, b)
 }
 
-// Deprecated: publish.Gathering.Store begins again by itself.
+// Deprecated: publish.Gathering.Store retries automatically.
 func IsIDRace(err error) bool { return publish.IsIDRace(err) }

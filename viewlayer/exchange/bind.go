@@ -102,8 +102,8 @@ func (r *Router) admitBinding(t Type, b *Binding) ([]byte, error) {
 	return raw, r.store.Memory().AdmitState(entryBytes*(2+strings.Count(b.Key, ".")) + 4*len(raw) + len(paths)*c.size())
 }
 
-// Unbind removes the binding with the same ends, key and arguments. As in RabbitMQ, it is no error
-// if the binding or one of its ends does not exist.
+// Unbind removes the binding with the same ends, key and arguments. As in RabbitMQ, it is not an
+// error if the binding or one of its ends does not exist.
 func (r *Router) Unbind(ctx context.Context, b Binding) (err error) {
 	defer audit.OnError(ctx, b.destinationKind()+".unbind", b.Namespace, b.Destination, &err)
 	if err := b.check(); err != nil {

@@ -10,9 +10,9 @@ import (
 // IsBound reports whether an exchange has a binding to the topic.
 func (r *Router) IsBound(t *topic.Topic) bool { return len(r.bindingsOf(idText(t.ID))) > 0 }
 
-// AfterUnbound calls f once when the topic may have no binding any more. The topic's deletion calls
-// it at the latest. A change through another node needs Follow. f runs under the router's lock, so
-// it must not block or call the router.
+// AfterUnbound calls f once when the topic may have no binding any more. That happens at the latest
+// when the topic is deleted. Changes on other nodes are seen only while Follow runs. f runs under
+// the router's lock, so it must not block or call the router.
 func (r *Router) AfterUnbound(t *topic.Topic, f func()) {
 	r.inspect(func(m *mirror) {
 		if d := m.destinations[idText(t.ID)]; d != nil {
@@ -73,7 +73,7 @@ func (m *mirror) forget(d *destination) {
 	d.afterUnbound = nil
 }
 
-// Follow takes in the changes of other nodes as they come, until ctx ends or the store closes.
+// Follow applies other nodes' changes as they arrive, until ctx ends or the store closes.
 func (r *Router) Follow(ctx context.Context) {
 	keywatch.Notify(ctx, r.store, versionKey, r.Refresh)
 }

@@ -9,9 +9,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// appendCanonical appends a form of a value that is the same for values that routing takes for
-// equal: integers of any width, floats of any width, a text and a byte array, tables in any order.
-// No form is a prefix of another. The keys of stored bindings depend on it, so it must not change.
+// appendCanonical appends a canonical form of a value. Values that routing treats as equal have the
+// same form: integers of any width, floats of any width, a string and a byte array, and tables in
+// any order. No form is a prefix of another. The keys of stored bindings depend on this form, so it
+// must not change.
 func appendCanonical(dst []byte, v message.Value) []byte {
 	if p, ok := v.Bytes(); ok {
 		return append(binary.BigEndian.AppendUint32(append(dst, 'S'), uint32(len(p))), p...)

@@ -14,7 +14,7 @@ import (
 )
 
 // A queue or exchange may have more bindings than one transaction can remove. So it is deleted
-// first, which stops new bindings, and its bindings follow before the client gets its answer.
+// first, which stops new bindings, and its bindings follow before the client gets its response.
 // Sweep finishes the work if the node fails in between.
 
 // removedAtOnce keeps a transaction small enough to be accepted on a full disk.
@@ -112,8 +112,8 @@ func (r *Router) deleteTransient(ctx context.Context) error {
 }
 
 // Sweep removes the bindings whose source or destination is gone, and the auto-delete exchanges
-// that have lost their last binding. It finds any only after a deletion was interrupted or was
-// made by a node of a version without exchanges, or after a topic has ceased to route.
+// that have lost their last binding. These exist only if a deletion was interrupted or was made by
+// a release without exchanges, or if a topic has stopped routing.
 func (r *Router) Sweep(ctx context.Context) (failed error) {
 	r.forgetRoutes() // every node sweeps, while only one deletes a vhost
 	for _, id := range r.deletedEnds() {

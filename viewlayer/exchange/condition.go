@@ -11,10 +11,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The arguments by which a binding takes only some of the messages that match its key.
+// The arguments with which a binding selects only some of the messages that match its key.
 const (
-	ArgSelector  = "x-selector"   // a message selector of JMS
-	ArgSQLFilter = "x-sql-filter" // a SQL filter of AMQP 1.0
+	ArgSelector  = "x-selector"   // a JMS message selector
+	ArgSQLFilter = "x-sql-filter" // an AMQP 1.0 SQL filter
 
 	argNotFromConnection = "x-no-local-connection"
 	argNotFromClient     = "x-no-local-client"
@@ -22,8 +22,8 @@ const (
 
 var conditionArguments = []string{ArgSelector, ArgSQLFilter, argNotFromConnection, argNotFromClient}
 
-// Exclude adds the arguments by which a binding leaves out the messages of a connection or of a
-// client, as noLocal does in JMS. An empty field of the sender excludes nobody.
+// Exclude adds the arguments by which a binding skips the messages of a connection or of a client,
+// as noLocal does in JMS. An empty field of the sender excludes nobody.
 func Exclude(arguments *message.TableBuilder, local message.Sender) {
 	if local.Connection != "" {
 		arguments.Text(argNotFromConnection, local.Connection)
@@ -33,18 +33,18 @@ func Exclude(arguments *message.TableBuilder, local message.Sender) {
 	}
 }
 
-// condition is what a binding asks of a message beside its key. It never changes.
+// condition is what a binding requires of a message in addition to its key. It is immutable.
 type condition struct {
 	jms, sql *selector.Selector
 	excluded message.Sender
 }
 
-// condition returns that of a binding from an exchange of this type, or nil if it has none. The
-// error is an *ArgumentError.
+// condition returns the condition of a binding from an exchange of this type, or nil if it has
+// none. The error is an *ArgumentError.
 func (t Type) condition(b *Binding) (_ *condition, err error) {
 	i := slices.IndexFunc(conditionArguments, func(name string) bool { _, has := b.Arguments.Get(name); return has })
 	if i < 0 || t == Headers && strings.HasSuffix(string(textOf(b.Arguments, argMatch)), "-with-x") {
-		return nil, nil // with-x makes the arguments names of headers
+		return nil, nil // with these x-match modes, the arguments are header names
 	}
 	if t != Topic && t != Direct && t != Fanout && t != Headers {
 		return nil, &ArgumentError{"arg '" + conditionArguments[i] + "'", "it needs an exchange of the type topic, direct, fanout or headers"}
@@ -65,7 +65,7 @@ func (t Type) condition(b *Binding) (_ *condition, err error) {
 	return c, nil
 }
 
-// size returns about the bytes of memory that the condition holds.
+// size returns the condition's approximate memory use in bytes.
 func (c *condition) size() int {
 	if c == nil {
 		return 0
@@ -93,7 +93,8 @@ func (c *condition) extend(paths []path) []path {
 	return paths
 }
 
-// selectable is a route's message as selectors see it. It is made when the first one asks.
+// selectable is a route's message as selectors see it. It is built when the first selector needs
+// it.
 type selectable struct {
 	converter message.AMQP10
 	message   selector.Message
@@ -127,8 +128,8 @@ func (r *Router) selectable(to *Route) *selector.Message {
 }
 
 // Selecting returns a test for messages that another broker has routed to a queue by copies of its
-// bindings, without knowing their selectors. It fails those that no binding's selector lets in. It
-// belongs to one goroutine.
+// bindings, without knowing their selectors. It rejects the messages that no binding's selector
+// matches. It belongs to one goroutine.
 func (r *Router) Selecting(t *topic.Topic) func(*message.Published) bool {
 	var conditions []*condition
 	r.inspect(func(m *mirror) {

@@ -12,12 +12,12 @@ import (
 type Count struct {
 	Namespace, Name string
 	In              int64 // messages
-	Out             int64 // their copies in queues, also by way of other exchanges
+	Out             int64 // their copies in queues, including those routed through other exchanges
 }
 
 // counts holds a counter for each exchange that was published to. The key is the exchange's id, so
-// that a new exchange of the same name begins at 0. A predeclared exchange has its key in the
-// store.
+// that a new exchange of the same name begins at 0. A predeclared exchange uses its store key
+// instead.
 type counts struct {
 	mu  sync.RWMutex
 	all map[string]*counter
@@ -40,7 +40,7 @@ func (r *Router) appendCountKey(dst []byte, namespace string, name []byte) ([]by
 	return nil, false
 }
 
-// counterOf returns nil if the exchange does not exist, or has no counter and is not to get one.
+// counterOf returns nil if the exchange does not exist, or has no counter and must not get one.
 func (r *Router) counterOf(namespace string, name []byte, create bool) *counter {
 	var room [128]byte
 	key, exists := r.appendCountKey(room[:0], namespace, name)
@@ -57,7 +57,7 @@ func (r *Router) counterOf(namespace string, name []byte, create bool) *counter 
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if c = cs.all[string(key)]; c == nil {
-		r.forgetCounts(2, func(string) bool { return true }) // more than are added, so deleted exchanges cannot pile up
+		r.forgetCounts(2, func(string) bool { return true }) // check more entries than are added, so that deleted exchanges cannot accumulate
 		c = (&counter{namespace: namespace, name: string(name)})
 		if cs.all == nil {
 			cs.all = map[string]*counter{}
@@ -67,8 +67,8 @@ func (r *Router) counterOf(namespace string, name []byte, create bool) *counter 
 	return c
 }
 
-// forgetCounts looks at so many counters, and drops those whose exchange or namespace is gone. The
-// lock is held.
+// forgetCounts checks the given number of counters, and drops those whose exchange or namespace was
+// deleted. The caller holds the lock.
 func (r *Router) forgetCounts(most int, exists func(namespace string) bool) {
 	t := r.table.Load()
 	for key, c := range r.counts.all {
@@ -128,9 +128,9 @@ func (r *Router) CountExchanges(namespace string) int {
 	return n
 }
 
-// Tally gathers the counts of a publisher that routes one message at a time, so that a message
-// costs no lock and no look-up in a map. It belongs to one goroutine and one namespace. The zero
-// value is empty.
+// Tally batches the counts of a publisher that routes one message at a time, so that a message
+// costs no lock and no map lookup. It belongs to one goroutine and one namespace. The zero value is
+// empty.
 type Tally struct{ entries []tallyEntry }
 
 type tallyEntry struct {
@@ -142,7 +142,7 @@ type tallyEntry struct {
 // tallyMax bounds the exchanges that a Tally searches.
 const tallyMax = 16
 
-// Add counts a message that was routed to so many queues.
+// Add counts a message that was routed to the given number of queues.
 //
 // Deprecated: AddRouted also remembers the routing key.
 func (t *Tally) Add(r *Router, namespace string, name []byte, queues int) {
@@ -160,7 +160,7 @@ func (t *Tally) add(r *Router, namespace string, name []byte, queues int) *tally
 		t.Flush(r, namespace)
 	}
 	n := len(t.entries)
-	var spare []byte // of an earlier entry in this place
+	var spare []byte // reuse the buffer of an earlier entry at this index
 	if n < cap(t.entries) {
 		spare = t.entries[:n+1][n].name[:0]
 	}
@@ -168,7 +168,7 @@ func (t *Tally) add(r *Router, namespace string, name []byte, queues int) *tally
 	return &t.entries[n]
 }
 
-// Flush hands the counts to the router.
+// Flush adds the counts to the router.
 func (t *Tally) Flush(r *Router, namespace string) {
 	for _, e := range t.entries {
 		r.CountPublished(namespace, e.name, e.in, e.out)

@@ -21,7 +21,7 @@ import (
 type DeadLetterRule struct {
 	Queue      *topic.Topic
 	Exchange   string
-	RoutingKey []byte // nil: they keep their own
+	RoutingKey []byte // nil means that dead letters keep their routing key
 	Anonymous  bool   // an error must not name the queue
 }
 
@@ -116,7 +116,7 @@ func (s *detourSearch) step() bool {
 	return s.steps <= detourStepsMax
 }
 
-// entrances returns all ways to a topic, and for each detour the first queue on it.
+// entrances returns all routes to a topic, and for each detour the first queue on it.
 func (s *detourSearch) entrances(t *topic.Topic, rules []DeadLetterRule) (all []entrance, via map[entrance]string) {
 	byExchange := map[string][]DeadLetterRule{}
 	for _, rule := range rules {
@@ -203,7 +203,8 @@ const anyKey keyPattern = "#"
 
 func (p keyPattern) isLiteral() bool { return eventtopic.IsLiteral(string(p)) }
 
-// covers reports whether p has all keys of other. For two different wildcards it may miss that.
+// covers reports whether p has all keys of other. For two different wildcards it may return a false
+// negative.
 func (p keyPattern) covers(other keyPattern) bool {
 	return p == anyKey || p == other || other.isLiteral() && p.overlaps(other)
 }

@@ -30,7 +30,7 @@ func (r *Router) Rerouter(queue *topic.Topic) func(*topic.Topic, *record.Iter) (
 // The message is valid until the next call. The function belongs to one goroutine.
 func (r *Router) PartitionRerouter(queue *topic.Topic) func(*topic.Topic, int, *record.Iter) (message.Published, cutover.Match, error) {
 	rr := &rerouter{r: r, queue: queue}
-	rr.route.FromMQTT = true // MQTT's subscribers have had the messages
+	rr.route.FromMQTT = true // MQTT subscribers have already had the messages
 	return rr.reroute
 }
 
@@ -50,7 +50,7 @@ func (rr *rerouter) leadsToQueue(exchange string) bool {
 }
 
 func (rr *rerouter) reroute(t *topic.Topic, partition int, it *record.Iter) (message.Published, cutover.Match, error) {
-	rr.route.exchanges.reset() // the default exchange would keep those of the last record
+	rr.route.exchanges.reset() // otherwise the default exchange would keep the last record's exchanges
 	fromKafka := message.IsFromKafka(it.Record())
 	if fromKafka && t.IsRouted() {
 		rr.begin(t, partition)
@@ -112,7 +112,7 @@ func (r *Router) RoutesTo(queue *topic.Topic, topics []*topic.Topic) (routes []c
 		size += len(name)
 	}
 	edges, _ := r.graphOf(queue.Namespace).upstream(queue)
-	var competing set[*exchange] // whose other bindings can take messages away from the queue
+	var competing set[*exchange] // exchanges whose other bindings can take messages away from the queue
 	for _, e := range edges {
 		if e.isAlternate || e.from.matches == ConsistentHash {
 			competing.add(e.from)

@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// RouteDeadLetter is Route for a dead letter. It admits internal exchanges, and it leaves out the
-// queues in which the letter would close a cycle; cyclic reports whether there were any.
+// RouteDeadLetter is Route for a dead letter. It allows internal exchanges, and omits the queues in
+// which the letter would close a cycle; cyclic reports whether there were any.
 func (r *Router) RouteDeadLetter(namespace string, m *message.Published, to *Route) (cyclic bool, err error) {
 	to.deadLetter = true
 	err = r.Route(namespace, m, to)

@@ -53,7 +53,7 @@ func (r *Router) Check(ctx context.Context, namespace, name string) error {
 }
 
 // Delete deletes an exchange with the bindings from and to it. An exchange that does not exist is
-// no error. Errors: *ReservedError, *InUseError, or the store's.
+// not an error. Errors: *ReservedError, *InUseError, or the store's.
 func (r *Router) Delete(ctx context.Context, namespace, name string, ifUnused bool) (err error) {
 	defer audit.OnError(ctx, "exchange.delete", namespace, name, &err)
 	if name == "" || strings.HasPrefix(name, reservedPrefix) {
@@ -115,7 +115,7 @@ func (r *Router) RequireDeleted(ctx context.Context, namespace, name string) (lo
 
 func isUnknown(err error) bool { return errtype.Is[*UnknownError](err) }
 
-// laterTypes has the revision that an exchange type waits for.
+// laterTypes maps exchange types to the revision that they require.
 var laterTypes = map[Type]int{FederationUpstream: revision.FederationUpstream, LocalRandom: revision.LocalRandom}
 
 func (r *Router) create(ctx context.Context, d *Declaration) error {
@@ -148,8 +148,8 @@ func (r *Router) create(ctx context.Context, d *Declaration) error {
 	return r.commit(ctx, txn)
 }
 
-// usage reports whether an exchange is the source of a binding. It gets no new binding while its
-// stamp stays the same, and has never had one if the stamp is nil.
+// usage reports whether an exchange is the source of a binding. While its stamp is unchanged, it
+// has got no new binding. If the stamp is nil, it has never had one.
 func (r *Router) usage(x *exchange) (stamp []byte, inUse bool) {
 	stamp, _ = r.store.Get(stampPrefix + x.id)
 	r.store.Scan(bindingPrefix+x.id, func(string, []byte) bool {

@@ -16,10 +16,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A delayed exchange interrupts the routing of a message with a delay. Route lists the exchange's
-// stand-in among the queues: an internal topic that is in no catalog and whose shard is the inbox.
-// Gathering.Add stores an envelope there, and package delay hands it to RouteDue when it is due.
-// A message with a due time of its own is held back in the same way by the exchange that it names.
+// A delayed exchange interrupts the routing of a message with a delay. Route lists a placeholder
+// for the exchange among the queues: an internal topic that is in no catalog, and whose shard is
+// the inbox. Gathering.Add stores an envelope there, and package delay passes it to RouteDue when
+// it is due. A message with its own due time is held back in the same way by the exchange that it
+// names.
 
 const argDelayedType = "x-delayed-type"
 
@@ -62,7 +63,7 @@ func CreateDelayInbox(ctx context.Context, s *logstore.Store) (logstore.Shard, e
 	return inbox, err
 }
 
-// attachInbox gives a delayed exchange its stand-in.
+// attachInbox gives a delayed exchange its placeholder topic.
 func (x *exchange) attachInbox(s *logstore.Store) error {
 	inbox, exists := publish.FindInbox(s)
 	if !exists {
@@ -86,8 +87,8 @@ func (r *Router) holdBack(namespace string, to *Route) error {
 	return nil
 }
 
-// RouteDue routes the message of an envelope from its delayed exchange on, by the current bindings.
-// The message is unroutable if there is no exchange of that name any more.
+// RouteDue routes the message of an envelope onward from its delayed exchange, using the current
+// bindings. The message is unroutable if there is no exchange of that name any more.
 func (r *Router) RouteDue(envelope record.Record, to *Route) error {
 	e, err := publish.OpenEnvelope(envelope)
 	if err != nil {
@@ -104,7 +105,8 @@ func (r *Router) RouteDue(envelope record.Record, to *Route) error {
 	return r.FindCaptures(borrow(e.Namespace), to)
 }
 
-// RouteDelayed routes a message whose delay is over from an exchange on, to all queues but source.
+// RouteDelayed routes a message whose delay is over onward from an exchange, to all queues but
+// source.
 func (r *Router) RouteDelayed(namespace, exchange string, m *message.Published, source topic.ID, to *Route) (err error) {
 	if err := to.begin(m); err != nil {
 		return err

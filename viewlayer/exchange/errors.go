@@ -9,7 +9,8 @@ func (e *UnknownError) Error() string {
 	return fmt.Sprintf("no exchange '%s' in vhost '%s'", e.Name, e.Namespace)
 }
 
-// InternalTopicError means that a client published to, or bound, a topic of the broker's own.
+// InternalTopicError means that a client published to, or bound, one of the broker's internal
+// topics.
 type InternalTopicError struct{ Name string }
 
 func (e *InternalTopicError) Error() string {
@@ -48,7 +49,7 @@ func (e *InequivalentError) Error() string {
 		e.Property, e.Name, e.Namespace, e.Wanted, e.Has)
 }
 
-// InUseError means that an exchange has bindings, and was to be deleted only without any.
+// InUseError means that an exchange has bindings, so that an if-unused deletion failed.
 type InUseError struct{ Namespace, Name string }
 
 func (e *InUseError) Error() string {

@@ -33,13 +33,14 @@ const (
 	argHashHeader   = "hash-header"
 	argHashProperty = "hash-property"
 
-	// reservedPrefix begins the names that AMQP keeps for the broker (AMQP 0-9-1, 1.6.2.1).
+	// reservedPrefix is the prefix of the names that AMQP reserves for the broker (AMQP 0-9-1,
+	// 1.6.2.1).
 	reservedPrefix = "amq."
 	// nameMax bounds names and routing keys: they are short strings in AMQP.
 	nameMax = 255
 	// argumentsMax bounds the arguments of an exchange or binding, which every node holds in memory.
 	argumentsMax = 64 << 10
-	// entryBytes is about the memory of a key in the store, or of a node in the routing table.
+	// entryBytes is the approximate memory size of a store key, or of a node in the routing table.
 	entryBytes = 256
 )
 
@@ -53,7 +54,7 @@ type Declaration struct {
 	Arguments       message.Table
 }
 
-// exchange is a checked declaration. It never changes once it is in a table.
+// exchange is a validated declaration. It is immutable once it is in a table.
 type exchange struct {
 	Declaration
 	id  string // differs from that of every other exchange or topic; empty until it is stored
@@ -62,7 +63,7 @@ type exchange struct {
 	applied string // its policies, as package policy encodes them
 
 	matches      Type         // see Declaration.matching
-	standIn      *topic.Topic // of a delayed exchange in a table, see delayed.go
+	standIn      *topic.Topic // the placeholder topic of a delayed exchange in a table; see delayed.go
 	alternate    []byte       // nil: none; empty: the default exchange
 	hashHeader   string
 	hashProperty string
@@ -79,8 +80,8 @@ var predeclared = map[string]*exchange{
 	"amq.rabbitmq.trace": predeclare(Declaration{Type: Topic, Internal: true}),
 }
 
-// predeclare returns an exchange as it will be once it is stored. Key rules go by its field
-// matches.
+// predeclare returns an exchange as it will be once it is stored. Permission rules for routing keys
+// use its matches field.
 func predeclare(d Declaration) *exchange {
 	d.Durable = true
 	return &exchange{Declaration: d, matches: d.matching()}
@@ -112,7 +113,7 @@ func newExchange(d Declaration) (*exchange, error) {
 	return x, nil
 }
 
-// effective names the arguments that have an effect on the exchange. All are texts.
+// effective names the arguments that have an effect on the exchange. All of them are strings.
 func (d *Declaration) effective() []string {
 	names := []string{argAlternate}
 	if d.Type == Delayed {

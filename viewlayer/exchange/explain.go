@@ -6,12 +6,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Explanation is the way that a message would take. MQTT's subscribers are not part of it.
+// Explanation is the route that a message would take, not including MQTT subscribers.
 type Explanation struct {
 	Queues     []*topic.Topic
 	Captures   []*topic.Topic
 	Exchanges  []string  // in the order in which the message reaches them
-	Bindings   []Binding // that match; for a random exchange, those of one draw
+	Bindings   []Binding // the matching bindings; for a random exchange, those of one random choice
 	Alternates []Binding // from the exchanges without a match to their alternate exchanges
 	DelayedBy  []string  // the exchanges that would hold the message back
 }

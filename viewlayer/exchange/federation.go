@@ -6,14 +6,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// A RabbitMQ that federates an exchange from this broker binds an exchange of the type
-// FederationUpstream to it. That type is a fanout which holds back messages that have travelled far
-// enough, or that have been at the downstream broker already.
+// A RabbitMQ that federates an exchange from this broker binds an exchange of type
+// FederationUpstream to it. That type is a fanout that drops messages which have reached their hop
+// limit, or have already been at the downstream broker.
 
 // headerReceivedFrom is an array with one table for each federation link that a message has passed.
 const headerReceivedFrom = "x-received-from"
 
-// federationLink is what the downstream broker says of itself in the exchange's arguments.
+// federationLink describes the downstream broker, as given in the exchange's arguments.
 type federationLink struct {
 	maxHops        int64
 	cluster, vhost []byte

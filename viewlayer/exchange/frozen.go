@@ -6,7 +6,7 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// frozen is an ordered map that never changes: with and without return a new map, in logarithmic
+// frozen is an immutable ordered map. The methods with and without return a new map in logarithmic
 // time. Any goroutine may read a map while one goroutine derives others from it. The zero value is
 // empty.
 type frozen[V any] struct{ tree *btree.Map[string, V] }

@@ -37,7 +37,8 @@ func (r *Router) newBypassSearch(except []*topic.Topic) *bypassSearch {
 	return &bypassSearch{r: r, except: except, leaving: map[string][]edge{}, byKey: map[string]map[string][]string{}}
 }
 
-// bypassOf takes the exchanges whose publishes the topic is known to replace, if there are any.
+// bypassOf finds a bypassed queue. Its arguments include the exchanges whose publishes the topic is
+// known to replace, if any.
 func (s *bypassSearch) bypassOf(t *topic.Topic, sources []string) (_ Bypass, found bool) {
 	if !t.WarnsOfRoutes() {
 		return Bypass{}, false
@@ -164,7 +165,8 @@ func (s *bypassSearch) needsRecords(queue, t *topic.Topic) bool {
 	return queue.IsDeclared() && !includes(s.except, queue) && cutover.Queue{Vhost: queue.Namespace, ID: queue.ID}.Starts(s.r.store, t.ID) == nil
 }
 
-// deleteInUse deletes an exchange, and reports the topics that nothing will bind to it again.
+// deleteInUse deletes an exchange, and reports the topics whose bindings to it nobody will
+// recreate.
 func (r *Router) deleteInUse(ctx context.Context, x *exchange) error {
 	bindings := r.BindingsFrom(x.Namespace, x.Name)
 	if err := r.delete(ctx, x); err != nil {

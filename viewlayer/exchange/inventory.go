@@ -29,7 +29,7 @@ func (r *Router) Exchange(namespace, name string) (Declaration, error) {
 	return x.Declaration, nil
 }
 
-// Exchanges returns the exchanges of a namespace by name, with those that every namespace has.
+// Exchanges returns the exchanges of a namespace by name, including the predeclared ones.
 func (r *Router) Exchanges(namespace string) (all []Declaration) {
 	for _, name := range slices.AppendSeq([]string{""}, maps.Keys(predeclared)) {
 		if d, err := r.Exchange(namespace, name); err == nil {
@@ -92,8 +92,8 @@ func (r *Router) Namespaces() []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// DeleteNamespace deletes the exchanges of a namespace with their bindings. Each step has the
-// condition only. After an error it may be called again.
+// DeleteNamespace deletes the exchanges of a namespace with their bindings. Each step is
+// conditional on the argument "only". After an error it may be called again.
 func (r *Router) DeleteNamespace(ctx context.Context, namespace string, only logstore.Condition) error {
 	defer r.Refresh()
 	for _, x := range r.stored(namespace) {

@@ -8,12 +8,14 @@ import (
 )
 
 // DeadLetters returns where a queue sends its dead letters. The exchange is nil if it has none, and
-// the routing key is nil if the letters keep their own.
+// the routing key is nil if the letters keep their routing key.
 type DeadLetters func(*topic.Topic) (exchange, routingKey []byte)
 
-// needs holds the ids of what no AMQP application can be expected to declare and bind again.
+// needs holds the IDs of the objects that no AMQP application can be expected to redeclare and
+// rebind.
 type needs struct {
-	// exchanges lead to a topic that keeps its exchanges, or lie on the way from a route.exchange.
+	// exchanges are those that lead to a topic that keeps its exchanges, or are reachable from a
+	// route.exchange.
 	exchanges map[string]bool
 	// letters are the exchanges and queues that the dead letters of such a topic can reach.
 	letters map[string]bool
@@ -43,7 +45,7 @@ func (r *Router) neededAfterRestart() (needs, error) {
 			}
 		}
 	}
-	exchanges := targets.reachedFrom(starts) // before the dead letters: those queues have AMQP consumers
+	exchanges := targets.reachedFrom(starts) // compute this before the dead letters, because those queues have AMQP consumers
 	for _, t := range topics {
 		to, has := r.deadLetterTarget(t)
 		if has && (t.OutlivesRestart() || !t.Hidden) {
@@ -76,8 +78,8 @@ func (r *Router) deadLetterTarget(t *topic.Topic) (id string, has bool) {
 	return "", false
 }
 
-// AwaitingLetters returns those of some queues that can get the dead letters of a topic which keeps
-// its exchanges. Its cost follows all topics and bindings.
+// AwaitingLetters returns those of the given queues that can get the dead letters of a topic that
+// keeps its exchanges. Its cost is proportional to all topics and bindings.
 func (r *Router) AwaitingLetters(queues []*topic.Topic) ([]*topic.Topic, error) {
 	if len(queues) == 0 {
 		return nil, nil
@@ -87,8 +89,8 @@ func (r *Router) AwaitingLetters(queues []*topic.Topic) ([]*topic.Topic, error) 
 	return slices.DeleteFunc(slices.Clone(queues), func(t *topic.Topic) bool { return !needed.letters[idText(t.ID)] }), err
 }
 
-// eachLink calls f with the ids at both ends of every step that a message can take: a binding, or
-// the way to an alternate exchange. The mirror's lock is held.
+// eachLink calls f with the ids at both ends of every step that a message can take: a binding, or a
+// link to an alternate exchange. The caller holds the mirror's lock.
 func (m *mirror) eachLink(f func(from, to string)) {
 	for id, d := range m.destinations {
 		for key := range d.bindings {
@@ -109,7 +111,7 @@ func (m *mirror) eachLink(f func(from, to string)) {
 // links holds the neighbours of exchanges and queues in one direction, by their ids.
 type links map[string][]string
 
-// reachedFrom returns the ids to which the links lead from some ids, and those ids too.
+// reachedFrom returns the given IDs and all IDs that are reachable from them.
 func (l links) reachedFrom(ids []string) map[string]bool {
 	reached := map[string]bool{}
 	for found := slices.Clone(ids); len(found) > 0; found = found[1:] {

@@ -8,13 +8,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// A term is what a binding can ask of a message's headers: a name with a canonical value, or a
-// name alone. A path of a headers exchange is a sorted list of terms, and matches a message that
-// has them all. So the cost of matching does not grow with the bindings that do not match.
+// A term is a requirement on a message's headers: a name with a canonical value, or just a name. A
+// path of a headers exchange is a sorted list of terms, and matches a message that has all of them.
+// The cost of matching therefore does not grow with the bindings that do not match.
 
 const argMatch = "x-match"
 
-// headerPaths returns one path of all terms for x-match=all, and one for each term for any.
+// headerPaths returns one path with all terms for x-match=all, and one path per term for
+// x-match=any.
 func headerPaths(arguments message.Table) ([]path, error) {
 	mode := "all"
 	if _, ok := arguments.Get(argMatch); ok {
@@ -31,7 +32,7 @@ func headerPaths(arguments message.Table) ([]path, error) {
 			continue
 		}
 		term := appendName(nil, f.Name)
-		if !f.Value.IsVoid() { // a void value asks only that the header is there
+		if !f.Value.IsVoid() { // a void value requires only that the header exists
 			term = appendCanonical(term, f.Value)
 		}
 		terms = append(terms, string(term))

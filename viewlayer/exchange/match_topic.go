@@ -14,7 +14,7 @@ func topicPath(pattern string) path {
 // topicMatcher runs a trie of patterns as a nondeterministic automaton. It visits a node at most
 // once for each word, so that patterns like "#.a.#.a.#" cause no backtracking.
 type topicMatcher struct {
-	active, previous []*node    // the nodes that match the words so far, except those of hashes
+	active, previous []*node    // the nodes that match the words so far, except "#" nodes
 	hashes           set[*node] // the "#" nodes that were reached: they match all further words
 }
 

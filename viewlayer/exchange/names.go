@@ -8,11 +8,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Names finds out whether a plain name of AMQP 1.0 is in use as a queue, or as a topic, which is a
-// routing key of amq.topic. It answers by what this node knows, and belongs to one goroutine.
+// Names determines whether a plain AMQP 1.0 name is in use as a queue, or as a topic, which is a
+// routing key of amq.topic. It uses this node's state, and is not safe for concurrent use.
 //
-// A pattern counts only if it begins with a word, or * and a word. Otherwise its subscriber may
-// watch all topics, and would turn every name into one.
+// A pattern counts only if it begins with a word, or * and a word. Otherwise its subscriber may be
+// monitoring all topics, and would make every name a topic.
 type Names struct {
 	Router    *Router
 	Namespace string
@@ -50,7 +50,7 @@ func (n *Names) IsExactFilter(key string) bool { return n.asks(n.Router.sessions
 // IsLevelOfFilter reports whether the filter of an MQTT session begins with this first level.
 func (n *Names) IsLevelOfFilter(name string) bool { return n.asks(n.Router.sessions.InLevel, name) }
 
-// CreateForMQTT creates the topic of a first level as a publish of MQTT would. It follows
+// CreateForMQTT creates the topic for a first level, as an MQTT publish would. Call it after
 // IsLevelOfFilter.
 func (n *Names) CreateForMQTT(name string) (*topic.Topic, error) {
 	return n.Router.sessions.Create(n.Namespace, []byte(name))
@@ -67,7 +67,7 @@ func (n *Names) HasSubscribers(key string) bool {
 	return n.HasBindings(key) || n.asks(n.Router.sessions.Heard, key)
 }
 
-// asks puts a question about a key to MQTT's sessions, if there is MQTT.
+// asks queries the MQTT sessions about a key, if MQTT is enabled.
 func (n *Names) asks(sessions Callers, key string) bool {
 	if sessions == nil {
 		return false
@@ -86,7 +86,7 @@ func (n *Names) root() *node {
 	return t.tries.get(n.scratch.lookUp(t, n.Namespace, topicExchange).id)
 }
 
-// matches reports whether one of the nodes counts that match a key.
+// matches reports whether any of the nodes that match a key counts.
 func (n *Names) matches(key string, counts func(*node) bool) bool {
 	root := n.root()
 	_, rest, hasRest := strings.Cut(key, ".")

@@ -41,7 +41,7 @@ type Pairing struct {
 	Partitions int               `json:"partitions,omitempty"` // 0: the default
 	Settings   map[string]string `json:"settings,omitempty"`
 	// Wildcards has the binding key of each topic that stands for a wildcard. In a PairRequest, any
-	// map but nil asks for such topics.
+	// non-nil map requests such topics.
 	Wildcards map[string]string `json:"wildcards,omitempty"`
 }
 
@@ -53,7 +53,7 @@ func (e *PairingError) Error() string { return fmt.Sprintf("exchange %q %s", e.E
 // pairing is stored as JSON. It is immutable once it is in a pairingSet.
 type pairing struct {
 	Pairing
-	Type    Type             `json:"type"`              // by which the exchange matched when it was paired
+	Type    Type             `json:"type"`              // the type by which the exchange matched when it was paired
 	Creator *access.Identity `json:"creator,omitempty"` // nil: the broker itself
 	// Retired means that the exchange had no queues when it was last deleted.
 	Retired bool `json:"retired,omitempty"`
@@ -152,7 +152,7 @@ func (p *pairing) configFor(name string, own map[string]string) map[string]strin
 	config := map[string]string{topic.ConfigRouteExchange: p.Exchange, topic.ConfigRouteKey: "topic"}
 	maps.Copy(config, p.Settings)
 	if p.Wildcards[name] != "" && !strings.HasPrefix(config[topic.ConfigRouteKey], "header:") {
-		config[topic.ConfigRouteKey] = "key" // the topic's name is no routing key
+		config[topic.ConfigRouteKey] = "key" // the topic's name is not a routing key
 	}
 	maps.Copy(config, own)
 	return config

@@ -33,13 +33,13 @@ type PairRequest struct {
 	Pairing
 	Namespace string
 	By        *access.Principal // nil: the broker itself
-	// Topics, unless nil, replace those that bindings and Match would give. Only their Name,
+	// Topics, if not nil, replace those that the bindings and Match would select. Only their Name,
 	// Partitions and Config are used.
 	Topics []topic.Spec
 	// Next names the exchanges that the caller will pair next, with the same options. The request
 	// fails unless all of them can be paired too.
 	Next []string
-	// Reserved names the queues that links will declare, which no new topic may be named like.
+	// Reserved names the queues that links will declare. No new topic may have one of these names.
 	Reserved []string
 	DryRun   bool
 }
@@ -55,7 +55,7 @@ type Paired struct {
 }
 
 // Pair connects an exchange and its topics in both directions, durably. A *PairingError, an invalid
-// option, a missing permission or an exceeded quota is found before anything changes.
+// option, a missing permission or an exceeded quota is detected before anything changes.
 func (r *Router) Pair(ctx context.Context, request PairRequest) (done Paired, err error) {
 	err = r.update(ctx, func() error {
 		if obstacle := upgrade.Obstacle(r.store, revision.Pairings); obstacle != "" {
@@ -140,7 +140,7 @@ func (p *pairPlan) apply(ctx context.Context, request *PairRequest) (final *pair
 	return final, nil
 }
 
-// forgetSkipped gives up the deleted topics whose names are now used for something else.
+// forgetSkipped forgets the deleted topics whose names are now used for something else.
 func (p *pairPlan) forgetSkipped(ctx context.Context) error {
 	deleted := p.r.deletedTopics(p.namespace)[p.Exchange]
 	names := slices.DeleteFunc(p.skipped, func(name string) bool { return deleted[name].Exchange == nil })
@@ -228,7 +228,7 @@ func (r *Router) Unpair(ctx context.Context, by *access.Principal, exchange stri
 		if err != nil {
 			return err
 		}
-		return r.disconnect(ctx, p, r.PairedTopics(p.namespace, exchange)) // those created meanwhile
+		return r.disconnect(ctx, p, r.PairedTopics(p.namespace, exchange)) // also disconnect the topics that were created meanwhile
 	})
 	return topics, err
 }

@@ -17,7 +17,7 @@ const deletedPrefix = "r/d/"
 // deletedTopic is stored as JSON under a paired topic's name, until the topic is paired again.
 type deletedTopic struct {
 	Exchange []byte `json:"exchange"` // a JSON string cannot hold every name
-	// Settings are those of Polylog's own that differed from the pairing's. A Kafka tool that
+	// Settings are the Polylog-specific settings that differed from the pairing's. A Kafka tool that
 	// recreates the topic does not know them.
 	Settings map[string]string `json:"settings,omitempty"`
 	// Optional means that the topic's absence is neither reported nor repaired.
@@ -79,7 +79,7 @@ func (r *Router) rememberTopic(t *topic.Topic) []logstore.Op {
 		return !topic.IsOwnSetting(name) || name == topic.ConfigRouteExchange || value == given[name]
 	})
 	if isMatched && len(d.Settings) == 0 && len(all.claiming(t.Namespace, t.Name)) == 1 && !looksLikeRetries(t.Name) {
-		return nil // the pattern pairs it again, and short-lived topics leave nothing behind
+		return nil // the pattern will pair it again, and short-lived topics must leave nothing behind
 	}
 	raw, _ := json.Marshal(d) // these types cannot fail
 	return []logstore.Op{logstore.Put(deletedKey(t.Namespace, t.Name), raw)}
@@ -118,7 +118,7 @@ func (r *Router) leadsToQueues(b *Binding) bool {
 	return b.ToExchange || t != nil && t.IsDeclared()
 }
 
-// outlivesExchange reports whether a topic takes records while its route.exchange is missing.
+// outlivesExchange reports whether a topic accepts records while its route.exchange is missing.
 func (r *Router) outlivesExchange(t *topic.Topic) bool {
 	p := r.pairingOf(t)
 	return p != nil && p.Retired && p.routes(t)

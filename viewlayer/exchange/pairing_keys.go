@@ -63,7 +63,7 @@ func (r *Router) ownKeys(t *topic.Topic) keyPattern {
 }
 
 // allowUnrouted applies a publisher's key rules to a message that the default exchange puts into
-// one of an exchange's topics. The topic's readers take it for a message of that exchange.
+// one of an exchange's topics. The topic's readers treat it as a message of that exchange.
 func (r *Router) allowUnrouted(p *access.Principal, t *topic.Topic) error {
 	if t == nil || t.IsDeclared() || !t.IsRouted() || !p.HasKeyRules(t.Config[topic.ConfigRouteExchange]) {
 		return nil

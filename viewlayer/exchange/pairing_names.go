@@ -21,7 +21,7 @@ func (e *conflictError) Error() string {
 	return fmt.Sprintf("it needs a topic named %q, which %s", e.name, e.why)
 }
 
-// planTopics skips the names that conflict if it may, and if that leaves something to pair.
+// planTopics skips the names that conflict if that is allowed and leaves something to pair.
 func (p *pairPlan) planTopics(wanted []topic.Spec, maySkip bool) error {
 	var warnings []string
 	hasEntry := p.hasEntry()
@@ -43,7 +43,7 @@ func (p *pairPlan) planTopics(wanted []topic.Spec, maySkip bool) error {
 			delete(p.Wildcards, s.Name)
 		}
 	}
-	if warnings != nil { // none is omitted, because each is a way to miss messages
+	if warnings != nil { // report all warnings, because each is a way to miss messages
 		warnings = append(warnings, "records for a topic named like such a key can miss the key's queues; "+p.withoutPairing())
 	}
 	p.result.Warnings = append(warnings, p.result.Warnings...)
@@ -62,7 +62,7 @@ func (p *pairPlan) isNamesake(key string) bool {
 	return err == nil && t.IsDeclared() && p.routes(t) && routesByName(t)
 }
 
-// withoutPairing names the way to switch that works for every exchange.
+// withoutPairing describes the way to switch that works for every exchange.
 func (p *pairing) withoutPairing() string {
 	return fmt.Sprintf("instead, move the queues without -topics, and let Kafka producers write to a new topic with route.exchange=%q "+
 		"and the routing key as the record key", p.Exchange)

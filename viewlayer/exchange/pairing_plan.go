@@ -366,7 +366,7 @@ func (r *Router) unreachedKey(p *pairing, config map[string]string, partitions i
 			keys = append(keys, keyPattern(keyOfPartition(p.Exchange, i)))
 		}
 	}
-	if p.Type != Topic || keys == nil { // no binding filters, or the producers choose the keys
+	if p.Type != Topic || keys == nil { // no binding filters by key, or the producers choose the keys
 		return "", false
 	}
 	bindings, reached := r.BindingsFrom(p.namespace, p.Exchange), map[string]bool{}

@@ -41,7 +41,7 @@ func (f retryFinder) isEvent(name string) bool {
 	return f.events()[name] || err == nil && (f.r.PairedWith(t) == f.p.Exchange || f.p.claims(name) && !t.IsDeclared())
 }
 
-// expects is has for a new topic. Spring may create the retry topics before the event's own.
+// expects is like has for a new topic. Spring may create the retry topics before the event topic.
 func (f retryFinder) expects(name string) bool {
 	origin := eventtopic.SpringRetryOrigin(name)
 	return f.has(name) || origin != "" && f.p.claims(origin) && !f.events()[name]

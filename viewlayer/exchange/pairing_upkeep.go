@@ -28,8 +28,8 @@ func expiresWithToken(by *access.Principal) bool {
 	return by.Identity().Kind() == access.TokenIdentity && !by.HasTag(access.TagAdministrator)
 }
 
-// mayPair is allowPaired without its wait and its line in the log. It takes the exchange's type
-// from the pairing, because the exchange may not exist.
+// mayPair is like allowPaired, but neither waits nor logs. It takes the exchange's type from the
+// pairing, because the exchange may not exist.
 func (p *pairing) mayPair(by *access.Principal, t *topic.Topic) bool {
 	if expiresWithToken(by) && by.Err() != nil {
 		return false
@@ -64,7 +64,7 @@ func (r *Router) creatingTopic(s *topic.Spec, id topic.ID) (finish func(error)) 
 	return func(error) {}
 }
 
-// pairingFor returns the pairing that takes a new topic by its name, or nil.
+// pairingFor returns the pairing that covers a new topic's name, or nil.
 func (r *Router) pairingFor(all *pairingSet, s *topic.Spec) *pairing {
 	claims := all.claiming(s.Namespace, s.Name)
 	if len(claims) != 1 || r.countPaired(s.Namespace) >= pairedMax {

@@ -24,7 +24,7 @@ func (r *Router) AppliedTo(namespace, name string) policy.Applied {
 	return policy.ParseApplied(x.applied)
 }
 
-// impose notes the policies of an exchange. Its own alternate exchange wins over theirs.
+// impose records an exchange's policies. The exchange's own alternate exchange overrides theirs.
 func (x *exchange) impose(applied string) {
 	if x.applied = applied; x.alternate == nil && applied != "" {
 		x.alternate = textOf(policy.ParseApplied(applied).Effective(), policy.AlternateExchange)

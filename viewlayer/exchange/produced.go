@@ -28,10 +28,10 @@ type recordRouter struct {
 	exchange, name []byte // name is the topic's, with the partition if route.key says so
 	keyFrom        string // route.key: "key", "topic", "topic-partition" or "header"
 	header         string
-	text           []byte // the routing key that consumers get of a binary one
+	text           []byte // the text form of a binary routing key, which consumers get
 	isUnrouted     bool   // no binding matches the last record
-	isUntyped      bool   // a queue gets it without a content type
-	missesQueues   bool   // only its own topic, and perhaps other Kafka topics, are bound to get it
+	isUntyped      bool   // a queue gets the record without a content type
+	missesQueues   bool   // the record reaches only its own topic, and perhaps other Kafka topics
 }
 
 var recordRouters = sync.Pool{New: func() any { return &recordRouter{scratch: record.Scratch{Limit: publish.SplitMax}} }}
@@ -51,7 +51,7 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 		}
 	}()
 	rr.begin(p.Topic, int(p.Partition))
-	if len(rr.exchange) == 0 { // the default exchange leads anywhere, so the producer's rights count
+	if len(rr.exchange) == 0 { // the default exchange can reach any queue, so check the producer's permissions
 		rr.route.Publisher, _ = ctx.Value(producerKey{}).(*access.Principal)
 	}
 	caughtUp := p.IsCounted() // an earlier routing of the batch has caught up
@@ -96,7 +96,7 @@ func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publis
 }
 
 // noteUnrouted reports the last record to the operator, because Kafka cannot tell its producer. A
-// response without an address, or to a caller that has left, is not a setup mistake.
+// response without an address, or to an RPC client that has left, is not a setup mistake.
 func (rr *recordRouter) noteUnrouted(r *Router) {
 	if m := &rr.route.Message; len(m.Exchange)+len(m.RoutingKey) > 0 && ExpectsQueue(m) {
 		r.topics.NoteIncident(topic.IncidentUnrouted, rr.topic.Namespace, rr.topic.Name, 1, nil)
@@ -156,8 +156,8 @@ func (rr *recordRouter) routeRecord(r *Router, it *record.Iter) error {
 	return nil
 }
 
-// routeAnswer is routeRecord for the default exchange. A caller has chosen the key, so no key is an
-// error of the producer's.
+// routeAnswer is like routeRecord for the default exchange. An RPC client has chosen the key, so a
+// bad key is not the producer's error.
 func (rr *recordRouter) routeAnswer(r *Router, it *record.Iter, replyTo []byte) error {
 	if len(replyTo) > nameMax {
 		replyTo = nil
@@ -167,7 +167,7 @@ func (rr *recordRouter) routeAnswer(r *Router, it *record.Iter, replyTo []byte) 
 	m := rr.converter.ToAnswer(it.Record(), it.Timestamp(), withKey, queue != nil && queue.Owner != "")
 	m.RoutingKey = replyTo
 	if err := r.route(rr.topic.Namespace, &m, &rr.route); leadsNowhere(err) {
-		// The right may be on a queue that another node has just declared.
+		// The permission may be on a queue that another node has just declared.
 		rr.route.Queues, rr.route.Missed = rr.route.Queues[:0], errtype.Is[*access.RefusedError](err)
 	} else if err != nil {
 		return rr.explain(err, it.Offset())
@@ -177,9 +177,10 @@ func (rr *recordRouter) routeAnswer(r *Router, it *record.Iter, replyTo []byte) 
 	return nil
 }
 
-// finish gives the routed message a key that consumers can decode, and spares the record's topic.
+// finish gives the routed message a key that consumers can decode, and removes the record's own
+// topic from the route.
 func (rr *recordRouter) finish(key []byte, isText bool) {
-	if !isText { // the bytes have chosen the queues, so that a hash exchange tells all keys apart
+	if !isText { // the raw bytes were used for routing, so that a hash exchange distinguishes all keys
 		rr.text = message.AppendRoutingKey(rr.text[:0], key)
 		rr.route.Message.RoutingKey = rr.text
 	}

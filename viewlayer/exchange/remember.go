@@ -12,7 +12,7 @@ import (
 // RecentPublish is the latest AMQP or STOMP publish with one routing key.
 type RecentPublish = recent.Publish
 
-// Publishes returns the memory of recent publishes.
+// Publishes returns the cache of recent publishes.
 func (r *Router) Publishes() *recent.Memory { return r.publishes }
 
 // SavePublishes stores this node's recent publishes, and returns when it is due again. It also
@@ -47,7 +47,7 @@ func (r *Router) remember(batch *recent.Batch, namespace string, m *message.Publ
 	batch.Note(m.RoutingKey, to.properties.ContentType, to.userName)
 }
 
-// isReply reports whether the routing key is a caller's address. Those would soon fill the memory.
+// isReply reports whether the routing key is a reply address. Such keys would soon fill the cache.
 func isReply(m *message.Published, to *Route) bool {
 	if len(to.Queues) == 0 { // a UUID can also be the key of an event
 		return len(m.Exchange) == 0 || bytes.HasPrefix(m.RoutingKey, []byte(reservedPrefix))

@@ -8,20 +8,20 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// A server answers by sending to the default exchange, with the request's reply-to as the key. But
-// the reply-to of an MQTT caller is a response topic, and that of a 1.0 caller may be an exchange's
-// address. So a key that names no queue is tried as either, and no server needs to know its
-// callers.
+// An RPC server replies by publishing to the default exchange, with the request's reply-to as the
+// key. But an MQTT client's reply-to is a response topic, and an AMQP 1.0 client's may be an
+// exchange address. A key that names no queue is therefore tried as both, so that servers need not
+// know their clients' protocols.
 
-// Callers reports whether an MQTT session waits for answers at a topic.
+// Callers reports whether an MQTT session waits for replies on a topic.
 type Callers func(namespace string, responseTopic []byte) bool
 
 // AttachCallers lets the default exchange reach MQTT's callers. It is called before the router is
 // used.
 func (r *Router) AttachCallers(c Callers) { r.callers = c }
 
-// IsReplyAddress reports whether the default exchange takes a principal's key further if no queue
-// has that name. A missing right is logged.
+// IsReplyAddress reports whether the default exchange treats a principal's key as a reply address
+// if no queue has that name. A missing permission is logged.
 func (r *Router) IsReplyAddress(p *access.Principal, namespace, replyTo string) bool {
 	exchange, key, ok := r.resolveReply(namespace, []byte(replyTo))
 	var to Route
@@ -45,9 +45,9 @@ func (r *Router) resolveReply(namespace string, replyTo []byte) (exchange, key [
 }
 
 // routeReply routes a message for which the default exchange has found no queue, if its key is a
-// reply address. The caller has chosen that address, so a wrong or forbidden one is no error of the
-// server's: the message stays unroutable. What a key stands for can change at any time, so only a
-// route that judges its publisher takes the address.
+// reply address. The RPC client has chosen that address, so a wrong or forbidden one is not the
+// server's error, and the message is just unroutable. A key's meaning can change at any time, so
+// only a route that checks its publisher's permissions accepts the address.
 func (r *Router) routeReply(namespace string, m *message.Published, to *Route) error {
 	if to.Publisher == nil {
 		return nil
@@ -61,9 +61,10 @@ func (r *Router) routeReply(namespace string, m *message.Published, to *Route) e
 	return nil
 }
 
-// rejoinReply returns the key in amq.topic for an answer whose server has split the response topic
-// at its first slash into an exchange and a routing key, as Spring AMQP does. No wildcard counts,
-// because that would hide a missing exchange. The server needs the rights for the whole reply-to.
+// rejoinReply returns the key in amq.topic for a reply whose server has split the response topic at
+// its first slash into an exchange and a routing key, as Spring AMQP does. No wildcard counts,
+// because that would hide a missing exchange. The server needs the permissions for the whole
+// reply-to.
 func (r *Router) rejoinReply(namespace string, m *message.Published, to *Route) (key []byte, ok bool) {
 	if r.sessions.Exact == nil || to.Publisher == nil || len(to.keys) != 1 || to.deadLetter {
 		return nil, false
@@ -75,7 +76,7 @@ func (r *Router) rejoinReply(namespace string, m *message.Published, to *Route) 
 	return message.AppendSwapped(nil, to.buffer), true
 }
 
-// routeAs routes an answer by the exchange and the key that its address stands for.
+// routeAs routes a reply by the exchange and the key that its address stands for.
 func (r *Router) routeAs(namespace string, exchange, key []byte, m *message.Published, to *Route) error {
 	answer := *m
 	answer.Exchange, answer.RoutingKey = exchange, key
@@ -83,7 +84,7 @@ func (r *Router) routeAs(namespace string, exchange, key []byte, m *message.Publ
 	if leadsNowhere(err) {
 		to.Queues, err = to.Queues[:0], nil
 	}
-	if len(to.Queues) == 0 { // a return shows the message as it was published
+	if len(to.Queues) == 0 { // a returned message must look as it was published
 		to.Message.Exchange, to.Message.RoutingKey = m.Exchange, m.RoutingKey
 	}
 	to.Missed = true // another node may have just declared a queue or exchange of that name

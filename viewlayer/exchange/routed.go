@@ -13,13 +13,13 @@ import (
 // each.
 type routedTopics struct {
 	mu          sync.Mutex
-	journal     *topic.Journal // begins with the first question, and ends with the store
+	journal     *topic.Journal // created by the first query, and closed with the store
 	byNamespace map[string]*topicRoutes
 }
 
 // topicRoutes are the routed topics of one namespace.
 type topicRoutes struct {
-	position  uint64            // in the journal
+	position  uint64            // the position in the journal
 	exchanges map[string]string // by the name of the topic
 }
 

@@ -17,11 +17,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Options are what a router needs of the world.
+// Options holds a router's dependencies.
 type Options struct {
 	Topics *topic.Catalog
-	NewID  func() topic.ID // a random one; two are never equal
-	// DeadLetters lets a restart spare dead-letter exchanges. It may be nil.
+	NewID  func() topic.ID // returns a unique random ID
+	// DeadLetters lets a restart keep dead-letter exchanges. It may be nil.
 	DeadLetters DeadLetters
 	// Resume returns the current permissions of a user who has paired an exchange. If it is nil, they
 	// are unrestricted.
@@ -30,15 +30,15 @@ type Options struct {
 	Node string
 	// EraseAfter is logstore.Options.EraseAfter. It limits how long routing keys are remembered.
 	EraseAfter time.Duration
-	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may be
+	// nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
 }
 
-// Router is the exchanges and bindings of all namespaces. Its methods may be called from any
-// goroutine.
+// Router manages the exchanges and bindings of all namespaces. It is safe for concurrent use.
 type Router struct {
-	turnstile *turnstile.Turnstile // of the goroutines that route
+	turnstile *turnstile.Turnstile // makes the routing goroutines take turns
 
 	store  *logstore.Store
 	topics *topic.Catalog
@@ -61,7 +61,7 @@ type Router struct {
 	mirror mirror
 	routed routedTopics
 	counts counts
-	seed   topic.ID      // of the choices of x-random exchanges
+	seed   topic.ID      // seeds the choices of x-random exchanges
 	draws  atomic.Uint64 // counts those choices
 }
 
@@ -91,10 +91,10 @@ func Open(ctx context.Context, o Options) (*Router, error) {
 // AttachGate sets the gate that Gate returns. It is called before the router is used.
 func (r *Router) AttachGate(g publish.Gate) { r.gate = g }
 
-// Gate returns the gate for the gatherings of publishers.
+// Gate returns the gate for publishers' write batches.
 func (r *Router) Gate() publish.Gate { return r.gate }
 
-// CatchUp returns when Route sees every change that any node has answered before the call.
+// CatchUp returns when Route sees every change that any node has confirmed before the call.
 func (r *Router) CatchUp(ctx context.Context) error {
 	defer r.Refresh()
 	return r.store.CatchUp(ctx)
@@ -119,7 +119,7 @@ func (r *Router) commit(ctx context.Context, txn logstore.Txn) error {
 	return err
 }
 
-// restamp gives a key a value that it never had.
+// restamp gives a key a new unique value.
 func (r *Router) restamp(key string) logstore.Op {
 	stamp := r.newID()
 	return logstore.Put(key, stamp[:])

@@ -6,7 +6,7 @@ import "slices"
 // value is empty.
 type set[T comparable] struct {
 	list  []T
-	index map[T]struct{} // of the values after the first scannedMax
+	index map[T]struct{} // indexes the values after the first scannedMax
 }
 
 // scannedMax is the number of values up to which a scan is faster than a map.

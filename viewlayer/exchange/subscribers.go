@@ -16,10 +16,10 @@ func (r *Router) AttachSubscribers(s Subscribers) { r.subscribers = s }
 
 // Sessions answers questions about the filters of MQTT's sessions, online or not.
 type Sessions struct {
-	Exact   Callers // a filter is the very topic
+	Exact   Callers // a filter is exactly the topic
 	ByName  Callers // a filter is the topic, or the topic and "/#"
 	InLevel Callers // a filter begins with this first level
-	Heard   Callers // a filter matches the topic, and does more than watch all topics
+	Heard   Callers // a filter matches the topic, and is not just monitoring all topics
 	// Create returns the topic of the log for a first level, which it creates as a publish would.
 	Create func(namespace string, level []byte) (*topic.Topic, error)
 }
@@ -27,7 +27,7 @@ type Sessions struct {
 // AttachSessions gives the router the MQTT sessions. Call it before the router is used.
 func (r *Router) AttachSessions(s Sessions) { r.sessions = s }
 
-// SubscribersChanged returns the operations that belong into the transaction of a new
+// SubscribersChanged returns the operations that must be added to the transaction of a new
 // subscription, so that the other nodes of a cluster learn of it before they store a message.
 func (r *Router) SubscribersChanged() []logstore.Op {
 	if !r.store.IsFollowing() {

@@ -14,7 +14,7 @@ import (
 // its exchange. This file compares the topic's route with that of the remembered AMQP publishes.
 
 // CheckProducers records incidents for the Kafka records that this node has stored since the last
-// call. The write path only counts them, because judging them takes a search of the bindings.
+// call. The write path only counts them, because checking them requires a search of the bindings.
 // withoutGroups removes the topics that a consumer group reads.
 func (r *Router) CheckProducers(vhosts []string, withoutGroups func([]*topic.Topic) []*topic.Topic) {
 	c, counts := r.newProducerCheck(), map[*topic.Topic]topic.Produced{}
@@ -143,7 +143,7 @@ func hasEventTopic(p RecentPublish, reached []*topic.Topic) bool {
 	return slices.ContainsFunc(reached, func(t *topic.Topic) bool { return t.IsRouted() && t.Config[topic.ConfigRouteExchange] == p.Exchange })
 }
 
-// hasOtherTopic reports whether a publish's producer can switch to another topic than t.
+// hasOtherTopic reports whether a publish's producer can switch to a topic other than t.
 func (c *producerCheck) hasOtherTopic(t *topic.Topic, p RecentPublish) bool {
 	if t.IsRouted() && hasEventTopic(p, c.destinations(t.Namespace, p.Exchange, p.Key)) {
 		return true
@@ -161,7 +161,7 @@ func (c *producerCheck) hasOtherTopic(t *topic.Topic, p RecentPublish) bool {
 	return slices.ContainsFunc(c.entries[t.Namespace][p.Exchange], func(other *topic.Topic) bool { return other.ID != t.ID })
 }
 
-// checkQueues returns a queue that misses t's records, or nil. isKnown says that a remembered
+// checkQueues returns a queue that misses t's records, or nil. isKnown means that a remembered
 // publish or a former pairing explains the topic's name.
 func (c *producerCheck) checkQueues(t *topic.Topic) (_ *Bypass, isKnown bool) {
 	publishes := c.named(t.Namespace, t.Name)
@@ -218,7 +218,7 @@ func (c *producerCheck) checkContentType(t *topic.Topic, untyped int64) {
 
 // replacedBy returns the publishes whose producers switch to t, whose records choose their routing
 // keys. A paired topic replaces the publishes that reach it. Another topic replaces those without
-// an event topic, or all if there are none such.
+// an event topic, or all publishes if each has an event topic.
 func (c *producerCheck) replacedBy(t *topic.Topic, exchange string) []RecentPublish {
 	all, isPaired := c.named(t.Namespace, exchange), c.r.PairedWith(t) == exchange
 	own := slices.DeleteFunc(slices.Clone(all), func(p RecentPublish) bool {

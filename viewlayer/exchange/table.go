@@ -11,8 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// table is the exchanges and bindings at one point of the order. It never changes, so Route reads
-// it without a lock. Its successor shares with it all that did not change.
+// table is an immutable snapshot of the exchanges and bindings, so Route reads it without a lock.
+// Its successor shares all unchanged parts with it.
 type table struct {
 	version *Version
 	byKey   frozen[*exchange] // by their keys in the store
@@ -20,7 +20,7 @@ type table struct {
 	tries   frozen[*node] // the bindings, by the id of their source
 }
 
-// Version names one state of all exchanges and bindings. A version never comes back.
+// Version names one state of all exchanges and bindings. Versions are never reused.
 type Version struct{ stamp []byte }
 
 // Unchanged is the condition that no exchange or binding has changed since this version.
@@ -32,8 +32,8 @@ func (r *Router) IsOutdated(v *Version) bool {
 	return !bytes.Equal(stamp, v.stamp)
 }
 
-// Stamp returns a value that is another after each change of an exchange or a binding. What is
-// listed after the call is at least as new. The caller must not change it.
+// Stamp returns a value that changes with each change of an exchange or binding. Anything listed
+// after the call is at least as new. The caller must not modify it.
 func (r *Router) Stamp() []byte {
 	stamp, _ := r.store.Get(versionKey)
 	return stamp

@@ -1,13 +1,13 @@
 package exchange
 
-// node is a node of the trie that holds the bindings of one exchange. It never changes. A nil node
+// node is a node of the trie that holds the bindings of one exchange. It is immutable. A nil node
 // is an empty trie; every other node has a target or a child.
 type node struct {
 	children frozen[*node]
-	targets  frozen[target] // of the bindings whose path ends here, by their keys
-	// star and hash repeat the children "*" and "#", which saves topic matching two look-ups a word.
+	targets  frozen[target] // the targets of the bindings whose path ends here, by their keys
+	// star and hash cache the children "*" and "#", which saves topic matching two lookups per word.
 	star, hash *node
-	// selecting repeats the child selectingStep.
+	// selecting caches the child selectingStep.
 	selecting *node
 }
 

@@ -6,9 +6,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// ExpectsQueue reports whether it points to a missing binding if a message is unroutable. Celery
-// publishes its events and control messages whether or not a client listens. A reply finds no queue
-// whenever its caller has not waited for it.
+// ExpectsQueue reports whether an unroutable message indicates a missing binding. Celery publishes
+// its events and control messages whether or not a client listens. A reply has no queue whenever
+// its RPC client has stopped waiting.
 func ExpectsQueue(m *message.Published) bool {
 	if len(m.Exchange) > 0 {
 		return string(m.Exchange) != "celeryev" && !bytes.HasSuffix(m.Exchange, []byte(".pidbox"))
@@ -16,7 +16,7 @@ func ExpectsQueue(m *message.Published) bool {
 	return !isGeneratedName(m.RoutingKey)
 }
 
-// isGeneratedName reports whether the broker, Spring or Celery has made up a queue's name.
+// isGeneratedName reports whether the broker, Spring or Celery has generated a queue's name.
 func isGeneratedName(name []byte) bool {
 	isUUID := len(name) == 36 && name[8] == '-' && name[13] == '-' && name[18] == '-' && name[23] == '-'
 	return isUUID || bytes.HasPrefix(name, []byte(reservedPrefix)) || bytes.HasPrefix(name, []byte("spring.gen-"))

@@ -2,8 +2,8 @@ package group
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// Partitions returns what a member of the group was given, by the Kafka names of the topics. Only
-// the members of consumer groups and share groups have partitions.
+// Partitions returns the partitions assigned to a group member, by the Kafka names of the topics.
+// Only the members of consumer groups and share groups have partitions.
 func (d *Description) Partitions(m *Member) map[string][]int32 {
 	var a kmsg.ConsumerMemberAssignment
 	if d.ProtocolType != consumerType && d.ProtocolType != shareType || a.ReadFrom(m.Assignment) != nil {

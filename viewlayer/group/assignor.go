@@ -29,7 +29,7 @@ type demand struct {
 type demandedTopic struct {
 	id         topic.ID
 	partitions int
-	members    []int // the subscribers, in an order that a static member keeps over a restart
+	members    []int // the subscribers, in an order that does not change when a static member restarts
 }
 
 // chooseAssignor returns the assignor that most members ask for.
@@ -47,7 +47,7 @@ func (g *group) chooseAssignor() string {
 	return uniformAssignor
 }
 
-// subscribers returns who subscribes to which of the topics that exist.
+// subscribers returns the subscribers of each existing topic.
 func (g *group) subscribers() *demand {
 	d, byName := &demand{previous: make([][]TopicPartition, len(g.members))}, map[string][]int{}
 	for _, m := range slices.SortedFunc(slices.Values(g.members), func(a, b *member) int {
@@ -77,8 +77,9 @@ func assignAll(d *demand) [][]TopicPartition {
 	return targets
 }
 
-// assignRanges cuts each topic into consecutive ranges. Topics with the same subscribers and the
-// same number of partitions are cut alike, so that a member can join their records by key.
+// assignRanges splits each topic into consecutive ranges. Topics with the same subscribers and the
+// same number of partitions are split in the same way, so that a member can join their records by
+// key.
 func assignRanges(d *demand) [][]TopicPartition {
 	targets := make([][]TopicPartition, len(d.previous))
 	for _, t := range d.topics {
@@ -97,8 +98,8 @@ func appendRange(list []TopicPartition, id topic.ID, from, to int) []TopicPartit
 	return list
 }
 
-// assignUniformly gives all members about the same number of partitions, and moves few. In the end
-// no member has two more than another member that could take one of them.
+// assignUniformly gives all members about the same number of partitions, and moves as few as it
+// can. Afterwards no member has two more than another member that could take one of them.
 func assignUniformly(d *demand) [][]TopicPartition {
 	b := balance{targets: make([][]TopicPartition, len(d.previous)), topics: map[topic.ID]*demandedTopic{}}
 	type subscription struct {
@@ -134,7 +135,7 @@ func assignUniformly(d *demand) [][]TopicPartition {
 	return b.targets
 }
 
-// balance is the work of assignUniformly.
+// balance holds the state of assignUniformly.
 type balance struct {
 	targets [][]TopicPartition
 	topics  map[topic.ID]*demandedTopic
@@ -167,7 +168,8 @@ func (b *balance) level() (moved bool) {
 }
 
 // give moves one partition of a member to the least loaded member that can take it, if that has at
-// least two fewer. It prefers the partitions that came last, which the member may not have got yet.
+// least two fewer. It prefers the most recently added partitions, which the member may not have
+// received yet.
 func (b *balance) give(from, least int) bool {
 	list := b.targets[from]
 	at, to, load := -1, -1, len(list)-1

@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// State is where a group is in its life.
+// State is a group's lifecycle state.
 type State uint8
 
 const (
-	Empty               State = iota // has no members, but may have bookmarks
+	Empty               State = iota // has no members, but may have committed offsets
 	PreparingRebalance               // waits for the members to join
-	CompletingRebalance              // a generation has begun; waits for the leader to say who reads what
+	CompletingRebalance              // a generation has begun, and waits for the leader's assignment
 	Stable                           // every member can have its assignment
 	Dead                             // does not exist
 	Assigning                        // a managed group's members have changed, and have no new targets yet
@@ -23,8 +23,8 @@ func (s State) String() string {
 	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Assigning", "Reconciling"}[s]
 }
 
-// Protocol is a way of sharing out the work that a member can follow, and what it has to say to the
-// leader about itself.
+// Protocol is an assignment protocol that a member supports, with the member's metadata for the
+// leader.
 type Protocol struct {
 	Name     string
 	Metadata []byte
@@ -36,19 +36,19 @@ type JoinRequest struct {
 	MemberID         string // empty: a new member
 	InstanceID       string // of a static member, else empty
 	ClientID, Host   string
-	Session          time.Duration // without a heartbeat after which the member is taken for dead
-	Rebalance        time.Duration // that the group waits for the member in a rebalance
+	Session          time.Duration // the member is considered dead after this time without a heartbeat
+	Rebalance        time.Duration // how long the group waits for the member in a rebalance
 	ProtocolType     string
-	Protocols        []Protocol // the preferred first
-	RequireID        bool       // the client knows KIP-394: a new member is given an id first and joins with it
-	KnowsSkip        bool       // the client knows KIP-814: a static leader that comes back can be told to leave the assignment as it is
+	Protocols        []Protocol // in order of preference
+	RequireID        bool       // the client supports KIP-394: a new member first gets an ID, and then joins with it
+	KnowsSkip        bool       // the client supports KIP-814: a returning static leader can be told to skip the assignment
 	Reason           string     // for the log
 	// Unreadable are the Kafka names of the subscribed topics that the member may not read. Queues do
 	// not keep messages for it there. The list must be empty unless AdmitsUnreadable.
 	Unreadable []string
 }
 
-// JoinResult is the membership that was asked for.
+// JoinResult is the response to a JoinRequest.
 type JoinResult struct {
 	MemberID               string
 	Generation             int32
@@ -61,15 +61,16 @@ type JoinResult struct {
 // JoinedMember is a member as the leader sees it.
 type JoinedMember struct {
 	ID, InstanceID string
-	Metadata       []byte // of the protocol that was chosen
+	Metadata       []byte // the member's metadata for the chosen protocol
 }
 
-// SyncRequest asks for the member's assignment, and brings all of them if the member is the leader.
+// SyncRequest asks for the member's assignment, and includes all assignments if the member is the
+// leader.
 type SyncRequest struct {
 	Namespace, Group       string
 	MemberID, InstanceID   string
 	Generation             int32
-	ProtocolType, Protocol string // as the member knows them; empty: not said
+	ProtocolType, Protocol string // as the member knows them; empty if not sent
 	Assignments            []Assignment
 }
 
@@ -85,7 +86,8 @@ type SyncResult struct {
 	Assignment             []byte
 }
 
-// member of a group. It is in a generation when its join was answered with it.
+// member is a member of a group. It belongs to a generation once its join was answered with that
+// generation.
 type member struct {
 	id, instance, clientID, host string
 	session, rebalance           time.Duration
@@ -93,17 +95,17 @@ type member struct {
 	assignment                   []byte
 	unreadable                   []string // sorted; see JoinRequest
 
-	deadline time.Time // when it is taken for dead, unless an answer to it is outstanding
-	fresh    bool      // has not been in any generation yet: it is patient for newMemberPatience and no longer
-	synced   bool      // has asked for its assignment in this generation
+	deadline time.Time // when it is considered dead, unless it is waiting for a response
+	fresh    bool      // it has not been in a generation yet, and waits for at most newMemberPatience
+	synced   bool      // it has requested its assignment in this generation
 	join     func(JoinResult, error)
 	sync     func(SyncResult, error)
 
 	*holding // nil in a classic group
 }
 
-// newMemberPatience is how long a new member's join may wait for the others. Clients give up after
-// 5 minutes or so, without a word.
+// newMemberPatience is how long a new member's join may wait for the others. Clients give up
+// silently after about 5 minutes.
 const newMemberPatience = 5 * time.Minute
 
 // rules are the settings that all groups share.
@@ -116,9 +118,9 @@ type rules struct {
 // classic is the state machine of a group whose members assign the work among themselves (KIP-62;
 // static members: KIP-345; member ids: KIP-394; protocol checks of SyncGroup: KIP-559).
 //
-// It has no clock, lock or goroutine: the time comes with each call, tick is called when next says
-// so, and what is to be answered is gathered in out and called by whoever holds the lock, after
-// giving it back. Every answer that was handed in is called exactly once.
+// It has no clock, lock or goroutine. Each call passes the time, and the owner calls tick at the
+// time that next returns. Responses are collected in out, and the caller runs them after releasing
+// the lock. Every response callback is called exactly once.
 //
 // Invariants: leader is a member's id, or empty when there are no members; the generation ascends
 // by one with each rebalance; in Stable every member has its assignment; in Empty there are no
@@ -128,21 +130,21 @@ type classic struct {
 	surroundings
 
 	state                  State
-	since                  time.Time // of being Empty
+	since                  time.Time // when the group became Empty
 	generation             int32
 	protocolType, protocol string
 	leader                 string
-	members                []*member // in the order of their joining
+	members                []*member // in join order
 	byID                   map[string]*member
 	byInstance             map[string]*member
-	pending                map[string]time.Time // ids given out and not joined with yet, and until when they are good
+	pending                map[string]time.Time // member IDs that were issued but not used to join yet, with their expiry times
 
-	deadline time.Time     // members are removed unless they join (in PreparingRebalance) or else sync by then; zero: no deadline
-	initial  bool          // the first members of a group gather until the deadline, even if all known ones are there
-	room     time.Duration // by which the deadline of an initial rebalance may still be put off
-	grown    bool          // somebody joined since it was last put off
+	deadline time.Time     // members are removed unless they join (in PreparingRebalance) or sync by then; zero if none
+	initial  bool          // a new group waits for members until the deadline, even if all known ones have joined
+	room     time.Duration // how much longer the deadline of an initial rebalance may be extended
+	grown    bool          // a member has joined since the deadline was last extended
 
-	said int // bytes that the members say of themselves
+	said int // total size of the members' metadata
 	out  []func()
 }
 
@@ -151,8 +153,8 @@ type surroundings struct {
 	rules *rules
 	count *counters
 	newID func() string
-	// save stores the group as it is, so that it comes back after a restart. When it fails, what it
-	// was to store has not happened.
+	// save stores the group, so that it survives a restart. If it fails, the change has not taken
+	// effect.
 	save func() error
 	// note records why the members had to rejoin.
 	note func(format string, args ...any)
@@ -163,7 +165,7 @@ func newClassic(name string, s surroundings) *classic {
 		byID: map[string]*member{}, byInstance: map[string]*member{}, pending: map[string]time.Time{}}
 }
 
-// later has f called once the lock is given back.
+// later schedules f to be called after the lock is released.
 func (g *classic) later(f func()) { g.out = append(g.out, f) }
 
 // answerJoin ends the member's waiting join, if there is one.
@@ -182,7 +184,7 @@ func (g *classic) answerSync(m *member, r SyncResult, err error) {
 	}
 }
 
-// check finds the member that is spoken of.
+// check finds the member that a request names.
 func (g *classic) check(memberID, instanceID string) (*member, error) {
 	if instanceID != "" {
 		m := g.byInstance[instanceID]
@@ -201,7 +203,7 @@ func (g *classic) check(memberID, instanceID string) (*member, error) {
 	return m, nil
 }
 
-// checkGeneration finds the member that speaks of its generation.
+// checkGeneration is like check, but also checks the request's generation.
 func (g *classic) checkGeneration(memberID, instanceID string, generation int32) (*member, error) {
 	m, err := g.check(memberID, instanceID)
 	if err == nil && generation != g.generation {
@@ -216,7 +218,8 @@ func (g *classic) checkGeneration(memberID, instanceID string, generation int32)
 // alive extends the member's session timeout.
 func (m *member) alive(now time.Time) { m.deadline = now.Add(m.session) }
 
-// expires says when the member is taken for dead; false: it waits for an answer and lives.
+// expires returns when the member is considered dead. It returns false while the member waits for a
+// response.
 func (m *member) expires() (time.Time, bool) {
 	return m.deadline, m.fresh || m.join == nil && m.sync == nil
 }
@@ -231,7 +234,7 @@ func (g *classic) enlist(m *member) {
 	}
 }
 
-// remove takes the member out, without a rebalance.
+// remove removes the member without starting a rebalance.
 func (g *classic) remove(m *member) {
 	err := &UnknownMemberError{g.name, m.id, m.instance}
 	g.answerJoin(m, JoinResult{}, err)
@@ -251,7 +254,7 @@ func (g *classic) remove(m *member) {
 	}
 }
 
-// removeAndRebalance takes the member out and shares its work out among the others.
+// removeAndRebalance removes the member and starts a rebalance.
 func (g *classic) removeAndRebalance(now time.Time, m *member, why string) {
 	g.remove(m)
 	switch g.state {
@@ -263,7 +266,7 @@ func (g *classic) removeAndRebalance(now time.Time, m *member, why string) {
 	}
 }
 
-// heartbeat says that the member lives.
+// heartbeat records that the member is alive.
 func (g *classic) heartbeat(now time.Time, memberID, instanceID string, generation int32) error {
 	m, err := g.checkGeneration(memberID, instanceID, generation)
 	if err != nil {
@@ -276,7 +279,7 @@ func (g *classic) heartbeat(now time.Time, memberID, instanceID string, generati
 	return nil
 }
 
-// leave takes a member out by its id, or a static one by its instance id alone.
+// leave removes a member by its id, or a static one by its instance id alone.
 func (g *classic) leave(now time.Time, memberID, instanceID, reason string) error {
 	if memberID == "" {
 		m := g.byInstance[instanceID]
@@ -299,8 +302,8 @@ func (g *classic) leave(now time.Time, memberID, instanceID, reason string) erro
 	return nil
 }
 
-// because is a reason that a client gives, as a part of a sentence. It comes from outside, so it is
-// quoted and not too long.
+// because formats a client's reason as part of a sentence. The text is untrusted, so it is quoted
+// and truncated.
 func because(reason string) string {
 	if reason == "" {
 		return ""
@@ -315,7 +318,7 @@ func (g *classic) checkCommit(now time.Time, memberID, instanceID string, genera
 		return nil
 	}
 	if generation < 0 && memberID == "" && instanceID == "" {
-		return &UnknownMemberError{g.name, "", ""} // members are at work; they alone may say how far they are
+		return &UnknownMemberError{g.name, "", ""} // the group has members, and only they may commit
 	}
 	m, err := g.checkGeneration(memberID, instanceID, generation)
 	if err != nil {
@@ -328,7 +331,7 @@ func (g *classic) checkCommit(now time.Time, memberID, instanceID string, genera
 	return nil
 }
 
-// dissolve ends every wait with the error. The machine is not used after it.
+// dissolve fails all waiting requests with the error. The state machine is not used afterwards.
 func (g *classic) dissolve(err error) {
 	for _, m := range g.members {
 		g.answerJoin(m, JoinResult{}, err)
@@ -336,7 +339,7 @@ func (g *classic) dissolve(err error) {
 	}
 }
 
-// tick does what has become due.
+// tick handles the timeouts that are due.
 func (g *classic) tick(now time.Time) {
 	for id, until := range g.pending {
 		if !now.Before(until) {
@@ -345,7 +348,7 @@ func (g *classic) tick(now time.Time) {
 	}
 	for _, m := range slices.Clone(g.members) {
 		if g.byID[m.id] != m {
-			continue // the end of another took it along
+			continue // it was removed together with another member
 		}
 		if at, ok := m.expires(); ok && !now.Before(at) {
 			g.count.membersLost.Add(1)
@@ -362,7 +365,7 @@ func (g *classic) tick(now time.Time) {
 	g.completeIfAllJoined(now)
 }
 
-// next says when tick has something to do; the zero time: never, as things are.
+// next returns when tick must be called next, or the zero time if nothing is due.
 func (g *classic) next() time.Time {
 	next := g.deadline
 	sooner := func(t time.Time) {
@@ -384,7 +387,7 @@ func (g *classic) next() time.Time {
 	return next
 }
 
-// idle reports whether nothing would be lost if the machine were rebuilt from what is stored.
+// idle reports whether nothing would be lost if the state machine were rebuilt from the store.
 func (g *classic) idle() bool {
 	return g.state == Empty && len(g.members) == 0 && len(g.pending) == 0
 }

@@ -6,9 +6,9 @@ import (
 	"sync"
 )
 
-// A client that gives up on a commit repeats it on another connection, and goes on to later
-// offsets. The first commit may still be waiting here, or be tried again after a conflict, and
-// would then overwrite them. So a commit waits until the earlier commits of its partitions have
+// A client that times out on a commit retries it on another connection, and continues with later
+// offsets. The first commit may still be waiting here, or be retried after a conflict, and would
+// then overwrite them. A commit therefore waits until the earlier commits of its partitions have
 // ended: each is then ordered, has failed, or is fenced by the next write of the head (drawOwner).
 //
 // Commits of other partitions do not wait, so the members of a group still share their round trips
@@ -20,20 +20,21 @@ type commitKey struct {
 	partition TopicPartition
 }
 
-// commitOrder lists the commits that are under way for each bookmark, in the order of arrival.
+// commitOrder lists the commits in progress for each committed offset, in order of arrival.
 type commitOrder struct {
 	mu    sync.Mutex
 	byKey map[commitKey][]*commitPlace
 }
 
-// commitPlace is one commit's place in the lists of all its keys.
+// commitPlace is one commit's position in the lists of all its keys.
 type commitPlace struct {
 	keys    []commitKey
-	blocked int           // lists in which another commit is first; guarded by commitOrder.mu
+	blocked int           // number of lists in which another commit is first; guarded by commitOrder.mu
 	first   chan struct{} // closed when blocked is 0
 }
 
-// enter puts a commit behind the others that write any of the bookmarks. leave must follow.
+// enter queues a commit behind the others that write any of the same offsets. The caller must call
+// leave.
 func (o *commitOrder) enter(n groupName, bookmarks []Bookmark) *commitPlace {
 	p := &commitPlace{keys: make([]commitKey, 0, len(bookmarks)), first: make(chan struct{})}
 	o.mu.Lock()
@@ -68,7 +69,7 @@ func (p *commitPlace) await(ctx context.Context) error {
 	}
 }
 
-// leave takes a commit out of its lists, whether or not its turn has come.
+// leave removes a commit from its lists, whether or not its turn has come.
 func (o *commitOrder) leave(p *commitPlace) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -2,16 +2,15 @@ package group
 
 import "github.com/cespare/xxhash/v2"
 
-// CoordinatorOf returns the node that coordinates a group, out of the ids of the live nodes; -1 if
-// there are none. All nodes that know of the same live nodes agree, and when one comes or goes only
-// the groups that it gets or had move.
+// CoordinatorOf returns the node that coordinates a group, among the IDs of the live nodes, or -1
+// if there are none. All nodes that see the same live nodes agree. When a node joins or leaves,
+// only the groups that it gains or had move.
 func CoordinatorOf(ids []int32, namespace, group string) int32 {
 	return Elect(ids, xxhash.Sum64String(keyText(namespace)+group))
 }
 
-// Elect returns the id that wins the key (rendezvous hashing): each id has a score for each key,
-// the highest wins, so that every id wins as many keys and the order of the ids does not matter. -1
-// if there are no ids.
+// Elect returns the ID with the highest score for the key (rendezvous hashing), or -1 if there are
+// no IDs. Each ID wins about the same number of keys, and the order of the IDs does not matter.
 func Elect(ids []int32, key uint64) int32 {
 	winner, most := int32(-1), uint64(0)
 	for _, id := range ids {

@@ -20,8 +20,8 @@ const (
 	unreadableMemberVersion = 3
 )
 
-// head is what is stored of a group besides its members. It changes with every change of the group,
-// so "the head is as I know it" is the condition under which anything of the group is written.
+// head is a group's stored state, except its members. It changes with every change of the group, so
+// every write for the group is conditional on the head being unchanged.
 //
 //	version       u8       3; 2: without type; 1: without owner too
 //	writes        uvarint  how often the head was written: two heads of a group are never equal
@@ -74,7 +74,7 @@ func decodeHead(key string, b []byte) (head, error) {
 	return h, r.End()
 }
 
-// encode gives the value of the member's key:
+// encode returns the value of the member's key:
 //
 //	version     u8       1; 2: the member's holding follows; 3: the last two lines follow
 //	id, instance, client id, host: uvarint length, bytes
@@ -136,7 +136,7 @@ func decodeMember(key string, b []byte) (*member, error) {
 	return m, r.End()
 }
 
-// encode gives the value of a bookmark's key:
+// encode returns the value of a committed offset's key:
 //
 //	version       u8      1
 //	offset        varint

@@ -19,16 +19,16 @@ func (e *InvalidGroupError) Error() string {
 	return fmt.Sprintf("the group's name has %d bytes, at most %d are allowed", len(e.Group), NameMax)
 }
 
-// InvalidSessionTimeoutError means that a member asked for a session timeout outside of what is
-// allowed.
+// InvalidSessionTimeoutError means that a member asked for a session timeout outside the allowed
+// range.
 type InvalidSessionTimeoutError struct{ Got, Min, Max time.Duration }
 
 func (e *InvalidSessionTimeoutError) Error() string {
 	return fmt.Sprintf("the session timeout is %v, but must be from %v to %v", e.Got, e.Min, e.Max)
 }
 
-// InconsistentProtocolError means that a member does not speak what the group has agreed on: its
-// type, or a protocol that all members have.
+// InconsistentProtocolError means that a member does not match the group's protocol type, or
+// supports no protocol that all members support.
 type InconsistentProtocolError struct{ Group, What string }
 
 func (e *InconsistentProtocolError) Error() string {
@@ -59,7 +59,7 @@ func (e *FencedInstanceError) Error() string {
 	return fmt.Sprintf("another member of group '%s' took over the instance '%s'; two processes use the same instance id", e.Group, e.InstanceID)
 }
 
-// IllegalGenerationError means that a member speaks of another generation than the group's.
+// IllegalGenerationError means that a member's generation differs from the group's.
 type IllegalGenerationError struct {
 	Group     string
 	Got, Want int32
@@ -76,7 +76,7 @@ func (e *RebalanceInProgressError) Error() string {
 	return fmt.Sprintf("group '%s' is rebalancing; join again", e.Group)
 }
 
-// FullGroupError means that the group has as many members as one may have.
+// FullGroupError means that the group has reached the maximum number of members.
 type FullGroupError struct {
 	Group string
 	Max   int
@@ -96,7 +96,7 @@ func (e *TooManyGroupsError) Error() string {
 	return fmt.Sprintf("group '%s' is refused: %d groups have members; raise group.groups_max to allow more", e.Group, e.Max)
 }
 
-// NonEmptyGroupError means that what was asked is for groups without members.
+// NonEmptyGroupError means that the request is only allowed for groups without members.
 type NonEmptyGroupError struct{ Group string }
 
 func (e *NonEmptyGroupError) Error() string {
@@ -122,19 +122,18 @@ func (e *MetadataTooLargeError) Error() string {
 	return fmt.Sprintf("the metadata of a committed offset has %d bytes, at most %d are allowed", e.Got, e.Max)
 }
 
-// NotCoordinatorError means that this coordinator is not the group's (any more), or that another
-// one changed the group. The request has changed nothing. The next request here reads the group
-// again.
+// NotCoordinatorError means that this node does not coordinate the group, or that another
+// coordinator has changed it. The request has changed nothing. The next request here reloads the
+// group.
 type NotCoordinatorError struct{ Group string }
 
 func (e *NotCoordinatorError) Error() string {
 	return fmt.Sprintf("another node coordinates group '%s'; ask for its coordinator again", e.Group)
 }
 
-// UnavailableError means that the group's state could not be stored, as without a majority of the
-// nodes, or that the coordinator is closing. The same may be asked again: nothing was changed, save
-// perhaps by a commit of bookmarks, which then has effect before the next commit of the group or
-// never.
+// UnavailableError means that the group's state could not be stored, for example without a quorum,
+// or that the coordinator is closing. The request may be retried. Nothing was changed, except that
+// an offset commit may still take effect before the group's next commit.
 type UnavailableError struct {
 	Group string
 	Err   error // nil: the coordinator is closing
@@ -204,7 +203,7 @@ func (e *AssignorError) Error() string {
 	return fmt.Sprintf("there is no assignor %.100q; use %s or %s", e.Name, uniformAssignor, rangeAssignor)
 }
 
-// PatternError means that a member subscribes to something that is no regular expression of RE2.
+// PatternError means that a member subscribes with an invalid RE2 regular expression.
 type PatternError struct{ Err error }
 
 func (e *PatternError) Error() string {

@@ -7,12 +7,12 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// A committed offset does not say that the group has got the records before it: the group may have
-// begun at the end, or an operator may have reset it. A fetch names no group, and may go to another
-// node than the commit. So each node remembers its recent fetches and commits in memory, and a
-// trace joins those of all nodes by client id, address and time.
+// A committed offset does not prove that the group has received the records before it: the group
+// may have begun at the end, or an operator may have reset it. A fetch names no group, and may go
+// to a different node than the commit. So each node remembers its recent fetches and commits in
+// memory, and a trace joins those of all nodes by client id, address and time.
 
-// These bound what a node remembers: the fetches, and the commits, of one partition, and both of
+// These limit the fetches and the commits that a node remembers per partition, and their total for
 // all partitions.
 const (
 	rememberedOfAPartition = 32
@@ -22,7 +22,7 @@ const (
 // Connection is the connection of a Kafka client.
 type Connection struct {
 	ClientID, Host string
-	Serial         uint64 // differs between the connections of all nodes
+	Serial         uint64 // unique among the connections of all nodes
 	Opened         int64  // Unix ms
 }
 
@@ -30,8 +30,8 @@ func (c Connection) client() uint64 {
 	return xxhash.Sum64String(c.ClientID) + 31*xxhash.Sum64String(c.Host)
 }
 
-// Activity is the recent fetches and commits of a partition. Nodes exchange it as JSON. The entry
-// that has changed last comes last.
+// Activity is the recent fetches and commits of a partition. Nodes exchange it as JSON. The most
+// recently changed entry is last.
 type Activity struct {
 	Fetches []fetchRun  `json:",omitempty"`
 	Commits []commitRun `json:",omitempty"`
@@ -114,7 +114,7 @@ func (c *Coordinator) NoteFetched(by Connection, p TopicPartition, from, to int6
 	})
 }
 
-// noteCommitted remembers a client's commit. An operator's reset comes by no connection.
+// noteCommitted remembers a client's commit. An operator's reset has no connection.
 func (c *Coordinator) noteCommitted(r *CommitRequest, by Connection, now int64) {
 	if by.Serial == 0 {
 		return
@@ -126,7 +126,7 @@ func (c *Coordinator) noteCommitted(r *CommitRequest, by Connection, now int64) 
 			run := commitRun{group, client, by.Serial, by.Opened, r.Generation >= 0, mark, mark}
 			i := slices.IndexFunc(a.Commits, func(r commitRun) bool { return r.Connection == by.Serial && r.Group == group })
 			if i >= 0 && a.Commits[i].Last.Offset == b.Offset {
-				return // a fetch since then has not caused this commit
+				return // a later fetch cannot have caused this commit
 			} else if i >= 0 {
 				run.First = a.Commits[i].First
 			}
@@ -176,7 +176,7 @@ func (a *Activity) causes(c commitRun, mark commitMark) []uint64 {
 	if newer == nil && c.IsMember {
 		return older
 	}
-	// A script that sets offsets is no member, and another group's consumer may look like it.
+	// A script that sets offsets is not a member, and another group's consumer may look the same.
 	isRival := func(o commitRun) bool {
 		return o.Group != c.Group && o.Client == c.Client && o.Opened >= c.Opened && o.Opened <= mark.Time
 	}

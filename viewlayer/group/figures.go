@@ -2,21 +2,21 @@ package group
 
 import "sync/atomic"
 
-// Figures are what a Coordinator holds and did since it was opened.
+// Figures holds a Coordinator's statistics: current gauges, and counters since it was opened.
 type Figures struct {
-	Groups             int64 // in memory: with members, or waiting for some
-	Generations        int64 // that began, empty ones included
-	MembersLost        int64 // taken for dead, or too late to join or sync
-	BookmarksMoved     int64 // by commits that were ordered
-	BookmarksForgotten int64 // by sweeps: of topics that are gone, and of groups that nobody used
+	Groups             int64 // groups in memory: with members, or waiting for some
+	Generations        int64 // generations started, including empty ones
+	MembersLost        int64 // members that timed out, or were too late to join or sync
+	BookmarksMoved     int64 // offsets changed by commits
+	BookmarksForgotten int64 // offsets that sweeps deleted, for deleted topics and unused groups
 }
 
-// counters are the counting part of Figures.
+// counters holds the cumulative fields of Figures.
 type counters struct {
 	generations, membersLost, bookmarksMoved, bookmarksForgotten atomic.Int64
 }
 
-// Figures returns what the coordinator holds and did.
+// Figures returns the coordinator's statistics.
 func (c *Coordinator) Figures() Figures {
 	c.mu.Lock()
 	groups := len(c.groups)

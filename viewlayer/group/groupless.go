@@ -13,7 +13,7 @@ import (
 
 // A consumer that assigns partitions to itself is not a member of a group. A queue does not keep
 // its settled records for such a consumer, so the broker warns its operator. A fetch names no
-// group, which leaves the client id to tell members from the others.
+// group, so only the client ID distinguishes members from other consumers.
 
 const (
 	// grouplessLife is how long a consumer is remembered, so that a job is found between its runs.
@@ -26,7 +26,7 @@ const (
 // groupless are the consumers without a group that have fetched from this node.
 type groupless struct {
 	mu      sync.Mutex
-	byTopic map[topic.ID][]grouplessConsumer // the one that was noted last comes last
+	byTopic map[topic.ID][]grouplessConsumer // the most recently noted consumer is last
 }
 
 type grouplessConsumer struct {
@@ -44,7 +44,7 @@ func (c *Coordinator) WithoutMember(namespace, clientID string, topics []*topic.
 	id := []byte(clientID)
 	c.opts.Store.Scan(memberPrefix+keyText(namespace), func(key string, value []byte) bool {
 		if !bytes.Contains(value, id) {
-			return true // this spares the decoding of most members
+			return true // this avoids decoding most members
 		}
 		if m, err := decodeMember(key, value); err == nil && m.clientID == clientID {
 			m.eachTopic(func(name string) { delete(left, name) })
@@ -54,7 +54,8 @@ func (c *Coordinator) WithoutMember(namespace, clientID string, topics []*topic.
 	return slices.Collect(maps.Values(left))
 }
 
-// NoteGroupless remembers that a consumer without a group has been reading a topic for so long.
+// NoteGroupless remembers that a consumer without a group has been reading a topic for the given
+// time.
 func (c *Coordinator) NoteGroupless(t *topic.Topic, name string, reading time.Duration) {
 	now, all := c.opts.Now(), &c.groupless
 	name = strings.Clone(strings.ToValidUTF8(name[:min(len(name), grouplessNameMax)], ""))
@@ -78,7 +79,7 @@ func (c *Coordinator) NoteGroupless(t *topic.Topic, name string, reading time.Du
 }
 
 // GrouplessTopics returns the topics for which Groupless may name a consumer, in no order. It
-// forgets the others, so the caller asks from time to time.
+// forgets the others, so the caller must call it periodically.
 func (c *Coordinator) GrouplessTopics() (topics []*topic.Topic) {
 	now, all := c.opts.Now(), &c.groupless
 	all.mu.Lock()
@@ -119,7 +120,7 @@ func (c *Coordinator) Groupless(t *topic.Topic) (names []string) {
 }
 
 // lastCommitWithoutConsumers returns the time of the last commit in a topic, in Unix milliseconds,
-// by a group in which no member subscribes to topics. It leaves out what cannot be read.
+// by a group in which no member subscribes to topics. It skips unreadable values.
 func (c *Coordinator) lastCommitWithoutConsumers(t *topic.Topic) (last int64) {
 	x := &c.committed
 	x.mu.Lock()

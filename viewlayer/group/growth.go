@@ -12,8 +12,8 @@ const (
 )
 
 // Extending returns the transaction that gives the groups that read a topic the offset 0 in the
-// partitions that the topic is about to gain. It leaves out the group of a moved queue, which the
-// queue provides for. It takes no group's lock, so a publisher may call it with any lock held.
+// partitions that the topic is about to gain. It skips the group of a moved queue, which the queue
+// handles itself. It takes no group's lock, so a publisher may call it with any lock held.
 func (c *Coordinator) Extending(t *topic.Topic, partitions int) (txn logstore.Txn, err error) {
 	groups, err := c.storedReaders(t)
 	if err != nil {
@@ -32,7 +32,7 @@ func (c *Coordinator) Extending(t *topic.Topic, partitions int) (txn logstore.Tx
 		if err != nil {
 			continue
 		}
-		// The earlier look is the condition, so that a group that was just deleted is not created.
+		// The earlier read is the condition, so that a group that was just deleted is not created.
 		txn.If, txn.Do = append(txn.If, unchanged), append(txn.Do, commit.Do...)
 	}
 	return txn, nil

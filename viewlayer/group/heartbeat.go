@@ -16,8 +16,8 @@ const (
 	StaticLeaveEpoch = -2 // the member's instance will come back, and keeps its partitions
 )
 
-// HeartbeatRequest is the one request of a member of a managed group. A nil field, and a negative
-// Rebalance, mean "as before".
+// HeartbeatRequest is the only request that a member of a managed group sends. A nil field or a
+// negative Rebalance means "unchanged".
 type HeartbeatRequest struct {
 	Namespace, Group     string
 	Type                 Type   // Consumer or Share
@@ -36,8 +36,8 @@ type HeartbeatRequest struct {
 	// MayRead limits the topics that Pattern matches. Default: all. The group keeps the function
 	// until the member's next heartbeat.
 	MayRead func(*topic.Topic) bool
-	// Rights is a comparable value that changes whenever MayRead may answer differently. Without it
-	// each heartbeat asks MayRead again.
+	// Rights is a comparable value that changes whenever MayRead may return different results. Without
+	// it each heartbeat calls MayRead again.
 	Rights any
 }
 
@@ -47,7 +47,7 @@ type HeartbeatResult struct {
 	MemberID   string
 	Epoch      int32
 	Interval   time.Duration    // until the next heartbeat
-	Assignment []TopicPartition // sorted; nil: as before
+	Assignment []TopicPartition // sorted; nil means unchanged
 }
 
 func (r *HeartbeatRequest) check() error {
@@ -119,8 +119,8 @@ func (c *Coordinator) MemberHeartbeat(r *HeartbeatRequest) (HeartbeatResult, err
 	return HeartbeatResult{MemberID: r.MemberID, Epoch: r.Epoch}, g.flush()
 }
 
-// joinManaged takes in a new member, a member that has lost its partitions, or the new process of
-// a static member. It changes nothing before all checks have passed.
+// joinManaged admits a new member, a member that has lost its partitions, or the new process of a
+// static member. It changes nothing before all checks have passed.
 func (g *group) joinManaged(now time.Time, r *HeartbeatRequest) (HeartbeatResult, error) {
 	if g.exists() && (g.kind == Share) != (r.Type == Share) {
 		return HeartbeatResult{}, &TypeError{r.Group, g.kind}
@@ -162,7 +162,7 @@ func (g *group) predecessor(id, instance string) (*member, error) {
 	return m, nil
 }
 
-// seat returns the member for a joining client, whom predecessor and admitManaged have accepted.
+// seat returns the member for a joining client that predecessor and admitManaged have accepted.
 func (g *group) seat(id, instance, clientID, host string, protocols []Protocol) *member {
 	m, _ := g.predecessor(id, instance)
 	if m == nil {
@@ -270,7 +270,7 @@ func (g *group) advance(now time.Time, m *member, r *HeartbeatRequest, wish subs
 	if owned != nil {
 		m.confirmed = owned.equal(m.assigned)
 	}
-	// Any answer may be lost, so the assignment is repeated until the member reports it. Members of
+	// Any response may be lost, so the assignment is repeated until the member reports it. Members of
 	// share groups report nothing, but their assignment changes only with their epoch.
 	if r.Epoch != m.epoch || r.Topics != nil || r.Pattern != nil || g.kind == Consumer && !m.confirmed {
 		res.Assignment = m.assigned.sorted()
@@ -278,7 +278,7 @@ func (g *group) advance(now time.Time, m *member, r *HeartbeatRequest, wish subs
 	return res, nil
 }
 
-// step brings the targets up to date, takes a member towards its own, and stores the changes.
+// step brings the targets up to date, moves a member towards its target, and stores the changes.
 func (g *group) step(now time.Time, m *member, owned partitions) error {
 	if err := g.retarget(now); err != nil {
 		return g.abandon(err)
@@ -319,7 +319,7 @@ func (g *group) checkEpoch(r *CommitRequest) error {
 }
 
 // CheckMember returns an error unless a client that fetches offsets as a member of a consumer group
-// is one, with this epoch. Other types of group accept any client.
+// really is a member with this epoch. Other types of group accept any client.
 func (c *Coordinator) CheckMember(namespace, group, memberID string, epoch int32) error {
 	g, err := c.lock(groupName{namespace, group})
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 const importsPerTxn = 1024
 
 // Import stores the offsets that a group has committed at another broker, on any node, and does not
-// wait for the disk. It lowers no offset, because the group may have read on here. The error is a
-// *NonEmptyGroupError if the group has members, and matches logstore.ErrConflict after a race.
+// wait for the disk. It lowers no offset, because the group may have read further here. The error
+// is a *NonEmptyGroupError if the group has members, and matches logstore.ErrConflict after a race.
 func (c *Coordinator) Import(ctx context.Context, group string, t *topic.Topic, bookmarks []Bookmark) error {
 	n := groupName{t.Namespace, group}
 	for some := range slices.Chunk(bookmarks, importsPerTxn) {
@@ -34,7 +34,7 @@ func (c *Coordinator) Import(ctx context.Context, group string, t *topic.Topic, 
 			if b.Offset <= committed[b.Partition] {
 				continue
 			}
-			b.Topic, b.LeaderEpoch, b.Committed = t.ID, -1, c.opts.Now().UnixMilli() // the epochs are the other broker's
+			b.Topic, b.LeaderEpoch, b.Committed = t.ID, -1, c.opts.Now().UnixMilli() // the leader epochs belong to the other broker
 			key, value := n.bookmarkKey(b.TopicPartition), b.encode()
 			txn.If, txn.Do = append(txn.If, unchanged[b.Partition]), append(txn.Do, logstore.Put(key, value))
 			if committed[b.Partition] < 0 {

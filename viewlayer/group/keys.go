@@ -27,12 +27,12 @@ func (n groupName) check() error {
 	return nil
 }
 
-// keyText is a part of a key that is followed by others: length and bytes.
+// keyText encodes a key part that is followed by others, as its length and its bytes.
 func keyText(s string) string {
 	return string(binary.AppendUvarint(nil, uint64(len(s)))) + s
 }
 
-// cutText takes what keyText made from the beginning of a key.
+// cutText decodes a keyText from the beginning of a key.
 func cutText(key string) (s, rest string, ok bool) {
 	n, w := binary.Uvarint([]byte(key[:min(len(key), binary.MaxVarintLen64)]))
 	if w <= 0 || n > uint64(len(key)-w) {
@@ -45,7 +45,7 @@ func (n groupName) key(prefix string) string {
 	return prefix + keyText(n.namespace) + keyText(n.group)
 }
 
-// parseName reads the key of something that a group has; rest is what follows the group's name.
+// parseName parses the group name in a key. rest is what follows the name.
 func parseName(prefix, key string) (n groupName, rest string, err error) {
 	rest, ok := strings.CutPrefix(key, prefix)
 	if ok {
@@ -80,8 +80,8 @@ func parsePartition(rest string) (p TopicPartition, ok bool) {
 	return p, true
 }
 
-// TopicPartition names a partition by its topic's identity, so a topic that is created again under
-// an old name has other partitions.
+// TopicPartition identifies a partition by its topic's ID, so a recreated topic has different
+// partitions.
 type TopicPartition struct {
 	Topic     topic.ID
 	Partition int32

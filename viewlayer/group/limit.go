@@ -24,9 +24,9 @@ func (c *Coordinator) admitGroup(name string) error {
 }
 
 const (
-	// entryBytes is about the memory of a key or a member, beside its content.
+	// entryBytes is the approximate memory overhead of a key or a member.
 	entryBytes = 256
-	// usualMemberBytes is the size of the metadata of a consumer that reads some dozen topics.
+	// usualMemberBytes is the size of the metadata of a consumer that reads a few dozen topics.
 	usualMemberBytes = 4 << 10
 )
 
@@ -42,5 +42,5 @@ func (c *Coordinator) admitSize(g *group, size int, known *member) error {
 	if g.exists() && size <= usualMemberBytes {
 		return nil
 	}
-	return c.opts.Store.Memory().AdmitState(2 * (entryBytes + len(g.name.group) + size)) // it is a key too
+	return c.opts.Store.Memory().AdmitState(2 * (entryBytes + len(g.name.group) + size)) // the member is also stored as a key
 }

@@ -8,8 +8,7 @@ import (
 )
 
 // Lowest returns the lowest offset that any group has committed in the partition, whichever node
-// coordinates the group, or ceiling if that is lower. Negative offsets mean "none" and do not
-// count.
+// coordinates the group, or ceiling if that is lower. Negative offsets mean "none" and are ignored.
 func (c *Coordinator) Lowest(p TopicPartition, ceiling int64) (int64, error) {
 	x := &c.committed
 	x.mu.Lock()
@@ -25,9 +24,9 @@ func (c *Coordinator) Lowest(p TopicPartition, ceiling int64) (int64, error) {
 }
 
 // offsetIndex holds the committed offsets by partition. The store sorts them by group, so without
-// the index each question about a partition would scan the offsets of all groups.
+// the index each query for a partition would scan the offsets of all groups.
 //
-// The index is built by the first question and updated by each later one, so it is never stale and
+// The index is built by the first query and updated by each later one, so it is never stale and
 // needs no goroutine.
 type offsetIndex struct {
 	mu      sync.Mutex
@@ -53,8 +52,8 @@ func (x *offsetIndex) update(store *logstore.Store) error {
 	}
 }
 
-// apply leaves out an offset that cannot be decoded. Its own group gets that error from Fetch, and
-// the other readers of the partition must not fail for it.
+// apply skips an offset that cannot be decoded. Its own group gets that error from Fetch, and the
+// other readers of the partition must not fail for it.
 func (x *offsetIndex) apply(change logstore.Event) {
 	name, rest, err := parseName(bookmarkPrefix, change.Key)
 	p, ok := parsePartition(rest)

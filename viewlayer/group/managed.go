@@ -33,12 +33,12 @@ const shareType = "share"
 
 // managed is the part of a managed group that is derived from its members and from the topics.
 type managed struct {
-	owners   map[TopicPartition]*member // who has a partition, or has not given it up yet
+	owners   map[TopicPartition]*member // the member that has each partition, or has not released it yet
 	topics   map[string]*topic.Topic    // the subscribed topics by Kafka name; nil if one is missing
 	resolved time.Time                  // when topics was compared with the catalog
 	patterns map[string]*pattern
 
-	assignAfter time.Time            // the targets are not computed again before
+	assignAfter time.Time            // the targets are not recomputed before this time
 	stale       bool                 // the targets must be computed again
 	changed     bool                 // the next targets get a new epoch even if they are the same
 	unsaved     map[*member]struct{} // the members that the next flush writes
@@ -50,7 +50,7 @@ type managed struct {
 type holding struct {
 	subscribed
 	epoch    int32
-	previous int32      // the epoch that the member last sent; it may have missed the answer
+	previous int32      // the epoch that the member last sent; it may have missed the response
 	away     bool       // a static member has left, and its partitions wait for its return
 	assigned partitions // the member may read these
 	revoking partitions // the member was told to give these up
@@ -62,14 +62,14 @@ type holding struct {
 	confirmed bool                    // the member has reported that it owns exactly assigned
 	restored  bool                    // the member was read from the store, and has sent no heartbeat since
 	revokeBy  time.Time               // the member is removed if it has not given up its partitions by then
-	filter    filter                  // of matched
+	filter    filter                  // the inputs from which matched was computed
 	mayRead   func(*topic.Topic) bool // as of the last heartbeat
 }
 
 // partitions is a set of partitions, each with the epoch in which the member got it.
 type partitions map[TopicPartition]int32
 
-// setOf returns nil for a nil list.
+// setOf converts a list to a set. It returns nil for a nil list.
 func setOf(list []TopicPartition) partitions {
 	if list == nil {
 		return nil
@@ -100,7 +100,7 @@ func (s partitions) equal(other partitions) bool {
 	return len(s) == len(other) && s.common(other) == len(s)
 }
 
-// sorted never returns nil.
+// sorted returns the partitions in order. It never returns nil.
 func (s partitions) sorted() []TopicPartition {
 	list := slices.AppendSeq(make([]TopicPartition, 0, len(s)), maps.Keys(s))
 	slices.SortFunc(list, comparePartitions)
@@ -140,7 +140,7 @@ func (g *group) own(m *member, p TopicPartition) {
 	}
 }
 
-// touch has the next flush write the member.
+// touch marks the member to be written by the next flush.
 func (g *group) touch(m *member) { g.unsaved[m] = struct{}{} }
 
 // enter adds a member without a subscription.
@@ -217,8 +217,8 @@ func (g *group) retarget(now time.Time) error {
 	return nil
 }
 
-// reconcile takes a member one step towards its target. owned are the partitions that the member
-// says it has, or nil if it does not say.
+// reconcile moves a member one step towards its target. owned are the partitions that the member
+// says it has, or nil if it does not report them.
 //
 // A new epoch alone is not written. After a restart adopt accepts it from the member.
 func (g *group) reconcile(now time.Time, m *member, owned partitions) {
@@ -272,7 +272,7 @@ func (g *group) adopt(m *member, epoch int32) {
 	}
 }
 
-// reportedState returns the state that clients are told.
+// reportedState returns the state that is reported to clients.
 func (g *group) reportedState() State {
 	switch {
 	case g.kind != Consumer || g.state == Empty:

@@ -21,7 +21,7 @@ const (
 	offsetsReadBytes    = 1 << 20
 )
 
-// OffsetEncoder returns the record for a group's committed offset, or a nil key to leave it out.
+// OffsetEncoder returns the record for a group's committed offset, or a nil key to omit it.
 type OffsetEncoder func(group string, b Bookmark) (key, value []byte)
 
 // MirrorOffsets makes an internal topic a compacted copy of the committed offsets of its namespace,

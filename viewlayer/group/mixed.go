@@ -11,8 +11,8 @@ import (
 
 // A live group changes its protocol one member at a time. The first member with the new protocol
 // makes a classic group a managed one. The coordinator then acts as the leader of the classic
-// members: their joins are their steps towards the target. When only classic members are left, the
-// group becomes classic again.
+// members: each of their joins is a step towards the target. When only classic members are left,
+// the group becomes classic again.
 
 // upgrade makes a classic group a managed one. Its members keep their partitions.
 func (g *group) upgrade(now time.Time, kind Type) error {
@@ -90,8 +90,9 @@ func (g *group) named(name string, numbers []int32) (list []TopicPartition) {
 	return list
 }
 
-// readSubscription returns the topics and the partitions that a classic member names in its join.
-// A member with an eager assignor names no partitions, because it gives all up before it joins.
+// readSubscription returns the topics and the partitions that a classic member names in its join. A
+// member with an eager assignor names no partitions, because it releases all of them before it
+// joins.
 func (g *group) readSubscription(protocols []Protocol) (names []string, owned partitions, err error) {
 	owned = partitions{}
 	for _, protocol := range protocols {
@@ -186,7 +187,8 @@ func (g *group) classicMember(now time.Time, memberID, instanceID string, genera
 	return m, nil
 }
 
-// syncMixed gives a classic member of a managed group the partitions that its join has got.
+// syncMixed gives a classic member of a managed group the partitions that were assigned during its
+// join.
 func (g *group) syncMixed(now time.Time, r *SyncRequest) (SyncResult, error) {
 	m, err := g.classicMember(now, r.MemberID, r.InstanceID, r.Generation)
 	if err != nil {
@@ -207,7 +209,7 @@ func (g *group) heartbeatMixed(now time.Time, memberID, instanceID string, gener
 	if err := g.flush(); err != nil {
 		return err
 	}
-	// A member that is behind would lose its partitions to an illegal generation in a classic group.
+	// A lagging member would lose its partitions with an illegal generation error in a classic group.
 	if !slices.ContainsFunc(g.members, func(o *member) bool { return !o.speaksClassic() || o.epoch != g.generation }) {
 		return g.downgrade(now)
 	}

@@ -12,8 +12,8 @@ import (
 )
 
 // A queue that moves to a group, or back, changes its cursor and the group's offsets in one
-// transaction. The methods of this file supply the group's part of it. They go by the stored state,
-// so they work on every node, whichever coordinates the group.
+// transaction. The methods of this file supply the group's part of it. They use the stored state,
+// so they work on every node, whichever node coordinates the group.
 
 // membersNamed bounds the members that an error lists.
 const membersNamed = 5
@@ -51,8 +51,8 @@ func (c *Coordinator) CommittedMetadata(namespace, group string) (map[topic.ID]s
 }
 
 // Memberless returns the condition that a group still has no members. If it has some, the error is
-// a *NonEmptyGroupError and names them. A client that is joining counts from the moment at which it
-// is given partitions.
+// a *NonEmptyGroupError and names them. A client that is joining counts once it is given
+// partitions.
 func (c *Coordinator) Memberless(namespace, group string) (logstore.Condition, error) {
 	n := groupName{namespace, group}
 	if err := n.check(); err != nil {
@@ -151,7 +151,7 @@ func (c *Coordinator) CommittingWithMetadata(group string, t *topic.Topic, first
 	}
 	txn := logstore.Txn{If: []logstore.Condition{unchanged}}
 	if h.members == 0 {
-		// The new head fences commits that are under way, and restarts the retention of the offsets.
+		// The new head fences commits that are in progress, and restarts the retention of the offsets.
 		h.writes, h.since, h.owner = h.writes+1, now, 0
 		txn.Do = append(txn.Do, logstore.Put(n.headKey(), h.encode()))
 	}

@@ -9,10 +9,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The group of a moved queue stands in for the queue's consumers, with or without members. Without
-// its offsets, members that start at the latest one would skip the backlog. So they neither expire
-// nor can be deleted. A move rewrites the head of a group without members, which fences a removal
-// that is under way. In a running group such a removal can succeed, and the queue restores the
+// The group of a moved queue replaces the queue's consumers, with or without members. Without its
+// offsets, members that start at the latest one would skip the backlog. So they neither expire nor
+// can be deleted. A move rewrites the head of a group without members, which fences a removal that
+// is in progress. In a running group such a removal can succeed, and the queue restores the
 // offsets.
 
 // movedError refuses to remove the offsets of a moved queue. It wraps the error with the nearest

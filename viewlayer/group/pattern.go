@@ -21,7 +21,8 @@ const (
 	matchingPauseMax = time.Minute
 )
 
-// filter is what a member's matched topics were chosen from, and by which rights.
+// filter records the pattern version and the permissions from which a member's matched topics were
+// chosen.
 type filter struct {
 	pattern *pattern
 	version uint64
@@ -105,7 +106,7 @@ func (p *pattern) readable(may func(*topic.Topic) bool) (names []string) {
 
 // rematch gives all members the topics that their patterns match now, and reports whether a
 // subscription has changed. Otherwise a new topic would go to the member whose heartbeat comes
-// first. A member for which that fails gets the error with its own heartbeat.
+// first. If that fails for a member, its next heartbeat gets the error.
 func (g *group) rematch(now time.Time) (changed bool) {
 	for _, p := range g.patterns {
 		if g.update(now, p) != nil {

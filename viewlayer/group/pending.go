@@ -8,7 +8,7 @@ import (
 )
 
 // An offset that is committed within a Kafka transaction waits under a key of its own, and replaces
-// the group's bookmark when that transaction commits.
+// the group's committed offset when that transaction commits.
 
 const (
 	pendingPrefix   = "g/t/"
@@ -18,8 +18,8 @@ const (
 // Transaction is a producer's open transaction. Package transaction implements it.
 type Transaction interface {
 	ProducerID() int64
-	// Join adds to a transaction of the log that the pending offsets under these keys belong to
-	// the producer's transaction. It is called again after a conflict.
+	// Join records in a log transaction that the pending offsets under these keys belong to the
+	// producer's transaction. It is called again after a conflict.
 	Join(txn *logstore.Txn, keys []string) error
 }
 

@@ -48,8 +48,8 @@ func (c *Coordinator) countEmpty(namespace string) (n int64) {
 	return n
 }
 
-// admitOffsets asks for the memory of new offsets. The quota comes first, so that refused commits
-// take nothing from the memory budget of all vhosts.
+// admitOffsets reserves memory for new offsets. The quota comes first, so that refused commits take
+// nothing from the memory budget of all vhosts.
 func (c *Coordinator) admitOffsets(n groupName, bytes int) error {
 	if _, isLimited := c.quotas.Of(n.namespace).Limit(vhostquota.Groups); isLimited {
 		g, err := c.lock(n)

@@ -15,12 +15,12 @@ func nameOf(t *topic.Topic) topicName { return topicName{t.Namespace, topic.Kafk
 
 // interest describes how a consumer group relates to a topic.
 type interest struct {
-	isSubscribed bool // by a stored member
+	isSubscribed bool // a stored member subscribes to the topic
 	isReader     bool // such a member may read the topic, or the group remembers it
 }
 
 // subscriptionIndex holds the stored subscriptions of all consumer groups by topic. Like
-// offsetIndex, it is built by the first question and updated by each later one.
+// offsetIndex, it is built by the first query and updated by each later one.
 type subscriptionIndex struct {
 	mu      sync.Mutex
 	feeds   []*prefix.Feed // by subscriptionKeys
@@ -76,8 +76,8 @@ func (x *subscriptionIndex) remove(n groupName) {
 	delete(x.groups, n)
 }
 
-// index adds a group as it is stored. It leaves out a value that cannot be decoded, because the
-// group's own requests report that.
+// index adds a group as it is stored. It skips a value that cannot be decoded, because the group's
+// own requests report that.
 func (c *Coordinator) index(n groupName) {
 	x, topics := &c.subscriptions, map[string]interest{}
 	h, _, err := c.storedHead(n)

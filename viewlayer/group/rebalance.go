@@ -9,11 +9,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// joinAnswer carries the answer for which a joining client waits.
+// joinAnswer carries the response for which a joining client waits.
 type joinAnswer = func(JoinResult, error)
 
-// joinGroup takes in a new member or one that comes again. The answer may come at once or when the
-// group has gathered.
+// joinGroup handles the join of a new or returning member. The response may come immediately, or
+// when the rebalance completes.
 func (g *classic) joinGroup(now time.Time, r *JoinRequest, answer joinAnswer) {
 	if err := g.admit(now, r, answer); err != nil {
 		g.later(func() { answer(JoinResult{}, err) })
@@ -81,7 +81,7 @@ func (g *classic) fitsSize(size int, known *member) error {
 	return nil
 }
 
-// size is how much the member says of itself.
+// size returns the size of the member's metadata.
 func (m *member) size() int {
 	n := 2*len(m.clientID) + 2*len(m.instance) // the id begins with one of them
 	for _, p := range m.protocols {
@@ -93,8 +93,8 @@ func (m *member) size() int {
 	return n
 }
 
-// agrees checks that the member can work with the others: the same kind of group, and a protocol
-// that all of them have.
+// agrees checks that the member is compatible with the others: it has the same protocol type, and a
+// protocol that all of them support.
 func (g *classic) agrees(r *JoinRequest) error {
 	if r.ProtocolType == "" || len(r.Protocols) == 0 {
 		return &InconsistentProtocolError{g.name, "a member must name a protocol type and at least one protocol"}
@@ -111,7 +111,7 @@ func (g *classic) agrees(r *JoinRequest) error {
 	return nil
 }
 
-// allHave reports whether every classic member can follow the protocol.
+// allHave reports whether every classic member supports the protocol.
 func (g *classic) allHave(protocol string) bool {
 	for _, m := range g.members {
 		if m.speaksClassic() && !slices.ContainsFunc(m.protocols, func(p Protocol) bool { return p.Name == protocol }) {
@@ -169,13 +169,13 @@ func (g *classic) update(m *member, r *JoinRequest) {
 	g.said += m.size()
 }
 
-// says reports whether the member said the same before.
+// says reports whether the member's protocols and metadata are unchanged.
 func (m *member) says(ps []Protocol) bool {
 	return slices.EqualFunc(m.protocols, ps, func(a, b Protocol) bool { return a.Name == b.Name && string(a.Metadata) == string(b.Metadata) })
 }
 
-// rejoin lets a member that is in the group join again: in a rebalance, or because it has something
-// new to say, or because it missed the answer.
+// rejoin handles the join of an existing member: during a rebalance, because its metadata has
+// changed, or because it missed the response.
 func (g *classic) rejoin(now time.Time, m *member, r *JoinRequest, answer joinAnswer) {
 	same := m.says(r.Protocols) && slices.Equal(m.unreadable, sortedSet(r.Unreadable))
 	if g.state == CompletingRebalance && same || g.state == Stable && same && m.id != g.leader {
@@ -185,7 +185,7 @@ func (g *classic) rejoin(now time.Time, m *member, r *JoinRequest, answer joinAn
 		return
 	}
 	g.update(m, r)
-	g.answerJoin(m, JoinResult{}, &RebalanceInProgressError{g.name}) // the same member asked before and has not read the answer
+	g.answerJoin(m, JoinResult{}, &RebalanceInProgressError{g.name}) // the member's earlier request is still waiting, so end it
 	m.join = answer
 	g.rebalance(now, "member "+m.id+" joined again"+because(r.Reason))
 }
@@ -227,7 +227,7 @@ func (g *classic) replace(now time.Time, m *member, id string, r *JoinRequest, a
 		res.SkipAssignment = g.leader == id
 	default:
 		// KIP-814: an older client that is told it leads would assign partitions again, and no member
-		// would learn of that. So the answer has the leader's previous id, which the client does not
+		// would learn of that. So the response has the leader's previous id, which the client does not
 		// recognize.
 		res.Leader, res.Members = leader, nil
 	}
@@ -264,7 +264,8 @@ func (g *classic) rebalance(now time.Time, why string) {
 	g.completeIfAllJoined(now)
 }
 
-// patience is how long the group waits for its members: as long as the most patient one.
+// patience returns how long the group waits for its members, which is the longest of their
+// rebalance timeouts.
 func (g *classic) patience() time.Duration {
 	var most time.Duration
 	for _, m := range g.members {
@@ -273,7 +274,7 @@ func (g *classic) patience() time.Duration {
 	return most
 }
 
-// completeIfAllJoined begins the next generation as soon as nobody is missing.
+// completeIfAllJoined begins the next generation as soon as all members have joined.
 func (g *classic) completeIfAllJoined(now time.Time) {
 	if g.state != PreparingRebalance || g.initial || len(g.pending) > 0 {
 		return
@@ -283,8 +284,8 @@ func (g *classic) completeIfAllJoined(now time.Time) {
 	}
 }
 
-// joinDeadline begins the next generation with those who are there, or, if it is the first, gives
-// late ones a little more time.
+// joinDeadline begins the next generation with the members that have joined. For a new group, it
+// may extend the deadline instead.
 func (g *classic) joinDeadline(now time.Time) {
 	if g.initial && g.grown && g.room > 0 && g.generation == 0 {
 		wait := min(g.rules.initialDelay, g.room)
@@ -308,7 +309,7 @@ func (g *classic) begin(now time.Time) {
 	}
 	if len(g.members) > 0 && g.byID[g.leader].join == nil {
 		i := slices.IndexFunc(g.members, func(m *member) bool { return m.join != nil })
-		if i < 0 { // only static members, none of which came: either their sessions end, or they come after all
+		if i < 0 { // only static members remain and none has joined, so wait until they join or time out
 			g.initial, g.deadline = false, now.Add(max(g.patience(), time.Second))
 			return
 		}
@@ -326,7 +327,7 @@ func (g *classic) begin(now time.Time) {
 	g.note("group '%s' has generation %d: members %d, leader %s, protocol %s", g.name, g.generation, len(g.members), g.leader, g.protocol)
 	g.deadline = now.Add(g.patience())
 	for _, m := range g.members {
-		m.fresh, m.synced = false, m.join == nil // a static member that has not come is not waited for
+		m.fresh, m.synced = false, m.join == nil // do not wait for a static member that has not joined
 		if m.join != nil {
 			m.alive(now)
 			g.answerJoin(m, g.resultFor(m), nil)
@@ -334,16 +335,16 @@ func (g *classic) begin(now time.Time) {
 	}
 }
 
-// becomeEmpty is a generation of nobody. If it cannot be stored, a restart finds the members of the
-// last one and lets their sessions end, which is as good.
+// becomeEmpty begins a generation without members. If it cannot be stored, a restart loads the
+// previous members and lets their sessions time out, which has the same effect.
 func (g *classic) becomeEmpty(now time.Time) {
 	g.state, g.since, g.protocol, g.leader = Empty, now, "", ""
 	g.note("group '%s' has generation %d: no members", g.name, g.generation)
 	g.save()
 }
 
-// choose elects the protocol: of those that all members have, each votes for the one it likes best;
-// the older member decides a tie.
+// choose selects the protocol. Each member votes for its preferred one among those that all members
+// support, and the oldest member breaks a tie.
 func (g *classic) choose() string {
 	votes := map[string]int{}
 	best := ""
@@ -363,7 +364,7 @@ func (g *classic) choose() string {
 	return best
 }
 
-// resultFor is the answer to the join of a member of the current generation.
+// resultFor returns the join response for a member of the current generation.
 func (g *classic) resultFor(m *member) JoinResult {
 	r := JoinResult{MemberID: m.id, Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leader}
 	if m.id == g.leader {

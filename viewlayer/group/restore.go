@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// ErrLostOffset refuses a commit that can only count records which a restore has lost.
+// ErrLostOffset refuses a commit that can only refer to records that a restore has lost.
 var ErrLostOffset = errors.New("the offset is beyond the partition's end, because the broker was restored from an earlier state")
 
 // NoteRestore removes the members of a restored log's consumer groups. Their commits fail, and they

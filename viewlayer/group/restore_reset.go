@@ -72,7 +72,8 @@ func (c *Coordinator) MayExpectResets() bool {
 }
 
 // ResetHistory records what one connection has requested since its client found no offset. That
-// tells an offset reset from an application's query for the end offset. The zero value is empty.
+// distinguishes an offset reset from an application's query for the end offset. The zero value is
+// empty.
 type ResetHistory struct {
 	earliest, fetched sync.Map // ExpectedReset.id by TopicPartition
 }
@@ -86,7 +87,7 @@ type ExpectedReset struct {
 	id        int64 // the sum of the notes' deadlines, so that a new note invalidates the history
 }
 
-// ExpectedReset looks up a client's notes. As with Fetch, CatchUp comes first.
+// ExpectedReset looks up a client's notes. As with Fetch, call CatchUp first.
 func (c *Coordinator) ExpectedReset(h *ResetHistory, clientID, host string, p TopicPartition) (r ExpectedReset) {
 	if !c.MayExpectResets() {
 		return r
@@ -130,7 +131,8 @@ func (r ExpectedReset) Latest(sh logstore.Shard) (offset int64, isReset bool) {
 	return r.c.opts.Restored.Offset(sh), true
 }
 
-// sweepResets removes the notes when no more are written, so that it cannot remove a renewed one.
+// sweepResets removes the notes only once no more are written, so that it cannot remove a renewed
+// one.
 func (c *Coordinator) sweepResets() error {
 	if c.opts.Restored.Epoch == 0 || c.opts.Restored.IsRecent(c.opts.Now()) {
 		return nil

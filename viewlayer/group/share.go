@@ -14,7 +14,7 @@ type Shares interface {
 	// EachShareStart calls f for each partition that the group reads, with the offset below which
 	// the group has settled all messages.
 	EachShareStart(ctx context.Context, namespace, group string, f func(id topic.ID, partition int, start int64)) error
-	// RemovingShares returns the operations that make the group forget all of that.
+	// RemovingShares returns the operations that make the group forget its positions.
 	RemovingShares(namespace, group string) []logstore.Op
 }
 
@@ -23,7 +23,7 @@ type manyShares interface {
 	EachShareStartIn(ctx context.Context, namespace string, groups []string, f func(group string, id topic.ID, partition int, start int64)) error
 }
 
-// The methods below go by the stored state, so they work on every node.
+// The methods below use the stored state, so they work on every node.
 
 // IsShareGroup returns the condition that a share group is unchanged. The error is a
 // *NotFoundError or a *TypeError if there is no such share group.

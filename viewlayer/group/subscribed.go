@@ -63,7 +63,7 @@ func (c *Coordinator) SetUnreadable(namespace, group, memberID string, names []s
 	case g.state != Stable: // the end of the rebalance stores the member
 		return nil
 	}
-	// The head stays as it is, so that no commit of another member has to be repeated.
+	// The head is unchanged, so that no commit of another member has to be retried.
 	if err := g.write(append(g.remembering(), logstore.Put(g.name.memberKey(slices.Index(g.members, m)), m.encode()))); err != nil {
 		return g.abandon(err)
 	}

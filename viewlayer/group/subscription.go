@@ -2,16 +2,17 @@ package group
 
 import "encoding/binary"
 
-// consumerType is the protocol type of groups that share out partitions of topics. Their members'
-// metadata begins with what they read:
+// consumerType is the protocol type of groups that assign topic partitions. Their members' metadata
+// begins with their subscription:
 //
 //	version  int16
 //	topics   int32 number, then int16 length and bytes of each
 //	...      what later versions added
 const consumerType = "consumer"
 
-// subscription returns a function that tells which topics the members read; nil if this is not
-// known, because the group shares out something else or a member speaks a dialect of its own.
+// subscription returns a function that reports which topics the members read. It returns nil if
+// that is unknown, because the group assigns something else or a member's metadata has another
+// format.
 func (g *classic) subscription() func(topic string) bool {
 	if g.protocolType != consumerType {
 		return nil
@@ -41,8 +42,8 @@ func (m *member) eachTopic(f func(string)) bool {
 	return understood
 }
 
-// subscribedTopics calls f for each topic in a member's metadata; false: it is not what consumers
-// write.
+// subscribedTopics calls f for each topic in a member's metadata. It returns false if the metadata
+// is not in the consumer format.
 func subscribedTopics(b []byte, f func([]byte)) bool {
 	if len(b) < 6 {
 		return false

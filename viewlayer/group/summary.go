@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Summary is the stored state of a group, which every node has, whichever coordinates the group.
-// During a rebalance its members are those of the last generation.
+// Summary is the stored state of a group, which every node has, whichever node coordinates the
+// group. During a rebalance its members are those of the last generation.
 type Summary struct {
 	Name    string
 	Type    Type
@@ -58,8 +58,8 @@ func (c *Coordinator) SummariesOf(namespace string, groups []string) (all []Summ
 	return all, c.addShareStarts(namespace, all)
 }
 
-// EachNameFrom calls f for at most n groups of all namespaces, from a place on. It returns the
-// place of the next group, or "" after the last. The place "" is that of the first group.
+// EachNameFrom calls f for at most n groups of all namespaces, starting at a position. It returns
+// the position of the next group, or "" after the last. The position "" is the first group.
 func (c *Coordinator) EachNameFrom(place string, n int, f func(namespace, group string)) string {
 	for place = cmp.Or(place, headPrefix); ; n-- {
 		key, _, found := c.opts.Store.Seek(place)
@@ -91,7 +91,7 @@ func (c *Coordinator) Summary(namespace, group string) (Summary, error) {
 	return one[0], err
 }
 
-// summarize leaves out the offsets of a share group.
+// summarize builds a summary, without the offsets of a share group.
 func (c *Coordinator) summarize(n groupName, rawHead []byte) (s Summary, err error) {
 	h, err := decodeHead(n.headKey(), rawHead)
 	if err != nil {

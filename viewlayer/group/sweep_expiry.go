@@ -79,7 +79,8 @@ func (g *group) expireRemembered(now time.Time, keep retentions) (expired []stri
 }
 
 // reportUnread raises a problem for each until-read topic that has records which a group has not
-// read, and that no longer waits for the group. It takes the group's expired names and offsets.
+// read, and that no longer waits for the group. Its arguments are the group's expired names and
+// offsets.
 func (c *Coordinator) reportUnread(n groupName, names []string, offsets map[TopicPartition]int64) {
 	topics := map[topic.ID]*topic.Topic{}
 	for _, name := range names {

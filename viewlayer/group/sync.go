@@ -8,7 +8,7 @@ import (
 // syncAnswer carries the assignment for which a member waits.
 type syncAnswer = func(SyncResult, error)
 
-// syncGroup gives the member its assignment when the leader has brought it.
+// syncGroup gives the member its assignment when the leader has sent it.
 func (g *classic) syncGroup(now time.Time, r *SyncRequest, answer syncAnswer) {
 	m, err := g.checkSync(r)
 	if err != nil {
@@ -23,7 +23,7 @@ func (g *classic) syncGroup(now time.Time, r *SyncRequest, answer syncAnswer) {
 		g.endSyncDeadline()
 		return
 	}
-	g.answerSync(m, SyncResult{}, &RebalanceInProgressError{g.name}) // the same member asked before and has not read the answer
+	g.answerSync(m, SyncResult{}, &RebalanceInProgressError{g.name}) // the member's earlier request is still waiting, so end it
 	m.sync = answer
 	if m.id == g.leader {
 		g.assign(now, r.Assignments)
@@ -80,15 +80,15 @@ func (g *classic) assignmentOf(m *member) SyncResult {
 	return SyncResult{g.protocolType, g.protocol, m.assignment}
 }
 
-// endSyncDeadline takes the deadline away when nobody is missing.
+// endSyncDeadline clears the deadline once all members have synced.
 func (g *classic) endSyncDeadline() {
 	if !slices.ContainsFunc(g.members, func(m *member) bool { return !m.synced }) {
 		g.deadline = time.Time{}
 	}
 }
 
-// syncDeadline takes out those who joined and then did not ask for their assignment: their
-// heartbeats go on, but they do not work.
+// syncDeadline removes the members that joined but did not request their assignment. Such members
+// still send heartbeats, but do no work.
 func (g *classic) syncDeadline(now time.Time) {
 	g.deadline = time.Time{}
 	gone := false

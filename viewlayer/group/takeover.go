@@ -10,16 +10,16 @@ import (
 // Several coordinators share the groups, as Options.Mine says. Each has its own store, and all
 // stores follow one replicated log. These rules keep the coordinators apart:
 //
-//   - Every change of a group has the condition that the head is as the coordinator knows it, and a
-//     coordinator moves bookmarks only under a head that it wrote itself (claim). So after a
+//   - Every change of a group is conditional on the head that the coordinator has cached, and a
+//     coordinator commits offsets only under a head that it wrote itself (claim). After a
 //     coordinator's first change, no change that its predecessor had prepared can take effect.
 //   - A store may lag behind the replicated log. When Mine changes, a coordinator reads no group
 //     before its store has caught up (catchUp). It notices later changes by another coordinator
 //     because it compares the stored head with its own each time it locks the group.
-//   - Bookmarks are read after CatchUp, so that no reader goes back behind a commit that was
-//     answered, whoever took it.
+//   - Committed offsets are read after CatchUp, so that no reader misses an acknowledged commit,
+//     whichever node handled it.
 
-// serves returns why calls for the group are not for this coordinator, or not now.
+// serves returns an error if this coordinator cannot serve the group now.
 func (c *Coordinator) serves(n groupName) error {
 	if !c.opts.Mine(n.namespace, n.group) {
 		return &NotCoordinatorError{n.group}
@@ -59,7 +59,7 @@ func (c *Coordinator) catchUp() error {
 	}
 }
 
-// Reassigned must be called as soon as the answers of Options.Mine change. It gives up the groups
+// Reassigned must be called as soon as the results of Options.Mine change. It unloads the groups
 // that have moved away, stores nothing of them, and sends their waiting members to the new
 // coordinator. Once the store has caught up, it reads the groups with members that have moved here.
 // Their session timeouts restart, so members that died with their coordinator expire. It waits for
@@ -71,7 +71,7 @@ func (c *Coordinator) Reassigned() {
 			continue
 		}
 		g.unwanted.Store(true)
-		if g.turn.TryLock() { // else who has it gives it up
+		if g.turn.TryLock() { // otherwise the lock's holder unloads it
 			c.unlock(g)
 		}
 	}
@@ -91,8 +91,8 @@ func (c *Coordinator) loaded() []*group {
 	return all
 }
 
-// takeOver reads the groups with members that came to this coordinator and are not in memory yet,
-// and reports whether nothing is left to be taken over.
+// takeOver loads the groups with members that have moved to this coordinator, and reports whether
+// all are loaded.
 func (c *Coordinator) takeOver() bool {
 	c.taking.Lock()
 	defer c.taking.Unlock()
@@ -105,13 +105,13 @@ func (c *Coordinator) takeOver() bool {
 		return false
 	}
 	if err := c.readAll(); err != nil {
-		c.opts.log.Warnf("taking over groups: %v", err) // the request that needs such a group says so too
+		c.opts.log.Warnf("taking over groups: %v", err) // a request for such a group also reports the error
 	}
 	c.taken = term
 	return true
 }
 
-// readAll brings all groups that have members and are this coordinator's into memory.
+// readAll loads all of this coordinator's groups that have members.
 func (c *Coordinator) readAll() (err error) {
 	var withMembers []groupName
 	c.opts.Store.Scan(headPrefix, func(key string, value []byte) bool {
@@ -135,7 +135,7 @@ func (c *Coordinator) readAll() (err error) {
 	return err
 }
 
-// read brings a group into memory, if it has members.
+// read loads a group, if it has members.
 func (c *Coordinator) read(n groupName) error {
 	g, err := c.take(n)
 	if err != nil {
@@ -161,16 +161,16 @@ func (c *Coordinator) readLost() {
 	}
 }
 
-// giveUp takes the group out of memory and tells its members why.
+// giveUp unloads the group, and sends its waiting members the reason.
 func (g *group) giveUp(err error) {
 	g.dissolve(err)
 	g.c.unload(g)
 }
 
-// outageLook is how often Tick looks whether there is a majority again.
+// outageLook is how often Tick checks whether there is a quorum again.
 const outageLook = time.Second
 
-// sitOut replaces Tick while there is no majority. Time stands still for the groups, because a
+// sitOut replaces Tick while there is no majority. The groups' timeouts are paused, because a
 // silent member may have been sent elsewhere and nothing can be stored. Waiting members get an
 // error, so that they can look for another coordinator.
 func (c *Coordinator) sitOut(now time.Time, cause error) (next time.Time) {
@@ -193,7 +193,7 @@ func (c *Coordinator) sitOut(now time.Time, cause error) (next time.Time) {
 	return next
 }
 
-// goOn ends an outage, if there was one: whatever was to happen by some time has so much more.
+// goOn ends an outage, if there was one, and extends all deadlines by its duration.
 func (c *Coordinator) goOn(now time.Time) {
 	c.mu.Lock()
 	since := c.cutOff
@@ -213,7 +213,8 @@ func (c *Coordinator) goOn(now time.Time) {
 	}
 }
 
-// turnAway ends what members wait for. They stay members, and have a session's time to ask again.
+// turnAway fails the members' waiting requests. They stay members, and have one session timeout to
+// retry.
 func (g *classic) turnAway(now time.Time, err error) {
 	for _, m := range g.members {
 		if m.join != nil || m.sync != nil {
@@ -225,7 +226,7 @@ func (g *classic) turnAway(now time.Time, err error) {
 	}
 }
 
-// putOff moves everything that is to happen by some time.
+// putOff postpones all deadlines.
 func (g *classic) putOff(d time.Duration) {
 	for _, m := range g.members {
 		m.deadline = m.deadline.Add(d)

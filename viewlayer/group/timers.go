@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// timers are the groups that have something to do at some time, the earliest first.
+// timers holds the groups that have a deadline, earliest first.
 type timers []*group
 
 func (t timers) Len() int           { return len(t) }
@@ -40,7 +40,7 @@ func (t *timers) take(g *group) {
 
 // schedule plans the next tick of a locked group. Heartbeats extend deadlines all the time, so a
 // planned tick is only ever moved earlier. A tick that comes too early does nothing, and plans the
-// next. schedule reports whether Tick must be called earlier than it last said.
+// next. schedule reports whether Tick must be called earlier than it last returned.
 func (c *Coordinator) schedule(g *group) (wake bool) {
 	next := g.next()
 	c.mu.Lock()
@@ -61,8 +61,7 @@ func (c *Coordinator) schedule(g *group) (wake bool) {
 	return true
 }
 
-// ticksMost bounds the groups that one call of Tick looks after. Each may wait for the replicated
-// log.
+// ticksMost bounds the groups that one call of Tick handles. Each may wait for the replicated log.
 const ticksMost = 256
 
 // busyPause is how long Tick waits before it retries a locked group.

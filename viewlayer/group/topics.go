@@ -14,7 +14,7 @@ import (
 
 const patternMax = 32 << 10 // bytes
 
-// subscribed is what a member of a managed group asks for.
+// subscribed is the subscription of a member of a managed group.
 type subscribed struct {
 	rack, assignor, pattern string
 	names                   []string // Kafka names, sorted
@@ -51,8 +51,8 @@ type pattern struct {
 	expression *regexp.Regexp
 	topics     []*topic.Topic // by name
 	version    uint64         // changes with topics
-	position   uint64         // in the journal, up to which topics is current
-	again      time.Time      // not all topics are matched again before
+	position   uint64         // the journal position up to which topics is current
+	again      time.Time      // all topics are not matched again before this time
 }
 
 // compilePattern returns an expression that matches whole names.

@@ -11,7 +11,7 @@ type Address10 struct {
 	Exchange string // empty for a queue
 	Key      string // the routing key, or the queue's name
 	Declares bool   // a missing queue is declared
-	// BySubject says that each message's subject is its routing key, as in RabbitMQ 3's /exchange/X.
+	// BySubject means that each message's subject is its routing key, as in RabbitMQ 3's /exchange/X.
 	BySubject bool
 }
 

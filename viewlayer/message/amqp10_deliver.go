@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// Delivered10 is a message as a client of AMQP 1.0 gets it: the three parts in a row. They are
-// valid until the converter's next call, and no longer than the record.
+// Delivered10 is a message as an AMQP 1.0 client gets it, in three consecutive parts. They are
+// valid until the converter's next call, and only while the record is valid.
 type Delivered10 struct{ Head, Body, Tail []byte }
 
 // HasGroup reports whether the last message of FromRecord came from AMQP 1.0 with a group-id.
@@ -20,7 +20,7 @@ func (c *AMQP10) HasGroup() bool { return c.hasGroup }
 func (d *Delivered10) Size() int { return len(d.Head) + len(d.Body) + len(d.Tail) }
 
 // FromRecord is Converter.ToAMQP for AMQP 1.0. The header and some annotations are the broker's.
-// The rest of a message from 1.0 comes out as it went in, and every other record is mapped.
+// The rest of an AMQP 1.0 message is unchanged, and every other record is mapped.
 func (c *AMQP10) FromRecord(rec record.Record, ts int64, o Origin, d *Delivered10) error {
 	o.Counted = false // the header has the count
 	c.converter.KeepSections = true
@@ -65,13 +65,13 @@ func changingIndex(name []byte) int {
 // headersSeen is what one pass finds in the headers table of a message.
 type headersSeen struct {
 	sections  []byte
-	arrival   int64 // of the record, in Unix ms
+	arrival   int64 // the record's arrival time, in Unix ms
 	deaths    Array
 	key, time Value
 	// correlation is an id of Kafka or MQTT that is too long for the property.
 	correlation []byte
 	changed     [len(changing)]Value
-	// added are the other annotations behind SectionsHeader, which a consumer gave to a dead letter.
+	// added are the other annotations after SectionsHeader, which a consumer added to a dead letter.
 	added   []Field
 	isAdded map[string]bool
 	// exact has the encodings of annotations, by their names; see exactOf.
@@ -132,12 +132,12 @@ func (s *headersSeen) readExact(f Field, parser *amqptype.Parser) {
 	}
 }
 
-// appendAnnotation appends a header as an annotation. Its exact encoding counts only if it fits,
-// because a client of another protocol may have changed the header.
+// appendAnnotation appends a header as an annotation. Its exact encoding is used only if it
+// matches, because a client of another protocol may have changed the header.
 func (s *headersSeen) appendAnnotation(dst []byte, f Field) []byte {
 	dst = amqptype.AppendSymbol(dst, validText(f.Name))
 	if v, ok := s.exact[string(f.Name)]; ok {
-		delete(s.exact, string(f.Name)) // or a header that repeats its name would repeat the work
+		delete(s.exact, string(f.Name)) // otherwise a repeated header name would repeat the work
 		if bytes.Equal(appendFieldValue(nil, v, 1), f.Value.raw) {
 			return v.AppendTo(dst)
 		}
@@ -349,7 +349,7 @@ func appendApplicationProperties(dst []byte, headers Table) []byte {
 	for it := headers.Fields(); it.Next(); {
 		switch name, v := it.field.Name, it.field.Value; {
 		case isAnnotation(name), isSections(name, v.Type()), string(name) == "CC" && v.Type() == TypeArray:
-		case v.Type() == TypeArray, v.Type() == TypeTable: // the section takes only simple types
+		case v.Type() == TypeArray, v.Type() == TypeTable: // the section allows only simple types
 			out = v.appendAsString(amqptype.AppendString(out, validText(name)))
 		default:
 			out = v.appendAMQP10(amqptype.AppendString(out, validText(name)))

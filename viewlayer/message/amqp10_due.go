@@ -24,8 +24,8 @@ func (s *Sections) Due(nowMillis int64) int64 {
 	return nowMillis + wholeDelay(min(delay, float64(TTLMax)))
 }
 
-// CheckDue returns an error if a message's delay or delivery time is no number, because ignoring it
-// could deliver the message early.
+// CheckDue returns an error if a message's delay or delivery time is not a number, because ignoring
+// it could deliver the message early.
 func (s *Sections) CheckDue() error {
 	for _, name := range [...]string{annotationDelay, annotationTime} {
 		if _, ok := millisOf(s.MessageAnnotations.Get(name)); !ok {

@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// A TTL counts from a message's arrival in its queue, which a delay puts off. JMS counts it from
-// the send, and gives the message that end as its absolute-expiry-time.
+// A TTL counts from a message's arrival in its queue, which a delay postpones. JMS counts it from
+// the send, and sends the resulting end as its absolute-expiry-time.
 
 // ShortenTTL sets a message's TTL after its delay, so that the TTL ends no later than the
 // absolute-expiry-time. A message without an absolute-expiry-time is unchanged.
@@ -45,5 +45,5 @@ func ArrivedExpired(rec record.Record, ts int64) bool {
 	return c.FromRecord(rec, ts, Origin{}, new(Delivered10)) == nil && c.isKept && c.kept.expiresBy(ts)
 }
 
-// expiresBy takes an absolute-expiry-time of 0 for none, as JMS does.
+// expiresBy treats an absolute-expiry-time of 0 as unset, as JMS does.
 func (s *Sections) expiresBy(millis int64) bool { return s.expiry > 0 && s.expiry <= millis }

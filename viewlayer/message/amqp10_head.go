@@ -6,10 +6,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// Head10 is the sections before the body, as a client of AMQP 1.0 gets them. An absent one is null.
+// Head10 holds the sections before the body, as an AMQP 1.0 client gets them. An absent section is
+// null.
 type Head10 struct {
 	Header, Annotations, Properties, ApplicationProperties amqptype.Value
-	// Mapped says that the sections were made from the headers of another protocol.
+	// Mapped means that the sections were made from the headers of another protocol.
 	Mapped bool
 }
 

@@ -12,8 +12,9 @@ import (
 )
 
 // SectionsHeader names an entry in the headers table of a message from AMQP 1.0. It keeps what the
-// properties of 0-9-1 cannot say, so that a consumer of 1.0 gets the publisher's bytes. Its type is
-// TypeBytes, which no text header of Kafka or MQTT ever gets, and its value is base64url of:
+// properties of 0-9-1 cannot express, so that a consumer of 1.0 gets the publisher's bytes. Its
+// type is TypeBytes, which no text header of Kafka or MQTT ever gets, and its value is base64url
+// of:
 //
 //	uint8    the version, 1
 //	uint32   CRC-32C of the properties and of the headers that the broker never changes
@@ -23,7 +24,7 @@ import (
 //	         the message annotations, properties, application properties and footer, as published
 //
 // A message that has none of these sections, and one data section, needs no such entry. An entry
-// that does not fit its message is ignored. The headers behind it are the broker's.
+// that does not match its message is ignored. The headers after it were added by the broker.
 const SectionsHeader = "_amqp1"
 
 const (
@@ -62,7 +63,7 @@ func WithoutSections(properties []byte) []byte {
 	}
 	properties = bytes.Clone(properties)
 	var p Properties
-	if p.Parse(properties) == nil { // routing refuses the others
+	if p.Parse(properties) == nil { // routing refuses malformed properties
 		for it := p.Headers.Fields(); it.Next(); {
 			if isSections(it.field.Name, it.field.Value.Type()) {
 				it.field.Value.raw[0] = byte(TypeText)
@@ -97,7 +98,7 @@ func plainSum(p *Properties) (sum uint32) {
 func isRouting(name []byte) bool { return string(name) == "CC" || string(name) == "BCC" }
 
 // unframe returns the body of a message as other protocols get it, and appends its form and its
-// parts to layout. usual says that the body is what a record becomes without any layout.
+// parts to layout. usual means that the body is what a record becomes without any layout.
 func (s *Sections) unframe(layout []byte) (out, body []byte, form bodyForm, usual bool) {
 	switch kind := s.Value.Kind(); {
 	case s.bodyCode == 0:
@@ -147,8 +148,8 @@ type keptSections struct {
 	parts reader // their sizes
 }
 
-// open decodes the value of a SectionsHeader, and reports whether it fits a message. It uses space
-// if that is large enough.
+// open decodes the value of a SectionsHeader, and reports whether it matches a message. It uses
+// space if that is large enough.
 func (k *keptSections) open(value, space []byte, p *Properties, body []byte) bool {
 	r, _ := openOwn(value, space)
 	version, sum := r.uint8(), r.take(4)

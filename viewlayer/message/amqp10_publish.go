@@ -11,20 +11,20 @@ import (
 )
 
 // AMQP10 converts the messages of AMQP 1.0. They pass through the form of 0-9-1 in both directions,
-// so that every rule about properties and headers holds for them too. It keeps its memory, belongs
-// to one goroutine, and its zero value is ready.
+// so that every rule about properties and headers applies to them too. It reuses its buffers and is
+// not safe for concurrent use. The zero value is ready for use.
 type AMQP10 struct {
 	properties Properties
 	table      []byte // the type letter and the headers table
-	texts      []byte // of properties; what lies in it stays where it is when it grows
-	layout     []byte // of SectionsHeader
+	texts      []byte // property strings; earlier slices stay valid when it grows
+	layout     []byte // the layout of SectionsHeader
 	out        []byte // the property list, or the sections around a body
 
 	converter Converter
 	message   Delivered
 	kept      keptSections
-	isKept    bool   // kept fits the last message
-	headEnds  [4]int // of the sections of Head10 in out
+	isKept    bool   // kept matches the last message
+	headEnds  [4]int // the end offsets of Head10's sections in out
 	hasGroup  bool
 }
 
@@ -122,8 +122,8 @@ func (c *AMQP10) readMaps(s *Sections) {
 		case annotationType:
 			text, _ := v.Text()
 			c.set(FlagType, text)
-		case HeaderExchange, HeaderRoutingKey, HeaderDeath, annotationDeaths: // of an earlier delivery
-		case annotationDelay: // it is used up when the message is delivered
+		case HeaderExchange, HeaderRoutingKey, HeaderDeath, annotationDeaths: // left over from an earlier delivery
+		case annotationDelay: // the delay is removed when the message is delivered
 		default:
 			if isAnnotation(name) {
 				hasKey = hasKey || string(name) == HeaderRecordKey && !v.IsNull()

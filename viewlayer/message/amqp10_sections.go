@@ -101,8 +101,8 @@ func (s *Sections) NamePriority() bool {
 
 func (s *Sections) has(code uint64) bool { return s.seen&(1<<(code-sectionHeader)) != 0 }
 
-// take notes a section, and reports whether its types are right. A consumer's library would fail on
-// a wrong type at every delivery.
+// take records a section, and reports whether its types are valid. A consumer's library would fail
+// on a wrong type at every delivery.
 func (s *Sections) take(code uint64, v amqptype.Value) (ok bool) {
 	switch code {
 	case sectionHeader:
@@ -183,7 +183,7 @@ func (s *Sections) takeProperties(v amqptype.Value) bool {
 	f.number(math.MaxUint32) // group-sequence
 	f.text()                 // reply-to-group-id
 	if len(s.UserID) == 0 {
-		s.UserID = nil // some libraries send an empty one for none
+		s.UserID = nil // some libraries send an empty user-id to mean none
 	}
 	return v.Kind() == amqptype.List && !f.wrong
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// TableOf returns a map of AMQP 1.0 as a field table with memory of its own. Null is the empty
+// TableOf returns a map of AMQP 1.0 as a field table in newly allocated memory. Null is the empty
 // table.
 func TableOf(entries amqptype.Value) (Table, error) {
 	if entries.IsNull() {
@@ -25,10 +25,11 @@ func TableOf(entries amqptype.Value) (Table, error) {
 }
 
 const (
-	// exactOf and the name of an annotation name a header with the annotation's encoding in base64. It
-	// stands beside a value that a field table changes, such as a uuid or a time in milliseconds.
+	// exactOf is the prefix of a header that holds an annotation's original encoding in base64. That
+	// header accompanies a value that a field table would change, such as a uuid or a time in
+	// milliseconds.
 	exactOf = "x-amqp1:"
-	// exactMax bounds such a value, so that a large one does not take its room twice.
+	// exactMax bounds such a value, so that a large one is not stored twice.
 	exactMax = 1 << 10
 	// annotationsAtOnce bounds the annotations of one outcome, which are compared with each header of
 	// each dead letter.
@@ -36,7 +37,7 @@ const (
 )
 
 // AnnotationsTable is TableOf for the annotations that a consumer adds. It keeps only those whose
-// names begin with x-. If they are too many, it leaves out the last ones and adds a mark.
+// names begin with x-. If there are too many, it omits the last ones and adds a marker header.
 func AnnotationsTable(annotations amqptype.Value) (Table, error) {
 	table, count := beginSized(nil, TypeTable), 0
 	for key, v := range annotations.Entries() {
@@ -58,7 +59,7 @@ func AnnotationsTable(annotations amqptype.Value) (Table, error) {
 	return t, err
 }
 
-// mayChangeInTable reports whether a value may come back from a field table as another one.
+// mayChangeInTable reports whether a value may come back from a field table as a different value.
 func mayChangeInTable(v amqptype.Value) bool {
 	switch v.Kind() {
 	case amqptype.Null, amqptype.Bool, amqptype.Float, amqptype.Double, amqptype.String,
@@ -77,8 +78,8 @@ func hasFieldNames(entries amqptype.Value) bool {
 	return true
 }
 
-// appendFieldValue appends a value of AMQP 1.0 as that of a field, which lies in depth tables and
-// arrays. A value that a table cannot hold stays encoded, as a byte array.
+// appendFieldValue appends a value of AMQP 1.0 as a field value at the given nesting depth. A value
+// that a table cannot hold stays encoded, as a byte array.
 func appendFieldValue(dst []byte, v amqptype.Value, depth int) []byte {
 	n, fits := v.Int()
 	content, _ := v.Bytes()
@@ -137,7 +138,7 @@ func appendFieldValues(dst []byte, v amqptype.Value, depth int) []byte {
 			name, _ := it.Next().Text()
 			dst = appendShort(dst, name)
 		}
-		// The descriptors of an array stand once for all its elements, and must not be multiplied.
+		// An array's descriptors appear once for all its elements, and must not be repeated.
 		dst = appendFieldValue(dst, it.Next().Plain(), depth)
 	}
 	return endSized(dst, mark)

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// headerOmittedAnnotations is true in a message that has not got all annotations of its consumers.
+// headerOmittedAnnotations is true in a message that lacks some of its consumers' annotations.
 const headerOmittedAnnotations = "x-omitted-annotations"
 
 // describing are the headers that a delivery takes from its record and its queue.
@@ -14,7 +14,7 @@ var describing = []string{
 	HeaderRecordKey, HeaderStreamOffset, HeaderPartition, HeaderTimestampMs, HeaderTombstone, HeaderAcquiredCount, HeaderDeliveryCount, HeaderOmitted,
 }
 
-// mayAnnotate reports whether a consumer may set a header of a message that it gives back.
+// mayAnnotate reports whether a consumer may set a header of a message that it requeues.
 func mayAnnotate(name []byte) bool {
 	return isAnnotation(name) && string(name) != HeaderDeath && !firstDeath.has(name) && !lastDeath.has(name)
 }
@@ -25,9 +25,9 @@ func (t Table) has(name []byte) bool {
 }
 
 // Annotate returns the annotations of a requeued message: the earlier ones, which may be nil, and
-// those that a consumer adds or replaces. The same names count as for Death.Annotations, apart from
-// those that describe the record. If they take more than so many bytes, the new ones go before the
-// earlier ones and the small before the large, and a mark says that some are left out.
+// those that a consumer adds or replaces. The same names are allowed as for Death.Annotations,
+// except those that describe the record. If they exceed the given size, new ones are preferred to
+// earlier ones and small ones to large ones, and a marker header says that some were omitted.
 func Annotate(earlier *Table, added Table, room int) (Table, error) {
 	fields := annotationsIn(added, Table{})
 	if earlier != nil {

@@ -1,6 +1,6 @@
 package message
 
-// BlindKeys are the routing keys of a message's BCC header, as short strings in a row. They are
+// BlindKeys are the routing keys of a message's BCC header, as consecutive short strings. They are
 // stored only to route the message's dead letter, and no consumer gets them as a header.
 type BlindKeys []byte
 

@@ -6,8 +6,8 @@ import (
 	"math"
 )
 
-// TableBuilder makes a field table, field by field. Its memory is reused after Reset. The zero
-// TableBuilder is ready; it belongs to one goroutine.
+// TableBuilder builds a field table, one field at a time. It reuses its memory after Reset. The
+// zero value is ready for use. It is not safe for concurrent use.
 //
 //	var b message.TableBuilder
 //	b.Text("product", "Polylog")
@@ -16,9 +16,9 @@ import (
 //	b.Close()
 //	t, err := b.Table()
 //
-// Inside an array the names are not written and may be anything. Table returns the builder's error:
-// a name over FieldNameMax bytes, a table over TableBytesMax bytes, nesting over TableDepthMax,
-// Close without something open, something left open.
+// Inside an array, names are ignored. Table returns the builder's error, which can be a name over
+// FieldNameMax bytes, a table over TableBytesMax bytes, nesting over TableDepthMax, or an
+// unbalanced Close.
 type TableBuilder struct {
 	buf  []byte
 	open []nesting // the tables and arrays that are not closed, outermost first; the table itself is the first
@@ -27,17 +27,17 @@ type TableBuilder struct {
 
 // nesting is a table or array that is being built.
 type nesting struct {
-	at    int  // of its length in buf
-	named bool // a table
+	at    int  // the offset of its length in buf
+	named bool // true for a table, false for an array
 }
 
-// Reset makes the builder as new. Tables built before are no longer valid.
+// Reset empties the builder. Tables that it built earlier become invalid.
 func (b *TableBuilder) Reset() {
 	b.buf, b.open, b.err = b.buf[:0], b.open[:0], nil
 }
 
-// Table returns the table. It lies in the builder's memory and is valid until the next call of
-// another method. The error is a *TableError.
+// Table returns the table. It uses the builder's memory and is valid until the next call of another
+// method. The error is a *TableError.
 func (b *TableBuilder) Table() (Table, error) {
 	b.start()
 	if b.err == nil && len(b.open) > 1 {
@@ -67,7 +67,8 @@ func (b *TableBuilder) start() {
 	}
 }
 
-// begin writes the name and the type letter of a value and returns whether the value is to follow.
+// begin writes the name and the type letter of a value and reports whether the value should be
+// written.
 func (b *TableBuilder) begin(name string, letter FieldType) bool {
 	b.start()
 	if b.open[len(b.open)-1].named {
@@ -137,8 +138,8 @@ func (b *TableBuilder) Bytes(name string, p []byte) {
 // Void adds a null.
 func (b *TableBuilder) Void(name string) { b.begin(name, TypeVoid) }
 
-// Value adds a value as it is, whatever its type. A table or array may so come to lie deeper than
-// TableDepthMax, which is an error.
+// Value adds a value of any type unchanged. It is an error if that nests a table or array deeper
+// than TableDepthMax.
 func (b *TableBuilder) Value(name string, v Value) {
 	b.start()
 	if v.IsZero() {

@@ -6,10 +6,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// Chain counts the deaths of a message since a client last published or rejected it. So many
-// entries at the front of HeaderDeath can form a cycle. The count is stored in the record's
-// attributes rather than in a header, because clients copy headers when they publish a message
-// again. For the same reason, the highest bit stores IgnoreCC.
+// Chain counts how often a message was dead-lettered since a client last published or rejected it.
+// That many entries at the front of HeaderDeath can form a cycle. The count is stored in the
+// record's attributes rather than in a header, because clients copy headers when they republish a
+// message. For the same reason, the highest bit stores IgnoreCC.
 type Chain int8
 
 // IgnoreCC is the bit of a Chain that marks a dead letter whose routing key was replaced. As in
@@ -38,8 +38,8 @@ func (c Chain) mark(b *record.Builder, failure error) error {
 	return failure
 }
 
-// Includes reports whether a dead letter with these headers has died in the queue during its chain.
-// Sent there again, it could circle for ever without any client.
+// Includes reports whether a dead letter with these headers was dead-lettered by the queue during
+// its chain. If it were sent there again, it could loop forever without any client.
 func (c Chain) Includes(headers Table, queue string) bool {
 	c &^= IgnoreCC
 	for n, it := 0, arrayOf(headers, HeaderDeath).Values(); (n < int(c) || c == longChain) && it.Next(); n++ {
@@ -53,7 +53,7 @@ func (c Chain) Includes(headers Table, queue string) bool {
 	return false
 }
 
-// WouldCycle reports whether a dead letter with these headers has died in the queue since a
-// consumer last rejected it. Unlike Chain.Includes, it also believes the entries that a client
+// WouldCycle reports whether a dead letter with these headers was dead-lettered by the queue since
+// a consumer last rejected it. Unlike Chain.Includes, it also trusts the entries that a client
 // wrote.
 func WouldCycle(headers Table, queue string) bool { return longChain.Includes(headers, queue) }

@@ -7,8 +7,8 @@ import (
 )
 
 // A CloudEvent in binary mode has a header for each attribute, behind a prefix that depends on the
-// protocol. A message that crosses keeps its headers, and gets each attribute again under the
-// prefixes that the other side's libraries look for.
+// protocol. A message that crosses protocols keeps its headers, and gets each attribute again under
+// the prefixes that the other side's libraries look for.
 
 const (
 	kafkaEventPrefix = "ce_"
@@ -28,11 +28,11 @@ func attributeOf(name []byte, prefix string) []byte {
 
 // event is what the headers table of a published message says about CloudEvents.
 type event struct {
-	prefix   string // of the last entry with the version; empty if the message is no CloudEvent
+	prefix   string // the prefix of the last entry with the version; empty if the message is not a CloudEvent
 	forKafka bool   // the table has the attributes under Kafka's prefix already
 }
 
-// note looks at the name of an entry.
+// note examines the name of an entry.
 func (e *event) note(name []byte) {
 	switch string(name) {
 	case kafkaEventPrefix + eventVersion:
@@ -47,7 +47,7 @@ func (e *event) note(name []byte) {
 }
 
 // appendKafkaAttribute adds a header under Kafka's name if an entry is an attribute of a
-// CloudEvent, and reports whether it has.
+// CloudEvent, and reports whether it did.
 func (c *Converter) appendKafkaAttribute(name, text []byte) bool {
 	if !c.CloudEvents || c.event.prefix == "" || c.event.forKafka || text == nil {
 		return false

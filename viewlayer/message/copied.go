@@ -6,14 +6,14 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// A header of an envelope that a Kafka producer has sent can be marked as a copy. It then still
-// gives a matching record its types and properties, but decides nothing: not whether and under
-// which name MQTT gets the record, nor the keys of its dead letter, its counters or its
-// deduplication. Where it disagrees with a plain header, the plain header wins. The record's key is
+// An envelope header that a Kafka producer has sent can be marked as a copy. It still gives a
+// matching record its types and properties, but has no other effect: it does not decide whether or
+// under which topic MQTT subscribers get the record, nor its dead-letter keys, counters or
+// deduplication. If it disagrees with a plain header, the plain header wins. The record's key is
 // the producer's.
 //
-// The mark changes one bit of the version, so that it needs no room. Version 2 has the highest bit
-// of its layout set, and version 1 becomes version 0.
+// The mark changes one bit of the version, so that it takes no extra space. Version 2 has the
+// highest bit of its layout set, and version 1 becomes version 0.
 const (
 	copiedBit = 0x80
 	// The first byte of version 1 without its flags.
@@ -53,18 +53,18 @@ func setMark(value []byte, one byte) bool {
 	return value[0] != before
 }
 
-// Screen looks at the envelopes of the records that a Kafka producer sends. Like Impersonates, it
-// does not ask whether they match.
+// Screen checks the envelopes of the records that a Kafka producer sends. Like Impersonates, it
+// does not check whether they match.
 type Screen struct {
 	User         string
 	Impersonator bool // the producer may send every user-id
-	// Marks marks the envelopes that would decide something, and with MarksAll the others too.
+	// Marks marks the envelopes that would have an effect. With MarksAll, the others are marked too.
 	Marks, MarksAll bool
 }
 
 // Pass marks a record's envelope in the record's own memory. It reports whether that has changed
-// anything, and whether the record needs DropOtherUsers. Of a record without an envelope it reads
-// one header.
+// anything, and whether the record needs DropOtherUsers. For a record without an envelope it reads
+// only one header.
 func (s *Screen) Pass(rec *record.Record) (marked, otherUser bool) {
 	it := rec.Headers()
 	if !it.Next() || !isInFront(it.Header()) {
@@ -80,7 +80,7 @@ func (s *Screen) Pass(rec *record.Record) (marked, otherUser bool) {
 	case ReservedHeader:
 		flags := peekFlags(h.Value)
 		otherUser = flags&FlagUserID != 0 && !s.Impersonator && !isUser(h.Value, s.User)
-		// Without the mark, a key would pass for one that the setting record.key has made.
+		// Without the mark, a key would be mistaken for one that the record.key setting has chosen.
 		if s.Marks && (s.MarksAll || rec.Key != nil || reservedDecides(h.Value, flags, &it)) && isUnmarkedReserved(h.Value) {
 			marked = setMark(h.Value, reservedOne)
 		}
@@ -134,8 +134,8 @@ func (c *Converter) followText(at int, text []byte) {
 	c.text = c.text[:used]
 }
 
-// hasStaleSections reports whether a message has a SectionsHeader that does not fit it, or that
-// disagrees with the headers which plainSum leaves out.
+// hasStaleSections reports whether a message has a SectionsHeader that does not match it, or that
+// disagrees with the headers which plainSum omits.
 func hasStaleSections(d *Delivered) bool {
 	var p Properties
 	if !bytes.Contains(d.Properties, sectionsEntry) || p.Parse(d.Properties) != nil {

@@ -7,11 +7,11 @@ import (
 )
 
 // A binary correlation id is bytes in Kafka, MQTT and AMQP 1.0. Clients of 0-9-1 decode the
-// property as text, and so would mangle it or fail. They get its text form, which a server returns
+// property as text, and would corrupt it or fail. They get its text form, which a server returns
 // like any other id. The record's header has the bytes again.
 const (
 	binaryIDPrefix = "urn:binary:"
-	// binaryIDMax is the most bytes whose text form is a short string.
+	// binaryIDMax is the maximum ID size whose text form fits into a short string.
 	binaryIDMax = (shortStringMax - len(binaryIDPrefix)) * 3 / 4
 	// storedBinaryID is set among the property flags of a reserved header if the property
 	// correlation-id is the text form of its plain header. No message has that flag of its own.
@@ -28,7 +28,8 @@ func appendTextForm(dst, id []byte) []byte {
 	return binaryIDEncoding.AppendEncode(append(dst, binaryIDPrefix...), id)
 }
 
-// appendBinaryID appends the bytes of which text is the text form, and reports whether it is one.
+// appendBinaryID decodes an ID's text form and appends its bytes. It reports whether text is a
+// valid text form.
 func appendBinaryID(dst, text []byte) (out []byte, ok bool) {
 	encoded, ok := bytes.CutPrefix(text, []byte(binaryIDPrefix))
 	if !ok || bytes.ContainsAny(encoded, "\r\n") { // the decoder would skip line ends
@@ -51,15 +52,15 @@ func needsTextForm(id []byte) bool {
 	return looksLikeOne || !utf8.Valid(id)
 }
 
-// isAnswer reports whether a message with these properties may be an answer for a caller of 0-9-1.
-// A Kafka server's answer names its caller in reply-to, and other answers have no reply-to.
+// isAnswer reports whether a message with these properties may be a reply to an AMQP 0-9-1 client.
+// A Kafka server's reply names its client in reply-to, and other replies have no reply-to.
 func (c *Converter) isAnswer(flags uint16) bool {
 	return c.omit.answerHeader || !c.KeepSections && flags&FlagReplyTo == 0
 }
 
-// putBinaryID adds the correlation id of a record with storedBinaryID to the property list. An
-// answer from AMQP 1.0 gets the bytes themselves, as its caller has sent them. Bytes that are not
-// UTF-8 also need toCaller, because other consumers may be unable to read them.
+// putBinaryID adds the correlation id of a record with storedBinaryID to the property list. A reply
+// from AMQP 1.0 gets the bytes themselves, as its caller has sent them. Bytes that are not UTF-8
+// also need toCaller, because other consumers may be unable to read them.
 func (c *Converter) putBinaryID(id []byte, flags uint16, toCaller bool) {
 	switch {
 	case c == nil:

@@ -2,8 +2,8 @@ package message
 
 import "github.com/polylog-broker/polylog/logstore/record"
 
-// HeaderDeath is the header in which a dead letter has its history, as in RabbitMQ: an array with
-// one table for each queue and reason, the most recent first.
+// HeaderDeath is the header that holds a dead letter's history, as in RabbitMQ: an array with one
+// table for each queue and reason, the most recent first.
 const HeaderDeath = "x-death"
 
 // Reason is why a message left its queue without being acknowledged.
@@ -23,7 +23,7 @@ func (r Reason) String() string {
 	return [Reasons]string{"rejected", "expired", "maxlen", "delivery_limit"}[r]
 }
 
-// Death says where and why a message died, and where it goes.
+// Death describes where and why a message was dead-lettered, and where it goes.
 type Death struct {
 	Origin     Origin
 	Reason     Reason
@@ -32,8 +32,8 @@ type Death struct {
 	RoutingKey []byte // nil: the message keeps its routing key and those of CC and BCC
 	// KeepsCC keeps the CC header despite a RoutingKey. Every node must know IgnoreCC for that.
 	KeepsCC bool
-	// Annotations are headers that the rejecting consumer adds or replaces. Only names that begin
-	// with "x-" count, and none that tells the history of deaths.
+	// Annotations are headers that the rejecting consumer adds or replaces. Only names that begin with
+	// "x-" are used, except those that hold the dead-letter history.
 	Annotations Table
 }
 
@@ -62,12 +62,12 @@ type LetterWriter struct {
 	properties Properties
 	headers    TableBuilder
 	encoded    []byte
-	chain      Chain // of the message that dies
+	chain      Chain // the chain of the message being dead-lettered
 }
 
 // Write makes p the dead letter of a record: the message that an AMQP consumer would get, with the
-// death in its headers and without its expiration. p is valid until the next call, and no longer
-// than the record. The error says that the headers have become too large.
+// death in its headers and without its expiration. p is valid until the next call, and only while
+// the record is valid. An error means that the headers have become too large.
 func (w *LetterWriter) Write(rec record.Record, ts int64, d *Death, p *Published) (err error) {
 	if err := w.converter.toRepublish(rec, ts, d.Origin, &w.message); err != nil {
 		return err

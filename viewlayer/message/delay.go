@@ -12,7 +12,7 @@ import (
 const HeaderDelay = "x-delay"
 
 // Delay returns the milliseconds of an AMQP message's HeaderDelay, at most TTLMax. As in RabbitMQ,
-// the result is 0 unless the header is a positive number or the text of one.
+// the result is 0 unless the header is a positive number or a string that holds one.
 func (p *Properties) Delay() int64 {
 	if !p.Has(FlagHeaders) {
 		return 0
@@ -31,7 +31,7 @@ func (p *Properties) Delay() int64 {
 	return wholeDelay(ms)
 }
 
-// NegateDelay replaces HeaderDelay by its negative. The new headers lie in the builder's memory.
+// NegateDelay replaces HeaderDelay by its negative. The new headers use the builder's memory.
 func (p *Properties) NegateDelay(b *TableBuilder) (err error) {
 	ms := p.Delay()
 	b.Reset()
@@ -49,8 +49,8 @@ func (p *Properties) NegateDelay(b *TableBuilder) (err error) {
 	return err
 }
 
-// DelayOf is Properties.Delay for a Kafka record. The last header counts, because a producer adds
-// its own to those that it has copied.
+// DelayOf is Properties.Delay for a Kafka record. The last header counts, because a producer may
+// append its own header to copied ones.
 func DelayOf(rec record.Record) (ms int64) {
 	for it := rec.Headers(); it.Next(); {
 		if h := it.Header(); string(h.Key) == HeaderDelay {

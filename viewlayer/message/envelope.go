@@ -9,11 +9,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// The envelope of a record is the broker's headers in front of it: perhaps MovedHeader, and then
-// ReservedHeader or MQTTHeader. Kafka programs copy them to records for which they were not made.
-// So only judge decides whether an envelope counts, and every reader asks it.
+// A record's envelope consists of the broker's leading headers: an optional MovedHeader, followed
+// by ReservedHeader or MQTTHeader. Kafka programs may copy them to records that they do not
+// describe. Only judge decides whether an envelope is valid, and every reader calls it.
 
-// source is the protocol as whose message a record is read.
+// source is the protocol that a record is treated as coming from.
 type source uint8
 
 const (
@@ -22,13 +22,13 @@ const (
 	fromMQTT
 )
 
-// envelope is what judge finds. It shares the record's memory and judge's space.
+// envelope is the result of judge. It shares the record's memory and judge's buffer.
 type envelope struct {
 	source source
 	copied bool              // its ReservedHeader or MQTTHeader is marked as a copy (copied.go)
 	moved  bool              // the record was requeued to the tail
-	plain  record.HeaderIter // the headers behind the envelope
-	count  int               // how many of them belong to the message: not its address and stamp
+	plain  record.HeaderIter // the headers after the envelope
+	count  int               // how many of those belong to the message, excluding its address and schema ID
 
 	amqp amqpEnvelope
 	mqtt mqttEnvelope
@@ -43,7 +43,7 @@ type amqpEnvelope struct {
 	first                byte // the flags of its first byte
 }
 
-// reservedSpace is room on the stack for the layout of a reserved header, even a dead letter's.
+// reservedSpace is a stack buffer for the layout of a reserved header, even a dead letter's.
 const reservedSpace = 512
 
 // judge decides whether a record's envelope matches it, and uses space if that is large enough.
@@ -113,7 +113,7 @@ func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIt
 	if r.bad || entries < 0 || flags&flagContinued != 0 || flags&FlagHeaders == 0 && (entries > 0 || rec.Value == nil) {
 		return e, -1
 	}
-	properties := plain // behind the entries
+	properties := plain // the properties follow the entries
 	if flags&readable != 0 {
 		for range entries {
 			properties.Next()
@@ -157,7 +157,7 @@ func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIt
 				return e, -1
 			}
 			if c != nil {
-				if c.owesKey { // it stands behind SectionsHeader, so that AMQP 1.0 gets it too
+				if c.owesKey { // it follows SectionsHeader, so that AMQP 1.0 consumers get it too
 					c.appendRecordKey(rec.Key)
 				}
 				c.appendPlace(o)
@@ -208,7 +208,7 @@ func (c *Converter) putShort(text []byte) {
 	}
 }
 
-// matchEntries reports whether the entries of the headers table fit the next count plain headers,
+// matchEntries reports whether the entries of the headers table match the next count plain headers,
 // and the record's value.
 func matchEntries(r *reader, rec *record.Record, plain record.HeaderIter, count int, copied bool, c *Converter) bool {
 	valueFits := rec.Value != nil

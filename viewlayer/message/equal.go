@@ -2,8 +2,9 @@ package message
 
 import "bytes"
 
-// Equal tells whether two tables say the same, as a second declaration of a queue must: the same
-// names with equal values, in any order. If a name repeats, its first value counts, as for Get.
+// Equal reports whether two tables are equivalent, as a queue's redeclaration must be: they have
+// the same names with equal values, in any order. If a name repeats, its first value counts, as for
+// Get.
 func (t Table) Equal(o Table) bool {
 	if bytes.Equal(t.Bytes(), o.Bytes()) {
 		return true
@@ -31,10 +32,10 @@ func (t Table) firsts() map[string]Value {
 	return m
 }
 
-// Equal tells whether two values are the same for a declaration, as RabbitMQ judges: integers by
-// value, whatever their widths; float and double by value; everything else by type and content. A
-// long string and a byte array of the same bytes differ, and so do 1, 1.0, "1" and true. Two zero
-// Values are equal.
+// Equal reports whether two values are equivalent in a declaration, following RabbitMQ. Integers
+// are compared by value regardless of width, as are floats and doubles. Everything else is compared
+// by type and content. A long string differs from a byte array with the same bytes, and 1, 1.0, "1"
+// and true all differ. Two zero Values are equal.
 func (v Value) Equal(w Value) bool {
 	if bytes.Equal(v.raw, w.raw) {
 		return true // also the same NaN, so that a table equals itself
@@ -67,7 +68,7 @@ func (v Value) Equal(w Value) bool {
 	return false
 }
 
-// Equal tells whether two arrays have equal values in the same order.
+// Equal reports whether two arrays have equal values in the same order.
 func (a Array) Equal(o Array) bool {
 	x, y := a.Values(), o.Values()
 	for x.Next() {

@@ -39,7 +39,7 @@ func ExpirationOf(rec record.Record) (ms int64, ok bool) {
 	return e.expiration(&rec)
 }
 
-// expiration is ExpirationOf for a record that has been judged.
+// expiration is like ExpirationOf, for a record whose envelope was already checked.
 func (e *envelope) expiration(rec *record.Record) (ms int64, ok bool) {
 	text := e.amqp.expiration
 	if e.source != fromAMQP {

@@ -11,15 +11,15 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// foreign is the memory for the headers of a record that did not come from AMQP.
+// foreign holds the buffers for the headers of a record that did not come from AMQP.
 type foreign struct {
 	headers []foreignHeader
-	byName  []int32 // indexes of headers, by name and then by place
+	byName  []int32 // indexes into headers, sorted by name and then by position
 	names   []byte  // the names that had to be made UTF-8
 
 	priority   int
 	expiration []byte   // nil if there is none
-	digits     [12]byte // room for an expiration of up to TTLMax
+	digits     [12]byte // buffer for an expiration of up to TTLMax
 
 	correlation []byte // the property correlation-id
 	textForm    []byte
@@ -29,13 +29,13 @@ type foreign struct {
 // foreignHeader is a header of such a record.
 type foreignHeader struct {
 	name, value []byte
-	next        int32  // the next header of the same name, 0 for none, as no header is next to itself
-	repeats     bool   // an earlier header has the name, and it is told there
-	dropped     bool   // something that the broker says takes its place
+	next        int32  // index of the next header with the same name, or 0 if there is none
+	repeats     bool   // an earlier header has the same name, and this value is delivered with it
+	dropped     bool   // a header that the broker adds replaces this one
 	property    uint16 // the property it becomes
 }
 
-// gather takes the headers of the record and finds out what becomes of each.
+// gather reads the record's headers, and decides how each is converted.
 func (f *foreign) gather(it record.HeaderIter, set func(name []byte) bool) (properties uint16) {
 	f.headers, f.byName, f.names = f.headers[:0], f.byName[:0], f.names[:0]
 	f.priority, f.expiration, f.replyTo = NoPriority, nil, nil
@@ -103,10 +103,10 @@ func (f *foreign) lastValue(h *foreignHeader) []byte {
 func keepsOnlyLast(name []byte) bool {
 	switch string(name) {
 	case "traceparent", "tracestate", "baggage", "b3", "uber-trace-id":
-		// Two tracing libraries in one producer each add these. A consumer's library fails on an
-		// array, and in Kafka takes the last value.
+		// Two tracing libraries in one producer may each add these headers. A consumer's library fails on
+		// an array, and would use the last value in Kafka.
 		return true
-	case HeaderPriority, HeaderTTL, HeaderDelay: // a producer adds its own to those that it has copied
+	case HeaderPriority, HeaderTTL, HeaderDelay: // a producer may append its own header to copied ones
 		return true
 	}
 	return false
@@ -131,8 +131,8 @@ func (f *foreign) fieldName(name []byte) []byte {
 	return name[:end]
 }
 
-// abroad makes d what AMQP sees of a record that did not come from there; it walks the record's
-// headers.
+// abroad converts a record that did not come from AMQP to the message d. It iterates over the
+// record's headers.
 func (c *Converter) abroad(rec record.Record, e *envelope, ts int64, o *Origin, d *Delivered) {
 	*d = Delivered{RoutingKey: c.topicKey(o), Body: rec.Value}
 	tombstone, timed := rec.Value == nil, ts != noTime
@@ -259,8 +259,8 @@ func appendForeignField(dst, name, value []byte) []byte {
 	return appendForeign(appendShort(dst, name), value)
 }
 
-// appendForeign appends bytes that may be text: a long string, or a byte array if they are not
-// UTF-8, as clients decode the first and hand on the second; void for null.
+// appendForeign appends a value as a long string if it is UTF-8, as a byte array if it is not, and
+// as void if it is null. Clients decode long strings, but pass byte arrays through.
 func appendForeign(dst, value []byte) []byte {
 	if value == nil {
 		return append(dst, byte(TypeVoid))

@@ -9,8 +9,9 @@ import (
 )
 
 // Kafka has no reply-to, so each framework has its own headers for it and for the correlation id. A
-// server of another protocol returns only the id. So the id that it gets names the framework, and
-// the record of its answer gets the header that the caller looks for. The broker keeps no state.
+// server of another protocol returns only the id. The ID that it gets therefore names the
+// framework, and the record of its reply gets the header that the caller looks for. The broker
+// keeps no state.
 
 // framework has the headers of a Kafka framework's requests.
 type framework struct {
@@ -91,7 +92,7 @@ func frameworkHeader(id []byte) (h record.RecordHeader, ok bool) {
 	return h, false
 }
 
-// answerFramework adds a framework's header to an answer that lacks it and has room for it.
+// answerFramework adds a framework's header to a reply that lacks it, if it fits.
 func (p *Properties) answerFramework() {
 	if !p.Has(FlagCorrelationID) {
 		return

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// jsonKey returns the value at a path of member names with dots between: the text of a string, or
+// jsonKey returns the value at a path of member names separated by dots: the text of a string, or
 // else the JSON without white space. It returns nil for null, for a path that leads nowhere, and
 // for a body that is not JSON. It walks the body itself, because decoding would allocate for every
 // member.

@@ -21,7 +21,7 @@ func (c *Converter) KeyFrom(source string, p *Published) ([]byte, error) {
 		return property(FlagMessageID), nil
 	case kind == "correlation-id":
 		return property(FlagCorrelationID), nil
-	case kind == "group-id": // as 0-9-1 has it
+	case kind == "group-id": // as AMQP 0-9-1 represents it
 		return property(FlagAppID), nil
 	case kind == "json":
 		return jsonKey(p.Body, name), nil

@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// MovedHeader is the name of the header that marks a record which was appended to its shard again,
-// at the tail, when it came back to its queue. It is the first header of the record:
+// MovedHeader is the name of the header that marks a record that was requeued at the tail of its
+// shard. It is the record's first header:
 //
 //	uint8    version, see ownheader.go
 //	uvarint  first offset: where the record was before it was ever moved
@@ -19,17 +19,17 @@ const MovedHeader = "_moved"
 
 var movedName = []byte(MovedHeader)
 
-// Moved is what a record that was moved to the tail brings along.
+// Moved holds the state that a record keeps when it is requeued at the tail.
 type Moved struct {
-	First    int64  // the offset it first had, 0 or more
-	Acquired uint32 // times it was returned
+	First    int64  // its original offset, 0 or more
+	Acquired uint32 // times it was requeued
 	Failed   uint32 // times its delivery failed
 	// Annotations are the bytes of a table from Annotate, or empty.
 	Annotations string
 }
 
-// AppendMoved appends a record as it is, but for the mark m in place of an earlier one. The error
-// is a *TooLargeError if the batch has no room; the batch is as it was then.
+// AppendMoved appends a record unchanged, except that m replaces any earlier mark. The error is a
+// *TooLargeError if the batch is full, and the batch is then unchanged.
 func (c *Converter) AppendMoved(b *record.Builder, rec record.Record, ts int64, m Moved) error {
 	c.meta = append(c.meta[:0], c.ownVersion())
 	c.meta = binary.AppendUvarint(c.meta, uint64(m.First))

@@ -34,7 +34,7 @@ type MQTT struct {
 // consumers get their routing key. With the zero value they get the queue's name.
 type Routed uint8
 
-// The places of the MQTT topic in a record.
+// The possible locations of the MQTT topic in a record.
 const (
 	RoutedByKey Routed = 1 + iota
 	RoutedByFirstProperty
@@ -103,7 +103,7 @@ func (c *Converter) AppendMQTT(b *record.Builder, now int64, m *MQTT) error {
 	c.headers[0].Value = c.ownValue()
 	value := m.Payload
 	if value == nil {
-		value = noFields[:0] // an empty payload is no tombstone
+		value = noFields[:0] // an empty payload is not a tombstone
 	}
 	return appendRecord(b, now, m.Topic, value, c.headers)
 }
@@ -162,8 +162,8 @@ func (c *Converter) addressMQTT(e *envelope, key []byte, d *Delivered) {
 
 var topicExchangeName = []byte(TopicExchange)
 
-// Republish makes p the AMQP message that queues bound to TopicExchange get of an MQTT message. p
-// is valid until the converter's next call. It reports false if the topic is too long for a
+// Republish converts an MQTT message to the AMQP message p that queues bound to TopicExchange get.
+// p is valid until the converter's next call. It reports false if the topic is too long for a
 // routing key.
 func (c *Converter) Republish(m *MQTT, p *Published) bool {
 	if len(m.Topic) > shortStringMax {
@@ -203,8 +203,8 @@ func (c *Converter) Republish(m *MQTT, p *Published) bool {
 	return err == nil
 }
 
-// tableOf returns headers as a field table. It leaves out those that a table has no room for, and
-// CC and BCC, which would be taken for routing keys.
+// tableOf returns headers as a field table. It omits those that do not fit, and CC and BCC, which
+// would be treated as routing keys.
 func (c *Converter) tableOf(headers []record.RecordHeader) Table {
 	c.meta, c.foreign.names = append(c.meta[:0], 0, 0, 0, 0), c.foreign.names[:0]
 	for _, h := range headers {

@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// ConstantBytes is the size from which a payload of ToMQTT has memory of its own. Such a payload
+// ConstantBytes is the size from which a payload of ToMQTT is allocated separately. Such a payload
 // never changes, so connections can hold it instead of a copy.
 const ConstantBytes = 32 << 10
 
@@ -18,10 +18,10 @@ const ConstantBytes = 32 << 10
 type Arena struct {
 	bytes    []byte
 	user     []record.RecordHeader
-	constant int // bytes in memory of their own
+	constant int // bytes in separately allocated payloads
 }
 
-// Reset empties the arena and makes room for about this many bytes.
+// Reset empties the arena and reserves about this many bytes.
 func (a *Arena) Reset(room int) {
 	a.bytes, a.user, a.constant = slices.Grow(a.bytes[:0], room), a.user[:0], 0
 }
@@ -45,9 +45,9 @@ func (a *Arena) keep(b []byte) []byte {
 	return slices.Clip(a.bytes[len(a.bytes)-len(b):])
 }
 
-// ToMQTT makes m what an MQTT subscriber gets of a record in the named topic of the log. It reports
-// false for a copy of a message that subscribers get from elsewhere: a requeued record, or one that
-// TopicExchange routed to a queue.
+// ToMQTT converts a record of the named log topic to the message m that an MQTT subscriber gets. It
+// reports false for a copy of a message that subscribers get elsewhere: a requeued record, or one
+// that TopicExchange routed to a queue.
 func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) bool {
 	*m = MQTT{QoS: 2} // the subscription decides the QoS of other protocols' messages
 	e := judge(&rec, c.spaceFor(&rec), nil, nil)
@@ -70,7 +70,7 @@ func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) b
 				return false
 			}
 		} else if len(e.amqp.exchange) > 0 && bytes.Equal(key, e.amqp.routingKey) {
-			key = nil // the routing key of another exchange is no part of an MQTT topic
+			key = nil // the routing key of another exchange is not part of an MQTT topic
 		}
 	}
 	if m.Topic == nil {

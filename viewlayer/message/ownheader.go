@@ -7,8 +7,8 @@ import (
 
 // The broker's own headers, ReservedHeader, MQTTHeader and MovedHeader, each have a binary layout
 // that begins with a version. Version 1 is stored as it is, and its first byte is a control
-// character. Version 2 is stored as base64url without padding, because many Kafka clients take
-// every header for text.
+// character. Version 2 is stored as base64url without padding, because many Kafka clients treat
+// every header as text.
 
 var ownEncoding = base64.RawURLEncoding
 

@@ -39,7 +39,7 @@ type adapter struct {
 	spring            springTypes
 }
 
-// ApplyProfile adapts a message for a topic that will store it. choosesKey says that the topic has
+// ApplyProfile adapts a message for a topic that will store it. choosesKey means that the topic has
 // record.key. The new properties are valid until the converter applies a profile again.
 func (c *Converter) ApplyProfile(profile Profile, m *Published, choosesKey bool) {
 	m.Properties = c.adapt(profiles[profile].store, m.Properties, choosesKey)
@@ -52,7 +52,7 @@ func (c *Converter) deliverProfile(profile Profile, d *Delivered, limit int) {
 	}
 }
 
-// adapt returns malformed properties unchanged, for the conversion to reject. It also spares a
+// adapt returns malformed properties unchanged, for the conversion to reject. It also skips a
 // message from AMQP 1.0 with SectionsHeader, which is valid only with the original headers.
 func (c *Converter) adapt(rule func(*adapter), properties []byte, choosesKey bool) []byte {
 	if rule == nil || bytes.Contains(properties, sectionsEntry) {

@@ -134,7 +134,7 @@ func parseJSONList(dst, text []byte) (out []byte, ok bool) {
 	return endSized(out, len(dst)), true
 }
 
-// fitsJSON reports whether Jackson reads a value's text as it would that of a Kafka producer.
+// fitsJSON reports whether Jackson reads a value's text in the same way as a Kafka producer's.
 func fitsJSON(v Value) bool {
 	list, isList := v.Array()
 	if !isList {

@@ -6,9 +6,9 @@ import (
 	"math/bits"
 )
 
-// The flags of a property list of class basic (AMQP 0-9-1, 2.3.5.2 and 1.8.1), the first property
-// in the highest bit. Bit 0 says that another word of flags follows, which class basic has no
-// property for; bit 1 has no meaning.
+// These are the property flags of class basic (AMQP 0-9-1, 2.3.5.2 and 1.8.1), with the first
+// property in the highest bit. Bit 0 means that another word of flags follows, which class basic
+// never needs. Bit 1 is unused.
 const (
 	FlagContentType uint16 = 1 << (15 - iota)
 	FlagContentEncoding
@@ -37,9 +37,9 @@ const shortStringMax = 255
 // PropertiesError means that a published message's properties are invalid, or that part of a
 // message does not fit into properties.
 type PropertiesError struct {
-	At     int    // byte of the properties, flags included; -1 if none is to blame
-	Reason string // what was found, what is allowed
-	Cause  error  // a *TableError if the headers are to blame, else nil
+	At     int    // byte offset in the properties, including the flags; -1 if not applicable
+	Reason string // what was found, and what is allowed
+	Cause  error  // a *TableError if the headers are invalid; otherwise nil
 }
 
 func (e *PropertiesError) Error() string {
@@ -51,7 +51,7 @@ func (e *PropertiesError) Error() string {
 
 func (e *PropertiesError) Unwrap() error { return e.Cause }
 
-// Properties is a decoded property list. A property is there if its flag is set; a value without
+// Properties is a decoded property list. A property is present if its flag is set; a value without
 // its flag means nothing. Byte slices share what was parsed.
 type Properties struct {
 	Flags           uint16
@@ -62,7 +62,7 @@ type Properties struct {
 	Priority        uint8
 	CorrelationID   []byte
 	ReplyTo         []byte
-	Expiration      []byte // milliseconds in digits, if the publisher keeps to the rules
+	Expiration      []byte // milliseconds as decimal digits, if the publisher follows the rules
 	MessageID       []byte
 	Timestamp       uint64 // seconds since 1970
 	Type            []byte
@@ -71,7 +71,7 @@ type Properties struct {
 	ClusterID       []byte
 }
 
-// Has tells whether all properties of the given flags are there.
+// Has reports whether all properties of the given flags are there.
 func (p *Properties) Has(flags uint16) bool { return p.Flags&flags == flags }
 
 // shortString returns where the short string of a flag is kept, nil for a property of another type.
@@ -101,11 +101,11 @@ func (p *Properties) shortString(flag uint16) *[]byte {
 	return nil
 }
 
-// Parse decodes flags and property list as they lie on the wire; no bytes at all are a list without
-// properties. It allocates nothing. The error is a *PropertiesError, and p is undefined then.
+// Parse decodes the flags and the property list in their wire format. Empty input means no
+// properties. It does not allocate. The error is a *PropertiesError, after which p is undefined.
 //
-// The meaningless bit 1 is kept in Flags, as RabbitMQ keeps it. Bit 0 is refused: what would follow
-// cannot be known.
+// The unused bit 1 is kept in Flags, as in RabbitMQ. Bit 0 is refused, because the following data
+// would be unknown.
 func (p *Properties) Parse(b []byte) error {
 	p.Flags = 0
 	if len(b) == 0 {
@@ -158,8 +158,8 @@ func (p *Properties) Parse(b []byte) error {
 	return nil
 }
 
-// AppendTo appends flags and property list as they lie on the wire. Short strings over 255 bytes
-// and bit 0 of Flags are a *PropertiesError; dst is returned as it was then.
+// AppendTo appends the flags and the property list in their wire format. For a short string over
+// 255 bytes, or if bit 0 of Flags is set, it returns dst unchanged and a *PropertiesError.
 func (p *Properties) AppendTo(dst []byte) ([]byte, error) {
 	if p.Has(flagContinued) {
 		return dst, &PropertiesError{At: -1, Reason: fmt.Sprintf("the flags %#04x have the continuation bit set, which class basic does not allow", p.Flags)}

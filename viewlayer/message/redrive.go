@@ -2,9 +2,9 @@ package message
 
 import "math"
 
-// Revive returns the queue in which a dead letter died last, and the message as it goes back there:
-// with the exchange and routing key that it had in that queue, and with its history. ok is false
-// for a message without a usable HeaderDeath.
+// Revive returns the queue that last dead-lettered a message, and the message to send back there.
+// That message has the exchange and routing key that it had in that queue, and keeps its history.
+// ok is false for a message without a usable HeaderDeath.
 func Revive(letter *Delivered) (queue string, p Published, ok bool) {
 	entry := lastDeathEntry(letter)
 	died, _ := entry.Get("queue")
@@ -31,12 +31,12 @@ func hasCC(letter *Delivered) bool {
 type DeathSummary struct {
 	Queue  string `json:"queue"`
 	Reason string `json:"reason"`
-	Count  int64  `json:"count"`   // of deaths in that queue for that reason
-	Time   int64  `json:"time_ms"` // of the first of them, rounded down to seconds
+	Count  int64  `json:"count"`   // how often that queue dead-lettered it for that reason
+	Time   int64  `json:"time_ms"` // the time of the first such death, rounded down to seconds
 }
 
-// LastDeath returns where and why a message died last. ok is false if it is not a dead letter. Any
-// publisher can write the history, so the texts are cut to the length of a name.
+// LastDeath returns where and why a message was last dead-lettered. ok is false if it is not a dead
+// letter. Any publisher can write the history, so the texts are truncated to the length of a name.
 func LastDeath(letter *Delivered) (d DeathSummary, ok bool) {
 	entry := lastDeathEntry(letter)
 	field := func(name string) Value { v, _ := entry.Get(name); return v }

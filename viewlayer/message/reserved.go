@@ -35,9 +35,9 @@ import (
 //	cluster-id     short
 //	shorts   if b: the BlindKeys, up to the end
 //
-// Integers are big-endian, uvarints as in Protocol Buffers. A record whose reserved header has
-// another version, does not end where it should, or does not fit the plain headers is a record that
-// did not come from AMQP, and its reserved header is an ordinary one.
+// Integers are big-endian, and uvarints are as in Protocol Buffers. A record whose reserved header
+// has another version, does not end where it should, or does not match the plain headers is treated
+// as not coming from AMQP, and that header as an ordinary one.
 const ReservedHeader = "_amqp"
 
 const (
@@ -56,7 +56,7 @@ const (
 )
 
 // appendEntry writes an entry of the headers table: its plain header, unless it is the record's
-// key, and what the reserved header says of it.
+// key, and its description in the reserved header.
 func (c *Converter) appendEntry(f Field, isKey bool) {
 	details := byte(0)
 	name := f.Name
@@ -104,8 +104,8 @@ func (c *Converter) appendEntry(f Field, isKey bool) {
 	}
 }
 
-// show returns the plain form of a value, null for void, and whether it says all. It lies in the
-// value itself or in the converter's memory.
+// show returns a value's plain form, which is null for void, and whether that form is lossless. The
+// result shares the value's or the converter's memory.
 func (c *Converter) show(v Value) (text []byte, exact bool) {
 	switch v.Type() {
 	case TypeText, TypeBytes:
@@ -118,8 +118,7 @@ func (c *Converter) show(v Value) (text []byte, exact bool) {
 	return c.text[start:len(c.text):len(c.text)], exact
 }
 
-// reader takes the reserved header apart. After the first thing that is not there, all is zero and
-// bad is set.
+// reader decodes the reserved header. After the first missing field, it returns zeros and sets bad.
 type reader struct {
 	b   []byte
 	bad bool
@@ -171,7 +170,8 @@ func openReserved(value, space []byte) (r reader, flags byte) {
 	return r, flags
 }
 
-// appendExact appends a value of which body are the exact bytes, and tells whether they are one.
+// appendExact appends a value from its exact bytes in body, and reports whether they are a valid
+// value.
 func appendExact(dst []byte, letter FieldType, body []byte) (out []byte, ok bool) {
 	start := len(dst)
 	dst = append(dst, byte(letter))

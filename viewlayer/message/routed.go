@@ -6,28 +6,28 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// omissions are the headers that a conversion leaves out, or does not add.
+// omissions lists the headers that a conversion removes or does not add.
 type omissions struct {
-	// routing adds no HeaderPartition, and leaves out CC and BCC, which would be taken for routing
-	// keys. Those two go even if an envelope names them, because a producer can copy or forge that.
+	// routing adds no HeaderPartition, and removes CC and BCC, which would be treated as routing keys.
+	// Those two are removed even if an envelope names them, because a producer can copy or forge an
+	// envelope.
 	routing bool
 	key     bool // HeaderRecordKey
-	// copiedKeys leaves out every routing key that no publisher's rights were checked for: CC, BCC and
-	// the address of a Kafka record, whatever its envelope says, and CC and BCC from MQTT.
+	// copiedKeys removes every routing key for which no publisher's permissions were checked: CC, BCC
+	// and the address of a Kafka record, whatever its envelope says, and CC and BCC from MQTT.
 	copiedKeys bool
-	// answerHeader is the header correlation-id of a Kafka server's answer, if the property has the
-	// id.
+	// answerHeader is the header correlation-id of a Kafka server's reply, if the property has the id.
 	answerHeader bool
 }
 
-// ToPublished returns the properties and body of the AMQP message that an exchange gets of a Kafka
-// record with the time ts. They are valid until the converter's next call, and no longer than the
-// record. Without withKey, the message does not name the record's key.
+// ToPublished returns the properties and body of the AMQP message that an exchange gets for a Kafka
+// record with the timestamp ts. They are valid until the converter's next call, and only while the
+// record is valid. Without withKey, the message does not name the record's key.
 func (c *Converter) ToPublished(rec record.Record, ts int64, withKey bool) Published {
 	return c.toRouted(rec, ts, &Origin{}, omissions{routing: true, key: !withKey})
 }
 
-// ToAnswer is ToPublished for the default exchange. exclusive says that the record goes to an
+// ToAnswer is ToPublished for the default exchange. exclusive means that the record goes to an
 // exclusive queue.
 func (c *Converter) ToAnswer(rec record.Record, ts int64, withKey, exclusive bool) Published {
 	return c.toRouted(rec, ts, &Origin{Exclusive: exclusive}, omissions{routing: true, key: !withKey, answerHeader: true})

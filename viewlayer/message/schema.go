@@ -18,14 +18,14 @@ const (
 
 var stampName = []byte("__value_schema_id")
 
-// The headers of a message that was diverted because it does not fit its topic's schema.
+// The headers of a message that was diverted because it violates its topic's schema.
 const (
 	HeaderSchemaError = "x-schema-error"
 	HeaderSchemaTopic = "x-schema-topic"
 )
 
 // withoutStamp returns how many of the next count headers precede the stamp, or -1 if the last one
-// is no stamp.
+// is not a stamp.
 func withoutStamp(it record.HeaderIter, count int) int {
 	for range count {
 		it.Next()
@@ -36,8 +36,8 @@ func withoutStamp(it record.HeaderIter, count int) int {
 	return count - 1
 }
 
-// Diverted returns the message with the headers that say where it should have gone, and why it has
-// not. The error is a *PropertiesError or a *TableError.
+// Diverted returns the message with the headers that say where it should have gone, and why it was
+// diverted. The error is a *PropertiesError or a *TableError.
 func (m Published) Diverted(from, reason string) (_ Published, err error) {
 	var props Properties
 	if err := props.Parse(m.Properties); err != nil {
@@ -69,7 +69,7 @@ func (m MQTT) Diverted(from, reason string) MQTT {
 	return m
 }
 
-// plainText makes a text that quotes a payload fit for every client's strings.
+// plainText makes a string that quotes a payload safe for every client.
 func plainText(text string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsGraphic(r) {

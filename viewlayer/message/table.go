@@ -6,15 +6,13 @@ import (
 	"math"
 )
 
-// FieldType is the letter before a value in a field table. AMQP 0-9-1 (4.2.1) and the brokers
-// disagree about the letters; these are those that RabbitMQ reads (its errata page) and 'U', which
-// only the specification has. They are kept as they came, so that a value leaves with the letter it
-// had.
+// FieldType is the type letter before a value in a field table. AMQP 0-9-1 (4.2.1) and the brokers
+// disagree about the letters. These are the ones that RabbitMQ reads (see its errata page), plus
+// 'U', which only the specification has. A value keeps the letter with which it was published.
 type FieldType byte
 
-// The types. Integers are big-endian. RabbitMQ, and so the clients, take 's' for a 16-bit integer
-// and 'L' for a signed one; in the specification 's' is a short string and 'L' is 'l' signed, 'l'
-// unsigned.
+// The types. Integers are big-endian. RabbitMQ and its clients read 's' as a 16-bit integer and 'L'
+// as a signed one. In the specification, 's' is a short string, 'L' is signed and 'l' is unsigned.
 const (
 	TypeBool      FieldType = 't' // one byte, 0 is false
 	TypeInt8      FieldType = 'b'
@@ -28,9 +26,9 @@ const (
 	TypeInt64Spec FieldType = 'L'
 	TypeFloat     FieldType = 'f' // IEEE 754, 32 bits
 	TypeDouble    FieldType = 'd' // IEEE 754, 64 bits
-	TypeDecimal   FieldType = 'D' // uint8 digits behind the point, int32 value; the specification has it unsigned, Java's, Python's and Go's clients signed
+	TypeDecimal   FieldType = 'D' // uint8 scale, int32 value; signed as in most clients, although the specification says unsigned
 	TypeTimestamp FieldType = 'T' // uint64 seconds since 1970
-	TypeText      FieldType = 'S' // uint32 length, bytes; nobody checks that they are text
+	TypeText      FieldType = 'S' // uint32 length, bytes; not validated as text
 	TypeBytes     FieldType = 'x' // uint32 length, bytes
 	TypeArray     FieldType = 'A' // uint32 length, values
 	TypeTable     FieldType = 'F' // uint32 length, fields
@@ -38,34 +36,33 @@ const (
 )
 
 const (
-	// TableBytesMax is the largest table, its length field included. A table comes in one frame, so
-	// that the frame size that was agreed upon is the bound that holds in practice; this one is for
-	// connections whose frames have no limit.
+	// TableBytesMax is the maximum size of a table, including its length field. A table must fit into
+	// one frame, so the negotiated frame size is normally the effective limit. This limit is for
+	// connections with an unlimited frame size.
 	TableBytesMax = 16 << 20
-	// TableDepthMax is how deep tables and arrays may lie in each other. Clients use two or three
-	// levels (x-death is an array of tables with an array in each); the bound keeps the stack small,
-	// as five bytes of input make a level.
+	// TableDepthMax limits the nesting of tables and arrays. Clients use two or three levels (x-death
+	// is an array of tables that contain an array). The limit keeps the stack small, because five
+	// bytes of input can add a level.
 	TableDepthMax = 32
-	// FieldNameMax is the longest name of a field in bytes, as of every short string of AMQP.
+	// FieldNameMax is the maximum length of a field name in bytes, as for every AMQP short string.
 	FieldNameMax = 255
 )
 
 // TableError says what is wrong with an encoded table.
 type TableError struct {
-	At     int    // byte of the input where the field or value begins
-	Reason string // what was found, what is allowed
+	At     int    // the input offset at which the field or value begins
+	Reason string // what was found, and what is allowed
 }
 
 func (e *TableError) Error() string {
 	return fmt.Sprintf("field table: at byte %d: %s", e.At, e.Reason)
 }
 
-// Table is a checked AMQP field table: an ordered list of named values, in which a name may repeat.
-// It is a view of the bytes as they are on the wire and shares them; Clone gives it its own. The
-// zero Table is empty. Tables are made by ParseTable and TableBuilder only, so that reading one
-// cannot fail.
+// Table is a validated AMQP field table: an ordered list of named values, in which a name may
+// repeat. It shares the encoded bytes, and Clone copies them. The zero Table is empty. Only
+// ParseTable and TableBuilder create tables, so reading one cannot fail.
 type Table struct {
-	raw []byte // with the length in front; nil: empty
+	raw []byte // includes the length prefix; nil if empty
 }
 
 // Value is a value of a field table: a view of its bytes, type letter included. The zero Value
@@ -74,9 +71,9 @@ type Value struct {
 	raw []byte
 }
 
-// Array is a checked field array. It shares the bytes of what it was taken from.
+// Array is a checked field array. It shares the bytes of its source.
 type Array struct {
-	raw []byte // with the length in front
+	raw []byte // includes the length prefix
 }
 
 // Field is a named value. Name shares the table's bytes, and is not validated as text.
@@ -85,8 +82,8 @@ type Field struct {
 	Value Value
 }
 
-// ParseTable takes the table at the start of b, checks it to its innermost value, and returns what
-// lies behind it. It allocates nothing. The error is a *TableError.
+// ParseTable parses and recursively validates the table at the start of b, and returns the
+// remaining bytes. It does not allocate. The error is a *TableError.
 func ParseTable(b []byte) (t Table, rest []byte, err error) {
 	end, err := checkSized(b, 0, true, 1)
 	if err != nil {
@@ -95,8 +92,8 @@ func ParseTable(b []byte) (t Table, rest []byte, err error) {
 	return Table{b[:end:end]}, b[end:], nil
 }
 
-// ParseValue takes the value at the start of b, type letter included, checks it, and returns what
-// lies behind it.
+// ParseValue parses and validates the value at the start of b, including its type letter, and
+// returns the remaining bytes.
 func ParseValue(b []byte) (v Value, rest []byte, err error) {
 	end, err := checkValue(b, 0, 0)
 	if err != nil {
@@ -105,8 +102,8 @@ func ParseValue(b []byte) (v Value, rest []byte, err error) {
 	return Value{b[:end:end]}, b[end:], nil
 }
 
-// checkSized checks the table (named) or array whose length is at b[pos:] and returns the position
-// behind it. depth is its own level.
+// checkSized validates the table (if named) or array whose length is at b[pos:], and returns the
+// position after it. depth is its nesting level.
 func checkSized(b []byte, pos int, named bool, depth int) (int, error) {
 	if depth > TableDepthMax {
 		return 0, &TableError{pos, fmt.Sprintf("tables and arrays are nested more than %d deep", TableDepthMax)}
@@ -136,15 +133,15 @@ func checkSized(b []byte, pos int, named bool, depth int) (int, error) {
 	return end, nil
 }
 
-// fixedSize is the number of bytes behind the letter for each type that has a fixed one, plus 1; 0
-// for the others.
+// fixedSize holds, for each fixed-size type, the number of bytes after the letter plus 1. It is 0
+// for other types.
 var fixedSize = [256]uint8{
 	TypeBool: 2, TypeInt8: 2, TypeUint8: 2, TypeInt16: 3, TypeInt16Spec: 3, TypeUint16: 3, TypeInt32: 5, TypeUint32: 5, TypeInt64: 9, TypeInt64Spec: 9,
 	TypeFloat: 5, TypeDouble: 9, TypeDecimal: 6, TypeTimestamp: 9, TypeVoid: 1,
 }
 
-// checkValue checks the value at b[pos:] and returns the position behind it. depth is the level of
-// what it lies in.
+// checkValue validates the value at b[pos:], and returns the position after it. depth is its
+// container's nesting level.
 func checkValue(b []byte, pos, depth int) (int, error) {
 	if pos >= len(b) {
 		return 0, &TableError{pos, "a value is missing"}
@@ -188,10 +185,10 @@ func (t Table) Bytes() []byte {
 // AppendTo appends the table as it is on the wire, its length first.
 func (t Table) AppendTo(dst []byte) []byte { return append(dst, t.Bytes()...) }
 
-// IsEmpty tells whether the table has no fields.
+// IsEmpty reports whether the table has no fields.
 func (t Table) IsEmpty() bool { return len(t.raw) <= 4 }
 
-// Len returns the number of fields; it counts them.
+// Len counts the fields.
 func (t Table) Len() int {
 	n := 0
 	for it := t.Fields(); it.Next(); {
@@ -200,7 +197,7 @@ func (t Table) Len() int {
 	return n
 }
 
-// Clone returns the table with bytes of its own.
+// Clone returns a copy of the table that shares no memory.
 func (t Table) Clone() Table {
 	if t.IsEmpty() {
 		return Table{}
@@ -208,7 +205,7 @@ func (t Table) Clone() Table {
 	return Table{append([]byte(nil), t.raw...)}
 }
 
-// Get returns the value of a name, the first one if the name repeats, as RabbitMQ takes it. It
+// Get returns the value of a name, or the first value if the name repeats, as in RabbitMQ. It
 // allocates nothing.
 func (t Table) Get(name string) (Value, bool) {
 	for it := t.Fields(); it.Next(); {
@@ -225,7 +222,7 @@ func (t Table) Fields() FieldIter { return FieldIter{rest: body(t.raw)} }
 // Values returns an iterator over the values, in their order.
 func (a Array) Values() ValueIter { return ValueIter{rest: body(a.raw)} }
 
-// Len returns the number of values; it counts them.
+// Len counts the values.
 func (a Array) Len() int {
 	n := 0
 	for it := a.Values(); it.Next(); {
@@ -234,7 +231,7 @@ func (a Array) Len() int {
 	return n
 }
 
-// body returns what is behind the length.
+// body returns the bytes after the length.
 func body(raw []byte) []byte {
 	if raw == nil {
 		return nil
@@ -253,7 +250,7 @@ type FieldIter struct {
 	field Field
 }
 
-// Next moves to the next field and tells whether there is one.
+// Next moves to the next field and reports whether there is one.
 func (it *FieldIter) Next() bool {
 	if len(it.rest) == 0 {
 		it.field = Field{}
@@ -276,7 +273,7 @@ type ValueIter struct {
 	value Value
 }
 
-// Next moves to the next value and tells whether there is one.
+// Next moves to the next value and reports whether there is one.
 func (it *ValueIter) Next() bool {
 	if len(it.rest) == 0 {
 		it.value = Value{}
@@ -299,10 +296,10 @@ func valueSize(b []byte) int {
 	return 5 + int(binary.BigEndian.Uint32(b[1:]))
 }
 
-// IsZero tells whether v is no value at all.
+// IsZero reports whether v is no value at all.
 func (v Value) IsZero() bool { return len(v.raw) == 0 }
 
-// Type returns the type letter, 0 of the zero Value.
+// Type returns the type letter, or 0 for the zero Value.
 func (v Value) Type() FieldType {
 	if v.IsZero() {
 		return 0
@@ -313,7 +310,7 @@ func (v Value) Type() FieldType {
 // Encoded returns the value as it is on the wire, type letter first. The caller must not change it.
 func (v Value) Encoded() []byte { return v.raw }
 
-// IsVoid tells whether the value is void, AMQP's null.
+// IsVoid reports whether the value is void, AMQP's null.
 func (v Value) IsVoid() bool { return v.Type() == TypeVoid }
 
 // Int returns the value of an integer of any width. ok is false for a decimal, a timestamp, and
@@ -346,8 +343,8 @@ func (v Value) Bool() (b, ok bool) {
 	return v.raw[1] != 0, true
 }
 
-// Text returns the bytes of a long string ('S'). They share the table's memory and may be other
-// than UTF-8.
+// Text returns the bytes of a long string ('S'). They share the table's memory and need not be
+// UTF-8.
 func (v Value) Text() (s []byte, ok bool) {
 	if v.Type() != TypeText {
 		return nil, false

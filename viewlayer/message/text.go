@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// Times are written as RFC 3339 in UTC up to the year 9999, beyond it as the number of seconds. All
-// of the first kind have the same length.
+// Times up to the year 9999 are written as RFC 3339 in UTC, which has a fixed length. Later times
+// are written as a number of seconds.
 const (
 	timeForm     = "2006-01-02T15:04:05Z"
 	lastFormable = 253402300799 // 9999-12-31T23:59:59Z
@@ -22,9 +22,9 @@ const (
 	plainNaN64 = 0x7ff8000000000000
 )
 
-// appendText appends what a Kafka client sees of a value: text for what AMQP calls text, the bytes
-// of a byte array, the usual text of numbers, booleans and times, JSON of arrays and tables,
-// nothing for void. exact tells whether parseText makes the same value of it again.
+// appendText appends a value as a Kafka client sees it. Strings and byte arrays are copied,
+// numbers, booleans and times get their usual text form, arrays and tables become JSON, and void is
+// empty. exact reports whether parseText would return the same value.
 func appendText(dst []byte, v Value) (out []byte, exact bool) {
 	switch v.Type() {
 	case TypeText, TypeBytes:
@@ -59,10 +59,10 @@ func appendFloat(dst []byte, f float64, bits int) []byte {
 	case math.IsInf(f, -1):
 		return append(dst, "-Infinity"...)
 	}
-	return strconv.AppendFloat(dst, f, 'g', -1, bits) // as many digits as tell it from its neighbours
+	return strconv.AppendFloat(dst, f, 'g', -1, bits) // the shortest form that round-trips
 }
 
-// appendDecimal writes as many digits behind the point as the decimal has, so that the scale can be
+// appendDecimal writes as many digits after the point as the decimal has, so that the scale can be
 // read back.
 func appendDecimal(dst []byte, v Value) []byte {
 	unscaled, scale, _ := v.Decimal()
@@ -70,7 +70,7 @@ func appendDecimal(dst []byte, v Value) []byte {
 	if n < 0 {
 		dst, n = append(dst, '-'), -n
 	}
-	var digits [10]byte // of 2^31
+	var digits [10]byte // enough for 2^31
 	d := strconv.AppendInt(digits[:0], n, 10)
 	point := len(d) - int(scale) // digits before the point, if positive
 	if point <= 0 {
@@ -94,8 +94,8 @@ func appendTime(dst []byte, seconds uint64) []byte {
 	return time.Unix(int64(seconds), 0).UTC().AppendFormat(dst, timeForm)
 }
 
-// parseText appends the value that text stands for, as it is on the wire, type letter first. It
-// undoes appendText where that was exact, and is false for what appendText does not write.
+// parseText parses a text and appends the value in wire format, with its type letter. It reverses
+// appendText where that was exact, and returns false for a text that appendText would not write.
 func parseText(dst []byte, letter FieldType, text []byte) (out []byte, ok bool) {
 	dst = append(dst, byte(letter))
 	switch letter {
@@ -139,7 +139,7 @@ func parseText(dst []byte, letter FieldType, text []byte) (out []byte, ok bool) 
 // parseInt appends an integer of the letter's width, if text is one in its range.
 func parseInt(dst []byte, letter FieldType, text []byte) ([]byte, bool) {
 	size := int(fixedSize[letter]) - 1
-	if len(text) > 20 { // -2^63 has as many
+	if len(text) > 20 { // the length of -2^63
 		return dst, false
 	}
 	n, err := strconv.ParseInt(string(text), 10, 64)
@@ -157,7 +157,7 @@ func parseInt(dst []byte, letter FieldType, text []byte) ([]byte, bool) {
 }
 
 func parseFloat(text []byte, bits int) (float64, bool) {
-	if len(text) > 32 { // the longest of appendFloat has 24
+	if len(text) > 32 { // appendFloat writes at most 24 bytes
 		return 0, false
 	}
 	f, err := strconv.ParseFloat(string(text), bits)
@@ -210,11 +210,10 @@ func parseTime(text []byte) (seconds uint64, ok bool) {
 	return uint64(t.Unix()), true
 }
 
-// appendJSON appends a value as JSON: integers, floats and decimals as numbers; NaN and the
-// infinities, which JSON has no numbers for, as strings; times as the text of appendText; byte
-// arrays in base64; void as null. Bytes of a text or name that are not UTF-8 become U+FFFD. Fields
-// keep their order, and a name that repeats is repeated. The depth of v is bounded by
-// TableDepthMax.
+// appendJSON appends a value as JSON. Integers, floats and decimals become numbers, but NaN and the
+// infinities become strings. Times are written as by appendText, byte arrays as base64, and void as
+// null. Invalid UTF-8 becomes U+FFFD. Fields keep their order, including repeated names.
+// TableDepthMax limits the depth of v.
 func appendJSON(dst []byte, v Value) []byte {
 	switch v.Type() {
 	case TypeText:
@@ -284,7 +283,7 @@ func appendQuoted(dst, s []byte) []byte {
 			s = s[1:]
 			continue
 		}
-		r, size := utf8.DecodeRune(s) // U+FFFD for what is no UTF-8
+		r, size := utf8.DecodeRune(s) // U+FFFD for invalid UTF-8
 		dst = utf8.AppendRune(dst, r)
 		s = s[size:]
 	}

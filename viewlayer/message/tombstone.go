@@ -2,7 +2,7 @@ package message
 
 // A Kafka record with a null value is a tombstone. As an AMQP message it has an empty body and
 // HeaderTombstone. When the broker stores that message again, the value is null again, and only
-// with that header does a ReservedHeader match a null value. A client of AMQP writes no tombstones.
+// with that header does a ReservedHeader match a null value. AMQP clients cannot write tombstones.
 
 // IsTombstone reports whether the message's record has a null value; see Converter.Tombstones.
 func (m *Published) IsTombstone() bool {

@@ -6,7 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// The headers of a message that the broker has accepted, has found no place for, and keeps.
+// These are the headers of a message that the broker has accepted but could not deliver, and keeps.
 const (
 	undeliveredPrefix = "x-undelivered-"
 	undeliveredReason = undeliveredPrefix + "reason"
@@ -15,11 +15,11 @@ const (
 	undeliveredFromID = undeliveredPrefix + "from-id"
 )
 
-// Undelivered says why a message has not reached its place.
+// Undelivered says why a message has not reached its destination.
 type Undelivered struct {
 	Reason   string
 	From, To string // names of queues or exchanges, depending on the reason
-	FromID   string // of the topic that it comes from, as text; empty if it comes from none
+	FromID   string // the source topic's ID as text; empty if it has no source topic
 }
 
 // UndeliveredWriter writes the headers of undelivered messages. A message that it returns is valid
@@ -70,12 +70,12 @@ func (w *UndeliveredWriter) withOwnHeaders(m Published, add func(*TableBuilder))
 	}
 	w.properties, err = props.AppendTo(w.properties[:0])
 	m.Properties = w.properties
-	m.Addressed, m.Stamp = true, nil // the message goes to another topic than its own
+	m.Addressed, m.Stamp = true, nil // the message goes to a different topic than its own
 	return m, err
 }
 
 // UndeliveredOf reads the headers of UndeliveredWriter.Mark from a record. Any publisher can write
-// such headers, so they count only in the queue that the broker alone writes to.
+// such headers, so they are trusted only in the queue that the broker alone writes to.
 func UndeliveredOf(rec record.Record) (u Undelivered) {
 	for it := rec.Headers(); it.Next(); {
 		switch h := it.Header(); string(h.Key) {
@@ -93,7 +93,7 @@ func UndeliveredOf(rec record.Record) (u Undelivered) {
 }
 
 // Again returns the message that stores a record once more, as an AMQP consumer of the origin would
-// get it. The message is valid until the converter's next call, and no longer than the record.
+// get it. The message is valid until the converter's next call, and only while the record is valid.
 func (c *Converter) Again(rec record.Record, ts int64, o Origin) (Published, error) {
 	var d Delivered
 	err := c.toRepublish(rec, ts, o, &d)

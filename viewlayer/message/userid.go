@@ -8,8 +8,8 @@ import (
 )
 
 // Consumers trust the user-id, because the broker checks it when it is published. These functions
-// do not ask whether the envelope matches, because it may come to: a negated HeaderDelay can fit a
-// type that the producer's value did not.
+// do not check whether the envelope matches, because it may match later: a negated HeaderDelay can
+// fit a type that the producer's value did not.
 
 // Impersonates reports whether AMQP consumers could get the record with the user-id of somebody
 // other than user.
@@ -22,8 +22,8 @@ func Impersonates(rec record.Record, user string) bool {
 	return false
 }
 
-// DropOtherUsers takes the user-ids that Impersonates finds out of a record's headers. The new
-// values lie in space, which it returns for the next call.
+// DropOtherUsers removes the user-ids that Impersonates finds from a record's headers. The new
+// values use the buffer space, which it returns for the next call.
 func DropOtherUsers(headers []record.RecordHeader, user string, space []byte) []byte {
 	space = space[:0]
 	for i := 0; i < len(headers) && isInFront(headers[i]); i++ {

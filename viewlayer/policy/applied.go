@@ -53,7 +53,7 @@ func (a Applied) Keys() (names []string) {
 	return slices.Compact(names)
 }
 
-// Effective returns the two definitions merged. Arguments have no part in it.
+// Effective returns the two definitions merged. It ignores the queue's arguments.
 func (a Applied) Effective() message.Table {
 	var b message.TableBuilder
 	for _, name := range a.Keys() {
@@ -75,14 +75,14 @@ const (
 	FromMove           Origin = "move" // the queue is moved to a Kafka group
 )
 
-// Choice is a value that a setting is offered.
+// Choice is a candidate value for a setting.
 type Choice struct {
 	Value  message.Value
 	Origin Origin
 	Policy string // the name of the policy or operator policy
 }
 
-// Rank returns the values that the policies and an argument give to a key, with the one in force
+// Rank returns the values that the policies and an argument give to a key, with the effective one
 // first. The argument is the zero Value if the declaration has none.
 func (a Applied) Rank(name string, kind Kind, argument message.Value) (ranked []Choice) {
 	k, _ := findKey(name)
@@ -106,7 +106,7 @@ func (a Applied) Rank(name string, kind Kind, argument message.Value) (ranked []
 	return ranked
 }
 
-// prefers reports whether a value replaces the one in force. Only limits are compared.
+// prefers reports whether a value replaces the effective one. Only limits are compared.
 func (k key) prefers(offered, inForce message.Value, otherwise bool) bool {
 	if k.precedence != lowerWins && k.precedence != lowerAboveZero {
 		return otherwise

@@ -40,7 +40,7 @@ func (t *Table) checkCap(p *Policy) error {
 func (c *compiled) capsTopics() bool { return c.caps && c.ApplyTo == "all" }
 
 // Caps returns the values that matching policies give to MaxRetentionMillis or MaxRetentionBytes.
-// The lowest is first, and is in force.
+// The lowest is first, and is the effective one.
 func (s *Set) Caps(key string, kind Kind, name string) (ranked []Choice) {
 	for _, c := range s.ranked {
 		if !c.caps || c.kinds&kind == 0 && !c.capsTopics() {

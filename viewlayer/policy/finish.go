@@ -10,8 +10,8 @@ import (
 const finishPause = 2 * time.Second
 
 // Finisher applies the changes that their callers have not finished, because a node failed or a
-// client went away. One node of a cluster runs it; a second one does no harm. A Finisher belongs to
-// one goroutine.
+// client went away. One node of a cluster runs it; running two at once is safe. A Finisher belongs
+// to one goroutine.
 type Finisher struct {
 	t    *Table
 	seen map[string]bool // what was due in the last round
@@ -21,7 +21,7 @@ type Finisher struct {
 func (t *Table) NewFinisher() *Finisher { return &Finisher{t: t} }
 
 // Round applies the changes that were already due in the round before, and returns the pause before
-// the next round. Most changes are finished by their callers until then.
+// the next round. Most changes are finished by their callers before then.
 func (f *Finisher) Round(ctx context.Context) (pause time.Duration, err error) {
 	earlier := f.seen
 	f.seen = f.t.due()

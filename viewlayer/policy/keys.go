@@ -15,7 +15,7 @@ const (
 	Stream
 	Exchange
 	// Subscription is a classic queue that the broker has declared for a subscriber of AMQP 1.0. It
-	// takes a delivery limit from a policy, because it can get none in another way.
+	// accepts a delivery limit from a policy, because it has no other way to get one.
 	Subscription
 
 	classics = Classic | Subscription
@@ -28,16 +28,16 @@ var scopes = map[string]Kind{
 	"classic_queues": classics, "quorum_queues": Quorum, "streams": Stream,
 }
 
-// precedence says which value holds when a queue's argument and a policy both have a key.
+// precedence says which value wins when a queue's argument and a policy both have a key.
 type precedence uint8
 
 const (
 	argumentWins   precedence = iota
 	policyWins                // for a classic queue the argument still wins
-	lowerWins                 // a negative number is no limit
-	lowerAboveZero            // 0 is no limit
+	lowerWins                 // a negative number means no limit
+	lowerAboveZero            // 0 means no limit
 	unserved                  // the key is stored and has no effect
-	ofLinks                   // the key changes no queue or exchange; the gateway makes links of it
+	ofLinks                   // the key changes no queue or exchange; the gateway creates links from it
 	ofCaps                    // the key caps retention; see caps.go
 )
 
@@ -45,7 +45,7 @@ const (
 type key struct {
 	name       string
 	precedence precedence
-	lackedBy   Kind // queues of these kinds pass over a policy that has the key, as in RabbitMQ
+	lackedBy   Kind // queues of these kinds ignore a policy that has the key, as in RabbitMQ
 	operator   bool // an operator policy may have the key
 }
 

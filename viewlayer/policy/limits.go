@@ -119,7 +119,7 @@ func (t *Table) SetLimit(ctx context.Context, h Holder, name string, most int64)
 	return t.put(ctx, h.prefix()+name, strconv.AppendInt(nil, most, 10))
 }
 
-// ClearLimit removes a limit, durably. It is no error if the holder does not have it.
+// ClearLimit removes a limit, durably. It is not an error if the holder does not have it.
 func (t *Table) ClearLimit(ctx context.Context, h Holder, name string) error {
 	if err := h.CheckLimit(name); err != nil {
 		return err
@@ -147,8 +147,8 @@ func (t *Table) write(ctx context.Context, ops ...logstore.Op) error {
 	return err
 }
 
-// NextQueue returns what the creation of a queue adds to its transaction in a vhost with the limit
-// MaxQueues. Of two creations that call it and then count the same queues, only one takes effect.
+// NextQueue returns the conditions and operations for creating a queue in a vhost with the
+// MaxQueues limit. If two creations call it and count the same queues, only one takes effect.
 func (t *Table) NextQueue(vhost string) (logstore.Condition, logstore.Op) {
 	key, stamp := vhostKey(vhost, "q"), t.newID()
 	last, _ := t.store.Get(key)

@@ -23,7 +23,8 @@ const (
 // Policy gives its definition to the queues and exchanges of a vhost whose names match its pattern.
 type Policy struct {
 	Vhost, Name string
-	// Operator marks an operator policy. It applies beside the policy, and can only tighten limits.
+	// Operator marks an operator policy. It applies in addition to the policy, and can only tighten
+	// limits.
 	Operator   bool
 	Pattern    string // an unanchored regular expression
 	ApplyTo    string // all, queues, classic_queues, quorum_queues, streams or exchanges
@@ -142,7 +143,7 @@ func compile(p Policy) (c *compiled, err error) {
 		k, _ := findKey(string(it.Field().Name))
 		c.kinds &^= k.lackedBy
 	}
-	// An empty pattern of a permission matches nothing, and one of a policy matches all.
+	// An empty pattern matches nothing in a permission, but everything in a policy.
 	c.pattern, err = access.CompilePattern(cmp.Or(p.Pattern, ".*"))
 	return c, err
 }

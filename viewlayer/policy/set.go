@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Set is the policies of a vhost in one generation. It never changes.
+// Set is the policies of a vhost in one generation. It is immutable.
 type Set struct {
 	vhost      string
 	generation []byte      // nil: the vhost has never had a policy
@@ -87,7 +87,7 @@ func byRank(a, b *compiled) int {
 	return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(a.Name, b.Name))
 }
 
-// Preview returns a set of policies that need not be stored. It is good only for Match.
+// Preview returns a set of policies that need not be stored. It supports only Match.
 func Preview(policies []Policy) *Set {
 	s := &Set{}
 	for _, p := range policies {
@@ -103,7 +103,7 @@ func Preview(policies []Policy) *Set {
 type Change struct {
 	*Set
 	due     map[string]bool // the ids of the policies that were put or deleted
-	changed []*compiled     // those of them that exist
+	changed []*compiled     // the policies in due that exist
 }
 
 // Vhost returns the vhost of the policies.

@@ -9,9 +9,9 @@ import (
 // Skips counts the queues and topics that match a policy's pattern and apply-to, but get nothing
 // from it.
 type Skips struct {
-	Queues int      // whose type lacks a key
+	Queues int      // queues whose type lacks a key
 	Keys   []string // those keys, sorted
-	Topics int      // that Kafka or MQTT made
+	Topics int      // topics that Kafka or MQTT created
 }
 
 // Skips counts the queues and topics in all that the policy matches but skips.
@@ -52,12 +52,12 @@ type Skipped struct {
 	Key    string // the first that the type lacks
 }
 
-// Skipped returns the policies that a queue passes over and loses something by: they outrank the
-// policy that applies, and have a key that would take effect on the queue.
+// Skipped returns the policies that a queue ignores although they would matter: they outrank the
+// policy that applies, and have a key that would affect the queue.
 func (s *Set) Skipped(kind Kind, name string) (all []Skipped) {
 	var hasPolicy, hasOperatorPolicy bool
 	if !slices.ContainsFunc(s.ranked, func(c *compiled) bool { return c.lackedKey(kind) != "" }) {
-		return nil // most vhosts are spared the patterns
+		return nil // for most vhosts, this avoids matching the patterns
 	}
 	for _, c := range s.ranked {
 		has := &hasPolicy
@@ -76,8 +76,8 @@ func (s *Set) Skipped(kind Kind, name string) (all []Skipped) {
 	return all
 }
 
-// lackedKey returns the key for which a kind of queue passes over the policy. It returns "" if
-// there is none, or if no other key would take effect on such a queue anyway.
+// lackedKey returns the key for which a kind of queue ignores the policy. It returns "" if there is
+// none, or if no other key would take effect on such a queue anyway.
 func (c *compiled) lackedKey(kind Kind) (lacked string) {
 	if kind&scopes[c.ApplyTo]&^c.kinds == 0 {
 		return ""

@@ -28,15 +28,15 @@ const (
 
 	generationID = "g"
 
-	// Revision is the first whose nodes apply policies and limits.
+	// Revision is the first revision whose nodes apply policies and limits.
 	Revision = revision.Policies
-	// ChangedAtOnce is how many keys a transaction changes, so that a full disk still takes it.
+	// ChangedAtOnce is how many keys a transaction changes, so that a full disk still accepts it.
 	ChangedAtOnce = 128
 )
 
 func sized(name string) string { return string([]byte{byte(len(name))}) + name }
 
-// cutSized takes a name that sized has written off the front of a text.
+// cutSized decodes a name that sized has encoded at the start of a string.
 func cutSized(text string) (name, rest string) {
 	end := min(1+int(text[0]), len(text))
 	return text[1:end], text[end:]
@@ -48,16 +48,16 @@ func vhostKey(vhost, id string) string { return vhostPrefix + sized(vhost) + id 
 type Target interface {
 	// CheckPolicy returns an error for a value that the view could not apply.
 	CheckPolicy(definition message.Table) error
-	// ApplyPolicies stores the policies of all that the change concerns, under the condition
-	// Change.Unchanged. The error matches logstore.ErrConflict if that does not hold. It need not
-	// wait for the disk.
+	// ApplyPolicies stores the policies of all objects that the change affects, under the condition
+	// Change.Unchanged. The error matches logstore.ErrConflict if that does not hold. It need not wait
+	// for the disk.
 	ApplyPolicies(ctx context.Context, c *Change) error
 }
 
 // Options configure a table.
 type Options struct {
 	Store  *logstore.Store
-	NewID  func() topic.ID // a random one; two are never equal
+	NewID  func() topic.ID // returns a unique random ID
 	Logger *logging.Logger // may be nil
 }
 
@@ -79,7 +79,7 @@ func Open(o Options) *Table {
 	return &Table{store: o.Store, newID: o.NewID, log: logging.To(o.Logger, nil)}
 }
 
-// Attach has the policies applied to a view. It is called before the table is used.
+// Attach registers a view to which the policies are applied. Call it before using the table.
 func (t *Table) Attach(target Target) { t.targets = append(t.targets, target) }
 
 // entry is a key without its prefix, and its value.
@@ -151,7 +151,7 @@ func (t *Table) Store(ctx context.Context, p Policy) (created bool, err error) {
 	if err := access.CheckPatternsAreRead(t.store, p.Pattern); err != nil {
 		return false, invalid("'pattern': %v", err)
 	}
-	// A compiled pattern takes several times the memory of its text, also where it replaces another.
+	// A compiled pattern takes several times the memory of its text, even if it replaces another.
 	if !exists || !bytes.Contains(old, []byte(p.Pattern)) {
 		if err := t.store.Memory().AdmitState(8 * len(value)); err != nil {
 			return false, err
@@ -163,8 +163,8 @@ func (t *Table) Store(ctx context.Context, p Policy) (created bool, err error) {
 	return !exists, err
 }
 
-// Delete deletes the policy of this vhost, kind and name, and takes its settings away. The error is
-// ErrNotFound or the store's.
+// Delete deletes the policy of this vhost, kind and name, and removes its settings from all
+// objects. The error is ErrNotFound or the store's.
 func (t *Table) Delete(ctx context.Context, p Policy) error {
 	key := vhostKey(p.Vhost, p.id())
 	if _, exists := t.store.Get(key); !exists {
@@ -184,7 +184,7 @@ func (t *Table) change(ctx context.Context, p *Policy, op logstore.Op) error {
 		Do: []logstore.Op{
 			op, logstore.Put(duePrefix+sized(p.Vhost)+p.id(), stamp[:]), logstore.Put(vhostKey(p.Vhost, generationID), stamp[:]),
 		},
-		Wait: logstore.Relaxed, MakesRoom: true, // a limit may be what makes room on a full disk
+		Wait: logstore.Relaxed, MakesRoom: true, // a limit may be needed to free space on a full disk
 	})
 	return err
 }
@@ -248,7 +248,7 @@ func (t *Table) commitAll(ctx context.Context, ops []logstore.Op, only ...logsto
 func (t *Table) Vhosts() []string { return prefix.Namespaces(t.store, vhostPrefix) }
 
 // DeleteVhost removes the policies, limits and parameters of a vhost whose queues and exchanges are
-// gone. Each step has the condition only. After an error it may be called again.
+// gone. Each step is conditional on the argument "only". After an error it may be called again.
 func (t *Table) DeleteVhost(ctx context.Context, vhost string, only logstore.Condition) error {
 	defer t.sets.Delete(vhost)
 	return t.commitAll(ctx, slices.Concat(t.removals(vhostKey(vhost, "")), t.removals(duePrefix+sized(vhost))), only)

@@ -2,8 +2,8 @@ package producer
 
 import "fmt"
 
-// OutOfOrderSequenceError means that a producer's batch does not follow the one before it: some are
-// missing, or it is old and no duplicate of a recent one.
+// OutOfOrderSequenceError means that a producer's batch does not follow the previous one. Either
+// batches are missing, or it is too old to be recognized as a duplicate.
 type OutOfOrderSequenceError struct {
 	ProducerID int64
 	Epoch      int16

@@ -13,11 +13,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
 
-// idBlock is how many producer ids are reserved at a time: one wait for the disk serves so many
-// producers, and a crash wastes at most so many of 2^63.
+// idBlock is how many producer IDs are reserved at a time. One fsync serves that many producers,
+// and a crash wastes at most that many of the 2^63 IDs.
 const idBlock = 1000
 
-// producerIDs is what is stored of the ids that were given out:
+// producerIDs is the stored state of the ID allocator:
 //
 //	version  u8       1
 //	next     uvarint  ids below are given out, or reserved by a process that may have ended
@@ -29,7 +29,7 @@ func (s *producerIDs) encode() []byte {
 	return append(binary.AppendUvarint([]byte{valueVersion}, uint64(s.next)), 0)
 }
 
-// readIDs returns what is stored, and its bytes; nil if nothing is.
+// readIDs returns the stored allocator state and its encoding, which is nil if there is none.
 func (p *Producers) readIDs() (s producerIDs, raw []byte, err error) {
 	raw, ok := p.opts.Store.Get(idsKey)
 	if !ok {
@@ -44,8 +44,8 @@ func (p *Producers) readIDs() (s producerIDs, raw []byte, err error) {
 	return s, raw, r.End()
 }
 
-// NewID returns a producer id that was never returned before and never will be, whatever crashes.
-// Now and then it waits for the disk.
+// NewID returns a producer ID that is never returned again, even after a crash. It occasionally
+// waits for the disk.
 func (p *Producers) NewID(ctx context.Context) (int64, error) {
 	p.idMu.Lock()
 	defer p.idMu.Unlock()
@@ -65,8 +65,8 @@ func (p *Producers) reserve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A restored log has forgotten the ids that were given out after its copy was made, and their
-	// producers may still run. The clock does not go back with it. Ids stay below 2^53 until 2255.
+	// A restored log has forgotten the ids that were issued after its copy was made, and their
+	// producers may still run. A restore does not set the clock back. Ids stay below 2^53 until 2255.
 	from := max(ids.next, p.opts.Now().UnixMilli()*idBlock)
 	ids.next = from + idBlock
 	taken, err := p.writeIDs(ctx, &ids, raw)
@@ -76,7 +76,8 @@ func (p *Producers) reserve(ctx context.Context) error {
 	return err
 }
 
-// writeIDs replaces what was read of the ids; false without an error: another node was faster.
+// writeIDs replaces the allocator state that was read. It returns false without an error if another
+// node changed it first.
 func (p *Producers) writeIDs(ctx context.Context, ids *producerIDs, raw []byte) (bool, error) {
 	cond := logstore.KeyUnchanged(idsKey, raw)
 	_, err := p.opts.Store.Commit(ctx, logstore.Txn{If: []logstore.Condition{cond}, Do: []logstore.Op{logstore.Put(idsKey, ids.encode())}, Wait: logstore.Durable})
@@ -84,7 +85,8 @@ func (p *Producers) writeIDs(ctx context.Context, ids *producerIDs, raw []byte) 
 		return false, nil
 	}
 	if err == nil && !p.opts.Store.IsFollowing() {
-		// Under every sync policy: the batches of two producers with one id would pass for duplicates.
+		// Sync under every policy, or the batches of two producers with one ID would be mistaken for
+		// duplicates.
 		err = p.opts.Store.Sync(ctx)
 	}
 	if err != nil {
@@ -94,7 +96,7 @@ func (p *Producers) writeIDs(ctx context.Context, ids *producerIDs, raw []byte) 
 }
 
 const (
-	producersPerSweep = 64 << 10 // states that one step of a sweep looks at
+	producersPerSweep = 64 << 10 // states that one step of a sweep examines
 	sweepTxn          = 512      // states that one transaction removes
 	sweepInterval     = 10 * time.Minute
 )
@@ -104,12 +106,12 @@ const (
 // delay until the next. One goroutine calls it. If two nodes sweep, each entry is deleted only
 // once.
 func (p *Producers) Sweep() (next time.Duration, err error) {
-	ctx := context.Background() // a commit ends soon, or with the loss of the majority
+	ctx := context.Background() // a commit ends soon, or fails when the quorum is lost
 	var txn logstore.Txn
 	var damaged error
 	flush := func() {
 		if len(txn.Do) > 0 && err == nil {
-			if _, e := p.opts.Store.Commit(ctx, txn); e != nil && !errors.Is(e, logstore.ErrConflict) { // a conflict: one appended just now; the next sweep sees the others
+			if _, e := p.opts.Store.Commit(ctx, txn); e != nil && !errors.Is(e, logstore.ErrConflict) { // a conflict means that a producer has just appended; the next sweep removes the others
 				err = fmt.Errorf("expire idle producers: %w", e)
 			}
 		}
@@ -129,7 +131,7 @@ func (p *Producers) Sweep() (next time.Duration, err error) {
 		sh, id, ok := parseProducer(key)
 		s, e := decodeProducer(key, v)
 		if e != nil || !ok {
-			damaged = errors.Join(damaged, e) // Begin says so too when that producer comes
+			damaged = errors.Join(damaged, e) // Begin also reports this when that producer returns
 			return true
 		}
 		if sh != shard {

@@ -19,13 +19,14 @@ type Options struct {
 	// as Kafka's producer.id.expiration.ms.
 	Expiry time.Duration
 	// OffsetsKept bounds the recent batches whose offsets are in memory, so that a duplicate is
-	// answered without reading; default 16,384, some 100 bytes each.
+	// answered without reading; default 16,384, of about 100 bytes each.
 	OffsetsKept int
 }
 
-// Producers keep what makes a producer idempotent (KIP-98): for each shard and producer the epoch
-// and the sequences of the last batches, as a key that is changed in the transaction that appends
-// the batch. So a batch is stored if and only if its sequence is remembered, whatever crashes when.
+// Producers holds the state of idempotent producers (KIP-98). For each shard and producer, a key
+// stores the epoch and the sequence numbers of the last batches. That key changes in the
+// transaction that appends the batch, so after any crash a batch is stored if and only if its
+// sequence number is.
 //
 // All methods may be called from any goroutine.
 type Producers struct {
@@ -35,13 +36,13 @@ type Producers struct {
 	restored int64
 
 	idMu    sync.Mutex // guards next and blocked; held while ids are reserved on the disk
-	next    int64      // the id to give out next
+	next    int64      // the next ID to issue
 	blocked int64      // ids below this one are reserved in the store
 
 	mu     sync.Mutex // guards recent
 	recent offsetCache
 
-	swept string // the last key that Sweep has looked at
+	swept string // the last key that Sweep has examined
 }
 
 // New returns Producers that keep their state in the store.
@@ -62,15 +63,15 @@ func New(opts Options) (*Producers, error) {
 	return p, nil
 }
 
-// Decision is what becomes of a batch: if Duplicate is nil, it is appended in a transaction that
-// also has the conditions and the operations.
+// Decision is the result of checking a batch. If Duplicate is nil, the batch must be appended in a
+// transaction that also has the conditions and the operations.
 type Decision struct {
 	Conditions []logstore.Condition
 	Ops        []logstore.Op
 	Duplicate  *Duplicate
 	Unknown    bool // the shard does not know the producer's previous batch, so a gap is accepted
 
-	state []byte // that Ops store
+	state []byte // the state that Ops store
 }
 
 // Duplicate is a batch that is stored already.
@@ -79,22 +80,22 @@ type Duplicate struct {
 	ProducerID  int64
 	Epoch       int16
 	First, Last int32
-	hint        int64 // its offset is this one or a higher one
+	hint        int64 // a lower bound for its offset
 }
 
 // Batch describes a batch that is to be appended.
 type Batch struct {
 	Shard      logstore.Shard
-	Next       int64 // the shard's next offset as it is known, which may be too low
+	Next       int64 // the shard's next offset as far as it is known; may be too low
 	ProducerID int64
 	Epoch      int16
 	First      int32 // sequence of the first record
-	Count      int32 // of the records: the batch's last offset delta + 1
+	Count      int32 // number of records: the batch's last offset delta + 1
 }
 
-// Begin decides on a batch. The caller appends the batch in a transaction with the decision's
-// conditions and operations, once for each batch. It calls Begin again after a conflict, and
-// Appended once the batch is ordered.
+// Begin checks a batch's sequence. The caller appends the batch in a transaction with the
+// decision's conditions and operations, once for each batch. It calls Begin again after a conflict,
+// and Appended once the batch is ordered.
 //
 // A producer that the shard does not know may start at any sequence, as in Kafka: its state may
 // have expired, or its topic may have been recreated.
@@ -141,8 +142,8 @@ func (p *Producers) BeginAfter(preceding Decision, in Batch) (Decision, error) {
 	return accept(&s, false)
 }
 
-// Appended tells the offset that a batch was given, so that a duplicate of it need not be looked
-// for in the log.
+// Appended records the offset that a batch was given, so that a duplicate of it needs no search in
+// the log.
 func (p *Producers) Appended(sh logstore.Shard, producerID int64, epoch int16, first int32, offset int64) {
 	p.mu.Lock()
 	p.recent.put(offsetKey{sh, producerID, epoch, first}, offset)
@@ -152,9 +153,9 @@ func (p *Producers) Appended(sh logstore.Shard, producerID int64, epoch int16, f
 // lookAhead is how much is read of the shard at a time to find a batch.
 const lookAhead = 1 << 20
 
-// Locate returns the offset that the duplicate's original was given; -1 if the original is
-// deleted or below the floor, because no producer waits for the bucket. It may wait for the disk:
-// the original is durable when it returns.
+// Locate returns the offset of a duplicate's original. It returns -1 if the original is deleted or
+// offloaded, because producers never wait for the bucket. It may wait for the disk, so that the
+// original is durable when it returns.
 func (p *Producers) Locate(ctx context.Context, d *Duplicate) (int64, error) {
 	if err := p.opts.Store.AwaitDurable(ctx); err != nil {
 		return -1, err
@@ -189,7 +190,7 @@ func (p *Producers) Locate(ctx context.Context, d *Duplicate) (int64, error) {
 					return b.BaseOffset(), nil
 				}
 				if SequenceAfter(b.BaseSequence(), d.Last) {
-					return -1, nil // what came after it is there, so it is not
+					return -1, nil // a later batch exists, so the original was deleted
 				}
 			}
 		}
@@ -201,7 +202,7 @@ func (p *Producers) Locate(ctx context.Context, d *Duplicate) (int64, error) {
 	return -1, nil
 }
 
-// advance is the sequence n after s; behind 2^31-1 comes 0.
+// advance returns the sequence number n after s. It wraps from 2^31-1 to 0.
 func advance(s, n int32) int32 { return int32((uint32(s) + uint32(n)) & math.MaxInt32) }
 
 // SequenceAfter reports whether sequence a comes after b. Sequences wrap around at 2^31.

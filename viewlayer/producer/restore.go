@@ -14,7 +14,7 @@ import (
 func NoteRestore(ctx context.Context, store *logstore.Store) error {
 	var latest int64
 	store.Scan(producerPrefix, func(key string, value []byte) bool {
-		if s, err := decodeProducer(key, value); err == nil { // Begin reports a damaged one
+		if s, err := decodeProducer(key, value); err == nil { // Begin reports a damaged state
 			latest = max(latest, s.at)
 		}
 		return true

@@ -8,14 +8,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
 
-// batchesKept is how many batches of a producer a shard remembers: clients have at most five on
-// their way, and what they may send again is among them.
+// batchesKept is how many of a producer's batches a shard remembers. Clients have at most five in
+// flight, and can only resend one of those.
 const batchesKept = 5
 
 // batchRange is a batch as it is remembered.
 type batchRange struct {
 	first, last int32
-	hint        int64 // its base offset, or one below it: the shard's next one was not known exactly when the transaction was built
+	hint        int64 // a lower bound for its base offset, which was not known when the transaction was built
 }
 
 // producerState is what a shard remembers of a producer:
@@ -100,7 +100,7 @@ type offsetKey struct {
 type offsetCache struct {
 	offsets map[offsetKey]int64
 	ring    []offsetKey
-	at      int // in ring: the oldest
+	at      int // index of the oldest entry in ring
 	max     int
 }
 

@@ -28,7 +28,7 @@ type copiedHeaders struct {
 	screen    message.Screen
 	otherUser bool
 	marked    bool // an envelope header was marked in place as a copy
-	bytes     int  // of the records, without their framing
+	bytes     int  // size of the records, without their framing
 	untyped   int  // records that a queue's consumers get without a content type
 }
 
@@ -39,7 +39,7 @@ func (p *Produced) CheckingClaims(s *logstore.Store, from Producer, check record
 	c := &p.copiedHeaders
 	*c = copiedHeaders{screen: message.Screen{
 		User: from.User, Impersonator: from.Impersonator, Marks: s.AllHaveRevision(revision.CopiedEnvelopes),
-		MarksAll: p.Topic.DedupWindow > 0, // deduplication must tell a Kafka copy from its original
+		MarksAll: p.Topic.DedupWindow > 0, // deduplication must distinguish a Kafka copy from its original
 	}}
 	t := p.Topic // the router counts the records of a routed topic
 	needsType := t.HasBacklog() && !t.IsRouted() && t.ContentType() == "" && t.HeaderProfile() == 0
@@ -92,7 +92,7 @@ type rewriter struct {
 	scratch record.Scratch
 	records *record.Builder
 	headers []record.RecordHeader
-	values  []byte // of changed headers
+	values  []byte // values of the changed headers
 }
 
 var rewriters = sync.Pool{New: func() any { return &rewriter{records: record.NewBuilder()} }}

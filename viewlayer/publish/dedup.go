@@ -13,7 +13,7 @@ import (
 // errOutdated makes Store repeat the admission.
 var errOutdated = errors.New("a message's deduplication id or destination changed before the commit")
 
-// hasRoomForIDs reports whether the transaction can take a message's id for these topics.
+// hasRoomForIDs reports whether the transaction has space for a message's id for these topics.
 func (l *limits) hasRoomForIDs(to []*topic.Topic) bool {
 	n := l.keys
 	if n+len(to) > dedup.IDsMax {

@@ -12,8 +12,8 @@ import (
 )
 
 // A delayed message is stored in a shard called the inbox. Its record, the envelope, has the due
-// time as its timestamp. Package delay releases it. In a route, the inbox appears as a stand-in: an
-// internal topic named after the delayed exchange.
+// time as its timestamp. Package delay releases it. In a route, the inbox appears as a placeholder:
+// an internal topic named after the delayed exchange.
 //
 // For an AMQP message, the envelope's value is the body. Its key holds four short strings (vhost,
 // delayed exchange, original exchange, routing key) followed by the properties. These headers are
@@ -151,7 +151,7 @@ func appendShort[T string | []byte](dst []byte, s T) []byte {
 type Envelope struct {
 	Namespace, Exchange []byte
 	Message             message.Published
-	Source              topic.ID // of a topic that must not get the message; zero if there is none
+	Source              topic.ID // the ID of a topic that must not get the message; zero if there is none
 	Captured            bool     // capture topics get the message when it is due
 }
 

@@ -37,8 +37,8 @@ func (g *Gathering) noteEarly(to []*topic.Topic, m *message.Published) {
 	}
 }
 
-// isTransient reports whether nobody expects a message to survive a restart. Readers of a topic do,
-// or a worker could process a message that the topic never gets.
+// isTransient reports whether nobody expects a message to survive a restart. A topic's readers do
+// expect that. Otherwise a worker could process a message that the topic never gets.
 func isTransient(to []*topic.Topic, m *message.Published) bool {
 	allExclusive := true
 	for _, t := range to {

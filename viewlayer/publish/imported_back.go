@@ -26,7 +26,7 @@ type BackPosition struct {
 	Finish   int64 `json:"finish"`   // the import's end offset, equal on both sides
 	Here     int64 `json:"here"`
 	There    int64 `json:"there"`
-	Sequence int64 `json:"sequence"` // of the producer's next record
+	Sequence int64 `json:"sequence"` // the sequence number of the producer's next record
 	Equal    int64 `json:"equal"`    // below this offset both sides have the same offsets
 	// Foreign counts the offsets that other producers have written in Kafka, all below ForeignEnd.
 	Foreign    int64 `json:"foreign"`

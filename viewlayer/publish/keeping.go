@@ -79,8 +79,8 @@ func (g *Gathering) keep(ctx context.Context, txn *logstore.Txn) (k Keeper, err 
 	return k, err
 }
 
-// refusedBytes returns the bytes of the bodies that the transaction leaves out, because all queues
-// of their batch have refused them.
+// refusedBytes returns the bytes of the bodies that the transaction omits, because all queues of
+// their batch have refused them.
 func (g *Gathering) refusedBytes() (n int) {
 	for _, b := range g.batches.list[:g.batches.n] {
 		if len(b.shards) > 1 && len(b.refused) == len(b.shards) { // such a batch has one message

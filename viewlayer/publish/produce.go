@@ -37,7 +37,7 @@ type Produced struct {
 	copiedHeaders copiedHeaders
 	schemaCheck   topic.SchemaCheck // nil unless the topic has a schema
 	misfitsFrom   int64             // schema violations below this index are already counted
-	hasValue      bool              // a record is no tombstone; set only if rules apply
+	hasValue      bool              // some record is not a tombstone; set only if rules apply
 	delayed       bool              // a record has asked for a delay
 	misplaced     bool              // a record belongs in another partition by its priority
 	parts         []logstore.Op     // the appends of a split batch
@@ -73,8 +73,8 @@ type Appender struct {
 }
 
 const (
-	// appendBytes bounds the batches of one transaction, so that one request does not hold up all
-	// other writers. A larger batch is alone in its transaction.
+	// appendBytes bounds the batches of one transaction, so that one request does not delay all other
+	// writers. A larger batch is alone in its transaction.
 	appendBytes = 8 << 20
 	// copiedBytes bounds the decompressed records that are copied for one transaction, so that the
 	// originals and one copy together fit portionBytes.

@@ -26,8 +26,8 @@ const (
 // encoded as uvarints: a version, the fields, and three values per topic.
 type routedTotal struct {
 	ids                        int
-	copiedBytes, partitions    int // of the layout "copied"
-	sharedBytes, sharedAppends int // of the layout "shared"
+	copiedBytes, partitions    int // in the copied layout
+	sharedBytes, sharedAppends int // in the shared layout
 	// steadyRoutes is the digest of the routes if all batches used the same, disjoint routes, and
 	// otherwise 0. With such routes each partition needs only one append.
 	steadyRoutes uint64
@@ -127,7 +127,7 @@ func (t *routedTotal) excess() string {
 // Expecting is an Admission that can count messages which are not stored yet.
 type Expecting interface {
 	// Expect counts pending messages against the limit of a queue, even if they exceed it. Negative
-	// numbers take back messages that were counted.
+	// numbers subtract messages that were counted.
 	Expect(queue *topic.Topic, messages, bytes int64)
 }
 

@@ -12,14 +12,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// TransactionError means that a topic cannot take a batch of a Kafka transaction.
+// TransactionError means that a topic cannot accept a batch of a Kafka transaction.
 type TransactionError struct{ Topic, Reason string }
 
 func (e *TransactionError) Error() string {
 	return fmt.Sprintf("topic '%s' cannot accept these records in a transaction: %s", e.Topic, e.Reason)
 }
 
-// checkTransactional refuses a transactional batch whose effects an abort could not take back.
+// checkTransactional refuses a transactional batch whose effects an abort could not undo.
 func (p *Produced) checkTransactional() error {
 	switch {
 	case !p.Batch.Transactional():
@@ -60,7 +60,7 @@ type Routable struct {
 	Each func(route func(*topic.Topic, record.Batch) error) error
 	// EachIn replaces Each if it is set. It also names the partition, which a cutover needs.
 	EachIn func(route func(*topic.Topic, int32, record.Batch) error) error
-	// Again says that an earlier attempt had a conflict; see requireOnce.
+	// Again means that an earlier attempt had a conflict; see requireOnce.
 	Again bool
 }
 

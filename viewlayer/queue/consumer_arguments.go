@@ -32,7 +32,7 @@ func (q *Queue) parseTerms(args message.Table) (terms, error) {
 	return t, a.err
 }
 
-// timeout returns how long the claim may be held; 0: for ever.
+// timeout returns how long the claim may be held; 0 means forever.
 func (c *claim) timeout() time.Duration {
 	if c.h == c.q.v.autoAcks.holder {
 		return 0 // no client holds it

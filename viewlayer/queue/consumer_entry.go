@@ -115,7 +115,7 @@ func (v *View) followConsumers(ctx context.Context) {
 }
 
 // followKeys calls f with the queue of each key under a prefix, at first and when the key changes,
-// until ctx ends or the store is closed. Queues that are not in use on this node are left out.
+// until ctx ends or the store is closed. Queues that are not in use on this node are skipped.
 func (v *View) followKeys(ctx context.Context, prefix string, f func(*Queue)) {
 	keywatch.Follow(ctx, v.store, prefix, nil, func(e logstore.Event) {
 		v.mu.Lock()

@@ -15,8 +15,8 @@ import (
 // Credit is how many more messages consumers would accept. Nodes exchange it as JSON.
 type Credit struct {
 	Messages int64
-	// Seat is set if the log dispatches directly to the consumer. Dealt is the number of those
-	// messages that the consumer's node has received.
+	// Seat is the consumer's registration for dealing, if the log dispatches directly to it. Dealt is
+	// the number of those messages that the consumer's node has received.
 	Seat  []byte `json:",omitempty"`
 	Dealt int64  `json:",omitempty"`
 }
@@ -56,8 +56,9 @@ func (v *View) Credit(ctx context.Context, id topic.ID) ([]Credit, error) {
 	return q.localCredit(), nil
 }
 
-// localCredit returns one entry with the total credit of the consumers without a seat, followed by
-// one entry per seated consumer with credit. The caller holds the taking lock.
+// localCredit returns one entry with the total credit of the consumers that are not registered for
+// dealing, followed by one entry per registered consumer with credit. The caller holds the taking
+// lock.
 func (q *Queue) localCredit() []Credit {
 	all, consumers := make([]Credit, 1), q.localConsumers()
 	for _, c := range consumers[:countAtLeast(consumers, 0)] {
@@ -73,8 +74,8 @@ func (q *Queue) localCredit() []Credit {
 	return all
 }
 
-// Unspent sums up a node's credit, less the messages that the log has dealt to that node and that
-// the node had not seen yet.
+// Unspent sums a node's credit, minus the messages that the log has dealt to that node and that the
+// node had not seen yet.
 func (q *Queue) Unspent(credit []Credit) (n int64) {
 	for _, c := range credit {
 		var dealt int64

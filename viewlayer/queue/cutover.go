@@ -98,7 +98,7 @@ type cutoverRun struct {
 	queues cutQueues
 	topics []*topic.Topic
 	added  []*topic.Topic          // the topics that are not yet part of the cutover
-	starts map[topic.ID]groupStart // in the added topics
+	starts map[topic.ID]groupStart // the group's start in each added topic
 	done   Moved
 	isCut  bool
 	ends   [][]int64 // end offsets of each queue's pre-cutover backlog, once known

@@ -24,7 +24,7 @@ type unreadPartition struct {
 	passOpen  bool // see partition.Reader.PassOpen
 
 	reader *partition.Reader // positioned at next, or nil
-	time   int64             // of the record at next
+	time   int64             // the timestamp of the record at next
 }
 
 // timeMerge reads partitions in the order of their records' timestamps.

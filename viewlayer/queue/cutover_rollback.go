@@ -38,11 +38,11 @@ type rollback struct {
 	Cutover
 	q        *Queue
 	done     Moved
-	reported unroutedReport // of the committed chunks
+	reported unroutedReport // the report of the committed chunks
 }
 
 // RollBack ends a cutover, durably: the queue gets the records that the group has not committed,
-// and all new messages. After an error the call can be repeated, or the group can go on with the
+// and all new messages. After an error the call can be repeated, or the group can continue with the
 // records that were not copied. The errors are those of MoveToGroup.
 func (q *Queue) RollBack(ctx context.Context, request Cutover) (Moved, error) {
 	r := rollback{Cutover: request, q: q}
@@ -129,7 +129,7 @@ type chunk struct {
 	topics []*topic.Topic
 	txn    logstore.Txn
 	isLast bool
-	marks  map[topic.ID]string // of the last chunk, taken before it reads
+	marks  map[topic.ID]string // set for the last chunk, before it reads
 
 	targets  []copyTarget // one for each queue
 	messages publish.Gathering
@@ -146,7 +146,7 @@ type copyTarget struct {
 	queue   *topic.Topic
 	reroute rerouter
 	room    *fill         // nil unless the queue has a length limit
-	match   cutover.Match // of the current record
+	match   cutover.Match // the match of the current record
 }
 
 // hasRoom reports whether a copy may be added. Half of a length limit stays free for new messages,
@@ -193,8 +193,8 @@ func (r *rollback) newChunk(ctx context.Context) (c *chunk, err error) {
 	return c, v.moves.requireStopped(r.Move, c.topics, &c.txn, &r.done)
 }
 
-// newLastChunk returns a chunk that passes over open Kafka transactions. Their commits come after
-// the end of the cutover, and so route their records to the queue.
+// newLastChunk returns a chunk that skips open Kafka transactions. Their commits come after the end
+// of the cutover, and so route their records to the queue.
 func (r *rollback) newLastChunk(ctx context.Context) (*chunk, error) {
 	c, err := r.newChunk(ctx)
 	if err == nil {
@@ -219,7 +219,7 @@ func (c *chunk) hasNoEndingTransaction() bool {
 	return true
 }
 
-// read gathers the group's unread records, and adds the offsets after them to the transaction. It
+// read collects the group's unread records, and adds the offsets after them to the transaction. It
 // returns a waitReason if records remain; the chunk can still be committed then.
 func (c *chunk) read(ctx context.Context) (err error) {
 	v, ends := c.q.v, make([][]int64, len(c.topics))
@@ -327,7 +327,7 @@ func (c *chunk) add(p *unreadPartition) (err error) {
 	return c.addCopies(&m, best)
 }
 
-// addCopies gathers a message for all queues to which it is routed. If there is none, only the
+// addCopies collects a message for all queues to which it is routed. If there is none, only the
 // first queue with the best match gets it, so that the service handles it once.
 func (c *chunk) addCopies(m *message.Published, best cutover.Match) error {
 	var queues []*topic.Topic

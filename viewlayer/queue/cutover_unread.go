@@ -46,7 +46,7 @@ type groupStart uint8
 const (
 	startAtEnd       groupStart = iota
 	startVerified               // after the records that verifyUnread has checked
-	startAtCommitted            // or at the first record, in a partition without an offset
+	startAtCommitted            // at the committed offset, or at the first record if there is none
 	startUntouched              // the group may be running, so its offsets are not written
 	startUndecided              // the queues may or may not have had the unread records
 )

@@ -36,7 +36,7 @@ const hiddenRoutes = "BCC, a random exchange or an MQTT topic"
 type unroutedReport struct {
 	uncertain int64
 	skipped   []skippedAddress
-	others    int64 // skipped with addresses beyond skippedAddressesMax
+	others    int64 // records skipped with addresses beyond skippedAddressesMax
 }
 
 type skippedAddress struct {

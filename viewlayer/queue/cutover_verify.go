@@ -64,8 +64,8 @@ func (q *Queue) wasRolledBack(group string) bool {
 	return false
 }
 
-// verifyBytes is how much one attempt reads before it raises the fence. Behind the fence it reads
-// at most chunkBytes, because publishers wait.
+// verifyBytes is how much one attempt reads before it raises the fence. With the fence raised it
+// reads at most chunkBytes, because publishers wait.
 const verifyBytes = 32 << 20
 
 const errVerifying = waitReason("it is still checking that the queue had the group's unread records; " +

@@ -15,7 +15,8 @@ const damageGrace = 5 * time.Second
 // FailingSink is a Sink that can tell its client why deliveries have stopped.
 type FailingSink interface {
 	Sink
-	// Failed says that the next message cannot be read. The sink is expected to cancel its consumer.
+	// Failed reports that the next message cannot be read. The sink is expected to cancel its
+	// consumer.
 	Failed(err error)
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A queue with the dead-letter strategy at-least-once has a shard of its own for the dead letters
-// that cannot be delivered yet. The Expirer tries them again.
+// A queue with the at-least-once dead-letter strategy parks the dead letters that cannot be
+// delivered yet in a shard of its own. The Expirer retries them.
 
 const (
 	parkedPrefix = "parked/"
@@ -49,7 +49,7 @@ func (d *deadLetters) parkedShard(t *topic.Topic) (sh logstore.Shard, ok bool) {
 // countParked returns how many dead letters a queue has parked.
 func (d *deadLetters) countParked(t *topic.Topic) (n int64) {
 	if sh, ok := d.parkedShard(t); ok {
-		n, _ = d.v.store.Live(sh) // a deleted queue has none
+		n, _ = d.v.store.Live(sh) // a deleted topic counts as empty
 	}
 	return n
 }
@@ -89,7 +89,7 @@ func (q *Queue) resendParked(ctx context.Context) error {
 	return q.goneOr(err)
 }
 
-// resendSome sends parked letters in one transaction, and returns the offset to go on from.
+// resendSome sends parked letters in one transaction, and returns the offset at which to continue.
 func (q *Queue) resendSome(ctx context.Context, sh logstore.Shard, from, end int64) (next int64, err error) {
 	var d deaths
 	defer d.reset()

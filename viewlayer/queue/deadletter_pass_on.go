@@ -9,8 +9,8 @@ import (
 )
 
 // A full queue with the overflow reject-publish-dlx passes a dead letter on to its own dead-letter
-// exchange, as it does with a message that a client publishes. That happens in the transaction in
-// which the message has first died.
+// exchange, as it does with a message that a client publishes. This happens in the transaction that
+// first dead-letters the message.
 
 // refusals tracks the dead letters that full target queues have dead-lettered again.
 type refusals struct {
@@ -33,8 +33,8 @@ func (r *refusals) undo() { r.deaths = r.deaths[:r.deathsBefore] }
 
 // handleFullTargets handles the full target queues of the dead letter in p.route, and returns its
 // fate. sent means that other targets accepted it. Each full target either dead-letters it again or
-// causes a copy to be kept in __undelivered. Kept copies count for their targets, except one whose
-// fate is returned.
+// causes a copy to be kept in __undelivered. Kept copies are counted for their targets, except the
+// copy whose fate the function returns.
 func (p *deadLetterWriter) handleFullTargets(ctx context.Context, from *Queue, full []*topic.Topic, sent bool) (fate, error) {
 	var forwarders []*Queue
 	var missed []deathRun

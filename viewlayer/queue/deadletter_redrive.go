@@ -18,12 +18,12 @@ type Redriven struct {
 	OtherOrigin int64 `json:"other_origin"` // excluded by the origin or reason filter
 	OriginGone  int64 `json:"origin_gone"`
 	OriginFull  int64 `json:"origin_full"`
-	Invalid     int64 `json:"invalid,omitempty"` // they do not fit the schema of their origin
+	Invalid     int64 `json:"invalid,omitempty"` // the messages violate the schema of their origin queue
 }
 
 // Letters is a filter for the ready dead letters of a queue.
 type Letters struct {
-	Origin, Reason string    // of the last death; empty: any
+	Origin, Reason string    // from the latest x-death entry; empty matches any
 	At             *Position // nil: anywhere
 	Limit          int64
 }
@@ -45,10 +45,10 @@ type redrive struct {
 	targets map[topic.ID]*topic.Topic // of the current step
 }
 
-// Redrive moves up to limit ready dead letters to the tails of the queues in which they died last.
-// Unless origin is empty, it moves only the letters from that queue. It leaves out letters that
-// arrive after its start, so it ends even if they all die again. After an error, the counts cover
-// the transactions known to have committed.
+// Redrive moves up to limit ready dead letters to the tails of the queues that last dead-lettered
+// them. Unless origin is empty, it moves only the letters from that queue. It leaves out letters
+// that arrive after its start, so it ends even if they are all dead-lettered again. After an error,
+// the counts cover the transactions known to have committed.
 func (q *Queue) Redrive(ctx context.Context, origin string, limit int64) (Redriven, error) {
 	return q.RedriveLetters(ctx, Letters{Origin: origin, Limit: limit})
 }

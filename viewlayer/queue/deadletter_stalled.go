@@ -23,7 +23,7 @@ import (
 // ones or fails with the store's error.
 const stalledMax = 64 << 10
 
-// stalls are the settlements of one holder that wait for room. The acting lock guards them.
+// stalls are the settlements of one holder that wait for disk space. The acting lock guards them.
 type stalls struct {
 	waiting  []stall
 	messages int
@@ -89,7 +89,7 @@ func (how *settlement) copies(h *Holder, q *Queue, m *held) bool {
 	return how.requeue && q.requeuesAtTail() && !h.delays(q, how.why, failed)
 }
 
-// stall takes the messages that need a copy out of the current settlement, and reports whether
+// stall removes the messages that need a copy from the current settlement, and reports whether
 // there were any. The caller holds the acting lock.
 func (h *Holder) stall(ctx context.Context, claims []*claim, how *settlement, cause error) bool {
 	if !h.mayStall(how) {

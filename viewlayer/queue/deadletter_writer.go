@@ -75,7 +75,7 @@ func (p *deadLetterWriter) sendDead(ctx context.Context, letters *deadLettering,
 	return p.send(ctx, q, parks)
 }
 
-// write makes p.letter, and reports whether its headers are small enough.
+// write builds p.letter, and reports whether its headers are within the size limit.
 func (p *deadLetterWriter) write(letters *deadLettering, q *Queue, part int, it *item, reason message.Reason) bool {
 	death := message.Death{
 		Origin: message.Origin{Topic: q.t.Name, Partition: int32(part), Annotations: p.requeuedWith, ContentType: q.Topic().ContentType()},
@@ -138,7 +138,8 @@ func (p *deadLetterWriter) deliver(ctx context.Context, from *Queue, parks bool)
 	return p.handleFullTargets(ctx, from, full, len(open) > 0)
 }
 
-// isDeleted reports whether a target is gone. Its bindings outlive it for a moment.
+// isDeleted reports whether a target is gone. A deleted queue's bindings are removed shortly after
+// it.
 func (p *deadLetterWriter) isDeleted(t *topic.Topic) bool { return !t.Internal && !p.v.exists(t) }
 
 // withRoom splits targets into the queues that have room for p.letter and the full ones. open
@@ -167,7 +168,7 @@ func (p *deadLetterWriter) withRoom(ctx context.Context, targets []*topic.Topic)
 	return open, full, nil
 }
 
-// add adds a letter, and returns the given fate if the letter fits.
+// add adds a dead letter to the transaction, and returns the given fate if it fits.
 func (p *deadLetterWriter) add(targets []*topic.Topic, m *message.Published, added fate) (fate, error) {
 	if p.letters.Add(targets, m, p.now) != nil {
 		if p.letters.Len() > 0 {

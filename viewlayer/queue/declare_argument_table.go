@@ -24,8 +24,9 @@ const (
 	argUnranked      = "x-ignore-priorities"
 )
 
-// support says how older nodes of a cluster cope with an argument. A positive value is a revision:
-// the argument is hidden from the first release, and refused until all members have the revision.
+// support describes how older nodes of a cluster handle an argument. A positive value is the
+// revision that all members need before the argument is accepted. Such an argument is also hidden
+// from the first release.
 type support int
 
 const (
@@ -122,7 +123,7 @@ func IsFlagArgument(name string) bool {
 	return row.kind == flagKind
 }
 
-// supportOf returns how older nodes cope with one argument of a declaration.
+// supportOf returns how older nodes handle one argument of a declaration.
 func supportOf(f message.Field) support {
 	if string(f.Name) == argType && isStreamType(f.Value) {
 		return revision.First

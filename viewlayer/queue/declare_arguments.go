@@ -81,7 +81,7 @@ func parseRules(queue string, args message.Table, standard Placement) (rules, er
 	return r, a.err
 }
 
-// consistent refuses combinations that RabbitMQ refuses, and an invalid x-cache-size.
+// consistent rejects the argument combinations that RabbitMQ rejects, and an invalid x-cache-size.
 func (d *Declaration) consistent() error {
 	a := arguments{queue: d.Name, table: d.Arguments}
 	if purposeIn(d.Arguments) == forFeed && d.Purpose != forFeed {

@@ -27,7 +27,7 @@ func (v *View) DeclareManaged(ctx context.Context, d Declaration) error {
 		}
 		t, err := v.topics.Find(d.Namespace, d.Name)
 		switch {
-		case isUnknown(err): // it has expired, or was deleted, right after the declaration
+		case isUnknown(err): // the queue expired or was deleted right after the declaration
 			return nil
 		case err != nil || t.IsReadOnly():
 			return err
@@ -51,7 +51,7 @@ func (v *View) DeclareManaged(ctx context.Context, d Declaration) error {
 		txn := logstore.Txn{
 			If:        []logstore.Condition{t.Unchanged(), logstore.KeyAbsent(key)},
 			Do:        []logstore.Op{logstore.Put(key, d.Arguments.Bytes())},
-			MakesRoom: true, // a redeclaration works on a full disk
+			MakesRoom: true, // a redeclaration must work on a full disk
 		}
 		if d.Arguments.IsEmpty() { // the response is the same without the key
 			txn.Wait = logstore.Relaxed

@@ -91,7 +91,8 @@ func addTopicSettings(ranked map[string][]policy.Choice, t *topic.Topic, implied
 			ranked[key] = slices.Insert(ranked[key], 0, policy.Choice{Value: valueOf(value), Origin: policy.FromSetting})
 		}
 	}
-	// The actual partition count can differ: operators can add partitions, and none are ever removed.
+	// The actual partition count can be higher, because operators can add partitions but not remove
+	// them.
 	if n, _ := first(ranked["partitions"]).Int(); t.Priorities != nil {
 		delete(ranked, "partitions")
 	} else if int(max(n, 1)) != len(t.Shards) {

@@ -12,8 +12,8 @@ import (
 
 const argPartitions = "x-partitions"
 
-// partition gives a new queue's topic the partitions that the declaration asks for. A quorum queue
-// with the argument has no priorities, because those need the partitions for themselves.
+// partition gives a new queue's topic the partitions that the declaration asks for. This disables
+// priorities in a quorum queue, because priorities also use partitions.
 //
 // The argument is not part of the rules: earlier releases stored any value of it without effect.
 func (d *Declaration) partition(s *topic.Spec, r *rules) error {

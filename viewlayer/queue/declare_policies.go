@@ -12,9 +12,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A key of a policy is an argument without its "x-". This file merges a queue's policies into its
-// arguments, so that the rest of the package reads both alike. declare_apply.go stores the
-// policies.
+// A policy key is an argument name without the "x-" prefix. This file merges a queue's policies
+// into its arguments, so that the rest of the package treats both the same. declare_apply.go stores
+// the policies.
 
 const (
 	argumentPrefix = "x-"
@@ -87,8 +87,8 @@ func merged(args message.Table, a policy.Applied) (message.Table, error) {
 	return b.Table()
 }
 
-// addArgument adds the value of a policy as an argument. RabbitMQ takes numbers in a policy that it
-// refuses in a declaration, and operators use them to say "unlimited".
+// addArgument adds the value of a policy as an argument. RabbitMQ accepts numbers in a policy that
+// it refuses in a declaration, and operators use them to say "unlimited".
 func addArgument(b *message.TableBuilder, name string, v message.Value) {
 	switch n, _ := v.Int(); {
 	case name == argDeliveryLimit && (n < -1 || n > math.MaxInt32):

@@ -64,8 +64,9 @@ func settingValue(v message.Value) (string, bool) {
 	return string(text), ok
 }
 
-// agreesWithSetting reports whether an argument is a setting that has the wanted value already. An
-// application may therefore add the argument to its declaration after the setting was changed.
+// agreesWithSetting reports whether an argument names a topic setting that already has the
+// argument's value. This lets an application add the argument to its declaration after the setting
+// was changed.
 func agreesWithSetting(t *topic.Topic, argument string, wanted message.Value) bool {
 	setting, isSetting := topic.SettingOfArgument(argument)
 	value, ok := settingValue(wanted)

@@ -56,7 +56,7 @@ func (d *Declaration) streamConfig() (map[string]string, error) {
 		case argMaxBytes:
 			n, _ := a.number(row.name, 0, math.MaxInt64)
 			config[topic.ConfigRetentionBytes] = strconv.FormatInt(n, 10)
-		case argSegmentBytes: // retention removes batches, so a stream needs no segments
+		case argSegmentBytes: // retention removes single batches, so the segment size does not matter
 			a.number(row.name, 0, math.MaxInt64)
 		default:
 			a.refuse(row.name, "streams do not support it")

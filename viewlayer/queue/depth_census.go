@@ -8,21 +8,21 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Census measures the depth of many queues without loading them. Unlike Describe, it therefore
-// counts expired messages that are not removed yet, and transaction markers in plain topics. The
-// counts of consumers and of unacknowledged and delayed messages date from the call of View.Census.
+// Census holds queue stats, read without loading the queues. Unlike Describe, it therefore counts
+// expired messages that are not removed yet, and transaction markers in plain topics. The counts of
+// consumers and of unacknowledged and delayed messages date from the call of View.Census.
 type Census struct {
 	store                    *logstore.Store
 	counter                  *partition.Counter
 	held, delayed, consumers map[topic.ID]int64
 	returned                 map[topic.ID]int64 // requeued messages, for queues that may retain settled records
-	noAck                    map[topic.ID]int64 // delivered, and about to be deleted
+	noAck                    map[topic.ID]int64 // delivered to no-ack consumers, and about to be deleted
 }
 
 // Depth is the state of a queue on all nodes.
 type Depth struct {
 	Ready, Unacknowledged int64
-	Delayed               int64 // wait for a retry
+	Delayed               int64 // messages that wait for a retry
 	Consumers             int64
 	Appended              int64 // the records that the topic has ever received
 }

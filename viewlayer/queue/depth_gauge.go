@@ -38,7 +38,7 @@ type gauge struct {
 type weights struct {
 	pieces []piece
 	sum    length
-	end    int64 // of the last piece
+	end    int64 // the end offset of the last piece
 	from   int64 // where the last measurement began
 }
 
@@ -84,7 +84,7 @@ func (v *View) measureWithout(omits omission, a *localState, limit length, p pre
 	if limit.bytes != never {
 		m.finder = v.finders.Get().(*finder)
 		m.finder.reader.HeadersOnly = true
-		m.finder.patient = true // it needs the bucket only if the floor rises meanwhile
+		m.finder.patient = true // the bucket is needed only if records are offloaded meanwhile
 		defer v.recycle(m.finder)
 	}
 	m.mu.Lock()
@@ -211,7 +211,8 @@ func (w *weights) add(p piece) {
 	*last = piece{w.end, last.plus(l)}
 }
 
-// remeasure remeasures the pieces from which messages were removed, usually only the first.
+// remeasure measures again the pieces from which messages were removed, which is usually only the
+// first.
 func (m *measurement) remeasure(w *weights, sh logstore.Shard, from int64) error {
 	all, err := m.v.counter.Between(m.v.store, sh, from, w.end, partition.Whole)
 	marked := partition.HasMarkers(m.v.store, sh) // with markers, an equal count does not mean unchanged

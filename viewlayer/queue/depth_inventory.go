@@ -18,7 +18,7 @@ type Description struct {
 	Arguments     message.Table
 	DeliveryLimit int64 // negative: none
 	Ready         int64
-	Delayed       int64 // wait for a retry
+	Delayed       int64 // messages that wait for a retry
 	Consumers     int64
 	Appended      int64 // the records that the topic has ever received
 }
@@ -99,7 +99,7 @@ func (v *View) countClaimed(ctx context.Context) (held, noAck map[topic.ID]int64
 			if r.Kind != claims.KindClaim {
 				return nil
 			}
-			if t, err := v.topics.FindID(r.queue); err == nil { // claims outlive their queue for a moment
+			if t, err := v.topics.FindID(r.queue); err == nil { // a deleted queue's claims are removed shortly after it
 				if sh, known := t.Partition(int32(r.Partition)); known {
 					live, _ := v.countLive(sh, r.spans)
 					if r.Holder == noAckHolder {

@@ -19,11 +19,12 @@ type State string
 const (
 	StateReady   State = "ready"
 	StateHeld    State = "held"
-	StateDelayed State = "delayed" // waits for a retry
+	StateDelayed State = "delayed" // the message waits for a retry
 	StateSettled State = "settled"
 )
 
-// Run is a range of offsets whose messages are in one state. Some of them may have left the log.
+// Run is a range of offsets whose messages are in one state. Some of the messages may have been
+// deleted.
 type Run struct {
 	logstore.Range
 	State State
@@ -37,7 +38,7 @@ type Run struct {
 
 // Layout is the state of each offset of a partition, on all nodes, at one point of the log.
 type Layout struct {
-	Cursor int64 // the offset after the last one that was handed out
+	Cursor int64 // the offset after the last one that was dispatched
 	runs   []Run // the unsettled offsets below the cursor, in ascending order
 }
 
@@ -131,7 +132,7 @@ func (v *View) eachRetryIn(shards []retryShard, visit func(Retry) bool) error {
 	for _, s := range shards {
 		for it, err := range f.between(v.store, s.shard, 0, maxOffset) {
 			if errtype.Is[*logstore.UnknownShardError](err) {
-				break // its last retry has just ended
+				break // the shard was dropped after its last retry
 			} else if err != nil {
 				return err
 			}

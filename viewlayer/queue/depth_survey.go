@@ -11,11 +11,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
-// Unsettled counts a queue's messages that were handed out and are not settled, on all nodes.
+// Unsettled counts a queue's messages that were dispatched but not settled, on all nodes.
 type Unsettled struct {
 	Held     []Holding `json:"held,omitempty"` // the largest first
 	Requeued int64     `json:"requeued"`
-	Delayed  int64     `json:"delayed"` // wait for a retry
+	Delayed  int64     `json:"delayed"` // messages that wait for a retry
 }
 
 // Holding is the unacknowledged messages of one holder.
@@ -73,7 +73,7 @@ type surveyedRecord struct {
 	rec   int64
 	part  int
 	first int64 // the lowest offset of its messages
-	live  int64 // how many of them are in the log
+	live  int64 // how many of its messages are still in the log
 	// delivered is the offset after the last message that was delivered before, or 0.
 	delivered int64
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // HeadTimestamp returns the lowest AMQP property timestamp among the first messages of a queue's
-// partitions. It reads one batch of each, and holds up no delivery. An unacknowledged message
+// partitions. It reads one batch of each, and does not block deliveries. An unacknowledged message
 // counts, unless the queue keeps settled ones too. It skips partitions that are unreadable or whose
 // first message is only in the bucket.
 func (v *View) HeadTimestamp(t *topic.Topic) (seconds uint64, found bool) {

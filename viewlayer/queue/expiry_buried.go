@@ -22,7 +22,7 @@ import (
 const (
 	// buriedPasses is how many passes begin within the deadline. A pass spares messages that expired
 	// since the previous one, because takes remove them more cheaply. A message is thus deleted within
-	// a sixth of the deadline, which leaves the rest to the log.
+	// a sixth of the deadline, which leaves the remaining time for the log's cleaner.
 	buriedPasses = 12
 	// buriedRetry bounds the pause after a pass that has failed for some queue.
 	buriedRetry = expiryRetry * time.Millisecond
@@ -137,8 +137,8 @@ func (e *BuriedExpirer) expireIn(ctx context.Context, t *topic.Topic, part int, 
 	return err
 }
 
-// extend reads on to an offset, and removes the messages that had expired by the cutoff. Records in
-// the bucket are in no local file, so they are not downloaded.
+// extend continues the scan up to an offset, and removes the messages that had expired by the
+// cutoff. Records in the bucket are in no local file, so they are not downloaded.
 func (e *BuriedExpirer) extend(ctx context.Context, s *scan, part int, end, cutoff int64) error {
 	r, err := rulesOf(s.t, e.v.requeue)
 	if err != nil || r.stream {
@@ -195,7 +195,7 @@ func (v *View) expireAt(ctx context.Context, t *topic.Topic, part int, offsets [
 	return nil
 }
 
-// expireSome is one transaction of expireAt, and returns how many offsets it has dealt with. The
+// expireSome is one transaction of expireAt, and returns how many offsets it has processed. The
 // caller holds the taking lock.
 func (q *Queue) expireSome(ctx context.Context, part int, offsets []int64) (n int, err error) {
 	ready, err := q.readySpans(part, logstore.Range{From: offsets[0], To: offsets[len(offsets)-1] + 1})

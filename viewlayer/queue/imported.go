@@ -8,7 +8,7 @@ import (
 )
 
 // NoteImport counts an import as a use of a queue, and returns for how long the queue may now be
-// unused, or 0 for ever. An import repeats the call within that time, so the queue outlives it.
+// unused, or 0 forever. An import repeats the call within that time, so the queue outlives it.
 //
 // Deprecated: Use Renew, which does not count as a client's use.
 func (v *View) NoteImport(ctx context.Context, t *topic.Topic) (expires time.Duration, err error) {

@@ -10,10 +10,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Requeues, retries, revocations, replays and drops all return messages in the same steps:
+// Requeues, retries, revocations, replays and drops all requeue messages with the same steps:
 // entryWriter.planReturn, entryWriter.commit and pendingReturn.finish. The transaction stops the
-// log from dispatching the queue's messages (it closes the desk), and this node does not restart
-// that between commit and finish.
+// log from dispatching the queue's messages (it removes the dispatch config), and this node does
+// not restart that between commit and finish.
 
 // pendingReturn holds the messages of one partition that a transaction requeues.
 type pendingReturn struct {
@@ -59,7 +59,7 @@ func (w *entryWriter) commit(ctx context.Context, v *View, txn logstore.Txn) (lo
 func (p *pendingReturn) abort() {
 	v, id := p.q.v, p.q.t.ID
 	v.returning.add(id, -1)
-	if v.clustered { // the dispatcher may be waiting to open the desk
+	if v.clustered { // the dispatcher may be waiting to enable dealing
 		v.nudge(id)
 	}
 }

@@ -11,7 +11,7 @@ import (
 // are claimed and which are requeued. Kafka clients can read it.
 const IndexTopic = "__claims"
 
-// entryWriter gathers the index records of a transaction. It belongs to one goroutine at a time.
+// entryWriter collects the index records of a transaction. It belongs to one goroutine at a time.
 type entryWriter struct {
 	records   claims.Writer
 	returning []*Queue // the queues that have returned records in this batch
@@ -26,8 +26,8 @@ func (w *entryWriter) Reset() {
 // Len returns the number of records, which is the next record's index in the batch.
 func (w *entryWriter) Len() int { return w.records.Len() }
 
-// appendOps appends the operations that store the batch. They also close the desk of each queue
-// with returned messages, or the log would deal newer messages first (take_desk.go).
+// appendOps appends the operations that store the batch. They also disable dealing for each queue
+// with requeued messages, or the log would deal newer messages first (take_desk.go).
 func (w *entryWriter) appendOps(ops []logstore.Op, index logstore.Shard) ([]logstore.Op, error) {
 	if w.Len() == 0 {
 		return ops, nil

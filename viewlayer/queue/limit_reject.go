@@ -136,7 +136,7 @@ func (q *Queue) credit() (sum int64) {
 	consumers, _ := q.mayServe() // the dispatcher reports the error
 	for _, c := range consumers {
 		if n := c.sub.Sink.Reserve(creditMax); n > 0 {
-			defer c.sub.Sink.Release(n) // only at the end, because consumers of one channel share credit
+			defer c.sub.Sink.Release(n) // release only at the end, because consumers of one channel share credit
 			sum += int64(n)
 		}
 	}

@@ -33,7 +33,7 @@ func (d *directory) locate(v *View, queues []topic.ID) (*logstore.Moment, []logs
 	if err := d.readNew(v); err != nil {
 		return nil, nil, err
 	}
-	if live, _ := v.store.Live(v.index); d.size > 2*live+sparePlaces { // readNew has found the shard
+	if live, _ := v.store.Live(v.index); d.size > 2*live+sparePlaces { // readNew has already checked that the shard exists
 		for id := range d.places {
 			d.prune(v, id)
 		}

@@ -135,7 +135,7 @@ func (m *moves) followGroup(ctx context.Context, t *topic.Topic) error {
 	txn.If, txn.Wait, txn.MakesRoom = append(txn.If, t.Unchanged()), logstore.Relaxed, true
 	passed := m.v.countBefore(t, offsets)
 	if _, err = m.v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
-		return nil // another caller was quicker, or the queue has moved back
+		return nil // a concurrent call succeeded first, or the queue has moved back
 	} else if err == nil {
 		t.End(topic.EndAcknowledged, topic.Handled, passed)
 	}
@@ -187,8 +187,8 @@ const (
 
 // MoveKeeper advances each moved queue's cursors to its group's committed offsets, and resumes the
 // queues whose move was interrupted. It also finishes applying delays and priorities to the records
-// of adopted topics. One node of a cluster runs it; two at once do no harm. A MoveKeeper belongs to
-// one goroutine.
+// of adopted topics. One node of a cluster runs it; running two at once is safe. A MoveKeeper
+// belongs to one goroutine.
 type MoveKeeper struct {
 	v    *View
 	seen map[string]observedPause // by pause key

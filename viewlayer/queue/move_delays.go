@@ -54,7 +54,7 @@ func (q *Queue) DelayWarnings(request Cutover) (warnings []string) {
 
 func (v *View) storesRecords(t *topic.Topic) bool {
 	for _, sh := range t.Shards {
-		if n, _ := v.store.Live(sh); n > 0 { // a deleted topic has none
+		if n, _ := v.store.Live(sh); n > 0 { // a deleted topic counts as empty
 			return true
 		}
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A client whose declaration has succeeded has no reason to repeat it while its node runs. So a
-// transient queue is deleted with the last node on which it was declared. A key lists the nodes
-// after the first, each with the last epoch in which it declared the queue.
+// A client does not repeat a successful declaration while its node runs. A transient queue is
+// therefore deleted only with the last node on which it was declared. A key lists the nodes after
+// the first, each with the last epoch in which it declared the queue.
 //
 //	value: origins (length uvarint each)
 

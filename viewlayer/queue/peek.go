@@ -15,8 +15,8 @@ const AllPartitions = -1
 var errEnough = errors.New("no more messages are wanted")
 
 // Peek shows ready messages from an offset on, until show returns false, and changes nothing. It
-// goes through one partition after the other, the highest priority first. Deliveries wait
-// meanwhile, so show must not block.
+// visits the partitions from the highest priority to the lowest. Deliveries wait meanwhile, so show
+// must not block.
 func (q *Queue) Peek(ctx context.Context, from Position, show func(*Delivery) bool) error {
 	p := peeking{from: from, show: show, next: from.Offset}
 	err := q.v.store.AwaitRemote(ctx, func() error { return p.resume(ctx, q) })
@@ -26,7 +26,7 @@ func (q *Queue) Peek(ctx context.Context, from Position, show func(*Delivery) bo
 	return err
 }
 
-// peeking is the progress of a Peek, which gives up the taking lock while it waits for the bucket.
+// peeking is the progress of a Peek, which releases the taking lock while it waits for the bucket.
 type peeking struct {
 	from  Position
 	show  func(*Delivery) bool

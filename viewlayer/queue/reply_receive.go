@@ -70,7 +70,7 @@ func (s *replySink) Deliver(ds []Delivery) (took int) {
 			s.Release(len(ds) - end)
 			break
 		}
-		if took < len(ds) { // a duplicate
+		if took < len(ds) { // the next reply is a duplicate
 			s.Release(1)
 			took++
 		}

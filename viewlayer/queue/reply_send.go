@@ -14,7 +14,7 @@ import (
 // usual.
 //
 // If the consumer's node does not respond, SendReply calls store, and returns its error. That
-// function must commit a gathering, to which add adds a copy that cannot be delivered twice.
+// function must commit a write batch, to which add appends a copy that cannot be delivered twice.
 func (v *View) SendReply(t *topic.Topic, m *message.Published, store func(add func(*publish.Gathering)) error) (done bool, err error) {
 	node := v.replyNode(t)
 	if node == "" {

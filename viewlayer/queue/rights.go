@@ -6,8 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Allow checks a principal's rights on a queue of its vhost, whether or not the queue exists. The
-// error is an *access.RefusedError.
+// Allow checks a principal's permissions on a queue of its vhost, whether or not the queue exists.
+// The error is an *access.RefusedError.
 func (v *View) Allow(p *access.Principal, rights access.Right, name string) error {
 	return p.Allow(rights, access.FindQueue(v.topics, p.Vhost(), name))
 }

@@ -33,7 +33,7 @@ type autoAcks struct {
 
 	mu        sync.Mutex // acquired after holder.acting
 	delivered []Lease
-	isDue     bool // a goroutine will settle them
+	isDue     bool // a goroutine is scheduled to settle the messages
 }
 
 // add schedules the settlement of a claim's first n messages.

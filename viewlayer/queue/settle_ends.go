@@ -9,8 +9,6 @@ import (
 
 // The metrics count a message as ended when it is settled, even if its record is retained.
 
-// end counts messages that have left the queue. For a share group they count only in the broker's
-// totals, because the topic's own queue still has those messages.
 func (q *Queue) end(why topic.Reason, how topic.EndOutcome, n int64) {
 	if isShare(q.t) {
 		q.v.topics.End(why, how, n)

@@ -35,7 +35,7 @@ type Loop struct {
 // loop is a node's tracking state for a Loop. It is immutable.
 type loop struct {
 	Position
-	moves          bool   // each return gives the message a new offset
+	moves          bool   // each requeue gives the message a new offset
 	returns, noted uint32 // total requeues, and those that this node has tracked
 	first, last    int64  // Unix ms
 }
@@ -62,8 +62,8 @@ func (q *Queue) noteReturn(first Position, returns uint32, moves bool) {
 	}
 }
 
-// Loops returns for each queue at most one message that this node's consumers have been returning
-// for minutes. The most often returned comes first.
+// Loops returns for each queue at most one message that this node's consumers have been requeuing
+// for minutes. The most often requeued comes first.
 func (v *View) Loops() (all []Loop) {
 	now := v.now().UnixMilli()
 	for _, a := range v.states.all() {

@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// lostAckFor is how long a lost ack is reported even if another consumer has settled its message.
-// A client that waits for the confirmation of that ack must not be told that it took effect.
+// lostAckFor is how long a lost ack is reported even if another consumer has settled its message. A
+// client that waits for the confirmation of that ack must not be told that it took effect.
 const lostAckFor = 5 * time.Minute
 
 var errLostAck = errors.New("an acknowledged message had been requeued while this node was unreachable")

@@ -29,7 +29,7 @@ func (q *Queue) countReturns(reason string, n int64) {
 // record leaves its offset in the claim.
 func countLive(store *logstore.Store, sh logstore.Shard, spans []claims.Span) (n int64) {
 	for _, s := range spans {
-		live, _ := store.LiveBetween(sh, s.First, s.End) // a deleted queue has none
+		live, _ := store.LiveBetween(sh, s.First, s.End) // a deleted topic counts as empty
 		n += live
 	}
 	return n

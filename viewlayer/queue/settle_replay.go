@@ -38,9 +38,9 @@ func (q *Queue) tryReplay(ctx context.Context, at Position) error {
 	}
 }
 
-// replayOnce returns a conflict if the record has gone, or another node has replayed a message of
-// the queue, since the check. The new stamp also stops a SettledSweeper that has found the message
-// settled.
+// replayOnce returns a conflict if the record was deleted since the check, or another node has
+// replayed a message of the queue. The new stamp also stops a SettledSweeper that has found the
+// message settled.
 func (q *Queue) replayOnce(ctx context.Context, at Position) error {
 	key := ofTopic(replayPrefix, q.t.ID)
 	stamp, _ := q.v.store.Get(key)

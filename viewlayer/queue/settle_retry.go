@@ -75,7 +75,7 @@ type retry struct {
 	offset           int64
 	acquired, failed uint32
 
-	isDead bool // a share group has given the record up; see share_letters.go
+	isDead bool // the share group will not deliver the record again; see share_letters.go
 	reason message.Reason
 }
 
@@ -169,7 +169,7 @@ func (q *Queue) shardForDelay(delay int64) (logstore.Shard, error) {
 // removes.
 const retriesAtOnce = 1024
 
-// retryWriter gathers the retries of one transaction. The zero value is empty.
+// retryWriter collects the retries of one transaction. The zero value is empty.
 type retryWriter struct {
 	batches map[retryTarget][]*record.Builder
 	value   []byte

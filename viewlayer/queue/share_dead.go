@@ -22,7 +22,7 @@ const (
 	parkedDelay = 0  // the shard of a share's parked records; a real delay is at least 1
 	neverDue    = -1 // the list of a share's dead records
 
-	// deadTrimPause is the interval in ms at which the lists lose the records that were deleted.
+	// deadTrimPause is the interval in ms at which deleted records are removed from the lists.
 	deadTrimPause = 60_000
 )
 
@@ -47,9 +47,9 @@ func (v *View) failedShards(share *topic.Topic, state State) []retryShard {
 // ShareFailures counts the failed records of a share group in one topic.
 type ShareFailures struct {
 	Retrying     int64 `json:"retrying,omitempty"`
-	DeadLettered int64 `json:"dead_lettered,omitempty"` // and not redriven
+	DeadLettered int64 `json:"dead_lettered,omitempty"` // excludes redriven records
 	Parked       int64 `json:"parked,omitempty"`
-	// Obstacle names the dead-letter topic of parked records, and says why it does not take them.
+	// Obstacle names the dead-letter topic of parked records, and says why it does not accept them.
 	Obstacle string `json:"obstacle,omitempty"`
 }
 
@@ -127,7 +127,7 @@ func (v *View) RedriveShare(ctx context.Context, t *topic.Topic, group string, l
 	if retries {
 		shards = append(shards, v.failedShards(share, StateDelayed)...)
 	}
-	ends := make([]int64, len(shards)) // records that fail again during the redrive stay
+	ends := make([]int64, len(shards)) // records that fail again during the redrive are not redriven
 	for i, s := range shards {
 		_, ends[i], _ = v.store.Bounds(s.shard) // a dropped shard has no records
 	}

@@ -16,8 +16,8 @@ const locksMax = 20_000
 
 // ShareFetch holds the limits and timeouts of one fetch.
 type ShareFetch struct {
-	Records, Bytes int           // at most; the first record may be larger
-	Wait           time.Duration // for the first record
+	Records, Bytes int           // upper limits; the first record may exceed Bytes
+	Wait           time.Duration // how long to wait for the first record
 	Lock           time.Duration // unacknowledged records are requeued after this time
 	// DeliveryLimit is how often a share delivers a record. A queue has its own limit instead.
 	DeliveryLimit int
@@ -50,7 +50,7 @@ type AcquiredRange struct {
 	Deliveries  int
 }
 
-// shareFetch is a fetch under way. Records and Bytes are its remaining credit. ShareSession.mu
+// shareFetch is a fetch in progress. Records and Bytes are its remaining credit. ShareSession.mu
 // guards it.
 type shareFetch struct {
 	ShareFetch
@@ -124,7 +124,7 @@ func (s *ShareSession) gather(ctx context.Context, c *Consumer, f *shareFetch) b
 	return had > 0
 }
 
-// holds evaluates a condition with the session locked.
+// holds evaluates a condition while holding the session's lock.
 func (s *ShareSession) holds(condition func() bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -151,7 +151,7 @@ type shareSink struct {
 	cancelled atomic.Bool
 
 	fetch      *shareFetch // the fetch whose credit the current take reserved
-	recordSize int         // on average in the last delivery
+	recordSize int         // average size in the last delivery
 	single     bool        // the last message had to be sent alone, so reserve only one
 }
 
@@ -295,7 +295,8 @@ func (e *batchEncoder) encode(ds []Delivery, bytes int, atLeastOne, appendTime b
 }
 
 // narrow limits a take from a partition to the grants that want its messages, and reports whether
-// the take goes on. Only share consumers choose partitions. The caller holds the taking lock.
+// the take should continue. Only share consumers choose partitions. The caller holds the taking
+// lock.
 func (q *Queue) narrow(d *demand, part int) bool {
 	if d.want == 0 {
 		return true

@@ -45,7 +45,7 @@ func (s *shares) failureTerms(share *topic.Topic) *sharefail.Terms {
 type shareFailures struct {
 	terms    *sharefail.Terms // nil until a record of a share fails
 	to       *topic.Topic
-	obstacle error // why there is no topic in to
+	obstacle error // why the field "to" has no topic
 }
 
 // load returns the group's settings if q is a share, and otherwise nil.
@@ -71,7 +71,7 @@ func (h *Holder) retryRulesOf(q *Queue) retryRules {
 
 var errNoLetterTopic = errors.New("it does not exist")
 
-// letterTopic returns the topic with this Kafka name, or the reason why it takes no dead letters.
+// letterTopic returns the topic with this Kafka name, or the reason why it accepts no dead letters.
 func (s *shares) letterTopic(namespace, name string) (*topic.Topic, error) {
 	if prefix := sharefail.NamePrefix(); !strings.HasPrefix(name, prefix.Value(s.v.store)) {
 		return nil, fmt.Errorf("its name does not begin with %.100q, the broker's %s", prefix.Value(s.v.store), prefix.Name)
@@ -191,8 +191,9 @@ func shareLetterHeaders(source *topic.Topic, group string, r retry) []record.Rec
 	}
 }
 
-// sendParked writes the dead letters of a share's first parked records, and returns when their
-// shard is to be read again. If the group no longer has a dead-letter topic, it discards them.
+// sendParked writes the dead letters of a share's first parked records, and returns the time at
+// which to read their shard again. If the group no longer has a dead-letter topic, it discards
+// them.
 func (q *Queue) sendParked(ctx context.Context, shard logstore.Shard, head retryHead, now int64) (nextDue int64, err error) {
 	var f shareFailures
 	var d deaths
@@ -250,7 +251,7 @@ func (s *shares) obstacle(share *topic.Topic) string {
 		err = errLetterTopicFull
 	}
 	if err == nil {
-		return "" // a full disk and a failing bucket are problems of their own
+		return "" // a full disk and a failing bucket are reported as separate problems
 	}
 	return fmt.Sprintf("the dead-letter topic %.250q cannot be used, because %v", terms.Topic, err)
 }

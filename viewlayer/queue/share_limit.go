@@ -93,8 +93,8 @@ func (s *ShareSession) lockRoom(p sharePartition, most int) int {
 	return max(most-n, 0)
 }
 
-// countLocks adjusts the group's lock count by added, and wakes the fetches that wait for room. The
-// caller holds mu.
+// countLocks adjusts the group's lock count by added, and wakes the fetches that wait for free
+// locks. The caller holds mu.
 func (s *ShareSession) countLocks(p sharePartition, added int) {
 	if added == 0 {
 		return

@@ -18,7 +18,7 @@ type locks []lock
 func (l lock) compareTo(offset int64) int { return cmp.Compare(l.offset, offset) }
 
 // with adds locks for deliveries, whose offsets ascend. A message that the session gets again,
-// because its claim was taken away, keeps only its new lock.
+// because its claim was revoked, keeps only its new lock.
 func (ls locks) with(ds []Delivery, until int64) locks {
 	ascends := len(ls) == 0 || ls[len(ls)-1].offset < ds[0].Offset
 	if !ascends {

@@ -36,7 +36,7 @@ func (s *shares) reset(ctx context.Context, groups ShareGroups, t *topic.Topic, 
 }
 
 // RestartingShare returns a transaction that makes a group read t again from the given offsets, by
-// partition. In the other partitions it goes on from its start offset, or from the end if it has
+// partition. In the other partitions it continues from its start offset, or from the end if it has
 // none. The group must have no members.
 //
 // Deprecated: use ResetShare, which also keeps what is settled above a start offset.
@@ -97,7 +97,7 @@ func (s *shares) planReset(ctx context.Context, beginning shareBeginning, t *top
 		return txn, err
 	}
 	txn.If = append(txn.If, logstore.KeyUnchanged(key, old), t.Unchanged())
-	txn.MakesRoom = true // the returned records replace those of the old share
+	txn.MakesRoom = true // the requeue records replace those of the old share
 	if c != nil {
 		err = c.plan(s.v, share, parts[:len(cursors)], &txn)
 	}

@@ -84,7 +84,7 @@ func newStreamer(q *Queue, sink Sink, reader feed) *streamer {
 	return st
 }
 
-// wake says that the consumer's credit has grown, or that the topic was changed or deleted.
+// wake signals that the consumer's credit has grown, or that the topic was changed or deleted.
 func (st *streamer) wake() {
 	notify(st.woken)
 }
@@ -97,10 +97,10 @@ func (st *streamer) stop() (first bool) {
 	return st.ctx.Err() == nil
 }
 
-// Rewind makes the consumer of a stream read a partition again from a message that it has had. No
-// later message of the partition is delivered before that one. Rewind calls between after the last
-// delivery from the former position and before the first from the new one. The caller must hold no
-// lock that the sink takes.
+// Rewind makes the consumer of a stream read a partition again from a message that it has already
+// received. No later message of the partition is delivered before that one. Rewind calls between
+// after the last delivery from the former position and before the first from the new one. The
+// caller must hold no lock that the sink takes.
 func (c *Consumer) Rewind(to Position, between func()) {
 	st := c.streamer
 	st.mu.Lock()

@@ -9,11 +9,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// browseMax is the most messages that a browser reads while it holds the taking lock.
+// browseMax is the maximum number of messages that a browser reads while it holds the taking lock.
 const browseMax = 256
 
-// Browse shows the sink each ready message once, and later ones as they come. It takes nothing, and
-// the deliveries have the zero Lease. The browser does not count as a consumer of the queue.
+// Browse sends each ready message to the sink once, including messages that arrive later. It claims
+// nothing, and the deliveries have the zero Lease. The browser does not count as a consumer of the
+// queue.
 func (q *Queue) Browse(ctx context.Context, sink Sink) (*Consumer, error) {
 	if q.rules().stream {
 		return nil, &StreamError{q.t.Namespace, q.t.Name, "browsing"}
@@ -28,7 +29,7 @@ func (q *Queue) Browse(ctx context.Context, sink Sink) (*Consumer, error) {
 
 // browser is the feed of Browse. It keeps no messages between its steps.
 type browser struct {
-	next map[int]int64 // by partition, the first offset that it has not looked at
+	next map[int]int64 // by partition, the first offset that was not examined
 }
 
 func (*browser) Grow(*topic.Topic) {}

@@ -71,7 +71,7 @@ func (l *coldLog) note(q *Queue, err error) {
 	}
 }
 
-// awaitCold returns when a cold read is worth repeating, or when there may be other work.
+// awaitCold waits until a remote read should be retried, or until there may be other work.
 func (v *View) awaitCold(ctx context.Context, err error, wake <-chan struct{}) {
 	select {
 	case <-partition.Downloaded(err):

@@ -2,7 +2,7 @@ package queue
 
 import "github.com/polylog-broker/polylog/viewlayer/topic"
 
-// CountDeliveries counts a batch of the queue's messages that a sink has taken.
+// CountDeliveries counts a batch of the queue's messages that a sink has accepted.
 func (q *Queue) CountDeliveries(e topic.Event, ds []Delivery) {
 	again := 0
 	for i := range ds {

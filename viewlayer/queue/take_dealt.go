@@ -116,7 +116,7 @@ func (c *Consumer) dealtHolder() *Holder {
 	return c.sub.Holder
 }
 
-// claimOf returns the claim of a receipt. No holder has it yet.
+// claimOf converts a dealt claim from the index into a claim, which no holder has yet.
 func (q *Queue) claimOf(r dealing.Receipt[*Consumer]) *claim {
 	c, n := r.Seat.Consumer, int(r.End-r.First)
 	// The record has the publisher's time, and the consumer timeout must not depend on that clock.
@@ -183,7 +183,7 @@ func (q *Queue) readDealt(cl *claim, i int) []Delivery {
 	return t.deliveries
 }
 
-// returnRefused gives the refused messages back to the queue. The caller holds the taking lock.
+// returnRefused requeues the refused messages. The caller holds the taking lock.
 func (q *Queue) returnRefused(ctx context.Context) error {
 	d := &q.dealer
 	for len(d.refused) > 0 {

@@ -10,12 +10,12 @@ import (
 )
 
 // Messages are sent before their claim is durable. After a crash, a waiting message may therefore
-// have been delivered: it is in doubt, and marked as redelivered. A key stores the offset below
-// which this applies, until the cursor passes it.
+// have been delivered already, and is marked as redelivered. A key stores the offset below which
+// this applies, until the cursor passes it.
 //
 // A queue's first take is durable, so a queue without a cursor has never delivered a message.
 //
-// A cluster never loses a committed transaction, so a crash leaves no message in doubt there.
+// A cluster never loses a committed transaction, so it needs no such mark after a crash.
 
 func doubtKey(id topic.ID, partition int) string {
 	return doubtPrefix + string(binary.BigEndian.AppendUint32(id[:], uint32(partition)))

@@ -64,8 +64,8 @@ func (t *taker) size() int {
 	return n + items*int(unsafe.Sizeof(item{}))
 }
 
-// countReadAhead charges the read-ahead to the memory budget, or drops it if the budget has no
-// room. The next take then reads it again. The caller holds the taking lock.
+// countReadAhead charges the read-ahead to the memory budget, or drops it if the budget is
+// exhausted. The next take then reads it again. The caller holds the taking lock.
 func (q *Queue) countReadAhead() {
 	size := q.taker.size()
 	if q.readAhead == nil && size > budget.Small {
@@ -81,7 +81,7 @@ func (q *Queue) dropReadAhead() {
 	q.readAhead.Set(0)
 }
 
-// dropWhenFree drops the read-ahead of a deleted queue, unless a take is under way. The sweep
+// dropWhenFree drops the read-ahead of a deleted queue, unless a take is in progress. The sweep
 // retries it.
 func (q *Queue) dropWhenFree(context.Context) (done bool, _ error) {
 	if done = q.taking.tryLock(); done {
@@ -92,7 +92,7 @@ func (q *Queue) dropWhenFree(context.Context) (done bool, _ error) {
 }
 
 // freeIdleReadAhead drops the buffers of a queue from which nothing was taken since the last sweep.
-// Records that were read ahead stay a little longer, unless busy queues need the room. The caller
+// Records that were read ahead stay a little longer, unless busy queues need the memory. The caller
 // holds the taking lock.
 func (q *Queue) freeIdleReadAhead() {
 	t := &q.taker

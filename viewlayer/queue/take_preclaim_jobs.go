@@ -55,8 +55,8 @@ func (p *preclaimer) beginJob(now time.Time) {
 	j.began, j.begun = now, j.begun+1
 }
 
-// steadyShortfall returns how many messages to preclaim by the job lengths. The caller holds the
-// lock.
+// steadyShortfall returns how many messages to preclaim based on the job durations. The caller
+// holds the lock.
 func (p *preclaimer) steadyShortfall(now time.Time) int {
 	if p.jobs.isOff.Load() || p.jobs.acks < schedule.TrustedFrom {
 		return 0

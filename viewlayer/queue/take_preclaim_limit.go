@@ -22,10 +22,10 @@ func (p *preclaimer) noteTake(now time.Time, ds []Delivery) {
 	p.pace.NoteTake(now, size/len(ds), acks)
 }
 
-// preclaimRoom returns how many messages a take may preclaim for one consumer. A queue allows none
-// if its rules depend on which messages wait or on who has credit. Competing consumers together
+// preclaimRoom returns how many messages a take may preclaim for one consumer. It returns 0 if the
+// queue's rules depend on which messages wait or on who has credit. Competing consumers together
 // preclaim at most half of the backlog, so that a short backlog goes to idle ones. byJobs means
-// that the consumer qualifies only by its job lengths.
+// that the consumer qualifies only by its job durations.
 func (q *Queue) preclaimRoom(byJobs bool) int {
 	_, ranked := q.v.store.Get(ofTopic(ticketPrefix, q.t.ID))
 	if ranked || !q.modes().Preclaims || q.pause().raw != nil || q.v.store.Memory().IsTight(budget.ReadAhead) {

@@ -18,7 +18,7 @@ const (
 	returnBuffered                     // requeue the preclaimed messages
 )
 
-// Each operation has only the steps that it needs, or a get would cost another round trip.
+// Each operation runs only the steps that it needs. Otherwise a get would cost another round trip.
 const (
 	beforeTake        = withdrawOwn
 	beforeUnseating   = withdrawOwn // a cancel, or the cleanup of a deleted queue
@@ -31,8 +31,8 @@ const (
 	beforeOrphanCheck = deliverOffers
 )
 
-// quiesce runs the steps of a barrier. withdrawOwn also removes the leaving seats. The caller holds
-// the taking lock.
+// quiesce runs the steps of a barrier. withdrawOwn also removes the registrations of cancelled
+// consumers. The caller holds the taking lock.
 func (q *Queue) quiesce(ctx context.Context, b barrier, leaving ...*seat) (err error) {
 	if !q.v.clustered {
 		return nil

@@ -72,7 +72,7 @@ type kept struct {
 	message.Undelivered
 	namespace string
 	origin    topic.ID // zero if it comes from no topic
-	dropped   bool     // a policy or an argument says that it is not to be kept
+	dropped   bool     // a policy or an argument says to discard the message
 	otherwise fate     // the fate if it cannot be kept
 }
 
@@ -269,7 +269,7 @@ func (a *admission) KeepUnrouted(ctx context.Context, e *publish.Envelope) error
 	return err
 }
 
-// orTooLarge turns errNoRoom into fateTooLarge, for a message that no later transaction can take.
+// orTooLarge turns errNoRoom into fateTooLarge, for a message that no later transaction can hold.
 func orTooLarge(f fate, err error) (fate, error) {
 	if errors.Is(err, errNoRoom) {
 		return fateTooLarge, nil

@@ -14,7 +14,7 @@ import (
 
 // A restore loses the newest queues and bindings. Their messages are unroutable until the consumers
 // have reconnected, so for a short time such messages go to __undelivered. Many of them were never
-// meant for a queue, so they are the first to go when that queue is full.
+// meant for a queue, so they are removed first when that queue is full.
 
 const (
 	// unroutableFor is how long a node keeps unroutable messages, from the first one on.

@@ -14,7 +14,7 @@ import (
 type publishDelay struct {
 	isOver atomic.Bool
 	begin  sync.Once
-	until  time.Duration // by Table.now
+	until  time.Duration // a time of Table.now
 }
 
 // PublishDelay is Table.PublishDelay for the meter's table.

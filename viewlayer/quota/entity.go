@@ -16,7 +16,7 @@ const (
 	Produce    Kind = iota // bytes that a client sends
 	Fetch                  // bytes that a client is sent
 	Work                   // time spent on requests, in hundredths of a second
-	Partitions             // created or deleted
+	Partitions             // partitions created or deleted
 	kinds
 )
 
@@ -30,9 +30,9 @@ type Rates [kinds]float64
 type Match uint8
 
 const (
-	// Absent means that the quota is shared, whatever the name is.
+	// Absent means that the quota is shared by all names.
 	Absent Match = iota
-	// Default means that each name without a quota of its own gets one like this.
+	// Default means that each name without its own quota gets a separate quota with these rates.
 	Default
 	// Exact means one name.
 	Exact

@@ -34,7 +34,8 @@ func (t *Table) ClientMeter(user, clientID string) *Meter {
 	return m
 }
 
-// aliased is a user with several names. HasName is false for one that may be another person's.
+// aliased is a user with several names. HasName is false for a name that may belong to another
+// person.
 type aliased interface {
 	Aliases() []string
 	HasName(name string) bool
@@ -75,7 +76,7 @@ func (m *Meter) Limits(kind Kind) bool {
 	return l != nil && l.rates[kind] > 0
 }
 
-// Portion lowers an amount to what the quota allows in a second, so that pauses stay short.
+// Portion limits an amount to what the quota allows in one second, so that pauses stay short.
 func (m *Meter) Portion(kind Kind, amount int) int {
 	if l := m.current(); l != nil && l.rates[kind] > 0 && l.rates[kind] < float64(amount) {
 		return max(1, int(l.rates[kind]))
@@ -83,7 +84,7 @@ func (m *Meter) Portion(kind Kind, amount int) int {
 	return amount
 }
 
-// Charge counts what the connection has done, and reports whether it must pause for that.
+// Charge records the connection's usage, and reports whether the connection must pause.
 func (m *Meter) Charge(kind Kind, amount float64) (pause bool) {
 	l := m.current()
 	if l == nil || l.rates[kind] == 0 || amount == 0 {

@@ -11,14 +11,14 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// rules are the quotas between two changes, and how much of them is used.
+// rules is a snapshot of the quotas, together with their current usage.
 type rules struct {
 	rates     map[Entity]Rates
 	users     map[string][]Name // by their names in lower case
 	unlimited limits            // shared by the meters that have no quota
 
 	mu      sync.Mutex
-	due     map[bucket]time.Duration // when all that was charged fits the rate
+	due     map[bucket]time.Duration // for each bucket, the time at which its usage is back within the rate
 	sweepAt int                      // the size of due at which idle buckets are removed
 }
 
@@ -104,11 +104,11 @@ func (r *rules) limitsOf(user string, aliases aliased, client *string) *limits {
 const (
 	// burst is how much unused quota a bucket saves up.
 	burst = time.Second
-	// debtMax keeps the pause within Kafka's field for it, however low the rate is.
+	// debtMax caps a pause so that it fits Kafka's throttle time field, however low the rate is.
 	debtMax = 24 * time.Hour
 )
 
-// charge takes so many seconds of a bucket's rate, and returns when they have passed.
+// charge uses the given seconds of a bucket's rate, and returns the time at which they end.
 func (r *rules) charge(b bucket, seconds float64, now time.Duration) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()

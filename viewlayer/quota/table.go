@@ -43,7 +43,7 @@ func Open(opts Options) (*Table, error) {
 	return t, t.Refresh()
 }
 
-// now returns the reading of a clock that is never put back.
+// now returns the current time of a monotonic clock.
 func (t *Table) now() time.Duration { return t.opts.Now().Sub(t.opened) }
 
 // Pauses returns how often a connection has had to pause.
@@ -83,7 +83,7 @@ type Change struct {
 	Remove bool
 }
 
-// Check returns an *InvalidError if Alter would.
+// Check returns the *InvalidError that Alter would return, if any.
 func Check(e Entity, changes []Change) error {
 	var seen [kinds]bool
 	for _, c := range changes {
@@ -101,13 +101,14 @@ func Check(e Entity, changes []Change) error {
 	return e.check()
 }
 
-// entitiesMax bounds the work of a change, after which every node reads all quotas.
+// entitiesMax limits the number of entities, because every node rereads all quotas after a change.
 const entitiesMax = 10_000
 
 // ErrNotUpgraded refuses a change that some nodes would ignore.
 var ErrNotUpgraded = errors.New("quotas can be set once " + upgrade.Members)
 
-// Alter changes the rates of an entity durably, all or none. Meters follow after Refresh.
+// Alter changes the rates of an entity durably, and atomically. Meters see the change after
+// Refresh.
 func (t *Table) Alter(ctx context.Context, e Entity, changes []Change) error {
 	if err := upgrade.Check(t.opts.Store, revision.Quotas, ErrNotUpgraded); err != nil {
 		return err

@@ -7,15 +7,15 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// freshFor is how long a catch-up serves later misfits too, so that a flood of them costs few round
-// trips. A change that a node has not confirmed waits as long before it is answered
-// (docs/internals/schemas.md#changes-in-a-cluster).
+// freshFor is how long one catch-up also covers later schema violations, so that a flood of them
+// costs few round trips. If a node has not confirmed a change, the response to that change is
+// delayed by the same time (docs/internals/schemas.md#changes-in-a-cluster).
 const freshFor = 100 * time.Millisecond
 
 func isFresh(since, now time.Time) bool { return !now.Before(since) && now.Sub(since) < freshFor }
 
-// catchUp brings this node up to date before a record is called a misfit. unknown is the record's
-// marker if that names no version.
+// catchUp brings this node up to date before a record is declared invalid. unknown is the record's
+// marker if it names no known version.
 func (c *checker) catchUp(unknown []byte) error {
 	if !c.r.Store.IsFollowing() {
 		return nil
@@ -40,7 +40,8 @@ func (c *contract) wasMissed(marker []byte, now time.Time) bool {
 	return c.missed == string(marker) && isFresh(c.missedAt, now)
 }
 
-// noteMissed spares all publishers the catch-up, so it is called only after one has succeeded.
+// noteMissed lets all publishers skip the catch-up, so it is called only after a catch-up has
+// succeeded.
 func (c *contract) noteMissed(marker []byte, began time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -19,9 +19,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A record names its schema by a marker, before its payload or in a header. The marker is a zero
-// byte and an id of four bytes, or a one and a GUID. For Protobuf, the indexes of the message
-// follow.
+// A record identifies its schema with a marker, which precedes the payload or is in a header. The
+// marker is the byte 0 and a four-byte ID, or the byte 1 and a GUID. For Protobuf, the message
+// indexes follow.
 const idMarker, guidMarker = 1 + 4, 1 + 16
 
 // cutMarker returns nil for the marker if the bytes do not begin with one.
@@ -77,7 +77,7 @@ func cutIndexes(b []byte) (indexes []int, rest []byte, err error) {
 	return indexes, b[n:], nil
 }
 
-// contract is the live versions of a subject, as they were at one head of the registry.
+// contract is a snapshot of a subject's live versions at one state of the registry.
 type contract struct {
 	Vhost
 	terms
@@ -85,13 +85,14 @@ type contract struct {
 	head    []byte
 
 	mu       sync.RWMutex
-	versions map[string]*term // by marker, as far as records have named them; that of bare bodies under ""
-	// missed is the marker for which a catch-up last succeeded, and missedAt is when that began.
+	versions map[string]*term // keyed by the markers that records have used; "" is the version for bodies without a marker
+	// missed is the marker for which a catch-up last succeeded, and missedAt is when that catch-up
+	// began.
 	missed   string
 	missedAt time.Time
 }
 
-// term is a version with what checking needs of it.
+// term is a schema version in the form that validation needs.
 type term struct {
 	id, number int
 	kind       Type
@@ -101,14 +102,14 @@ type term struct {
 
 type contractKey struct{ vhost, subject string }
 
-// terms are what the topics that share a contract have in common.
+// terms are the settings that all topics with the same contract share.
 type terms struct {
 	vhost, subject string
-	bare           int // the version for bare bodies, or Latest
+	bare           int // the version for bodies without a marker, or Latest
 	ignoresFormats bool
 }
 
-// bareVersion returns the number of the version for a topic's bare bodies, or Latest.
+// bareVersion returns the number of the version for a topic's bodies without a marker, or Latest.
 func bareVersion(rule *topic.SchemaRule) int { return cmp.Or(rule.Version, Latest) }
 
 // contractsMax bounds the contracts that a node keeps.
@@ -149,7 +150,8 @@ func (r *Registry) contract(key terms) *contract {
 	return c
 }
 
-// find returns the version that a marker names, that of bare bodies for an empty marker, or nil.
+// find returns the version that a marker names, or nil. An empty marker selects the version for
+// bodies without a marker.
 func (c *contract) find(marker []byte) *term {
 	c.mu.RLock()
 	t := c.versions[string(marker)]
@@ -194,7 +196,7 @@ func (c *contract) read(marker []byte) (s *Schema, x Version, ok bool) {
 	return s, x, err == nil
 }
 
-// fit checks a payload against a version.
+// fit validates a payload against a version.
 func (c *contract) fit(t *term, payload []byte, indexes []int) error {
 	parsed := t.parsed.Load()
 	if parsed == nil {
@@ -228,7 +230,7 @@ type checker struct {
 	*contract
 	payloads bool
 	caughtUp time.Time // when its own last catch-up ended
-	marker   []byte    // of the last record, and its version
+	marker   []byte    // the marker of the last record, whose version is cached
 	last     *term
 }
 
@@ -256,8 +258,8 @@ func (r *Registry) Check(vhost string, rule *topic.SchemaRule) topic.SchemaCheck
 	}
 }
 
-// check asks the other nodes before it refuses a record, because one of them may have just stored
-// the version that the record fits.
+// check catches up with the other nodes before it rejects a record, because another node may have
+// just stored the matching version.
 func (c *checker) check(payload, header []byte, stamps bool) (stamp []byte, err error) {
 	stamp, unknown, err := c.try(payload, header, stamps)
 	if err == nil {
@@ -296,7 +298,7 @@ func (c *checker) try(payload, header []byte, stamps bool) (stamp, unknown []byt
 			return nil, nil, nil
 		}
 	}
-	// A bare payload in Avro can begin as a marker does.
+	// An Avro payload without a marker can begin with bytes that look like one.
 	switch t := c.lookUp(nil); {
 	case t == nil && c.bare != Latest:
 		if marker == nil {
@@ -319,7 +321,7 @@ func (c *checker) try(payload, header []byte, stamps bool) (stamp, unknown []byt
 	}
 }
 
-// blame chooses the reason for a payload that fits neither with its marker nor as a bare one.
+// blame chooses the error to report for a payload that is invalid both with and without its marker.
 func (c *checker) blame(marker []byte, named, bare error) error {
 	if c.isKnown(marker) {
 		return named

@@ -23,7 +23,8 @@ func (v Vhost) Decode(ctx context.Context, payload, header []byte, subject strin
 	return v.DecodeBy(ctx, payload, header, &topic.SchemaRule{Subject: subject}, mayRead)
 }
 
-// DecodeBy is Decode with the version that a topic's rule has for bare bodies. The rule may be nil.
+// DecodeBy is like Decode, but uses the topic rule's version for bodies without a marker. The rule
+// may be nil.
 func (v Vhost) DecodeBy(ctx context.Context, payload, header []byte, rule *topic.SchemaRule, mayRead func(subject string) bool) *Decoded {
 	named := payload
 	if header != nil {
@@ -52,7 +53,7 @@ func (v Vhost) DecodeBy(ctx context.Context, payload, header []byte, rule *topic
 		return nil
 	}
 	s, err := v.Schema(x.ID)
-	if err != nil || s.Type == JSON { // it is readable as it is
+	if err != nil || s.Type == JSON { // JSON needs no decoding
 		return nil
 	}
 	return v.decode(ctx, s, payload, nil)
@@ -70,5 +71,5 @@ func (v Vhost) decode(ctx context.Context, s *Schema, payload []byte, indexes []
 	return &Decoded{s.ID, s.Type, compact.Bytes()}
 }
 
-// decodedBeside bounds the bytes that the names of fields may add to a payload.
+// decodedBeside limits the bytes that field names may add to a decoded payload.
 const decodedBeside = 64 << 10

@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
 )
 
-// DeleteSubject marks the versions of a subject as deleted, and returns them. Their schemas can
-// still be read by id. A permanent deletion must follow such a one, and removes the versions.
+// DeleteSubject soft-deletes the versions of a subject, and returns them. Their schemas can still
+// be read by ID. A permanent deletion removes the versions, and must follow a soft deletion.
 func (v Vhost) DeleteSubject(ctx context.Context, subject string, permanently bool) (deleted []Version, err error) {
 	err = v.change(ctx, func(c *change) error {
 		all, err := c.Versions(subject, true)
@@ -52,7 +52,7 @@ func (v Vhost) DeleteVersion(ctx context.Context, subject string, number int, pe
 	return x, err
 }
 
-// delete takes versions of one subject.
+// delete deletes versions of one subject.
 func (c *change) delete(versions []Version, permanently bool) error {
 	subject := versions[0].Subject
 	if mode := c.Mode(subject); mode != ReadWrite && mode != Import {
@@ -100,10 +100,10 @@ func (c *change) removeSchema(id int) error {
 	return nil
 }
 
-// Vhosts returns the vhosts of which the registry has stored anything.
+// Vhosts returns the vhosts for which the registry stores any data.
 func (r *Registry) Vhosts() []string { return prefix.Namespaces(r.Store, keyPrefix) }
 
-// DeleteVhost removes the registry of a vhost, in transactions that have the condition.
+// DeleteVhost removes a vhost's registry. Each transaction has the given condition.
 func (r *Registry) DeleteVhost(ctx context.Context, vhost string, only logstore.Condition) error {
 	return prefix.Remove(ctx, r.Store, vhostPrefix(vhost), only, nil)
 }

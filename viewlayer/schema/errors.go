@@ -7,7 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/upgrade"
 )
 
-// Code is the number that Confluent's registry gives an error. Clients branch on it.
+// Code is an error code of Confluent's registry. Clients depend on these numbers.
 type Code int
 
 // The codes. The first three digits of each are its HTTP status.

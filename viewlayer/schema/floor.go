@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// floorKey has the number above which all vhosts give out new ids. It is not part of a vhost's
-	// keys, because a restore can also lose a whole registry.
+	// floorKey stores the number above which all vhosts assign new IDs. It is separate from the
+	// vhosts' keys, because a restore can lose a whole registry.
 	floorKey = "schema-floor"
-	// floorStep is how far the floor rises at least, in case the clock is behind.
+	// floorStep is the minimum increase of the ID floor, in case the clock is behind.
 	floorStep = 1000
 )
 
@@ -22,16 +22,16 @@ func (r *Registry) floor() int {
 	return numberAtEnd(value)
 }
 
-// SkipLostIDs is called after the log has gone back in time. New ids then begin above those that
-// clients may remember. They follow the clock, so two restores of one backup get different ids.
+// SkipLostIDs is called after a restore. New IDs then begin above those that clients may remember.
+// They are derived from the clock, so two restores of one backup get different IDs.
 func (r *Registry) SkipLostIDs(ctx context.Context) error {
 	// A clock that is far ahead must not use up the ids.
 	seconds := int(min(max(r.Now().Sub(floorEpoch)/time.Second, 0), numberMax/2))
 	return r.setFloor(ctx, max(seconds, r.floor()+floorStep))
 }
 
-// SkipIDsOf is called when the log may lack what happened during a time. It leaves out one id for
-// each second of that time, unless no vhost has had a schema.
+// SkipIDsOf is called when the log may have lost the changes of a period. It skips one ID for each
+// second of that period, unless no vhost has ever had a schema.
 func (r *Registry) SkipIDsOf(ctx context.Context, unknown time.Duration) error {
 	highest := 0
 	r.Store.Scan(keyPrefix, func(key string, value []byte) bool {

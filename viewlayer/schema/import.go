@@ -12,8 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
-// Import is Register in the mode Import, whatever the subject's mode is. It also copies x.Deleted,
-// and takes a schema that cannot be parsed.
+// Import is like Register in IMPORT mode, regardless of the subject's mode. It also copies
+// x.Deleted, and accepts a schema that cannot be parsed.
 func (v Vhost) Import(ctx context.Context, x Version, s Schema) (isNew bool, err error) {
 	err = v.change(ctx, func(c *change) (err error) {
 		isNew, err = c.copyVersion(ctx, x, s)
@@ -22,14 +22,14 @@ func (v Vhost) Import(ctx context.Context, x Version, s Schema) (isNew bool, err
 	return isNew, err
 }
 
-// Assumed is a version that an import would have copied before the one in question.
+// Assumed is a version that a dry run assumes to be imported already.
 type Assumed struct {
 	Subject string
 	Version int
 	Schema  Schema
 }
 
-// Foresee returns what Import would return after the assumed versions, and changes nothing.
+// Foresee is a dry run of Import that assumes the given versions to be imported.
 func (v Vhost) Foresee(ctx context.Context, x Version, s Schema, assumed []Assumed) (isNew bool, err error) {
 	if err := upgrade.Check(v.r.Store, revision.Schemas, ErrNotUpgraded); err != nil {
 		return false, err
@@ -74,8 +74,8 @@ func (c *change) copyVersion(ctx context.Context, x Version, s Schema) (isNew bo
 	return isNew, err
 }
 
-// ReserveIDs makes the ids of new schemas begin above one that another registry has given out. An
-// import can still bring the schemas of these ids.
+// ReserveIDs makes new schemas get IDs above one that another registry has assigned. An import can
+// still use the reserved IDs.
 func (v Vhost) ReserveIDs(ctx context.Context, upTo int) error {
 	if upTo < 0 || upTo > numberMax {
 		return Refuse(NotPermitted, "schema IDs must not exceed %d", numberMax)
@@ -94,7 +94,7 @@ func (v Vhost) HighestID() int {
 
 var guidForm = regexp.MustCompile(`^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})?$`)
 
-// importVersion can be repeated. It never gives an id, a GUID or a version another meaning.
+// importVersion is idempotent. It never changes the meaning of an ID, a GUID or a version.
 func (c *change) importVersion(subject string, s *Schema, parsed format.Schema, wanted int) (Version, error) {
 	if err := c.checkFlaw(s, parsed, true); err != nil {
 		return Version{}, err

@@ -41,7 +41,7 @@ func (v Vhost) referrersPrefix(subject string, version int) string {
 	return v.prefix + "r/" + subject + "\x00" + number(version)
 }
 
-// place is the end of the keys that name a version.
+// place returns the key suffix that identifies a version.
 func (x Version) place() string { return x.Subject + "\x00" + number(x.Number) }
 
 func (x Version) encode() []byte {
@@ -56,7 +56,7 @@ func decodeVersion(place string, value []byte) Version {
 	return Version{Subject: subject, Number: numberAtEnd(place), ID: numberAtEnd(value), Deleted: bytes.HasPrefix(value, []byte("d"))}
 }
 
-// details is what is stored of a schema beside its text.
+// details holds a schema's stored fields other than its text.
 type details struct {
 	Type       Type            `json:"type"`
 	GUID       string          `json:"guid"`

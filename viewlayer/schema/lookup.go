@@ -8,21 +8,20 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
-// A serializer sends its schema as a library prints it, which is seldom the text that was
-// registered. An equal schema is found by its digest. A schema that only means the same is found by
-// parsing.
+// A serializer sends its schema as its library formats it, which is rarely the registered text. An
+// identical schema is found by its digest, and an equivalent one by parsing.
 
 // comparedMax bounds the versions of a subject that one search parses, beginning with the newest.
 const comparedMax = 200
 
 // Lookup returns the newest version of a subject whose schema equals this one, or else the newest
-// from which a generator of code could have made it. Metadata and rules count only if the given
+// from which a code generator could have derived it. Metadata and rules count only if the given
 // schema has some.
 func (v Vhost) Lookup(ctx context.Context, subject string, s Schema, withDeleted bool) (Version, error) {
 	return v.lookUp(ctx, subject, &s, withDeleted, true)
 }
 
-// Registered returns the version with which Register would answer without adding one.
+// Registered returns the existing version that Register would return for the schema.
 func (v Vhost) Registered(ctx context.Context, subject string, s Schema) (Version, error) {
 	return v.lookUp(ctx, subject, &s, false, false)
 }
@@ -46,8 +45,8 @@ func (v Vhost) lookUp(ctx context.Context, subject string, s *Schema, withDelete
 	return Version{}, cmp.Or(refuseOpaque(parsed), Refuse(NoSchema, "the schema is not found in this subject"))
 }
 
-// newestEqual returns the newest of the versions to which a schema would add nothing. A schema with
-// other references is a change, but one that has all its types inline is not.
+// newestEqual returns the newest version that is equivalent to a schema. Different references count
+// as a change, unless the schema has all its types inline.
 func (v Vhost) newestEqual(ctx context.Context, versions []Version, s *Schema, parsed format.Schema) (x Version, ok bool) {
 	ids := v.numbersBelow(v.digestPrefix(s.digest))
 	for _, x := range slices.Backward(versions) {
@@ -58,7 +57,7 @@ func (v Vhost) newestEqual(ctx context.Context, versions []Version, s *Schema, p
 			return x, true
 		}
 	}
-	if s.Type == JSON { // its digest knows all spellings
+	if s.Type == JSON { // the digest covers all equivalent spellings
 		return Version{}, false
 	}
 	return v.newestLike(ctx, versions, s, func(stored *Schema, m format.Meaning) bool {
@@ -67,8 +66,7 @@ func (v Vhost) newestEqual(ctx context.Context, versions []Version, s *Schema, p
 	})
 }
 
-// comparedBytesMax bounds the text that a search parses, because a registration holds up all
-// others.
+// comparedBytesMax bounds the text that a search parses, because a registration blocks all others.
 const comparedBytesMax = 8 << 20
 
 func (v Vhost) newestLike(ctx context.Context, versions []Version, s *Schema, isLike func(*Schema, format.Meaning) bool) (x Version, ok bool) {
@@ -88,7 +86,7 @@ func (v Vhost) newestLike(ctx context.Context, versions []Version, s *Schema, is
 	return Version{}, false
 }
 
-// serves reports whether a schema has the metadata and rules that a client asks for, if it does.
+// serves reports whether a schema has the metadata and rules that the client has specified, if any.
 func (s *Schema) serves(asked *Schema) bool {
 	return asked.Metadata == nil && asked.RuleSet == nil || s.hasContractOf(asked)
 }

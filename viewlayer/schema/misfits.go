@@ -10,18 +10,18 @@ import (
 )
 
 const (
-	recentMax  = 20   // misfits of one topic
+	recentMax  = 20   // schema violations kept per topic
 	talliesMax = 1000 // topics
 )
 
-// Tally is what this node has seen of the messages that did not fit a topic, since it started.
+// Tally counts the schema violations that this node has seen in a topic since it started.
 type Tally struct {
 	Vhost, Topic string
 	Counts       map[topic.Outcome]int64
-	Recent       []Misfit // the oldest first
+	Recent       []Misfit // oldest first
 }
 
-// Misfit is a message that did not fit, with the time at which it came.
+// Misfit is a schema violation, with the time at which it occurred.
 type Misfit struct {
 	topic.Misfit
 	At time.Time
@@ -29,7 +29,7 @@ type Misfit struct {
 
 type tallies struct {
 	mu  sync.Mutex
-	all map[contractKey]*Tally // by the topic's name, which is what a metric has
+	all map[contractKey]*Tally // keyed by topic name, as the metrics are
 }
 
 // Note implements topic.Schemas.
@@ -47,7 +47,7 @@ func (r *Registry) Note(m topic.Misfit) {
 		t = &Tally{Vhost: m.Topic.Namespace, Topic: m.Topic.Name, Counts: map[topic.Outcome]int64{}}
 		ts.all[key] = t
 	}
-	if len(t.Recent) > 0 && t.Recent[0].Topic.ID != m.Topic.ID { // the name has a new owner
+	if len(t.Recent) > 0 && t.Recent[0].Topic.ID != m.Topic.ID { // the topic was recreated
 		t.Recent = nil
 		clear(t.Counts)
 	}
@@ -79,7 +79,7 @@ func (r *Registry) Tallies() (all []Tally) {
 }
 
 // ForgetVhost drops the tallies of a deleted vhost, and the versions that its topics were checked
-// against. The registry of a new vhost gives out the same ids.
+// against. The registry of a new vhost assigns the same IDs again.
 func (r *Registry) ForgetVhost(vhost string) {
 	r.contracts.forget()
 	r.tallies.mu.Lock()

@@ -8,9 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
-// opaque stands for a schema that cannot be parsed here. Other registries hold such schemas, and
-// records name their ids, so Import stores them. No payload fits one, and no schema is compatible
-// with one.
+// opaque represents a schema that Polylog cannot parse. Import stores such schemas, because other
+// registries hold them and records refer to their IDs. No payload is valid under one, and no schema
+// is compatible with one.
 type opaque struct {
 	kind           Type
 	text, identity string
@@ -19,7 +19,7 @@ type opaque struct {
 
 func newOpaque(s *Schema, reason error) *opaque {
 	o := &opaque{kind: s.Type, text: s.Text, identity: s.Text, reason: reason}
-	if _, value, err := format.CompactJSON(s.Text); err == nil { // serializers print it anew
+	if _, value, err := format.CompactJSON(s.Text); err == nil { // serializers reformat the text
 		o.identity = format.SortedJSON(value)
 	}
 	return o
@@ -50,7 +50,7 @@ func refuseOpaque(parsed format.Schema) error {
 	return nil
 }
 
-// WhyOpaque returns why an imported or foreseen schema cannot be parsed, or "" if it can.
+// WhyOpaque returns why a schema from an import or its dry run cannot be parsed, or "" if it can.
 func (v Vhost) WhyOpaque(ctx context.Context, s Schema, assumed []Assumed) (string, error) {
 	v.assumed = &assumed
 	parsed, err := v.prepare(ctx, &s)

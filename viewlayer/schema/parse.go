@@ -22,14 +22,15 @@ import (
 const (
 	// TextMax bounds the bytes of a schema.
 	TextMax = format.TextMax
-	// sourcesMax and sourceBytesMax bound all that a schema refers to, directly or not.
+	// sourcesMax and sourceBytesMax limit the schemas that one schema references, directly or
+	// indirectly.
 	sourcesMax, sourceBytesMax = 200, 1 << 20
 	contractMax                = 64 << 10 // bytes of metadata, and of rules
 	// cacheBytes bounds the memory of the parsed schemas that a node keeps.
 	cacheBytes = 128 << 20
 )
 
-// prepare brings a client's schema into the form that is stored, and parses it.
+// prepare converts a client's schema to its stored form, and parses it.
 func (v Vhost) prepare(ctx context.Context, s *Schema) (parsed format.Schema, err error) {
 	if s.Type == "" {
 		s.Type = Avro
@@ -52,7 +53,7 @@ func (v Vhost) prepare(ctx context.Context, s *Schema) (parsed format.Schema, er
 	if s.RuleSet, err = normalObject("ruleSet", s.RuleSet); err != nil {
 		return nil, err
 	}
-	s.digest = nil // parse takes a schema with a digest for a stored one
+	s.digest = nil // parse treats a schema with a digest as a stored one
 	if parsed, err = v.parse(ctx, s); err != nil {
 		return nil, err
 	}
@@ -63,8 +64,8 @@ func (v Vhost) prepare(ctx context.Context, s *Schema) (parsed format.Schema, er
 	return parsed, nil
 }
 
-// checkFlaw refuses to store a flawed schema that only an import may bring, or that another member
-// of the cluster could not parse.
+// checkFlaw rejects a flawed schema if only an import may store it, or if another cluster member
+// could not parse it.
 func (v Vhost) checkFlaw(s *Schema, parsed format.Schema, isImport bool) error {
 	switch flaw := parsed.Flaw(); {
 	case flaw == nil:
@@ -101,11 +102,11 @@ func normalObject(name string, text json.RawMessage) (json.RawMessage, error) {
 	return json.RawMessage(format.SortedJSON(object)), nil
 }
 
-// sources collects the schemas that one refers to, each after those that it needs.
+// sources collects the schemas that a schema references, in dependency order.
 type sources struct {
 	v     Vhost
 	list  []format.Source
-	seen  map[string]bool // names; the first use of a name decides, as in a compiler
+	seen  map[string]bool // reference names; the first use of a name wins, as in a compiler
 	bytes int
 }
 
@@ -192,14 +193,14 @@ func (v Vhost) Serialized(ctx context.Context, s *Schema) (string, error) {
 // cache holds parsed schemas by a digest of their text and their sources, so no entry gets
 // outdated.
 type cache struct {
-	// A lane has a token while a schema is parsed, which may take some ten MiB. Stored schemas have
-	// their own, so that publishers never wait behind the texts that clients send.
+	// Each channel is a semaphore that is held while a schema is parsed, which may use tens of MiB.
+	// Stored schemas have their own, so that publishers never wait behind schemas that clients submit.
 	sent, stored chan struct{}
-	dropped      func() // is called when entries have been dropped
+	dropped      func() // called after entries were evicted
 
 	mu      sync.Mutex
 	entries map[[sha256.Size]byte]*list.Element
-	byUse   list.List // of cached; the first was used last
+	byUse   list.List // of cached, most recently used first
 	bytes   int
 }
 
@@ -244,12 +245,12 @@ func (c *cache) get(ctx context.Context, lane chan struct{}, key [sha256.Size]by
 	return parsed, nil
 }
 
-// add drops the entries that were used longest ago if the cache is full. It frees an eighth at
-// once, because every topic then looks its schema up again. That also marks those in use.
+// add evicts the least recently used entries if the cache is full. It frees an eighth at once,
+// because every topic then looks up its schema again, which also marks the entries in use.
 func (c *cache) add(entry cached) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.entries[entry.key] != nil { // from the other lane
+	if c.entries[entry.key] != nil { // the other semaphore's holder has added it
 		return
 	}
 	if c.bytes += entry.Size(); c.bytes > cacheBytes {

@@ -21,18 +21,18 @@ import (
 )
 
 const (
-	numberMax  = math.MaxInt32 // of an id or a version, which clients keep in 32 bits
+	numberMax  = math.MaxInt32 // the highest ID or version, because clients store them in 32 bits
 	subjectMax = 512           // bytes
 	// Every node holds the registry in memory. keysMax and bytesMax bound that of one vhost.
 	keysMax, bytesMax = 500_000, 128 << 20
-	versionsMax       = 10_000 // of one subject, whose deletion is one transaction
+	versionsMax       = 10_000 // per subject, because one transaction deletes a subject
 )
 
 // change is a transaction on the registry of a vhost.
 type change struct {
 	Vhost
 	lastID int
-	bytes  int // of all values with schemas and settings
+	bytes  int // total size of the values that hold schemas and settings
 	ops    []logstore.Op
 }
 
@@ -99,14 +99,14 @@ func CheckSubject(subject string) error {
 	return nil
 }
 
-// Register makes a schema the next version of a subject, unless a version has it already. In the
+// Register makes a schema the next version of a subject, unless a version already has it. In the
 // mode Import, s.ID, s.GUID and the version's number are kept if they are set, and compatibility is
-// not checked. isNew reports whether the subject has got a version.
+// not checked. isNew reports whether a version was added.
 func (v Vhost) Register(ctx context.Context, subject string, s Schema, number int) (x Version, isNew bool, err error) {
 	if err := CheckSubject(subject); err != nil {
 		return x, false, err
 	}
-	if _, err := v.prepare(ctx, &s); err != nil { // not while other changes wait
+	if _, err := v.prepare(ctx, &s); err != nil { // parse outside the lock, so that other changes need not wait
 		return x, false, err
 	}
 	err = v.change(ctx, func(c *change) (err error) {
@@ -150,7 +150,7 @@ func (c *change) register(ctx context.Context, subject string, s Schema, wanted 
 		return Version{}, Refuse(Incompatible, "the schema is incompatible with '%s' at the level %s: %s",
 			subject, c.Level(subject), strings.Join(problems, "; "))
 	}
-	if len(live) > 0 && s.Metadata == nil && s.RuleSet == nil { // a serializer knows nothing of them, and must not drop them
+	if len(live) > 0 && s.Metadata == nil && s.RuleSet == nil { // serializers do not send metadata or rules, and must not remove them
 		if previous, err := c.Schema(live[len(live)-1].ID); err == nil {
 			s.Metadata, s.RuleSet = previous.Metadata, previous.RuleSet
 		}
@@ -170,8 +170,8 @@ func (c *change) nextNumber(subject string) int {
 	return 1
 }
 
-// add stores a version, and its schema unless the registry has that. A schema without an id gets
-// that of an equal one, or the next.
+// add stores a version, and its schema if that is new. A schema without an ID gets the ID of an
+// equal schema, or the next free one.
 func (c *change) add(subject string, s *Schema, n int) (Version, error) {
 	for _, id := range c.numbersBelow(c.digestPrefix(s.digest)) {
 		if stored, err := c.Schema(id); s.ID == 0 && err == nil && stored.hasContractOf(s) {
@@ -200,7 +200,7 @@ func (c *change) addSchema(s *Schema) error {
 		sum := sha256.Sum256(fmt.Appendf(nil, "%x %s %s", s.digest, s.Metadata, s.RuleSet))
 		s.GUID = guidText(sum[:16])
 	}
-	if _, isTaken := c.r.Store.Get(c.guidKey(s.GUID)); isTaken { // an import has brought one schema under two ids
+	if _, isTaken := c.r.Store.Get(c.guidKey(s.GUID)); isTaken { // an import has stored one schema under two IDs
 		random := c.r.NewID()
 		s.GUID = guidText(random[:])
 	}
@@ -244,7 +244,7 @@ func (v Vhost) Compare(ctx context.Context, subject string, s Schema, against in
 	return v.compare(ctx, subject, &s, parsed, versions)
 }
 
-// compare returns the problems with the newest of the versions that has any.
+// compare returns the incompatibilities with the newest version that has any.
 func (v Vhost) compare(ctx context.Context, subject string, s *Schema, parsed format.Schema, versions []Version) (problems []string, err error) {
 	level := v.Level(subject)
 	direction, isTransitive := strings.CutSuffix(string(level), "_TRANSITIVE")

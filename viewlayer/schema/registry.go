@@ -29,14 +29,14 @@ type Reference struct {
 	Version int    `json:"version"`
 }
 
-// Schema is what an id stands for.
+// Schema is the content that a schema ID refers to.
 type Schema struct {
 	ID         int
 	GUID       string
 	Type       Type
 	Text       string
 	References []Reference
-	// Metadata and RuleSet are JSON objects, or nil. They are stored, and their rules are not run.
+	// Metadata and RuleSet are JSON objects, or nil. They are stored, but the rules are not executed.
 	Metadata, RuleSet json.RawMessage
 
 	digest []byte // the same for equal schemas, whatever their metadata and rules
@@ -47,7 +47,7 @@ type Version struct {
 	Subject string
 	Number  int
 	ID      int
-	Deleted bool // but not permanently
+	Deleted bool // soft-deleted
 }
 
 // Latest stands for the highest version of a subject.
@@ -58,7 +58,7 @@ type Options struct {
 	Store *logstore.Store
 	Now   func() time.Time
 	After func(time.Duration) <-chan time.Time
-	NewID func() [16]byte // a random one
+	NewID func() [16]byte // returns a random ID
 }
 
 // Registry holds the schemas of all vhosts. Its methods may be called from any goroutine.
@@ -84,7 +84,7 @@ func Open(o Options) *Registry {
 type Vhost struct {
 	r       *Registry
 	prefix  string
-	assumed *[]Assumed // nil unless an import is foreseen
+	assumed *[]Assumed // nil except in an import's dry run
 }
 
 // In returns the registry of a vhost.
@@ -101,7 +101,7 @@ func (v Vhost) All(prefix string, withDeleted bool) (all []Version) {
 	return all
 }
 
-// Versions returns the versions of a subject, which are at least one.
+// Versions returns a subject's versions. The result is never empty.
 func (v Vhost) Versions(subject string, withDeleted bool) ([]Version, error) {
 	all := v.All(subject+"\x00", withDeleted)
 	if len(all) == 0 || strings.Contains(subject, "\x00") {
@@ -148,7 +148,7 @@ func (v Vhost) ByGUID(guid string) (*Schema, error) {
 	return v.Schema(numberAtEnd(value))
 }
 
-// Uses returns the versions that name a schema.
+// Uses returns the versions that use a schema.
 func (v Vhost) Uses(id int, withDeleted bool) (all []Version) {
 	prefix := v.usesPrefix(id)
 	v.r.Store.Scan(prefix, func(key string, _ []byte) bool {
@@ -162,13 +162,13 @@ func (v Vhost) Uses(id int, withDeleted bool) (all []Version) {
 }
 
 // Referrers returns the ids of the schemas that refer to a version. Without withDeleted it leaves
-// out those that only deleted versions name.
+// out those that only deleted versions use.
 func (v Vhost) Referrers(x Version, withDeleted bool) []int {
 	ids := v.numbersBelow(v.referrersPrefix(x.Subject, x.Number))
 	return slices.DeleteFunc(ids, func(id int) bool { return len(v.Uses(id, withDeleted)) == 0 })
 }
 
-// numbersBelow returns the numbers that end the keys with a prefix.
+// numbersBelow returns the numeric suffixes of the keys with a prefix.
 func (v Vhost) numbersBelow(prefix string) []int {
 	all := []int{}
 	v.r.Store.Scan(prefix, func(key string, _ []byte) bool {

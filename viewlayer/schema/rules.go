@@ -6,8 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// UnappliedRule returns the name of a rule of a data contract that a topic's messages should pass,
-// and that the broker does not run. It looks at the version against which bare bodies are checked.
+// UnappliedRule returns the name of a data contract rule that applies to a topic's messages but
+// that the broker does not execute. It checks the version used for bodies without a marker.
 func (v Vhost) UnappliedRule(rule *topic.SchemaRule) (name string, exists bool) {
 	if rule == nil || rule.Subject == "" {
 		return "", false
@@ -27,7 +27,7 @@ func (v Vhost) UnappliedRule(rule *topic.SchemaRule) (name string, exists bool) 
 			Disabled   bool
 		}
 	}
-	json.Unmarshal(s.RuleSet, &set) // a part of the wrong type is no rule that a serializer could run
+	json.Unmarshal(s.RuleSet, &set) // a serializer could not run a rule of the wrong type either
 	for _, r := range append(set.DomainRules, set.EncodingRules...) {
 		if !r.Disabled && r.Mode != "READ" {
 			return r.Name, true

@@ -18,7 +18,7 @@ const (
 	Full     Level = "FULL"
 )
 
-// Settings are those of a subject, or under the empty subject those of the registry.
+// Settings holds the configuration of a subject. The empty subject holds that of the registry.
 type Settings struct {
 	Level Level `json:"level,omitempty"`
 	// Normalize is stored for the clients that set it. Schemas are always compared in a normal form.
@@ -41,7 +41,7 @@ func (v Vhost) Level(subject string) Level {
 	return Backward
 }
 
-// Configure changes those settings of a subject that s sets.
+// Configure updates a subject's settings with the fields that are set in s.
 func (v Vhost) Configure(ctx context.Context, subject string, s Settings) error {
 	s.Level = Level(strings.ToUpper(string(s.Level)))
 	direction := Level(strings.TrimSuffix(string(s.Level), "_TRANSITIVE"))
@@ -82,16 +82,16 @@ func (v Vhost) changeSettings(ctx context.Context, subject string, plan func(*ch
 	})
 }
 
-// Mode says which changes a subject takes.
+// Mode says which changes a subject accepts.
 type Mode string
 
 // The modes.
 const (
 	ReadWrite Mode = "READWRITE"
 	ReadOnly  Mode = "READONLY"
-	// ReadOnlyOverride is a mode of the registry that holds for subjects with a mode of their own too.
+	// ReadOnlyOverride is a registry-wide mode that also applies to subjects with their own mode.
 	ReadOnlyOverride Mode = "READONLY_OVERRIDE"
-	// Import takes schemas with their ids.
+	// Import accepts schemas with given IDs.
 	Import Mode = "IMPORT"
 )
 
@@ -113,7 +113,7 @@ func (v Vhost) Mode(subject string) Mode {
 }
 
 // SetMode sets the mode of a subject, or removes it if the mode is "". Without force, Import is
-// refused where there are versions.
+// refused if versions exist.
 func (v Vhost) SetMode(ctx context.Context, subject string, mode Mode, force bool) error {
 	if !slices.Contains([]Mode{"", ReadWrite, ReadOnly, ReadOnlyOverride, Import}, mode) {
 		return Refuse(InvalidMode, "the mode must be READWRITE, READONLY, READONLY_OVERRIDE or IMPORT")

@@ -1,6 +1,7 @@
 package selector
 
-// truth is a value of SQL's logic. In this order, AND is the minimum and OR the maximum.
+// truth is a value of SQL's three-valued logic. With this order, AND is the minimum and OR the
+// maximum.
 type truth uint8
 
 const (
@@ -48,15 +49,15 @@ const (
 // node is one operation of a selector.
 type node struct {
 	op    operation
-	field field // of opField
-	// isDirect says that the node compares the property of its name with its value. It repeats its
-	// operands, because trying a thousand selectors is mostly waiting for memory.
+	field field // for opField
+	// isDirect means that the node compares the property called name with value. It duplicates its
+	// operands to avoid cache misses, which dominate the time to try a thousand selectors.
 	isDirect bool
-	value    value  // of opLiteral
-	name     string // of opProperty
+	value    value  // for opLiteral
+	name     string // for opProperty
 	operands []*node
-	pattern  pattern // of opLike
-	at       int     // the byte of the selector at which the node begins, for errors
+	pattern  pattern // for opLike
+	at       int     // the node's byte offset in the selector, for errors
 }
 
 // Selects reports whether the condition is true for a message.

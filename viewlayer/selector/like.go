@@ -5,15 +5,16 @@ import (
 	"unicode/utf8"
 )
 
-// passesMax bounds how often one selector may go over a text of the message: for its patterns, and
-// to compare two names. A comparison with a literal ends with the literal.
+// passesMax limits how often one selector may scan a string of the message, for LIKE patterns and
+// for comparisons of two properties. A comparison with a literal is limited by the literal's
+// length.
 const passesMax = 64
 
 // pattern is the operand of LIKE, split at each %. The first part must begin the text, and the last
-// one must end it. Each other part takes the first place that fits, so matching never backtracks.
+// one must end it. Each other part matches at its first occurrence, so matching never backtracks.
 type pattern []part
 
-// part is literal texts with one _ between each two.
+// part is a sequence of literal strings separated by single _ wildcards.
 type part []string
 
 // parsePattern reports false if the text ends with the escape character, which is empty for none.
@@ -46,7 +47,7 @@ func (p pattern) pieces() (n int) {
 	return n
 }
 
-// passes returns how often matching may look at each character of a text.
+// passes returns how often matching may examine each character of a text.
 func (p pattern) passes() (n int) {
 	for i := 1; i < len(p)-1; i++ {
 		if len(p[i]) == 1 {
@@ -69,7 +70,7 @@ func (p pattern) matches(text string) bool {
 	return ok && p[len(p)-1].ends(text)
 }
 
-// cutPrefix returns what follows the part at the beginning of a text.
+// cutPrefix returns the rest of a text that begins with the part.
 func (p part) cutPrefix(text string) (rest string, ok bool) {
 	for i, literal := range p {
 		if i > 0 {
@@ -86,7 +87,7 @@ func (p part) cutPrefix(text string) (rest string, ok bool) {
 	return text, true
 }
 
-// cutThrough returns what follows the part's first place in a text.
+// cutThrough returns the text after the part's first occurrence.
 func (p part) cutThrough(text string) (rest string, ok bool) {
 	if len(p) == 1 {
 		_, rest, ok = strings.Cut(text, p[0])
@@ -100,7 +101,7 @@ func (p part) cutThrough(text string) (rest string, ok bool) {
 	return rest, ok
 }
 
-// ends reports whether the part is the end of a text.
+// ends reports whether a text ends with the part.
 func (p part) ends(text string) (ok bool) {
 	for i := len(p) - 1; ; i-- {
 		if text, ok = strings.CutSuffix(text, p[i]); !ok || i == 0 {

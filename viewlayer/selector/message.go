@@ -58,18 +58,19 @@ var (
 		"absolute_expiry_time": fieldExpiry, "creation_time": fieldCreated, "group_id": fieldGroupID,
 		"group_sequence": fieldGroupSequence, "reply_to_group_id": fieldReplyToGroupID,
 	}
-	// sqlSections has the fields of each section. Application properties have any names.
+	// sqlSections lists the fields of each section. Application properties can have any name.
 	sqlSections = map[string]map[string]field{
 		"header": headerFields, "h": headerFields, "properties": propertyFields, "p": propertyFields,
 		"application_properties": nil, "a": nil,
 	}
 )
 
-// The places of fields in the header section (3.2.1).
+// The positions of fields in the header section (3.2.1).
 const headerDurable, headerPriority, headerDeliveryCount = 0, 1, 4
 
-// Message is what selectors see of one message. It decodes each part when the first selector asks
-// for it, so many selectors cost little more than their comparisons. It belongs to one goroutine.
+// Message is a selector's view of one message. It decodes each part when a selector first needs it,
+// so additional selectors cost little more than their comparisons. It is not safe for concurrent
+// use.
 type Message struct {
 	head message.Head10
 	now  int64
@@ -92,11 +93,11 @@ type named struct {
 const (
 	// scannedMax is the number of properties up to which a scan is faster than sorting them.
 	scannedMax = 16
-	// namedKept bounds the properties whose memory stays for the next message.
+	// namedKept limits the number of properties whose memory is reused for the next message.
 	namedKept = 512
 )
 
-// Reset makes m the next message, and shares its bytes. nowMillis is the result of UTC().
+// Reset points m at the next message, without copying its bytes. nowMillis is the result of UTC().
 func (m *Message) Reset(head message.Head10, nowMillis int64) {
 	clear(m.named)
 	if cap(m.named) > namedKept {
@@ -165,7 +166,7 @@ func (m *Message) decode(f field) value {
 		return jmsID(element(properties, fieldMessageID))
 	case fieldJMSCorrelationID:
 		return jmsID(element(properties, fieldCorrelationID))
-	case fieldJMSType: // the type of AMQP 0-9-1 stands in for a missing subject
+	case fieldJMSType: // AMQP 0-9-1's type property is used if the subject is missing
 		return m.field(fieldSubject).or(valueOf(m.head.Annotations.Get("x-basic-type")))
 	case fieldJMSDeliveryMode:
 		if durable, _ := element(header, headerDurable).Bool(); durable {

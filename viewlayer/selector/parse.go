@@ -12,18 +12,19 @@ import (
 type Dialect uint8
 
 const (
-	// JMS is the syntax of Jakarta Messaging 3.1, section 3.8.1. A name may stand in double quotes.
+	// JMS is the syntax of Jakarta Messaging 3.1, section 3.8.1. A name may be in double quotes.
 	JMS Dialect = iota
-	// SQL is the syntax of AMQP Filter Expressions 1.0, section 6, as far as RabbitMQ 4.2 serves it.
+	// SQL is the syntax of AMQP Filter Expressions 1.0, section 6, to the extent that RabbitMQ 4.2
+	// supports it.
 	SQL
 )
 
 const (
-	// LengthMax bounds the bytes of a selector, and with them its operations.
+	// LengthMax limits a selector's length in bytes, and therefore its number of operations.
 	LengthMax = 8 << 10
-	// depthMax bounds the parentheses, NOTs and signs that lie in each other.
+	// depthMax limits the nesting of parentheses, NOTs and signs.
 	depthMax = 100
-	// nodeBytes is about the memory of a node, with the pointer to it.
+	// nodeBytes is the approximate size of a node, including the pointer to it.
 	nodeBytes = 128
 )
 
@@ -33,7 +34,7 @@ type Selector struct {
 	size int
 }
 
-// Size returns about the bytes of memory that the selector holds.
+// Size returns the selector's approximate memory use in bytes.
 func (s *Selector) Size() int {
 	if s == nil {
 		return 0
@@ -41,8 +42,8 @@ func (s *Selector) Size() int {
 	return s.size
 }
 
-// Parse returns nil for a blank text, which JMS takes for no selector. An error names the place and
-// the cause.
+// Parse returns nil for a blank text, which means no selector in JMS. An error gives the position
+// and the cause.
 func Parse(text string, d Dialect) (*Selector, error) {
 	if len(text) > LengthMax {
 		return nil, fmt.Errorf("it has %d bytes, and at most %d are allowed", len(text), LengthMax)
@@ -66,13 +67,13 @@ func Parse(text string, d Dialect) (*Selector, error) {
 	return &Selector{*root, 2*len(text) + p.nodes*nodeBytes}, nil
 }
 
-// parser descends through the grammar, with one method for each level of precedence. After an error
-// it sees only the end of the text, so its methods need not check for one.
+// parser is a recursive descent parser, with one method for each level of precedence. After an
+// error it sees only the end of the text, so its methods need not check for one.
 type parser struct {
 	text    string
 	dialect Dialect
 	token   token
-	end     int // the byte behind the token
+	end     int // the offset after the token
 	err     error
 
 	depth, nodes int
@@ -94,7 +95,7 @@ func (p *parser) unexpected(wanted string) {
 	}
 }
 
-// take passes over a symbol, and reports whether it was next.
+// take consumes the next token if it is the given symbol, and reports whether it was.
 func (p *parser) take(symbol string) bool {
 	if p.token.kind != tokenSymbol || p.token.text != symbol {
 		return false
@@ -109,7 +110,7 @@ func (p *parser) expect(symbol string) {
 	}
 }
 
-// operator passes over one of some symbols, and returns its operation.
+// operator consumes one of the given symbols, and returns its operation.
 func (p *parser) operator(among map[string]operation) (op operation, found bool) {
 	op, found = among[p.token.text]
 	return op, found && p.take(p.token.text)
@@ -128,8 +129,8 @@ func (p *parser) literal(v value, at int) *node {
 
 var kindNames = [...]string{kindBool: "a condition", kindInt: "a number", kindText: "a text"}
 
-// yields returns the kind of a node's value, with kindInt for all numbers. It is kindUnknown if
-// only the message can tell.
+// yields returns the kind of a node's value, with kindInt for all numbers. It is kindUnknown if the
+// kind depends on the message.
 func (n *node) yields() kind {
 	switch {
 	case n.op == opProperty, n.op == opField:
@@ -142,14 +143,14 @@ func (n *node) yields() kind {
 	return kindBool
 }
 
-// require refuses a node that has another kind for every message.
+// require rejects a node that can never have the required kind.
 func (p *parser) require(n *node, wanted kind) {
 	if has := n.yields(); has != kindUnknown && wanted != kindUnknown && has != wanted {
 		p.fail(n.at, "expected %s, but found %s", kindNames[wanted], kindNames[has])
 	}
 }
 
-// nested parses one level further in.
+// nested parses one nesting level deeper.
 func (p *parser) nested(parse func() *node) *node {
 	if p.depth++; p.depth > depthMax {
 		p.fail(p.token.at, "it nests more than %d deep", depthMax)
@@ -225,7 +226,8 @@ func (p *parser) predicate() (n *node) {
 
 func (p *parser) comparison(op operation, left, right *node) *node {
 	p.pair(left, right)
-	// This also keeps BETWEEN, which evaluates its left side twice, out of another one's left side.
+	// This also prevents nesting BETWEEN in the left side of another BETWEEN, which evaluates that
+	// side twice.
 	if op != opEqual && op != opUnequal && (left.yields() == kindBool || right.yields() == kindBool) {
 		p.fail(left.at, "boolean values can be compared only with = and <>")
 	}
@@ -234,7 +236,7 @@ func (p *parser) comparison(op operation, left, right *node) *node {
 	return n
 }
 
-// pair prepares two nodes for being compared.
+// pair prepares two nodes for a comparison.
 func (p *parser) pair(left, right *node) {
 	if left.op == opSubtract && right.yields() == kindText {
 		p.fail(left.at, "a subtraction is compared with a string; a name with a hyphen must be quoted")
@@ -287,7 +289,7 @@ func (p *parser) like(left *node) *node {
 	return n
 }
 
-// spend counts passes over a text of the message.
+// spend counts scans of a message's strings against passesMax.
 func (p *parser) spend(passes, at int) {
 	if p.passes += passes; p.passes > passesMax {
 		p.fail(at, "it is too complex: at most %d LIKE substrings (between two %%) and comparisons of "+
@@ -355,7 +357,7 @@ func (p *parser) primary() *node {
 // name parses what begins with a name: a property, a field, or a function.
 func (p *parser) name(t token) *node {
 	n := p.node(opProperty, t.at)
-	n.name = unique.Make(t.text).Value() // many selectors then read one place in memory
+	n.name = unique.Make(t.text).Value() // interning lets many selectors share one string in memory
 	var isField bool
 	switch {
 	case t.kind == tokenName && p.take("("):

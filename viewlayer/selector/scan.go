@@ -15,21 +15,21 @@ type tokenKind uint8
 const (
 	tokenEnd     tokenKind = iota
 	tokenSymbol            // an operator, a punctuation mark, or a keyword in upper case
-	tokenName              // of a property; in SQL it may be a section's or a function's
+	tokenName              // a property name; in SQL also a section or function name
 	tokenQuoted            // a name in quotes or brackets
 	tokenLiteral           // a number or a text
 )
 
 type token struct {
 	kind  tokenKind
-	text  string // of a symbol or a name
-	value value  // of a literal
-	at    int    // the byte at which it begins
+	text  string // for a symbol or a name
+	value value  // for a literal
+	at    int    // the token's byte offset
 }
 
 var (
 	keywords = []string{"AND", "OR", "NOT", "BETWEEN", "IN", "LIKE", "ESCAPE", "IS", "NULL", "TRUE", "FALSE"}
-	// symbols has each symbol before its prefixes.
+	// symbols lists each symbol before its prefixes.
 	symbols = []string{"<>", "!=", "<=", ">=", "<", ">", "=", "+", "-", "*", "/", "%", "(", ")", ",", "."}
 )
 
@@ -86,7 +86,7 @@ func isLetter(r rune) bool { return unicode.In(r, unicode.L, unicode.Nl, unicode
 
 func isInName(r rune) bool { return isLetter(r) || unicode.In(r, unicode.Nd, unicode.Mn, unicode.Mc) }
 
-// scanQuoted reads up to a closing mark. Two such marks in a row stand for one.
+// scanQuoted reads up to a closing quote. Two quotes in a row stand for one.
 func (p *parser) scanQuoted(rest string, closing byte, kind tokenKind) (content string, size int) {
 	for i := 1; i < len(rest); i++ {
 		if rest[i] != closing {
@@ -127,7 +127,7 @@ func (p *parser) scanNumber(rest string) (size int) {
 	return size
 }
 
-// sqlNumber reads a literal in lower case. A hexadecimal one stands for bytes.
+// sqlNumber reads a lower-cased literal. A hexadecimal literal is a byte string.
 func sqlNumber(word string) (v value, ok bool) {
 	if digits, isHex := strings.CutPrefix(word, "0x"); isHex {
 		b, err := hex.DecodeString(digits)
@@ -136,7 +136,8 @@ func sqlNumber(word string) (v value, ok bool) {
 	return decimalNumber(word)
 }
 
-// javaNumber reads a literal in lower case. It may be hexadecimal or octal, and may name its type.
+// javaNumber reads a lower-cased literal. It may be hexadecimal or octal, and may have a type
+// suffix.
 func javaNumber(word string) (v value, ok bool) {
 	digits, isLong := strings.CutSuffix(word, "l")
 	isInteger := strings.Trim(digits, "0123456789") == ""
@@ -169,7 +170,7 @@ func decimalNumber(text string) (v value, ok bool) {
 		case i > 0 && (c == '-' || c == '+') && text[i-1]|0x20 == 'e', c == '.', c|0x20 == 'e':
 			isInteger = false
 		default:
-			return v, false // strconv takes more forms, and allocates for each error
+			return v, false // strconv accepts more forms, and allocates for each error
 		}
 	}
 	if isInteger {

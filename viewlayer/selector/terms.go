@@ -9,14 +9,14 @@ import (
 // true only for a message that has all of its terms. So an index of terms finds the few selectors
 // among many that are worth trying.
 
-// termsMax bounds the terms of a selector, because each takes a node of the index.
+// termsMax limits the terms of a selector, because each uses a node of the index.
 const termsMax = 4
 
-// termFields are the fields that give terms. Subscribers often differ only in one of them.
+// termFields are the fields that produce terms. Subscribers often differ in only one of them.
 var termFields = []field{fieldJMSCorrelationID, fieldJMSType, fieldCorrelationID, fieldSubject, fieldGroupID}
 
-// Terms returns sorted terms that each selected message has: those of the equations with a literal
-// that the condition joins with AND. Each has several bytes.
+// Terms returns the sorted terms that every matching message has. They come from the equality
+// comparisons with a literal that the condition joins with AND. Each term is several bytes long.
 func (s *Selector) Terms() (terms []string) {
 	if s == nil {
 		return nil
@@ -45,14 +45,14 @@ func (n *node) appendTerms(terms []string) []string {
 	return terms
 }
 
-// appendTerm appends the term of a number or a text. A property has a name, and fieldCount as its
-// field.
+// appendTerm appends the term of a number or a text. For an application property, the name is set
+// and the field is fieldCount.
 func appendTerm(dst []byte, f field, name string, v value) []byte {
 	dst = append(binary.AppendUvarint(append(dst, byte(f)), uint64(len(name))), name...)
 	if v.isText() {
 		return append(append(dst, 't'), v.text...)
 	}
-	if v.float() == 0 { // -0 has other bits
+	if v.float() == 0 { // -0 has a different bit pattern
 		return append(dst, 'n')
 	}
 	return binary.BigEndian.AppendUint64(append(dst, 'n'), floatValue(v.float()).bits)

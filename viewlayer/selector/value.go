@@ -14,16 +14,16 @@ const (
 	kindInt
 	kindFloat
 	kindText // also bytes
-	// kindUntyped is a text from a protocol whose headers may have no other type. It counts as a
-	// number or a boolean where it meets one and spells one.
+	// kindUntyped is a string from a protocol whose headers are all strings. It is converted to a
+	// number or a boolean when it is compared with one and can be parsed as one.
 	kindUntyped
-	kindOther // such as a list: it is there, and compares with nothing
+	kindOther // for example a list, which is not null but cannot be compared
 )
 
 // value is the result of a node. The zero value is unknown.
 type value struct {
 	kind kind
-	bits uint64 // of a number or a boolean
+	bits uint64 // for a number or a boolean
 	text string
 }
 
@@ -48,11 +48,12 @@ func (v value) float() float64 {
 	return math.Float64frombits(v.bits)
 }
 
-// spelledMax bounds the texts that are read as numbers, so that an operation takes constant time.
+// spelledMax limits the length of strings that are parsed as numbers, so that an operation takes
+// constant time.
 const spelledMax = 40
 
-// as returns the boolean or the number that an untyped text spells, if that is the wanted kind. It
-// returns every other value as it is.
+// as parses an untyped string as a boolean or a number, if that is the wanted kind. It returns
+// other values unchanged.
 func (v value) as(wanted kind) value {
 	switch {
 	case v.kind != kindUntyped || len(v.text) > spelledMax:
@@ -68,7 +69,8 @@ func (v value) as(wanted kind) value {
 	return v
 }
 
-// compare is unknown if a side is unknown, and false for values of unlike types, as JMS demands.
+// compare returns unknown if either side is unknown, and false for values of different types, as
+// JMS requires.
 func compare(op operation, a, b value) truth {
 	if a.kind == kindUnknown || b.kind == kindUnknown {
 		return unknown
@@ -103,8 +105,9 @@ var outcomes = [...][3]truth{
 	opLess: {yes, no, no}, opAtMost: {yes, yes, no}, opGreater: {no, no, yes}, opAtLeast: {no, yes, yes},
 }
 
-// calculate is unknown unless both sides are numbers, and for a division by zero. Integers give an
-// integer if 64 bits hold it, but a division keeps its fraction, as in RabbitMQ and ActiveMQ.
+// calculate returns unknown unless both sides are numbers, and for a division by zero. Integer
+// operands give an integer if the result fits in 64 bits, but a division keeps its fraction, as in
+// RabbitMQ and ActiveMQ.
 func calculate(op operation, a, b value) value {
 	a, b = a.as(kindInt), b.as(kindInt)
 	if !a.isNumber() || !b.isNumber() || op >= opDivide && b.float() == 0 {
@@ -127,7 +130,7 @@ func calculate(op operation, a, b value) value {
 		}
 		return intValue(x % y)
 	}
-	// An integer that has wrapped is at least 2^64 away from the true result.
+	// An integer that has overflowed is at least 2^64 away from the true result.
 	if a.kind == kindInt && b.kind == kindInt && math.Abs(f-float64(n)) < 1<<63 {
 		return intValue(n)
 	}

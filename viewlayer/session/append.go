@@ -26,17 +26,17 @@ type appender struct {
 	principal *access.Principal
 	namespace string
 	now       int64
-	writer    int64 // marks the retained messages that clients publish (will.go); else 0
+	writer    int64 // identifies the retained messages that clients publish (will.go); otherwise 0
 	messages  int
-	copies    int  // of them in the queues that are bound to amq.topic
+	copies    int  // number of copies in the queues that are bound to amq.topic
 	forQueue  bool // the topic of a message is an AMQP queue
 
 	converter message.Converter
 	placer    placer
-	home      *topic.Topic             // of the message before
+	home      *topic.Topic             // the previous message's log topic
 	retained  map[string]*message.MQTT // the last retained message of each topic
 	txn       logstore.Txn
-	numbers   []int // of the new packets' own records in the gathering
+	numbers   []int // the index of each new packet's own record in the write batch
 
 	republished message.Published
 	routed      message.MQTT // the stored form of a message whose own topic is bound to amq.topic
@@ -49,9 +49,9 @@ var appenders = sync.Pool{New: func() any {
 }}
 
 // append commits a transaction together with the new messages among the packets. The error is
-// ErrTooLarge if they do not fit into it, ErrQueueFull if the topic of one is a full queue, and
-// ErrRetained if too many of them are retained. A refusal means that the principal may not use the
-// topic of one.
+// ErrTooLarge if they do not fit, ErrQueueFull if a message's topic is a full queue, and
+// ErrRetained if too many are retained. A permission error means that the principal may not use a
+// message's topic.
 func (v *View) append(p *access.Principal, from *direct.Producer, namespace string, packets []Incoming, txn logstore.Txn) error {
 	a := appenders.Get().(*appender)
 	defer appenders.Put(a)
@@ -76,7 +76,7 @@ func (v *View) append(p *access.Principal, from *direct.Producer, namespace stri
 		case isConflict && conflict.Condition >= len(txn.If):
 			v.opts.Router.Refresh()
 			checkBindings = false
-		case errtype.Is[*logstore.UnknownShardError](err): // a topic was deleted, and is created again
+		case errtype.Is[*logstore.UnknownShardError](err): // a topic was deleted, and will be recreated
 		case errtype.Is[*message.TooLargeError](err), errtype.Is[*publish.FullError](err), errtype.Is[*logstore.LimitError](err):
 			return ErrTooLarge
 		case errtype.Is[*publish.OverflowError](err), errtype.Is[*topic.ImportError](err):
@@ -115,7 +115,7 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 		a.txn.Wait = logstore.Relaxed // basic.get does not wait, and would find the queue empty
 	}
 	plan := publish.Plan{Txn: a.txn}
-	if a.records.MayRefuse() { // the closure is allocated
+	if a.records.MayRefuse() { // avoid allocating the closure otherwise
 		plan.OnRefusal = func(error) publish.Choice { return a.judgeRefusal(packets) }
 	}
 	if err := a.records.Store(a.v.ctx, a.v.store, plan); err != nil {
@@ -131,8 +131,8 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 	return nil
 }
 
-// judgeRefusal lets subscribers and other queues get the messages if only their copies for queues
-// that are bound to amq.topic are refused. A will has no publisher who could repeat it.
+// judgeRefusal lets subscribers and other queues get the messages if only the copies for queues
+// bound to amq.topic are refused. A will is never refused, because no publisher could retry it.
 func (a *appender) judgeRefusal(packets []Incoming) publish.Choice {
 	for number := range a.records.Refusals() {
 		if _, isOwn := slices.BinarySearch(a.numbers, number); !isOwn || packets[0].isWill {
@@ -141,7 +141,7 @@ func (a *appender) judgeRefusal(packets []Incoming) publish.Choice {
 		if len(packets) == 1 {
 			return publish.StoreNone
 		}
-		return publish.TryLater // Publish tries several packets again in halves
+		return publish.TryLater // Publish splits the packets in halves and retries
 	}
 	return publish.StoreOthers
 }
@@ -155,7 +155,7 @@ func (a *appender) noteMissed(packets []Incoming) {
 		if !packets[i].isNew() {
 			continue
 		}
-		if why := refused[a.numbers[next]+1]; why != nil { // its copies follow it
+		if why := refused[a.numbers[next]+1]; why != nil { // a message's copies follow it in the batch
 			packets[i].Missed, err = true, why
 			packets[i].Misfit, _ = errors.AsType[*publish.SchemaError](why)
 		}
@@ -174,7 +174,7 @@ func (a *appender) add(in *Incoming, bound bool) (err error) {
 	name, stored := a.placer.place(m)
 	needsBinding := false
 	if t := a.replyQueue(m.Topic); t != nil {
-		// Only a client that was told the queue's name reaches it, so mqtt.topic does not close it.
+		// Only a client that was given the queue's name can reach it, so mqtt.topic does not apply.
 		if err := a.principal.AllowUseByMQTT(access.Put, t); err != nil {
 			return err
 		}
@@ -223,8 +223,8 @@ func (a *appender) addRecords(in *Incoming, m, stored *message.MQTT, others []*t
 	return a.records.Add(others, &a.route.Message, a.now)
 }
 
-// replyQueue returns the server-named queue that an MQTT topic names, or nil. An AMQP client gives
-// such a name as the address for replies.
+// replyQueue returns the server-named queue that an MQTT topic names, or nil. AMQP clients use such
+// names as reply addresses.
 func (a *appender) replyQueue(name []byte) *topic.Topic {
 	if !bytes.HasPrefix(name, []byte("amq.gen-")) && !bytes.HasPrefix(name, []byte("amq.rabbitmq.reply-to.")) {
 		return nil
@@ -239,7 +239,7 @@ func (a *appender) findHome(name []byte) (_ *topic.Topic, needsBinding bool, _ e
 	t, err := a.v.topics.FindBytes(a.namespace, name)
 	if errtype.Is[*topic.UnknownError](err) {
 		if err = allowPut(a.principal, nil, name); err == nil {
-			t, err = a.v.findOrCreateWithin(a.principal.Audit().Attach(a.v.ctx), a.namespace, name) // somebody else may create it first
+			t, err = a.v.findOrCreateWithin(a.principal.Audit().Attach(a.v.ctx), a.namespace, name) // another client may create it first
 		}
 	}
 	if err != nil || acceptsBinding(a.principal, t) {

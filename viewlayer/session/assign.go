@@ -10,30 +10,31 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
-// assignMax bounds the messages of an assignment. Each may add two conditions to its transaction.
+// assignMax limits the messages per assignment. Each may add two conditions to the transaction.
 const assignMax = blockRecords
 
-// assignment gives messages of a shared subscription to its members in turn. One transaction moves
-// the group's cursor and writes a claim for each message, on the condition that the cursor has not
-// moved. So the nodes of a cluster need no lock, and one member at a time holds a message.
+// assignment distributes messages of a shared subscription to its members round-robin. One
+// transaction moves the group's cursor and writes a claim for each message, on the condition that
+// the cursor has not moved. Cluster nodes therefore need no lock, and only one member holds a
+// message at a time.
 type assignment struct {
 	g        *group
-	open     []*portion // of the members that still have room
-	full     []*portion // of the members that had room only for QoS 0 at the beginning
-	filled   []*portion // of the members that get something
+	open     []*portion // portions of the members that still have capacity
+	full     []*portion // portions of the members that initially had capacity only for QoS 0
+	filled   []*portion // portions with at least one message
 	given    int
-	turn     int // the group's, which it becomes if the transaction succeeds
+	turn     int // the group's round-robin position if the transaction succeeds
 	turns    *turns
-	deferred bool            // messages wait for other nodes
-	blocked  bool            // a message waits for a member that has the right to it
-	members  []*storedReader // all of the group; nil until isAwaited needs them
+	deferred bool            // messages were left for other nodes
+	blocked  bool            // a message waits for a member with permission to read it
+	members  []*storedReader // all members of the group; nil until isAwaited needs them
 	txn      logstore.Txn
 	losses   []loss // reported by the node whose transaction succeeds
 	cold     partition.Cold
-	held     []logstore.Shard // their new messages must not overtake a cold one that was returned
+	held     []logstore.Shard // shards whose new messages must not overtake a requeued one that is in the bucket
 }
 
-// portion is what one member gets in an assignment.
+// portion holds the messages that one member gets in an assignment.
 type portion struct {
 	s       *Session
 	sub     subscription
@@ -97,7 +98,7 @@ func (a *assignment) commit() error {
 		if err == nil {
 			p.deliver()
 		} else if !errors.Is(err, logstore.ErrConflict) {
-			p.s.sink.Disconnect(err) // this returns the claims, in case they were written
+			p.s.sink.Disconnect(err) // this requeues the claims, in case they were written
 		}
 	}
 	return err
@@ -120,8 +121,8 @@ func (g *group) cursorsUnchanged() logstore.Condition {
 	return logstore.KeyIs(g.id.key(progressPart), g.storedRaw)
 }
 
-// portions returns a portion for each member that has room, and for each that can take only QoS 0
-// messages. The members without room wake the group later.
+// portions returns a portion for each member that has capacity, and for each that can accept only
+// QoS 0 messages. Members without capacity wake the group later.
 func (g *group) portions() (open, full []*portion) {
 	for _, m := range g.connectedMembers() {
 		s := m.s
@@ -187,12 +188,13 @@ func (a *assignment) takeReturned() error {
 	return nil
 }
 
-// groupCursor is a group's cursor in a shard, with the key that stores it among others.
+// groupCursor is a group's cursor in a shard, together with the key that stores it and other
+// cursors.
 type groupCursor struct {
 	offset int64
 	key    string
 	raw    []byte
-	all    positions // of the key
+	all    positions // all cursors in the key
 }
 
 func (g *group) cursorIn(sh logstore.Shard) (groupCursor, error) {
@@ -220,7 +222,7 @@ func (a *assignment) takeNew() error {
 			delete(g.searches, sh)
 			continue
 		}
-		g.grown.push(sh) // until a later assignment finds the cursor at the end
+		g.grown.push(sh) // it stays queued until an assignment finds the cursor at the end
 		if err != nil {
 			return err
 		}
@@ -241,7 +243,7 @@ func (a *assignment) takeNew() error {
 		if next > at.offset {
 			a.moveCursor(sh, at, next)
 			mark.follow(&a.txn, next)
-			g.unsearched.push(sh) // a search may have stopped behind the messages that are assigned now
+			g.unsearched.push(sh) // a search may have stopped after the messages that are being assigned
 			return nil
 		}
 	}
@@ -287,7 +289,7 @@ func (a *assignment) lose(l loss) {
 	}
 }
 
-// givePage assigns the matching messages while a member has room and the node has its turn. It
+// givePage assigns the matching messages while a member has capacity and it is this node's turn. It
 // returns where it stopped.
 func (a *assignment) givePage(src source, p *page, from int64, passed *passMark) (next int64) {
 	var waiting []*entry
@@ -316,7 +318,7 @@ func (a *assignment) givePage(src source, p *page, from int64, passed *passMark)
 	return p.next
 }
 
-// next returns the index of the portion whose turn it is, among those that take a message, or -1.
+// next returns the index of the next portion, in round-robin order, that accepts a message, or -1.
 func (a *assignment) next(among []*portion, takes func(*portion) bool) int {
 	for range among {
 		a.turn++
@@ -350,7 +352,7 @@ func (a *assignment) add(p *portion, src source, e *entry) {
 	p.flights, p.entries = append(p.flights, f), append(p.entries, e)
 }
 
-// deliver sends a portion to its member. The claims of a member that has left go back by advance.
+// deliver sends a portion to its member. If the member has left, advance requeues its claims.
 func (p *portion) deliver() {
 	s, now := p.s, p.s.v.now()
 	s.mu.Lock()

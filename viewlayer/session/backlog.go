@@ -11,16 +11,16 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Backlog bounds how far a session or a shared subscription may be behind in a shard. It counts all
-// records, whether a filter matches them or not. A field that is zero sets no limit.
+// Backlog limits how far a session or a shared subscription may lag in a shard. It counts all
+// records, including those that match no filter. A zero field means no limit.
 type Backlog struct {
 	Time    time.Duration
 	Bytes   int64
 	Records int
 }
 
-// horizon is the first offset of a shard within Backlog.Time and Backlog.Bytes. Finding it takes a
-// walk through the shard's index, so all readers share the result for a while.
+// horizon is the first offset of a shard within Backlog.Time and Backlog.Bytes. Finding it requires
+// a scan of the shard's index, so all readers share the result for a while.
 type horizon struct {
 	mu    sync.Mutex
 	first int64
@@ -29,7 +29,7 @@ type horizon struct {
 
 const (
 	horizonLife = time.Second
-	horizonRest = 20 // a slow walk's result lasts this many times as long as the walk took
+	horizonRest = 20 // a slow scan's result is cached for this many times the scan's duration
 )
 
 // withinBacklog returns the first offset, from the given one on, that the backlog limits allow.
@@ -56,7 +56,7 @@ func (v *View) withinBacklog(sh logstore.Shard, from int64) (int64, error) {
 }
 
 // startOfNewest returns the lowest offset that leaves at most n records before end, or 0 if from
-// does so already. Deleted offsets do not count.
+// already does. Deleted offsets do not count.
 func (v *View) startOfNewest(sh logstore.Shard, n, from, end int64) int64 {
 	isWithin := func(skipped int) bool {
 		live, _ := v.store.LiveBetween(sh, from+int64(skipped), end) // a deleted topic has none
@@ -68,7 +68,7 @@ func (v *View) startOfNewest(sh logstore.Shard, n, from, end int64) int64 {
 	return from + int64(sort.Search(int(end-n-from), isWithin))
 }
 
-// advanceHorizon returns a shard's horizon, which it moves at least to an offset.
+// advanceHorizon moves a shard's horizon to at least the given offset, and returns it.
 func (v *View) advanceHorizon(sh logstore.Shard, least int64) (int64, error) {
 	found, _ := v.horizons.LoadOrStore(sh, new(horizon))
 	h, limit := found.(*horizon), v.opts.Limits.Backlog
@@ -102,19 +102,20 @@ func (v *View) forgetDeletedHorizons() {
 const (
 	beyondBacklog = "they are beyond the limits mqtt.backlog_*"
 	leftTheLog    = "retention or an AMQP consumer has removed them"
-	// These two are no incidents; see overtaken.go.
+	// These two are not reported as incidents; see overtaken.go.
 	leftWhileOffline = leftTheLog + ", whether or not they were for this client"
 	notForIt         = beyondBacklog + ", and none was for this client"
 )
 
-// loss is a run of records that a reader has to skip.
+// loss is a range of records that a reader has to skip.
 type loss struct {
 	topic   string
 	records int64
 	cause   string
 }
 
-// lossLog limits the lines about one reader, which loses records all the time if it stays too slow.
+// lossLog rate-limits the log lines about one reader, because a slow reader loses records
+// continuously.
 type lossLog struct{ loglimit.Limiter }
 
 const lossLogEvery = time.Minute

@@ -1,7 +1,7 @@
 package session
 
 // A bridge uses its session's packet identifiers at the remote broker, so the session's saved QoS 2
-// state covers both ends. These methods let it keep the two in step across connections.
+// state covers both ends. These methods let it keep both ends consistent across connections.
 
 // NextPacketID returns an identifier that no delivery uses until the identifiers wrap around. It
 // may be called from any goroutine.

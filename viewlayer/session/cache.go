@@ -4,23 +4,23 @@ import "sync"
 
 const (
 	generationBytes = 16 << 20
-	itemBytes       = 200 // what an item costs beside its content
+	itemBytes       = 200 // memory overhead per item
 )
 
-// cache keeps items by the block of offsets that they describe. It has two generations, and drops
+// cache stores items by the block of offsets that they describe. It has two generations, and drops
 // the older one when the newer one is full. The zero value is empty.
 type cache[T any] struct {
 	loading [16]sync.Mutex // by block
 
 	mu          sync.RWMutex
 	generations [2]map[location][]T // the newer one first
-	bytes       int                 // of the newer one
+	bytes       int                 // size of the newer generation
 }
 
 func blockOf(at location) location { return location{at.shard, at.offset / blockRecords} }
 
-// get returns an item of a block that fits, and loads one if there is none. Thousands of sessions
-// may ask at once: one of them loads while the others wait.
+// get returns a matching item of a block, and loads one if none is cached. If many sessions ask at
+// once, one loads the item while the others wait.
 func (c *cache[T]) get(at location, fits func(T) bool, load func() (_ T, bytes int, _ error)) (T, error) {
 	if item, ok := c.find(at, fits); ok {
 		return item, nil

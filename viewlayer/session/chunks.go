@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// A session or a group with very many cursors stores them in chunks, each a key for a range of
-// shard numbers. A message then rewrites one chunk, however many topics the filter reads.
+// A session or group with many cursors stores them in chunks. Each chunk is one key for a range of
+// shard numbers. A message then rewrites only one chunk, however many topics the filter reads.
 
 const chunkShards = 64
 
@@ -21,20 +21,20 @@ func chunkOf(sh logstore.Shard) chunk { return chunk(sh / chunkShards) }
 
 func (c chunk) part() string { return chunkPart + sortable(int64(c)) }
 
-// needsChunks reports whether so many cursors are stored in chunks.
+// needsChunks reports whether this number of cursors is stored in chunks.
 func (v *View) needsChunks(cursors int) bool {
 	return cursors > chunkShards && v.store.AllHaveRevision(revision.CursorChunks)
 }
 
-// chunkCursors is the positions of one chunk, and has their encoding. It needs no map, because a
-// whole save fills one for every chunk of a fleet.
+// chunkCursors holds the positions of one chunk, and encodes them. It avoids a map, because a full
+// save builds one for every chunk.
 type chunkCursors struct {
 	first   logstore.Shard
 	has     [chunkShards]bool
 	offsets [chunkShards]int64
 }
 
-// fields only writes. Chunks are read as positions.
+// fields only encodes. Chunks are decoded as positions.
 func (p *chunkCursors) fields(c *codec) {
 	ls := make([]location, 0, chunkShards)
 	for i, has := range p.has {
@@ -45,7 +45,7 @@ func (p *chunkCursors) fields(c *codec) {
 	list(c, &ls, func(c *codec, l *location) { l.fields(c) })
 }
 
-// chunkSet is positions by their chunks.
+// chunkSet holds positions grouped by chunk.
 type chunkSet map[chunk]*chunkCursors
 
 func (cs chunkSet) set(sh logstore.Shard, offset int64) {
@@ -57,7 +57,8 @@ func (cs chunkSet) set(sh logstore.Shard, offset int64) {
 	p.has[sh%chunkShards], p.offsets[sh%chunkShards] = true, offset
 }
 
-// savedCursor returns a shard's cursor from the chunks under a prefix, or else from others.
+// savedCursor returns a shard's cursor from the chunks under a prefix, or else from the argument
+// others.
 func (v *View) savedCursor(prefix string, others positions, sh logstore.Shard) (offset int64, saved bool, err error) {
 	if raw, ok := v.store.Get(prefix + chunkOf(sh).part()); ok {
 		others = nil
@@ -111,7 +112,7 @@ func (s *Session) saveCursors(p *progress) (ops []logstore.Op) {
 	return ops
 }
 
-// groupCursors is the value of a group's key progressPart.
+// groupCursors is the value of a group's progressPart key.
 type groupCursors struct {
 	cursors  positions
 	inChunks bool

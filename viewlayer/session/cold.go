@@ -8,18 +8,18 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
-// No read of a page waits for the bucket, because all sessions share the locks of the page cache
-// and the workers of the feeds. A session rests the cursor that has met a cold record, and serves
-// its other topics meanwhile. It stays connected however long the bucket fails.
+// A page read never waits for the bucket, because all sessions share the page cache's locks and the
+// feeds' workers. When a cursor reaches a remote record, the session pauses that cursor and serves
+// its other topics. It stays connected however long the bucket fails.
 //
-// A message in flight or a retained message that waits for the bucket must not be overtaken within
-// its topic of the log. So the session holds that topic: it sets the topic's flights and retained
+// An in-flight or retained message that waits for the bucket must not be overtaken within its log
+// topic. The session therefore holds that topic: it sets the topic's in-flight and retained
 // messages aside, and the topic's cursors deliver nothing.
 
-// coldPause is the longest time before a cold read is repeated.
+// coldPause is the maximum delay before a remote read is retried.
 const coldPause = 250 * time.Millisecond
 
-// awaitCold returns when a cold read is worth repeating, or when there may be other work.
+// awaitCold waits until a remote read should be retried, or until there may be other work.
 func (v *View) awaitCold(err error, work <-chan struct{}) {
 	select {
 	case <-partition.Downloaded(err):
@@ -29,22 +29,23 @@ func (v *View) awaitCold(err error, work <-chan struct{}) {
 	}
 }
 
-// coldReads is what a session has put off, apart from flights.aside. Session.mu guards it.
+// coldReads holds the work that a session has postponed, except flights.aside. Session.mu guards
+// it.
 type coldReads struct {
 	cursors []*cursor
-	held    []string      // topics of the log
-	walks   []walk        // each has a held topic as its only one
+	held    []string      // names of the held log topics
+	walks   []walk        // each is limited to one held topic
 	retry   chan struct{} // ends the long pause of a suspended subscription
 }
 
-// retrySoon makes the session repeat its reads within coldPause. c may be nil.
+// retrySoon makes the session retry its reads within coldPause. c may be nil.
 func (c *coldReads) retrySoon() {
 	if c != nil && len(c.retry) == 0 {
 		c.retry <- struct{}{}
 	}
 }
 
-// coldTopicError names the topic of the log whose cold records keep a message from being sent.
+// coldTopicError names the log topic whose remote records prevent a message from being sent.
 type coldTopicError struct {
 	topic string
 	error
@@ -52,7 +53,7 @@ type coldTopicError struct {
 
 func (e *coldTopicError) Unwrap() error { return e.error }
 
-// comeBack makes sure that the session repeats what it puts off. The caller holds s.mu, as for the
+// comeBack ensures that the session retries its postponed work. The caller holds s.mu, as for the
 // other methods in this file except resumeCold.
 func (s *Session) comeBack(err error) {
 	isSuspended := errors.Is(err, errSuspended)
@@ -78,7 +79,7 @@ func (s *Session) comeBack(err error) {
 	})
 }
 
-// putOff rests a cursor after a cold read, or while its topic is held.
+// putOff pauses a cursor after a remote read, or while its topic is held.
 func (s *Session) putOff(c *cursor, err error) {
 	s.comeBack(err)
 	if !c.cold {
@@ -90,7 +91,7 @@ func (s *Session) holds(topic string) bool {
 	return s.cold != nil && slices.Contains(s.cold.held, topic)
 }
 
-// holdCursors keeps a topic's cursors from delivering.
+// holdCursors stops a topic's cursors from delivering.
 func (s *Session) holdCursors(cold *coldTopicError) {
 	s.comeBack(cold)
 	if !s.holds(cold.topic) {
@@ -98,7 +99,8 @@ func (s *Session) holdCursors(cold *coldTopicError) {
 	}
 }
 
-// hold also sets the topic's queued flights aside. Only the pump calls it.
+// hold is like holdCursors, but also sets the topic's queued in-flight messages aside. Only the
+// pump calls it.
 func (s *Session) hold(cold *coldTopicError) {
 	s.holdCursors(cold)
 	queued := s.flights.queued.all()
@@ -108,7 +110,7 @@ func (s *Session) hold(cold *coldTopicError) {
 	}
 }
 
-// isHeld reports whether a flight belongs to a held topic.
+// isHeld reports whether an in-flight message belongs to a held topic.
 func (s *Session) isHeld(f *flight) bool {
 	switch {
 	case s.cold == nil:
@@ -119,7 +121,7 @@ func (s *Session) isHeld(f *flight) bool {
 	return slices.ContainsFunc(s.homesOf([]byte(f.name)), s.holds)
 }
 
-// enqueue leaves a flight to the pump.
+// enqueue queues an in-flight message for the pump to send.
 func (s *Session) enqueue(f *flight) {
 	if s.isHeld(f) {
 		s.flights.aside.push(f)
@@ -128,7 +130,7 @@ func (s *Session) enqueue(f *flight) {
 	}
 }
 
-// putOffWalk lets the first walk go on without a topic, whose retained messages come later.
+// putOffWalk lets the first walk continue without a topic, whose retained messages are sent later.
 func (s *Session) putOffWalk(cold *coldTopicError) {
 	s.hold(cold)
 	w := s.walks[0]
@@ -136,7 +138,7 @@ func (s *Session) putOffWalk(cold *coldTopicError) {
 		w.only, s.walks[0].skips = cold.topic, append(slices.Clip(w.skips), cold.topic)
 	} else {
 		s.walks = s.walks[1:]
-		s.hold(&coldTopicError{w.only, cold.error}) // rules can give a message several topics
+		s.hold(&coldTopicError{w.only, cold.error}) // rules can place an MQTT topic's messages in several log topics
 	}
 	s.cold.walks = append(s.cold.walks, w)
 }
@@ -150,7 +152,7 @@ func (s *Session) resumeCold() {
 			s.schedule(c)
 		}
 	}
-	// Both go to the end, because a step of the pump may be working on the first element.
+	// Append both at the end, because a pump step may be working on the first element.
 	for _, f := range s.flights.aside.all() {
 		s.flights.queued.push(&f)
 	}

@@ -26,22 +26,23 @@ type Request struct {
 	Expiry              uint32        // seconds that the session outlives the connection
 	Will                *message.MQTT // nil: none
 	WillDelay           uint32        // seconds
-	// SendMax is the client's receive maximum, and ReceiveMax the one it was told. 0: no limit.
+	// SendMax is the client's receive maximum, and ReceiveMax is the broker's. 0 means no limit.
 	SendMax, ReceiveMax int
 	Sink                Sink
-	Principal           *access.Principal // nil: all rights
+	Principal           *access.Principal // nil grants all permissions
 	// UploadPatience is the longest wait of a publish for the upload to a direct topic. 0: no limit.
 	UploadPatience time.Duration
-	// KeepsBacklog is for a client in the broker. A subscription that loses its right ends the
-	// connection and stays, and any principal may resume the session, with its own rights.
+	// KeepsBacklog is for clients inside the broker. If a subscription loses its permission, the
+	// connection ends but the subscription stays. Any principal may resume the session, with its own
+	// permissions.
 	KeepsBacklog bool
-	// IsBridge says that the client is another broker. Its connection ends when it loses a
+	// IsBridge means that the client is another broker. Its connection ends when it loses a
 	// subscription, because it would otherwise never subscribe again.
 	IsBridge bool
 }
 
-// Connect gives a connection its session, and reports whether the session was there before. It ends
-// any other connection with the same client identifier. Deliveries wait for Session.Resume.
+// Connect attaches a connection to its session, and reports whether the session already existed. It
+// ends any other connection with the same client identifier. Deliveries start with Session.Resume.
 func (v *View) Connect(r Request) (s *Session, present bool, err error) {
 	if r.ClientID == "" || len(r.ClientID) > ClientIDMax {
 		return nil, false, ErrClientID
@@ -57,7 +58,7 @@ func (v *View) Connect(r Request) (s *Session, present bool, err error) {
 	if err := s.checkSessions(); err != nil {
 		return nil, false, err
 	}
-	// The check comes before the old connection is ended. claim repeats it on what it replaces.
+	// Check before ending the old connection. claim repeats the check on the session that it replaces.
 	if old, err := v.stored(s.id); err == nil {
 		if _, err := s.allowTakeover(old); err != nil {
 			return nil, false, err
@@ -108,10 +109,10 @@ func (v *View) newSession(r *Request) *Session {
 	return s
 }
 
-// publisherOf returns the mark of a client's own messages.
+// publisherOf returns the marker that identifies a client's own messages.
 func publisherOf(client string) uint64 { return xxhash.Sum64String(client) | 1 }
 
-// willOp returns the operation that replaces the will of the connection before.
+// willOp returns the operation that replaces the previous connection's will.
 func (s *Session) willOp(will *message.MQTT) (logstore.Op, error) {
 	if will == nil {
 		return logstore.Remove(s.id.key(willPart)), nil
@@ -146,7 +147,7 @@ func (v *View) enter(s *Session) {
 }
 
 // claim makes the connection the owner of the stored session. It returns logstore.ErrConflict if it
-// must be called again, also after a step that clears the way.
+// must be called again, including after a preparatory step.
 func (s *Session) claim(cleanStart bool, will logstore.Op) (present bool, err error) {
 	v := s.v
 	old, err := v.stored(s.id)
@@ -163,7 +164,7 @@ func (s *Session) claim(cleanStart bool, will logstore.Op) (present bool, err er
 	case old.owner != "":
 		return false, cmp.Or(v.evict(old), logstore.ErrConflict)
 	case old.isAwaited(v.now()) && (cleanStart || old.after(old.expiry) <= v.now()):
-		old.hasWill = false // the client is back in time
+		old.hasWill = false // the client has reconnected within the will delay
 		return false, cmp.Or(v.advance(old, true), logstore.ErrConflict)
 	case cleanStart || old.due <= v.now() || old.due == old.left:
 		return false, cmp.Or(v.advanceForReturn(old, cleanStart), logstore.ErrConflict)
@@ -187,7 +188,7 @@ func (s *Session) claim(cleanStart bool, will logstore.Op) (present bool, err er
 	} else {
 		txn.Do = append(txn.Do, s.endRenewals()...)
 	}
-	txn.Do = append(txn.Do, s.identityOp()) // after unfold, which restores the former identity
+	txn.Do = append(txn.Do, s.identityOp()) // must follow unfold, which restores the previous identity
 	return present, v.commit(txn)
 }
 
@@ -196,8 +197,8 @@ const (
 	handoverPause = 10 * time.Millisecond
 )
 
-// evict takes a session from another process. A live owner is asked first, because only the owner
-// knows the latest acknowledgements, and whether the client has withdrawn its will.
+// evict takes over a session from another process. A live owner is asked first, because only the
+// owner knows the latest acknowledgements, and whether the client has withdrawn its will.
 func (v *View) evict(old *stored) error {
 	if old.owner != v.process && !v.isDead(old.owner) {
 		err := v.commit(logstore.Txn{
@@ -216,7 +217,7 @@ func (v *View) evict(old *stored) error {
 	return v.suspend(old)
 }
 
-// followTakeovers disconnects the clients whose sessions another node has asked for or taken.
+// followTakeovers disconnects the clients whose sessions another node has requested or taken over.
 func (v *View) followTakeovers() {
 	prefix := sessionID("").ownerKey(v.process)
 	checkAll := func() {
@@ -243,8 +244,8 @@ func (s *Session) checkOwner() {
 	}
 }
 
-// Close ends the connection's hold on the session, which then lasts for expiry seconds. will says
-// whether the will is to be published. If the log cannot take this now, the view tries again.
+// Close detaches the connection from the session, which then lasts for expiry seconds. will says
+// whether to publish the will. If the write to the log fails, the view retries it.
 func (s *Session) Close(expiry uint32, will bool) {
 	if s.stopWatch != nil {
 		s.stopWatch()
@@ -277,7 +278,7 @@ func (s *Session) finish() {
 	}
 	switch err := s.commit(txn); {
 	case err == nil:
-		_ = v.advanceIfDue(s.id) // Sweep repeats it, and reports an error that lasts
+		_ = v.advanceIfDue(s.id) // Sweep retries this, and reports a persistent error
 	case errtype.Is[*logstore.LimitError](err) && len(s.final) > suspendOpCount:
 		v.opts.log.Warnf("the delivery state of client %q is too large to save: %v", s.id.client(), err)
 		s.final = s.final[:suspendOpCount]

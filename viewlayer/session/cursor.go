@@ -11,27 +11,27 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// cursor is a session's place in a shard. Session.mu guards it.
+// cursor is a session's position in a shard. Session.mu guards it.
 //
-// A live cursor gets its messages from the feed. When the client has no room for one, the cursor
-// falls behind, and the session's pump reads the log for it until it has caught up.
+// A live cursor gets its messages from the feed. When the client has no capacity for a message, the
+// cursor falls behind. The session's pump then reads the log until the cursor has caught up.
 type cursor struct {
 	feed    *feed
 	topic   *topic.Topic
 	next    int64 // the first offset that was not offered; see position
 	resumed int64 // QoS 0 messages before this offset arrived while the client was offline
-	saved   int64 // the position in the last save of this connection
+	saved   int64 // the position that this connection last saved
 	live    bool
 	queued  bool // the cursor is in Session.behind
 	hurried bool // the cursor is in Session.hurried
 	busy    bool // the last page had a message for the session, so summaries would not help
-	cold    bool // it waits for the bucket; see putOff
+	cold    bool // the cursor waits for the bucket; see putOff
 	hasRead bool // the pump has offered it a page
 
 	// These let QoS 0 messages overtake a full window (pass.go).
-	passed       int64 // those between next and this offset were sent
+	passed       int64 // the QoS 0 messages between next and this offset were sent
 	lastRetained int64 // no retained message that waits for the window lies beyond this offset
-	passing      bool  // the feed offers them
+	passing      bool  // the feed delivers the overtaking messages
 	stalled      bool  // the cursor is in Session.stalled
 }
 
@@ -65,7 +65,7 @@ func (s *Session) openCursor(t *topic.Topic, sh logstore.Shard, next, resumed in
 	}
 }
 
-// schedule makes a cursor live if it has caught up, and else queues it for the pump.
+// schedule makes a cursor live if it has caught up, and otherwise queues it for the pump.
 func (s *Session) schedule(c *cursor) {
 	if c.live = c.next >= c.feed.begun.Load(); !c.live && !c.queued {
 		c.queued, s.behind = true, append(s.behind, c)
@@ -96,10 +96,10 @@ func (s *Session) filtersFor(t *topic.Topic) (n int) {
 	return s.homes[t.Name] + s.homes[anyHome]
 }
 
-// nearRecords is how far a cursor may be behind and still profit from pages that the feed caches.
+// nearRecords is how far a cursor may lag and still use the pages that the feed caches.
 const nearRecords = 16 * blockRecords
 
-// offerLive sends the client the entries with these indexes, as far as it has room.
+// offerLive sends the client the entries with these indexes, up to its capacity.
 func (s *Session) offerLive(f *feed, entries []entry, indexes []int32, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,20 +123,20 @@ func (s *Session) offerLive(f *feed, entries []entry, indexes []int32, now int64
 	s.wake()
 }
 
-// hurry gives a cursor with a new message precedence until it has caught up. The message would
-// otherwise wait until the session has read the shards of a whole fleet.
+// hurry prioritizes a cursor with a new message until it has caught up. Otherwise the message would
+// wait until the session had read all of its other shards.
 func (s *Session) hurry(c *cursor) {
 	if !c.live && !c.hurried && s.countBehind() > 1 {
 		c.hurried, s.hurried = true, append(s.hurried, c)
 	}
 }
 
-// countBehind returns how many turns wait for the pump.
+// countBehind returns how many cursors wait for the pump.
 func (s *Session) countBehind() int { return len(s.behind) + len(s.hurried) }
 
-// nextBehind returns the cursor whose turn it is. The hurried cursors get one half of the client's
-// room, and the others get the other half. A slow client's busy topics stay hurried for ever, and
-// would otherwise leave almost nothing to the backlog of a quiet one.
+// nextBehind returns the cursor whose turn it is. Prioritized cursors get half of the client's
+// capacity, and the others get the rest. A slow client's busy topics stay prioritized forever, and
+// would otherwise starve the backlog of a quiet topic.
 func (s *Session) nextBehind() (c *cursor, hurried bool) {
 	for len(s.behind) > 0 && s.behind[0].hurried {
 		s.behind[0].queued, s.behind = false, s.behind[1:]
@@ -154,8 +154,8 @@ func (s *Session) nextBehind() (c *cursor, hurried bool) {
 	return c, false
 }
 
-// endTurn queues a cursor again unless it has caught up. A turn counts by its messages, because it
-// takes whatever room the client has just made, be that one place or the whole window.
+// endTurn queues a cursor again unless it has caught up. Turns are weighted by their messages,
+// because a turn uses all of the client's free capacity, which may be one slot or the whole window.
 func (s *Session) endTurn(c *cursor, hurried bool, messages int) {
 	s.schedule(c)
 	if hurried {
@@ -215,7 +215,7 @@ func (s *Session) readAhead(c *cursor, offset int64) (p *page, from, allowed int
 		if err == nil {
 			p, err = s.v.pageAt(c.feed.connectedSince(c.resumed), from)
 		}
-		if partition.IsCold(err) && from > allowed { // the cursor keeps what it has skipped
+		if partition.IsCold(err) && from > allowed { // the cursor keeps the progress that it has made
 			p, err = &page{from: from, next: from}, nil
 		}
 	})
@@ -246,7 +246,7 @@ func (v *View) topicCreated(t *topic.Topic) {
 			s.wake()
 		}
 	})
-	_, _ = v.rules() // eachGroup needs those that the topic's publisher knew; readers report an error
+	_, _ = v.rules() // eachGroup needs the rules that the topic's publisher used; readers report errors
 	v.eachGroup(t.Namespace, t.Name, (*group).noteOutdated)
 }
 

@@ -6,11 +6,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
-// A read fails with damage only after the store has tried to heal it. A client that reaches such a
-// record is disconnected with that error, since it would otherwise wait without knowing why.
+// A read reports damage only after the store has tried to repair it. A client that reaches a
+// damaged record is disconnected with that error, because it would otherwise wait without knowing
+// why.
 
-// damageRetries is how often a group tries again, retryPause apart, before it disconnects members
-// with unacknowledged messages. Those would otherwise be returned and sent again for ever.
+// damageRetries is how often a group retries, retryPause apart, before it disconnects members with
+// unacknowledged messages. Otherwise those messages would be requeued and resent forever.
 const damageRetries = 5
 
 func isDamage(err error) bool { return errtype.Is[*logstore.CorruptError](err) }

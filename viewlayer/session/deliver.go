@@ -7,18 +7,18 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
-// offer delivers an entry if the session's subscriptions ask for it, and moves the cursor past it.
-// If the client has no room, it leaves the cursor at the entry and reports false. The caller holds
+// offer delivers an entry if the session's subscriptions match it, and moves the cursor past it. If
+// the client has no capacity, it leaves the cursor at the entry and reports false. The caller holds
 // s.mu, as for the other unexported methods in this file except land.
 func (s *Session) offer(c *cursor, e *entry, now int64) bool {
 	f := flight{location: location{c.feed.shard, e.offset}, name: c.feed.topic}
 	wanted := s.wants(c, e, &f)
 	c.busy = c.busy || wanted
-	// A QoS 0 message below c.passed has overtaken, and is then not needed, or was not wanted then.
+	// A QoS 0 message below c.passed was either sent early or did not match at that time.
 	missed := !wanted || f.qos == 0 && e.offset < max(c.resumed, c.passed)
 	needed := s.isNeeded(c, e)
 	if missed && needed {
-		f.retain = true // it comes only in place of the message that a walk has left out
+		f.retain = true // this message only replaces a retained one that a walk has skipped
 		missed = !wanted && !s.applyMatched(e, &f)
 	}
 	switch {
@@ -38,12 +38,12 @@ func (s *Session) offer(c *cursor, e *entry, now int64) bool {
 	return true
 }
 
-// isTooOld reports whether an entry is so far back that it is dropped if it has QoS 0.
+// isTooOld reports whether an entry is so far behind that it is dropped if it has QoS 0.
 func (s *Session) isTooOld(c *cursor, e *entry) bool {
 	return !c.live && c.feed.done.Load()-e.offset > int64(s.v.opts.Limits.QoS0Backlog)
 }
 
-// fits reports whether the client has room for a message of this QoS.
+// fits reports whether the client has capacity for a message of this QoS.
 func (s *Session) fits(qos uint8) bool {
 	if qos == 0 && s.flights.queued.len() == 0 {
 		return s.sink.HasRoom()
@@ -51,10 +51,11 @@ func (s *Session) fits(qos uint8) bool {
 	return s.hasRoom()
 }
 
-// launch numbers a flight and sends its message, or queues it for the pump.
+// launch assigns a packet identifier to an in-flight message, and sends it or queues it for the
+// pump.
 //
-// The identifier of a QoS 2 message is saved first: sent under another one after a crash, the
-// message would reach the client twice.
+// A QoS 2 message's identifier is saved first. If the message were sent with another identifier
+// after a crash, the client would get it twice.
 func (s *Session) launch(f *flight, e *entry, now int64) {
 	s.flights.number(f)
 	f.unsaved = f.qos == 2 && (s.persistent || f.claim != "")
@@ -68,7 +69,7 @@ func (s *Session) launch(f *flight, e *entry, now int64) {
 	s.send(f, e, now)
 }
 
-// send sends the message of a flight. e is nil if the message has left the log.
+// send sends an in-flight message. e is nil if the message was deleted from the log.
 func (s *Session) send(f *flight, e *entry, now int64) {
 	switch sent := e != nil && s.transmit(f, e, now); {
 	case f.qos == 0:
@@ -115,7 +116,7 @@ func (s *Session) transmit(f *flight, e *entry, now int64) bool {
 	return true
 }
 
-// sendQueued reads the message of the first queued flight and sends it.
+// sendQueued reads and sends the first queued in-flight message.
 func (s *Session) sendQueued() (err error) {
 	f := s.flights.queued.all()[0]
 	var e *entry
@@ -148,7 +149,7 @@ func (s *Session) sendQueued() (err error) {
 	return err
 }
 
-// settle lets the next save remove the flight's claim, if it has one.
+// settle makes the next save remove the in-flight message's claim, if it has one.
 func (s *Session) settle(f *flight) {
 	if f.claim != "" {
 		s.settled, f.claim = append(s.settled, f.claim), ""
@@ -164,8 +165,8 @@ func (s *Session) Refused(packetID uint16) { s.land(packetID, 2, false) }
 // Completed handles a PUBCOMP.
 func (s *Session) Completed(packetID uint16) { s.land(packetID, 2, true) }
 
-// land takes s.mu and ends a flight. If the flight is not in the given state, the connection ends
-// instead: the message would hold its place in the window for ever.
+// land locks s.mu and completes an in-flight message. If the message is not in the given state, the
+// connection ends instead, because the message would occupy its window slot forever.
 func (s *Session) land(packetID uint16, qos uint8, released bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -181,8 +182,8 @@ func (s *Session) land(packetID uint16, qos uint8, released bool) {
 	}
 }
 
-// Received answers a PUBREC, also a repeated one. A persistent session sends the PUBREL once the
-// log knows that the message must not be sent again. The error is ErrUnknownID.
+// Received handles a PUBREC, including a repeated one. A persistent session sends the PUBREL once
+// the log records that the message must not be resent. The error is ErrUnknownID.
 func (s *Session) Received(packetID uint16) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -195,9 +196,9 @@ func (s *Session) Received(packetID uint16) error {
 	case sent[i].qos != 2:
 		s.sink.Disconnect(ErrAckKind)
 	case sent[i].released && !slices.Contains(s.releases, packetID):
-		s.sink.Release(packetID) // the client repeats its PUBREC, and the log knows already
+		s.sink.Release(packetID) // the client has repeated its PUBREC, which the log already records
 	case sent[i].released && len(s.releases) >= 2*s.window:
-		// The PUBREL that waits for the save answers a flood of PUBRECs.
+		// One PUBREL, sent after the save, answers any number of repeated PUBRECs.
 	case s.persistent || sent[i].released:
 		sent[i].released, s.releases = true, append(s.releases, packetID)
 	default:

@@ -70,7 +70,7 @@
 //     or protocols, and beyond 262,144 filters (counted per partition). Sessions then resume more
 //     slowly.
 //   - A lagging session prefers partitions with new messages, but the quiet ones still get half of
-//     the deliveries.** Otherwise they would starve if the client were barely faster than the
+//     the deliveries. Otherwise they would starve if the client were barely faster than the
 //     publishers. A quiet partition's backlog thus takes about twice as long to drain as it would
 //     alone, however many topics are busy. Delivering strictly oldest first, like a queue, would
 //     require a page of records from every partition in memory, and would make new messages wait

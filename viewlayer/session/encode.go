@@ -9,8 +9,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// A stored value is a format number and then fields: numbers as uvarints, texts and lists with
-// their length in front. A reader ignores fields that a later version appends.
+// A stored value is a format number followed by fields. Numbers are uvarints, and strings and lists
+// have a length prefix. Readers ignore fields that a later version appends.
 const format = 1
 
 var errUnreadable = errors.New("stored session state is damaged, or a later version wrote it")
@@ -99,8 +99,8 @@ func (l *location) fields(c *codec) {
 	number(c, &l.offset)
 }
 
-// positions is an offset for each of some shards. The offset of any other shard is 0, so a topic
-// that is created later is read from its beginning.
+// positions maps shards to offsets. A missing shard has offset 0, so a topic that is created later
+// is read from its beginning.
 type positions map[logstore.Shard]int64
 
 func (p *positions) set(sh logstore.Shard, offset int64) {
@@ -112,7 +112,7 @@ func (p *positions) set(sh logstore.Shard, offset int64) {
 
 func (p *positions) fields(c *codec) {
 	var ls []location
-	if !c.reading { // a read adds to the positions, which may be very many
+	if !c.reading { // decoding adds to the existing positions, which may be numerous
 		for _, sh := range slices.Sorted(maps.Keys(*p)) {
 			ls = append(ls, location{sh, (*p)[sh]})
 		}

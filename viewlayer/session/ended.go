@@ -7,17 +7,17 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// MQTT reads retained messages only by a subscription, so a client that wants the values and no
-// updates unsubscribes at once. The walk of a subscription therefore outlives it. The messages that
-// it has yet to send come with their values of that later time.
+// In MQTT, retained messages can only be read by subscribing, so a client that wants no updates
+// unsubscribes immediately. A subscription's walk over the retained messages therefore outlives the
+// subscription. It sends the values that are current when it reaches them.
 //
 // The caller holds s.mu for all methods of Session in this file.
 
-// endedSubscriptions are the subscriptions that are removed and still have a walk. They count
-// against the session's limits, because a client that acknowledges nothing could collect them.
+// endedSubscriptions are the subscriptions that were removed but still have a walk. They count
+// against the session's limits, because a client that acknowledges nothing could accumulate them.
 type endedSubscriptions struct {
 	byFilter map[string]*subscription
-	bytes    int // of the filters
+	bytes    int // total size of the filters
 }
 
 func (e *endedSubscriptions) add(sub *subscription) {
@@ -27,7 +27,7 @@ func (e *endedSubscriptions) add(sub *subscription) {
 	e.byFilter[sub.Filter], e.bytes = sub, e.bytes+len(sub.Filter)
 }
 
-// remove reports whether the filter was there.
+// remove removes a filter, and reports whether it was present.
 func (e *endedSubscriptions) remove(filter string) bool {
 	if e.byFilter[filter] == nil {
 		return false
@@ -37,8 +37,8 @@ func (e *endedSubscriptions) remove(filter string) bool {
 	return true
 }
 
-// keepWalks lets the walks of removed subscriptions go on. A walk may have left values to a cursor,
-// which will not send them now, so a second walk picks those up.
+// keepWalks lets the walks of removed subscriptions continue. A walk may have left some values for
+// a cursor to send. The cursor no longer will, so a second walk sends them.
 func (s *Session) keepWalks(removed map[string]*subscription) {
 	walking := map[string]bool{}
 	for _, w := range s.allWalks() {
@@ -60,12 +60,12 @@ func (s *Session) keepWalks(removed map[string]*subscription) {
 	}
 }
 
-// isLeftover reports whether a walk has left a retained message to a cursor that has not sent it.
+// isLeftover reports whether a walk has left a retained message for a cursor that has not sent it.
 func (s *Session) isLeftover(retained *entry) bool {
 	return s.ahead.latest[xxhash.Sum64(retained.Topic)].needed
 }
 
-// endWalk removes the first walk, and with its last walk an ended subscription.
+// endWalk removes the first walk. An ended subscription is removed with its last walk.
 func (s *Session) endWalk() {
 	filter := s.walks[0].filter
 	s.walks = s.walks[1:]
@@ -75,8 +75,8 @@ func (s *Session) endWalk() {
 	s.noteChange()
 }
 
-// formersToSave adds the ended subscriptions to the former ones. They have no shard in which they
-// decide, which tells the two kinds apart, and makes an earlier release drop them.
+// formersToSave returns the former subscriptions together with the ended ones. An ended
+// subscription applies to no shard, which distinguishes it and makes earlier releases drop it.
 func (s *Session) formersToSave() []formerSubscription {
 	all := slices.Clip(s.formers)
 	for _, filter := range slices.Sorted(maps.Keys(s.ended.byFilter)) {
@@ -85,7 +85,7 @@ func (s *Session) formersToSave() []formerSubscription {
 	return all
 }
 
-// loadFormers undoes formersToSave. The walks are loaded already.
+// loadFormers reverses formersToSave. The walks must be loaded already.
 func (s *Session) loadFormers(saved []formerSubscription) {
 	walking := map[string]bool{}
 	for _, w := range s.walks {

@@ -11,11 +11,12 @@ const (
 	NameMax     = 4096 // bytes of a topic or filter
 	LevelsMax   = 128  // levels of a filter
 
-	// filterBytesMax bounds the keys of a session's subscriptions: one transaction removes them all.
+	// filterBytesMax limits the total size of a session's subscription keys, because one transaction
+	// removes them all.
 	filterBytesMax = 4 << 20
 )
 
-// The refusals of this package. Other errors are the store's.
+// The errors that this package defines. All other errors come from the store.
 var (
 	ErrTakenOver = errors.New("another connection has taken over the session")
 	ErrClientID  = fmt.Errorf("a client identifier must have 1 to %d bytes", ClientIDMax)

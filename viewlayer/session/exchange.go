@@ -8,9 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// routeToQueues returns the queues that get a copy of an MQTT message through amq.topic, which is
-// then in a.route. The message's own topic gets no copy. If that topic is bound too, the stored
-// form is marked instead, so that its consumers get the same exchange and routing key.
+// routeToQueues returns the queues that get a copy of an MQTT message through amq.topic, and stores
+// the copy in a.route. The message's own topic gets no copy. If that topic is also bound, the
+// stored message is marked instead, so that its consumers see the same exchange and routing key.
 func (a *appender) routeToQueues(m, stored *message.MQTT) (others []*topic.Topic, _ *message.MQTT, _ error) {
 	if !a.converter.Republish(m, &a.republished) {
 		return nil, stored, nil
@@ -25,7 +25,7 @@ func (a *appender) routeToQueues(m, stored *message.MQTT) (others []*topic.Topic
 	a.routed = *stored
 	a.routed.Routed = message.RoutedByKey
 	if stored != m {
-		a.routed.Routed = message.RoutedByFirstProperty // the placer has put topicHeader there
+		a.routed.Routed = message.RoutedByFirstProperty // the placer has made topicHeader the first property
 	}
 	return others, &a.routed, nil
 }
@@ -49,10 +49,10 @@ func (v *View) HasSubscribers(namespace string, routingKey []byte) bool {
 	return checkTopic(name) == nil && v.isSubscribed(filterPrefix+scoped(namespace, ""), string(name), name[0] != '$')
 }
 
-// awaitsAnswers reports whether a session subscribes to a topic as a caller does to its response
-// topic. A missing queue must stay missing for its publishers, whoever watches all topics. So a
-// filter that begins with a wildcard does not count, and for a topic of one level only that very
-// filter does.
+// awaitsAnswers reports whether a session subscribes to a topic in the way that an RPC client
+// subscribes to its response topic. Publishers must still see a missing queue as missing if someone
+// monitors all topics. So a filter that begins with a wildcard does not count, and a single-level
+// topic needs an exact filter.
 func (v *View) awaitsAnswers(namespace string, name []byte) bool {
 	if !v.anyUnder(filterPrefix) || checkTopic(name) != nil {
 		return false
@@ -85,7 +85,7 @@ func (v *View) hasFilterInLevel(namespace string, level []byte) bool {
 }
 
 // isHeard reports whether a session subscribes to a topic by a filter that names one of its first
-// two levels. Any other filter only watches.
+// two levels. Broader filters count as monitoring.
 func (v *View) isHeard(namespace string, name []byte) bool {
 	_, rest, more := strings.Cut(string(name), "/")
 	return v.awaitsAnswers(namespace, name) ||

@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// retryPause is the time between two attempts after an error of the store.
+// retryPause is the delay before a retry after a store error.
 const retryPause = time.Second
 
 // feed reads the new records of a shard once for all sessions of this node. It runs on one worker
@@ -23,16 +23,16 @@ type feed struct {
 	namespace string
 
 	// feeds.mu guards these.
-	holders int  // the feed ends with its last one
-	grown   bool // since the feed last began to run
+	holders int  // the feed is closed when its last holder leaves
+	grown   bool // the shard has grown since the feed's last run began
 
-	// The feed has not matched any record from begun on, so a cursor that is there misses nothing
-	// by going live. It has offered every record before done to the live cursors.
+	// The feed has not matched any record from begun on, so a cursor at that offset can go live
+	// without missing a message. Every record before done was offered to the live cursors.
 	begun, done atomic.Int64
 
 	forWildcards atomic.Bool // the feed is among its namespace's wildcardFeeds
-	trailed      atomic.Bool // a session could not take the last page, so the next one is cached
-	resting      atomic.Bool // a read has failed, and is tried again after a pause
+	trailed      atomic.Bool // a session could not accept the last page, so the next one is cached
+	resting      atomic.Bool // a read has failed, and is retried after a pause
 	losses       lossLog
 }
 
@@ -57,7 +57,7 @@ func (f *feed) run() (more bool) {
 	return more
 }
 
-// rest keeps the feed from reading until wait has returned, without holding a worker.
+// rest pauses the feed until wait has returned, without occupying a worker.
 func (f *feed) rest(wait func()) {
 	f.resting.Store(true)
 	f.v.spawn(func() {
@@ -67,7 +67,8 @@ func (f *feed) rest(wait func()) {
 	})
 }
 
-// skipUnread moves the feed to an offset if only groups hold it, which read for themselves.
+// skipUnread moves the feed to an offset if only groups hold it, because groups do their own
+// reading.
 func (f *feed) skipUnread(end int64) bool {
 	v := f.v
 	v.mu.RLock()
@@ -112,7 +113,7 @@ func (f *feed) dispatch() (more bool, err error) {
 	return from < p.next && p.next < end, nil
 }
 
-// matching is the memory of one dispatch. It is pooled, so a feed at rest holds none.
+// matching holds the buffers of one dispatch. It is pooled, so an idle feed holds none.
 type matching struct {
 	page      page
 	matched   []*sessionSet
@@ -147,7 +148,7 @@ func (h hits) inOrder() []int32 {
 	return slices.Compact(h.indexes)
 }
 
-// match fills bySession. Its cost is that of the entries plus that of the subscribers, not their
+// match fills bySession. Its cost is proportional to the entries plus the subscribers, not to their
 // product.
 func (m *matching) match(v *View, namespace string, entries []entry) {
 	v.mu.RLock()

@@ -12,18 +12,19 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// feedWorkers bounds the feeds that read at once. More than the processors are needed only while
-// some wait for the disk or for memory.
+// feedWorkers limits the feeds that read concurrently. More workers than CPUs help only while some
+// wait for the disk or for memory.
 const feedWorkers = 16
 
-// feeds is the feeds of a node, and the goroutines that run those with new records. A feed at rest
-// is only a small value, so a node can have one for each device of a fleet.
+// feeds holds a node's feeds, and the goroutines that run the feeds with new records. An idle feed
+// is small, so a node can have one per device.
 //
-// Its lock is taken last, and by the log's writer, so no call of the store may happen under it.
+// Its lock is last in the lock order, and the log's writer acquires it, so the store must not be
+// called while it is held.
 type feeds struct {
 	mu      sync.Mutex
 	byShard map[logstore.Shard]*feed
-	active  map[*feed]struct{} // those that are queued or running
+	active  map[*feed]struct{} // the feeds that are queued or running
 	queue   []*feed
 	work    sync.Cond
 	workers int
@@ -32,14 +33,14 @@ type feeds struct {
 
 	wildcards map[string]*wildcardFeeds // by namespace
 	lastGrown logstore.Shard            // the highest shard that has grown
-	lastKnown logstore.Shard            // no topic with a shard up to this one is new to wildcards
+	lastKnown logstore.Shard            // wildcard subscriptions know every topic with a shard up to this one
 
-	deletions atomic.Bool // a topic was deleted since the last look at the feeds
+	deletions atomic.Bool // a topic was deleted since the feeds were last checked
 }
 
-// wildcardFeeds holds a feed for every shard that a filter with a wildcard as its first level
-// reads. All such subscriptions of a namespace share them, so only the first one pays for each
-// topic.
+// wildcardFeeds holds a feed for every shard that is read by filters beginning with a wildcard. All
+// such subscriptions in a namespace share these feeds, so only the first subscription has a cost
+// per topic.
 type wildcardFeeds struct {
 	listing sync.Mutex
 
@@ -48,7 +49,7 @@ type wildcardFeeds struct {
 	complete bool           // a shard that is not in all is new, and is read from its beginning
 	listed   logstore.Shard // feeds.lastGrown before the topics were last listed
 	holders  int
-	unused   time.Time // since when there are no holders
+	unused   time.Time // when the last holder left
 }
 
 // wildcardLinger is how long wildcardFeeds outlive their last subscription.
@@ -72,7 +73,7 @@ func (fs *feeds) find(sh logstore.Shard) *feed {
 	return fs.byShard[sh]
 }
 
-// holdFeed returns the feed of a shard for one more reader, or nil if the shard is gone.
+// holdFeed adds a holder to a shard's feed and returns the feed, or nil if the shard was deleted.
 func (v *View) holdFeed(t *topic.Topic, sh logstore.Shard) *feed {
 	end, err := partition.UnsyncedEnd(v.store, sh)
 	if err != nil {
@@ -98,7 +99,7 @@ func (v *View) holdFeed(t *topic.Topic, sh logstore.Shard) *feed {
 		w.all[sh] = f
 		f.holders++
 		f.forWildcards.Store(true)
-		if isNew && w.complete { // a session looks only at active feeds for what it has not read
+		if isNew && w.complete { // a session checks only active feeds for unread records
 			v.queueFeed(f)
 		}
 	}
@@ -106,7 +107,7 @@ func (v *View) holdFeed(t *topic.Topic, sh logstore.Shard) *feed {
 	if !isNew {
 		return f
 	}
-	// The shard may have grown, or may be gone, before the feed was there to be told.
+	// The shard may have grown or been deleted before the feed existed to be notified.
 	if end, err = v.store.UnsyncedEnd(sh); err != nil {
 		fs.deletions.Store(true)
 	} else if end > f.done.Load() {
@@ -140,7 +141,7 @@ func (v *View) shardsGrew(shards []logstore.Shard) {
 	}
 }
 
-// queueFeed has a worker run a feed. The caller holds feeds.mu.
+// queueFeed schedules a feed to run on a worker. The caller holds feeds.mu.
 func (v *View) queueFeed(f *feed) {
 	fs := &v.feeds
 	f.grown = true
@@ -157,7 +158,8 @@ func (v *View) queueFeed(f *feed) {
 	}
 }
 
-// runFeeds is a worker. It gives each feed one page at a time, so that a busy one delays no other.
+// runFeeds is a worker's loop. It runs each feed for one page at a time, so that a busy feed does
+// not delay the others.
 func (v *View) runFeeds() {
 	fs := &v.feeds
 	fs.mu.Lock()
@@ -171,7 +173,7 @@ func (v *View) runFeeds() {
 		f := fs.queue[0]
 		fs.queue[0] = nil
 		if len(fs.queue) == 1 {
-			fs.queue = fs.queue[:0] // keeps the memory
+			fs.queue = fs.queue[:0] // reuse the memory
 		} else {
 			fs.queue = fs.queue[1:]
 		}
@@ -199,8 +201,8 @@ func (fs *feeds) activeFeeds(namespace string) (active []*feed) {
 	return active
 }
 
-// holdWildcardFeeds makes sure that every topic of a namespace that wildcards reach has its feeds,
-// until releaseWildcardFeeds. After an error they are not held.
+// holdWildcardFeeds keeps a feed for every topic of a namespace that wildcards can match, until
+// releaseWildcardFeeds. After an error nothing is held.
 func (v *View) holdWildcardFeeds(namespace string) (*wildcardFeeds, error) {
 	fs := &v.feeds
 	fs.mu.Lock()
@@ -218,8 +220,9 @@ func (v *View) holdWildcardFeeds(namespace string) (*wildcardFeeds, error) {
 	return w, nil
 }
 
-// listWildcardFeeds goes through all topics the first time, and whenever a shard has grown that
-// topicCreated has not seen yet. A new subscription would otherwise read it from its beginning.
+// listWildcardFeeds scans all topics on the first call, and whenever a shard has grown that
+// topicCreated has not seen yet. Otherwise a new subscription would read that shard from its
+// beginning.
 func (v *View) listWildcardFeeds(namespace string, w *wildcardFeeds) error {
 	fs := &v.feeds
 	w.listing.Lock()
@@ -289,7 +292,7 @@ func (fs *feeds) countOf(w *wildcardFeeds) int {
 	return len(w.all)
 }
 
-// dropUnusedFeeds lets go of the wildcardFeeds that no subscription has used for a while.
+// dropUnusedFeeds releases the wildcardFeeds that no subscription has used for a while.
 func (v *View) dropUnusedFeeds() {
 	fs, now := &v.feeds, v.opts.Now()
 	fs.mu.Lock()

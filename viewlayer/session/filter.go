@@ -10,7 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// filter is a topic filter. That of a shared subscription is written "$share/<share>/<pattern>".
+// filter is a topic filter. A shared subscription's filter has the form "$share/<share>/<pattern>".
 type filter struct{ share, pattern string }
 
 func parseFilter(s string) (filter, error) {
@@ -27,7 +27,7 @@ func parseFilter(s string) (filter, error) {
 	return f, nil
 }
 
-// IsPlainFilter reports whether s is a valid filter, and not that of a shared subscription.
+// IsPlainFilter reports whether s is a valid filter that is not a shared subscription.
 func IsPlainFilter(s string) bool {
 	f, err := parseFilter(s)
 	return err == nil && f.share == ""
@@ -40,7 +40,8 @@ func (f filter) group(namespace string) groupID {
 // anyHome is the home of a filter that begins with a wildcard.
 const anyHome = ""
 
-// home returns the name of the log's topic that stores the filter's messages.
+// home returns the name of the log topic that stores the filter's messages, which is called its
+// home.
 func (f filter) home() string {
 	if f.pattern[0] == '+' || f.pattern[0] == '#' {
 		return anyHome
@@ -86,9 +87,9 @@ func (v *View) reached(namespace string, homes []string) (ts []*topic.Topic, err
 	return ts, nil
 }
 
-// seekMatch reports whether a pattern matches a topic. It also returns a greater name to go on
-// from, such that no topic between the two matches. A walk over sorted topics thus skips the same
-// branches as a walk through a trie.
+// seekMatch reports whether a pattern matches a topic. It also returns a greater name at which to
+// continue, such that no topic between the two matches. A scan of sorted topics can thus skip the
+// same branches as a trie search.
 func seekMatch(pattern, name string) (matches bool, next string) {
 	if name[0] == '$' && (pattern[0] == '+' || pattern[0] == '#') {
 		return false, "$" + pastText

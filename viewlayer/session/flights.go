@@ -5,18 +5,18 @@ import (
 	"slices"
 )
 
-// flight is a message that is assigned to the client and not yet acknowledged. It refers to the
+// flight is an in-flight message: assigned to the client and not yet acknowledged. It refers to the
 // message and holds no copy.
 type flight struct {
 	location               // zero for a retained message
-	name          string   // of the shard's topic, or the MQTT topic of a retained message
-	subscriptions []uint32 // their identifiers
-	claim         string   // the key of its claim, while it can go back to a shared subscription
-	serial        uint64   // counts the session's flights, and gives the packet identifier
-	stamp         uint32   // of a retained message; 0 if an earlier release saved the flight
+	name          string   // the name of the shard's topic, or a retained message's MQTT topic
+	subscriptions []uint32 // identifiers of the matching subscriptions
+	claim         string   // the key of its claim, while it can be requeued to a shared subscription
+	serial        uint64   // sequence number within the session, from which the packet identifier is derived
+	stamp         uint32   // identifies a retained message; 0 if an earlier release saved the flight
 	qos           uint8
 	retain        bool
-	released      bool // PUBREC has come
+	released      bool // PUBREC was received
 	dup           bool // an earlier connection may have sent it
 	checked       bool // the principal may read it; this is not stored
 	shared        bool // it comes from a shared subscription; this is not stored
@@ -35,12 +35,12 @@ func (f *flight) fields(c *codec) {
 	flag(c, &f.released)
 }
 
-// flights is a session's window.
+// flights is a session's window of in-flight messages.
 type flights struct {
 	sent   flightList
-	queued flightList // to be sent by the pump, which alone removes from it
+	queued flightList // waiting to be sent; only the pump removes entries
 	aside  flightList // queued flights that wait for the bucket (cold.go)
-	serial uint64     // of the next flight
+	serial uint64     // the next flight's serial
 	oldest uint64     // no flight has a lower serial
 }
 
@@ -51,7 +51,7 @@ func (fs *flights) isUnsent(packetID uint16) bool {
 	return fs.queued.index(packetID) >= 0 || fs.aside.index(packetID) >= 0
 }
 
-// number gives a flight a packet identifier that no other has.
+// number assigns an unused packet identifier to a flight.
 func (fs *flights) number(f *flight) {
 	for {
 		f.serial = fs.serial
@@ -59,7 +59,7 @@ func (fs *flights) number(f *flight) {
 		if f.serial-fs.oldest < math.MaxUint16 {
 			return
 		}
-		// The identifiers have wrapped around since the oldest flight that is known.
+		// The identifiers have wrapped around since the oldest known flight.
 		fs.oldest = fs.aside.lowestSerial(fs.queued.lowestSerial(fs.sent.lowestSerial(f.serial)))
 		if fs.sent.index(f.packetID()) < 0 && !fs.isUnsent(f.packetID()) {
 			return

@@ -6,10 +6,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// A key costs the store over 100 bytes of memory, several times what a subscription has to say. So
-// an offline session's small keys are folded into its header, and unfolded when a client connects.
+// A key uses over 100 bytes of the store's memory, several times the size of a subscription. An
+// offline session's small keys are therefore packed (folded) into its header, and unpacked when a
+// client connects.
 
-// foldedMax bounds the bytes folded into a header, which transactions repeat as their condition.
+// foldedMax limits the bytes folded into a header, because transactions repeat the header as their
+// condition.
 const foldedMax = 1 << 10
 
 // foldedKey is a key of an offline session that is stored in the header.
@@ -20,8 +22,9 @@ func (k *foldedKey) fields(c *codec) {
 	text(c, &k.value)
 }
 
-// fold copies the keys that only an owner reads into h, as far as they fit, and returns the
-// operations that remove them. It folds nothing beside an older node, which would lose the keys.
+// fold copies the keys that only the session's owner reads into h, as many as fit, and returns the
+// operations that remove them. It folds nothing while the cluster has an older node, which would
+// lose the keys.
 func (v *View) fold(id sessionID, h *header) (ops []logstore.Op) {
 	if len(h.folded) > 0 || !v.store.AllUpgraded() {
 		return nil

@@ -7,12 +7,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// formerSubscription is a subscription that was replaced or removed while the session was behind.
-// It still decides on the records from before that, as far as a present subscription matches their
-// topics. So a client that changes its subscriptions keeps its backlog.
+// formerSubscription is a subscription that was replaced or removed while the session was lagging.
+// It still applies to the earlier records whose topics a current subscription matches. A client
+// that changes its subscriptions therefore keeps its backlog.
 type formerSubscription struct {
 	subscription
-	until positions // where it ended, in the shards in which the session has not read so far yet
+	until positions // the offsets at which it ended, for shards in which the session has not reached them
 }
 
 func (f *formerSubscription) fields(c *codec) {
@@ -42,7 +42,7 @@ func (s *Session) backlogEnds() (ends positions) {
 	return ends
 }
 
-// retire makes a subscription a former one, unless the session has no backlog.
+// retire turns a subscription into a former subscription, unless the session has no backlog.
 func (s *Session) retire(sub *subscription, until positions) {
 	if len(until) == 0 {
 		return
@@ -64,7 +64,7 @@ func (s *Session) retire(sub *subscription, until positions) {
 	}
 }
 
-// replacedUntil returns the offset before which former subscriptions decide for a pattern.
+// replacedUntil returns the offset before which former subscriptions apply to a pattern.
 func (s *Session) replacedUntil(pattern string, sh logstore.Shard) (until int64) {
 	for i := range s.formers {
 		if f := &s.formers[i]; f.pattern == pattern {
@@ -74,7 +74,7 @@ func (s *Session) replacedUntil(pattern string, sh logstore.Shard) (until int64)
 	return until
 }
 
-// anyPattern is the pattern of a former subscription that stands for many. It is no valid filter.
+// anyPattern is the pattern of a merged former subscription. It is not a valid filter.
 const anyPattern = "##"
 
 // mergeFormers replaces the former subscriptions with one that matches everything. The client may
@@ -114,7 +114,7 @@ func (s *Session) isOverlapped(pattern string) bool {
 	return false
 }
 
-// wants reports whether the session's subscriptions ask for an entry, and completes its flight.
+// wants reports whether the session's subscriptions match an entry, and fills in its flight.
 func (s *Session) wants(c *cursor, e *entry, f *flight) (wanted bool) {
 	sh, subscribed := c.feed.shard, false
 	s.matched = s.filters.match(s.matched[:0], e.Topic)
@@ -137,7 +137,7 @@ func (s *Session) wants(c *cursor, e *entry, f *flight) (wanted bool) {
 		}
 	}
 	f.checked = wanted && s.mayRead(c.topic, e)
-	return f.checked || wanted && (s.haltIfRevoked() || s.holdIfUndecided(c, f, e)) // both leave the entry where it is
+	return f.checked || wanted && (s.haltIfRevoked() || s.holdIfUndecided(c, f, e)) // in both cases the cursor stays at the entry
 }
 
 func (s *Session) isEcho(sub *subscription, e *entry) bool {

@@ -14,7 +14,8 @@ import (
 )
 
 // group is a shared subscription that has members connected to this node. Its goroutine assigns
-// messages to them (assign.go). The group itself is keys, and lasts while any session subscribes.
+// messages to them (assign.go). The group's state is stored in keys, and lasts while any session
+// subscribes.
 type group struct {
 	v                        *View
 	id                       groupID
@@ -22,31 +23,32 @@ type group struct {
 	namespace, pattern, home string
 	stop                     context.CancelFunc
 	work                     chan struct{}
-	outdated                 atomic.Bool // the filter may reach other topics by now
+	outdated                 atomic.Bool // the set of topics that the filter reads may have changed
 	grown                    shardQueue  // the shards that may have records beyond the group's cursors
-	unsearched               shardQueue  // the shards that may have QoS 0 messages to overtake
+	unsearched               shardQueue  // the shards that may have QoS 0 messages that can overtake
 
-	// feeds are those that the group holds, unless it holds wildcards. The map never changes.
+	// feeds are the feeds that the group holds, unless it uses the wildcard feeds. The map is
+	// immutable.
 	feeds atomic.Pointer[map[logstore.Shard]*feed]
 
 	members []member // View.mu guards it
 
-	// These belong to the goroutine.
+	// Only the group's goroutine uses these fields.
 	wildcards    *wildcardFeeds
 	starts       positions // where the group begins in the shards that only rules add
 	connected    positions // where the shards of queues ended when this node began to serve the group
 	stored       groupCursors
 	storedRaw    []byte
-	turn         int       // the member that is next
-	live         bool      // the members have had room ever since the group was at the end of its shards
-	waitedFor    turn      // the node to which this one leaves messages
-	waitingSince time.Time // since when that node has taken none
+	turn         int       // index of the next member
+	live         bool      // the members have had capacity ever since the group caught up
+	waitedFor    turn      // the node for which this node is leaving messages
+	waitingSince time.Time // when that node last took a message
 	searches     map[logstore.Shard]passSearch
-	stopped      shardQueue // the shards in which a search waits for the cursor, or for other takers
+	stopped      shardQueue // the shards in which a search waits for the cursor, or for other members
 	takers       []*Session // the members with full windows for which the last search ran
-	searching    bool       // the node searches even if other nodes have room
+	searching    bool       // the node searches even if other nodes have capacity
 	nextSearch   time.Time
-	damaged      int // how many assignments have failed on damage since the members were told
+	damaged      int // assignments that failed on damaged data since the members were notified
 	losses       lossLog
 }
 
@@ -93,7 +95,8 @@ func (s *Session) enrol(sub *subscription) error {
 	}
 }
 
-// groupUnchanged is the condition that nobody joins or drops a group from now on.
+// groupUnchanged returns the condition that no member has joined the group and that it was not
+// deleted.
 func (v *View) groupUnchanged(id groupID) logstore.Condition {
 	stamp, _ := v.store.Get(id.key(""))
 	return logstore.KeyUnchanged(id.key(""), stamp)
@@ -126,7 +129,7 @@ func (v *View) dropEmptyGroups() error {
 		if !ok {
 			return nil
 		}
-		end := 1 + int(rest[0]) // behind the namespace; the filter and the share name follow
+		end := 1 + int(rest[0]) // the end of the namespace; the filter and the share name follow
 		for range 2 {
 			end += strings.IndexByte(rest[end:], 0) + 1
 		}
@@ -193,7 +196,7 @@ func (v *View) wakeGroup(id groupID) {
 	}
 }
 
-// wakeGroups tells the groups that wait for room in this session. The caller holds s.mu.
+// wakeGroups wakes the groups that wait for capacity in this session. The caller holds s.mu.
 func (s *Session) wakeGroups() {
 	if len(s.waiting) > 0 && !s.paused && (s.hasRoom() || s.waitsToPass && s.mayPass()) {
 		for _, g := range s.waiting {
@@ -208,7 +211,7 @@ func (g *group) run(ctx context.Context) {
 	defer g.leaveTurns()
 	for ctx.Err() == nil {
 		switch more, deferred, err := g.assign(); {
-		case errors.Is(err, logstore.ErrConflict): // another node was faster, or a member has left
+		case errors.Is(err, logstore.ErrConflict): // another node assigned the messages first, or a member has left
 		case errtype.Is[*logstore.UnknownShardError](err):
 			g.outdated.Store(true)
 		case partition.IsCold(err):

@@ -8,14 +8,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
-// When the windows of all members are full, a group's cursor stops. As for a session (pass.go), the
-// QoS 0 messages behind it overtake. A key for the shard says up to which offset they are assigned,
-// so that no node assigns them again. It is removed when the cursor gets there.
+// When the windows of all members are full, a group's cursor stops. As in a session (pass.go),
+// later QoS 0 messages then overtake it. A key per shard stores the offset up to which they were
+// assigned, so that no node assigns them again. The key is removed when the cursor reaches it.
 
 // passMark is the key that says how far a group's QoS 0 messages have overtaken in a shard.
 type passMark struct {
 	key    string
-	raw    []byte // nil if none has overtaken
+	raw    []byte // nil if no message has overtaken
 	offset int64
 }
 
@@ -29,10 +29,10 @@ func (g *group) readPassMark(sh logstore.Shard) (m passMark, err error) {
 	return m, err
 }
 
-// covers reports whether an entry beyond the group's cursor has overtaken.
+// covers reports whether an entry beyond the group's cursor was already assigned.
 func (m *passMark) covers(e *entry) bool { return e.QoS == 0 && e.offset < m.offset }
 
-// follow adds to a transaction that moves the group's cursor to an offset.
+// follow updates the mark in a transaction that moves the group's cursor to an offset.
 func (m *passMark) follow(txn *logstore.Txn, cursor int64) {
 	txn.If = append(txn.If, logstore.KeyUnchanged(m.key, m.raw))
 	if m.raw != nil && cursor >= m.offset {
@@ -41,7 +41,7 @@ func (m *passMark) follow(txn *logstore.Txn, cursor int64) {
 }
 
 // passSearch is how far this node has searched a shard for QoS 0 messages. It is not stored, so a
-// backlog without any causes no write.
+// backlog without such messages causes no write.
 type passSearch struct {
 	next        int64
 	retainedEnd int64 // no retained message that waits for a window lies at or beyond this offset
@@ -53,11 +53,11 @@ func (a *assignment) mayPass() bool {
 }
 
 // takePassing searches one page for QoS 0 messages, and assigns them to members with full windows.
-// It reports whether it has got further.
+// It reports whether it made progress.
 //
-// A node leaves the messages to other nodes whose members have room. It still searches after each
-// turnPatience, because those may be stuck, or may have assigned the message at which a search
-// stopped.
+// A node leaves the messages to other nodes whose members have capacity. It still searches after
+// each turnPatience, because those nodes may be stuck, or may have assigned the message at which a
+// search stopped.
 func (a *assignment) takePassing() (more bool, err error) {
 	g, now := a.g, a.g.v.opts.Now()
 	if !g.searching && !now.Before(g.nextSearch) {
@@ -75,7 +75,7 @@ func (a *assignment) takePassing() (more bool, err error) {
 		}
 		more, err = a.passIn(sh)
 		switch {
-		case isDamage(err): // the members are told when the cursor gets there
+		case isDamage(err): // the members are notified when the cursor reaches the damage
 		case a.cold.Skips(err):
 			g.unsearched.push(sh)
 		case more || err != nil:
@@ -87,8 +87,8 @@ func (a *assignment) takePassing() (more bool, err error) {
 	return false, nil
 }
 
-// noteTakers resumes the stopped searches when other members than before can take QoS 0 messages,
-// because a search stops at a message that no member takes.
+// noteTakers resumes the stopped searches when the set of members that accept QoS 0 messages has
+// changed, because a search stops at a message that no member accepts.
 func (a *assignment) noteTakers() {
 	g := a.g
 	if slices.EqualFunc(a.full, g.takers, func(p *portion, s *Session) bool { return p.s == s }) {
@@ -146,7 +146,7 @@ func (a *assignment) passIn(sh logstore.Shard) (more bool, err error) {
 			}
 			continue
 		}
-		// A retained message overtakes no other, which may be an older value of its topic.
+		// A retained message must not overtake another, which may be an older value of the same topic.
 		if e.Retain && search.retainedEnd > first || !a.givePassing(src, e) {
 			search.next = e.offset
 			g.stopped.push(sh)
@@ -164,7 +164,7 @@ func (a *assignment) passIn(sh logstore.Shard) (more bool, err error) {
 	return true, nil
 }
 
-// givePassing gives a QoS 0 message to the next member with a full window, if any takes it.
+// givePassing gives a QoS 0 message to the next member with a full window, if any accepts it.
 func (a *assignment) givePassing(src source, e *entry) bool {
 	i := a.next(a.full, func(p *portion) bool { return p.takes(src, e) })
 	if i >= 0 {

@@ -20,12 +20,12 @@ func (s *Session) identityOp() logstore.Op {
 	if s.v.opts.Access == nil || s.principal.Name() == "" || !s.v.store.AllHaveRevision(revision.SessionIdentity) {
 		return logstore.Remove(key)
 	}
-	value, _ := json.Marshal(s.principal.Identity()) // it consists of strings and a token's expiry
+	value, _ := json.Marshal(s.principal.Identity()) // cannot fail: it has only strings and a token's expiry
 	return logstore.Put(key, value)
 }
 
-// principalOf returns the principal of a stored session, or nil if the session has no identity.
-// The will and the subscriptions were allowed once, so they count until a backend denies them.
+// principalOf returns the principal of a stored session, or nil if the session has no identity. The
+// will and the subscriptions were allowed once, so they remain allowed until a backend denies them.
 func (v *View) principalOf(id sessionID) *access.Principal {
 	raw := v.part(id, identityPart)
 	if raw == nil || v.opts.Access == nil {
@@ -33,13 +33,13 @@ func (v *View) principalOf(id sessionID) *access.Principal {
 	}
 	var identity access.Identity
 	if json.Unmarshal(raw, &identity) != nil {
-		identity = access.Identity{} // no user has an empty name, so it may do nothing
+		identity = access.Identity{} // no user has an empty name, so this identity has no permissions
 	}
 	return v.opts.Access.Resume(identity, id.namespace(), id.client()).Assuming()
 }
 
-// rightsOf returns the principal whose rights a stored session has. A session without an identity
-// was accepted by a release that had no permissions.
+// rightsOf returns the principal whose permissions apply to a stored session. A session without an
+// identity was accepted by a release that had no permissions.
 func (v *View) rightsOf(id sessionID) *access.Principal {
 	if p := v.principalOf(id); p != nil {
 		return p
@@ -53,8 +53,9 @@ func resourceOf(client string, qos uint8) access.Resource {
 	return access.QueueNamed(fmt.Sprintf("mqtt-subscription-%sqos%d", client, min(qos, 1)))
 }
 
-// isSameUser reports whether two principals are one person. A local user without a password, who
-// has logged in before the directory was set up or with a certificate, has only one spelling.
+// isSameUser reports whether two principals are the same person. The name of a local user without a
+// password must match exactly. Such a user has logged in with a certificate, or before the
+// directory was set up.
 func isSameUser(a, b *access.Principal) bool {
 	switch {
 	case a.Identity().Kind() == access.LocalIdentity:
@@ -66,8 +67,8 @@ func isSameUser(a, b *access.Principal) bool {
 }
 
 // allowTakeover checks that the connection may resume or discard a stored session, which may be
-// nil. It reports whether the session must be discarded: that of a deleted user is nobody's to
-// resume, and must not block its client id for ever.
+// nil. It reports whether the session must be discarded. Nobody may resume a deleted user's
+// session, and it must not block its client ID forever.
 func (s *Session) allowTakeover(old *stored) (discard bool, _ error) {
 	if old == nil || s.keepsBacklog || old.owner == "" && old.after(old.expiry) <= s.v.now() {
 		return false, nil

@@ -10,7 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// SkippedError says why ImportRetained has left out the message of a topic.
+// SkippedError says why ImportRetained has skipped a topic's message.
 type SkippedError struct {
 	Topic string
 	Err   error
@@ -22,11 +22,11 @@ func (e *SkippedError) Error() string {
 
 func (e *SkippedError) Unwrap() error { return e.Err }
 
-// ImportRetained makes another broker's messages the retained ones of their topics, durably. It
-// does not publish them, so present subscribers and queues get nothing. It skips the messages that
-// no client could publish here, and those that would replace another that a client has published
-// here, each with a *SkippedError. After an error, such as ErrRetained or an *access.RefusedError,
-// none is stored.
+// ImportRetained durably stores another broker's messages as retained messages. It does not publish
+// them, so current subscribers and queues get nothing. It skips messages that no client could
+// publish here, and those that would replace a message published here, and returns a *SkippedError
+// for each. After any other error, such as ErrRetained or an *access.RefusedError, nothing is
+// stored.
 func (v *View) ImportRetained(p *access.Principal, messages []message.MQTT) (skipped []error, err error) {
 	a := &appender{v: v, namespace: p.Vhost(), now: v.now(), retained: map[string]*message.MQTT{}}
 	for i := range messages {
@@ -62,6 +62,6 @@ func (v *View) publishedRetained(namespace, mqttTopic string) *entry {
 	if raw, exists := v.store.Get(retainedPrefix + name); !exists || v.retainedWriter(name, raw) <= 0 {
 		return nil
 	}
-	e, _ := v.retained(namespace, mqttTopic) // one that cannot be read may be replaced
+	e, _ := v.retained(namespace, mqttTopic) // an unreadable message may be replaced
 	return e
 }

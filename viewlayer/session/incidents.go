@@ -7,7 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// dropTooOld counts a QoS 0 message of a topic that the session is too far behind for.
+// dropTooOld counts a QoS 0 message that was dropped because the session lags too far.
 func (s *Session) dropTooOld(name string) {
 	s.v.dropped.Add(1)
 	s.v.topics.NoteIncident(topic.IncidentSlowSubscriber, s.id.namespace(), name, 1, func() string {
@@ -21,8 +21,8 @@ func (s *Session) dropOversized() {
 	s.v.topics.NoteIncident(topic.IncidentPacketSize, s.id.namespace(), s.id.client(), 1, nil)
 }
 
-// noteUnchecked notes an AMQP message that subscribers get through amq.topic, if the same message
-// from an MQTT client would have been held to a schema.
+// noteUnchecked records that subscribers got an AMQP message through amq.topic without the schema
+// validation that an MQTT publish would have had.
 func (v *View) noteUnchecked(namespace string, routingKey []byte) {
 	t := v.topicOf(namespace, message.AppendSwapped(nil, routingKey))
 	if t != nil && t.SchemaRule() != nil && !t.IsClosedToMQTT() {

@@ -1,6 +1,6 @@
 package session
 
-// add enters a subscription into the indexes of the session and the view. The caller holds s.mu.
+// add adds a subscription to the indexes of the session and the view. The caller holds s.mu.
 func (s *Session) add(sub *subscription) {
 	v, namespace := s.v, s.id.namespace()
 	s.subscriptions[sub.Filter] = sub
@@ -27,7 +27,7 @@ func (s *Session) add(sub *subscription) {
 	(*n.value)[s] = struct{}{}
 }
 
-// addHomes makes the session a reader of topics of the log, for one more subscription.
+// addHomes registers the session as a reader of log topics, for one more subscription.
 func (s *Session) addHomes(homes []string) {
 	v := s.v
 	v.mu.Lock()
@@ -73,7 +73,7 @@ func (s *Session) remove(sub *subscription) {
 	}
 }
 
-// account counts a subscription in (+1) or out (-1).
+// account updates the counters for a subscription that is added (+1) or removed (-1).
 func (s *Session) account(sub *subscription, delta int) {
 	s.v.subscriptions.Add(int64(delta))
 	s.filterBytes += delta * (len(s.id) + len(sub.Filter))

@@ -7,19 +7,19 @@ import (
 )
 
 // The pump and the feeds send in the background, so a client's next packet could overtake the
-// messages that its last one has made due. The connection therefore waits for them. It never waits
-// for the client, whose acknowledgements it does not read meanwhile.
+// messages that its previous packet triggered. The connection therefore waits for those messages.
+// It never waits for the client, because it reads no acknowledgements meanwhile.
 
 const (
-	// dueWaitMax bounds such a wait, because a session may have to scan a long backlog first. The
-	// client's pings must not go unanswered for that.
+	// dueWaitMax limits that wait, because a session may have to scan a long backlog first, and the
+	// client's pings must still be answered.
 	dueWaitMax = 3 * time.Second
 	// feedLookEvery is the interval for polling a feed, because feeds do not report their progress.
 	feedLookEvery = time.Millisecond
 )
 
-// AwaitRetained returns when the retained messages of the earlier subscriptions are sent, as far as
-// the client has room for them.
+// AwaitRetained waits until the retained messages of earlier subscriptions are sent, up to the
+// client's capacity.
 func (s *Session) AwaitRetained() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -35,8 +35,8 @@ func (s *Session) AwaitRetained() {
 	}
 }
 
-// awaitStep waits for the pump's next step or for look, and reports false if late comes first. The
-// caller holds s.mu, which is released meanwhile.
+// awaitStep waits for the pump's next step or for the channel look, and reports false if late fires
+// first. The caller holds s.mu, which is released during the wait.
 func (s *Session) awaitStep(late, look <-chan time.Time) (inTime bool) {
 	stepped := make(chan struct{})
 	s.stepped = stepped
@@ -53,7 +53,7 @@ func (s *Session) awaitStep(late, look <-chan time.Time) (inTime bool) {
 	return inTime
 }
 
-// noteStep ends awaitStep. The caller holds s.mu.
+// noteStep wakes awaitStep. The caller holds s.mu.
 func (s *Session) noteStep() {
 	if s.stepped != nil {
 		close(s.stepped)
@@ -61,7 +61,7 @@ func (s *Session) noteStep() {
 	}
 }
 
-// noteEchoes notes whether the session subscribes to one of the messages that it has published.
+// noteEchoes records whether the session subscribes to any of the messages that it has published.
 func (s *Session) noteEchoes(packets []Incoming) {
 	if s.hasEchoes {
 		return
@@ -78,14 +78,14 @@ func (s *Session) noteEchoes(packets []Incoming) {
 	}
 }
 
-// awaitEchoes returns when the client has been sent its own earlier publishes, as far as it has
-// room for them and is not far behind. The caller holds s.changing.
+// awaitEchoes waits until the client was sent its own earlier publishes, unless it has no capacity
+// or lags too far. The caller holds s.changing.
 func (s *Session) awaitEchoes() error {
 	if !s.hasEchoes {
 		return nil
 	}
 	s.hasEchoes = false
-	if err := s.v.store.AwaitDurable(s.v.ctx); err != nil { // the feeds have heard of the records then
+	if err := s.v.store.AwaitDurable(s.v.ctx); err != nil { // after this, the feeds know of the records
 		return err
 	}
 	s.mu.Lock()
@@ -100,8 +100,8 @@ func (s *Session) awaitEchoes() error {
 	return nil
 }
 
-// nearEnds returns the readable ends of the shards in which the session is a little behind. It
-// opens the cursors of topics that the client has just created. The caller holds s.mu.
+// nearEnds returns the readable ends of the shards in which the session lags slightly. It opens the
+// cursors of topics that the client has just created. The caller holds s.mu.
 func (s *Session) nearEnds() (ends positions, err error) {
 	if w := s.wildcards; w != nil {
 		s.unlocked(func() { err = s.v.listWildcardFeeds(s.id.namespace(), w) })

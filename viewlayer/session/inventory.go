@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// An operator sees sessions and retained messages as the log has them, so any node can answer.
+// Sessions and retained messages are read from the log here, so any node can answer an operator.
 
 // ErrAbsent means that there is no such session or retained message.
 var ErrAbsent = errors.New("there is no such session or retained message")
@@ -44,13 +44,13 @@ func (v *View) UserOf(namespace, client string) string {
 
 // Description is a stored session.
 type Description struct {
-	Node    string // that has the connection
+	Node    string // the node that has the connection
 	Online  bool
 	HasWill bool
 	Expiry  uint32 // seconds, or Forever
 	// Left and Expires are Unix ms, and 0 for an online session. Expires is also 0 for Forever.
 	Left, Expires     int64
-	Subscriptions     []Subscription // the first describedMax
+	Subscriptions     []Subscription // at most describedMax
 	SubscriptionCount int
 }
 
@@ -58,7 +58,7 @@ const describedMax = 100
 
 // find returns a session's header, or ErrAbsent.
 func (v *View) find(namespace, client string) (s *stored, err error) {
-	if !strings.Contains(client, "\x00") { // which would name another key of a session
+	if !strings.Contains(client, "\x00") { // a zero byte would select another key of a session
 		s, err = v.stored(sessionID(scoped(namespace, client)))
 	}
 	if s == nil && err == nil {
@@ -99,8 +99,8 @@ func (v *View) Describe(namespace, client string) (d Description, err error) {
 	return d, nil
 }
 
-// AllowDelete checks that a principal may delete a session, whether or not that exists. It needs
-// the same as to take the session over.
+// AllowDelete checks that a principal may delete a session, whether or not that exists. That needs
+// the same permissions as taking the session over.
 func (v *View) AllowDelete(p *access.Principal, client string) error {
 	if p.HasName(v.UserOf(p.Vhost(), client)) {
 		return nil
@@ -123,7 +123,7 @@ func (v *View) Delete(ctx context.Context, namespace, client string) error {
 			return err
 		}
 		if s, err = v.find(namespace, client); errors.Is(err, ErrAbsent) {
-			return nil // a session that ends with its connection is removed by the sweep too
+			return nil // the sweep also removes a session that ends with its connection
 		} else if err == nil {
 			err = ctx.Err()
 		}
@@ -131,19 +131,19 @@ func (v *View) Delete(ctx context.Context, namespace, client string) error {
 	return err
 }
 
-// Place is how far a session, or a shared subscription, has read a topic when it was last saved.
+// Place is the last saved position of a session or shared subscription in a topic.
 type Place struct {
-	Client  string // of a shared subscription: one member
+	Client  string // for a shared subscription, one of its members
 	Share   string
 	Online  bool
 	Offsets []int64 // for each shard, the lowest that is still needed
 }
 
-// placesMax bounds the subscriptions that Places looks at.
+// placesMax bounds the subscriptions that Places examines.
 const placesMax = 1000
 
-// Places returns where the first visible sessions that subscribe to a topic stand in some of its
-// shards. It leaves out sessions that end with their connection, because they save no position.
+// Places returns the positions, in the given shards, of the first visible sessions that subscribe
+// to a topic. It omits sessions that end with their connection, because they save no position.
 func (v *View) Places(t *topic.Topic, shards []logstore.Shard, visible func(client string) bool) (all []Place, err error) {
 	rs, err := v.rules()
 	if err != nil {
@@ -237,8 +237,8 @@ func (v *View) AllowDeleteRetained(p *access.Principal, name string) error {
 	return nil
 }
 
-// DeleteRetained removes a retained message durably. Subscribers get no message for that. The error
-// may be ErrAbsent.
+// DeleteRetained removes a retained message durably. Subscribers get no message for the deletion.
+// The error may be ErrAbsent.
 func (v *View) DeleteRetained(ctx context.Context, namespace, name string) error {
 	name = scoped(namespace, name)
 	if _, exists := v.store.Get(retainedPrefix + name); !exists {

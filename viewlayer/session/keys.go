@@ -31,7 +31,7 @@ const (
 	passedPart   = "o"
 	renewedPart  = "n"
 
-	// pastText sorts after every string of UTF-8.
+	// pastText sorts after every UTF-8 string.
 	pastText = "\xff"
 )
 
@@ -74,7 +74,7 @@ type groupID string
 
 func (id groupID) key(part string) string { return groupPrefix + string(id) + part }
 
-// location is the place of a record in the log.
+// location is the position of a record in the log.
 type location struct {
 	shard  logstore.Shard
 	offset int64
@@ -99,8 +99,8 @@ func sortable(n int64) string {
 
 func parseSortable(s string) int64 { return int64(binary.BigEndian.Uint64([]byte(s[:numberBytes]))) }
 
-// under yields the keys that have a prefix, without it, and their values. It sees changes made
-// meanwhile: a snapshot for each of many short scans would slow down every writer.
+// under yields the keys with a prefix, without that prefix, and their values. It sees concurrent
+// changes, because taking a snapshot for each of many short scans would slow down every writer.
 func (v *View) under(prefix string) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		for from := prefix; ; {

@@ -12,7 +12,7 @@ import (
 // Lag is how far a session is behind in a topic.
 type Lag struct {
 	Topic   *topic.Topic
-	Records int64 // whether or not they match its filters
+	Records int64 // includes records that match none of its filters
 }
 
 // Lags returns the topics in which a session or one of its shared subscriptions was behind when it
@@ -50,7 +50,7 @@ func (v *View) Lags(namespace, client string) (all []Lag, err error) {
 	return all, err
 }
 
-// lagIn counts no records in a topic that has just been deleted.
+// lagIn returns a lag in one topic. It is 0 if the topic has just been deleted.
 func (v *View) lagIn(id sessionID, filters []filter, rs *ruleSet, t *topic.Topic, sh logstore.Shard) int64 {
 	first, end, err := v.store.Bounds(sh)
 	if err != nil || first == end {

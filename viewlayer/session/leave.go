@@ -8,9 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// A group ends with its last member, and its backlog with it. So a client that changes from a
-// shared subscription to another one that overlaps it stays a member for the messages that were
-// waiting when it unsubscribed. subscription.leaving says where those end.
+// A group and its backlog are deleted with its last member. A client that switches from a shared
+// subscription to an overlapping one therefore stays a member for the messages that were waiting
+// when it unsubscribed. subscription.leaving stores where those messages end.
 
 // groupPositions returns all stored cursors of a group.
 func (v *View) groupPositions(id groupID) (cursors positions, err error) {
@@ -45,7 +45,7 @@ func (s *Session) backlogToKeep(sub *subscription, removed map[string]*subscript
 	return ends, err
 }
 
-// hasSuccessor reports whether a subscription that stays matches any topic of sub.
+// hasSuccessor reports whether a remaining subscription matches any topic of sub.
 func (s *Session) hasSuccessor(sub *subscription, removed map[string]*subscription) bool {
 	for name, other := range s.subscriptions {
 		if other != sub && other.leaving == nil && removed[name] == nil && overlaps(other.pattern, sub.pattern) {
@@ -55,8 +55,8 @@ func (s *Session) hasSuccessor(sub *subscription, removed map[string]*subscripti
 	return false
 }
 
-// beginLeaving takes the subscriptions that have a backlog to keep out of removed, and returns the
-// operations that store them.
+// beginLeaving removes the subscriptions that must keep a backlog from the list removed, and
+// returns the operations that store them.
 func (s *Session) beginLeaving(removed map[string]*subscription) (ops []logstore.Op, _ error) {
 	for _, sub := range slices.Collect(maps.Values(removed)) {
 		ends, err := s.backlogToKeep(sub, removed)
@@ -115,7 +115,7 @@ func (s *Session) finishLeaving() error {
 	return s.removeSubscriptions(done, nil)
 }
 
-// takes reports whether a member gets a record that the group has not assigned before.
+// takes reports whether a member may get a record that the group has not assigned before.
 func (p *portion) takes(src source, e *entry) bool {
 	return (p.sub.leaving == nil || e.offset < p.sub.leaving[src.shard]) && p.mayRead(src, e)
 }

@@ -33,7 +33,7 @@ func (v *View) LowestOffset(t *topic.Topic, sh logstore.Shard) (offset int64, su
 			offset = min(offset, v.lowestOfSession(id, sh, start))
 			continue
 		}
-		// A message moves from the group to a member and back, so the group is read twice.
+		// A message can move between the group and a member, so read the group twice.
 		g := f.group(t.Namespace)
 		if g != lastGroup {
 			lastGroup, offset = g, min(offset, v.lowestOfGroup(g, sh, start))
@@ -47,7 +47,7 @@ func (v *View) LowestOffset(t *topic.Topic, sh logstore.Shard) (offset int64, su
 	return offset, true
 }
 
-// unreadLooks bounds the subscriptions that CountUnread looks at, because retention waits for it.
+// unreadLooks bounds the subscriptions that CountUnread examines, because retention waits for it.
 const unreadLooks = 200
 
 // CountUnread counts the records that offline sessions have not read in a topic that retention has
@@ -105,7 +105,7 @@ func (v *View) Subscribers(t *topic.Topic) int {
 	return len(sessions)
 }
 
-// IsSubscribed reports whether any session reads a topic. It is true if that cannot be told.
+// IsSubscribed reports whether any session reads a topic. It returns true if the answer is unknown.
 func (v *View) IsSubscribed(t *topic.Topic) bool {
 	rs, err := v.rules()
 	if err != nil {
@@ -118,7 +118,7 @@ func (v *View) IsSubscribed(t *topic.Topic) bool {
 }
 
 // subscriptionsTo yields the stored subscriptions that read a topic. The members of a shared
-// subscription follow each other.
+// subscription are adjacent.
 func (v *View) subscriptionsTo(t *topic.Topic, rs *ruleSet) iter.Seq2[sessionID, filter] {
 	return func(yield func(sessionID, filter) bool) {
 		for _, first := range filterStarts(t, rs) {
@@ -134,7 +134,7 @@ func (v *View) subscriptionsTo(t *topic.Topic, rs *ruleSet) iter.Seq2[sessionID,
 	}
 }
 
-// filterStarts returns how the stored filters that can reach a topic begin.
+// filterStarts returns the prefixes of the stored filters that can match a topic.
 func filterStarts(t *topic.Topic, rs *ruleSet) []string {
 	if t.Name == message.BridgeTopic || t.Name == message.OtherTopic || rs.names(t.Name) {
 		return []string{""}
@@ -142,8 +142,8 @@ func filterStarts(t *topic.Topic, rs *ruleSet) []string {
 	return []string{t.Name + "\x00", t.Name + "/", "+", "#"}
 }
 
-// lowestOfSession returns a session's saved cursor or its oldest message in flight. start stands
-// for a cursor that is not saved.
+// lowestOfSession returns a session's saved cursor or its oldest message in flight. start is used
+// if no cursor is saved.
 func (v *View) lowestOfSession(id sessionID, sh logstore.Shard, start int64) int64 {
 	var p progress
 	if raw := v.part(id, progressPart); raw != nil && decode(raw, &p) != nil {
@@ -177,7 +177,8 @@ func (v *View) lowestOfGroup(id groupID, sh logstore.Shard, start int64) int64 {
 	return min(lowest, v.firstLocated(id.key(returnedPart), sh))
 }
 
-// firstLocated returns the lowest offset of a shard among keys that continue with a location.
+// firstLocated returns the lowest offset of a shard among the keys whose prefix is followed by a
+// location.
 func (v *View) firstLocated(prefix string, sh logstore.Shard) int64 {
 	for rest := range v.under(prefix + sortable(int64(sh))) {
 		return parseSortable(rest)

@@ -16,8 +16,8 @@ import (
 //     subscribers find it in message.BridgeTopic.
 //   - A subscriber gets the retained messages, and those that a binding has routed to the queue.
 
-// acceptsBinding reports whether a binding to amq.topic replaces the principal's permission to
-// write to a topic of the log, which may be nil.
+// acceptsBinding reports whether a binding to amq.topic can substitute for the principal's write
+// permission on a log topic, which may be nil.
 func acceptsBinding(p *access.Principal, t *topic.Topic) bool { return isNamesake(p, access.Put, t) }
 
 // readsPastQueue is acceptsBinding for a subscriber.
@@ -46,8 +46,8 @@ func (s *Session) missesUnbound(t *topic.Topic, e *entry) bool {
 		s.principal.MayMQTTRead(e.Topic) && s.mayReadName(s.principal, e.Topic)
 }
 
-// isKeptOut reports whether a queue takes only the bound messages of a principal. It waits for the
-// service only if no answer is known. The error is an access.ErrUndecided.
+// isKeptOut reports whether a queue accepts a principal's messages only through a binding. It waits
+// for the authentication service only if no answer is cached. The error is an access.ErrUndecided.
 func isKeptOut(p *access.Principal, t *topic.Topic) (keptOut bool, err error) {
 	if t.IsClosedToMQTT() || !p.Assuming().MayUseByMQTT(access.Put, t) {
 		return true, nil
@@ -58,8 +58,9 @@ func isKeptOut(p *access.Principal, t *topic.Topic) (keptOut bool, err error) {
 	return keptOut, err
 }
 
-// bypassQueue is for a message that no binding routes to a.home. If the principal is kept out of
-// that queue, it makes message.BridgeTopic the home. A rule's choice of the queue is not bypassed.
+// bypassQueue handles a message that no binding routes to a.home. If the principal may not write to
+// that queue directly, the message is stored in message.BridgeTopic instead. A queue chosen by a
+// rule is not bypassed.
 func (a *appender) bypassQueue(m, stored *message.MQTT) (bypassed bool, err error) {
 	keptOut, err := isKeptOut(a.principal, a.home)
 	switch {

@@ -7,13 +7,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
 )
 
-// Namespaces returns the namespaces with sessions or retained messages. A name may stand twice.
+// Namespaces returns the namespaces with sessions or retained messages. A name may appear twice.
 func (v *View) Namespaces() []string {
 	return append(prefix.Namespaces(v.store, sessionPrefix), prefix.Namespaces(v.store, retainedPrefix)...)
 }
 
 // DeleteNamespace removes the sessions, shared subscriptions and retained messages of a namespace,
-// and publishes no will. Each step has the condition only. After an error it may be called again.
+// and publishes no will. Each step is conditional on the argument "only". After an error it may be
+// called again.
 func (v *View) DeleteNamespace(ctx context.Context, namespace string, only logstore.Condition) error {
 	scope := scoped(namespace, "")
 	for v.anyUnder(sessionPrefix + scope) {
@@ -45,7 +46,7 @@ func (v *View) firstSessions(namespace string) (ids []sessionID) {
 	return ids
 }
 
-// deleteSession removes an offline session. It only takes a connected session from its owner.
+// deleteSession removes an offline session. For a connected session, it only disconnects the owner.
 func (v *View) deleteSession(ctx context.Context, id sessionID, only logstore.Condition) error {
 	s, err := v.stored(id)
 	if err != nil {
@@ -57,7 +58,8 @@ func (v *View) deleteSession(ctx context.Context, id sessionID, only logstore.Co
 	return v.deleteStored(ctx, s, only)
 }
 
-// deleteStored is deleteSession for a session that is still as it was read.
+// deleteStored is like deleteSession, on the condition that the session is unchanged since it was
+// read.
 func (v *View) deleteStored(ctx context.Context, s *stored, only ...logstore.Condition) error {
 	txn := logstore.Txn{If: append(only, s.unchanged()), Wait: logstore.Relaxed, MakesRoom: true}
 	if s.owner != "" {
@@ -74,7 +76,7 @@ func (v *View) deleteStored(ctx context.Context, s *stored, only ...logstore.Con
 	connected := v.online[s.id]
 	v.mu.RUnlock()
 	if connected != nil {
-		connected.checkOwner() // other nodes follow the owner keys
+		connected.checkOwner() // other nodes watch the owner keys
 	}
 	return nil
 }

@@ -10,15 +10,15 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// A session goes offline in two transactions. The first (suspend) takes it from its owner, so that
-// its keys stop changing, and makes it due at once. The second (advance) does what is due, and is
-// repeated when the will's delay and the session's expiry interval have passed. Any node can do
-// either, since each has the header that it read as its condition.
+// A session goes offline in two transactions. The first (suspend) removes its owner, so that its
+// keys stop changing, and makes it due immediately. The second (advance) does the work that is due,
+// and is repeated when the will delay and the session expiry interval have passed. Any node can run
+// either, because each is conditional on the header that it read.
 
 // never is the due time of a session that has nothing left to wait for.
 const never = math.MaxInt64
 
-// header is the root of a stored session.
+// header is the main key of a stored session.
 type header struct {
 	stamp             string // differs for each connection
 	owner             string // the process that has the connection; empty: offline
@@ -26,7 +26,7 @@ type header struct {
 	hasWill           bool
 	left, due         int64 // Unix ms: when the client left, and when advance has work
 	folded            []foldedKey
-	lost              ending // of a connection with a will whose process has died; else zero
+	lost              ending // set if the connection had a will and its process has died
 	restore           restoreMark
 }
 
@@ -141,9 +141,9 @@ func (v *View) advance(s *stored, discard bool) error {
 	}
 	txn := logstore.Txn{If: []logstore.Condition{s.unchanged()}, Do: ops, Wait: logstore.Relaxed}
 	if discard {
-		txn.Wait = logstore.Durable // the client is about to be told
+		txn.Wait = logstore.Durable // the client is about to get a response
 	} else if h.expiry == 0 && !willDue {
-		txn.Wait = logstore.Lazy // after a crash the session ends all the same
+		txn.Wait = logstore.Lazy // after a crash the session ends anyway
 	}
 	var err error
 	if willDue {
@@ -162,8 +162,8 @@ func (v *View) advance(s *stored, discard bool) error {
 	return err
 }
 
-// cleanupOps returns the operations that give a session's claims back to their groups and, if end
-// is set, remove all its keys. It also returns the groups concerned.
+// cleanupOps returns the operations that requeue a session's claims to their groups and, if end is
+// set, remove all its keys. It also returns the affected groups.
 func (v *View) cleanupOps(s *stored, end bool) (ops []logstore.Op, groups map[groupID]bool) {
 	id, groups := s.id, map[groupID]bool{}
 	for claim := range v.under(id.key(claimPart)) {

@@ -12,24 +12,23 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// While sessions are offline, a node reads their busy shards once in the background, and notes
-// where each of their filters has matched. A returning session then reads only those places. The
-// index is a shortcut in memory: a session without it reads the backlog, with the help of
-// summaries.
+// While sessions are offline, a node reads their busy shards once in the background, and records
+// where each of their filters matches. A returning session then reads only those ranges. The index
+// is only an in-memory optimization: without it, a session reads the backlog using summaries.
 
 const (
-	indexSample     = 256     // one publish in so many names its topic as busy
-	indexPages      = 128     // of a shard in one round
-	indexRanges     = 16      // of a filter; beyond that the closest ones are joined
-	indexFiltersMax = 1 << 18 // of a node
-	indexLevelBytes = 200     // the memory of a filter, for each level at most
+	indexSample     = 256     // one in this many publishes marks its topic as busy
+	indexPages      = 128     // pages per shard in one round
+	indexRanges     = 16      // ranges per filter; beyond that, the closest ranges are merged
+	indexFiltersMax = 1 << 18 // per node
+	indexLevelBytes = 200     // maximum memory per level of a filter
 	indexPause      = 50 * time.Millisecond
-	// indexRelist is how many records pass for each subscription before the subscriptions are
-	// listed again. So listing costs the same for each record, however many there are.
+	// indexRelist is how many records per subscription are indexed before the subscriptions are listed
+	// again. The cost of listing per record is thus independent of the number of subscriptions.
 	indexRelist = 4
 )
 
-// offlineIndexes is a node's indexes, and the topics that may need one.
+// offlineIndexes holds a node's indexes, and the topics that may need one.
 type offlineIndexes struct {
 	byShard sync.Map // logstore.Shard to *offlineIndex
 	work    chan struct{}
@@ -71,8 +70,8 @@ func (m *matchRanges) add(offset int64) {
 	*m = rs
 }
 
-// nextMatches returns the first range within another one in which any of the patterns may match.
-// It is empty at the end of the other range if there is none.
+// nextMatches returns the first subrange of a range in which any of the patterns may match. If
+// there is none, it returns an empty range at the end.
 func (x *offlineIndexes) nextMatches(sh logstore.Shard, patterns []string, within logstore.Range) logstore.Range {
 	found, ok := x.byShard.Load(sh)
 	if !ok || len(patterns) == 0 {
@@ -95,7 +94,7 @@ func (x *offlineIndexes) nextMatches(sh logstore.Shard, patterns []string, withi
 	return logstore.Range{From: max(within.From, min(next.From, within.To)), To: min(next.To, within.To)}
 }
 
-// notePublished counts stored messages, of which the last went to a topic.
+// notePublished counts stored messages. The topic is that of the last message.
 func (v *View) notePublished(t *topic.Topic, messages int64) {
 	if n := v.published.Add(messages); n%indexSample < messages && t != nil {
 		v.indexes.noteBusy(t)
@@ -139,7 +138,7 @@ func (v *View) indexBacklogs() {
 }
 
 // extendIndex indexes some pages of a shard, and reports whether more follow. It stops at an error,
-// which the session that reads there meets too.
+// which a session will also get when it reads there.
 func (v *View) extendIndex(src source) (more bool) {
 	end, err := v.end(src.shard)
 	if err != nil || end < blockRecords {
@@ -173,7 +172,8 @@ func (v *View) extendIndex(src source) (more bool) {
 	return true
 }
 
-// skipTo lets every filter match the records up to an offset, so that the index downloads nothing.
+// skipTo marks all records up to an offset as possible matches for every filter, so that indexing
+// downloads nothing.
 func (x *offlineIndex) skipTo(offset int64) {
 	if offset <= x.end {
 		return

@@ -10,32 +10,32 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The devices of a fleet share a topic of the log, and each subscribes to a small part of it. A
-// device that sleeps for long skips many records, and has mostly lost nothing. Its loss is an
-// incident only if it would have got one of them, which can be checked only while the records
-// exist. A session that subscribes to the whole topic needs no such look.
+// Many devices share one log topic, and each subscribes to a small part of it. A device that is
+// offline for long skips many records, but has usually lost nothing. A skip is an incident only if
+// a skipped record matches the device's filters, which can be checked only while the records exist.
+// A session that subscribes to the whole topic needs no such check.
 
-// judgedMax bounds the records that one look reads, to about a second.
+// judgedMax limits the records that one check reads, so that it takes about a second.
 const judgedMax = 2 << 20
 
-// takesAll reports whether a pattern matches whatever is published below a first level.
+// takesAll reports whether a pattern matches every topic below a first level.
 func takesAll(pattern, level string) bool { return covers(pattern, level+"/+/#") }
 
-// waitsForOffline reports whether a session that connects now would get the message, if a filter
-// matches.
+// waitsForOffline reports whether the message would be delivered to a session that connects now
+// with a matching filter.
 func (e *entry) waitsForOffline(now int64) bool {
 	_, expired := e.lifeLeft(now)
 	return e.QoS > 0 && !expired
 }
 
-// sleeper is the offline session of a pattern that is furthest behind.
+// sleeper is the offline session that lags the most among those with a pattern.
 type sleeper struct {
 	id   sessionID
 	from int64
 }
 
-// CountOvertaken counts the messages below an offset that wait for offline sessions which subscribe
-// to a part of a topic. The caller reports them once it has removed them.
+// CountOvertaken counts the messages below an offset that wait for offline sessions subscribed to
+// part of a topic. The caller reports them after deleting them.
 func (v *View) CountOvertaken(ctx context.Context, t *topic.Topic, sh logstore.Shard, below int64) (report func()) {
 	var lost int64
 	var example sessionID
@@ -55,7 +55,7 @@ func (v *View) CountOvertaken(ctx context.Context, t *topic.Topic, sh logstore.S
 			}
 		}
 	}
-	var unjudged int64 // these count as lost, because nobody can look at them later
+	var unjudged int64 // these count as lost, because they cannot be checked later
 	if from < below {
 		unjudged, _ = v.store.LiveBetween(sh, from, below) // a deleted topic has none
 	}
@@ -69,11 +69,11 @@ func (v *View) CountOvertaken(ctx context.Context, t *topic.Topic, sh logstore.S
 	}
 }
 
-// sleepersBelow returns the sessions that CountOvertaken is about, and the lowest offset that one
-// of them needs. It returns none for records in the bucket, which are not downloaded for this.
+// sleepersBelow returns the sessions that CountOvertaken checks, and the lowest offset that any of
+// them needs. It returns none for records in the bucket, which are not downloaded for this check.
 func (v *View) sleepersBelow(t *topic.Topic, sh logstore.Shard, below int64) (all *trie[sleeper], lowest int64) {
 	all, lowest = new(trie[sleeper]), below
-	first, _, _ := v.store.Bounds(sh) // the read of a deleted topic fails
+	first, _, _ := v.store.Bounds(sh) // reading a deleted topic fails later
 	rs, err := v.rules()
 	if err != nil || v.store.Floor(sh) > 0 || !v.anyUnder(duePrefix) {
 		return all, lowest
@@ -92,14 +92,14 @@ func (v *View) sleepersBelow(t *topic.Topic, sh logstore.Shard, below int64) (al
 }
 
 // partialPatterns returns the session's patterns in a cursor's topic. ok is false if one of them
-// takes all. The caller holds s.mu, as for the other methods of Session in this file.
+// matches the whole topic. The caller holds s.mu, as for the other methods of Session in this file.
 func (s *Session) partialPatterns(c *cursor) (patterns []string, ok bool) {
 	patterns = s.patternsIn(c.feed.topic)
 	return patterns, !slices.ContainsFunc(patterns, func(p string) bool { return takesAll(p, c.feed.topic) })
 }
 
-// loseRemoved reports the records that have left the log ahead of a cursor. CountOvertaken has
-// judged those that left while the session was offline.
+// loseRemoved reports the records that were deleted ahead of a cursor. CountOvertaken has already
+// checked those deleted while the session was offline.
 func (s *Session) loseRemoved(c *cursor, records int64) {
 	l, isFirst := loss{c.feed.topic, records, leftTheLog}, !c.hasRead
 	c.hasRead = true
@@ -112,8 +112,8 @@ func (s *Session) loseRemoved(c *cursor, records int64) {
 	s.lose(l)
 }
 
-// backlogLoss returns the loss of a cursor that the backlog limits move to an offset. It releases
-// s.mu meanwhile.
+// backlogLoss returns the records that a cursor loses when the backlog limits move it to an offset.
+// It releases s.mu meanwhile.
 func (s *Session) backlogLoss(c *cursor, allowed int64) loss {
 	l, skipped := loss{c.feed.topic, allowed - c.next, beyondBacklog}, logstore.Range{From: c.next, To: allowed}
 	if sh := c.feed.shard; l.records > 0 {

@@ -16,16 +16,16 @@ import (
 )
 
 const (
-	blockRecords = 1024      // offsets of a block; only an empty page crosses a multiple of it
+	blockRecords = 1024      // offsets per block; only an empty page crosses a block boundary
 	pageBytes    = 128 << 10 // a page ends with the batch that reaches this size
-	entryBytes   = 184       // memory of an entry, for the cache's accounts
+	entryBytes   = 184       // memory per entry, for the cache's accounting
 )
 
 // source is a shard, with the name of its topic.
 type source struct {
 	shard logstore.Shard
 	topic string
-	of    *topic.Topic // nil if the shard belongs to none
+	of    *topic.Topic // nil if the shard belongs to no topic
 	since int64        // the reader has been connected since this offset; see settled.go
 }
 
@@ -34,7 +34,7 @@ type entry struct {
 	message.MQTT
 	offset int64
 	time   int64        // Unix ms
-	of     *topic.Topic // counts the deliveries; nil for a retained message
+	of     *topic.Topic // the topic that counts the deliveries; nil for a retained message
 }
 
 // lifeLeft returns the seconds until the message expires, rounded up, and whether it has expired.
@@ -50,14 +50,14 @@ func (e *entry) lifeLeft(now int64) (seconds uint32, expired bool) {
 	return e.Expiry - uint32(waited), false
 }
 
-// page is the messages at the offsets from <= o < next of a shard. A cached page never changes.
+// page holds a shard's messages at the offsets from <= o < next. A cached page is immutable.
 type page struct {
 	from, next  int64
 	entries     []entry
 	arena       message.Arena
 	trimmed     bool    // the offsets lie before the shard's first one
 	withDeleted bool    // deleted records were asked for too
-	foreign     []int64 // the offsets of records that are no MQTT messages
+	foreign     []int64 // the offsets of records that are not MQTT messages
 }
 
 // since returns the entries from an offset on.
@@ -65,7 +65,7 @@ func (p *page) since(offset int64) []entry {
 	return p.entries[sort.Search(len(p.entries), func(i int) bool { return p.entries[i].offset >= offset }):]
 }
 
-// removedSince returns how many of a page's messages, from an offset on, have left the log.
+// removedSince returns how many of a page's messages, from an offset on, were deleted.
 func (v *View) removedSince(sh logstore.Shard, p *page, offset int64) int64 {
 	if !p.trimmed {
 		return 0
@@ -73,7 +73,7 @@ func (v *View) removedSince(sh logstore.Shard, p *page, offset int64) int64 {
 	return partition.Removed(v.store, sh, offset, p.next)
 }
 
-// decoder is the memory that reading a page takes.
+// decoder holds the buffers for reading a page.
 type decoder struct {
 	reader    partition.Reader
 	converter message.Converter
@@ -81,7 +81,7 @@ type decoder struct {
 
 var decoders = sync.Pool{New: func() any { return new(decoder) }}
 
-// decoderKept is the most memory that a pooled decoder has.
+// decoderKept is the maximum size of a decoder that is returned to the pool.
 const decoderKept = 8 << 20
 
 func (d *decoder) giveBack() {
@@ -91,10 +91,10 @@ func (d *decoder) giveBack() {
 	}
 }
 
-// read fills a page from an offset on. At the end of the shard, p.next equals from. It waits if
-// the records are large and the memory budget has no room, but not for the bucket (cold.go).
+// read fills a page from an offset on. At the end of the shard, p.next equals from. It waits if the
+// records are large and the memory budget is exhausted, but not for the bucket (cold.go).
 func (v *View) read(src source, from int64, p *page) error {
-	const copies = 2 // in the decoder and in the page
+	const copies = 2 // one copy in the decoder and one in the page
 	return v.store.Memory().Run(v.ctx, budget.Outgoing, copies, func(r *budget.Reservation) error {
 		return v.readWithin(r, src, from, p)
 	})
@@ -149,7 +149,7 @@ func (v *View) gapEnd(sh logstore.Shard, p *page, from int64) int64 {
 
 func blockEnd(offset int64) int64 { return (offset/blockRecords + 1) * blockRecords }
 
-// reserve makes room for the page's share of the records that were loaded.
+// reserve allocates space for the loaded records that belong to the page.
 func (p *page) reserve(bytes, records int64) {
 	share := min(records, p.next-p.from)
 	p.arena.Reset(int(min(bytes*share/max(records, 1), 2*pageBytes)))
@@ -169,7 +169,7 @@ func (d *decoder) decode(src source, p *page) {
 }
 
 // decodeMirrored converts the current record if it only looks like a copy from a requeue at the
-// tail, because a Kafka program has brought it from another topic with all its headers.
+// tail. That happens when a Kafka program copies it from another topic with all its headers.
 func (d *decoder) decodeMirrored(src source, a *message.Arena, m *message.MQTT) bool {
 	rec := d.reader.Record()
 	moved, marked := message.MovedOf(rec)
@@ -198,11 +198,11 @@ func (v *View) pageAt(src source, offset int64) (*page, error) {
 	})
 }
 
-// entryAt returns the message at an offset, or nil if it has left the log.
+// entryAt returns the message at an offset, or nil if it was deleted.
 func (v *View) entryAt(src source, offset int64) (*entry, error) {
 	p, err := v.pageAt(src, offset)
 	if err == nil && p.next <= offset {
-		// Keys are visible before records, which this node must write to its disk first.
+		// Keys become visible before records, which this node must first write to its disk.
 		if err = v.store.AwaitDurable(v.ctx); err == nil {
 			p, err = v.pageAt(src, offset)
 		}

@@ -8,9 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
-// A full window stops a cursor at the next message with QoS 1 or 2. The QoS 0 messages behind that
-// one need no window, and a client may wait for one of them before it acknowledges. So a cursor has
-// a second position, cursor.passed, up to which they have been sent. The feed moves it while
+// A full window stops a cursor at the next message with QoS 1 or 2. Later QoS 0 messages need no
+// window slot, and a client may wait for one of them before it acknowledges. A cursor therefore has
+// a second position, cursor.passed, up to which QoS 0 messages were sent. The feed moves it while
 // cursor.passing is set, and the pump does otherwise.
 //
 // The caller holds s.mu for all methods in this file.
@@ -39,7 +39,7 @@ func (s *Session) pass(c *cursor, e *entry, now int64) bool {
 		}
 		return true
 	case !s.mayPass() || s.holds(f.name) || e.Retain && (c.lastRetained >= c.next || s.flights.queued.len() > 0):
-		// A retained message overtakes no other, which may be an older value of its topic.
+		// A retained message must not overtake another, which may be an older value of the same topic.
 		c.passing, c.passed = false, e.offset
 		return false
 	case s.isTooOld(c, e):
@@ -52,8 +52,8 @@ func (s *Session) pass(c *cursor, e *entry, now int64) bool {
 	return true
 }
 
-// schedulePassing lets the feed move a cursor's second position if that has caught up, and else
-// queues it for the pump.
+// schedulePassing lets the feed move cursor.passed if that has caught up, and otherwise queues the
+// cursor for the pump.
 func (s *Session) schedulePassing(c *cursor) {
 	c.passing = c.passing || c.live || max(c.next, c.passed) >= c.feed.begun.Load()
 	if !c.passing && !c.stalled {

@@ -2,7 +2,7 @@ package session
 
 import "github.com/polylog-broker/polylog/viewlayer/internal/mqttfilter"
 
-// The functions of this file compare single patterns. A trie matches a topic against many.
+// The functions in this file match single patterns. trie.go matches a topic against many.
 
 func isWildcard(level string) bool                  { return mqttfilter.IsWildcard(level) }
 func matchesTopic(pattern string, name []byte) bool { return mqttfilter.Matches(pattern, name) }

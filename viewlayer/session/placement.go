@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// topicHeader has the MQTT topic of a record that a rule has placed. It stands before the
-// publisher's user properties, and subscribers do not get it.
+// topicHeader holds the MQTT topic of a record that a rule has placed. It precedes the publisher's
+// user properties, and is not sent to subscribers.
 const topicHeader = "mqtt-topic"
 
 var topicHeaderName = []byte(topicHeader)
@@ -23,8 +23,8 @@ type placer struct {
 	stored message.MQTT
 }
 
-// place returns the name of the log's topic for a publish, and the message as it is stored there,
-// with the record's key in its field Topic. Both are valid until the next call.
+// place returns the log topic for a publish, and the message in its stored form, whose Topic field
+// holds the record key. Both are valid until the next call.
 func (p *placer) place(m *message.MQTT) (home []byte, stored *message.MQTT) {
 	for i := range p.rules.current {
 		if r := &p.rules.current[i]; matchesTopic(r.Filter, m.Topic) {
@@ -34,7 +34,7 @@ func (p *placer) place(m *message.MQTT) (home []byte, stored *message.MQTT) {
 	}
 	home = message.HomeOf(m.Topic)
 	if hasTopicHeader(m) && p.rules.names(string(home)) {
-		return home, p.withTopicHeader(m, m.Topic) // or the client's property would pass for ours
+		return home, p.withTopicHeader(m, m.Topic) // otherwise the client's property would be mistaken for the broker's
 	}
 	return home, m
 }
@@ -46,7 +46,7 @@ func (p *placer) withTopicHeader(m *message.MQTT, key []byte) *message.MQTT {
 	return &p.stored
 }
 
-// reset lets go of the last message's memory.
+// reset releases the last message's memory.
 func (p *placer) reset() {
 	clear(p.stored.User)
 	p.stored = message.MQTT{User: p.stored.User[:0]}
@@ -66,9 +66,9 @@ func hasTopicHeader(m *message.MQTT) bool {
 	return len(m.User) > 0 && string(m.User[0].Key) == topicHeader
 }
 
-// restoreTopics gives the entries that rules have placed in a topic of the log their MQTT topics.
-// The header counts only where a rule can have put it, so a Kafka program that copies records to
-// another topic does not publish them a second time.
+// restoreTopics restores the MQTT topics of entries that rules have placed in a log topic. The
+// header is trusted only where a rule can have written it, so a Kafka program that copies records
+// to another topic does not publish them again.
 func (v *View) restoreTopics(topic string, entries []entry) error {
 	rs, err := v.rules()
 	if err != nil || !rs.names(topic) {
@@ -88,7 +88,8 @@ func (v *View) restoreTopics(topic string, entries []entry) error {
 	return nil
 }
 
-// manyTopics is the number of implicit topics in a vhost at which the log suggests rules.
+// manyTopics is the number of implicit topics in a vhost at which the broker logs a suggestion to
+// use rules.
 const manyTopics = 1000
 
 // topicAdvice decides when to count a vhost's implicit topics.

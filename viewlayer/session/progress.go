@@ -8,8 +8,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// progress is how far a persistent session has got. Every message before a cursor is acknowledged
-// or among the flights.
+// progress is a persistent session's delivery position. Every message before a cursor is
+// acknowledged or in flight.
 type progress struct {
 	cursors positions
 	serial  uint64
@@ -76,7 +76,8 @@ func (s *Session) save(wait logstore.Durability, also ...logstore.Op) error {
 	return err
 }
 
-// commit commits a transaction without conditions, if this connection still owns the session.
+// commit commits a transaction that has no conditions of its own, provided that this connection
+// still owns the session.
 func (s *Session) commit(txn logstore.Txn) error {
 	txn.If = []logstore.Condition{s.owned}
 	err := s.v.commit(txn)
@@ -94,7 +95,8 @@ func (s *Session) durability() logstore.Durability {
 	return logstore.Lazy
 }
 
-// saveFlights is the pump's step that lets waiting QoS 2 packets go out, all with one sync.
+// saveFlights is the pump step that saves the waiting QoS 2 packets with one sync, so that they can
+// be sent.
 func (s *Session) saveFlights() (err error) {
 	queued, releases := s.flights.queued.len(), len(s.releases)
 	s.unlocked(func() { err = s.save(logstore.Durable) })
@@ -116,7 +118,7 @@ func (s *Session) saveSettled() (err error) {
 	return err
 }
 
-// noteChange enters the session for the next regular save. The caller holds s.mu.
+// noteChange marks the session for the next periodic save. The caller holds s.mu.
 func (s *Session) noteChange() {
 	if !s.changed {
 		s.changed = true
@@ -126,7 +128,7 @@ func (s *Session) noteChange() {
 	}
 }
 
-// saveChanges is the regular save. It bounds the QoS 1 messages that a crash repeats.
+// saveChanges is the periodic save. It limits the QoS 1 messages that are resent after a crash.
 func (s *Session) saveChanges() {
 	s.mu.Lock()
 	s.changed = false
@@ -147,8 +149,8 @@ func (s *Session) saveChanges() {
 	s.closeImpliedCursors()
 }
 
-// load reads a stored session, which this connection owns by now. The flag present says whether the
-// client is told that the session was there.
+// load reads a stored session that this connection now owns. present is the session present flag
+// that the client gets.
 func (s *Session) load(present bool) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 )
 
 // The limits on sessions and retained messages are checked before a transaction, and are not among
-// its conditions: a shared counter would make all clients conflict. Concurrent transactions can
-// therefore exceed a limit by what they add.
+// its conditions, because a shared counter would make all clients conflict. Concurrent transactions
+// can therefore exceed a limit by what they add.
 
 // sessionCount returns the sessions of the whole cluster. Each has an owner key or a due key.
 func (v *View) sessionCount() int { return v.store.Count(ownerPrefix) + v.store.Count(duePrefix) }
@@ -75,7 +75,7 @@ func (v *View) RetainedBytes(ctx context.Context, namespace string) (sum int64) 
 		if len(value) > 0 {
 			sum += int64(len(value))
 		} else if sh, exists := v.largeShard(key[len(retainedPrefix):]); exists {
-			size, _ := v.store.LocalSize(ctx, sh) // it was just deleted, or the store reports the damage
+			size, _ := v.store.LocalSize(ctx, sh) // on error, the shard was just deleted or the store reports damage
 			sum += size
 		}
 		return true
@@ -84,7 +84,7 @@ func (v *View) RetainedBytes(ctx context.Context, namespace string) (sum int64) 
 }
 
 // clearsRetained reports whether the only packet deletes a retained message. That must be possible
-// at the storage quota. Publish splits refused packets until each is alone.
+// at the storage quota. Publish splits refused packets until each is in its own call.
 func (v *View) clearsRetained(namespace string, packets []Incoming) bool {
 	if len(packets) != 1 || !packets[0].Message.Retain || len(packets[0].Message.Payload) > 0 {
 		return false
@@ -110,17 +110,17 @@ func (a *appender) checkRetained() error {
 	return nil
 }
 
-// These estimates of memory are what is asked of budget.AdmitState.
+// These memory estimates are passed to budget.AdmitState.
 const (
-	keyBytes   = 256      // a key or a map entry, beside its content
+	keyBytes   = 256      // overhead of a key or a map entry
 	levelBytes = 2 * 48   // a level of a filter, in the tries of the session and of the view
 	groupBytes = 16 << 10 // the goroutine of a shared subscription
-	// An ordinary client can connect although the state is at its limit. These bound its stored
-	// subscriptions and its will.
+	// A client whose stored subscriptions and will are within these sizes can connect even when the
+	// state memory is at its limit.
 	resumedBytes, usualWillBytes = 64 << 10, 4 << 10
 )
 
-// memory returns about how many bytes a subscription of a connected session takes.
+// memory returns the approximate size of a connected session's subscription.
 func (sub *subscription) memory(id sessionID) int {
 	bytes := 4*keyBytes + 3*(len(id)+len(sub.Filter)) + levelBytes*(1+strings.Count(sub.pattern, "/"))
 	if sub.share != "" {
@@ -138,15 +138,15 @@ const (
 	retainedPassPause = time.Minute
 )
 
-// retainedPass is Sweep's place among the retained messages.
+// retainedPass is Sweep's position among the retained messages.
 type retainedPass struct {
 	mu     sync.Mutex
 	from   string // the next name, with its namespace
 	resume int64  // Unix ms: the end of the pause between two passes
 }
 
-// sweepRetained removes the expired ones among the next retained messages, so that they do not use
-// up the limit. It has to read each message, and so waits until half of the limit is used, unless
+// sweepRetained removes the expired messages among the next retained ones, so that they do not use
+// up the limit. It must read each message, so it runs only once half of the limit is used, or if
 // expired messages must be erased.
 func (v *View) sweepRetained() error {
 	if v.opts.EraseAfter <= 0 && 2*v.retainedCount() < v.opts.Limits.Retained {
@@ -159,7 +159,8 @@ func (v *View) sweepRetained() error {
 	})
 }
 
-// retainedPause returns the time between two passes. It leaves most of a deadline to the log.
+// retainedPause returns the time between two passes. It leaves most of the erasure deadline for the
+// log's cleaner.
 func (v *View) retainedPause() time.Duration {
 	if v.opts.EraseAfter > 0 {
 		return min(v.opts.EraseAfter/6, retainedPassPause)

@@ -7,11 +7,11 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// The members of a shared subscription may have different rights. A message goes only to a member
-// that may read it, and waits for one that is full, offline or on another node. The group passes
-// over a message only if none of its members may read it.
+// The members of a shared subscription may have different permissions. A message goes only to a
+// member that may read it, and waits if that member is full, offline or on another node. The group
+// skips a message only if no member may read it.
 
-// reader checks a member's right to a group's messages, during one assignment.
+// reader checks a member's permission to read a group's messages, during one assignment.
 type reader struct {
 	principal  *access.Principal
 	lacksQueue bool // see Session.mayUseQueue
@@ -38,13 +38,13 @@ func (p *portion) mayRead(src source, e *entry) bool {
 	return !p.reader.lacksQueue && p.reader.mayRead(p.sub.pattern, src, e)
 }
 
-// storedReader is a member as the log has it.
+// storedReader is a member as it is stored in the log.
 type storedReader struct {
 	reader
 	id sessionID
 }
 
-// isAwaited reports whether any member of the group may read a message that no portion takes.
+// isAwaited reports whether any member of the group may read a message that no portion accepts.
 func (a *assignment) isAwaited(src source, e *entry) bool {
 	g := a.g
 	if a.members == nil {
@@ -59,8 +59,8 @@ func (a *assignment) isAwaited(src source, e *entry) bool {
 			continue
 		}
 		awaited = true
-		// A member of this node wakes the group when it has room. Another node tells nobody, and
-		// neither does the answer of an external backend.
+		// A local member wakes the group when it has capacity. Other nodes and external backends send no
+		// such notification.
 		isExternal := m.principal.Identity().Kind() == access.ExternalIdentity
 		if s, _ := g.v.stored(m.id); isExternal || s != nil && s.owner != "" && s.owner != g.v.process {
 			a.deferred = true
@@ -73,7 +73,7 @@ func (a *assignment) isAwaited(src source, e *entry) bool {
 	return awaited
 }
 
-// stopsAt reports whether the group's cursor must stay at a message that no open portion takes.
+// stopsAt reports whether the group's cursor must stay at a message that no open portion accepts.
 func (a *assignment) stopsAt(src source, e *entry) bool {
 	if slices.ContainsFunc(a.open, func(p *portion) bool { return p.mayRead(src, e) }) {
 		return true // the member is leaving
@@ -83,7 +83,7 @@ func (a *assignment) stopsAt(src source, e *entry) bool {
 	return awaited
 }
 
-// membersWithRoom returns how many members the other nodes should leave messages for.
+// membersWithRoom returns the number of members for which the other nodes should leave messages.
 func (a *assignment) membersWithRoom() int {
 	if a.blocked {
 		return 0

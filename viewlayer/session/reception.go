@@ -8,28 +8,28 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Reception counts the sessions whose filters match one message, by what they have last saved. A
-// shared subscription counts as one session.
+// Reception counts the sessions whose filters match one message, based on their last saved
+// positions. A shared subscription counts as one session.
 type Reception struct {
-	Past           int  `json:"past"` // they got it, skipped it, or subscribed later
+	Past           int  `json:"past"` // sessions that received or skipped the message, or subscribed later
 	Sent           int  `json:"sent"` // the caller sums View.SentTo over the nodes, if Past is not 0
 	Unacknowledged int  `json:"unacknowledged"`
 	Waiting        int  `json:"waiting"`
-	Offline        int  `json:"offline"` // among the waiting sessions
-	Refused        int  `json:"refused"` // they may not read it
-	Unsaved        int  `json:"unsaved"` // they end with their connection, and save no position
+	Offline        int  `json:"offline"` // the waiting sessions that are offline
+	Refused        int  `json:"refused"` // sessions that may not read the message
+	Unsaved        int  `json:"unsaved"` // sessions that end with their connection, and save no position
 	More           bool `json:"more"`    // further sessions were not counted
 }
 
-// receiversMax bounds the matching subscriptions that ReceptionOf looks at.
+// receiversMax bounds the matching subscriptions that ReceptionOf examines.
 const receiversMax = 10_000
 
-// subscriptionsPassedMax bounds all subscriptions that ReceptionOf walks, also those that do not
-// match.
+// subscriptionsPassedMax limits all subscriptions that ReceptionOf scans, including those that do
+// not match.
 const subscriptionsPassedMax = 100_000
 
-// progressOf says how far a session, or a shared subscription, has got with one message. Of a
-// shared subscription's members, the highest value counts.
+// progressOf is the delivery state of one message for a session or shared subscription. For a
+// shared subscription, the highest state among its members counts.
 type progressOf uint8
 
 const (

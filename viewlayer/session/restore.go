@@ -21,7 +21,7 @@ const (
 	// restoreGrace is how many seconds a client has to reconnect before its will is published. It is
 	// over twice the longest default backoff of Paho's Python and Java clients.
 	restoreGrace = 300
-	// markedAtOnce bounds the bytes of a transaction, so that it fits the reserve of a full disk.
+	// markedAtOnce limits the bytes per transaction, so that it fits into the reserve of a full disk.
 	markedAtOnce = 32 << 10
 )
 

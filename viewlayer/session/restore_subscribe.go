@@ -11,10 +11,10 @@ import (
 // reconnect, and expect the messages that were published meanwhile. So after a recent restore, the
 // first subscriptions of a connection that asks to resume its session begin at the restore point.
 
-// renewalWindow is how long after connecting a client is taken to be renewing its subscriptions.
+// renewalWindow is how long after connecting a client is assumed to be renewing its subscriptions.
 const renewalWindow = time.Minute
 
-// mayRenew reports whether a restore can have lost subscriptions of a connecting client. old is its
+// mayRenew reports whether a restore may have lost subscriptions of a connecting client. old is its
 // stored session, or nil.
 func (s *Session) mayRenew(old *stored) bool {
 	switch restore := s.v.opts.Restored; {
@@ -63,7 +63,7 @@ func (s *Session) beginAtRestorePoint(sub *subscription, changed map[string]*sub
 		if start >= end.offset {
 			continue
 		}
-		s.openCursor(t, sh, s.startIn(t, sh), 0) // it may be implied
+		s.openCursor(t, sh, s.startIn(t, sh), 0) // the cursor may be implicit so far
 		if c := s.cursors[sh]; c != nil && c.position() > start {
 			s.rewind(c, start, changed)
 		}
@@ -72,7 +72,8 @@ func (s *Session) beginAtRestorePoint(sub *subscription, changed map[string]*sub
 	return err
 }
 
-// rewind moves a cursor back. The subscriptions go on where it was, so they get nothing twice.
+// rewind moves a cursor back. Existing subscriptions continue from the old position, so they get no
+// duplicates.
 func (s *Session) rewind(c *cursor, to int64, changed map[string]*subscription) {
 	sh, was := c.feed.shard, c.position()
 	for _, sub := range s.subscriptions {

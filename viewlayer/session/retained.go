@@ -7,11 +7,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// inlineMax is the size up to which a retained message is the value of its key, and so in memory.
-// A larger one is the last record of a shard of its own, which retention does not know.
+// inlineMax is the maximum size of a retained message that is stored in its key, and so in memory.
+// A larger one is the last record of its own shard, to which retention does not apply.
 const inlineMax = 4 << 10
 
-// retain adds the operations that make m the retained message of a topic, given with its namespace.
+// retain adds the operations that make m the retained message of a topic, whose name includes the
+// namespace.
 func (a *appender) retain(name string, m *message.MQTT) error {
 	op := logstore.Remove(retainedPrefix + name)
 	if len(m.Payload) > 0 {
@@ -85,9 +86,9 @@ func (v *View) retained(namespace, mqttTopic string) (e *entry, err error) {
 	return nil, nil
 }
 
-// retainedWriter returns the process through which a client has published a retained message, given
-// with the value of its key. The result is not positive for a will, an imported message, and one
-// that an earlier release stored.
+// retainedWriter returns the process through which a client published a retained message, given the
+// value of its key. The result is not positive for a will, an imported message, or one that an
+// earlier release stored.
 func (v *View) retainedWriter(name string, raw []byte) int64 {
 	if len(raw) > 0 {
 		b, _, err := record.ParseTrusted(raw)

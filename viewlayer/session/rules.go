@@ -19,10 +19,10 @@ import (
 type Rule struct {
 	Filter string
 	Topic  string
-	Key    int // the level that becomes the record's key, from 1; 0 stands for the whole MQTT topic
+	Key    int // the level that becomes the record key, starting at 1; 0 means the whole MQTT topic
 }
 
-// RulesMax bounds Options.Rules, since a publish is compared with one rule after the other.
+// RulesMax limits Options.Rules, because a publish is compared with each rule in turn.
 const RulesMax = 100
 
 // Check returns what is wrong with the rule, or nil.
@@ -54,11 +54,11 @@ func (r *Rule) fields(c *codec) {
 	}
 }
 
-// ruleSet is the rules as the log has them. It never changes once it is in use.
+// ruleSet is a snapshot of the rules in the log. It is immutable once it is in use.
 type ruleSet struct {
 	current []Rule
-	// known has every rule that was ever current. Sessions go on reading their topics, which may
-	// hold a backlog.
+	// known holds every rule that was ever active. Sessions keep reading their topics, which may have
+	// a backlog.
 	known []Rule
 	// starts is where the shards ended when a rule first named their topic. A session that reaches
 	// a shard only through a rule has nothing to read before that offset.
@@ -107,7 +107,7 @@ func (v *View) rules() (*ruleSet, error) {
 	return rs, nil
 }
 
-// storeRules makes this node's configured rules those of the log, unless an older node is there.
+// storeRules writes this node's configured rules to the log, unless the cluster has an older node.
 func (v *View) storeRules() error {
 	old, err := v.rules()
 	if err != nil || slices.Equal(old.current, v.opts.Rules) {
@@ -156,11 +156,11 @@ func (v *View) nextRules(old *ruleSet) (*ruleSet, error) {
 	return rs, err
 }
 
-// rulesForPublish returns rules that may be a moment old, which is harmless: sessions read the
-// topics of former rules too.
+// rulesForPublish returns rules that may be slightly stale. That is harmless, because sessions also
+// read the topics of former rules.
 func (v *View) rulesForPublish() (*ruleSet, error) {
 	if v.lastRules.Load().raw == nil && len(v.opts.Rules) > 0 {
-		// A new cluster takes publishes before its leader has stored the rules.
+		// A new cluster accepts publishes before its leader has stored the rules.
 		if rs, err := v.rules(); err != nil || rs.raw != nil {
 			return rs, err
 		}

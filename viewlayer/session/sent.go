@@ -6,8 +6,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// A cursor also passes a message that has expired, or that came before the subscription. So a node
-// counts to how many sessions it has sent its latest messages, and a trace calls only those read.
+// A cursor also passes messages that have expired or that precede the subscription, so it does not
+// prove delivery. Each node therefore counts the sessions to which it has sent its latest messages,
+// and a trace reports only those as read.
 
 const (
 	sentSlotBits  = 17 // 1 MiB
@@ -15,8 +16,9 @@ const (
 	sentCountMax  = 1<<sentCountBits - 1
 )
 
-// sentCounts is a table in which a message replaces an older one with the same slot. A slot has the
-// high bits of the message's hash, and then the count. The low bits are the slot's index.
+// sentCounts is a hash table in which a message replaces an older one in the same slot. A slot
+// holds the high bits of the message's hash, followed by the count. The hash's low bits are the
+// slot's index.
 type sentCounts [1 << sentSlotBits]atomic.Uint64
 
 // slot gives the messages of a shard consecutive slots, and spreads the shards by the golden ratio.
@@ -38,8 +40,8 @@ func (all *sentCounts) add(at location) {
 	}
 }
 
-// SentTo returns to how many persistent sessions and shared subscriptions this node has sent a
-// message, or 0 if it does not remember.
+// SentTo returns the number of persistent sessions and shared subscriptions to which this node has
+// sent a message, or 0 if it does not remember.
 func (v *View) SentTo(sh logstore.Shard, offset int64) int {
 	slot, tag := v.sent.slot(location{sh, offset})
 	if value := slot.Load(); value&^sentCountMax == tag {

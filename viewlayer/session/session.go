@@ -19,14 +19,14 @@ type Delivery struct {
 	PacketID        uint16
 	QoS             uint8
 	Retain, Dup     bool
-	IsReplay        bool // a stored retained message that a subscription has asked for
+	IsReplay        bool // a stored retained message that is sent because of a new subscription
 }
 
 // Sink is a session's connection. Its methods must neither block nor call the session. Except for
 // Disconnect, they are called one at a time.
 type Sink interface {
-	// HasRoom reports whether the connection takes another message. After false, the connection
-	// calls Session.Wake when it has room again.
+	// HasRoom reports whether the connection can accept another message. After returning false, the
+	// connection calls Session.Wake when it has capacity again.
 	HasRoom() bool
 	// Send sends a PUBLISH. It reports false if the packet is larger than the client accepts.
 	Send(Delivery) bool
@@ -43,9 +43,9 @@ type Session struct {
 	id         sessionID
 	sink       Sink
 	principal  *access.Principal
-	stopWatch  func() // ends the watch of the principal; nil until Connect has succeeded
+	stopWatch  func() // stops watching the principal; nil until Connect has succeeded
 	header     header
-	owned      logstore.Condition // that the stored header is still this connection's
+	owned      logstore.Condition // the condition that this connection still owns the stored header
 	persistent bool               // the session outlives the connection
 	publisher  uint64             // marks the client's own messages
 	window     int                // messages that may be in flight to the client
@@ -55,62 +55,62 @@ type Session struct {
 	keepsBacklog, isBridge bool // see Request
 
 	incoming packetIDs       // QoS 2 publishes that are stored and not released
-	producer direct.Producer // Publish owns it
-	noLocal  atomic.Int32    // subscriptions with that option
-	// hasEchoes says that the client has published to its own subscriptions since awaitEchoes.
+	producer direct.Producer // only Publish uses it
+	noLocal  atomic.Int32    // number of subscriptions with the No Local option
+	// hasEchoes means that the client has published to its own subscriptions since awaitEchoes.
 	hasEchoes bool
-	// renewsUntil is the time in Unix ms until which a new subscription may be one that a restore has
-	// lost, or 0.
+	// renewsUntil is the time in Unix ms until which a new subscription may be renewing one that a
+	// restore has lost, or 0.
 	renewsUntil  int64
 	startedClean bool // the connection has not asked to resume a session, or was not allowed to
 
-	changing sync.Mutex // is held to change the subscriptions, and is enough to read them
+	changing sync.Mutex // held to change the subscriptions, and sufficient to read them
 	saving   sync.Mutex // keeps saves in the order of their snapshots
 
-	suspended []string // the filters that were reported as such; changing guards it
+	suspended []string // the filters that were reported as suspended; guarded by changing
 
 	mu            sync.Mutex
 	subscriptions map[string]*subscription // by their filters as the client wrote them
 	rights        readRights
 	filterBytes   int
 	indexBytes    int                // the memory of the subscriptions
-	filters       trie[subscription] // those that are not shared
-	unshared      int                // their number
-	qos0Filters   int                // how many of those have QoS 0
-	homes         map[string]int     // how many of those have each home
-	rules         *ruleSet           // those from which homes follow
+	filters       trie[subscription] // the subscriptions that are not shared
+	unshared      int                // number of subscriptions in filters
+	qos0Filters   int                // number of subscriptions in filters with QoS 0
+	homes         map[string]int     // number of subscriptions in filters, by home topic
+	rules         *ruleSet           // the rules from which homes was computed
 	formers       []formerSubscription
 	ended         endedSubscriptions
 	changes       int // counts the changes of the subscriptions
 	matched       []*subscription
 	cursors       map[logstore.Shard]*cursor
-	wildcards     *wildcardFeeds // the feeds in which cursors are implied; nil without such a filter
-	saveAll       bool           // the next save includes the implied cursors
+	wildcards     *wildcardFeeds // the feeds in which the session has implicit cursors; nil without a wildcard filter
+	saveAll       bool           // the next save includes the implicit cursors
 	hasChunks     bool           // the log may have chunks of cursors
 	behind        []*cursor
-	hurried       []*cursor // those that are behind and have a new message; they may be missing from behind
-	hurriedLead   int       // how many more messages those have had than the others
-	stalled       []*cursor // those whose QoS 0 messages the pump lets overtake
+	hurried       []*cursor // lagging cursors with a new message; they may be missing from behind
+	hurriedLead   int       // how many more messages the hurried cursors have had than the others
+	stalled       []*cursor // cursors whose QoS 0 messages the pump sends ahead
 	walks         []walk    // retained messages to send, before anything from the cursors
-	walkWaits     bool      // the next retained message needs a place in the window
+	walkWaits     bool      // the next retained message needs a window slot
 	ahead         lookahead
 	flights       flights
 	releases      []uint16      // PUBRELs that wait for a save
 	settled       []string      // keys that the next save removes: mostly claims
-	waiting       []*group      // groups that found no room here
-	final         []logstore.Op // record the disconnection
+	waiting       []*group      // groups that wait for capacity in this session
+	final         []logstore.Op // operations that record the disconnection
 	losses        lossLog
 	cold          *coldReads    // nil unless a read waits for the bucket
-	stepped       chan struct{} // is closed by the pump's next step; nil if nobody waits
+	stepped       chan struct{} // closed by the pump's next step; nil if nobody waits
 
 	loaded, paused, pumping, failed, closed bool
 	waitsToPass                             bool // a waiting group could not even send QoS 0
-	isLeaving                               bool // a subscription may have its field leaving set
+	isLeaving                               bool // a subscription may have its leaving field set
 	reportsProgress                         bool // it saves its progress for LowestOffset, even if it is not persistent
 	changed                                 bool // the session is in View.unsaved
 }
 
-// Resume lets messages flow after Connect or Subscribe, once the connection has sent its answer.
+// Resume starts deliveries after Connect or Subscribe, once the connection has sent its response.
 func (s *Session) Resume() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,7 +119,8 @@ func (s *Session) Resume() {
 	s.wake()
 }
 
-// Wake tells the session that the connection has room again, or that acknowledgements came.
+// Wake tells the session that the connection has capacity again, or that acknowledgements have
+// arrived.
 func (s *Session) Wake() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,7 +135,8 @@ func (s *Session) wake() {
 	}
 }
 
-// pump does the session's work that needs the disk. Its goroutine runs only while there is any.
+// pump does the session's work that needs the disk. Its goroutine runs only while there is such
+// work.
 func (s *Session) pump() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,7 +156,7 @@ func (s *Session) pump() {
 	}
 }
 
-// settledMax bounds the claims that wait for the regular save.
+// settledMax bounds the claims that wait for the periodic save.
 const settledMax = 256
 
 // nextStep returns what the pump can do now, or nil. A step is called with s.mu held, and releases

@@ -10,8 +10,8 @@ import (
 )
 
 // In a topic that is also a queue, a worker may delete a record before the subscribers have read
-// it. A subscriber that was connected when the record arrived gets it all the same: it reads the
-// deleted record, which stays on the disk until its segment is cleaned.
+// it. A subscriber that was connected when the record arrived still gets it by reading the deleted
+// record, which stays on the disk until its segment is cleaned.
 
 // hasHoles reports whether settlements may have deleted records of the source.
 func (src source) hasHoles() bool {
@@ -25,7 +25,7 @@ func (src source) hasHoles() bool {
 // withDeleted reports whether the reader wants the record at an offset even if it is deleted.
 func (src source) withDeleted(offset int64) bool { return offset >= src.since && src.hasHoles() }
 
-// pageEnd returns the offset at which a page that begins at from ends at the latest.
+// pageEnd returns the maximum end offset of a page that begins at from.
 func (src source) pageEnd(from int64) int64 {
 	if from < src.since && src.hasHoles() {
 		return src.since
@@ -46,7 +46,7 @@ func (src source) fits(p *page, offset int64) bool {
 	return p.withDeleted == src.withDeleted(offset) && p.next <= src.pageEnd(offset)
 }
 
-// load begins the reading of a page.
+// load starts reading a page.
 func (d *decoder) load(store *logstore.Store, src source, p *page, bytes int) error {
 	if p.withDeleted = src.withDeleted(p.from); p.withDeleted {
 		if err := d.reader.LoadWithDeleted(store, src.shard, p.from, bytes); !errors.Is(err, logstore.ErrCleaned) {
@@ -56,7 +56,7 @@ func (d *decoder) load(store *logstore.Store, src source, p *page, bytes int) er
 	return d.reader.LoadAt(store, src.shard, p.from, bytes)
 }
 
-// holesBetween returns how many removed messages a page that is not trimmed lacks within a range.
+// holesBetween returns how many deleted messages are missing from a range of an untrimmed page.
 func (v *View) holesBetween(sh logstore.Shard, p *page, from, end int64) (n int64) {
 	i, _ := slices.BinarySearch(p.foreign, from)
 	for entries, foreign := p.since(from), p.foreign[i:]; from < end; {
@@ -86,8 +86,8 @@ func (s *Session) sourceOf(f *flight) source {
 	return source{shard: f.shard, topic: f.name, of: t}
 }
 
-// noteMiss counts a loss for the topic too, if a queue's settlements can have caused it.
-// Otherwise retention has overtaken the reader.
+// noteMiss also counts a loss in the topic's metrics, if a queue's settlements may have caused it.
+// Otherwise the cause is retention.
 func (v *View) noteMiss(namespace string, l loss, reader func() string) {
 	if l.cause != leftTheLog {
 		return

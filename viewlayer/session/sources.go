@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// shardQueue is shards in the order of their arrival, each at most once. The zero value is empty.
+// shardQueue is a FIFO queue of distinct shards. The zero value is empty.
 type shardQueue struct {
 	mu     sync.Mutex
 	shards []logstore.Shard
@@ -26,7 +26,7 @@ func (q *shardQueue) push(sh logstore.Shard) {
 	}
 }
 
-// pop takes the first shard. The queue must not be empty.
+// pop removes and returns the first shard. The queue must not be empty.
 func (q *shardQueue) pop() logstore.Shard {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -102,7 +102,7 @@ func (g *group) noteGrowth(f *feed) {
 
 // visit makes the group look for new records in a shard.
 func (g *group) visit(sh logstore.Shard) {
-	g.grown.push(sh) // first, because unsearched is cleared when grown is empty
+	g.grown.push(sh) // push this first, because unsearched is cleared when grown is empty
 	g.unsearched.push(sh)
 }
 
@@ -111,7 +111,8 @@ func (g *group) reads(sh logstore.Shard) bool {
 	return held != nil && (*held)[sh] != nil
 }
 
-// findSources holds the feeds of the shards that the group reads, so that it hears of their growth.
+// findSources holds the feeds of the shards that the group reads, so that it is notified when they
+// grow.
 func (g *group) findSources() (err error) {
 	g.outdated.Store(false)
 	var all []*feed
@@ -192,7 +193,7 @@ func (g *group) sourceOf(sh logstore.Shard) (source, error) {
 	if g.v.isDeleted(sh) {
 		return source{shard: sh}, nil
 	}
-	sources, _, err := g.v.sourcesOf(g.namespace, g.pattern) // topicCreated is still to come
+	sources, _, err := g.v.sourcesOf(g.namespace, g.pattern) // topicCreated has not run yet
 	if i := slices.IndexFunc(sources, func(src source) bool { return src.shard == sh }); i >= 0 {
 		return sources[i], nil
 	}

@@ -34,10 +34,10 @@ type Subscription struct {
 	RetainHandling             RetainHandling
 }
 
-// Outcome is the answer to one Subscription.
+// Outcome is the result for one Subscription.
 type Outcome struct {
 	Err      error // nil, ErrFilter, ErrDenied, ErrSubscriptions, budget.ErrFull or an *access.RefusedError
-	Retained bool  // the retained messages are due
+	Retained bool  // the retained messages must be sent
 }
 
 // subscription is a Subscription of a session.
@@ -45,7 +45,7 @@ type subscription struct {
 	Subscription
 	filter
 	home  string
-	homes []string // home and the topics of rules; nil for a shared subscription
+	homes []string // the filter's home and the topics of matching rules; nil for a shared subscription
 	// since is where the subscription begins in the shards in which the session was behind.
 	since positions
 	// leaving is set in a shared subscription that the client has ended; see leave.go.
@@ -71,8 +71,8 @@ func (sub *subscription) fields(c *codec) {
 	}
 }
 
-// apply adds what the subscription asks for to the flight of a message. Overlapping subscriptions
-// get one message, with the highest QoS and all identifiers.
+// apply applies the subscription's options to an in-flight message. Overlapping subscriptions get
+// one message, with the highest QoS and all identifiers.
 func (sub *subscription) apply(e *entry, f *flight) {
 	f.qos = max(f.qos, min(sub.QoS, e.QoS))
 	f.retain = f.retain || e.Retain && sub.RetainAsPublished
@@ -81,13 +81,13 @@ func (sub *subscription) apply(e *entry, f *flight) {
 	}
 }
 
-// Subscribe adds or replaces subscriptions. It holds deliveries back until Resume. After an error
-// the connection must end.
+// Subscribe adds or replaces subscriptions. It pauses deliveries until Resume. After an error the
+// connection must end.
 func (s *Session) Subscribe(wishes []Subscription) ([]Outcome, error) {
 	if err := s.awaitWishes(wishes); err != nil {
 		return nil, err
 	}
-	// Earlier publishes on other nodes must arrive first, or they would pass for new ones.
+	// Earlier publishes on other nodes must arrive first, or they would be mistaken for new ones.
 	if err := s.v.store.CatchUp(s.v.ctx); err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func (s *Session) Subscribe(wishes []Subscription) ([]Outcome, error) {
 	for i, wish := range wishes {
 		sub, err := s.admit(wish)
 		outcomes[i].Err = err
-		if errors.Is(err, access.ErrUndecided) { // a client takes a refused filter as final
+		if errors.Is(err, access.ErrUndecided) { // a client treats a refused filter as final
 			return nil, err
 		} else if err != nil {
 			continue
@@ -200,8 +200,8 @@ func (s *Session) subscribe(sub *subscription, changed map[string]*subscription)
 	return retained, err
 }
 
-// begin makes a subscription start at the present end of its shards. The feeds must match it
-// already, so that no record falls between the two. The caller holds s.mu.
+// begin starts a subscription at the current end of its shards. The feeds must already match it, so
+// that no record is missed in between. The caller holds s.mu.
 func (s *Session) begin(sub *subscription) error {
 	if sub.home == anyHome {
 		sub.since = s.backlogEnds()
@@ -211,7 +211,7 @@ func (s *Session) begin(sub *subscription) error {
 	for t, end := range s.v.ends(topics) {
 		start := end.offset
 		if s.filtersFor(t) > 1 {
-			// If an older filter has no cursor here, topicCreated is still to come.
+			// If an older filter has no cursor here, topicCreated has not run yet.
 			start = s.startIn(t, end.shard)
 		}
 		s.openCursor(t, end.shard, start, 0)
@@ -222,8 +222,8 @@ func (s *Session) begin(sub *subscription) error {
 	return err
 }
 
-// end returns the offset of a shard's next record. Unlike Bounds, it counts the records that are on
-// their way to the disk.
+// end returns the offset of a shard's next record. Unlike Bounds, it counts the records that are
+// not synced yet.
 func (v *View) end(sh logstore.Shard) (int64, error) {
 	readable, err := v.store.UnsyncedEnd(sh)
 	if err != nil {

@@ -12,13 +12,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// summary describes the MQTT topics of a full block by sorted hashes: for "a/b/c" those of the
-// stems "a", "a/b" and "a/b/c", and those of "b" as a second and "c" as a third level. A device
-// that returns has usually missed little of a busy shard. With summaries the first device reads the
-// backlog, and the others read only the blocks that may concern them.
+// summary describes the MQTT topics of a full block as sorted hashes. For "a/b/c" it has the hashes
+// of the prefixes "a", "a/b" and "a/b/c", of "b" as a second level, and of "c" as a third level. A
+// returning device has usually missed little of a busy shard. With summaries, the first device
+// reads the backlog, and the others read only the blocks that may match.
 type summary []uint32
 
-// hashes are those that a summary must have if a filter matches a topic of its block.
+// hashes are the hashes that a summary must contain if a filter matches a topic in its block.
 type hashes []uint32
 
 // summaryLevels bounds the levels that are hashed, and so the size of a summary.
@@ -28,7 +28,7 @@ func stemHash(stem []byte) uint32 { return uint32(xxhash.Sum64(stem)) }
 
 func levelHash(index int, level []byte) uint32 { return stemHash(level) + uint32(index) }
 
-// appendHashes appends the hashes of a topic, or those of a pattern that no wildcard affects.
+// appendHashes appends the hashes of a topic, or of the parts of a pattern that have no wildcard.
 func appendHashes(all []uint32, name []byte) []uint32 {
 	index, end, wild := 0, -1, false
 	for level := range bytes.SplitSeq(name, []byte("/")) {
@@ -70,8 +70,8 @@ func (s *Session) patternsIn(topic string) (patterns []string) {
 	return patterns
 }
 
-// skip returns the first offset, from the given one on, at which a pattern may match, as far as the
-// index of offline sessions and the summaries of the full blocks before end tell.
+// skip returns the first offset, from the given one on, at which a pattern may match. It uses the
+// index of offline sessions and the summaries of the full blocks before end.
 func (f *feed) skip(patterns []string, from, end int64) (int64, error) {
 	first, _, err := f.v.store.Bounds(f.shard)
 	if err != nil || from < first {
@@ -88,7 +88,7 @@ func (f *feed) skip(patterns []string, from, end int64) (int64, error) {
 	for blockEnd(from) <= end {
 		s, err := f.summaryAt(from)
 		if isDamage(err) || errtype.Is[*logstore.BucketError](err) {
-			return from, nil // the records before that one can still be read
+			return from, nil // the records before the failing one can still be read
 		} else if err != nil || slices.ContainsFunc(needs, s.hasAll) {
 			return from, err
 		}
@@ -113,8 +113,8 @@ func (f *feed) skipGap(from int64) int64 {
 	return p.next
 }
 
-// unfinished is the summary of a block's records before a cold one. The next attempt goes on there,
-// because the cache of the bucket may be too small for a whole block.
+// unfinished is the summary of a block's records up to the first remote one. The next attempt
+// continues there, because the download cache may be too small for a whole block.
 type unfinished struct {
 	summary summary
 	next    int64

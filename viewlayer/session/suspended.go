@@ -10,17 +10,18 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A backend can withdraw a permission by mistake, and MQTT cannot tell a client to subscribe again.
-// So an external user's subscription stays, and is suspended for as long as the permission is
-// missing. Nothing about that is stored.
+// A backend can revoke a permission by mistake, and MQTT cannot tell a client to subscribe again.
+// An external user's subscription is therefore kept, and suspended while the permission is missing.
+// The suspension is not stored.
 //
-// A persistent session holds the topic of the log meanwhile, and so keeps its QoS 1 and 2 messages.
-// It has one cursor for all subscriptions, so it skips them if a permitted one reads that topic.
+// A persistent session holds the log topic meanwhile, and so keeps its QoS 1 and 2 messages. It has
+// one cursor for all subscriptions, so it skips those messages if a permitted subscription reads
+// the same topic.
 
 var errSuspended = errors.New("the subscription is suspended")
 
-// suspendedPause is the longest hold without another look. A change of the permissions or the
-// subscriptions ends it early.
+// suspendedPause is the maximum time before a suspension is rechecked. A change of the permissions
+// or subscriptions triggers an earlier check.
 const suspendedPause = 10 * time.Second
 
 // suspends reports whether the session keeps a subscription that has lost its permission.
@@ -72,8 +73,8 @@ func (s *Session) owesSuspended(t *topic.Topic, f *flight, e *entry) (isOwed, bl
 }
 
 // isSuspended reports whether no member may use the shared subscription, and an external user among
-// them may get its permission back. It uses the verdicts of isAwaited, because a permission that
-// has returned since then must not make the group skip messages.
+// them may get its permission back. It uses the results of isAwaited, because a permission that was
+// restored since then must not make the group skip messages.
 func (a *assignment) isSuspended() (suspended bool) {
 	for _, m := range a.members {
 		if m.subscribes {

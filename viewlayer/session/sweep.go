@@ -16,10 +16,10 @@ const (
 	sweepEvery       = 200 * time.Millisecond
 	sweepGroupsEvery = time.Minute
 	sweepMax         = 4096 // sessions in one round
-	workersMax       = 64   // transactions on their way at once; in a cluster each is a round trip
+	workersMax       = 64   // concurrent transactions; in a cluster each takes a round trip
 )
 
-// maintain does this node's regular work until the view is closed.
+// maintain does this node's periodic work until the view is closed.
 func (v *View) maintain() {
 	for v.pause(maintainEvery) {
 		v.pages.age()
@@ -39,7 +39,7 @@ func (v *View) maintain() {
 		unsaved, unclosed := slices.Collect(maps.Keys(v.unsaved)), v.unclosed
 		v.unsaved, v.unclosed = sessionSet{}, nil
 		for _, g := range v.groups {
-			g.wake() // for messages that members on other nodes have returned
+			g.wake() // pick up messages that members on other nodes have requeued
 		}
 		v.mu.Unlock()
 		v.inParallel(len(unclosed), func(i int) { unclosed[i].finish() })

@@ -2,8 +2,8 @@ package session
 
 import "github.com/polylog-broker/polylog/viewlayer/message"
 
-// Announce sends messages that are not in the log, such as those of $SYS, with QoS 0 as far as the
-// client has room. If filter is not empty, they go to that subscription only, as its retained
+// Announce sends messages that are not in the log, such as those of $SYS, with QoS 0 up to the
+// client's capacity. If filter is not empty, they go to that subscription only, as its retained
 // messages. Announce may be called from any goroutine.
 func (s *Session) Announce(messages []message.MQTT, filter string) {
 	s.mu.Lock()

@@ -44,7 +44,7 @@ func (t *trie[V]) node(pattern string) *trie[V] {
 	return t
 }
 
-// remove removes the value of a pattern, and the nodes that then lead to none.
+// remove removes the value of a pattern, and the nodes that no longer lead to any value.
 func (t *trie[V]) remove(pattern string) {
 	level, rest, more := strings.Cut(pattern, "/")
 	c := t.child([]byte(level))

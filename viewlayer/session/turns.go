@@ -11,14 +11,15 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// In a cluster the node that hears of a message first would always get it. So a group has a key
-// that lists the nodes whose members have room, with the messages that each has had. Such a node
-// takes only as many of the waiting messages as keep the members even. A node leaves the list when
-// its members are full, and then takes what it can, so that a backlog costs nothing extra.
+// In a cluster, the node that sees a message first would always get it. A group therefore has a key
+// that lists the nodes whose members have capacity, with the number of messages that each has
+// received. Each listed node takes only enough of the waiting messages to keep the members even. A
+// node leaves the list when its members are full, and then takes what it can, so that a backlog has
+// no extra cost.
 
 const (
 	turnPoll = 10 * time.Millisecond
-	// turnPatience is how long a node leaves waiting messages to others that take none.
+	// turnPatience is how long a node leaves waiting messages for other nodes that are not taking any.
 	turnPatience = 500 * time.Millisecond
 )
 
@@ -28,7 +29,7 @@ type turn struct {
 	members, given int64
 }
 
-// turnList is the value of a group's key turnsPart.
+// turnList is the value of a group's turnsPart key.
 type turnList []turn
 
 func (l *turnList) fields(c *codec) {
@@ -45,7 +46,7 @@ type turns struct {
 	raw     []byte
 	others  turnList
 	own     *turn // nil if this node is not listed
-	dropped bool  // dropStuck has changed others
+	dropped bool  // dropStuck has changed other nodes' entries
 }
 
 // readTurns returns nil if the group's nodes take no turns.
@@ -86,8 +87,8 @@ func (ts *turns) quota(waiting int) int {
 	return quota
 }
 
-// dropStuck takes the node that is furthest behind off the list, if it has taken nothing for too
-// long. The node lists itself again when it goes on.
+// dropStuck removes the node that is furthest behind from the list, if it has taken nothing for too
+// long. That node adds itself again when it resumes.
 func (ts *turns) dropStuck() bool {
 	g, now := ts.g, ts.g.v.opts.Now()
 	last := slices.MinFunc(ts.others, func(a, b turn) int { return cmp.Compare(a.given*b.members, b.given*a.members) })
@@ -101,8 +102,9 @@ func (ts *turns) dropStuck() bool {
 	return true
 }
 
-// update adds the list's change to a transaction. given is the messages that the transaction
-// assigns, and members the node's members that have room after it.
+// update adds the list's update to a transaction. given is the number of messages that the
+// transaction assigns, and members is the number of local members that still have capacity
+// afterwards.
 func (ts *turns) update(txn *logstore.Txn, given, members int) {
 	switch {
 	case ts == nil, ts.own == nil && members == 0, ts.own != nil && len(ts.others) == 0 && ts.isAlone():
@@ -141,6 +143,6 @@ func (g *group) leaveTurns() {
 		txn := logstore.Txn{Wait: logstore.Relaxed}
 		ts.own = nil
 		ts.write(&txn)
-		_ = g.v.commit(txn) // otherwise the others wait for turnPatience once
+		_ = g.v.commit(txn) // on error, the other nodes wait for turnPatience once
 	}
 }

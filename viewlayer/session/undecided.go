@@ -10,8 +10,9 @@ import (
 )
 
 // An HTTP authentication service is asked about a filter when the client subscribes or resumes its
-// session. A message can still need an answer that is missing, as when a wildcard reaches a new
-// Kafka topic. The session then holds that topic as if it were cold, and serves its other topics.
+// session. A message can still need an answer that is not cached, for example when a wildcard
+// matches a new Kafka topic. The session then holds that topic, as for a remote read, and serves
+// its other topics.
 
 // mayUseQueue asks the service about the queue that RabbitMQ would declare for a subscription. An
 // existing service may rely on that check to keep a client from subscribing.
@@ -24,7 +25,7 @@ func (s *Session) mayKeep(p *access.Principal, sub *subscription) bool {
 	return may && s.mayUseQueue(p, access.Read, sub)
 }
 
-// awaitWishes fetches the answers about new subscriptions. The caller holds no lock.
+// awaitWishes fetches the authorization answers for new subscriptions. The caller holds no lock.
 func (s *Session) awaitWishes(wishes []Subscription) error {
 	return s.principal.Await(func(p *access.Principal) {
 		for _, wish := range wishes[:min(len(wishes), s.v.opts.Limits.Subscriptions)] {
@@ -37,7 +38,8 @@ func (s *Session) awaitWishes(wishes []Subscription) error {
 	})
 }
 
-// awaitResumed fetches the answers about the subscriptions of a session that was just loaded.
+// awaitResumed fetches the authorization answers for the subscriptions of a session that was just
+// loaded.
 func (s *Session) awaitResumed() error {
 	return s.principal.Await(func(p *access.Principal) {
 		s.mu.Lock()
@@ -49,8 +51,8 @@ func (s *Session) awaitResumed() error {
 	})
 }
 
-// awaitDelayedWill fetches the answers about a will with a long delay, because no recheck follows a
-// client that is offline. It does not wait for a backend that is failing.
+// awaitDelayedWill fetches the authorization answers for a will with a long delay, because an
+// offline client is not rechecked. It does not wait for a failing backend.
 func (v *View) awaitDelayedWill(s *stored, mqttTopic []byte) {
 	if s.willDue()-s.left < time.Minute.Milliseconds() {
 		return
@@ -58,13 +60,13 @@ func (v *View) awaitDelayedWill(s *stored, mqttTopic []byte) {
 	id := v.rightsOf(s.id).Identity()
 	if table := v.opts.Access; id.Kind() == access.ExternalIdentity && table.Backends() != nil && table.Backends().Failures() == nil {
 		if p := table.Resume(id, s.id.namespace(), s.id.client()).Confirm(); p.Err() == nil {
-			_ = p.AllowMQTTPublish(mqttTopic) // the caller decides with what is known afterwards
+			_ = p.AllowMQTTPublish(mqttTopic) // the caller decides afterwards, using the cached answer
 		}
 	}
 }
 
-// isUndecided reports whether only a missing answer has kept the client from reading a message. The
-// caller holds s.mu, as for the other methods below.
+// isUndecided reports whether only a missing answer has prevented the client from reading a
+// message. The caller holds s.mu, as for the other methods below.
 func (s *Session) isUndecided(t *topic.Topic, name []byte) bool {
 	p := s.principal.Assuming()
 	return p != s.principal && (t == nil || mayReadTopic(p, t.Latest())) && p.MayMQTTRead(name) && s.mayReadName(p, name)
@@ -80,14 +82,14 @@ func (s *Session) whyHeld(t *topic.Topic, f *flight, e *entry) error {
 	case isOwed && !blocksOthers:
 		return errSuspended
 	case isOwed && s.principal.IsRechecking(), s.principal.Generation() != generation && s.suspends():
-		return access.ErrUndecided // the permission may be coming back
+		return access.ErrUndecided // the permission may be restored soon
 	case isOwed, s.missesUnbound(t, e):
 		s.v.topics.NoteIncident(topic.IncidentWithheld, s.id.namespace(), s.id.client(), 1, nil)
 	}
 	return nil
 }
 
-// holdIfUndecided holds a cursor's topic if an entry must wait, and reports that.
+// holdIfUndecided holds a cursor's topic if an entry must wait, and reports whether it did.
 func (s *Session) holdIfUndecided(c *cursor, f *flight, e *entry) bool {
 	why := s.whyHeld(c.topic, f, e)
 	if why != nil {

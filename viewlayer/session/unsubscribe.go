@@ -26,7 +26,7 @@ func (s *Session) Unsubscribe(filters []string) ([]error, error) {
 	}
 	var renewed []logstore.Op
 	if len(removed) > 0 {
-		renewed = s.endRenewals() // or subscribing again would repeat everything since the restore
+		renewed = s.endRenewals() // otherwise subscribing again would repeat everything since the restore
 	}
 	ops, err := s.beginLeaving(removed)
 	if err == nil {
@@ -44,7 +44,7 @@ func (s *Session) removeSubscriptions(removed map[string]*subscription, also []l
 	if len(removed)+len(also) == 0 {
 		return nil
 	}
-	// The last member takes a group's returned messages before it leaves. After a crash, the sweep
+	// The last member takes a group's requeued messages before it leaves. After a crash, the sweep
 	// would drop them with a group that has no members.
 	room := returnedMax
 	for _, sub := range removed {
@@ -62,7 +62,7 @@ func (s *Session) removeSubscriptions(removed map[string]*subscription, also []l
 		if sub.share == "" {
 			continue
 		}
-		// Two members that leave at once have each left the returned messages to the other.
+		// If two members leave at once, each has left the requeued messages to the other.
 		if err := s.takeReturned(sub, 0, &room); err != nil {
 			return err
 		}
@@ -73,8 +73,8 @@ func (s *Session) removeSubscriptions(removed map[string]*subscription, also []l
 	return nil
 }
 
-// takeReturned takes the returned messages of a subscription's group, as far as the session has
-// room, and while the group has no more than so many members.
+// takeReturned takes the requeued messages of a subscription's group, up to the session's capacity,
+// while the group has at most the given number of members.
 func (s *Session) takeReturned(sub *subscription, members int, room *int) error {
 	if sub.share == "" {
 		return nil
@@ -94,8 +94,8 @@ func (s *Session) takeReturned(sub *subscription, members int, room *int) error 
 	return nil
 }
 
-// claimReturned makes returned messages of a group the session's own, and returns their number. It
-// claims them first, and takes none if one has been assigned or taken meanwhile.
+// claimReturned transfers a group's requeued messages to the session, and returns their number. It
+// claims them first, and transfers none if any was assigned or taken meanwhile.
 func (s *Session) claimReturned(id groupID, returned []flight) (int, error) {
 	txn := logstore.Txn{If: []logstore.Condition{s.owned}, Wait: logstore.Relaxed}
 	for i := range returned {
@@ -167,8 +167,9 @@ func (s *Session) closeUnusedCursors() {
 	s.behind, s.hurried = slices.DeleteFunc(s.behind, isClosed), slices.DeleteFunc(s.hurried, isClosed)
 }
 
-// keepClaimed makes a group's messages in flight the session's own, because the group may end
-// before they are acknowledged. A session that ends with its connection goes on giving them back.
+// keepClaimed transfers a group's in-flight messages to the session, because the group may be
+// deleted before they are acknowledged. A session that ends with its connection still requeues
+// them.
 func (s *Session) keepClaimed(id groupID) {
 	prefix := len(s.id.key(claimPart)) + locationBytes
 	for _, list := range [][]flight{s.flights.sent.all(), s.flights.queued.all(), s.flights.aside.all()} {
@@ -180,11 +181,11 @@ func (s *Session) keepClaimed(id groupID) {
 	}
 }
 
-// returnedMax bounds the returned messages that the last members of groups take with them.
+// returnedMax limits the requeued messages that a group's last member takes over when it leaves.
 const returnedMax = 4096
 
-// returnedFlights returns flights for the first messages that were sent once and have gone back to
-// a group. The claim of such a flight is the group's key.
+// returnedFlights returns flights for the first messages that were sent once and then requeued to a
+// group. Such a flight's claim is the group's key.
 func (s *Session) returnedFlights(sub *subscription, most int) (flights []flight, _ error) {
 	v, id := s.v, sub.group(s.id.namespace())
 	sources, _, err := v.sourcesOf(s.id.namespace(), sub.pattern)

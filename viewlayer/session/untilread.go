@@ -12,18 +12,19 @@ import (
 
 // A topic with the ack policy until-read keeps a record until every session has saved a cursor
 // beyond it. A cursor also passes records that match no filter, which causes no save by itself. So
-// a topic is marked when a cursor in it begins or moves, and the regular work looks at marked
+// a topic is marked when a cursor in it begins or moves, and the periodic work checks marked
 // topics.
 
 // idleSavesMax bounds the sessions that are saved each second only because their cursors have
-// moved. Without a bound, a fleet that shares a topic would be saved whole for each message.
+// moved. Without a limit, every device that shares a topic would be saved for each message.
 const idleSavesMax = 256
 
-// untilReadTopics is the topics whose records wait for their readers. Its lock is taken last.
+// untilReadTopics holds the topics whose records wait for their readers. Its lock is last in the
+// lock order.
 type untilReadTopics struct {
 	mu        sync.Mutex
 	all       map[topic.ID]struct{}
-	marked    map[topic.ID]struct{} // those in which a cursor may be ahead of its saved position
+	marked    map[topic.ID]struct{} // the topics in which a cursor may be ahead of its saved position
 	allMarked bool
 }
 
@@ -76,8 +77,8 @@ func (u *untilReadTopics) takeMarked() []topic.ID {
 	return slices.Collect(maps.Keys(ids))
 }
 
-// saveReadPositions enters the sessions for the next save whose saved cursors hold back records of
-// a topic with the policy until-read.
+// saveReadPositions marks sessions for the next save if their saved cursors prevent the deletion of
+// an until-read topic's records.
 func (v *View) saveReadPositions() {
 	room := idleSavesMax
 	for _, id := range v.untilRead.takeMarked() {
@@ -87,13 +88,13 @@ func (v *View) saveReadPositions() {
 			continue
 		}
 		if err != nil || v.noteHoldingReaders(t, &room) {
-			v.untilRead.mark(id) // until a round finds every cursor saved
+			v.untilRead.mark(id) // keep it marked until a round finds every cursor saved
 		}
 	}
 }
 
-// noteHoldingReaders enters at most room sessions that hold back a topic's records for the next
-// save. It reports whether the topic has any such session.
+// noteHoldingReaders marks at most room sessions for the next save, among those that prevent the
+// deletion of a topic's records. It reports whether the topic has any such session.
 func (v *View) noteHoldingReaders(t *topic.Topic, room *int) (found bool) {
 	v.eachReader(t.Namespace, t.Name, func(s *Session) {
 		if found && *room == 0 || !slices.ContainsFunc(t.Shards, s.holdsBack) {

@@ -24,52 +24,56 @@ import (
 type Options struct {
 	Topics *topic.Catalog
 	Router *exchange.Router
-	// Access has the rights of stored sessions. A Request.Principal must then be of that table.
+	// Access provides the permissions of stored sessions. Request.Principal must come from the same
+	// table.
 	Access *access.Table
 	Limits Limits
-	// DeniedFilters are refused in new subscriptions, also shared ones. They are compared as text.
+	// DeniedFilters are refused in new subscriptions, including shared ones. They are compared as
+	// strings.
 	DeniedFilters []string
-	// Rules have passed Rule.Check, and the first one that matches a publish applies. In a cluster
-	// the rules of the node that calls Sweep hold for all nodes.
+	// Rules must have passed Rule.Check. The first rule that matches a publish applies. In a cluster,
+	// the rules of the node that calls Sweep apply to all nodes.
 	Rules []Rule
-	// Restored is where subscriptions begin that a restore may have lost (restore_subscribe.go).
+	// Restored is the position at which subscriptions begin that a restore may have lost
+	// (restore_subscribe.go).
 	Restored epoch.RestorePoint
 	// EraseAfter is logstore.Options.EraseAfter. If it is above 0, Sweep deletes expired retained
 	// messages however few there are.
 	EraseAfter time.Duration
 
-	// Node and Epoch name this process in its cluster, and Dead tells whether another's epoch has
-	// ended. A node that is alone leaves Epoch and Dead zero.
+	// Node and Epoch identify this process in its cluster, and Dead reports whether another process's
+	// epoch has ended. A single node leaves Epoch and Dead zero.
 	Node  string
 	Epoch uint64
 	Dead  func(node string, epoch uint64) bool
 	// LastHeard returns when this process last heard from an epoch, or the zero time. It may be nil.
 	LastHeard func(node string, epoch uint64) time.Time
 
-	NewID func() string // random text without spaces; two are never equal
+	NewID func() string // returns a unique random string without spaces
 	Now   func() time.Time
 	After func(time.Duration) <-chan time.Time
 	Go    func(func())
-	// Logger receives the log lines. Without it Logf does, for all levels. Both may be nil.
+	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may be
+	// nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
 	log    logging.Printer // writes to Logger or Logf
 }
 
-// Limits bound what sessions may hold. Zero stands for the default.
+// Limits bound what sessions may hold. Zero means the default.
 type Limits struct {
 	InFlight      int // unacknowledged messages to a client; default 256
 	Subscriptions int // default 10,000
 	// QoS0Backlog is how many records a subscriber may be behind in a shard before it loses QoS 0
 	// messages. Default 100,000.
 	QoS0Backlog int
-	Partitions  int // of a topic that a publish creates; default 1
-	Sessions    int // of the cluster, from which no persistent one is added; default 2,000,000
+	Partitions  int // partitions of a topic that a publish creates; default 1
+	Sessions    int // sessions in the cluster above which no persistent one is added; default 2,000,000
 	Retained    int // retained messages of the cluster; default 1,000,000
 	Backlog     Backlog
 }
 
-// View is the MQTT sessions of one node. Its methods may be called from any goroutine.
+// View manages the MQTT sessions of one node. It is safe for concurrent use.
 //
 // Locks are taken in this order: Session.changing, Session.saving, Session.mu, View.mu, feeds.mu.
 type View struct {
@@ -80,7 +84,7 @@ type View struct {
 	writer  int64  // writerOf(process)
 	opened  time.Time
 
-	ctx      context.Context // ends with Close
+	ctx      context.Context // cancelled by Close
 	stop     context.CancelFunc
 	tasks    sync.WaitGroup
 	spawning sync.RWMutex // keeps tasks from starting after Close
@@ -91,14 +95,14 @@ type View struct {
 	readers      map[place]sessionSet         // the sessions with a filter that has this home
 	groups       map[groupID]*group
 	groupsByHome map[place][]*group
-	unsaved      sessionSet // those with progress to save
-	unclosed     []*Session // those whose disconnection the log could not take
+	unsaved      sessionSet // sessions with progress to save
+	unclosed     []*Session // sessions whose disconnection could not be written to the log
 
 	untilRead untilReadTopics
 
 	readingRules sync.Mutex
 	lastRules    atomic.Pointer[ruleSet]
-	rulesWait    atomic.Bool // the log has said that the rules wait for an upgrade
+	rulesWait    atomic.Bool // it was logged that the rules wait for an upgrade
 	advice       topicAdvice
 
 	rightsChanges rightsChanges
@@ -152,7 +156,7 @@ func Open(o Options) *View {
 	v.stopFeeds = v.store.FollowGrowth(v.shardsGrew)
 	v.lastRules.Store(new(ruleSet))
 	if !v.store.IsFollowing() {
-		_ = v.storeRules() // Sweep repeats it, and reports an error that lasts
+		_ = v.storeRules() // Sweep retries this, and reports a persistent error
 	}
 	v.spawn(v.followRules)
 	if o.Access != nil {
@@ -163,7 +167,7 @@ func Open(o Options) *View {
 	o.Router.AttachSessions(exchange.Sessions{
 		Exact: v.hasExactFilter, ByName: v.isSubscribedByName, InLevel: v.hasFilterInLevel, Heard: v.isHeard, Create: v.findOrCreate,
 	})
-	v.spawn(func() { _ = v.topics.FollowCreations(v.ctx, v.topicCreated) }) // it ends with the view
+	v.spawn(func() { _ = v.topics.FollowCreations(v.ctx, v.topicCreated) }) // runs until the view is closed
 	v.spawn(func() {
 		deleted := func(id topic.ID) {
 			v.feeds.deletions.Store(true)
@@ -171,9 +175,9 @@ func Open(o Options) *View {
 		}
 		missed := func() {
 			v.feeds.deletions.Store(true)
-			v.untilRead.markAll() // saveReadPositions forgets those that are gone
+			v.untilRead.markAll() // saveReadPositions forgets deleted topics
 		}
-		_ = v.topics.FollowDeletions(v.ctx, deleted, missed) // it ends with the view
+		_ = v.topics.FollowDeletions(v.ctx, deleted, missed) // runs until the view is closed
 	})
 	v.spawn(v.maintain)
 	v.spawn(v.indexBacklogs)
@@ -231,23 +235,23 @@ func (v *View) sessions() []*Session {
 	return slices.Collect(maps.Values(v.online))
 }
 
-// Figures are what the view has now, and what it has done since it was opened.
+// Figures holds the view's statistics: current gauges, and counters since it was opened.
 type Figures struct {
-	Sessions      int64 // of the whole cluster, also those that are offline
-	Offline       int64 // sessions of the whole cluster
-	Retained      int64 // messages of the whole cluster
-	Connected     int64 // sessions
-	Subscriptions int64 // of those sessions
+	Sessions      int64 // sessions in the whole cluster, including offline ones
+	Offline       int64 // offline sessions in the whole cluster
+	Retained      int64 // retained messages in the whole cluster
+	Connected     int64 // sessions connected to this node
+	Subscriptions int64 // subscriptions of the connected sessions
 	Published     int64 // messages stored
-	Delivered     int64 // messages sent, repetitions included
+	Delivered     int64 // messages sent, including retransmissions
 	Dropped       int64 // QoS 0 messages to slow clients, and messages over a client's packet size
 	Expired       int64 // messages not sent because their expiry interval had passed
-	Overtaken     int64 // times that a reader skipped records, for retention or Limits.Backlog
+	Overtaken     int64 // times that a reader skipped records because of retention or Limits.Backlog
 	Skipped       int64 // records that readers skipped, whether a filter matched them or not
-	RecordsRead   int64 // from the log, for subscribers
+	RecordsRead   int64 // records read from the log for subscribers
 }
 
-// Figures returns the view's figures.
+// Figures returns the view's statistics.
 func (v *View) Figures() Figures {
 	sessions, offline, retained := v.sessionCount(), v.store.Count(duePrefix), v.retainedCount()
 	v.mu.RLock()

@@ -14,18 +14,19 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// walk is a new subscription's place among the retained topics. It advances as the client has
-// room, so any number of retained messages costs the session no memory. Cursors deliver nothing
-// while there is a walk.
+// walk is a new subscription's position in the retained topics. It advances as the client has
+// capacity, so the number of retained messages does not affect the session's memory. Cursors
+// deliver nothing during a walk.
 type walk struct {
 	filter, from string
 
-	// A walk that meets a cold topic of the log is split (putOffWalk). These are not stored.
+	// A walk that reaches remote records of a log topic is split (putOffWalk). These fields are not
+	// stored.
 	only  string   // if set, the walk has only the messages of this topic
 	skips []string // other walks have the messages of these topics
 
-	// leftovers limits the walk to the messages that another has left to a cursor (keepWalks). Such
-	// a walk is not stored.
+	// leftovers limits the walk to the messages that another walk has left for a cursor (keepWalks).
+	// Such a walk is not stored.
 	leftovers bool
 }
 
@@ -42,7 +43,8 @@ func (s *Session) isLeftOut(w walk, e *entry) bool {
 	return w.only != "" && !slices.Contains(homes, w.only) || slices.ContainsFunc(homes, isSkipped)
 }
 
-// allWalks includes the walks that wait for the bucket. The caller must not change the result.
+// allWalks returns all walks, including those that wait for the bucket. The caller must not change
+// the result.
 func (s *Session) allWalks() []walk {
 	if s.cold == nil {
 		return s.walks
@@ -75,8 +77,8 @@ func (s *Session) dropWalks(isOver func(walk) bool) {
 	}
 }
 
-// startWalk makes the retained messages of a filter due. The caller holds s.mu, as for all methods
-// of Session in this file.
+// startWalk schedules the delivery of a filter's retained messages. The caller holds s.mu, as for
+// all methods of Session in this file.
 func (s *Session) startWalk(filter string, again bool) {
 	if again {
 		s.dropWalks(func(w walk) bool { return w.filter == filter })
@@ -157,7 +159,7 @@ func (v *View) nextRetained(namespace string, w walk, n int) (batch []*entry, _ 
 }
 
 // named returns a retained message with the topic under which it is stored. The two differ if a
-// user property was taken for topicHeader.
+// user property was mistaken for topicHeader.
 func (e *entry) named(name string) *entry {
 	if string(e.Topic) == name {
 		return e
@@ -171,7 +173,7 @@ func (e *entry) named(name string) *entry {
 func (e *entry) stamp() uint32 { return uint32(xxhash.Sum64(e.Payload)+uint64(e.time)<<1) | 1 }
 
 // retainedAgain returns the retained message of a queued flight, or nil if it was replaced or
-// removed. The message that replaced it comes through a cursor, after those in between.
+// removed. A cursor delivers the replacement, after the messages in between.
 func (s *Session) retainedAgain(f *flight) (e *entry, err error) {
 	s.unlocked(func() { e, err = s.v.retained(s.id.namespace(), f.name) })
 	if e == nil || f.stamp == 0 || f.stamp == e.stamp() {
@@ -183,9 +185,9 @@ func (s *Session) retainedAgain(f *flight) (e *entry, err error) {
 	return nil, err
 }
 
-// lookahead knows the retained messages among the records that a session's cursors have yet to
-// read. A walk finds a topic's newest value. If it sent that while a cursor has the same value or
-// an older one to deliver, the client would see the topic go backwards.
+// lookahead tracks the retained messages among the records that a session's cursors have not read
+// yet. A walk finds a topic's newest value. If it sent that value while a cursor still had the same
+// or an older one to deliver, the client would see the topic go backwards.
 type lookahead struct {
 	scanned positions
 	latest  map[uint64]waitingValue // by the hash of the MQTT topic
@@ -196,10 +198,10 @@ type waitingValue struct {
 	location
 	time   int64
 	due    bool // the cursor will deliver this message, or an earlier one that was retained
-	needed bool // no walk sends it, so the cursor must, even if it would drop or pass over it
+	needed bool // no walk sends this message, so the cursor must, even if it would otherwise drop or skip it
 }
 
-// subscriptionsChanged makes the pump judge again what depends on the subscriptions.
+// subscriptionsChanged makes the pump reevaluate everything that depends on the subscriptions.
 func (s *Session) subscriptionsChanged() {
 	s.changes++
 	s.walkWaits, s.ahead.scanned = false, nil
@@ -212,8 +214,9 @@ func (s *Session) subscriptionsChanged() {
 	}
 }
 
-// leaveToCursor reports whether a cursor will deliver the newest retained message of an MQTT topic,
-// and makes sure of that if so. force leaves it to the cursor even if that would drop it.
+// leaveToCursor reports whether a cursor will deliver an MQTT topic's newest retained message, and
+// if so ensures that it does. With force, the cursor delivers it even if it would otherwise drop
+// it.
 func (s *Session) leaveToCursor(retained *entry, force bool) bool {
 	key := xxhash.Sum64(retained.Topic)
 	value, found := s.ahead.latest[key]
@@ -249,7 +252,7 @@ func (s *Session) noteOvertaking(c *cursor, e *entry) {
 	}
 }
 
-// isNeeded reports whether an entry stands in for a retained message that a walk has left out.
+// isNeeded reports whether an entry replaces a retained message that a walk has skipped.
 func (s *Session) isNeeded(c *cursor, e *entry) bool {
 	if !e.Retain || len(s.ahead.latest) == 0 {
 		return false
@@ -258,8 +261,8 @@ func (s *Session) isNeeded(c *cursor, e *entry) bool {
 	return value.needed && value.location == location{c.feed.shard, e.offset}
 }
 
-// applyMatched completes a flight with the subscriptions that wants has just matched, wherever they
-// begin. It reports whether there are any.
+// applyMatched applies the subscriptions that wants has just matched to a flight, regardless of
+// their start offsets. It reports whether there are any.
 func (s *Session) applyMatched(e *entry, f *flight) (wanted bool) {
 	for _, sub := range s.matched {
 		if !s.isEcho(sub, e) {
@@ -305,7 +308,7 @@ func (s *Session) lookAhead(w walk, retained ...*entry) error {
 		if t.Name == message.BridgeTopic && !slices.Contains(homes, t.Name) || s.filtersFor(t) == 0 {
 			continue
 		}
-		s.openCursor(t, end.shard, s.startIn(t, end.shard), 0) // topicCreated may be still to come
+		s.openCursor(t, end.shard, s.startIn(t, end.shard), 0) // topicCreated may not have run yet
 		if err := s.scan(s.cursors[end.shard], end.offset); partition.IsCold(err) {
 			return &coldTopicError{t.Name, err}
 		} else if err != nil && !errtype.Is[*logstore.UnknownShardError](err) {
@@ -324,7 +327,7 @@ func (s *Session) scan(c *cursor, end int64) (err error) {
 		}
 		var p *page
 		if p, from, _, err = s.readAhead(c, from); err == nil && p.next <= from && from < end {
-			// Keys are visible before records, which this node must write to its disk first.
+			// Keys become visible before records, which this node must first write to its disk.
 			s.unlocked(func() { err = s.v.store.AwaitDurable(s.v.ctx) })
 		}
 		if err != nil {

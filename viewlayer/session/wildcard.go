@@ -9,10 +9,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A filter that begins with a wildcard reads every topic, and a fleet may have one for each device.
-// So a session with such a filter has implied cursors: in a shard of the wildcardFeeds without an
-// open cursor, it is live and where the feed is. A cursor is opened when a message comes, and
-// closed again by the next regular save.
+// A filter that begins with a wildcard reads every topic, and there may be one topic per device. A
+// session with such a filter therefore has implicit cursors: in a shard of the wildcardFeeds where
+// it has no open cursor, it is live and at the feed's position. A cursor is opened when a message
+// arrives, and closed by the next periodic save.
 //
 // The caller holds s.mu for all methods of Session in this file except holdWildcards.
 
@@ -25,14 +25,14 @@ func (s *Session) holdWildcards() (*wildcardFeeds, error) {
 	return s.v.holdWildcardFeeds(s.id.namespace())
 }
 
-// implyCursors begins the implied cursors, or gives w back if the session has them already.
+// implyCursors starts the implicit cursors, or releases w if the session already has them.
 func (s *Session) implyCursors(w *wildcardFeeds) error {
 	s.saveAll = true
 	if s.wildcards != nil {
 		s.v.releaseWildcardFeeds(w)
 		return nil
 	}
-	err := s.openNamedCursors(nil, false) // topicCreated may be still to come
+	err := s.openNamedCursors(nil, false) // topicCreated may not have run yet
 	s.wildcards = w
 	s.v.untilRead.markAll()
 	return err
@@ -56,7 +56,7 @@ func (s *Session) openNamedCursors(saved positions, resuming bool) error {
 }
 
 // resumeWildcards opens a cursor in each shard that has grown since a session's progress was saved,
-// and implies the others.
+// and leaves the other cursors implicit.
 func (s *Session) resumeWildcards(saved positions) error {
 	w, err := s.v.holdWildcardFeeds(s.id.namespace())
 	if err != nil {
@@ -81,7 +81,7 @@ func (s *Session) endImpliedCursors() {
 	}
 }
 
-// cursorIn returns the session's cursor in a feed, which it opens if it is implied, or nil.
+// cursorIn returns the session's cursor in a feed, or nil. It opens an implicit cursor.
 func (s *Session) cursorIn(f *feed) *cursor {
 	if s.cursors[f.shard] == nil && s.implies(f) {
 		s.openCursor(f.of, f.shard, 0, 0)
@@ -94,7 +94,7 @@ func (s *Session) cursorIn(f *feed) *cursor {
 
 func (s *Session) implies(f *feed) bool { return s.wildcards != nil && f.forWildcards.Load() }
 
-// openActiveCursors opens the implied cursors that have records to read.
+// openActiveCursors opens the implicit cursors that have records to read.
 func (s *Session) openActiveCursors() {
 	if s.wildcards != nil {
 		for _, f := range s.v.feeds.activeFeeds(s.id.namespace()) {
@@ -103,7 +103,7 @@ func (s *Session) openActiveCursors() {
 	}
 }
 
-// closeImpliedCursors closes the cursors that say no more than an implied one, and that are saved.
+// closeImpliedCursors closes the saved cursors that are equivalent to implicit ones.
 func (s *Session) closeImpliedCursors() {
 	if s.wildcards == nil {
 		return

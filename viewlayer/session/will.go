@@ -14,18 +14,19 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A will is late if its process has died, or if the log could not take it when it was due. The
-// client may be back by then under another identifier, and may have published a retained "online".
-// A late will does not replace such a value. Subscribers get the will, and then the value again.
+// A will is late if its process has died, or if it could not be written to the log when it was due.
+// By then the client may have reconnected under another identifier and published a retained
+// "online". A late will does not replace such a value. Subscribers get the will, and then the value
+// again.
 
-// willSlack is how long a will, or a node's sign of life, may be on its way without being late.
+// willSlack is how long a will or a node's heartbeat may be delayed without counting as late.
 const willSlack = time.Second
 
 // ending identifies the retained values that are newer than a connection. A value is newer if a
 // client has published it since the given time, through any process except the dead one.
 type ending struct {
 	since  int64 // Unix ms
-	writer int64 // the dead process, as writerOf gives it; 0 if none has died
+	writer int64 // writerOf of the dead process; 0 if no process has died
 }
 
 func (e *ending) fields(c *codec) {
@@ -36,8 +37,8 @@ func (e *ending) fields(c *codec) {
 // writerOf returns the positive number that marks the retained values which a process has stored.
 func writerOf(process string) int64 { return int64(xxhash.Sum64String(process)>>1 | 1) }
 
-// endingOf returns the ending of a dead process's connections. A process that this one has never
-// heard had ended before this one began.
+// endingOf returns the ending of a dead process's connections. If this process has never heard from
+// it, it is assumed to have ended before this one started.
 func (v *View) endingOf(process string) ending {
 	end := v.opened
 	if v.opts.LastHeard != nil {
@@ -61,11 +62,11 @@ func (h *header) lateEnding(now int64) (_ ending, late bool) {
 	return ending{since: due}, now-due > willSlack.Milliseconds()
 }
 
-// commitWithWill commits a transaction of advance together with the session's will.
+// commitWithWill commits one of advance's transactions together with the session's will.
 func (v *View) commitWithWill(s *stored, txn logstore.Txn) error {
 	raw, ok := v.store.Get(s.id.key(willPart))
 	if !ok {
-		return v.commit(txn) // a conflict: the header has changed too
+		return v.commit(txn) // this returns a conflict, because the header has changed too
 	}
 	will, err := unpack(raw)
 	if err != nil {
@@ -126,7 +127,7 @@ func (v *View) appendWill(p *access.Principal, s *stored, will *entry, txn logst
 }
 
 // retainedAfter returns the retained message of a topic if it is newer than a connection, and the
-// condition that the topic's value stays as it is.
+// condition that the topic's value is unchanged.
 func (v *View) retainedAfter(end ending, namespace, mqttTopic string) (*entry, logstore.Condition, error) {
 	key := retainedPrefix + scoped(namespace, mqttTopic)
 	raw, ok := v.store.Get(key)
@@ -141,7 +142,7 @@ func (v *View) retainedAfter(end ending, namespace, mqttTopic string) (*entry, l
 	if e == nil || e.time < end.since {
 		return nil, unchanged, err
 	}
-	return new(*e), unchanged, nil // a copy, because a large message lies in a cached page
+	return new(*e), unchanged, nil // copy it, because a large message is in a cached page
 }
 
 // hasNoLocal reports whether a stored session has a subscription with the option No Local.

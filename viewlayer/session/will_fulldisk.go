@@ -11,17 +11,17 @@ import (
 // client could not reconnect, and its shared subscriptions would not get their messages back.
 
 const (
-	// willReserveMax bounds the wills that a node stores on a full disk, to a sixth of the standard
-	// reserve. Clients that keep reconnecting would otherwise take the room that consumers need.
+	// willReserveMax limits the wills that a node stores on a full disk to a sixth of the default
+	// reserve. Otherwise clients that keep reconnecting would use up the space that consumers need.
 	willReserveMax = 512 << 10
 	// willOverhead is about the size of a will's transaction without the message.
 	willOverhead = 256
 )
 
-// isDiskFull reports whether the disk or the vhost's storage quota has no room.
+// isDiskFull reports whether the disk or the vhost's storage quota is full.
 func isDiskFull(err error) bool { return errtype.Is[*logstore.DiskFullError](err) }
 
-// storeWill is append for a will, which may use the reserve of a full disk.
+// storeWill is like append for a will, which may use the reserve of a full disk.
 func (v *View) storeWill(p *access.Principal, id sessionID, packets []Incoming, txn logstore.Txn) error {
 	err := v.append(p, nil, id.namespace(), packets, txn)
 	if err == nil {
@@ -42,21 +42,21 @@ func (v *View) storeWill(p *access.Principal, id sessionID, packets []Incoming, 
 	return nil
 }
 
-// releaseClaims gives a session's claims back to their groups while its will waits for room.
+// releaseClaims requeues a session's claims to their groups while its will waits for disk space.
 func (v *View) releaseClaims(s *stored) error {
 	ops, _ := v.cleanupOps(s, false)
 	if len(ops) == 0 {
 		return nil
 	}
 	h := s.header
-	h.stamp = v.opts.NewID() // so that a concurrent call conflicts, and returns no message twice
+	h.stamp = v.opts.NewID() // makes a concurrent call conflict, so that no message is requeued twice
 	return v.commit(logstore.Txn{
 		If: []logstore.Condition{s.unchanged()}, Do: append(ops, logstore.Put(s.id.key(""), encode(&h))), Wait: logstore.Relaxed,
 	})
 }
 
-// advanceForReturn is advance for a client that has reconnected. A will that has no room is
-// cancelled, as it is when a client returns within its will delay.
+// advanceForReturn is like advance for a client that has reconnected. A will that cannot be stored
+// for lack of space is cancelled, as if the client had returned within its will delay.
 func (v *View) advanceForReturn(s *stored, discard bool) error {
 	full := v.advance(s, discard)
 	if !s.hasWill || !isDiskFull(full) {

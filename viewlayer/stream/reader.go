@@ -26,7 +26,7 @@ const (
 	peekMax = 256
 )
 
-// Message is a record and its place.
+// Message is a record and its position.
 type Message struct {
 	Record            record.Record
 	Timestamp, Offset int64
@@ -44,17 +44,17 @@ type Reader struct {
 
 	passed []int64 // for each partition, the offset up to which removed records are counted
 	missed int64   // removed records below passed
-	told   int64   // what TakeMissed has returned in all
+	told   int64   // the total that TakeMissed has returned
 
-	loading *budget.Reservation // counts readAhead while the reader is at work
-	kept    *budget.Account     // counts it during a pause
+	loading *budget.Reservation // accounts for readAhead while the reader is active
+	kept    *budget.Account     // accounts for readAhead during a pause
 }
 
-// readAhead is the memory of a reader.
+// readAhead holds a reader's buffers.
 type readAhead struct {
 	records partition.Reader
 	decoded []Message
-	ahead   []Message // the end of decoded that is not consumed
+	ahead   []Message // the unconsumed suffix of decoded
 
 	missedBefore []int64 // Reader.missed at each message of decoded
 }
@@ -85,9 +85,10 @@ func (r *Reader) Grow(t *topic.Topic) {
 
 // Peek returns the next messages, which are valid until the next Peek, Pause or Rest. It does a
 // bounded amount of work, so it may return none before the reader is at the end of all partitions.
-// It waits for room in the memory budget. A deleted topic is a *logstore.UnknownShardError.
+// It waits if the memory budget is exhausted. A deleted topic gives a *logstore.UnknownShardError.
 // It does not wait for the bucket. If no other partition has messages, the error is a
-// *logstore.NotYetError or a *logstore.BucketError, and a later Peek goes on at the same place.
+// *logstore.NotYetError or a *logstore.BucketError, and a later Peek continues at the same
+// position.
 func (r *Reader) Peek(ctx context.Context) (messages []Message, atEnd bool, err error) {
 	if len(r.ahead) > 0 {
 		return r.ahead, false, nil
@@ -106,7 +107,8 @@ func (r *Reader) Peek(ctx context.Context) (messages []Message, atEnd bool, err 
 // Advance consumes the first n messages that Peek has returned.
 func (r *Reader) Advance(n int) { r.ahead = r.ahead[n:] }
 
-// Rewind makes the reader go on at an offset of a partition, unless it has not come so far.
+// Rewind makes the reader continue at an offset of a partition, unless it has not reached that
+// offset.
 func (r *Reader) Rewind(partition int32, offset int64) {
 	r.dropAhead()
 	r.offsets[partition] = min(r.offsets[partition], offset)
@@ -134,7 +136,8 @@ func (r *Reader) Rest() {
 	r.loading.Release()
 }
 
-// Pause is called before the owner waits. The reader keeps its memory only if the budget has room.
+// Pause is called before the owner waits. The reader keeps its memory only if the budget has free
+// capacity.
 func (r *Reader) Pause() {
 	r.loading.Release()
 	if !r.kept.TrySet(r.records.Size()) {
@@ -145,14 +148,14 @@ func (r *Reader) Pause() {
 func (r *Reader) dropAhead() {
 	r.kept.Set(0)
 	if len(r.ahead) > 0 {
-		// These messages may be removed before they are read again, so the count goes back too.
+		// These messages may be removed before they are read again, so rewind the count too.
 		r.offsets[r.part], r.passed[r.part] = r.ahead[0].Offset, r.ahead[0].Offset
 		r.missed = r.missedBefore[len(r.decoded)-len(r.ahead)]
 	}
 	r.readAhead = readAhead{}
 }
 
-// decode fills r.ahead from the chunk, and returns how many records it has looked at.
+// decode fills r.ahead from the chunk, and returns how many records it has examined.
 func (r *Reader) decode() (n int, err error) {
 	r.decoded, r.missedBefore = r.decoded[:0], r.missedBefore[:0]
 	it, from := &r.records, &r.offsets[r.part]
@@ -178,7 +181,7 @@ func (r *Reader) decode() (n int, err error) {
 	return n, it.Err()
 }
 
-// read replaces the finished piece by one of the next partition that has records.
+// read loads the next chunk, from the next partition that has records.
 func (r *Reader) read() (atEnd bool, err error) {
 	r.skipTo(r.records.Resume())
 	r.offsets[r.part] = max(r.offsets[r.part], r.records.Resume())
@@ -191,7 +194,7 @@ func (r *Reader) read() (atEnd bool, err error) {
 		if !cold.Skips(err) && (err != nil || more) {
 			return false, err
 		}
-		if err == nil { // all the rest may have been removed
+		if err == nil { // all remaining records may have been removed
 			r.skipTo(r.records.Resume())
 		}
 	}

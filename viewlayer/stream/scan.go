@@ -21,7 +21,7 @@ func Readable(s *logstore.Store, t *topic.Topic) (all []logstore.Range, err erro
 }
 
 // Scan visits the messages within a readable range of one partition, until visit returns false. It
-// returns the first offset that it has not looked at. A message is valid only during its visit, and
+// returns the first offset that it has not examined. A message is valid only during its visit, and
 // the visit must not block.
 func Scan(ctx context.Context, s *logstore.Store, t *topic.Topic, part int, within logstore.Range, visit func(*Message) bool) (resume int64, err error) {
 	r := partition.Reader{Before: within.To}

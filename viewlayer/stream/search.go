@@ -11,16 +11,16 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A search reads each partition in windows, and keeps only the offsets, times and verdicts of a
-// window. A partition's windows begin with one record and double, so a topic with many partitions
-// or large messages costs little more than what is found.
+// A search reads each partition in windows, and keeps only the offsets, times and match results of
+// a window. A partition's windows begin with one record and double, so a topic with many partitions
+// or large messages reads little more than its results.
 const (
 	windowRecordsMax = 4096
 	windowBytes      = 1 << 20
 )
 
-// Search goes through the messages of a topic, forward or backward, and merges the partitions by
-// time. It can be stopped after any message, and continued by a new Search with the same Left.
+// Search scans the messages of a topic, forward or backward, and merges the partitions by time. It
+// can be stopped after any message, and continued by a new Search with the same Left.
 type Search struct {
 	Store *logstore.Store
 	Topic *topic.Topic
@@ -29,13 +29,13 @@ type Search struct {
 	Backward bool
 	// Match chooses messages. It may also be asked about messages that the search does not reach.
 	Match func(*Message) bool
-	// Found gets each chosen message, on the terms of Scan's visit.
+	// Found is called for each matching message, with the same restrictions as Scan's visit.
 	Found func(*Message)
-	// Passed is called after each message, chosen or not, and reports whether to go on.
+	// Passed is called after each message, matching or not, and reports whether to continue.
 	Passed func(bytes int) bool
 }
 
-// verdict is what a search remembers of a message.
+// verdict is the match result of one message.
 type verdict struct {
 	offset, time int64
 	bytes        int
@@ -46,7 +46,7 @@ type verdict struct {
 type window struct {
 	part     int
 	verdicts []verdict
-	records  int // how many the next window shall have
+	records  int // size of the next window
 }
 
 // Run searches until Passed returns false or nothing is left. Errors are those of
@@ -80,7 +80,7 @@ func (s *Search) Run(ctx context.Context) error {
 	return nil
 }
 
-// pass takes the first message out of a window, and reads it again for Found if it was chosen.
+// pass removes the first message from a window, and rereads it for Found if it matched.
 func (s *Search) pass(ctx context.Context, w *window) (err error) {
 	v := w.verdicts[0]
 	if v.matches {
@@ -130,7 +130,7 @@ func (s *Search) fillBackward(ctx context.Context, w *window, left *logstore.Ran
 	return err
 }
 
-// judge fills a window from the beginning of a range, and reports whether bytesMax has ended that.
+// judge fills a window from the start of a range, and reports whether it stopped at bytesMax.
 func (s *Search) judge(ctx context.Context, w *window, within logstore.Range, bytesMax int) (isCut bool, err error) {
 	bytes := 0
 	_, err = Scan(ctx, s.Store, s.Topic, w.part, within, func(m *Message) bool {

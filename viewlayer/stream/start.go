@@ -41,8 +41,8 @@ func StartAt(offsets []int64) Start {
 	return start
 }
 
-// ParseStart interprets a consumer's x-stream-offset. No value means "next". A table gives
-// positions by partition number, and the other partitions begin at their first message.
+// ParseStart parses a consumer's x-stream-offset. The default is "next". A table gives positions by
+// partition number, and the other partitions begin at their first message.
 func ParseStart(v message.Value, partitions int, nowMillis int64) (Start, error) {
 	table, ok := v.Table()
 	if !ok {

@@ -22,11 +22,11 @@ func (e *IncompleteError) Error() string {
 	return fmt.Sprintf("the bucket lacks %d of the %d objects that this broker needs", e.Missing, e.Of)
 }
 
-// needs has the objects and the packs with live records, by name.
+// needs holds the objects and packs that have live records, by name.
 type needs map[string]logstore.RemoteObject
 
 func findNeeds(ctx context.Context, store *logstore.Store) (needs, error) {
-	needed, err := findNeededPacks(ctx, store) // first, because a merge moves records to an object
+	needed, err := findNeededPacks(ctx, store) // list packs first, because a merge moves their records to an object
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func findNeeds(ctx context.Context, store *logstore.Store) (needs, error) {
 	return needs(needed), nil
 }
 
-// tick takes an entry of the bucket off the list, unless it has the wrong size.
+// tick removes a bucket entry from the list of needed objects, unless it has the wrong size.
 func (n needs) tick(cluster string, e bucket.Entry) {
 	if packRound(cluster, e.Name) > 0 {
 		neededPacks(n).tick(e.Name, e.Size)
@@ -57,12 +57,14 @@ func roundInName(cluster, name string) uint64 {
 }
 
 // adoptionGap is how many rounds a new owner skips. If the bucket is a replica, the former owner's
-// last snapshots can still arrive, and must not outrank the new ones. The gap covers days of them.
+// last snapshots can still arrive, and must not outrank the new ones. The gap covers several days
+// of snapshots.
 const adoptionGap = 1_000_000
 
-// Adopt makes this copy of the log the owner of the bucket. The former owner notices that before it
-// next deletes, and uploads for confirmedFor at most. Objects that only the former owner needs are
-// deleted after Keep, as are snapshots that are newer than this log (Status.Spared).
+// Adopt makes this copy of the log the owner of the bucket. The former owner notices this before
+// its next deletion, and keeps uploading for at most confirmedFor. Objects that only the former
+// owner needs are deleted after Keep, as are snapshots that are newer than this log
+// (Status.Spared).
 //
 // Without force, the error is an *IncompleteError if objects are missing, since the bucket may then
 // be the wrong one.
@@ -83,7 +85,7 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 	if err := pieces.Reach(ctx, o.bucket); err != nil {
 		return err
 	}
-	var highest uint64 // of the rounds in names, in case the bucket has lost its round
+	var highest uint64 // the highest round in any object name, in case the bucket has lost its round
 	packByRound := map[uint64]string{}
 	err = eachListed(ctx, o.bucket, o.opts.Cluster+"/", func(e bucket.Entry) error {
 		needed.tick(o.opts.Cluster, e)
@@ -107,7 +109,7 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 		if err != nil {
 			return r, err
 		}
-		// A replica's mark can be so old that a copy knows it.
+		// A bucket replica's round can be so old that a copy of the log recognizes it.
 		if AwaitsAdoption(o.store) || o.isCopied(r) || !r.knows(m) || highest > r.Number {
 			r.Number = max(r.Number, m.Number, highest) + adoptionGap
 			if err := o.spareNewer(ctx, &r); err != nil {
@@ -137,7 +139,7 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 }
 
 // noteNewestSnapshot makes Status report the bucket's newest snapshot. A restored log knows only
-// the one before its own.
+// the snapshot before the one that it was restored from.
 func (o *Owner) noteNewestSnapshot(ctx context.Context) (err error) {
 	a := &attempt{o: o}
 	if a.stored, err = o.load(snapshotKey, &a.state); err != nil {

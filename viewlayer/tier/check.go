@@ -25,16 +25,16 @@ type Finding struct {
 
 // Report is the outcome of Check.
 type Report struct {
-	Objects  int // with live records
+	Objects  int // objects with live records
 	Bytes    int64
-	Snapshot *Snapshot // the newest, if its list is sound and all its pieces were looked at
+	Snapshot *Snapshot // the newest snapshot, if its list is intact and all its pieces were checked
 	Findings []Finding
 
-	PackedBytes int64 // of the batches in packs that were looked at
+	PackedBytes int64 // size of the checked batches in packs
 }
 
-// judge adds a finding if err says that the object is lost. It returns the errors that say nothing
-// about the object, such as those of a bucket that cannot be reached.
+// judge adds a finding if err means that the object is lost. It returns errors that are not about
+// the object, such as an unreachable bucket.
 func (r *Report) judge(err error, name string, records *logstore.RemoteObject) error {
 	if !isLoss(err) {
 		return err
@@ -48,9 +48,9 @@ func isLoss(err error) bool {
 }
 
 // Check downloads and verifies every object and every block of a pack that has live records, and
-// the newest snapshot. It changes nothing in the bucket, so a copy of the log may call it. retry is
-// asked after a failed request whether to repeat it, and may pause first. For packs, several
-// goroutines call retry. With an error, the report has what was found until then.
+// the newest snapshot. It changes nothing in the bucket, so a copy of the log may call it. After a
+// failed request, retry decides whether to repeat it, and may pause first. For packs, several
+// goroutines call retry. With an error, the report has the findings so far.
 func (o *Owner) Check(ctx context.Context, progress Progress, retry func(failures int) bool) (*Report, error) {
 	patiently := func(request func() error) error {
 		for failures := 1; ; failures++ {
@@ -125,8 +125,8 @@ func (o *Owner) checkSnapshot(ctx context.Context, r *Report, patiently func(fun
 	return err
 }
 
-// stillListed returns the findings for the pieces that the newest snapshot uses. In doubt it
-// returns all.
+// stillListed returns the findings for the pieces that the newest snapshot uses. If that cannot be
+// determined, it returns all findings.
 func (o *Owner) stillListed(ctx context.Context, findings []Finding) []Finding {
 	all, err := SnapshotsAfter(ctx, o.bucket, o.opts.Cluster, 0)
 	if err == nil && len(all) == 0 {
@@ -158,7 +158,8 @@ func (o *Owner) checkPieces(ctx context.Context, r *Report, patiently func(func(
 	return nil
 }
 
-// noteDamagedPieces keeps the next snapshot from using them again, whichever node takes it.
+// noteDamagedPieces prevents the next snapshot from reusing damaged pieces, whichever node takes
+// it.
 func (o *Owner) noteDamagedPieces(ctx context.Context, findings []Finding) error {
 	var ops []logstore.Op
 	for _, f := range findings {

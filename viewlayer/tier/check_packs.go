@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/object"
 )
 
-// A check holds so many descriptions of batches, and ends after so many findings.
+// These limit the batch descriptions that a check holds in memory, and its findings.
 const (
 	batchesAtOnce = 1024
 	findingsMax   = 100_000
@@ -63,8 +63,8 @@ func (o *Owner) checkPacks(ctx context.Context, r *Report, patiently func(func()
 	return cmp.Or(err, walkErr)
 }
 
-// lostAmong returns a finding for each of some objects or batches of packs that has live records
-// and cannot be read. It downloads each block once, and about pieces.Size bytes at a time.
+// lostAmong returns a finding for each given object or packed batch that has live records and
+// cannot be read. It downloads each block once, about pieces.Size bytes at a time.
 func (o *Owner) lostAmong(ctx context.Context, all []logstore.RemoteObject, patiently func(func() error) error) (lost []Finding, err error) {
 	// The batches of one block have the same name and size.
 	blockOf := func(b logstore.RemoteObject) bucket.Entry { return bucket.Entry{Name: b.Name, Size: b.Size} }

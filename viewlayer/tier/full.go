@@ -10,18 +10,19 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
-// A full bucket takes no snapshot, and perhaps not even a round. Deleting must depend on neither,
-// or the bucket would stay full (docs/internals/tiering.md#snapshots).
+// A full bucket accepts no snapshot, and perhaps not even a new round. Deletion must not depend on
+// either, or the bucket would stay full (docs/internals/tiering.md#snapshots).
 
-// noteWrite learns from the outcome of an upload whether the bucket is full.
+// noteWrite records from an upload's outcome whether the bucket is full.
 func (o *Owner) noteWrite(err error) {
 	if err == nil || errors.Is(err, bucket.ErrFull) {
 		o.full.Store(err != nil)
 	}
 }
 
-// despiteFull drops the error of confirm or advance if the bucket has a round of this log, and only
-// lacks the room for the newest. The log may then delete, and writes that round as soon as it fits.
+// despiteFull ignores the error of confirm or advance if the bucket holds a round of this log, and
+// only lacks space for the newest. The log may then delete objects, and writes that round once it
+// fits.
 func (o *Owner) despiteFull(r round, err error) (round, error) {
 	if r.Seen && errors.Is(err, bucket.ErrFull) {
 		o.full.Store(true)
@@ -30,24 +31,25 @@ func (o *Owner) despiteFull(r round, err error) (round, error) {
 	return r, err
 }
 
-// confirmToDelete is Confirm for work that makes room.
+// confirmToDelete is like Confirm, for work that frees space.
 func (o *Owner) confirmToDelete(ctx context.Context) (round, error) {
 	return o.despiteFull(o.withRound(ctx, o.confirm))
 }
 
-// endRoundOfPacks begins a round in the log alone, if the packs of the last one wait for that. They
-// may be all that fills the bucket. It returns the round that then holds.
+// endRoundOfPacks starts a new round only in the log, if the last round's packs cannot be deleted
+// otherwise. Those packs may be all that fills the bucket. It returns the current round.
 func (o *Owner) endRoundOfPacks(ctx context.Context, r round) round {
 	if o.isRoundOver(r) && o.isFolderOpen(Round{o.opts.Cluster, r.Sweep}.packFolder()) && len(r.Earlier) < tokensMax {
-		if next, err := o.commitNext(ctx, r, true); err == nil { // otherwise the next sweep tries
+		if next, err := o.commitNext(ctx, r, true); err == nil { // on error, the next sweep retries
 			return next
 		}
 	}
 	return r
 }
 
-// dueWhenFull returns what only the kept snapshots hold back, because the newer snapshots that
-// would release it do not fit. A snapshot keeps the packs whose records may be in a kept object.
+// dueWhenFull returns the packs and objects that only the kept snapshots still need, because the
+// newer snapshots that would release them do not fit. A snapshot keeps the packs whose records may
+// be in a kept object.
 func (o *Owner) dueWhenFull(ctx context.Context) ([]string, error) {
 	due, err := o.dueObjects(ctx, false)
 	if err != nil || len(due) == 0 {
@@ -98,21 +100,21 @@ func (o *Owner) lastSweepOfSnapshots(ctx context.Context) (last uint64, err erro
 		if s, err := readSnapshot(ctx, o.bucket, e.Entry); err == nil {
 			last = max(last, s.Sweep)
 		} else {
-			last = math.MaxUint64 // the list may be readable at another time
+			last = math.MaxUint64 // the list may be readable later
 		}
 	}
 	return last, err
 }
 
-// retreat ends an attempt that did not fit. It deletes all but the newest whole snapshot, because
-// the room is worth more to records, which otherwise fill the disks. The next attempt comes after
-// the whole interval.
+// retreat ends a snapshot attempt that did not fit. It deletes all but the newest complete
+// snapshot, because the space is better used for records, which would otherwise fill the disks. The
+// next attempt waits for a full interval.
 func (a *attempt) retreat(ctx context.Context) error {
 	if a.before == nil && len(a.earlier) > 0 {
 		a.before = a.earlier[0]
 	}
-	a.mended = nil // the snapshot that stays may have those pieces
-	// A list that could not be read this time may be that of the only snapshot.
+	a.mended = nil // the remaining snapshot may use those pieces
+	// A list that could not be read this time may belong to the only snapshot.
 	if a.before != nil || len(a.lists) == 0 {
 		if err := a.prune(ctx, nil); err != nil {
 			return fmt.Errorf("freeing space in the bucket: %w", err)

@@ -15,24 +15,24 @@ import (
 var (
 	// ErrUnknownObject means that no live record is in an object of that name.
 	ErrUnknownObject = errors.New("no object with that name contains live records")
-	// ErrSoundObject means that an object can be read.
+	// ErrSoundObject means that an object is intact.
 	ErrSoundObject = errors.New("the object is neither missing nor damaged")
-	// ErrUnjudged means that the bucket fails, or is not the one that the broker has used.
+	// ErrUnjudged means that the bucket is failing, or is not the one that the broker has used.
 	ErrUnjudged = errors.New("cannot determine whether the object is lost")
 )
 
-// Loss is the records that go with a lost object.
+// Loss describes the records that are lost with an object.
 type Loss struct {
 	Finding
 	Topic     *topic.Topic
 	Partition int
-	Live      int64 // of its records; markers and aborted ones count too
-	// Next is the next range of records that go with a pack, or nil.
+	Live      int64 // number of its live records, including markers and aborted records
+	// Next is the next range of records that are lost with a pack, or nil.
 	Next *Loss
 }
 
-// FindLoss makes sure that an object is missing or damaged, and returns what it has held. The sound
-// blocks of a damaged pack are no part of the loss. A folder stands for all of its packs.
+// FindLoss verifies that an object is missing or damaged, and returns the records that it held. A
+// damaged pack's intact blocks are not part of the loss. A folder stands for all of its packs.
 func (o *Owner) FindLoss(ctx context.Context, topics *topic.Catalog, name string) (*Loss, error) {
 	held, err := o.heldBy(ctx, name)
 	if err != nil || len(held) == 0 {
@@ -95,7 +95,7 @@ func (o *Owner) lossOf(topics *topic.Catalog, lost []Finding) (first *Loss, err 
 	return first, nil
 }
 
-// GiveUp deletes the records of a lost object, so that their readers go on behind them.
+// GiveUp deletes the records of a lost object, so that their readers continue after them.
 func (o *Owner) GiveUp(ctx context.Context, topics *topic.Catalog, l *Loss) (err error) {
 	for ; l != nil; l = l.Next {
 		r := l.Records.Range

@@ -24,33 +24,34 @@ var (
 	// ErrNoRound means that the leader has not written to the bucket yet.
 	ErrNoRound = errors.New("the bucket has no data from this broker yet")
 
-	// ErrNotUpgraded means that a program may read this log that knows nothing of the bucket.
+	// ErrNotUpgraded means that this log may be read by a release without bucket support.
 	ErrNotUpgraded = errors.New("the bucket cannot be used until " + upgrade.Members)
 
 	errOtherBucket = errors.New("this is not the bucket that the broker has used before")
 )
 
-// notOwnerPause is how soon a copy looks again whether it has been adopted.
+// notOwnerPause is how soon a copy checks again whether it has been adopted.
 const notOwnerPause = 5 * time.Second
 
-// upgradePause is how soon the leader looks again whether all members have joined and are upgraded.
+// upgradePause is how soon the leader checks again whether all members have joined and are
+// upgraded.
 const upgradePause = 250 * time.Millisecond
 
 // OwnerOptions are the settings of an Owner. Cluster, Now and Token are required.
 type OwnerOptions struct {
 	// Cluster is the log's id, which all its copies share. The names of its objects begin with it.
 	Cluster string
-	// Home says where the log is served, in words that follow "in", and is the same on all nodes. A
-	// log that turns up in another home is a copy, even if the original has not run since.
+	// Home describes where the log is served, as words that can follow "in". It is the same on all
+	// nodes. A log that appears in another home is a copy, even if the original has not run since.
 	Home string
 	// Restored is the time of the log's last restore, or zero.
 	Restored time.Time
-	// Keep is how long an object stays in the bucket after the log has ceased to need it.
+	// Keep is how long an object stays in the bucket after the log stops needing it.
 	Keep time.Duration
 	// SnapshotInterval is the time between two snapshots, or 0 for none.
 	SnapshotInterval time.Duration
 	Now              func() time.Time
-	Token            func() string // returns a random text
+	Token            func() string // returns a random string
 	Logger           *logging.Logger
 	// After is time.After. If it is nil, no failed request is repeated.
 	After func(time.Duration) <-chan time.Time
@@ -64,15 +65,15 @@ type Owner struct {
 	opts   OwnerOptions
 	log    logging.Printer
 
-	rounds   waitlock.Lock // is held while the round is compared or changed
+	rounds   waitlock.Lock // held while the round is compared or changed
 	sweeping waitlock.Lock
 	swept    bool // this process has begun a round for a sweep; sweeping guards it
 
-	taking   waitlock.Lock // is held while snapshots are made or deleted, and guards the fields below it
+	taking   waitlock.Lock // held while snapshots are created or deleted; guards the fields below
 	pieces   pieceCache
 	unused   map[string]time.Time // when this process first saw a piece that no snapshot uses
 	uploaded map[string]bool      // the names of the bucket's pieces that this process has created
-	spared   map[uint64]*Snapshot // see sparedSnapshots; a damaged list is nil
+	spared   map[uint64]*Snapshot // see sparedSnapshots; nil for a damaged list
 	failed   string               // the token of this process's last snapshot that failed
 	failedAt time.Time
 
@@ -80,13 +81,13 @@ type Owner struct {
 	uploading atomic.Int32 // this node's uploads of objects, without merges
 
 	trying waitlock.Lock
-	full   atomic.Bool // the bucket has refused a write for lack of room since the last sweep
+	full   atomic.Bool // the bucket has refused a write for lack of space since the last sweep
 
 	mu        sync.Mutex
-	trouble   error     // of the last look at the bucket's round
-	confirmed time.Time // of the last look that found this log's round
-	sweepErr  error     // of the last sweep
-	foreign   bool      // the last look that had an answer found another owner
+	trouble   error     // the error of the last check of the bucket's round
+	confirmed time.Time // the time of the last check that found this log's round
+	sweepErr  error     // the error of the last sweep
+	foreign   bool      // the last successful check found another owner
 }
 
 // NewOwner returns the Owner for a store that has a bucket. It makes no request.
@@ -102,8 +103,9 @@ func NewOwner(store *logstore.Store, opts OwnerOptions) *Owner {
 	}
 }
 
-// Confirm reads the bucket's round, and returns the permission to upload if this log has made it. A
-// log that has never used the bucket becomes its owner. The error matches ErrNotOwner for a copy.
+// Confirm reads the bucket's round, and returns the permission to upload if this log wrote that
+// round. A log that has never used the bucket becomes its owner. The error matches ErrNotOwner for
+// a copy.
 func (o *Owner) Confirm(ctx context.Context) (Round, error) {
 	r, err := o.withRound(ctx, o.confirm)
 	return Round{o.opts.Cluster, r.Sweep}, err
@@ -204,7 +206,7 @@ func (o *Owner) initBucket(ctx context.Context) error {
 	return bucket.Init(ctx, o.bucket)
 }
 
-// advance begins a new round, so that no copy that was made before can own the bucket.
+// advance begins a new round, so that no copy that was made earlier can own the bucket.
 func (o *Owner) advance(ctx context.Context, sweep bool) (round, error) {
 	return o.withRound(ctx, func(ctx context.Context) (round, error) {
 		r, err := o.confirm(ctx)
@@ -220,7 +222,7 @@ func (o *Owner) advance(ctx context.Context, sweep bool) (round, error) {
 }
 
 // OutdateCopies is called after a backup has taken its snapshot. It begins a round that the backup
-// does not know. If the bucket cannot be reached now, the round gets there with the next Confirm.
+// does not know. If the bucket cannot be reached now, the next Confirm writes the round.
 func (o *Owner) OutdateCopies(ctx context.Context) error {
 	for {
 		r, err := o.loadRound()

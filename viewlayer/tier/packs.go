@@ -15,16 +15,17 @@ import (
 // confirmedFor is how long a node writes packs before it reads the bucket's round again.
 const confirmedFor = 10 * time.Second
 
-// folderPrefix and a folder of packs are a key that exists until the folder is dated. Its packs may
-// get stubs while it is open. It is opened only in its round, and closed one sweep after that ends.
-// Otherwise each new round would send all writes that are under way through the log.
+// A key made of folderPrefix and a pack folder exists until the folder is marked for deletion. Its
+// packs may get stubs while it is open. It is opened only in its own round, and closed one sweep
+// after that round ends. Otherwise each new round would send all writes in progress through the
+// log.
 const folderPrefix = "tier/folder/"
 
 const folderOpen, folderClosed = "open", "closed"
 
 func packsOf(cluster string) string { return cluster + "/packs/" }
 
-// packFolder returns the beginning of the names of a round's packs.
+// packFolder returns the name prefix of a round's packs.
 func (r Round) packFolder() string { return fmt.Sprintf("%s%d/", packsOf(r.cluster), r.sweep) }
 
 // packRound returns the round of a pack or of its folder, or 0 for any other name.
@@ -44,8 +45,8 @@ func writerOf(pack string) int32 {
 	return int32(id)
 }
 
-// StartPacking lets the node write packs. A write of so many bytes is uploaded, unless that slows
-// its producer.
+// StartPacking lets the node write packs. A write of at least the given size is uploaded, unless
+// that slows its producer.
 func (u *Uploader) StartPacking(minBytes int) {
 	u.store.StartPacking(logstore.Packing{MinBytes: minBytes, Linger: u.opts.PackLinger, Obstacle: u.packObstacle, Permit: u.permitPack})
 }
@@ -90,15 +91,15 @@ func (o *Owner) isFolderOpen(folder string) bool {
 	return string(state) == folderOpen
 }
 
-// confirmLately is Confirm for the frequent writes of all nodes. In a cluster it leaves writing the
-// round to the leader. Otherwise a node whose tier.url names a copy of the bucket would write the
-// round there, and never notice.
+// confirmLately is like Confirm, for the frequent writes of all nodes. In a cluster, only the
+// leader writes the round. Otherwise a node whose tier.url names a copy of the bucket would write
+// the round there, and never notice the mistake.
 func (o *Owner) confirmLately(ctx context.Context) error {
 	if o.isConfirmed() {
 		return nil
 	}
 	_, err := o.withRound(ctx, func(ctx context.Context) (round, error) {
-		if o.isConfirmed() { // by the caller before this one
+		if o.isConfirmed() { // a previous caller has just confirmed it
 			return round{}, nil
 		}
 		if !o.store.IsFollowing() {
@@ -115,7 +116,7 @@ func (o *Owner) confirmLately(ctx context.Context) error {
 	return err
 }
 
-// isConfirmed reports whether the bucket has lately had a round of this log.
+// isConfirmed reports whether the bucket recently had a round of this log.
 func (o *Owner) isConfirmed() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -150,10 +151,10 @@ func eachPacked(ctx context.Context, store *logstore.Store, f func(logstore.Remo
 }
 
 // neededPacksMax bounds the memory of a comparison with the bucket's list. Only merges that have
-// failed for a long time leave more packs, and Check finds the lost ones among all.
+// failed for a long time leave more packs, and Check examines all of them.
 const neededPacksMax = 100_000
 
-// neededPacks has, by the name of each pack with live records, the batch that lies last in it.
+// neededPacks maps the name of each pack with live records to its last batch.
 type neededPacks map[string]logstore.RemoteObject
 
 func findNeededPacks(ctx context.Context, store *logstore.Store) (neededPacks, error) {
@@ -166,7 +167,7 @@ func findNeededPacks(ctx context.Context, store *logstore.Store) (neededPacks, e
 	})
 }
 
-// tick takes a pack off the list if the bucket has it.
+// tick removes a pack from the list of needed packs if the bucket has it.
 func (n neededPacks) tick(name string, size int64) {
 	if size >= n[name].Size {
 		delete(n, name)

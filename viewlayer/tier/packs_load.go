@@ -8,18 +8,20 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// A node may lack the batches of its merges: after a restart, as a stand-in, or with more
-// partitions than its memory has objects for. Partitions then merge in groups, and a group reads
-// each pack once. The group's shards are neighbours, as their blocks are in a pack.
+// A node may not have the batches of its merges in memory: after a restart, when it merges for
+// another node, or when it has too many partitions. Partitions then merge in groups, and a group
+// reads each pack once. A group's shards are adjacent, as their blocks are in a pack.
 
-// loadMax bounds the batches of a group, because the node looks at no other partition meanwhile.
+// loadMax bounds the batches of a group, because the node examines no other partition meanwhile.
 const loadMax = 192 << 20
 
-// isLoadable reports whether a group may have the partition. A lost pack would end the load.
+// isLoadable reports whether the partition may join a group. A lost pack would abort the group's
+// download.
 func (p *duePartition) isLoadable() bool { return p.stubs != nil && p.stubs.stuck == nil && !p.closed }
 
-// awaitGroup closes the merges for this round, if their batches cannot stay in memory and more
-// partitions will soon be due. Otherwise each would be due at its own moment, and read alone.
+// awaitGroup postpones this round's merges if their batches cannot stay in memory and more
+// partitions will soon be due. Otherwise each partition would become due separately, and read the
+// packs again.
 func (u *Uploader) awaitGroup(merges []*duePartition) (waits bool) {
 	least := u.opts.ObjectMin
 	isUrgent := func(p *duePartition) bool { return p.least < least || p.bytes >= 2*least }
@@ -61,7 +63,7 @@ func (u *Uploader) loadGroup(ctx context.Context, due []*duePartition) (release 
 // groupAround returns the partitions that merge together with one of them. Each gets the same share
 // of its due bytes, so that all need the same packs, but at least an object.
 func (u *Uploader) groupAround(merges []*duePartition, at int) (group []*duePartition, loads []logstore.PackLoad) {
-	room := min(u.store.OffloadBytes()/4*3, loadMax) // the rest is for the gaps between blocks
+	room := min(u.store.OffloadBytes()/4*3, loadMax) // leave a quarter for the gaps between blocks
 	var all float64
 	for _, p := range merges {
 		all += float64(p.bytes)

@@ -12,26 +12,26 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
-// A merge is an ordinary upload of a partition's records that are in packs. The floor then rises
-// above their stubs, and the packs are no longer needed. The node that has written the oldest stub
-// merges, because it has the batches in memory. The leader stands in for a node that is offline,
-// and when the disks fill.
+// A merge is an ordinary upload of a partition's records that are in packs. The local start offset
+// then moves past their stubs, and the packs are no longer needed. The node that has written the
+// oldest stub merges, because it has the batches in memory. The leader merges instead if that node
+// is offline, or if the disks are filling up.
 
 // standInAfter is how long a past round's stubs wait before the leader merges them too. Their
 // writer may be the only node that cannot reach the bucket.
 const standInAfter = sweepInterval / 2
 
-// stuckPause lies between two merges of a partition with a pack that cannot be read.
+// stuckPause is the pause between two merges of a partition with a pack that cannot be read.
 const stuckPause = 5 * time.Second
 
 // unmerged is a partition with live records among its stubs.
 type unmerged struct {
 	logstore.Range       // from the first of those records to the end of the last stub
-	writer         int32 // of the oldest stub, or 0
-	isOverdue      bool  // the packs of a past round wait for it
+	writer         int32 // the node that wrote the oldest stub, or 0
+	isOverdue      bool  // a past round's packs cannot be deleted until it is merged
 	isOwn          bool  // this node merges it
 
-	// The last merge has failed for a pack. That must not slow the other partitions.
+	// This is set if the last merge could not read a pack, which must not slow down other partitions.
 	stuck   error
 	stuckAt time.Time
 }
@@ -39,7 +39,7 @@ type unmerged struct {
 // merges are the partitions with stubs.
 type merges struct {
 	byShard map[logstore.Shard]*unmerged
-	own     int // how many of them this node merges
+	own     int // how many of the partitions this node merges
 }
 
 // failure returns why one of the node's partitions is stuck, or nil.
@@ -85,7 +85,7 @@ func (u *Uploader) findMerges(ctx context.Context) {
 			}
 		}
 		if m.writer == 0 && len(live) > 0 {
-			// After an error the leader merges, and reports the error if it has it too.
+			// After an error the leader merges instead, and reports the error if it gets it too.
 			_ = u.store.EachPacked(ctx, sh, func(oldest logstore.RemoteObject) bool {
 				m.writer = writerOf(oldest.Name)
 				return false
@@ -111,7 +111,7 @@ func (u *Uploader) isOfPack(err error) bool {
 	return is && packRound(u.opts.Owner.opts.Cluster, failed.Object) > 0
 }
 
-// noteStuck follows a merge that could not read a pack.
+// noteStuck records that a merge could not read a pack.
 func (u *Uploader) noteStuck(p *duePartition, err error) {
 	if p.stubs.stuck == nil {
 		u.log.Warnf("packs cannot be merged: %v", p.wrap(err))
@@ -119,8 +119,9 @@ func (u *Uploader) noteStuck(p *duePartition, err error) {
 	p.stubs.stuck, p.stubs.stuckAt = p.wrap(err), u.opts.Now()
 }
 
-// planMerge makes a partition's stubs due if it is time. They wait for an object that is as large
-// as their share of the node's memory allows, with room for the packs that come during the upload.
+// planMerge marks a partition's stubs as due when it is time to merge them. They wait until they
+// fill an object as large as their share of the node's memory allows, leaving space for packs that
+// arrive during the upload.
 func (u *Uploader) planMerge(ctx context.Context, p *duePartition) error {
 	sh, m := p.topic.Shards[p.index], p.stubs
 	worth := min(max(u.store.PackCacheBytes()/int64(2*u.merges.own), u.opts.ObjectMin), object.MaxSize)

@@ -13,12 +13,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
-// Packs are deleted a round at a time. A sweep closes a past round's folder to stubs, merges and
-// deletions end its marks, and the folder is then dated and deleted as one object is. That also
-// removes the packs that never got a stub.
+// Packs are deleted one round at a time. A sweep closes a past round's folder to new stubs. Once
+// merges and deletions have removed all references to it, the folder is marked for deletion and
+// deleted like a single object. That also removes the packs that never got a stub.
 
 const (
-	// packsAtOnce is how many names of packs are listed, and then deleted.
+	// packsAtOnce is how many packs are listed and deleted at a time.
 	packsAtOnce = 4096
 )
 
@@ -37,7 +37,8 @@ func (o *Owner) isRoundOver(r round) bool {
 	return o.isFolderOpen(current) && !slices.ContainsFunc(marks, func(m logstore.PackMark) bool { return m.Folder != current })
 }
 
-// closeFolders ends the stubs for the packs of past rounds, so that a sweep can date their folders.
+// closeFolders stops new stubs for the packs of past rounds, so that a sweep can mark their folders
+// for deletion.
 func (o *Owner) closeFolders(ctx context.Context, folders []string) error {
 	var ops []logstore.Op
 	for _, folder := range folders {
@@ -46,9 +47,9 @@ func (o *Owner) closeFolders(ctx context.Context, folders []string) error {
 	return o.commitInBatches(ctx, ops)
 }
 
-// foldersBefore returns the folders of the rounds before one that are not dated. Failed uploads and
-// former owners leave packs that no key names, so it also looks at the beginning of the bucket's
-// list. The whole list can have many millions of names.
+// foldersBefore returns the folders of the rounds before one that are not marked for deletion.
+// Failed uploads and former owners leave packs that no key names, so it also checks the beginning
+// of the bucket's list. The whole list can have many millions of names.
 func (o *Owner) foldersBefore(ctx context.Context, round uint64) ([]string, error) {
 	names, _, err := o.listSome(ctx, packsOf(o.opts.Cluster))
 	names = slices.DeleteFunc(foldersOf(o.opts.Cluster, slices.Values(names)), o.isDated)
@@ -71,7 +72,8 @@ func foldersOf(cluster string, packs iter.Seq[string]) []string {
 	return slices.Sorted(maps.Keys(folders))
 }
 
-// datePacks closes the folders of the rounds before one, and dates those that no record needs.
+// datePacks closes the folders of the rounds before the given one, and marks those that no record
+// needs for deletion.
 func (o *Owner) datePacks(ctx context.Context, permit Round, before uint64) error {
 	folders, err := o.foldersBefore(ctx, before)
 	if err == nil {

@@ -9,9 +9,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Every node drops its copy of an uploaded record, so every node must be able to read the bucket.
-// A member says so with a key that names its epoch. A node that restarts may have other settings,
-// and has to say so again.
+// Every node drops its copy of an uploaded record, so every node must be able to read the bucket. A
+// member confirms this with a key that names its epoch. A restarted node may have different
+// settings, and must confirm it again.
 const readerPrefix = "tier/reader/"
 
 // Member is a node of the cluster in its latest epoch.
@@ -28,9 +28,9 @@ func (u *Uploader) hasRead(m Member) bool {
 	return string(value) == m.value()
 }
 
-// Vouch reads the bucket, and then notes in the log that this node can. It does nothing if that is
-// noted already. Every node of a cluster calls it regularly. The error is that of Owner.Probe, or
-// the store's.
+// Vouch reads the bucket, and then records in the log that this node can read it, unless that is
+// already recorded. Every cluster node calls it regularly. The error is that of Owner.Probe, or the
+// store's.
 func (u *Uploader) Vouch(ctx context.Context, self Member) error {
 	if u.hasRead(self) {
 		return nil

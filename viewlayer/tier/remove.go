@@ -12,9 +12,10 @@ import (
 )
 
 const (
-	// deleteBatch is how many names S3 takes in one request.
+	// deleteBatch is how many names S3 accepts in one request.
 	deleteBatch = 1000
-	// deletesAtOnce is how many requests delete side by side where each takes only one name.
+	// deletesAtOnce is the number of concurrent delete requests for stores that delete one object per
+	// request.
 	deletesAtOnce = 32
 )
 
@@ -45,7 +46,8 @@ func (o *Owner) removeBatch(ctx context.Context, names []string) error {
 }
 
 // removeEach returns the objects whose deletion has failed while others succeeded, as happens when
-// a store limits its requests a second. It gives up at a failure during which none succeeded.
+// a store limits its request rate. It gives up if a deletion fails and no other has succeeded
+// meanwhile.
 func (o *Owner) removeEach(ctx context.Context, names []string) (left []string, err error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)

@@ -11,7 +11,7 @@ import (
 
 const (
 	// replacedKey exists while another broker has adopted the bucket from this one. It is in the log,
-	// so that it holds on all nodes, and after a restart without the bucket.
+	// so that it applies on all nodes, and after a restart without the bucket.
 	replacedKey = "tier/replaced"
 	// recheckAfter is how long Recheck trusts the last confirmation of ownership.
 	recheckAfter = 10 * time.Second
@@ -34,9 +34,9 @@ func (o *Owner) Recheck(ctx context.Context) {
 	}
 }
 
-// isReplacedBy reports whether a foreign mark follows an adoption that this log's broker has lost
-// the bucket to. A copy that takes over by accident keeps the number of the last adoption. A log
-// that was moved or restored since its last round is itself a copy.
+// isReplacedBy reports whether another log's round follows an adoption that took the bucket from
+// this broker. A copy that takes over by accident keeps the number of the last adoption. A log that
+// was moved or restored since its last round is itself a copy.
 func (o *Owner) isReplacedBy(r round, m mark) bool {
 	return m.Adopted > r.Adopted && r.stored != nil && !o.isCopied(r)
 }

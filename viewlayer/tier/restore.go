@@ -68,7 +68,7 @@ func ListSnapshots(ctx context.Context, b bucket.Bucket, cluster string, above u
 	return all, nil
 }
 
-// FindSnapshots is SnapshotsAfter for all numbers.
+// FindSnapshots calls SnapshotsAfter for all snapshot numbers.
 func FindSnapshots(ctx context.Context, b bucket.Bucket, cluster string) ([]Found, error) {
 	return SnapshotsAfter(ctx, b, cluster, 0)
 }
@@ -93,8 +93,8 @@ func IsSuperseded(ctx context.Context, b bucket.Bucket, s *Snapshot) (bool, erro
 	return m.Adopted > s.Number, err
 }
 
-// Restore makes a directory the log of a snapshot. It only reads the bucket. After an error the
-// directory cannot be opened, and another Restore may fill it.
+// Restore restores a snapshot's log into a directory. It only reads the bucket. After an error the
+// directory cannot be opened, but another Restore may complete it.
 func Restore(ctx context.Context, b bucket.Bucket, s *Snapshot, dir string, progress Progress) error {
 	r, err := logstore.Restore(nil, dir)
 	if err != nil {
@@ -112,7 +112,7 @@ func Restore(ctx context.Context, b bucket.Bucket, s *Snapshot, dir string, prog
 // CheckRestored lists the bucket, and returns an *IncompleteError if an object or a pack that a
 // restored log needs is missing or has the wrong size. No program may use the directory meanwhile.
 func CheckRestored(ctx context.Context, b bucket.Bucket, s *Snapshot, dir string) error {
-	// The rate keeps the cleaner from beginning anything.
+	// This rate prevents the cleaner from starting any work.
 	store, err := logstore.Open(logstore.Options{Dir: dir, Offline: true, CleanRate: 1})
 	if err != nil {
 		return err

@@ -19,14 +19,14 @@ const (
 	// it and not on roundKey, so that a backup or a snapshot aborts none of them.
 	sweepKey = "tier/sweep"
 
-	// tokensKept is how many earlier rounds a log knows as its own. A write of a former leader can
-	// arrive late, and leave one of them in the bucket.
+	// tokensKept is how many earlier rounds a log recognizes as its own. A former leader's write can
+	// arrive late, and leave one of those rounds in the bucket.
 	tokensKept = 16
 	// lateWriteMax is how late such a write may be if its token is no longer kept.
 	lateWriteMax = time.Hour
 	// tokensMax bounds the rounds that backups add while the bucket cannot be reached.
 	tokensMax = 256
-	// markMax bounds the object that holds the round.
+	// markMax limits the size of the object that holds the round.
 	markMax = 4 << 10
 )
 
@@ -36,11 +36,11 @@ type Round struct {
 	sweep   uint64
 }
 
-// Prefix returns the beginning of the names of the objects that are uploaded in this round.
+// Prefix returns the name prefix of the objects that are uploaded in this round.
 func (r Round) Prefix() string { return fmt.Sprintf("%s%d-", objectsOf(r.cluster), r.sweep) }
 
-// Condition must be part of the transaction that enters an object in the manifest. The sweep relies
-// on it when it takes an unknown object of an earlier round for garbage.
+// Condition must be part of the transaction that adds an object to the manifest. The sweep relies
+// on it when it treats an unknown object of an earlier round as garbage.
 func (r Round) Condition() logstore.Condition { return logstore.KeyIs(sweepKey, decimal(r.sweep)) }
 
 func decimal(n uint64) []byte { return strconv.AppendUint(nil, n, 10) }
@@ -49,7 +49,7 @@ func markOf(cluster string) string      { return cluster + "/round" }
 func objectsOf(cluster string) string   { return cluster + "/objects/" }
 func snapshotsOf(cluster string) string { return cluster + "/snapshots/" }
 
-// mark is the round as the bucket has it.
+// mark is the round as stored in the bucket.
 type mark struct {
 	Number uint64    `json:"round"`
 	Token  string    `json:"token"`
@@ -59,13 +59,14 @@ type mark struct {
 	Adopted uint64 `json:"adopted"`
 }
 
-// round is the round as the log has it.
+// round is the round as stored in the log.
 type round struct {
 	mark
 	Earlier []string  `json:"earlier"` // tokens, the oldest first
 	Sweep   uint64    `json:"sweep"`   // the value of sweepKey
 	Swept   time.Time `json:"swept"`   // when Sweep was set
-	// Seen says that the bucket has had a round of this log. An empty bucket is then a wrong one.
+	// Seen means that the bucket has held a round of this log. An empty bucket is then the wrong
+	// bucket.
 	Seen bool `json:"seen"`
 	// AdoptedAt is the time of the last adoption.
 	AdoptedAt time.Time `json:"adopted_at"`
@@ -86,7 +87,7 @@ func (r *round) hasOutrun(m mark) bool {
 	return isForgotten && m.Home == r.Home && m.Time.Before(r.Time) && r.Time.Sub(m.Time) < lateWriteMax
 }
 
-// encode is for values that JSON can always hold.
+// encode encodes values for which JSON encoding cannot fail.
 func encode(v any) []byte {
 	b, _ := json.Marshal(v)
 	return b
@@ -109,8 +110,8 @@ func (o *Owner) loadRound() (r round, err error) {
 	return r, err
 }
 
-// commitNext makes the round after r durable in the log. With sweep it also ends the permission of
-// the uploads that are under way.
+// commitNext makes the round after r durable in the log. With sweep it also invalidates the uploads
+// in progress.
 func (o *Owner) commitNext(ctx context.Context, r round, sweep bool) (round, error) {
 	if r.stored != nil {
 		r.Earlier = append(r.Earlier, r.Token)
@@ -147,7 +148,7 @@ func readMark(ctx context.Context, b bucket.Bucket, cluster string) (m mark, err
 
 // writeMark puts the round into the bucket, and reads it back.
 func (o *Owner) writeMark(ctx context.Context, r round) error {
-	// A round that a power loss took back from the log would look like that of another copy.
+	// Otherwise, a round that the log lost in a power failure would look like another copy's.
 	if err := o.store.Sync(ctx); err != nil {
 		return err
 	}

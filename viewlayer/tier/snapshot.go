@@ -20,7 +20,7 @@ import (
 
 const (
 	snapshotKey = "tier/snapshot"
-	// damagedPrefix and a digest are a key while a check has found that piece damaged.
+	// A key made of damagedPrefix and a digest marks a piece that a check has found damaged.
 	damagedPrefix = "tier/damaged/"
 	// Snapshots are incremental if their interval is shorter than this. With a longer one, that
 	// would save little, and older releases could not restore them.
@@ -28,8 +28,8 @@ const (
 	// pieceGrace is how long a piece of incremental snapshots stays after the last list that names
 	// it, so that a download can finish.
 	pieceGrace = 5 * time.Minute
-	// snapshotPause is the longest pause after a failed snapshot, and between two looks whether one
-	// is due.
+	// snapshotPause is the longest pause after a failed snapshot, and between two checks of whether
+	// one is due.
 	snapshotPause = time.Minute
 )
 
@@ -37,27 +37,27 @@ var errOvertaken = errors.New("another node has begun a snapshot meanwhile")
 
 // snapshotState is what the log knows of its snapshots.
 type snapshotState struct {
-	// Attempt names the snapshot that is under way, or that has failed. It began in Round.
+	// Attempt names the snapshot that is in progress, or that has failed. It began in Round.
 	Attempt string    `json:"attempt"`
 	Round   uint64    `json:"round"`
-	Began   time.Time `json:"began"` // the last attempt, even if it has ended
-	Time    time.Time `json:"time"`  // of the newest whole snapshot
+	Began   time.Time `json:"began"` // when the last attempt began, even if it has ended
+	Time    time.Time `json:"time"`  // the time of the newest complete snapshot
 	Bytes   int64     `json:"bytes"`
 }
 
-// Progress is told how many bytes of a long job are done.
+// Progress is called with the completed bytes of a long job.
 type Progress func(done, total int64)
 
-// pieceCache spares a snapshot the reading of files that this process has uploaded before.
+// pieceCache lets a snapshot skip reading files that this process has already uploaded.
 type pieceCache struct {
-	healed   int64                     // Stats.HealedFiles when files was begun, since healing may change a file in place
+	healed   int64                     // Stats.HealedFiles when files was reset, because a repair may change a file in place
 	files    map[string][]pieces.Piece // by name; a file only grows
 	verified map[string]bool           // digests of the pieces that were read back since the last whole snapshot
 }
 
-// SnapshotIfDue is a round of the leader. It takes a snapshot when SnapshotInterval has passed
-// since the last one began. It repeats only its own failed attempt sooner, because another node's
-// may still be under way.
+// SnapshotIfDue runs periodically on the leader. It takes a snapshot when SnapshotInterval has
+// passed since the last one began. It retries only its own failed attempt sooner, because another
+// node's may still be in progress.
 func (o *Owner) SnapshotIfDue(ctx context.Context) (next time.Duration, err error) {
 	if err := o.taking.LockContext(ctx); err != nil {
 		return 0, err
@@ -84,7 +84,7 @@ func (o *Owner) SnapshotIfDue(ctx context.Context) (next time.Duration, err erro
 	return 0, err
 }
 
-// TakeSnapshot copies this node's log to the bucket, and keeps one whole snapshot beside it. The
+// TakeSnapshot copies this node's log to the bucket, and keeps one earlier complete snapshot. The
 // snapshot has everything that was confirmed before the call. Pieces that the bucket has already
 // are not uploaded again.
 func (o *Owner) TakeSnapshot(ctx context.Context, progress Progress) (*Snapshot, error) {
@@ -112,7 +112,7 @@ func (o *Owner) takeSnapshot(ctx context.Context, progress Progress) (_ *Snapsho
 		return nil, err
 	}
 	s, err := a.uploadFiles(ctx)
-	// The upload may have made an earlier snapshot whole again.
+	// The upload may have made an earlier snapshot complete again.
 	if i := slices.IndexFunc(a.earlier, a.isWhole); i >= 0 {
 		a.before = a.earlier[i]
 	}
@@ -128,7 +128,7 @@ func (o *Owner) takeSnapshot(ctx context.Context, progress Progress) (_ *Snapsho
 	return s, a.prune(ctx, s)
 }
 
-// attempt is one snapshot on its way to the bucket.
+// attempt is one snapshot upload in progress.
 type attempt struct {
 	o        *Owner
 	progress Progress
@@ -138,16 +138,17 @@ type attempt struct {
 
 	listed  map[string]int64 // the pieces in the bucket, by name
 	sound   map[string]bool  // digests of the pieces that were read back at some time
-	lists   []listEntry      // of all snapshots in the bucket
-	earlier []*Snapshot      // the newest first, up to the first that was whole before the upload
-	before  *Snapshot        // the newest of them that is whole after it
+	lists   []listEntry      // the lists of all snapshots in the bucket
+	earlier []*Snapshot      // newest first, up to the first that was complete before the upload
+	before  *Snapshot        // the newest earlier snapshot that is complete after the upload
 	mended  []logstore.Op    // remove the keys of the damaged pieces, which this attempt replaces or deletes
 }
 
-// begin notes the attempt in the log, so that no sweep deletes what the snapshot will need.
+// begin records the attempt in the log, so that no sweep deletes objects that the snapshot will
+// need.
 func (a *attempt) begin(ctx context.Context) error {
 	o := a.o
-	r, err := o.confirmToDelete(ctx) // in a full bucket the attempt fails later, and retreats
+	r, err := o.confirmToDelete(ctx) // in a full bucket, the attempt fails later and calls retreat
 	if err != nil {
 		return err
 	}
@@ -300,7 +301,7 @@ func (a *attempt) uploadPiece(ctx context.Context, local *logstore.Snapshot, fil
 		return "", err
 	}
 	if err := pieces.Download(ctx, o.bucket, o.opts.Cluster, sum, p); err != nil {
-		_ = remove(ctx, o.bucket, name) // an older list may name it, and would vouch for it next time
+		_ = remove(ctx, o.bucket, name) // an older list may name the piece, and the next attempt would trust it
 		return "", err
 	}
 	if a.listed[name] == 0 {
@@ -322,7 +323,7 @@ func (a *attempt) stillMine(ctx context.Context) error {
 	return err
 }
 
-// publish writes the list, with which the snapshot begins to exist.
+// publish writes the snapshot's list, which makes the snapshot visible.
 func (a *attempt) publish(ctx context.Context, s *Snapshot) error {
 	o := a.o
 	if err := a.stillMine(ctx); err != nil {
@@ -340,9 +341,9 @@ func (a *attempt) publish(ctx context.Context, s *Snapshot) error {
 	return a.commitState(ctx)
 }
 
-// prune deletes the lists and pieces that neither s nor the snapshot before it needs, unless an
-// adoption has spared them. Lists go first, so that no list outlasts its pieces. The keys of
-// damaged pieces go last.
+// prune deletes the lists and pieces that neither s nor the previous snapshot needs, unless an
+// adoption protects them. Lists are deleted first, so that no list outlives its pieces. The keys of
+// damaged pieces are deleted last.
 func (a *attempt) prune(ctx context.Context, s *Snapshot) error {
 	r, err := a.o.loadRound()
 	if err != nil {
@@ -386,7 +387,7 @@ func (a *attempt) prune(ctx context.Context, s *Snapshot) error {
 }
 
 // expiredPieces returns the pieces that no kept snapshot uses, and whose grace period is over.
-// Without a new snapshot s there is no grace period, because the caller is making room.
+// Without a new snapshot s there is no grace period, because the caller is freeing space.
 func (a *attempt) expiredPieces(s *Snapshot, kept map[uint64]*Snapshot) (names []string) {
 	o, now := a.o, a.o.opts.Now()
 	used, hasGrace := map[string]bool{}, s != nil && o.isIncremental()
@@ -408,7 +409,7 @@ func (a *attempt) expiredPieces(s *Snapshot, kept map[uint64]*Snapshot) (names [
 }
 
 // expireSnapshots deletes all snapshots if they are turned off and the last is older than Keep.
-// They would otherwise keep every dead object in the bucket for ever.
+// They would otherwise keep every dead object in the bucket forever.
 func (o *Owner) expireSnapshots(ctx context.Context) (err error) {
 	if o.opts.SnapshotInterval > 0 {
 		return nil

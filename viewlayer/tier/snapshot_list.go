@@ -31,7 +31,7 @@ type Snapshot struct {
 	Home    string    `json:"home"`
 	// Sweep is the last round whose packs the snapshot may need.
 	Sweep uint64 `json:"sweep,omitempty"`
-	// Clustered says that the log followed a replicated log.
+	// Clustered means that the log was a copy of a replicated log.
 	Clustered bool           `json:"clustered"`
 	Files     []snapshotFile `json:"files"`
 }
@@ -40,7 +40,7 @@ type snapshotFile pieces.File
 
 func (f snapshotFile) split() []pieces.Piece { return pieces.File(f).Split() }
 
-// Bytes returns the size of the snapshot's files together.
+// Bytes returns the total size of the snapshot's files.
 func (s *Snapshot) Bytes() (n int64) {
 	for _, f := range s.Files {
 		n += f.Size
@@ -83,7 +83,7 @@ func snapshotNumber(cluster, name string) (number uint64, ok bool) {
 	return number, err == nil && name == snapshotName(cluster, number)
 }
 
-// listEntry is the list of a snapshot, as the bucket lists it.
+// listEntry is the bucket's listing entry for a snapshot's list.
 type listEntry struct {
 	bucket.Entry
 	number uint64

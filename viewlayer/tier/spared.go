@@ -15,8 +15,8 @@ import (
 // of confirmed messages, so they are not deleted until Keep has passed.
 
 const (
-	// sparedMax is how many snapshots one adoption spares. An owner leaves two, and those that it has
-	// spared itself, but a replica of its bucket can have thousands.
+	// sparedMax is how many snapshots one adoption protects. An owner leaves two, plus those that it
+	// protects itself, but a replica of its bucket can have thousands.
 	sparedMax = 8
 	// sparingsMax bounds the adoptions whose snapshots are spared at the same time.
 	sparingsMax = 16
@@ -34,7 +34,7 @@ type sparing struct {
 	Until time.Time `json:"until"`
 }
 
-// newestIn returns the snapshots that s protects, out of lists that begin with the newest.
+// newestIn returns the snapshots that s protects, from lists that are sorted newest first.
 func (s sparing) newestIn(lists []listEntry) (spared []listEntry) {
 	for _, e := range lists {
 		if slices.Contains(s.Numbers, e.number) || len(spared) < sparedMax && s.After < e.number && e.number <= s.UpTo {
@@ -62,7 +62,7 @@ func (o *Owner) spareNewer(ctx context.Context, r *round) error {
 		added.Numbers = append(added.Numbers, e.number)
 	}
 	r.Sparings = r.activeSparings(now)
-	if len(r.Sparings) >= sparingsMax { // drop the oldest, but first one that has found no snapshot
+	if len(r.Sparings) >= sparingsMax { // drop the oldest, preferring one that protects no snapshot
 		i := max(slices.IndexFunc(r.Sparings, func(s sparing) bool { return len(s.Numbers) == 0 }), 0)
 		r.Sparings = slices.Delete(r.Sparings, i, i+1)
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // unadoptedKey exists in the log of a standby or of a superseded snapshot until Adopt. It is in the
-// log, so that it also holds on the nodes that copy the log.
+// log, so that it also applies on the nodes that copy the log.
 const unadoptedKey = "tier/unadopted"
 
 var errUnadopted = fmt.Errorf("%w: it was started from a standby or an earlier owner's snapshot", ErrNotOwner)

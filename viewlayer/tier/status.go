@@ -2,21 +2,21 @@ package tier
 
 import "time"
 
-// Status is what a node knows of its bucket without asking it.
+// Status is what a node knows about its bucket without making a request.
 type Status struct {
 	Cluster string
 	Round   uint64 // 0: the log has never used a bucket
-	// Trouble is the error of this node's last look at the bucket's round. NotOwner stays true while
+	// Trouble is the error of this node's last check of the bucket's round. NotOwner stays true while
 	// the bucket cannot be reached.
 	Trouble  error
 	NotOwner bool
 	// SweepFailure is the error of this node's last sweep.
 	SweepFailure error
 
-	Missing     int // objects that the last sweep has missed
-	DeadObjects int // that wait for their deletion
+	Missing     int // objects that the last sweep found missing
+	DeadObjects int // objects that wait for deletion
 
-	SnapshotTime  time.Time // of the newest snapshot; zero: there is none
+	SnapshotTime  time.Time // the time of the newest snapshot; zero if there is none
 	SnapshotBytes int64
 
 	// Spared is a warning if the last adoption has found a newer snapshot that is still kept.

@@ -16,32 +16,32 @@ import (
 )
 
 const (
-	// deadPrefix and an object's name are the key that says since when the log does not need it.
-	// The packs of a round have one key, with the name of their folder.
+	// A key made of deadPrefix and an object's name records since when the log has not needed the
+	// object. The packs of a round share one key, named after their folder.
 	deadPrefix = "tier/dead/"
-	// missingKey has the number of objects that the last sweep has missed, if there were any.
+	// missingKey has the number of objects that the last sweep found missing, if there were any.
 	missingKey = "tier/missing"
 
 	sweepInterval = time.Hour
 	// missingInterval is the time between sweeps while objects are missing, so that the report ends
-	// soon after they are put back.
+	// soon after they are restored.
 	missingInterval = time.Minute
-	// sweepBatch keeps a transaction small enough to be taken on a full disk.
+	// sweepBatch keeps a transaction small enough to be accepted on a full disk.
 	sweepBatch = 100
 	// missingNamed is how many missing objects a sweep names in the log.
 	missingNamed = 5
 )
 
-// death says when the log ceased to need an object. Snapshots of later rounds do not need it
+// death records when the log stopped needing an object. Snapshots of later rounds do not need it
 // either.
 type death struct {
 	Time  time.Time `json:"time"`
 	Round uint64    `json:"round"`
 }
 
-// Sweep is a round of the leader. It dates the objects that the log does not need, deletes those
-// that have been so for Keep and that no snapshot needs, and reports missing objects. It does
-// nothing for a copy of the log.
+// Sweep runs periodically on the leader. It marks the objects that the log no longer needs, deletes
+// those that have been marked for Keep and that no snapshot needs, and reports missing objects. It
+// does nothing for a copy of the log.
 func (o *Owner) Sweep(ctx context.Context) (next time.Duration, err error) {
 	if err := o.sweeping.LockContext(ctx); err != nil {
 		return 0, err
@@ -81,14 +81,14 @@ func (o *Owner) sweep(ctx context.Context) (missing int, err error) {
 		return 0, err
 	}
 	permit := Round{o.opts.Cluster, r.Sweep}
-	// The manifest is read after the round and before the list. So it has every object of earlier
-	// rounds that it will ever have, and the list has every object that it names.
+	// Read the manifest after the round and before the listing. It then has all objects of earlier
+	// rounds that it will ever have, and the listing has every object that it names.
 	objects := o.store.AllObjects()
 	listed, err := list(ctx, o.bucket, objectsOf(o.opts.Cluster))
 	if err != nil {
 		return 0, err
 	}
-	lostPacks, unchecked := o.missingPacks(ctx) // deleting does not depend on it
+	lostPacks, unchecked := o.missingPacks(ctx) // deletion does not depend on this check
 	lost := append(o.missingOf(objects, listed), lostPacks...)
 	if unchecked == nil {
 		err = o.reportMissing(ctx, lost)
@@ -161,14 +161,14 @@ func (o *Owner) reportMissing(ctx context.Context, missing []logstore.RemoteObje
 	return err
 }
 
-// dating returns the transaction that dates objects which the log has already ceased to need.
+// dating returns the transaction that marks objects which the log no longer needs for deletion.
 func (o *Owner) dating(permit Round, names []string) (logstore.Txn, error) {
-	var state snapshotState // it is read first, because a snapshot ends in a later round than it began
+	var state snapshotState // read this first, because a snapshot ends in a later round than it began
 	_, stateErr := o.load(snapshotKey, &state)
 	r, err := o.loadRound()
 	d := death{o.opts.Now(), r.Number}
 	if state.Attempt == "" || state.Round < r.Number {
-		d.Round-- // a snapshot of this round is yet to begin
+		d.Round-- // this round's snapshot has not begun yet
 	}
 	t := logstore.Txn{If: []logstore.Condition{permit.Condition()}, MakesRoom: true}
 	value := encode(d)
@@ -178,7 +178,8 @@ func (o *Owner) dating(permit Round, names []string) (logstore.Txn, error) {
 	return t, errors.Join(stateErr, err)
 }
 
-// dateDead moves the objects without live records from the manifest to the dated keys.
+// dateDead moves the objects without live records from the manifest to the keys that mark them for
+// deletion.
 func (o *Owner) dateDead(ctx context.Context, permit Round, objects []logstore.RemoteObject) error {
 	dead := slices.DeleteFunc(slices.Clone(objects), func(object logstore.RemoteObject) bool { return !object.Dead })
 	for batch := range slices.Chunk(dead, sweepBatch) {
@@ -191,7 +192,7 @@ func (o *Owner) dateDead(ctx context.Context, permit Round, objects []logstore.R
 			err = o.store.ForgetObjects(ctx, batch, t)
 		}
 		if conflict, is := errors.AsType[*logstore.ConflictError](err); is && conflict.Condition >= len(t.If) {
-			continue // an upload has raised a floor, and the next sweep tries again
+			continue // an upload has moved a local start offset; the next sweep retries
 		}
 		if err != nil {
 			return err
@@ -209,8 +210,9 @@ func sweepOf(base string) uint64 {
 	return 0
 }
 
-// dateUnknown dates what failed uploads and former owners have left. It spares the objects of this
-// round, whose transactions may still come, and all that no broker can have named.
+// dateUnknown marks the objects that failed uploads and former owners have left. It skips this
+// round's objects, whose transactions may still commit, and objects with names that no broker
+// generates.
 func (o *Owner) dateUnknown(ctx context.Context, permit Round, unknown map[string]int64) error {
 	var names []string
 	for name := range unknown {
@@ -227,7 +229,7 @@ func (o *Owner) isDated(name string) bool {
 	return dated
 }
 
-// date notes that the log does not need some objects, unless that is noted already.
+// date marks objects for deletion, unless they are already marked.
 func (o *Owner) date(ctx context.Context, permit Round, names []string) error {
 	names = slices.DeleteFunc(names, o.isDated)
 	for batch := range slices.Chunk(names, sweepBatch) {
@@ -243,7 +245,7 @@ func (o *Owner) date(ctx context.Context, permit Round, names []string) error {
 }
 
 // dueObjects returns the objects that have been dead for Keep, and that no snapshot needs. Without
-// sparesKept, only a snapshot that is under way counts.
+// sparesKept, only a snapshot that is in progress counts.
 func (o *Owner) dueObjects(ctx context.Context, sparesKept bool) (due []string, err error) {
 	if o.store.Count(deadPrefix) == 0 {
 		return nil, nil
@@ -257,7 +259,8 @@ func (o *Owner) dueObjects(ctx context.Context, sparesKept bool) (due []string, 
 		return nil, err
 	}
 	before := o.opts.Now().Add(-o.opts.Keep)
-	// The former owner, and its snapshots, may have needed what this copy gave up long ago.
+	// The former owner, and its snapshots, may have needed objects that this copy stopped needing long
+	// ago.
 	if r.AdoptedAt.After(before) || r.Adopted > oldest {
 		return nil, nil
 	}
@@ -273,10 +276,10 @@ func (o *Owner) dueObjects(ctx context.Context, sparesKept bool) (due []string, 
 	return due, err
 }
 
-// oldestSnapshot returns the lowest round of the snapshots that are in the bucket or under way.
+// oldestSnapshot returns the lowest round of the snapshots that are in the bucket or in progress.
 func (o *Owner) oldestSnapshot(ctx context.Context, withKept bool) (uint64, error) {
 	oldest := uint64(math.MaxUint64)
-	var state snapshotState // it is read first, so a snapshot that ends meanwhile shows in the list
+	var state snapshotState // read this first, so that a snapshot that ends meanwhile appears in the listing
 	if _, err := o.load(snapshotKey, &state); err != nil {
 		return 0, err
 	}
@@ -295,7 +298,7 @@ func (o *Owner) oldestSnapshot(ctx context.Context, withKept bool) (uint64, erro
 
 var errStalePlan = errors.New("bucket sweep interrupted by another sweep or by 'polylog tier adopt'")
 
-// checkPermit comes before each batch of deletions.
+// checkPermit is called before each batch of deletions.
 func (o *Owner) checkPermit(ctx context.Context, permit Round) error {
 	now, err := o.confirmToDelete(ctx)
 	if err == nil && now.Sweep != permit.sweep {
@@ -311,7 +314,7 @@ func (o *Owner) deleteDue(ctx context.Context, permit Round) error {
 		due, err = o.dueWhenFull(ctx)
 	}
 	if err == nil && len(due) > 0 {
-		err = o.store.Sync(ctx) // a power loss must not take back the merge of a deleted pack
+		err = o.store.Sync(ctx) // a power loss must not undo the merge of a deleted pack
 	}
 	if err != nil {
 		return err

@@ -7,13 +7,13 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// totalsAgePerObject is how long each entry of the manifest lets its totals be used again. It is
-// many times what counting an entry takes. So a short manifest is always counted again, and one of
-// a million entries every 20 s at most, however often the metrics are scraped.
+// totalsAgePerObject is how long the cached totals stay valid for each entry of the manifest. It is
+// many times the cost of counting an entry. A short manifest is thus always recounted, and one with
+// a million entries at most every 20 s, however often the metrics are scraped.
 const totalsAgePerObject = 20 * time.Microsecond
 
 type keptTotals struct {
-	mu     sync.Mutex // is held during a count, so that those who ask meanwhile share it
+	mu     sync.Mutex // held during a count, so that concurrent callers share the result
 	totals logstore.ObjectTotals
 	at     time.Time
 }

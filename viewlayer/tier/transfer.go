@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
-// requestLimit is how long a request may take that moves few bytes.
+// requestLimit is the timeout for requests that transfer few bytes.
 const requestLimit = 10 * time.Second
 
 // seal returns a line of JSON, and a line with its checksum.
@@ -34,7 +34,7 @@ func put(ctx context.Context, b bucket.Bucket, name string, data []byte) error {
 	return b.Put(transfer, name, data)
 }
 
-// putSmall is put for an object of a few bytes, which fails sooner if the bucket hangs.
+// putSmall is like put for a small object, and fails sooner if the bucket hangs.
 func putSmall(ctx context.Context, b bucket.Bucket, name string, data []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, requestLimit)
 	defer cancel()

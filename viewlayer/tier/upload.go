@@ -16,14 +16,14 @@ import (
 )
 
 const (
-	// Between two looks at all partitions lies a pause of surveyShare times what the last look took,
-	// within these bounds. So a large catalog costs little, and a small one reacts quickly.
+	// The pause between two surveys of all partitions is surveyShare times the last survey's duration,
+	// within these bounds. A large catalog thus uses little CPU, and a small one reacts quickly.
 	surveyPauseMin = 250 * time.Millisecond
 	surveyPauseMax = 30 * time.Second
 	surveyShare    = 50
 	// restPause replaces surveyPauseMin on a node that neither leads nor merges.
 	restPause = time.Second
-	// uploadTime is how long uploads go on before all partitions are looked at again.
+	// uploadTime is how long uploads continue before the next survey of all partitions.
 	uploadTime = 10 * time.Second
 	// The pause after a failure doubles within these bounds.
 	retryPauseMin = time.Second
@@ -47,7 +47,8 @@ type UploaderOptions struct {
 	Members func() []Member
 	// Nodes returns the id of this node, and those of all live members. It is nil for a single node.
 	Nodes func() (self int32, live []int32)
-	// Pressed reports whether a disk nears its alarm, so that records leave early. It may be nil.
+	// Pressed reports whether a disk nears its alarm, so that records are offloaded early. It may be
+	// nil.
 	Pressed func() bool
 	// Spawn runs a function on a goroutine of its own. If it is nil, one upload runs at a time.
 	Spawn func(func())
@@ -75,7 +76,7 @@ type Uploader struct {
 	toldOfPressure time.Time
 }
 
-// NewUploader returns an uploader that has not looked at any topic yet.
+// NewUploader returns an uploader that has not examined any topic yet.
 func NewUploader(o UploaderOptions) *Uploader {
 	if o.Spawn == nil {
 		o.Spawn = func(f func()) { f() }
@@ -163,8 +164,8 @@ type duePartition struct {
 	least  int64     // the size of its smallest object
 	stubs  *unmerged // nil unless the upload is a merge
 
-	running int   // uploads
-	planned int64 // the bytes that those are expected to take
+	running int   // uploads in progress
+	planned int64 // the expected size of the running uploads
 	closed  bool  // no further upload begins in this round
 	loaded  int64 // the bytes that were downloaded for this round, and that no upload has taken
 }
@@ -233,8 +234,8 @@ func (u *Uploader) planMove(ctx context.Context, p *duePartition, clock *topic.A
 
 func (u *Uploader) isPressed() bool { return u.opts.Pressed != nil && u.opts.Pressed() }
 
-// isOvertaken reports whether a change of the topic, the round or the floor has come first. The
-// next survey sees the change.
+// isOvertaken reports whether a concurrent change of the topic, the round or the local start offset
+// came first. The next survey sees the change.
 func isOvertaken(err error) bool {
 	return errors.Is(err, logstore.ErrConflict) || errtype.Is[*logstore.UnknownShardError](err)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/object"
 )
 
-// uploadsMax bounds the uploads that run side by side. Their number grows with each that takes less
-// than uploadTime, and falls after a slower one, so a slow line finishes one object after another.
+// uploadsMax limits the concurrent uploads. Their number grows after each upload that takes less
+// than uploadTime, and falls after a slower one, so a slow link finishes one object at a time.
 const uploadsMax = 4
 
 // objectUpload is the upload of one object.
@@ -26,13 +26,13 @@ type objectUpload struct {
 }
 
 // upload moves due records until uploadTime has passed or the bucket fails, and then waits for the
-// uploads that are under way.
+// uploads that are in progress.
 func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool, failed error) {
 	until, running := u.opts.Now().Add(uploadTime), 0
 	ended := make(chan *objectUpload, uploadsMax)
-	var stopped error // of the bucket, or of the permission
+	var stopped error // the error of the bucket, or the loss of the permission to upload
 	for {
-		// With a change of the pressure, other records are due.
+		// When the disk pressure changes, different records are due.
 		goesOn := stopped == nil && running < u.width && u.isPressed() == u.pressed
 		if !u.opts.Now().Before(until) {
 			for _, p := range due {
@@ -63,8 +63,8 @@ func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool,
 }
 
 // largest returns the partition with the most due bytes that no upload has taken, or nil. Large
-// objects move the most in a given time. A partition that is passed over grows until it wins. An
-// overdue merge does not grow, and keeps a round's packs, so it counts a whole object more.
+// objects give the best throughput. A skipped partition grows until it is the largest. An overdue
+// merge does not grow but keeps a round's packs alive, so it counts as one object larger.
 func (u *Uploader) largest(due []*duePartition) (found *duePartition) {
 	var most int64
 	for _, p := range due {
@@ -95,7 +95,7 @@ func (u *Uploader) permit(ctx context.Context) (Round, error) {
 	return round, u.checkReaders()
 }
 
-// begin starts the upload of a partition's next object, which is sent to ended in the end.
+// begin starts the upload of a partition's next object, and sends it to ended when it finishes.
 func (u *Uploader) begin(ctx context.Context, p *duePartition, ended chan<- *objectUpload) error {
 	round, err := u.permit(ctx)
 	if err != nil {
@@ -119,7 +119,8 @@ func (u *Uploader) begin(ctx context.Context, p *duePartition, ended chan<- *obj
 	return nil
 }
 
-// finish takes an upload off the books, and adapts the number of uploads to its outcome.
+// finish accounts for a finished upload, and adapts the number of concurrent uploads to its
+// outcome.
 func (u *Uploader) finish(up *objectUpload) {
 	p := up.of
 	p.running, p.planned, p.closed = p.running-1, p.planned-up.planned, p.closed || !up.moved
@@ -127,7 +128,7 @@ func (u *Uploader) finish(up *objectUpload) {
 	switch {
 	case up.moved && up.object.To < p.before:
 		gone = min(up.object.Bytes, p.bytes)
-	case up.moved, up.err == nil && p.running == 0: // the rest is too little for an object
+	case up.moved, up.err == nil && p.running == 0: // the remaining records are too few for an object
 		gone = p.bytes
 	}
 	p.bytes -= gone

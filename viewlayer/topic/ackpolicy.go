@@ -1,6 +1,6 @@
 package topic
 
-// AckPolicy says what becomes of a record once a queue's consumer has settled its message.
+// AckPolicy says what happens to a record once a queue's consumer has settled its message.
 type AckPolicy uint8
 
 const (
@@ -32,7 +32,7 @@ func ParseAckPolicy(name string) (AckPolicy, bool) {
 }
 
 // IsQueue reports whether queue.declare made or adopted the topic as a queue, whatever its ack
-// policy is now. A stream is no queue.
+// policy is now. It is false for streams.
 func (t *Topic) IsQueue() bool { return t.defaultPolicy() == Delete }
 
 // defaultPolicy returns the ack policy that the topic has without the setting ack.policy.

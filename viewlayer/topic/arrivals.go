@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// A record of a Kafka producer has the producer's time, which may be hours off either way. A queue
-// that adopts the topic needs the time of the arrival for its TTL. So the retention sweep notes how
-// far an implicit topic has come, and the adoption stores those notes in the topic
+// A Kafka record has its producer's timestamp, which may be hours off in either direction. A queue
+// that adopts the topic needs the arrival time for its TTL. The retention sweep therefore samples
+// the end offsets of implicit topics, and the adoption stores those samples in the topic
 // (docs/internals/queues.md#adoption).
 
 const (
-	arrivalsMax        = 16  // marks of a partition
-	adoptedArrivalsMax = 512 // marks of an adopted topic, unless it has more partitions
+	arrivalsMax        = 16  // samples per partition
+	adoptedArrivalsMax = 512 // samples per adopted topic, unless it has more partitions
 )
 
 // noteArrivals records that all records of the partition have arrived by now.
@@ -27,8 +27,9 @@ func (s *sweep) noteArrivals() {
 	s.arrivals = s.arrivals.thinned(s.first, s.now, arrivalsMax)
 }
 
-// thinned returns at most so many marks of the offsets from first on. The records of a dropped mark
-// count as those of the next, so it drops the marks for which that errs least beside their age.
+// thinned returns at most the given number of samples for the offsets from first on. The records of
+// a dropped sample count as those of the next, so it drops the samples whose error is smallest
+// relative to their age.
 func (l timeline) thinned(first, now int64, most int) timeline {
 	l = slices.DeleteFunc(l, func(m mark) bool { return m.end <= first })
 	for len(l) > max(most, 1) {
@@ -44,7 +45,7 @@ func (l timeline) thinned(first, now int64, most int) timeline {
 	return l
 }
 
-// arrivalsUntilNow returns the arrivals of each partition of a topic that is being adopted.
+// arrivalsUntilNow returns the arrival samples of each partition of a topic that is being adopted.
 func (c *Catalog) arrivalsUntilNow(t *Topic) (all []timeline, now int64) {
 	ends := make([]int64, len(t.Shards))
 	for part, sh := range t.Shards {

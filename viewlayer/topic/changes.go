@@ -16,7 +16,7 @@ type Changes struct {
 func (c *Catalog) NewChanges() *Changes { return &Changes{c, prefix.NewFeed(c.store, topicPrefix)} }
 
 // Poll visits the topics that any node has created, changed or deleted since the last call. The key
-// stands for the namespace and the name, and t is nil if no readable topic has them. The first
+// identifies the namespace and name, and t is nil if no readable topic has that name. The first
 // call, and a call that has missed changes, calls restart and then visits all topics.
 func (c *Changes) Poll(restart func(), visit func(key string, t *Topic)) {
 	c.feed.Poll(restart, func(e logstore.Event) {

@@ -2,19 +2,19 @@ package topic
 
 import "sync/atomic"
 
-// Event is what a node counts for each topic. Nodes exchange counts in this order, so a new event
-// goes last.
+// Event is a kind of event that a node counts for each topic. Nodes exchange counts in this order,
+// so add new events at the end.
 type Event uint8
 
 const (
-	Delivered      Event = iota // to a consumer that acknowledges
-	DeliveredNoAck              // to a consumer that does not
-	Got                         // by basic.get, to be acknowledged
+	Delivered      Event = iota // delivered to a consumer that acknowledges
+	DeliveredNoAck              // delivered to a no-ack consumer
+	Got                         // delivered by basic.get, to be acknowledged
 	GotNoAck
 	GotNothing // basic.get found the queue empty
 	Acknowledged
-	Redelivered // of the delivered and got ones
-	Fetched     // by a Kafka consumer
+	Redelivered // deliveries and gets that were redeliveries
+	Fetched     // fetched by a Kafka consumer
 	Events      // the number of events
 )
 
@@ -24,7 +24,7 @@ type Counts [Events]int64
 // Out returns the messages that consumers and basic.get have received.
 func (c Counts) Out() int64 { return c[Delivered] + c[DeliveredNoAck] + c[Got] + c[GotNoAck] }
 
-// These events have no place in Counts, whose length is part of the released API.
+// These events are not in Counts, whose length is part of the released API.
 const (
 	sentByMQTT = Events + iota
 	takenByShare
@@ -51,7 +51,7 @@ func (t *Topic) Count(e Event, n int) {
 	if v == nil || n <= 0 {
 		return
 	}
-	if v.counters.Load() == nil { // an unused topic has none
+	if v.counters.Load() == nil { // an unused topic has no counters
 		v.counters.CompareAndSwap(nil, new(counters))
 	}
 	v.counters.Load()[e].Add(int64(n))
@@ -71,8 +71,8 @@ func (t *Topic) Counts() Counts {
 // CountSentByMQTT counts a message that an MQTT subscriber has been sent.
 func (t *Topic) CountSentByMQTT() { t.Count(sentByMQTT, 1) }
 
-// CountTakenByShare counts messages that the queue's own share group has taken. They are among the
-// Fetched ones too.
+// CountTakenByShare counts messages that the queue's own share group has taken. They also count as
+// Fetched.
 func (t *Topic) CountTakenByShare(n int) { t.Count(takenByShare, n) }
 
 // OtherCounts returns what CountSentByMQTT and CountTakenByShare have counted for all versions of

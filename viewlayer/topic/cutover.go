@@ -73,7 +73,7 @@ func (c *Catalog) checkDeletion(t *Topic) error {
 	return nil
 }
 
-// HalfRetained returns the offset below which a partition's records have used up half of their
+// HalfRetained returns the offset below which a partition's records have reached half of their
 // retention, by age or by size.
 func (c *Catalog) HalfRetained(ctx context.Context, t *Topic, partition int, d Defaults) (int64, error) {
 	var half logstore.Retention

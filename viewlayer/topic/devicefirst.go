@@ -10,10 +10,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// A device could open an application's topic to all devices by publishing to its name first. So the
-// application's creation adopts the topic, which then has the rights of one that was created first.
-// Topics from before revision 4 are exempt: applications have been told for long that those exist,
-// and would lock a fleet out at their next start
+// A device could open an application's topic to all devices by publishing to its name first. The
+// application's create request therefore adopts the topic, which then has the same permissions as
+// if it had been created first. Topics from before revision 4 are exempt: applications have long
+// been told that those exist, and adopting them would lock the devices out
 // (docs/internals/decisions/0122-taking-away-never-gives.md).
 
 // adoptableKey holds the time in Unix milliseconds from which MQTT's topics are not exempt.
@@ -46,8 +46,8 @@ func (c *Catalog) YieldsToCreation(t *Topic) bool {
 	return err == nil && t.Created >= since
 }
 
-// CreateOrAdopt is Create for a client that takes an *ExistsError to mean that it has created the
-// topic before. It adopts a topic that only an MQTT publish has created, unless allow
+// CreateOrAdopt is like Create, for a client that treats an *ExistsError as meaning that it has
+// created the topic before. It adopts a topic that only an MQTT publish has created, unless allow
 // returns an error for that topic.
 func (c *Catalog) CreateOrAdopt(ctx context.Context, s Spec, allow func(*Topic) error) (*Topic, error) {
 	for {
@@ -65,20 +65,20 @@ func (c *Catalog) CreateOrAdopt(ctx context.Context, s Spec, allow func(*Topic) 
 	}
 }
 
-// noteDeviceMessages notes the messages that an adoption takes over from MQTT clients, which would
-// have needed a right on the adopted topic.
+// noteDeviceMessages reports the messages from MQTT clients that an adoption takes over. Those
+// clients would have needed a permission on the adopted topic.
 func (c *Catalog) noteDeviceMessages(was, adopted *Topic) {
 	if !was.IsMQTT() || adopted.IsMQTT() {
 		return
 	}
 	for _, sh := range was.Shards {
-		live, _ := c.store.Live(sh) // a deleted topic has none
+		live, _ := c.store.Live(sh) // a deleted topic counts as empty
 		c.NoteIncident(IncidentDeviceMessages, was.Namespace, was.Name, live, nil)
 	}
 }
 
 // IsSharedWithDevices reports whether an MQTT publish has created the topic, clients of another
-// protocol use it, and nobody has chosen by mqtt.topic whether devices may do so too.
+// protocol use it, and mqtt.topic is not set to allow or deny access for devices.
 func (t *Topic) IsSharedWithDevices() bool {
 	_, isChosen := t.Config[ConfigMQTT]
 	return t.Implicit == ImplicitMQTT && t.isLasting() && !isChosen && t.Name != message.OtherTopic

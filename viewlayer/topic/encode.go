@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// valueVersion is the first byte of a topic's value. A reader that does not know the version says
-// so and does not guess.
+// valueVersion is the first byte of a topic's value. A reader that does not know the version
+// returns an error.
 const valueVersion = 1
 
 // Bits of the flags byte.
@@ -24,7 +24,7 @@ const (
 	overflowShift = 6
 )
 
-// encode gives the value that the topic's key has:
+// encode returns the value of the topic's key:
 //
 //	version  u8      1
 //	id       16
@@ -121,7 +121,7 @@ func (t *Topic) decode(b []byte) (partitions int, err error) {
 	return int(n), r.err
 }
 
-// valueReader takes a value apart; after the first error it gives zeros.
+// valueReader decodes a value. After the first error it returns zeros.
 type valueReader struct {
 	b   []byte
 	err error
@@ -137,7 +137,7 @@ func (r *valueReader) varint() int64 {
 	return v * int64(r.skip(n))
 }
 
-// skip goes over n bytes; it returns 1, or 0 if they are not there.
+// skip skips n bytes. It returns 1, or 0 if too few bytes remain.
 func (r *valueReader) skip(n int) uint64 {
 	if r.err != nil || n <= 0 || n > len(r.b) {
 		r.b, r.err = nil, errShort

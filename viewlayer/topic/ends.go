@@ -2,35 +2,35 @@ package topic
 
 import "sync/atomic"
 
-// A message ends when it is settled, is removed, or is left unstored. Every end is counted by End,
-// with why it happened and what became of the message.
+// A message ends when it is settled, removed or not stored at all. End counts each of these, with
+// the reason and the outcome.
 
 // Reason is why a message ended.
 type Reason uint8
 
-// The reasons of messages that the topic had.
+// The reasons for messages that were stored in the topic.
 const (
-	EndAcknowledged  Reason = iota // also delivered without acknowledgement
+	EndAcknowledged  Reason = iota // includes deliveries without acknowledgement
 	EndRetention                   // retention.ms or retention.bytes
 	EndCompacted                   // a later record has its key, or it is an old tombstone
-	EndRejected                    // by a consumer
-	EndExpired                     // a TTL
-	EndMaxLength                   // pushed out at the head
+	EndRejected                    // rejected by a consumer
+	EndExpired                     // its TTL has passed
+	EndMaxLength                   // dropped at the head by a length limit
 	EndDeliveryLimit               // delivered too often
 	EndPurged                      // a purge, or Kafka's DeleteRecords
-	EndDeleted                     // together with its topic
-	EndRemoved                     // an operator has picked it out
-	EndRedriven                    // an operator has sent it back to where it came from
+	EndDeleted                     // deleted together with its topic
+	EndRemoved                     // an operator has removed it
+	EndRedriven                    // an operator has sent it back to its source queue
 )
 
-// The reasons of messages that the topic never had. Reasons is the number of all reasons.
+// The reasons for messages that were never stored. Reasons is the total number of reasons.
 const (
 	EndDuplicate  Reason = EndRedriven + 1 + iota // its id was seen before
 	EndUnroutable                                 // no binding matches it
 	EndFull                                       // its queue is at its length limit
-	EndNoQueue                                    // it was delayed, and is due without a queue
-	EndInvalid                                    // it does not fit the topic's schema
-	EndRefused                                    // any other refusal, such as of its size or rights
+	EndNoQueue                                    // it was delayed, and had no queue when it was due
+	EndInvalid                                    // it violates the topic's schema
+	EndRefused                                    // any other refusal, for example for its size or a missing permission
 	Reasons
 )
 
@@ -42,25 +42,25 @@ var reasonNames = [Reasons]string{
 	EndInvalid: "invalid", EndRefused: "refused",
 }
 
-// String returns the reason's name in the API and the metrics. A dead letter's x-death has the
-// same.
+// String returns the reason's name in the API and the metrics. A dead letter's x-death uses the
+// same names.
 func (r Reason) String() string { return reasonNames[r] }
 
 // WasStored reports whether a message with this reason had entered its topic.
 func (r Reason) WasStored() bool { return r < EndDuplicate }
 
-// EndOutcome is what became of a message that ended.
+// EndOutcome is what happened to a message that ended.
 type EndOutcome uint8
 
 // EndOutcomes is the number of outcomes.
 const (
-	Handled      EndOutcome = iota // it has had the life that it was meant to have
+	Handled      EndOutcome = iota // it was processed or retained as intended
 	DeadLettered                   // at least one target has its dead letter
 	Parked                         // its dead letter waits for a target
-	Dropped                        // it is gone, as a client, an operator or a setting has asked
-	Told                           // its publisher was answered with an error, and still has it
-	Kept                           // nobody asked and nobody was told, so it is in __undelivered
-	Lost                           // it should have been kept, but keeping was off or had no room
+	Dropped                        // it was discarded because a client, an operator or a setting asked for that
+	Told                           // its publisher got an error, and still has the message
+	Kept                           // it would have been lost silently, so it is in __undelivered
+	Lost                           // it should have been kept, but keeping was off or had no space
 	EndOutcomes
 )
 
@@ -144,5 +144,6 @@ func (t *Topic) Ends() []EndCount {
 	return table.list()
 }
 
-// Ends returns all ends since the catalog was opened, also those of deleted topics and of none.
+// Ends returns all ends since the catalog was opened, including those of deleted topics and those
+// without a topic.
 func (c *Catalog) Ends() []EndCount { return c.totals.ends.list() }

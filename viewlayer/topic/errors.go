@@ -9,12 +9,12 @@ func (e *UnknownError) Error() string {
 	return fmt.Sprintf("no topic or queue '%s' in vhost '%s'", e.Name, e.Namespace)
 }
 
-// UnknownIDError means that no topic has this identity.
+// UnknownIDError means that no topic has this ID.
 type UnknownIDError struct{ ID ID }
 
 func (e *UnknownIDError) Error() string { return fmt.Sprintf("no topic has the id %x", e.ID[:]) }
 
-// ExistsError means that a topic of this name is there already.
+// ExistsError means that a topic of this name already exists.
 type ExistsError struct{ Topic *Topic }
 
 func (e *ExistsError) Error() string {
@@ -26,7 +26,7 @@ func (e *ExistsError) Error() string {
 	return text
 }
 
-// PartitionsError means that a topic cannot have so many partitions.
+// PartitionsError means that a topic cannot have the requested number of partitions.
 type PartitionsError struct{ Got int }
 
 func (e *PartitionsError) Error() string {

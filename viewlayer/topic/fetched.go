@@ -11,11 +11,11 @@ import (
 
 // A Kafka consumer without a group stores its position elsewhere. A queue that adopts an implicit
 // topic must know of such readers, because it may give records new offsets. So the first fetch that
-// gets records leaves a key, which goes when the topic is adopted or deleted.
+// gets records writes a key, which is removed when the topic is adopted or deleted.
 
 const fetchedPrefix = "fetched/"
 
-// fetchedWait bounds how long a node without a majority holds a fetch up, once for each topic.
+// fetchedWait limits how long a node without a quorum delays a fetch, which happens once per topic.
 const fetchedWait = time.Second
 
 func (t *Topic) fetchedKey() string { return fetchedPrefix + string(t.ID[:]) }
@@ -36,8 +36,8 @@ func (c *Catalog) NoteFetch(ctx context.Context, t *Topic) {
 	}
 }
 
-// WasFetched reports whether a Kafka consumer has got records of an implicit topic. Otherwise the
-// condition holds until one does.
+// WasFetched reports whether a Kafka consumer has fetched records of an implicit topic. If not, the
+// returned condition holds until one does.
 func (c *Catalog) WasFetched(t *Topic) (never logstore.Condition, fetched bool) {
 	key := t.fetchedKey()
 	if _, fetched = c.store.Get(key); !fetched {

@@ -9,7 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// GrowthError means that a topic has as many partitions as were asked for, or more.
+// GrowthError means that a topic already has at least the requested number of partitions.
 type GrowthError struct {
 	Name        string
 	Has, Wanted int
@@ -51,7 +51,7 @@ func (c *Catalog) CheckGrowth(t *Topic, partitions int) error {
 		return fixed("a stream has one partition")
 	case t.MovedTo != "" && partitions > MovedPartitionsMax:
 		return fixed(fmt.Sprintf("a moved queue has at most %d", MovedPartitionsMax))
-	case !c.store.AllHaveRevision(revision.QueuePartitions): // an older node would go on with the partitions that it knows
+	case !c.store.AllHaveRevision(revision.QueuePartitions): // an older node would keep using the partitions that it knows
 		return fixed("that is possible once " + upgrade.Obstacle(c.store, revision.QueuePartitions))
 	case t.Priorities != nil && !c.store.AllHaveRevision(revision.QuorumGrowth):
 		return fixed("that is possible once " + upgrade.Obstacle(c.store, revision.QuorumGrowth))
@@ -59,8 +59,8 @@ func (c *Catalog) CheckGrowth(t *Topic, partitions int) error {
 	return nil
 }
 
-// Grow adds empty partitions until the topic has so many, durably. A quorum queue loses its
-// priorities by that. The error is a *GrowthError, a *PartitionsError, a *FixedPartitionsError, an
+// Grow adds empty partitions durably, until the topic has the given number. This disables a quorum
+// queue's priorities. The error is a *GrowthError, a *PartitionsError, a *FixedPartitionsError, an
 // *UnknownError if the topic is gone, or the store's.
 func (c *Catalog) Grow(ctx context.Context, t *Topic, partitions int) error {
 	return c.update(ctx, t, func(t *Topic) error {
@@ -96,7 +96,7 @@ func (c *Catalog) growth(t *Topic, partitions int) (txn logstore.Txn, err error)
 	return txn, err
 }
 
-// addPartitions adds to txn the shards that a topic lacks, and what the views keep for them.
+// addPartitions adds to txn the shards that a topic lacks, and the views' state for them.
 func (c *Catalog) addPartitions(txn *logstore.Txn, t *Topic, partitions int) error {
 	if partitions <= len(t.Shards) {
 		return nil

@@ -100,7 +100,7 @@ func (t *Topic) overriddenLimits(s *Spec) map[string]string {
 	for _, name := range []string{ConfigRetentionMillis, ConfigRetentionBytes} {
 		value, isSet := s.Config[name]
 		if value == "-1" && t.hasSource && !t.recordsSources() {
-			continue // the limit may be only a default of the import's source
+			continue // the limit may just be a default of the import's source broker
 		}
 		if isSet && s.Arguments != nil && t.IsExplicit(name) {
 			limits[name] = value
@@ -109,17 +109,17 @@ func (t *Topic) overriddenLimits(s *Spec) map[string]string {
 	return limits
 }
 
-// laidOver returns the priorities of a topic that has partitions already. Those partitions get the
-// default priority, and the other priorities follow.
+// laidOver returns the priorities for a topic that already has partitions. Those partitions get the
+// default priority, and the other priorities get new ones.
 func (p *Priorities) laidOver(partitions int) *Priorities {
 	others := slices.DeleteFunc(slices.Clone(p.Of), func(level uint8) bool { return level == p.Default })
 	return &Priorities{Max: p.Max, Default: p.Default, Of: append(slices.Repeat([]uint8{p.Default}, partitions), others...)}
 }
 
-// IsAbandoned reports whether an MQTT publish created the topic longer ago than its retention,
-// and retention has left no record in it. A topic with settings of its own is never abandoned,
-// nor is one that a client of another protocol has used (reliance.go). The conditions hold while
-// the topic stays so.
+// IsAbandoned reports whether an MQTT publish created the topic longer ago than its retention, and
+// retention has left no record in it. A topic with settings of its own is never abandoned, nor is
+// one that a client of another protocol has used (reliance.go). The conditions hold while the topic
+// remains abandoned.
 func (c *Catalog) IsAbandoned(t *Topic, d Defaults) (still []logstore.Condition, abandoned bool) {
 	if t.Implicit != ImplicitMQTT || len(t.Config) > 0 || t.policyChanged || t.isLasting() || d.Retention < 0 ||
 		c.now().UnixMilli()-t.Created < d.Retention.Milliseconds() || len(t.Shards) > logstore.MaxConditions/2 {

@@ -15,7 +15,7 @@ import (
 
 const importPrefix = "import/"
 
-// ImportError means that a topic cannot take an import, or takes nothing but an import.
+// ImportError means that a topic cannot be imported into, or accepts writes only from an import.
 type ImportError struct{ Name, Reason string }
 
 func (e *ImportError) Error() string { return fmt.Sprintf("topic '%s' %s", e.Name, e.Reason) }

@@ -9,12 +9,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Imposed is what policies have made of a queue. The queue view decides on it, and the topic stores
-// it among its marks, once all members of a cluster have revision 3. It is never changed.
+// Imposed is the result of applying policies to a queue. The queue view computes it, and the topic
+// stores it among its marks once all cluster members have revision 3. It is immutable.
 type Imposed struct {
 	Applied string // the policies, as package policy encodes them; empty if none applies any more
 	TTLs    string // the earlier TTLs of the queue, as the queue view encodes them
-	// Defaults are settings that hold unless the topic has its own. Overrides hold in any case.
+	// Defaults are settings that apply unless the topic has its own. Overrides always apply.
 	Defaults, Overrides map[string]string
 }
 
@@ -25,7 +25,7 @@ const (
 	markOverride = ".override."
 )
 
-// Equal reports whether two values impose the same. Either may be nil.
+// Equal reports whether two values have the same effect. Either may be nil.
 func (im *Imposed) Equal(other *Imposed) bool {
 	if im == nil || other == nil {
 		return im == other
@@ -94,7 +94,8 @@ func (im *Imposed) over(own map[string]string) map[string]string {
 	return config
 }
 
-// Imposed returns what policies have made of the topic, or nil if it has never had one.
+// Imposed returns the result of applying policies to the topic, or nil if it has never had a
+// policy.
 func (t *Topic) Imposed() *Imposed { return t.imposed }
 
 // OwnConfig returns the topic's settings without those of policies. Config has both.

@@ -116,7 +116,7 @@ func (c *Catalog) ForgetIncidents(namespace string) {
 }
 
 // missIncident returns the incident kind for a message deleted before a reader saw it. Each ack
-// policy has another remedy.
+// policy has a different remedy.
 func (t *Topic) missIncident() IncidentKind {
 	switch t.AckPolicy {
 	case Delete:

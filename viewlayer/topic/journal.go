@@ -8,11 +8,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// journalKept is how many changes a Journal remembers at least.
+// journalKept is the minimum number of changes that a Journal remembers.
 const journalKept = 4096
 
-// Journal tells which topics any node has created, changed or deleted since a reader last asked.
-// It begins with the first question, needs no goroutine, and is never behind the catalog.
+// Journal reports which topics any node has created, changed or deleted since a reader last asked.
+// It starts recording at the first query, needs no goroutine, and never lags behind the catalog.
 type Journal struct {
 	store *logstore.Store
 
@@ -52,7 +52,7 @@ func (j *Journal) update() error {
 	for {
 		if j.watcher == nil {
 			j.watcher = j.store.Watch(topicPrefix)
-			j.first, j.recent = j.first+uint64(len(j.recent))+1, nil // beyond every earlier position
+			j.first, j.recent = j.first+uint64(len(j.recent))+1, nil // skip past every earlier position
 		}
 		e, ok, err := j.watcher.Poll()
 		if errors.Is(err, logstore.ErrWatchLagged) {

@@ -24,7 +24,7 @@ func (t *Topic) Latest() *Topic {
 	return t.versions.latest.Load()
 }
 
-// remember makes t the latest version, and reports false if the store has a newer one by now.
+// remember makes t the latest version, and reports false if the store has a newer one already.
 func (c *Catalog) remember(p place, t *Topic) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

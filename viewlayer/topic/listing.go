@@ -45,7 +45,7 @@ func (c *Catalog) scan(prefix string) (all []*Topic, err error) {
 		} else if p, ok := splitKey(key); ok {
 			var t *Topic
 			t, err = c.Find(p.namespace, p.name)
-			if _, isDeleted := err.(*UnknownError); isDeleted { // since the scan began
+			if _, isDeleted := err.(*UnknownError); isDeleted { // the topic was deleted since the scan began
 				err = nil
 			} else if err == nil {
 				all = append(all, t)

@@ -14,12 +14,12 @@ const (
 	MissStream = "amqp_stream"       // a consumer of a stream
 )
 
-// MissCount is how many offsets of a topic the readers of one kind have passed on this node,
-// whose records were removed before the readers came.
+// MissCount counts the offsets of a topic that one kind of reader has skipped on this node, because
+// their records were deleted before they were read.
 type MissCount struct {
 	Namespace, Topic, Protocol string
 	Records                    int64
-	Reader                     string // the kind
+	Reader                     string // the kind of reader
 }
 
 // misses are the counts of the topics that have any.
@@ -38,7 +38,7 @@ type missTally struct {
 	logged [len(ackPolicyNames)]bool
 }
 
-// NoteMiss counts records that were removed before a reader came to them. The first miss of a kind
+// NoteMiss counts records that were removed before a reader reached them. The first miss of a kind
 // of reader under each ack policy is logged, with the setting that prevents it. The broker's own
 // topics do not count: pattern subscribers read them by accident, and they have no such setting.
 func (c *Catalog) NoteMiss(t *Topic, kind string, records int64, reader func() string) {
@@ -50,7 +50,7 @@ func (c *Catalog) NoteMiss(t *Topic, kind string, records int64, reader func() s
 	m.mu.Lock()
 	tally := m.tallies[key]
 	if tally == nil {
-		c.forgetMisses(2) // more than are added, so deleted topics cannot pile up
+		c.forgetMisses(2) // check more entries than are added, so that deleted topics cannot accumulate
 		protocol, _, _ := strings.Cut(kind, "_")
 		tally = &missTally{MissCount: MissCount{Namespace: t.Namespace, Topic: t.Name, Protocol: protocol, Reader: kind}}
 		m.tallies[key] = tally
@@ -75,7 +75,8 @@ func (c *Catalog) NoteMiss(t *Topic, kind string, records int64, reader func() s
 		reader(), records, t.Name, t.Namespace, cause)
 }
 
-// forgetMisses looks at so many counts, and drops those of deleted topics. misses.mu is held.
+// forgetMisses checks the given number of counts, and drops those of deleted topics. The caller
+// holds misses.mu.
 func (c *Catalog) forgetMisses(most int) {
 	for key := range c.misses.tallies {
 		if most--; most < 0 {

@@ -40,9 +40,9 @@ func (t *Topic) Unmoved() *Topic {
 	return &back
 }
 
-// ForWorkers returns the topic as it shall be once AMQP consumers take over from one of its groups,
+// ForWorkers returns the topic as it will be once AMQP consumers take over from one of its groups,
 // for MarkMoved to store. Their acknowledgements then remove nothing that other readers need. With
-// adoptable, a topic that is no queue becomes implicit, so that the workers can declare it with
+// adoptable, a topic that is not a queue becomes implicit, so that the workers can declare it with
 // their arguments. The error is a *ConfigError.
 func (c *Catalog) ForWorkers(t *Topic, adoptable bool) (*Topic, error) {
 	next, policy := *t, t.AckPolicy
@@ -71,7 +71,7 @@ func (c *Catalog) ForWorkers(t *Topic, adoptable bool) (*Topic, error) {
 func (c *Catalog) MarkMoved(ctx context.Context, t *Topic, group string, with logstore.Txn) error {
 	marked := *t
 	marked.moveTo(group)
-	marked.markLasting() // the queue and its exchanges outlive a restart also after the move back
+	marked.markLasting() // the queue and its exchanges must survive a restart, even after the move back
 	marked.policyChanged = t.policyChanged || marked.AckPolicy != t.AckPolicy
 	with.If = append(with.If, t.Unchanged())
 	with.Do = append(with.Do, logstore.Put(t.key, marked.encode(len(t.Shards))))

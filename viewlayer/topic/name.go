@@ -8,31 +8,32 @@ import (
 )
 
 const (
-	// AMQPNameMax is the longest name in bytes that AMQP has: a short string. It bounds the names of
-	// all topics.
+	// AMQPNameMax is the maximum length of an AMQP name in bytes, which is a short string. It limits
+	// the names of all topics.
 	AMQPNameMax = 255
-	// KafkaNameMax is the longest name in bytes that Kafka has for a topic.
+	// KafkaNameMax is the maximum length of a Kafka topic name in bytes.
 	KafkaNameMax = 249
-	// EscapePrefix begins the Kafka name of a topic if, and only if, Kafka does not allow the topic's
-	// own name.
+	// EscapePrefix is the prefix of a topic's Kafka name if Kafka does not allow the topic's own name.
+	// No other Kafka name has it.
 	EscapePrefix = "amqp--"
-	// digestStart begins the Kafka name of a topic whose escaped name would be too long. No escaped
-	// name does, as a hyphen is followed by two digits there.
+	// digestStart is the prefix of a topic's Kafka name if the escaped name would be too long. No
+	// escaped name has it, because there a hyphen is always followed by two digits.
 	digestStart = EscapePrefix + "sha256--"
-	// reservedPrefix begins the names that AMQP keeps for the broker (AMQP 0-9-1, 1.7.2.1).
+	// reservedPrefix is the prefix of the names that AMQP reserves for the broker (AMQP 0-9-1,
+	// 1.7.2.1).
 	reservedPrefix = "amq."
 )
 
-// NameError says why a name cannot be a topic's.
+// NameError says why a topic name is invalid.
 type NameError struct {
 	Name   string
-	Reason string // what is wrong, what is allowed
+	Reason string // what is wrong, and what is allowed
 }
 
 func (e *NameError) Error() string { return fmt.Sprintf("name %q: %s", e.Name, e.Reason) }
 
 // CheckAMQPName checks a name that an AMQP client gives to a queue: 1 to 255 bytes, not beginning
-// with "amq.". As in RabbitMQ, any bytes will do. The error is a *NameError.
+// with "amq.". As in RabbitMQ, any bytes are allowed. The error is a *NameError.
 func CheckAMQPName(name string) error {
 	switch {
 	case name == "":
@@ -45,9 +46,9 @@ func CheckAMQPName(name string) error {
 	return nil
 }
 
-// CheckKafkaName checks a name that a Kafka client gives to a topic: 1 to 249 letters, digits, '.',
-// '_' and '-', neither "." nor ".."; and if it begins with EscapePrefix, what KafkaName makes of
-// some name. The error is a *NameError.
+// CheckKafkaName checks a topic name from a Kafka client. It must have 1 to 249 letters, digits,
+// '.', '_' and '-', and must not be "." or "..". A name that begins with EscapePrefix must be a
+// result of KafkaName. The error is a *NameError.
 func CheckKafkaName(kafka string) error {
 	if reason := illegal(kafka); reason != "" {
 		return &NameError{kafka, reason}
@@ -59,7 +60,7 @@ func CheckKafkaName(kafka string) error {
 	return err
 }
 
-// illegal says what is wrong with a name for Kafka, "" if nothing is.
+// illegal returns why Kafka does not allow a name, or "".
 func illegal(name string) string {
 	switch {
 	case name == "":
@@ -81,12 +82,12 @@ func legalByte(c byte) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' || c == '-'
 }
 
-// KafkaName returns the name by which Kafka clients know the topic of a name: the name itself if
-// Kafka allows it and it does not begin with EscapePrefix. Else it is EscapePrefix and the name
-// with a hyphen and two lower-case hexadecimal digits for each byte that is not a letter, a digit,
-// '.' or '_', so that "a b" is "amqp--a-20b". If that has more than 249 bytes, it is
-// "amqp--sha256--" and the name's SHA-256 in hexadecimal digits (IsDigest), which does not say the
-// name: who gave it away keeps the way back.
+// KafkaName returns the name under which Kafka clients see a topic. That is the name itself if
+// Kafka allows it and it does not begin with EscapePrefix. Otherwise it is EscapePrefix plus the
+// escaped name, in which each byte other than a letter, digit, '.' or '_' becomes a hyphen and two
+// lower-case hex digits. For example, "a b" becomes "amqp--a-20b". If that exceeds 249 bytes, the
+// result is "amqp--sha256--" and the name's SHA-256 in hex (IsDigest). A digest cannot be reversed,
+// so the catalog stores the mapping.
 func KafkaName(name string) string {
 	if illegal(name) == "" && !strings.HasPrefix(name, EscapePrefix) {
 		return name
@@ -121,9 +122,8 @@ func digestName(name string) (kafka string, ok bool) {
 	return kafka, IsDigest(kafka)
 }
 
-// FromKafkaName returns the name of the topic that Kafka clients know by a name; KafkaName makes
-// the same of it again. The error is a *NameError: for a name that Kafka does not allow, for one
-// that begins with EscapePrefix but was not made by KafkaName, and for a digest.
+// FromKafkaName is the inverse of KafkaName. It returns a *NameError for a name that Kafka does not
+// allow, for one that begins with EscapePrefix but is not a result of KafkaName, and for a digest.
 func FromKafkaName(kafka string) (name string, err error) {
 	if reason := illegal(kafka); reason != "" {
 		return "", &NameError{kafka, reason}

@@ -8,7 +8,8 @@ import (
 )
 
 // Package exchange pairs topics with exchanges, and finds topics that are connected to one in only
-// one direction (docs/internals/cutover.md#pairings). This file has the catalog's part of that.
+// one direction (docs/internals/cutover.md#pairings). This file has the catalog's part of that
+// feature.
 
 // configRouteWarn lets an operator mark a topic's missing route or binding as intended.
 const configRouteWarn = "route.warn"

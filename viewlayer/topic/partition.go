@@ -3,8 +3,8 @@ package topic
 import "encoding/binary"
 
 // PartitionOf returns the partition that Kafka's default partitioner chooses for a key, so that a
-// key's records keep their order whichever protocol they come by: the key's murmur2 hash with the
-// seed of Kafka's clients, without its sign, modulo the number of partitions.
+// key's records stay in order whichever protocol publishes them. That is the key's murmur2 hash,
+// without its sign bit, modulo the number of partitions.
 func PartitionOf(key []byte, partitions int) int {
 	return int(murmur2(key)&0x7fffffff) % partitions
 }

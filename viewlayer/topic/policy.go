@@ -10,8 +10,8 @@ import (
 // Defaults apply to a topic that does not set these values itself. In a queue, retention applies
 // only to settled messages.
 type Defaults struct {
-	Retention       time.Duration // negative: for ever
-	RetentionBytes  int64         // of a partition; negative: no limit
+	Retention       time.Duration // negative means forever
+	RetentionBytes  int64         // per partition; negative means no limit
 	MaxMessageBytes int64
 	DeleteRetention time.Duration
 	RemoteStorage   bool          // the default of remote.storage.enable
@@ -32,7 +32,7 @@ func (d Defaults) retentionMillis() int64 {
 	return d.Retention.Milliseconds()
 }
 
-// number returns a checked configuration value, or what holds without one.
+// number returns a validated configuration value, or the default if it is not set.
 func (t *Topic) number(key string, without int64) int64 {
 	if v, ok := t.Config[key]; ok {
 		if n, err := strconv.ParseInt(v, 10, 64); err == nil {
@@ -47,7 +47,8 @@ func (t *Topic) MaxMessageBytes(d Defaults) int64 {
 	return t.number(ConfigMaxMessageBytes, d.MaxMessageBytes)
 }
 
-// LogAppendTime tells whether a record's time is that of its arrival, whatever its producer says.
+// LogAppendTime reports whether records get their arrival time as timestamp, instead of the
+// producer's.
 func (t *Topic) LogAppendTime() bool { return t.Config[ConfigTimestampType] == logAppendTime }
 
 const logAppendTime = "LogAppendTime"

@@ -24,8 +24,8 @@ type Priorities struct {
 	latest atomic.Pointer[Topic]
 }
 
-// Level returns a message's effective priority. A negative priority means that it has none.
-// Level returns a message's effective priority. A negative priority means that it has none.
+// Level returns a message's effective priority. A negative priority means that the message has
+// none.
 func (p *Priorities) Level(priority int) uint8 {
 	if priority < 0 {
 		return p.Default
@@ -78,7 +78,8 @@ func (t *Topic) PartitionsAtMost() int {
 	return t.Priorities.partitionsAtMost()
 }
 
-// partitionsAtMost is one for each priority. An adopted topic may have several for the default.
+// partitionsAtMost returns one partition per priority. An adopted topic may have several for the
+// default priority.
 func (p *Priorities) partitionsAtMost() int {
 	return int(p.Max) + max(bytes.Count(p.Of, []byte{p.Default}), 1)
 }
@@ -87,7 +88,7 @@ func (p *Priorities) partitionsAtMost() int {
 // topic it returns the last known version.
 func (t *Topic) Grown() *Topic {
 	if t.Priorities == nil && t.versions != nil {
-		_, _ = t.versions.catalog.Current(t.Latest()) // it updates the latest version
+		_, _ = t.versions.catalog.Current(t.Latest()) // called only to update the latest version
 		return t.Latest()
 	}
 	if len(t.Shards) == t.PartitionsAtMost() {
@@ -98,7 +99,7 @@ func (t *Topic) Grown() *Topic {
 	if err != nil {
 		return p.latest.Load()
 	}
-	if now.Priorities != nil { // Grow drops them, and so does an older node that alters a setting
+	if now.Priorities != nil { // Grow removes the priorities, and so does an older node that alters a setting
 		p.latest.Store(now)
 	}
 	return now
@@ -106,17 +107,17 @@ func (t *Topic) Grown() *Topic {
 
 // PriorityShard returns the shard for a message to a topic with Priorities; a negative priority
 // stands for none. The first call for a priority without a partition commits a transaction that
-// adds one. If the log cannot take it, or a node of the cluster is not upgraded, the message goes
-// with the nearest priority. Any error is left to the append that follows.
+// adds one. If that fails, or a cluster node is not upgraded, the message goes to the nearest
+// priority's partition. Any error is left to the append that follows.
 func (t *Topic) PriorityShard(priority int) logstore.Shard {
 	level := t.levelOf(priority)
 	now := t.Priorities.latest.Load()
 	if part := slices.Index(now.Priorities.Of, level); part >= 0 {
 		return now.Shards[part]
 	}
-	_ = t.Priorities.catalog.addPriority(t, level) // nearest copes with every outcome
+	_ = t.Priorities.catalog.addPriority(t, level) // nearest handles every outcome
 	if now = t.Grown(); now.Priorities == nil {
-		now = t.Priorities.latest.Load() // the caller's next look at the topic finds no priorities
+		now = t.Priorities.latest.Load() // the caller's next lookup of the topic finds no priorities
 	}
 	return now.Shards[now.Priorities.nearest(level)]
 }

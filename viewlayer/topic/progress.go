@@ -21,14 +21,14 @@ func progressKey(sh logstore.Shard) string {
 //
 // The value is the version in one byte, then the fields in their order, numbers as varints.
 type progress struct {
-	active      int64 // the first offset of the active segment, which compaction leaves alone
+	active      int64 // the first offset of the active segment, which compaction skips
 	activeSince int64 // Unix milliseconds when a sweep first saw a record there; 0: not yet
 	compacted   int64 // below this offset no two records have the same key
 	purged      int64 // below this offset there is no tombstone
 
-	retention  timeline // of arrivals, for retention.ms
-	lag        timeline // of arrivals, for min.compaction.lag.ms
-	tombstones timeline // of first compactions, for delete.retention.ms
+	retention  timeline // arrival times, for retention.ms
+	lag        timeline // arrival times, for min.compaction.lag.ms
+	tombstones timeline // times of first compaction, for delete.retention.ms
 	arrivals   timeline // for an adoption (arrivals.go); left out if empty, as earlier releases do
 }
 

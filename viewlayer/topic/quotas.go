@@ -47,8 +47,8 @@ func (c *Catalog) countedPartitions(t *Topic, n int) int64 {
 	return int64(n)
 }
 
-// CheckQuotas returns the error of a quota that keeps a topic from having so many partitions. The
-// topic either exists, or comes from Spec.Preview.
+// CheckQuotas returns the error of a quota that keeps a topic from having the given number of
+// partitions. The topic either exists, or comes from Spec.Preview.
 func (c *Catalog) CheckQuotas(t *Topic, partitions int) error {
 	if len(t.Shards) == 0 {
 		return c.admit(new(logstore.Txn), nil, t, partitions)
@@ -68,7 +68,7 @@ func (c *Catalog) admit(txn *logstore.Txn, old, next *Topic, partitions int) err
 }
 
 // admitCreation is admit for a new topic. It catches up before it refuses, because another node may
-// have made room, or created this very topic.
+// have deleted a topic, or created this one.
 func (c *Catalog) admitCreation(ctx context.Context, txn *logstore.Txn, t *Topic, partitions int) error {
 	unstamped := *txn
 	if c.admit(txn, nil, t, partitions) == nil {

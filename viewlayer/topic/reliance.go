@@ -13,18 +13,19 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 )
 
-// Producers and plain fetches leave no key behind that says who depends on a topic. So their first
-// use marks the topic as lasting (lasting.go). Most uses lie on paths that must not wait, and are
-// only noted. The mark follows within a second.
+// Producers and plain fetches store no key that says who depends on a topic. Their first use
+// therefore marks the topic as lasting (lasting.go). Most uses are on paths that must not block, so
+// they are only noted in memory. The mark is stored within a second.
 
 // Reliance says what a client depends on without being able to declare it.
 type Reliance uint8
 
 const (
-	// OnTopic is a client of AMQP or Kafka that uses a topic. If the topic is MQTT's, the client could
-	// only replace it by one that is closed to the devices.
+	// OnTopic means that an AMQP or Kafka client uses a topic. If MQTT created the topic, that client
+	// could only replace it with one that is closed to devices.
 	OnTopic Reliance = iota
-	// OnExchanges is a reader that knows no exchanges, and so also depends on those around its queue.
+	// OnExchanges means that a reader cannot declare exchanges, and so also depends on those connected
+	// to its queue.
 	OnExchanges
 )
 
@@ -45,7 +46,7 @@ type reliances struct {
 	fetched sync.Map // the topics whose key NoteFetch could not store, by ID
 }
 
-// NoteReliance has the next StoreReliances mark the topic, if that changes anything. It does not
+// NoteReliance makes the next StoreReliances mark the topic, if that changes anything. It does not
 // wait, and usually only compares a few fields.
 func (c *Catalog) NoteReliance(t *Topic, r Reliance) {
 	if !t.lacksMarkFor(r) {

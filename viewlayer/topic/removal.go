@@ -6,8 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// Records that no queue settles end here. They are counted without being read, so the markers and
-// aborted records of Kafka transactions count too.
+// This file counts the removal of records that no queue settles. They are counted without being
+// read, so the markers and aborted records of Kafka transactions count too.
 
 // Truncate deletes the records of a partition below an offset, as a client has asked, durably. It
 // also waits until an earlier deletion is durable. The topic must not be a queue.
@@ -15,7 +15,8 @@ func (c *Catalog) Truncate(ctx context.Context, t *Topic, sh logstore.Shard, bef
 	return c.trim(ctx, t, sh, before, logstore.Durable, EndPurged, Dropped)
 }
 
-// RemoveRange deletes records that an operator has given up, durably, and returns their number.
+// RemoveRange deletes records that an operator has declared lost, durably, and returns their
+// number.
 func (c *Catalog) RemoveRange(ctx context.Context, t *Topic, sh logstore.Shard, r logstore.Range) (int64, error) {
 	n, err := c.store.LiveBetween(sh, r.From, r.To)
 	if err != nil {
@@ -28,9 +29,9 @@ func (c *Catalog) RemoveRange(ctx context.Context, t *Topic, sh logstore.Shard, 
 	return n, nil
 }
 
-// AttachOvertaken has count look at the records below an offset before retention or Truncate
-// removes them. The catalog calls its result once they are gone. It is called before the catalog is
-// used.
+// AttachOvertaken registers count to examine the records below an offset before retention or
+// Truncate removes them. The catalog calls the function that count returns once they are removed.
+// Call it before using the catalog.
 func (c *Catalog) AttachOvertaken(count func(ctx context.Context, t *Topic, sh logstore.Shard, below int64) (report func())) {
 	c.countOvertaken = count
 }
@@ -70,7 +71,7 @@ func (c *Catalog) countUnended(ctx context.Context, t *Topic) (n int64) {
 		}
 	}
 	for _, sh := range t.Shards {
-		live, _ := c.store.Live(sh) // a deleted topic has none
+		live, _ := c.store.Live(sh) // a deleted topic counts as empty
 		n += live
 	}
 	return n

@@ -5,20 +5,20 @@ import (
 	"sync"
 )
 
-// returnTally counts how often a queue's messages have come back, by reason. Package queue knows
+// returnTally counts how often a queue's messages were requeued, by reason. Package queue defines
 // the reasons.
 type returnTally struct {
 	mu       sync.Mutex
 	byReason map[string]int64
 }
 
-// CountReturns counts n deliveries that have come back to the topic's queue on this node.
+// CountReturns counts n deliveries that were requeued to the topic's queue on this node.
 func (t *Topic) CountReturns(reason string, n int64) {
 	v := t.versions
 	if v == nil || n <= 0 {
 		return
 	}
-	if v.returns.Load() == nil { // most topics need none
+	if v.returns.Load() == nil { // most topics never need this tally
 		v.returns.CompareAndSwap(nil, &returnTally{byReason: map[string]int64{}})
 	}
 	tally := v.returns.Load()

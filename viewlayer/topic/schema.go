@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// Names of the settings that hold a topic to a schema.
+// Names of the settings that validate a topic's records against a schema.
 const (
 	ConfigSchemaValidation = "schema.validation"
 	ConfigSchemaSubject    = "schema.subject"
@@ -71,18 +71,18 @@ func IsSchemaSetting(name string) bool {
 	return strings.HasPrefix(name, "schema.") || strings.HasPrefix(name, "confluent.")
 }
 
-// SchemaRule is what a topic's settings demand of its records. It is never changed.
+// SchemaRule is what a topic's settings require of its records. It is immutable.
 type SchemaRule struct {
-	Subject    string // of the values; empty if they are not checked
-	KeySubject string // of the keys; empty if they are not checked
-	Payloads   bool   // a value must fit its schema, and not only name it
+	Subject    string // the subject for values; empty if they are not checked
+	KeySubject string // the subject for keys; empty if they are not checked
+	Payloads   bool   // a value must be valid under its schema, and not only name it
 	Stamps     bool
-	Counts     bool // a record that does not fit is stored all the same
-	Diverts    bool // it is stored in Aside, whoever has sent it
-	Refuses    bool // schema.invalid says so, so it holds for MQTT 3 too
+	Counts     bool // an invalid record is counted, but still stored
+	Diverts    bool // an invalid record is stored in Aside, whoever sent it
+	Refuses    bool // schema.invalid asks for refusal explicitly, so it also applies to MQTT 3
 	// Aside is the topic for diverted messages, and for those whose sender cannot be refused.
 	Aside string
-	// Version is the version of Subject for the values that name none, or 0 for the newest.
+	// Version is the version of Subject for the values that name no schema, or 0 for the newest.
 	Version        int
 	IgnoresFormats bool // the keyword "format" of a JSON Schema is not checked
 }
@@ -129,9 +129,9 @@ func (t *Topic) readSchemaRule() *SchemaRule {
 // SchemaRule returns the rule of the topic's latest version, or nil if its records are not checked.
 func (t *Topic) SchemaRule() *SchemaRule { return t.Latest().schema }
 
-// Contents are the parts of a record that a schema concerns.
+// Contents are the parts of a record that schemas apply to.
 type Contents struct {
-	Key, Value     []byte // nil is null
+	Key, Value     []byte // nil means null
 	KeyID, ValueID []byte // the headers that name their schemas; nil if there is none
 }
 
@@ -141,8 +141,8 @@ const (
 	HeaderValueSchema = "__value_schema_id"
 )
 
-// NoteHeader takes a header if it names a schema. Deserializers differ in which of two headers they
-// read, so two different ones count as a malformed one.
+// NoteHeader records a header if it names a schema. Deserializers differ in which of two such
+// headers they read, so two different values count as malformed.
 func (c *Contents) NoteHeader(name, value []byte) {
 	var id *[]byte
 	switch string(name) {
@@ -159,20 +159,20 @@ func (c *Contents) NoteHeader(name, value []byte) {
 	*id = value
 }
 
-// SchemaCheck holds a record to a rule. The error is a *MisfitError, or the store's. If the record
-// may get a stamp and needs one, the result is the value of its HeaderValueSchema. A SchemaCheck
-// serves one goroutine for the records of one transaction.
+// SchemaCheck validates a record against a rule. The error is a *MisfitError, or the store's. If
+// the record needs a schema ID header and may get one, the result is the value of its
+// HeaderValueSchema. A SchemaCheck is used by one goroutine, for the records of one transaction.
 type SchemaCheck func(c Contents, mayStamp bool) (stamp []byte, err error)
 
-// MisfitError says why a record does not fit.
+// MisfitError describes a record's schema violation.
 type MisfitError struct {
 	Reason string
-	IsSlow bool // the check was given up, so checking more records of that sender is not worth it
+	IsSlow bool // the check timed out, so the sender's further records should not be checked
 }
 
 func (e *MisfitError) Error() string { return e.Reason }
 
-// Outcome is what has become of a message that did not fit.
+// Outcome is what happened to a message that violated a schema.
 type Outcome string
 
 // The outcomes.
@@ -182,16 +182,16 @@ const (
 	Counted  Outcome = "counted"
 )
 
-// Misfit is a message that did not fit the schema of a topic.
+// Misfit is a schema violation: a message that is invalid under its topic's schema.
 type Misfit struct {
 	Topic     *Topic
 	Outcome   Outcome
 	Reason    string
-	Beginning []byte // of the body
+	Beginning []byte // the start of the body
 	Bytes     int
 }
 
-// NewMisfit returns a Misfit that shares no memory with the body.
+// NewMisfit returns a schema violation that shares no memory with the body.
 func NewMisfit(t *Topic, outcome Outcome, why error, body []byte) Misfit {
 	const kept = 256
 	return Misfit{t, outcome, why.Error(), append([]byte{}, body[:min(len(body), kept)]...), len(body)}
@@ -203,7 +203,8 @@ type Schemas interface {
 	Note(Misfit)
 }
 
-// AttachSchemas gives the catalog's topics their schemas. It is called before any publisher runs.
+// AttachSchemas sets the registry that validates the topics' records. Call it before any publisher
+// runs.
 func (c *Catalog) AttachSchemas(s Schemas) { c.schemas = s }
 
 // Catalog returns the catalog that has read the topic, or nil.
@@ -214,7 +215,7 @@ func (t *Topic) Catalog() *Catalog {
 	return t.versions.catalog
 }
 
-// Schemas returns the view that checks the topic's records. Without one, no record fits.
+// Schemas returns the view that checks the topic's records. Without one, no record is valid.
 func (t *Topic) Schemas() Schemas {
 	if c := t.Catalog(); c != nil && c.schemas != nil {
 		return c.schemas
@@ -232,7 +233,8 @@ func (noSchemas) Check(string, *SchemaRule) SchemaCheck {
 	}
 }
 
-// WhyNoMisfits says why the topic cannot take the messages that another one diverts, or returns "".
+// WhyNoMisfits says why the topic cannot accept the schema violations that another topic diverts,
+// or returns "".
 func (t *Topic) WhyNoMisfits() string {
 	switch {
 	case t.IsReadOnly():

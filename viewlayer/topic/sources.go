@@ -21,7 +21,7 @@ import (
 // The last rule needs no note, so it covers existing topics and every other way to set a setting.
 // When it stops applying, as when a topic is unpaired, a note keeps the settings inherited.
 
-// source is the note on one setting. The value in force is always in OwnConfig.
+// source is the note on one setting. The effective value is always in OwnConfig.
 type source struct {
 	// Explicit means that a Kafka client has set the value, or that it overrides an imported default.
 	Explicit bool `json:"explicit,omitempty"`
@@ -54,7 +54,7 @@ func (t *Topic) IsExplicit(name string) bool {
 	if s, noted := t.notes.Sources[name]; noted {
 		return s.Explicit
 	}
-	// While nothing can be noted, a tool would set an inherited setting again on each of its passes.
+	// While sources cannot be recorded, a tool would set an inherited setting again on each run.
 	return !t.recordsSources() || !t.inheritsByRule(name)
 }
 
@@ -153,8 +153,8 @@ func (t *Topic) notesAfter(changes []Change, config map[string]string, byKafka b
 			s = source{}
 		case byKafka && !s.Explicit && t.recordsSources():
 			s.Explicit, s.Inherited = true, false
-			// A client that repeats the value of a command takes the setting over. A queue's value
-			// may be an argument, which its application still declares.
+			// A client that repeats a value set by a command takes ownership of the setting. A queue's value
+			// may come from an argument that its application still declares.
 			if wasSet && (t.IsDeclared() || !t.IsExplicit(c.Name) && after != before) {
 				s.Fallback = &before
 			}

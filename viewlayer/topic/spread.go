@@ -2,20 +2,20 @@ package topic
 
 import "context"
 
-// Spread waits until the other nodes of a cluster check messages by what the transaction seq has
-// stored: a change of schemas, or of the schema rules of some topics. It reports whether all live
-// nodes have confirmed that (docs/internals/schemas.md#changes-in-a-cluster).
+// Spread waits until the other cluster nodes validate messages according to transaction seq, which
+// has changed schemas or the schema rules of some topics. It reports whether all live nodes have
+// confirmed that (docs/internals/schemas.md#changes-in-a-cluster).
 type Spread func(ctx context.Context, seq uint64, topics []ID) (isEverywhere bool)
 
 // AttachSpread makes each change of a topic's SchemaRule wait for the other nodes.
 func (c *Catalog) AttachSpread(s Spread) { c.spread.Store(&s) }
 
-// Followed returns the last transaction that this node has applied. The Latest of each of the
-// topics is at least as new as that transaction.
+// Followed returns the last transaction that this node has applied. For each of the given topics,
+// Latest is at least as new as that transaction.
 func (c *Catalog) Followed(topics []ID) (seq uint64) {
 	seq, _ = c.store.Following()
 	for _, id := range topics {
-		c.FindID(id) // a topic that is gone takes no messages
+		c.FindID(id) // a deleted topic accepts no messages
 	}
 	return seq
 }

@@ -128,14 +128,14 @@ func (s *sweep) load() (stored []byte, err error) {
 	stored, _ = s.catalog.store.Get(progressKey(s.shard))
 	s.progress = decodeProgress(stored)
 	s.first, s.next, err = s.catalog.store.Bounds(s.shard)
-	// A clock that has not been set yet must not date arrivals before the topic's creation.
+	// A clock that has not been set yet must not record arrivals before the topic's creation.
 	s.now = max(s.catalog.now().UnixMilli(), s.topic.Created)
 	return stored, err
 }
 
 // FirstRetained returns the first offset that retention keeps in a partition of a queue, and
 // removes nothing. Only the records below end are subject to retention and count towards
-// retention.bytes. It notes arrivals as SweepRetention does, so it is called as regularly.
+// retention.bytes. It notes arrivals as SweepRetention does, so it must be called as regularly.
 func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int64, d Defaults) (int64, error) {
 	s := sweep{catalog: c, topic: t, shard: t.Shards[part], defaults: d}
 	stored, err := s.load()
@@ -151,7 +151,7 @@ func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int
 	}
 	if err == nil {
 		if err = s.save(ctx, stored); errtype.Is[*logstore.DiskFullError](err) {
-			err = nil // the caller's deletions make room
+			err = nil // the caller's deletions free space
 		}
 	}
 	return min(first, end), err
@@ -211,7 +211,7 @@ func (s *sweep) lastOffset() int64 {
 }
 
 // roll closes the active segment if it is old or full. The segment is a range of the partition's
-// offsets and no file of the log, so traffic on other topics does not close it.
+// offsets rather than a file of the log, so traffic on other topics does not close it.
 func (s *sweep) roll(ctx context.Context) error {
 	stable := min(s.next, partition.Held(s.catalog.store, s.shard))
 	if s.active >= stable {

@@ -20,7 +20,7 @@ const (
 // writeDirect is the value of remote.write for a direct topic.
 const writeDirect = "direct"
 
-// checkTiering refuses the settings that Kafka refuses beside remote.storage.enable.
+// checkTiering refuses the settings that Kafka refuses together with remote.storage.enable.
 func (t *Topic) checkTiering() error {
 	if t.Config[ConfigRemoteWrite] == writeDirect && t.Compacts() {
 		return &ConfigError{ConfigRemoteWrite, writeDirect, "a compacted topic cannot offload records to the bucket"}
@@ -40,7 +40,7 @@ func (t *Topic) checkTiering() error {
 	return nil
 }
 
-// CheckBucket returns a *ConfigError if the settings ask for tiered storage and cannot have it.
+// CheckBucket returns a *ConfigError if the settings ask for tiered storage but it is unavailable.
 func (c *Catalog) CheckBucket(config map[string]string) error {
 	const noBucket = "the broker has no bucket; set tier.url"
 	switch {
@@ -102,9 +102,9 @@ func (c *Catalog) checkRouting(t *Topic, config map[string]string) error {
 	return nil
 }
 
-// A stub takes effect only while its topic is unchanged, so one can land between those checks and
-// the commit of the change. That commit therefore requires that the topic has got no record. A
-// topic that is written all the time fails unwrittenAttempts times, and the change is refused.
+// A stub takes effect only while its topic is unchanged, so one can be committed between those
+// checks and the change. The change is therefore conditional on the topic having no new record. On
+// a topic that is written continuously, it fails unwrittenAttempts times and is then refused.
 const unwrittenAttempts = 3
 
 const stubsUnderWay = "records may still be uploading to the bucket; set remote.write=local first"
@@ -177,13 +177,13 @@ func (t *Topic) DirectObstacle() string {
 }
 
 // ArrivalClock remembers when the records of a partition arrived, for those whose timestamps are
-// missing or lie in the future. The zero value knows of no record. Losing it only keeps such
-// records local for longer.
+// missing or lie in the future. The zero value is empty. Losing this state only keeps such records
+// local for longer.
 type ArrivalClock struct{ arrivals timeline }
 
-// FirstLocal returns the first offset of a partition that must stay on the disks. With early, that
-// is not decided by the local retention, and only an open transaction holds records back.
-// FirstLocal reads indexes only. It is called regularly with the same clock.
+// FirstLocal returns the first offset of a partition that must stay on the disks. With early, local
+// retention is ignored, and only an open transaction holds records back. FirstLocal reads indexes
+// only. It is called regularly with the same clock.
 func (c *Catalog) FirstLocal(ctx context.Context, t *Topic, sh logstore.Shard, d Defaults, clock *ArrivalClock, early bool) (int64, error) {
 	_, next, err := c.store.Bounds(sh)
 	if err != nil {

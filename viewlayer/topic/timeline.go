@@ -2,16 +2,16 @@ package topic
 
 import "encoding/binary"
 
-// mark says that an event had happened to all offsets below end by a time, in Unix milliseconds.
+// mark records that an event had happened to all offsets below end by a time in Unix milliseconds.
 type mark struct{ end, at int64 }
 
-// timeline tells for which offsets of a partition an event (their arrival, their first compaction)
-// lies a given wait in the past. It may answer late, and never answers early. Its marks ascend in
-// offset and in time.
+// timeline reports for which offsets of a partition an event, such as their arrival or first
+// compaction, is at least a given time in the past. It may report an offset late, but never early.
+// Its marks ascend in offset and in time.
 type timeline []mark
 
-// marksPerWait bounds the marks of a timeline, and how often one is added. In return an answer
-// comes up to 1/marksPerWait of the wait late.
+// marksPerWait bounds the marks of a timeline, and how often one is added. As a result, an offset
+// can be reported late by up to 1/marksPerWait of the wait.
 const marksPerWait = 32
 
 // note records that the event has happened to all offsets below end. It does nothing while the

@@ -10,7 +10,8 @@ const UndeliveredName = "__undelivered"
 // IsReadOnly reports whether only the broker writes to the topic and decides its settings.
 func (t *Topic) IsReadOnly() bool { return t.Internal || t.Undelivered }
 
-// checkReserved keeps clients from taking the name, which would end keeping in their vhost.
+// checkReserved stops clients from using the reserved name, which would disable __undelivered in
+// their vhost.
 func (c *Catalog) checkReserved(s *Spec) error {
 	if s.Name == UndeliveredName && !s.Undelivered && !s.Internal && c.store.AllHaveRevision(revision.Undelivered) {
 		return &NameError{Name: s.Name, Reason: "it is the name of the broker's queue of undelivered messages"}

@@ -6,7 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/internal/direct"
 )
 
-// writtenTally counts the bytes for direct topics by the way that they took.
+// writtenTally counts the bytes for direct topics by the path that they took: the bucket or the
+// log.
 type writtenTally [len(direct.Tally{})]atomic.Int64
 
 func (w *writtenTally) load() (all direct.Tally) {
@@ -22,7 +23,7 @@ func (t *Topic) CountWritten(way direct.Way, bytes int) {
 	if v == nil {
 		return
 	}
-	if v.written.Load() == nil { // most topics need none
+	if v.written.Load() == nil { // most topics never need this tally
 		v.written.CompareAndSwap(nil, new(writtenTally))
 	}
 	v.written.Load()[way].Add(int64(bytes))

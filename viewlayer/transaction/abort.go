@@ -8,9 +8,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
-// AbortIn aborts, for an operator, the transaction that a producer has open in a partition. It
-// aborts all of it, in its other partitions too, and the producer learns of that as of a timeout.
-// Without such a transaction it does nothing. The error is ErrFenced for another epoch.
+// AbortIn aborts, on an operator's request, the transaction that a producer has open in a
+// partition. It aborts the whole transaction, including its other partitions, and the producer sees
+// it as a timeout. Without such a transaction it does nothing. The error is ErrFenced for another
+// epoch.
 func (c *Coordinator) AbortIn(ctx context.Context, namespace string, sh logstore.Shard, s Session) error {
 	name, found := c.openBy(namespace, s.ProducerID)
 	if !found {

@@ -25,7 +25,7 @@ type Options struct {
 	Topics    *topic.Catalog
 	Producers *producer.Producers
 	Now       func() time.Time
-	NewID     func() string // returns a text that never repeats
+	NewID     func() string // returns a unique string
 	Logger    *logging.Logger
 	// Mine reports whether clients are sent to this node for a transactional id. nil: for every id.
 	Mine func(namespace, id string) bool
@@ -40,10 +40,10 @@ type Coordinator struct {
 	opts   Options
 	store  *logstore.Store
 	log    logging.Printer
-	writes atomic.Uint64 // begins at a random number, so that no two writes of a cluster are alike
+	writes atomic.Uint64 // starts at a random number, so that all writes in a cluster differ
 
 	ended    [timedOut + 1]atomic.Int64 // transactions, by outcome
-	reported sync.Map                   // the open transactions that the log has named, as openTransaction
+	reported sync.Map                   // the open transactions that were logged, as openTransaction
 }
 
 // New returns a Coordinator.
@@ -67,7 +67,7 @@ type Session struct {
 // NoSession is the session of a producer that has none yet.
 var NoSession = Session{-1, -1}
 
-// Producer is a transactional producer as its request names it.
+// Producer is a transactional producer as identified by its request.
 type Producer struct {
 	Namespace, ID string
 	Session
@@ -87,8 +87,7 @@ func (c *Coordinator) checkMine(p Producer) error {
 // errAgain asks retry for another attempt, after one that has made progress.
 var errAgain = errors.New("the transaction needs another step; retry")
 
-// retry repeats an attempt after conflicts. In a cluster it catches up before it believes a
-// refusal.
+// retry repeats an attempt after conflicts. In a cluster it catches up before it returns a refusal.
 func (c *Coordinator) retry(ctx context.Context, attempt func() error) error {
 	return update.Run(ctx, c.store, update.CatchUpToRefuse(dependsOnState), func() error {
 		err := attempt()

@@ -75,7 +75,7 @@ func (c *Coordinator) Each(namespace string, f func(Status)) {
 }
 
 // MayHaveWritten reports whether a transaction may ever have written to a topic. A queue or a
-// stream keeps no trace of that, so there any transactional id of its namespace counts.
+// stream keeps no record of that, so for those any transactional id of its namespace counts.
 func (c *Coordinator) MayHaveWritten(t *topic.Topic) bool {
 	if !keepsMarkers(t) {
 		prefix := statePrefix + nameOf(t.Namespace, "")

@@ -75,7 +75,8 @@ func (c *Coordinator) EndIf(ctx context.Context, r EndRequest, check func() erro
 	return s, err
 }
 
-// checkEnd judges a request, and reports whether the transaction has ended that way already.
+// checkEnd validates a request, and reports whether the transaction has already ended with that
+// result.
 func (e *entry) checkEnd(r EndRequest, wanted outcome) (repeated bool, err error) {
 	if r.Bump && e.raw != nil && r.Session == e.previous && !e.isOpen() {
 		switch {
@@ -88,7 +89,7 @@ func (e *entry) checkEnd(r EndRequest, wanted outcome) (repeated bool, err error
 	switch err := e.check(r.Session); {
 	case err != nil || e.isOpen():
 		return false, err
-	case r.Bump && !r.Commit: // the client cannot know whether a failed write has opened one
+	case r.Bump && !r.Commit: // the client cannot know whether a failed write has opened a transaction
 		return false, nil
 	case !r.Bump && e.outcome == wanted:
 		return true, nil
@@ -114,8 +115,8 @@ func (c *Coordinator) commit(ctx context.Context, e *entry, next state, a *publi
 	return end.next.Session, nil
 }
 
-// decideAbort stops the open transaction from being written to or committed. It does not wait for
-// the producer to pause, as completing the abort would have to. Its error on success is errAgain.
+// decideAbort stops the open transaction from being written to or committed. Unlike completing the
+// abort, this need not wait for the producer to pause. It returns errAgain on success.
 func (c *Coordinator) decideAbort(ctx context.Context, e *entry, next state, only ...logstore.Condition) error {
 	next.aborting = true
 	txn := logstore.Txn{If: append(only, e.sameState()), Do: []logstore.Op{c.put(e, next)}, Wait: logstore.Relaxed}
@@ -129,7 +130,7 @@ func (c *Coordinator) decideAbort(ctx context.Context, e *entry, next state, onl
 // abortedAtOnce keeps a step of an abort small enough for the reserve of a full disk.
 const abortedAtOnce = 128
 
-// loadSettled is load, after it has completed an abort that was decided.
+// loadSettled is like load, but first completes an abort that was already decided.
 func (c *Coordinator) loadSettled(ctx context.Context, name string) (*entry, error) {
 	for {
 		e, err := c.load(name)

@@ -12,7 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// ending builds the transaction of the log that commits or aborts members of a Kafka transaction.
+// ending builds the log transaction that commits or aborts the members of a Kafka transaction.
 type ending struct {
 	*Coordinator
 	e      *entry
@@ -28,18 +28,19 @@ type ending struct {
 	routedParts []written
 }
 
-// written is the offsets of a partition among which a transaction has its batches.
+// written is the offset range of a partition that contains a transaction's batches.
 type written struct {
 	member
 	logstore.Range
 }
 
 func (c *Coordinator) newEnding(e *entry, next state, commit bool) *ending {
-	// An open transaction keeps consumers from making room, so a full disk must let it end.
+	// An open transaction prevents consumers from freeing space, so it must be able to end on a full
+	// disk.
 	return &ending{Coordinator: c, e: e, next: next, commit: commit, txn: logstore.Txn{If: e.unchanged(), MakesRoom: true}}
 }
 
-// run ends the members durably, and with the last ones the transaction.
+// run ends the members durably, and ends the transaction together with the last ones.
 func (n *ending) run(ctx context.Context, members []member, last bool, a *publish.Appender) (err error) {
 	if n.marker, err = newMarker(n.e.ProducerID, n.next.Epoch, n.commit, n.now()); err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/upgrade"
 )
 
-// These are the reasons for which a request is refused. Nothing was changed then.
+// These are the reasons for refusing a request. A refused request changes nothing.
 var (
 	ErrNotUpgraded = errors.New("transactions are supported once " + upgrade.Members)
 	ErrInvalidID   = fmt.Errorf("a transactional id must have 1 to %d bytes", idMax)
@@ -22,7 +22,7 @@ var (
 	ErrNotCoordinator = errors.New("another node coordinates the transactional id")
 )
 
-// dependsOnState reports whether a node that knows later writes might decide otherwise.
+// dependsOnState reports whether a node with more recent state might decide differently.
 func dependsOnState(err error) bool {
 	return errors.Is(err, ErrUnknownID) || errors.Is(err, ErrFenced) || errors.Is(err, ErrState) ||
 		errors.Is(err, ErrEnding) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrRestored)

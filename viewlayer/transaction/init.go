@@ -10,9 +10,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// Init gives a transactional id to a producer, aborts the id's open transaction and fences every
-// earlier producer. A producer that names its session goes on only if no other has taken the id
-// (KIP-360). The result is durable.
+// Init assigns a transactional ID to a producer, aborts the ID's open transaction and fences all
+// earlier producers. A producer that names its session continues only if no other producer has
+// taken the ID (KIP-360). The result is durable.
 func (c *Coordinator) Init(ctx context.Context, p Producer, timeout time.Duration) (s Session, err error) {
 	switch err := upgrade.Check(c.store, revision.Transactions, ErrNotUpgraded); {
 	case err != nil:
@@ -44,7 +44,7 @@ func (c *Coordinator) Init(ctx context.Context, p Producer, timeout time.Duratio
 	return s, err
 }
 
-// initState returns the state in which a producer that has a session, or none, goes on.
+// initState returns the new state for a producer, which may or may not have a session.
 func (c *Coordinator) initState(ctx context.Context, e *entry, had Session) (next state, err error) {
 	switch {
 	case e.raw == nil:

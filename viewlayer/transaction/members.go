@@ -18,7 +18,7 @@ const (
 
 	// membersMax lets the commit of a transaction stay within logstore.MaxOps.
 	membersMax = 10_000
-	// offsetBytesMax leaves the commit room for its offsets beside its routed messages.
+	// offsetBytesMax leaves space in the commit for both its offsets and its routed messages.
 	offsetBytesMax = 5 << 20
 )
 
@@ -33,12 +33,12 @@ func shardMember(kind byte, sh logstore.Shard) string {
 type member struct {
 	key        string
 	offsetKey  string // empty for a partition
-	isSequence bool   // it is no partition either
+	isSequence bool   // the member is a sequence, not a partition
 	shard      logstore.Shard
 	Partition  // Topic is nil if the topic was deleted
 }
 
-// members returns up to most members of a producer's transaction, and whether those are all.
+// members returns up to most members of a producer's transaction, and whether there are no more.
 func (c *Coordinator) members(producerID int64, most int) (members []member, all bool, err error) {
 	prefix := membersOf(producerID)
 	all = true

@@ -1,14 +1,14 @@
 package transaction
 
-// Metrics describe the transactions. The counts of ended ones are this Coordinator's, and the
-// others are those of the whole cluster.
+// Metrics describe the transactions. Ended transactions are counted per Coordinator, and the other
+// values cover the whole cluster.
 type Metrics struct {
 	Committed    int64
-	Aborted      int64 // by their producer, or by a new producer with the same id
+	Aborted      int64 // aborted by their producer, or by a new producer with the same ID
 	TimedOut     int64
 	IDs          int64 // transactional ids that have not expired
 	Open         int64
-	OldestMillis int64 // for how long the oldest open transaction has been open
+	OldestMillis int64 // the age of the oldest open transaction
 }
 
 // Metrics returns the current metrics.

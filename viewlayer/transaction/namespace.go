@@ -11,9 +11,9 @@ import (
 )
 
 // DeleteNamespace aborts the open transactions of a namespace, and removes its transactional ids.
-// Each decision has the condition only. After an error it may be called again. It returns
-// logstore.ErrConflict if the condition fails, or an id is used meanwhile. It leaves an id with a
-// damaged key, since no further call could do better.
+// Each step is conditional on the argument "only". After an error it may be called again. It
+// returns logstore.ErrConflict if the condition fails, or an id is used meanwhile. It skips an ID
+// with a damaged key, because retrying would not help.
 func (c *Coordinator) DeleteNamespace(ctx context.Context, namespace string, only logstore.Condition) (err error) {
 	names := nameOf(namespace, "")
 	c.store.Scan(writePrefix+names, func(key string, _ []byte) bool {

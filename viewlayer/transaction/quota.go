@@ -3,7 +3,7 @@ package transaction
 import "github.com/polylog-broker/polylog/internal/vhostquota"
 
 // AdmitProducer applies max-producers to an idempotent producer's first batch in a partition. The
-// check of InitProducerID is not enough, because a client can reuse or invent an id. The margin is
+// check of InitProducerID is not enough, because a client can reuse or make up an ID. The margin is
 // for running producers, which may resume after a long pause or replace their id after an error.
 func (c *Coordinator) AdmitProducer(namespace string, id int64) error {
 	quota := c.opts.Topics.Quotas().Of(namespace)

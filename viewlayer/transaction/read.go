@@ -29,8 +29,8 @@ func OpenSince(s *logstore.Store, sh logstore.Shard, producerID int64) int64 {
 // reads only committed records gets them.
 func HasAborted(s *logstore.Store, sh logstore.Shard) bool { return partition.HasAborted(s, sh) }
 
-// Removed counts the messages at from <= offset < to that have left a partition. Aborted records
-// are not messages.
+// Removed counts the messages at from <= offset < to that were deleted from a partition. Aborted
+// records are not messages.
 func Removed(s *logstore.Store, sh logstore.Shard, from, to int64) int64 {
 	return partition.Removed(s, sh, from, to)
 }
@@ -65,7 +65,8 @@ func Committed(s *logstore.Store, t *topic.Topic, sh logstore.Shard, batches []r
 	return batches, list
 }
 
-// hasGap reports whether offsets are missing between batches, as where a lost object was given up.
+// hasGap reports whether offsets are missing between batches, for example after the records of a
+// lost object were deleted.
 func hasGap(batches []record.Batch) bool {
 	for i := 1; i < len(batches); i++ {
 		if batches[i].BaseOffset() > batches[i-1].LastOffset()+1 {

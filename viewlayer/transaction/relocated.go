@@ -11,17 +11,18 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Relocation is a batch whose records their priorities move out of the partition that it names.
-// The moved records have no sequence, so the transaction keeps that of the first such batch.
+// Relocation describes a batch whose records are moved to other partitions because of their
+// priorities. The moved records have no sequence number, so the transaction keeps that of the first
+// such batch.
 type Relocation struct {
 	Named    logstore.Shard
-	Sequence int32 // of the first record
+	Sequence int32 // the first record's sequence number
 	Topic    *topic.Topic
 	To       []int32 // the partitions that get records
 }
 
-// WriteRelocated is Write for the partitions that get the records. The producer cannot announce
-// those.
+// WriteRelocated is like Write, for the partitions that get the moved records. The producer cannot
+// announce those partitions.
 func (c *Coordinator) WriteRelocated(ctx context.Context, txn *logstore.Txn, p Producer, r Relocation) error {
 	for _, index := range r.To {
 		if err := c.Write(ctx, txn, p, Partition{r.Topic, index}, Implicit); err != nil {
@@ -41,7 +42,7 @@ func (c *Coordinator) WriteRelocated(ctx context.Context, txn *logstore.Txn, p P
 // and not to an earlier one.
 func (c *Coordinator) HasRelocated(producerID int64, r Relocation) bool {
 	if !c.store.AllHaveRevision(revision.RelocatedSequences) {
-		// This errs only if batches that name other partitions have opened all of these.
+		// This is wrong only if batches sent to other partitions have opened all of these.
 		return !slices.ContainsFunc(r.To, func(index int32) bool {
 			return OpenSince(c.store, r.Topic.Shards[index], producerID) < 0
 		})

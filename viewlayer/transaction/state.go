@@ -17,7 +17,7 @@ const (
 
 	valueVersion = 1
 	idMax        = 8 << 10
-	// keyBytes is about the memory of a key, beside its content.
+	// keyBytes is the approximate memory overhead of a key.
 	keyBytes = 256
 )
 
@@ -33,17 +33,17 @@ func splitName(name string) (namespace, id string) {
 type outcome uint8
 
 const (
-	noOutcome outcome = iota // the producer has ended none since Init
+	noOutcome outcome = iota // the producer has ended no transaction since Init
 	committed
 	aborted
 	timedOut
 )
 
-// state is what is stored of a transactional id: the version, and then each field as a varint.
+// state is the stored state of a transactional ID: the version, and then each field as a varint.
 type state struct {
 	Session
-	// previous is the session that the same producer had before this one. The producer may still
-	// use it, if it has missed the answer or its transaction has timed out.
+	// previous is the session that the same producer had before this one. The producer may still use
+	// it, if it has missed the response or its transaction has timed out.
 	previous Session
 	outcome  outcome
 	aborting bool  // the open transaction is aborted, and its keys are not all removed yet
@@ -83,8 +83,8 @@ func (s state) bumped() state {
 	return s
 }
 
-// renew gives a state a new producer id if its epochs are used up. The last epoch is never given
-// out, so that a producer can always be fenced.
+// renew gives a state a new producer id if its epochs are used up. The last epoch is never
+// assigned, so that a producer can always be fenced.
 func (c *Coordinator) renew(ctx context.Context, s *state) (err error) {
 	if s.Epoch == math.MaxInt16 {
 		s.ProducerID, err = c.opts.Producers.NewID(ctx)
@@ -97,9 +97,9 @@ func (c *Coordinator) renew(ctx context.Context, s *state) (err error) {
 type entry struct {
 	name string
 	state
-	raw       []byte // of state; nil if the id is unknown
+	raw       []byte // the stored state; nil if the ID is unknown
 	lastWrite []byte // nil unless a transaction is open
-	started   int64  // Unix ms, of the open transaction
+	started   int64  // when the open transaction began, in Unix ms
 	restored  int64  // the value of restoredKey, or 0
 }
 
@@ -132,8 +132,8 @@ func (e *entry) decode() (err error) {
 	return r.End()
 }
 
-// noteWrite returns the operation that opens a transaction, or makes a racing commit look again.
-// It has no condition, so a producer's writes to several nodes do not conflict with each other.
+// noteWrite returns the operation that opens a transaction, or makes a racing commit retry. It has
+// no condition, so a producer's writes to several nodes do not conflict with each other.
 func (c *Coordinator) noteWrite(e *entry) logstore.Op {
 	started := e.started
 	if !e.isOpen() {
@@ -143,12 +143,12 @@ func (c *Coordinator) noteWrite(e *entry) logstore.Op {
 	return logstore.Put(writePrefix+e.name, value)
 }
 
-// sameState holds while the producer and its transaction are the same.
+// sameState returns a condition that holds while the producer and its transaction are unchanged.
 func (e *entry) sameState() logstore.Condition {
 	return logstore.KeyUnchanged(statePrefix+e.name, e.raw)
 }
 
-// unchanged also holds only while nothing is written.
+// unchanged is like sameState, but also fails after a write.
 func (e *entry) unchanged() []logstore.Condition {
 	return []logstore.Condition{e.sameState(), logstore.KeyUnchanged(writePrefix+e.name, e.lastWrite)}
 }

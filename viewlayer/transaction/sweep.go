@@ -17,12 +17,12 @@ import (
 const (
 	timeoutStep = time.Second
 	expiryStep  = time.Minute
-	// reportAfter is how long a transaction holds up a queue before the log names it.
+	// reportAfter is how long a transaction may block a queue before it is logged.
 	reportAfter = 10 * time.Second
-	// abortedKept lets MQTT subscribers that lag tell aborted records from acknowledged ones.
+	// abortedKept lets lagging MQTT subscribers distinguish aborted records from acknowledged ones.
 	abortedKept = time.Minute
-	// abortsKept is how many of the aborts before its first record a partition remembers for
-	// Options.IDExpiry, so that their records do not count as missed by a reader that returns late.
+	// abortsKept is how many aborts before its first record a partition remembers for
+	// Options.IDExpiry, so that a reader that returns late does not count their records as missed.
 	abortsKept = 64
 	// expiredAtOnce and expiredKeyBytes keep a removal small enough for the reserve of a full disk.
 	expiredAtOnce   = 256
@@ -30,7 +30,8 @@ const (
 )
 
 // AbortOverdue aborts the transactions whose timeout has passed, completes interrupted aborts, and
-// returns the pause before the next round. One node of a cluster calls it; two do no harm.
+// returns the pause before the next round. One node of a cluster calls it; running two at once is
+// safe.
 func (c *Coordinator) AbortOverdue(ctx context.Context) (pause time.Duration, failed error) {
 	if c.store.Available() != nil {
 		return timeoutStep, nil
@@ -77,7 +78,7 @@ type openTransaction struct {
 	started int64
 }
 
-// reportHolder logs once that a transaction holds up queues or streams. It leaves out Kafka topics,
+// reportHolder logs once that a transaction blocks queues or streams. It ignores Kafka topics,
 // where transactions of minutes are usual.
 func (c *Coordinator) reportHolder(e *entry, age time.Duration) {
 	open := openTransaction{e.name, e.started}
@@ -123,7 +124,7 @@ func (c *Coordinator) Expire(ctx context.Context) (pause time.Duration, err erro
 }
 
 // removeIDs removes the ids whose names have a prefix, if they have no open transaction and were
-// last used no later than old. Without the conditions only, it leaves ids that are in use to the
+// last used no later than old. Without the conditions "only", IDs that are in use are left for the
 // next round. With them, it returns logstore.ErrConflict, so that the caller tries again.
 func (c *Coordinator) removeIDs(ctx context.Context, prefix string, old int64, only ...logstore.Condition) (err error) {
 	txn, size := logstore.Txn{Wait: logstore.Relaxed}, 0
@@ -133,7 +134,7 @@ func (c *Coordinator) removeIDs(ctx context.Context, prefix string, old int64, o
 			txn.If = append(txn.If, only...)
 			_, err = c.store.Commit(ctx, txn)
 			if errors.Is(err, logstore.ErrConflict) && !mustFinish {
-				err = nil // one is in use again; the next round finds the others
+				err = nil // an ID is in use again; the next round removes the others
 			}
 		}
 		txn.If, txn.Do, size = nil, nil, 0
@@ -148,8 +149,8 @@ func (c *Coordinator) removeIDs(ctx context.Context, prefix string, old int64, o
 			txn.If, txn.Do = append(txn.If, e.unchanged()...), append(txn.Do, logstore.Remove(key))
 			size += len(key)
 		case mustFinish && !e.aborting:
-			// A decided abort is no conflict. It cannot be committed any more, and with a damaged
-			// member it never completes, so the caller would try for ever.
+			// A decided abort is not a conflict. It can no longer be committed, and with a damaged member it
+			// never completes, so the caller would retry forever.
 			err = logstore.ErrConflict
 		}
 		if len(txn.Do) == expiredAtOnce || size >= expiredKeyBytes {

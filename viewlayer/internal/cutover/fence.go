@@ -11,10 +11,10 @@ import (
 
 // A writer of messages for both a queue and a topic reads the vhost's Version, waits for the
 // queue's fence, reads the state, and commits on the condition that the version is unchanged.
-// Raising a fence replaces the version. So no such message commits while the fence stands, and each
-// later one has seen the state that the fence's owner has left.
+// Raising a fence replaces the version. No such message can therefore commit while the fence
+// exists, and each later one sees the state that the fence's owner has written.
 
-// FenceTimeout is how long a fence may stand before its owner counts as dead. An owner that was
+// FenceTimeout is how long a fence may exist before its owner counts as dead. An owner that was
 // only slow fails its condition and starts again.
 const FenceTimeout = 3 * time.Second
 

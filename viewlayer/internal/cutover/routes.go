@@ -18,7 +18,7 @@ const (
 // Route is a binding or setting that routes messages to the queue.
 type Route struct {
 	Name   string // for the operator; nodes with revision 8 compare its wording too
-	Digest uint64 // of its definition
+	Digest uint64 // a digest of its definition
 }
 
 var quoted = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)

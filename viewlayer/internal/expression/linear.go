@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	textMax = 33 << 10 // bytes; the longest that a caller allows, and its anchors
+	textMax = 33 << 10 // bytes: the longest expression that any caller allows, plus its anchors
 
 	// An expression compiles to two instructions a byte at most, unless it has counted repetitions.
 	// Those may add repeatedMax instructions, of about 100 bytes each while a name is matched.
@@ -26,7 +26,7 @@ const (
 	// folds each character of a range, which takes up to 5 ms for one range.
 	foldedRangesMax = 16
 	// onePassMax bounds the copies of character ranges that package regexp makes for its fastest
-	// matcher, which gives each instruction its own.
+	// matcher, which copies them for each instruction.
 	onePassMax = 8 << 10
 )
 
@@ -49,14 +49,14 @@ func Linear(text string) (*regexp.Regexp, error) {
 		return nil, ErrTooLarge
 	}
 	if instructions*runes > onePassMax {
-		text = "()" + text // the one-pass matcher serves only a program that begins with an anchor
+		text = "()" + text // the one-pass matcher is used only for a program that begins with an anchor
 	}
 	return regexp.Compile(text)
 }
 
 // Whole is Linear for an expression that must match the whole of a name.
 func Whole(text string) (*regexp.Regexp, error) {
-	if _, err := Linear(text); err != nil { // alone too, or "a)(b" would pass
+	if _, err := Linear(text); err != nil { // also compile it without the wrapper, or "a)(b" would pass
 		return nil, err
 	}
 	return Linear("^(?:" + text + ")$")
@@ -68,7 +68,7 @@ func hasManyClasses(text string) bool {
 
 var (
 	foldingFlag = regexp.MustCompile(`\(\?[msU]*i`)
-	// wideRange finds the end of a range that may reach beyond the alphabets of two bytes.
+	// wideRange finds the end of a range that may reach beyond the two-byte UTF-8 characters.
 	wideRange = regexp.MustCompile(`-(?:\\x\{|[^\x00-\x{7ff}])`)
 )
 

@@ -14,11 +14,13 @@ import (
 // matchTimeout bounds a match that backtracks. A match that takes longer fails.
 const matchTimeout = 50 * time.Millisecond
 
-// Matcher reports whether an expression matches a name. An error means that it could not tell.
+// Matcher reports whether an expression matches a name. An error means that the match could not be
+// decided.
 type Matcher = func(name string) (bool, error)
 
-// PCRE compiles an unanchored expression as RabbitMQ reads it. It refuses one that it would read in
-// another way. isRewritten reports that the expression has syntax which only translate knows.
+// PCRE compiles an unanchored expression as RabbitMQ reads it. It refuses an expression that it
+// would interpret differently. isRewritten reports that the expression has syntax which only
+// translate knows.
 func PCRE(text string) (m Matcher, isRewritten bool, err error) {
 	re, err := Linear(text)
 	if err == nil || errors.Is(err, ErrTooLarge) {

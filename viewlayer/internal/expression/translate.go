@@ -16,7 +16,7 @@ import (
 // keeps a frame for each, also for one that matches no character.
 const stepsMax = 1 << 16
 
-// These match the beginning of what is left of an expression.
+// These match the beginning of the rest of an expression.
 var (
 	quantifier = regexp.MustCompile(`^(?:[*+?]|\{(\d+)(?:,\d*)?\})`)
 	flagGroup  = regexp.MustCompile(`^\(\?([imsx]*)(?:-([imsx]*))?([:)])`)
@@ -36,13 +36,13 @@ var spaces = map[byte]string{
 }
 
 // translation rewrites an expression of PCRE in the syntax that both matchers know. The
-// backtracking matcher follows .NET, and would take an escape that it does not know for a letter.
+// backtracking matcher follows .NET, and would treat an unknown escape as a letter.
 type translation struct {
 	rest        string
 	out         []byte
 	isRewritten bool // the backtracking matcher would refuse or misread the original
 
-	group    // the innermost
+	group    // the innermost open group
 	outer    []group
 	captures []string // the name of each capturing group, or ""
 
@@ -51,9 +51,9 @@ type translation struct {
 }
 
 type group struct {
-	start    int // in out
+	start    int // offset in out
 	steps    int
-	extended bool // the flag x: spaces and comments do not count
+	extended bool // the x flag is set, so spaces and comments are ignored
 }
 
 func translate(text string) (translated string, isRewritten bool, err error) {

@@ -18,16 +18,17 @@ import (
 type Schema interface {
 	// Text returns the schema as the registry stores and serves it.
 	Text() string
-	// Identity returns a text that equal schemas share. The log has its digest, so it never changes.
+	// Identity returns a text that equal schemas share. The log stores its digest, so it must never
+	// change.
 	Identity() string
 	// Meaning recognizes more spellings of one schema than Identity does, and covers the sources
 	// too.
 	Meaning() Meaning
-	// Flaw returns nil unless the schema had to be mended beyond what all releases do.
+	// Flaw returns nil unless the schema had to be corrected beyond what all releases do.
 	Flaw() *Flaw
 	// Size returns about how many bytes of memory the schema holds.
 	Size() int
-	// Check returns a *MismatchError unless the payload fits. message holds Protobuf's indexes of
+	// Check returns a *MismatchError unless the payload is valid. message holds Protobuf's indexes of
 	// the payload's message, and is empty for the first message and in the other languages.
 	Check(payload []byte, message []int) error
 	// JSON returns a payload as JSON, for people to read.
@@ -37,18 +38,19 @@ type Schema interface {
 	Reads(writer Schema) (problems []string)
 }
 
-// Meaning has the digests by which a schema is found although a library has printed it differently.
+// Meaning holds the digests by which a schema is found even if a library has formatted it
+// differently.
 type Meaning struct {
-	// Whole covers all that the author has said.
+	// Whole covers everything that the author has written.
 	Whole [sha256.Size]byte
-	// Generated leaves out what a generator of code adds or drops.
+	// Generated omits what a code generator adds or drops.
 	Generated [sha256.Size]byte
 }
 
-// Flaw is a fault that other registries let pass, and that does not bear on the encoding.
+// Flaw is a defect that other registries accept, and that does not affect the encoding.
 type Flaw struct {
-	Reason error // why the schema is invalid as it stands
-	// IsGrave says that the other registries only keep such a schema, and take no new one.
+	Reason error // why the schema is invalid as written
+	// IsGrave means that other registries keep such a schema if they have it, but accept no new one.
 	IsGrave bool
 }
 
@@ -82,11 +84,11 @@ func Clean(text string) (string, error) {
 	return text, nil
 }
 
-// MismatchError means that a payload does not fit its schema.
+// MismatchError means that a payload is invalid under its schema.
 type MismatchError struct {
 	Field  string // such as items[2].price; empty for the payload as a whole
 	Reason string
-	IsSlow bool // the check was given up after a long time
+	IsSlow bool // the check timed out
 }
 
 func (e *MismatchError) Error() string {

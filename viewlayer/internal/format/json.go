@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// ValuesMax bounds the values of a JSON text, and so the memory that it becomes.
+	// ValuesMax bounds the values of a JSON text, and so its decoded size.
 	ValuesMax = 200_000
 	// Validators compute with exact fractions, which long numbers and large exponents make slow.
 	digitsMax, exponentDigitsMax = 400, 3
@@ -63,7 +63,7 @@ func blankComments(text []byte) []byte {
 
 // SortedJSON returns a decoded value as JSON whose keys are sorted.
 func SortedJSON(value any) string {
-	text, _ := json.Marshal(value) // it has only the types of DecodeJSON
+	text, _ := json.Marshal(value) // cannot fail: the value has only the types of DecodeJSON
 	return string(text)
 }
 

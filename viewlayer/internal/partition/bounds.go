@@ -47,9 +47,9 @@ const (
 )
 
 // Count returns the number of messages at from <= offset < to, including those that are ordered but
-// not readable yet. It ends at the oldest open transaction. Only reading tells markers and aborted
-// records from messages, so they are counted too where they lie beyond the first countedBytes,
-// or behind a cold record.
+// not readable yet. It ends at the oldest open transaction. Markers and aborted records can only be
+// recognized by reading, so they are counted too if they lie beyond the first countedBytes, or
+// behind a cold record.
 func Count(s *logstore.Store, sh logstore.Shard, from, to int64) (int64, error) {
 	to = min(to, Held(s, sh))
 	if !HasMarkers(s, sh) {
@@ -86,7 +86,7 @@ func countByReading(r *Reader, s *logstore.Store, sh logstore.Shard, from, to in
 	return max(n, 0), err
 }
 
-// SkipHidden returns the offset behind the markers and aborted records that begin at from. It reads
+// SkipHidden returns the offset after the markers and aborted records that begin at from. It reads
 // at most countedBytes, and nothing of a partition without markers.
 func SkipHidden(s *logstore.Store, sh logstore.Shard, from int64) (int64, error) {
 	if !HasMarkers(s, sh) {

@@ -6,11 +6,12 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// A record is cold while it is in the bucket and not in the cache. A reader that holds a lock, or
-// that serves other partitions too, sets Reader.NoWait, goes on with its other work and comes back.
+// A record is remote while it is in the bucket and not in the cache. A reader that holds a lock, or
+// that also serves other partitions, sets Reader.NoWait, continues with other work and retries
+// later.
 
-// IsCold reports whether a read has failed only because its records are being downloaded, or cannot
-// be downloaded now. Such a read is repeated later, and nothing is skipped.
+// IsCold reports whether a read needs remote records that are being downloaded, or cannot be
+// downloaded now. Such a read is retried later, and nothing is skipped.
 func IsCold(err error) bool {
 	if err == nil {
 		return false
@@ -19,8 +20,8 @@ func IsCold(err error) bool {
 	return failed || errors.Is(err, logstore.ErrNotYet)
 }
 
-// Downloaded returns a channel that is closed when a cold read is worth repeating. It is nil if the
-// bucket has failed, and the reader then pauses by its own clock.
+// Downloaded returns a channel that is closed when a remote read should be retried. It is nil if
+// the bucket has failed, and the reader then uses its own timer.
 func Downloaded(err error) <-chan struct{} {
 	if notYet, is := errors.AsType[*logstore.NotYetError](err); is {
 		return notYet.Ready
@@ -28,9 +29,10 @@ func Downloaded(err error) <-chan struct{} {
 	return nil
 }
 
-// Cold remembers that a pass over several partitions has left some out. The zero value is ready.
+// Cold tracks the remote reads that a pass over several partitions has skipped. The zero value is
+// ready for use.
 type Cold struct {
-	// Err is that of the first download that is under way, or else of the first that has failed.
+	// Err is the error of the first download in progress, or else of the first that has failed.
 	Err error
 }
 

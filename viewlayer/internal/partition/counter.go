@@ -10,7 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
-// Counter counts the messages behind positions that mostly advance, such as a queue's cursors. It
+// Counter counts the messages after positions that mostly advance, such as a queue's cursors. It
 // remembers where it has found markers and aborted records, so a repeated count reads only what is
 // new. It keeps nothing about a partition without markers. The zero value is ready, and any
 // goroutine may use it.
@@ -25,7 +25,7 @@ type Reach int
 const (
 	Near   Reach = iota // those beyond the first 4 MiB, or behind a cold record, may count as messages
 	Whole               // the count is exact, or fails at a cold record
-	AtHand              // as Near, but no download begins: for lists that are asked for again and again
+	AtHand              // like Near, but starts no download; for lists that are polled
 )
 
 func (r Reach) bytes() int {
@@ -45,17 +45,17 @@ type tally struct {
 	mu        sync.Mutex
 	stretches []stretch // without gaps, in ascending order
 	bytes     int       // of all stretches
-	// hidden are the markers and aborted batches within detailed. They are kept for one stretch,
-	// usually the one in which counts begin.
+	// hidden holds the markers and aborted batches within detailed. They are kept for one stretch
+	// only, usually the one in which counts begin.
 	detailed logstore.Range
 	hidden   []logstore.Range
 }
 
-// stretch is about stretchBytes of a partition, as they were when they were read.
+// stretch describes about stretchBytes of a partition, as of the time when they were read.
 type stretch struct {
 	logstore.Range
 	bytes        int
-	live, hidden int64 // all its records, and those of them that are no messages
+	live, hidden int64 // all its records, and those that are not messages
 }
 
 // CountedEnd returns the offset at which counts end: where the oldest open transaction begins. In
@@ -126,7 +126,7 @@ func (t *tally) advance(from int64) {
 	}
 }
 
-// extend reads what the stretches lack of a range, until they are as long as the reach.
+// extend reads the part of a range that the stretches do not cover, up to the reach.
 func (t *tally) extend(s *logstore.Store, sh logstore.Shard, counted logstore.Range, reach Reach) error {
 	from := counted.From
 	if n := len(t.stretches); n > 0 {
@@ -150,7 +150,7 @@ func (t *tally) extend(s *logstore.Store, sh logstore.Shard, counted logstore.Ra
 	})
 }
 
-// add joins short stretches, which a partition gives that is counted while it grows.
+// add appends a stretch, and merges short ones. Those result from counting a growing partition.
 func (t *tally) add(st stretch) {
 	t.bytes += st.bytes
 	if n := len(t.stretches); n > 0 && t.stretches[n-1].bytes+st.bytes <= stretchBytes {
@@ -202,7 +202,7 @@ func (t *tally) detail(s *logstore.Store, sh logstore.Shard, of logstore.Range, 
 }
 
 // eachPiece loads the pieces that cover a range, until f returns false. The last one may reach
-// beyond the range. After a lack of memory it goes on behind the last piece that f has seen.
+// beyond the range. After a memory shortage it continues after the last piece that f has seen.
 func eachPiece(s *logstore.Store, sh logstore.Shard, rest logstore.Range, reach Reach, f func(*Reader) bool) error {
 	return s.Memory().Run(context.Background(), budget.Scratch, 1, func(memory *budget.Reservation) error {
 		r := &Reader{Memory: memory, NoWait: true, HeadersOnly: true, NoDownload: reach == AtHand}

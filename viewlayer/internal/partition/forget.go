@@ -13,8 +13,8 @@ import (
 const forgottenAtOnce = 1024
 
 // ForgetDeleted removes the keys of deleted partitions, and the aborted ranges from before a time
-// that lie before the first record. For Removed, it spares the latest of those in each partition,
-// if they are from after sparedAfter.
+// that lie before the first record. For Removed, it keeps the latest of those in each partition, if
+// they are from after sparedAfter.
 func ForgetDeleted(ctx context.Context, s *logstore.Store, beforeMillis int64, spared int, sparedAfter int64) error {
 	passed := map[logstore.Shard][]int64{} // the ends of the ranges before the first record
 	s.Scan(abortedPrefix, func(key string, value []byte) bool {
@@ -96,7 +96,7 @@ func parseAborted(key string, value []byte) (logstore.Shard, logstore.Range) {
 type forgetting struct {
 	store *logstore.Store
 	shard logstore.Shard
-	end   int64 // the highest of the ranges
+	end   int64 // the highest end of the ranges
 	ops   []logstore.Op
 }
 
@@ -113,7 +113,7 @@ func (f *forgetting) commit(ctx context.Context) error {
 	})
 	f.ops, f.end = nil, 0
 	if errors.Is(err, logstore.ErrConflict) {
-		return nil // another node was faster; the next round finds what is left
+		return nil // another node removed some first; the next round removes the rest
 	}
 	return err
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// An offset without a record looks the same whether a message or an aborted record was there. All
-// counts of what a reader has missed ask here, so that none takes an abort for a loss.
+// A missing offset may have been a message or an aborted record. All counts of missed messages use
+// this file, so that none mistakes an abort for a loss.
 
-// Removed counts the messages at from <= offset < to that have left the log. A deleted partition
-// has none.
+// Removed counts the messages at from <= offset < to that were deleted. A deleted partition has
+// none.
 func Removed(s *logstore.Store, sh logstore.Shard, from, to int64) int64 {
 	if n := holes(s, sh, from, to); n > 0 {
 		return max(n-AbortedHoles(s, sh, from, to), 0)
@@ -37,10 +37,10 @@ func Messages(s *logstore.Store, sh logstore.Shard, from, to int64) int64 {
 }
 
 // AbortedHoles counts the offsets at from <= offset < to that have no record and lie within an
-// aborted transaction. The log does not tell them from the removed messages that other producers
-// wrote during that transaction, so those count too. So do the gaps of restores.
+// aborted transaction. The log cannot distinguish them from the removed messages that other
+// producers wrote during that transaction, so those count too. So do the gaps of restores.
 func AbortedHoles(s *logstore.Store, sh logstore.Shard, from, to int64) (n int64) {
-	// An abort deletes its records while it is still open, so the open ones are asked for first.
+	// An abort deletes its records while it is still open, so check the open transactions first.
 	ranges := append(Gaps(s, sh), logstore.Range{From: Held(s, sh), To: math.MaxInt64})
 	prefix := keyOf(abortedPrefix, sh)
 	for key, value, _ := s.Seek(prefix); strings.HasPrefix(key, prefix); {

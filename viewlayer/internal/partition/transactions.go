@@ -72,7 +72,7 @@ func isOpen(s *logstore.Store, sh logstore.Shard, b record.Batch) bool {
 	return false
 }
 
-// Forgotten is the beginning of an aborted transaction whose range was removed.
+// Forgotten stands for the start offset of an aborted transaction whose range was removed.
 const Forgotten = -1
 
 // AbortedSince reports whether a batch belongs to an aborted transaction, and where that began. The
@@ -109,12 +109,12 @@ func HasMarkers(s *logstore.Store, sh logstore.Shard) bool {
 }
 
 // TransactionKeys returns the prefixes of the keys that a partition has while some of its live
-// records may be no messages.
+// records may not be messages.
 func TransactionKeys(sh logstore.Shard) []string {
 	return []string{keyOf(openPrefix, sh), keyOf(abortedPrefix, sh), keyOf(markersPrefix, sh)}
 }
 
-// Open adds to the transaction that appends a producer's batch that the batch is not committed.
+// Open marks a producer's batch as uncommitted, in the transaction that appends it.
 func Open(s *logstore.Store, txn *logstore.Txn, sh logstore.Shard, producerID int64) error {
 	key := keyOf(openPrefix, sh, producerID)
 	if _, open := s.Get(key); open {
@@ -144,13 +144,13 @@ func AppendMarker(s *logstore.Store, ops []logstore.Op, sh logstore.Shard, marke
 	return append(ops, logstore.AppendBatch(sh, marker))
 }
 
-// EachBatchOf calls f for a producer's readable transactional batches in a range, whatever has
-// become of their transaction, until f returns an error. A batch is valid during the call.
+// EachBatchOf calls f for a producer's readable transactional batches in a range, regardless of
+// their transaction's outcome, until f returns an error. A batch is valid during the call.
 func EachBatchOf(ctx context.Context, s *logstore.Store, sh logstore.Shard, producerID int64, r logstore.Range, f func(record.Batch) error) error {
 	return eachBatchOf(ctx, s, sh, producerID, r, &logstore.Buffer{}, f)
 }
 
-// EachHeaderOf is EachBatchOf for a caller that needs no records. It does not ask the bucket.
+// EachHeaderOf is EachBatchOf for a caller that needs no records. It does not read from the bucket.
 func EachHeaderOf(ctx context.Context, s *logstore.Store, sh logstore.Shard, producerID int64, r logstore.Range, f func(record.Batch) error) error {
 	return eachBatchOf(ctx, s, sh, producerID, r, &logstore.Buffer{HeadersOnly: true}, f)
 }
@@ -158,7 +158,7 @@ func EachHeaderOf(ctx context.Context, s *logstore.Store, sh logstore.Shard, pro
 func eachBatchOf(ctx context.Context, s *logstore.Store, sh logstore.Shard, producerID int64, r logstore.Range, buf *logstore.Buffer,
 	f func(record.Batch) error,
 ) error {
-	r.From = max(r.From, s.Floor(sh)) // the floor passes no open transaction
+	r.From = max(r.From, s.Floor(sh)) // the local start offset never passes an open transaction
 	for r.From < r.To {
 		var chunk logstore.Chunk
 		err := s.Memory().Run(ctx, budget.Scratch, 1, func(memory *budget.Reservation) (err error) {

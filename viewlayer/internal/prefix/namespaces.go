@@ -21,7 +21,7 @@ func Namespaces(s *logstore.Store, prefix string) (names []string) {
 	}
 }
 
-// after returns the least text that is greater than all keys with a prefix.
+// after returns the smallest string that is greater than all keys with a prefix.
 func after(prefix string) string {
 	next := []byte(prefix)
 	for next[len(next)-1] == 0xff {

@@ -10,10 +10,11 @@ import (
 // stepBytes keeps a transaction small enough to be accepted on a full disk.
 const stepBytes = 32 << 10
 
-// Remove removes the keys with a prefix, in steps that each have the condition only. It does not
-// wait for the disk. If also is set, it returns a further operation for the value of each key.
+// Remove removes the keys with a prefix, in steps that are each conditional on the argument "only".
+// It does not wait for the disk. If also is set, it returns a further operation for the value of
+// each key.
 func Remove(ctx context.Context, s *logstore.Store, prefix string, only logstore.Condition, also func(value []byte) []logstore.Op) error {
-	const opBytes = 64 // beside the key
+	const opBytes = 64 // overhead per operation, in addition to the key
 	for {
 		txn, bytes := logstore.Txn{If: []logstore.Condition{only}, Wait: logstore.Relaxed, MakesRoom: true}, 0
 		s.Scan(prefix, func(key string, value []byte) bool {

@@ -1,7 +1,7 @@
-// Package recent remembers which routing keys AMQP and STOMP clients have lately published to each
-// exchange (docs/internals/cutover.md#recent-publishes). The memory is bounded. When it is full, it
-// marks the exchange as incomplete and evicts nothing, so that a flood of new keys cannot displace
-// the key of a producer that has switched to Kafka.
+// Package recent remembers which routing keys AMQP and STOMP clients have recently published to
+// each exchange (docs/internals/cutover.md#recent-publishes). The memory is bounded. When it is
+// full, it marks the exchange as incomplete and evicts nothing, so that a flood of new keys cannot
+// displace the key of a producer that has switched to Kafka.
 //
 // This file has one node's memory, and snapshot.go stores it in the log.
 package recent
@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	keysMax  = 256    // of an exchange
-	totalMax = 10_000 // keys of a node, for any vhost
+	keysMax  = 256    // keys per exchange
+	totalMax = 10_000 // keys per node, over all vhosts
 	// Beyond totalMax, a vhost still gets vhostShare keys, until the node has sharesMax.
 	vhostShare, sharesMax = 1_000, 50_000
 	lifeMax               = 7 * 24 * time.Hour
@@ -31,7 +31,7 @@ type Publish struct {
 	Key               []byte
 	User, ContentType string
 	Last              int64 // Unix seconds
-	// Omitted marks an entry without a key, which stands for the keys that found no room.
+	// Omitted marks an entry without a key, which stands for the keys that did not fit.
 	Omitted bool `json:",omitempty"`
 }
 
@@ -47,20 +47,21 @@ type Memory struct {
 	mu        sync.RWMutex // guards exchanges, and serializes the changes of their sets of keys
 	exchanges map[place]*exchange
 	total     atomic.Int64
-	vhosts    map[string]*atomic.Int64 // the number of keys of each, under mu
+	vhosts    map[string]*atomic.Int64 // the number of keys per vhost; guarded by mu
 }
 
 // exchange has a map that is replaced and never changed, so that publishers read it without a lock.
 type exchange struct {
 	place
 	keys    atomic.Pointer[keyMap]
-	omitted atomic.Int64 // when a key last found no room
+	omitted atomic.Int64 // when a key last did not fit
 	inVhost *atomic.Int64
 }
 
 type keyMap = map[string]*atomic.Pointer[Publish]
 
-// New returns an empty memory. If eraseAfter is above 0, no key outlasts its last publish by more.
+// New returns an empty memory. If eraseAfter is above 0, no key is kept for longer than that after
+// its last publish.
 func New(store *logstore.Store, now func() time.Time, node string, eraseAfter time.Duration) *Memory {
 	return &Memory{store: store, now: now, node: node, eraseAfter: max(eraseAfter, 0), exchanges: map[place]*exchange{}, vhosts: map[string]*atomic.Int64{}}
 }
@@ -107,8 +108,8 @@ func (m *Memory) exchangeAt(at place) *exchange {
 // IsZero reports whether the batch has not begun.
 func (b *Batch) IsZero() bool { return b.x == nil }
 
-// Note is on the publish path. It locks only for a new key that has room, and allocates at most
-// twice per key and second (BenchmarkRememberingPublishes).
+// Note is on the publish path. It locks only for a new key that fits, and allocates at most twice
+// per key and second (BenchmarkRememberingPublishes).
 func (b *Batch) Note(key, contentType []byte, user func() string) {
 	keys := *b.x.keys.Load()
 	switch slot := keys[string(key)]; {

@@ -23,11 +23,12 @@ const (
 	snapshotVersion = 1
 
 	savePause = 20 * time.Second
-	// refreshMax is how old a stored time may become. A newer time alone is rarely worth a write.
+	// refreshMax is how stale a stored time may become. A newer time alone rarely justifies a write.
 	refreshMax = time.Hour
 	// storedParts gives a stored key a part of the erasure deadline. The log needs the rest.
 	storedParts = 8
-	// saveBytes ends a transaction, so that a full memory does not hold up the publishers' commits.
+	// saveBytes limits a transaction's size, so that saving a full memory does not delay the
+	// publishers' commits.
 	saveBytes = 256 << 10
 )
 
@@ -90,7 +91,7 @@ func encode(entries []Publish) []byte {
 type Surroundings struct {
 	HasVhost    func(name string) bool
 	HasExchange func(vhost, name string) bool
-	// Replaces reports whether this node expires the snapshot of another, which is offline.
+	// Replaces reports whether this node expires the snapshot of another node that is offline.
 	Replaces func(node string) bool
 }
 
@@ -135,7 +136,7 @@ func (m *Memory) Save(ctx context.Context, world Surroundings) (time.Duration, e
 	return pause, m.write(ctx, known, wanted)
 }
 
-// forgetWhere asks its questions without the lock, because their answers take other locks.
+// forgetWhere calls its predicates without the lock, because they acquire other locks.
 func (m *Memory) forgetWhere(isUnwanted func(place) bool) {
 	unwanted := map[place]bool{}
 	m.mu.RLock()
@@ -167,7 +168,7 @@ func (m *Memory) write(ctx context.Context, known map[string]*snapshot, wanted m
 			bytes += 2*len(key) + len(s.raw) + 256
 		}
 		if left--; bytes > saveBytes || left == 0 && bytes > 0 {
-			txn.Wait, txn.MakesRoom = logstore.Relaxed, !grows // erasure must go on when the disk is full
+			txn.Wait, txn.MakesRoom = logstore.Relaxed, !grows // erasure must continue when the disk is full
 			// After a conflict, such as with the deletion of a vhost, the next call starts again.
 			if _, err := m.store.Commit(ctx, txn); err != nil && !errors.Is(err, logstore.ErrConflict) {
 				return err

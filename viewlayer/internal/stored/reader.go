@@ -19,7 +19,7 @@ func AppendText[T string | []byte](b []byte, s T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// Reader takes a value apart. After the first error it returns zeros.
+// Reader decodes a value. After the first error it returns zeros.
 type Reader struct {
 	Version byte
 

@@ -25,7 +25,7 @@ var (
 	CallerCaughtUp = Freshness{}
 )
 
-// CatchUpToRefuse catches up once before it believes an error that depends on the log's state.
+// CatchUpToRefuse catches up once before it returns an error that depends on the log's state.
 func CatchUpToRefuse(isRefusal func(error) bool) Freshness { return Freshness{isRefusal: isRefusal} }
 
 // Run calls try until its error is not logstore.ErrConflict, or ctx ends.

@@ -50,8 +50,8 @@ func (l Lock) LockContext(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// LockWhile is LockContext that also gives up with the error of available. It calls available each
-// time that a channel of pause delivers.
+// LockWhile is like LockContext, but also gives up if available returns an error. It calls
+// available each time that a channel from pause fires.
 func (l Lock) LockWhile(ctx context.Context, pause func() <-chan time.Time, available func() error) error {
 	for !l.TryLock() && !l.LockUntil(ctx, pause()) {
 		if err := cmp.Or(ctx.Err(), available()); err != nil {

@@ -1,6 +1,6 @@
 package amqptype
 
-// Kind is a type, whichever of its encodings a value has.
+// Kind is a value's type, regardless of its encoding.
 type Kind uint8
 
 // The kinds. Decimal stands for the decimals of all three widths.

@@ -7,12 +7,12 @@ import (
 )
 
 const (
-	// DepthMax is how deep lists, maps and arrays may lie in each other.
+	// DepthMax limits the nesting of lists, maps and arrays.
 	DepthMax = 40
-	// descriptorsMax is how often one value may be described. Most decoders recurse for each time.
+	// descriptorsMax limits the descriptors of one value. Most decoders recurse for each.
 	descriptorsMax = 4
-	// WeightlessMax bounds the array elements without bytes, such as nulls, in all of a value. Ten
-	// bytes could otherwise stand for billions of them.
+	// WeightlessMax limits the zero-width array elements, such as nulls, in a whole value. Ten bytes
+	// could otherwise encode billions of them.
 	WeightlessMax = 4096
 )
 
@@ -28,8 +28,8 @@ func Parse(b []byte) (v Value, rest []byte, err error) {
 	return p.Parse(b)
 }
 
-// Parser parses values that belong together, such as the sections of a message. WeightlessMax holds
-// for all of them together.
+// Parser parses values that belong together, such as the sections of a message. WeightlessMax
+// applies to all of them together.
 type Parser struct{ weightless int }
 
 // Parse does what the function Parse does.
@@ -52,7 +52,7 @@ func MustParse(b []byte) Value {
 	return v
 }
 
-// take makes v the value at the start of b, without looking into it.
+// take sets v to the value at the start of b, without validating its contents.
 func (v *Value) take(b []byte) (rest []byte, err error) {
 	if rest, err = v.takeConstructor(b); err != nil {
 		return nil, err
@@ -109,7 +109,7 @@ func (v *Value) checkSimple() error {
 	return nil
 }
 
-// check looks at all that lies in v, which is nested in depth others.
+// check validates the contents of v, which is at the given nesting depth.
 func (v *Value) check(depth int, weightless *int) (err error) {
 	if v.code < codeList {
 		return v.checkSimple()

@@ -20,7 +20,7 @@ func (v Value) Kind() Kind { return max(kinds[v.code], Null) }
 // IsNull reports whether the value is null.
 func (v Value) IsNull() bool { return v.Kind() == Null }
 
-// Clone returns the value with bytes of its own.
+// Clone returns a copy of the value that shares no memory.
 func (v Value) Clone() Value {
 	return Value{bytes.Clone(v.descriptors), bytes.Clone(v.body), v.code}
 }
@@ -114,7 +114,7 @@ func (v Value) Timestamp() (ms int64, ok bool) {
 	return int64(bigEndian(v.body)), true
 }
 
-// Text returns the UTF-8 of a string or a symbol. It is not nil then.
+// Text returns the UTF-8 of a string or a symbol. For these types the result is never nil.
 func (v Value) Text() (text []byte, ok bool) {
 	if kind := v.Kind(); kind != String && kind != Symbol {
 		return nil, false
@@ -122,7 +122,8 @@ func (v Value) Text() (text []byte, ok bool) {
 	return v.Bytes()
 }
 
-// Bytes returns the content of a binary, string, symbol, uuid, char or decimal. It is not nil then.
+// Bytes returns the content of a binary, string, symbol, uuid, char or decimal. For these types the
+// result is never nil.
 func (v Value) Bytes() (b []byte, ok bool) {
 	switch v.Kind() {
 	case Binary, String, Symbol:

@@ -7,7 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// h is a header of text.
+// h is a text header.
 func h(key, value string) Header { return Header{key, []byte(value)} }
 
 // toQueue is a message to the queue Topic by the default exchange.
@@ -15,7 +15,7 @@ func toQueue(p message.Properties) AMQP {
 	return AMQP{RoutingKey: Topic, Properties: p, Body: "body"}
 }
 
-// seen is what Kafka sees of toQueue.
+// seen is what a Kafka client sees for toQueue.
 func seen(headers ...Header) Record {
 	return Record{Value: []byte("body"), Headers: headers, Time: Time}
 }
@@ -54,7 +54,7 @@ func FromAMQP() []AMQPCase {
 	return append(cases, keys()...)
 }
 
-// singleProperties has every property alone, as text and empty.
+// singleProperties returns a case for each property alone, once with text and once empty.
 func singleProperties() []AMQPCase {
 	b := func(s string) []byte { return []byte(s) }
 	return []AMQPCase{
@@ -92,7 +92,7 @@ func singleProperties() []AMQPCase {
 	}
 }
 
-// fieldTypes has a headers entry of every type.
+// fieldTypes returns a case with a header of every type.
 func fieldTypes() []AMQPCase {
 	return []AMQPCase{
 		{Name: "true", In: withHeaders(Field{"k", true}), Kafka: seen(h("k", "true"))},
@@ -168,7 +168,7 @@ func fieldTypes() []AMQPCase {
 	}
 }
 
-// oddHeaders has headers whose names or order are a trap.
+// oddHeaders returns cases with unusual header names or orders.
 func oddHeaders() []AMQPCase {
 	long := strings.Repeat("n", 255)
 	return []AMQPCase{
@@ -198,7 +198,7 @@ func oddHeaders() []AMQPCase {
 	}
 }
 
-// keys has what decides over the record's key.
+// keys returns the cases that determine the record's key.
 func keys() []AMQPCase {
 	keyed := func(key []byte, m AMQP, headers ...Header) AMQPCase {
 		return AMQPCase{In: m, Kafka: Record{Key: key, Value: []byte("body"), Headers: headers, Time: Time}}

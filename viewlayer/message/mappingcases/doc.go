@@ -11,7 +11,7 @@ package mappingcases
 
 import "github.com/polylog-broker/polylog/viewlayer/message"
 
-// The place where every record of the table lies.
+// The position of every record in the cases.
 const (
 	Topic     = "orders"
 	Partition = 3
@@ -40,19 +40,19 @@ type Record struct {
 	Time       int64    // milliseconds
 }
 
-// AMQPCase is a message that an AMQP client publishes. To AMQP it comes out as it went in.
+// AMQPCase is a message that an AMQP client publishes. AMQP consumers get it unchanged.
 type AMQPCase struct {
 	Name    string
 	In      AMQP
 	Kafka   Record
 	Address []Header // follow the headers of Kafka, from version 2 of the reserved header on
-	OnlyRaw bool     // no client library writes or reads all of it: types and bytes that only raw frames can carry
+	OnlyRaw bool     // only raw frames can carry all its types and bytes; no client library can
 }
 
-// KafkaCase is a record that a Kafka client produces. To Kafka it comes out as it went in.
+// KafkaCase is a record that a Kafka client produces. Kafka consumers get it unchanged.
 type KafkaCase struct {
 	Name     string
 	In       Record
-	Retained bool // the topic keeps what was settled
+	Retained bool // the topic retains settled records
 	AMQP     AMQP
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// got is what AMQP gets of a record: the topic's name as routing key, and the headers that say
-// where the record lies, in front of the others.
+// got is the AMQP message for a record. The routing key is the topic's name, and the headers with
+// the record's position come first.
 func got(body string, p message.Properties, before []Field, after ...Field) AMQP {
 	fields := append(before[:len(before):len(before)], Field{"x-partition", int64(Partition)}, Field{"x-timestamp-ms", int64(Time)})
 	p.Flags |= message.FlagHeaders | message.FlagTimestamp
@@ -77,7 +77,7 @@ func FromKafka() []KafkaCase {
 		{Name: "damaged reserved header", In: record(h("_amqp", "\x10"), h("a", "1")), AMQP: got("value", none, nil, Field{"_amqp", "\x10"}, Field{"a", "1"})},
 		{Name: "reserved header of another version", In: record(Header{"_amqp", b("\xf4")}), AMQP: got("value", none, nil, Field{"_amqp", b("\xf4")})},
 		{Name: "reserved header not in front", In: record(h("a", "1"), h("_amqp", "\x14")), AMQP: got("value", none, nil, Field{"a", "1"}, Field{"_amqp", "\x14"})},
-		{Name: "reserved header that fits", In: record(Header{"_amqp", b("\x14")}), AMQP: AMQP{RoutingKey: Topic, Body: "value"}}, // a copy of a message, or as good as one
+		{Name: "reserved header that fits", In: record(Header{"_amqp", b("\x14")}), AMQP: AMQP{RoutingKey: Topic, Body: "value"}}, // indistinguishable from a copy of an AMQP message
 		{Name: "reserved header that fits no tombstone", In: Record{Headers: []Header{{"_amqp", b("\x14")}}, Time: Time},
 			AMQP: got("", none, nil, Field{"x-tombstone", true}, Field{"_amqp", "\x14"})},
 		{

@@ -23,8 +23,8 @@ type schema struct {
 	degree         degree
 	flaw           *format.Flaw
 	meaning        func() format.Meaning
-	// The library's forms take ten times the memory of the rest, and only Reads needs them. They
-	// are made again when the collector has taken them.
+	// The library's forms take ten times the memory of the rest, and only Reads needs them. They are
+	// rebuilt if the garbage collector has freed them.
 	forms weak.Pointer[forms]
 }
 
@@ -33,7 +33,7 @@ type forms struct {
 	parsed, strict *avro.Schema // strict has no implied defaults
 }
 
-// reparsing guards the forms of all schemas, so that only one at a time is made again.
+// reparsing guards the forms of all schemas, so that only one at a time is rebuilt.
 var reparsing sync.Mutex
 
 var errLongName = fmt.Errorf("a name or a namespace has more than %d bytes", nameMax)
@@ -86,8 +86,8 @@ func build(text string, sources []format.Source, d degree) (s *schema, f *forms,
 		return nil, nil, err
 	}
 	s.nodes = b.nodes
-	// The canonical form drops defaults and documentation, so it is no test of equality. A schema
-	// that is rebuilt from its tree keeps them, and has one spelling for each name and type.
+	// The canonical form drops defaults and documentation, so it cannot test equality. A schema that
+	// is rebuilt from its tree keeps them, and has one spelling for each name and type.
 	rebuilt, err := root.Schema(names)
 	if err != nil {
 		rebuilt = f.parsed
@@ -98,8 +98,8 @@ func build(text string, sources []format.Source, d degree) (s *schema, f *forms,
 	}
 	f.strict = f.parsed
 	if len(b.nullables) > 0 {
-		// The library takes null for the default of a union that begins with it. Consumers in other
-		// languages do not, so compatibility is judged with null at the end.
+		// The library uses null as the default of a union that begins with it. Consumers in other
+		// languages do not, so compatibility is checked with null at the end.
 		for _, union := range b.nullables {
 			slices.Reverse(union)
 		}

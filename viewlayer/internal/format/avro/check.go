@@ -34,10 +34,10 @@ type node struct {
 	kind  kind
 	size  int64    // the bytes of a fixed, or the symbols of an enum
 	parts []*node  // the fields, the branches, or the one type of the items
-	names []string // of the fields, or the symbols
+	names []string // the names of the fields, or the symbols
 
 	logical string // the logical type, if it is valid
-	scale   int    // of a decimal
+	scale   int    // the scale of a decimal
 }
 
 var primitives = map[string]*node{
@@ -125,8 +125,8 @@ func (b *builder) find(name, namespace string) (*node, error) {
 // limit a few bytes could stand for billions of values.
 func (s *schema) steps(payload []byte) int { return 1024 + s.nodes + 16*len(payload) }
 
-// Check takes any payload for the schema "bytes", for which Confluent's serializers write the value
-// without its length.
+// Check accepts any payload for the schema "bytes", for which Confluent's serializers write the
+// value without its length.
 func (s *schema) Check(payload []byte, _ []int) error {
 	if s.root.kind == kindBytes {
 		return nil
@@ -190,7 +190,7 @@ func (w *walker) value(n *node, depth int) *format.MismatchError {
 	case n.kind == kindUnion && (number < 0 || number >= int64(len(n.parts))):
 		return format.Mismatch("the union has no branch %d", number)
 	case n.kind == kindUnion:
-		return w.value(n.parts[number], depth) // a branch is no union, so the depth still grows
+		return w.value(n.parts[number], depth) // a branch is never a union, so the depth still grows
 	}
 	return nil
 }

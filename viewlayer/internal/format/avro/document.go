@@ -17,7 +17,7 @@ type namedTypes map[string]map[string]any
 func readTypes(text string, sources []format.Source) (named namedTypes, document any) {
 	named = namedTypes{}
 	for _, source := range append(slices.Clip(sources), format.Source{Text: text}) {
-		document, _, _ = format.DecodeJSON([]byte(source.Text)) // a text that is no JSON defines nothing
+		document, _, _ = format.DecodeJSON([]byte(source.Text)) // invalid JSON defines nothing
 		eachObject(document, "", func(object map[string]any, namespace string) {
 			if name, _ := object["name"].(string); isDefinition(object) {
 				named[qualify(name[strings.LastIndexByte(name, '.')+1:], namespace)] = object
@@ -49,7 +49,7 @@ func namespaceOf(fullName string) string {
 	return fullName[:max(strings.LastIndexByte(fullName, '.'), 0)]
 }
 
-// fullName returns the name of a definition that stands in a namespace.
+// fullName returns the name of a definition that appears in a namespace.
 func fullName(definition map[string]any, namespace string) string {
 	if own, has := definition["namespace"].(string); has {
 		namespace = own
@@ -97,7 +97,8 @@ func eachObject(of any, namespace string, visit func(object map[string]any, name
 // defaultStepsMax bounds the check of a schema's defaults, in which unions can multiply the work.
 const defaultStepsMax = 200_000
 
-// holds reports whether a default is a value of a type. It says no when the steps are used up.
+// holds reports whether a default is a value of a type. It returns false when the steps are used
+// up.
 func (t *tolerance) holds(of any, namespace string, value any, depth int) bool {
 	if t.steps++; t.steps > defaultStepsMax || depth > 2*format.DepthMax {
 		return false

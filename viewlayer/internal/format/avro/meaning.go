@@ -104,7 +104,7 @@ func (n *normalizer) object(of map[string]any, namespace string) map[string]any 
 	return object
 }
 
-// attributes copies a type or a field, without the attributes that say nothing.
+// attributes copies a type or a field, without the attributes that have no effect.
 func attributes(of map[string]any) map[string]any {
 	object := maps.Clone(of)
 	for key, value := range object {

@@ -13,7 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
-// Avro's own JSON shows a decimal as escaped bytes and a time as a number. This one is for people.
+// Avro's own JSON shows a decimal as escaped bytes and a time as a number. This format is meant to
+// be read by people.
 
 const (
 	shownMax   = 8 * format.ShownMax // bytes of JSON, which repeats the names of fields

@@ -11,17 +11,18 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
-// tolerance lets the library parse the flawed schemas that Confluent's registry takes. None of the
-// flaws bears on the encoding, and records that name such a schema must stay readable.
+// tolerance lets the library parse the flawed schemas that Confluent's registry accepts. None of
+// the flaws affects the encoding, and records that name such a schema must stay readable.
 type tolerance struct {
 	degree     degree
-	named      namedTypes      // nil at the degree common
+	named      namedTypes      // nil at the degree "common"
 	namespaces map[string]bool // the parts of all namespaces, which Java does not check
 	hasChanged bool
-	steps      int // of holds
+	steps      int // steps used by holds
 }
 
-// degree says how much is mended. A schema gets the least degree with which it parses.
+// degree says how much of a schema is corrected. A schema gets the lowest degree with which it
+// parses.
 type degree int
 
 const (
@@ -39,7 +40,7 @@ func (t *tolerance) checkName(name string) error {
 	return avro.JavaNaming(name)
 }
 
-// mend returns the text that the library gets.
+// mend returns the corrected text for the library.
 func (t *tolerance) mend(text string) string {
 	document, _, wrong := format.DecodeJSON([]byte(text))
 	if wrong != nil {
@@ -56,7 +57,7 @@ func (t *tolerance) mend(text string) string {
 	return format.SortedJSON(document)
 }
 
-// visit mends a type or a field, or a list of them.
+// visit corrects a type or a field, or a list of them.
 func (t *tolerance) visit(value any) {
 	list, _ := value.([]any)
 	for _, item := range list {
@@ -90,7 +91,7 @@ func (t *tolerance) visit(value any) {
 	t.visit([]any{object["type"], fields, object["items"], object["values"]})
 }
 
-// setAside renames attributes, so that they have no effect and still tell two schemas apart.
+// setAside renames attributes, so that they have no effect but still distinguish two schemas.
 func (t *tolerance) setAside(object map[string]any, keys ...string) {
 	for _, key := range keys {
 		if value, has := object[key]; has {
@@ -103,7 +104,7 @@ func (t *tolerance) setAside(object map[string]any, keys ...string) {
 // precisionMax is the library's limit on the digits of a decimal.
 const precisionMax = 1 << 16
 
-// mendThoroughly mends one type, whose fields have the namespace.
+// mendThoroughly corrects one type, whose fields have the namespace.
 func (t *tolerance) mendThoroughly(object map[string]any, namespace string) {
 	t.mendDecimal(object, object)
 	if symbols, isEnum := object["symbols"].([]any); isEnum && !hasText(symbols, object["default"]) {
@@ -134,7 +135,7 @@ func (t *tolerance) mendThoroughly(object map[string]any, namespace string) {
 	}
 }
 
-// mendDecimal sets aside a decimal that has more digits than its type can hold.
+// mendDecimal disables a decimal that has more digits than its type can hold.
 func (t *tolerance) mendDecimal(object, of map[string]any) {
 	most := int64(precisionMax)
 	if of["type"] == "fixed" {
@@ -145,7 +146,7 @@ func (t *tolerance) mendDecimal(object, of map[string]any) {
 	}
 }
 
-// whole returns -1 for a value that is no whole number.
+// whole returns -1 for a value that is not an integer.
 func whole(value any) int64 {
 	text, _ := value.(json.Number)
 	if n, err := text.Int64(); err == nil {

@@ -10,10 +10,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
-// A reader's schema reads a writer's if it accepts each value that the writer's accepts. That
-// cannot be decided in general, so a comparison says no where it finds no proof. As in Confluent's
-// registry it is lenient in three points: a property with a default may become required, the
-// branches of oneOf may overlap, and "format" does not count.
+// A reader's schema is compatible with a writer's if it accepts every value that the writer's
+// accepts. That is undecidable in general, so a comparison reports a problem wherever it finds no
+// proof. As in Confluent's registry, it is lenient in three ways: a property with a default may
+// become required, the branches of oneOf may overlap, and "format" is ignored.
 
 // part says which keywords of a reader's schema a question is about.
 type part uint8
@@ -38,7 +38,7 @@ type comparison struct {
 	// answers has the problems of each question. A question that is still open counts as having none,
 	// which ends the recursion of recursive schemas.
 	answers map[question][]string
-	proven  []question // those without problems, in order
+	proven  []question // the questions without problems, in order
 }
 
 const comparisonDepthMax = 2000
@@ -91,7 +91,8 @@ func (c *comparison) answer(q question) (problems []string) {
 	if problems == nil {
 		return nil
 	}
-	// It is enough that one of the schemas which the writer's values must also fit is read.
+	// It is enough that the reader accepts one of the schemas that the writer's values must all
+	// satisfy.
 	for _, w := range conjuncts(q.w) {
 		if problems = c.ask(question{q.r, w, q.part, q.types}); problems == nil {
 			return nil

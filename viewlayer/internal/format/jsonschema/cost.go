@@ -36,8 +36,7 @@ func (m *meter) spend(steps int) (ok bool) {
 	return m.err == nil
 }
 
-// visit takes a *lib.Schema, and ignores the nil and the booleans that the library has in its
-// place.
+// visit takes a *lib.Schema, and ignores the nil and the booleans that the library may use instead.
 func (m *meter) visit(applied, value any, depth, hops int) {
 	s, _ := applied.(*lib.Schema)
 	if s == nil || !m.spend(1+(depth+hops)/8) || s.Bool != nil || typesOf(s)&typesLike(value) == 0 {
@@ -141,7 +140,7 @@ func (m *meter) match(re lib.Regexp, text string) {
 	}
 }
 
-// comparisons returns the steps of comparing a value with so many others.
+// comparisons returns the steps of comparing a value with the given number of others.
 func comparisons(value any, others int) int {
 	if _, isString := value.(string); isString {
 		return others / 64

@@ -39,7 +39,7 @@ type schema struct {
 	root           *lib.Schema
 	// negated accepts what root refuses. Below "not" the library collects no details of errors.
 	negated *lib.Schema
-	shape   *shape // of root
+	shape   *shape // the shape of root
 	objects int
 	size    int
 	now     func() time.Time
@@ -162,7 +162,7 @@ func (e *extent) add(value any, path int) {
 	}
 }
 
-// flags are common keywords whose boolean does not become a schema of its own.
+// flags are common keywords whose boolean does not become a separate schema.
 var flags = []string{"additionalProperties", "default", "deprecated", "nullable", "readOnly", "uniqueItems"}
 
 // sourceLoader holds the sources by their names. It replaces the library's loader, which reads
@@ -227,7 +227,7 @@ func (s *schema) Check(payload []byte, _ []int) error {
 	return s.validate(payload)
 }
 
-// validate asks the library.
+// validate validates a payload with the library.
 func (s *schema) validate(payload []byte) error {
 	isAlone := len(payload) > bulkyBytes
 	if isAlone {

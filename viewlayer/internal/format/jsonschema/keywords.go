@@ -18,7 +18,7 @@ type pair struct {
 	applying []*lib.Schema // see writers
 }
 
-// writers returns the writer's schema, and all that its values must also fit.
+// writers returns the writer's schema, and all that its values must also satisfy.
 func (p *pair) writers() []*lib.Schema {
 	if p.applying == nil {
 		p.applying = p.closure(p.w, conjuncts)
@@ -146,8 +146,8 @@ func (p *pair) arrays() {
 	p.unevaluated("unevaluatedItems", arrays)
 }
 
-// readsOne reports whether r reads one of the schemas that a part of the writer's values must all
-// fit.
+// readsOne reports whether r accepts one of the schemas that a part of the writer's values must all
+// satisfy.
 func (p *pair) readsOne(r *lib.Schema, writers []*lib.Schema) bool {
 	return slices.ContainsFunc(writers, func(w *lib.Schema) bool { return p.reads(r, w) == nil })
 }
@@ -158,7 +158,7 @@ func (p *pair) implied(keyword string, r, w *lib.Schema) {
 	}
 }
 
-// governing returns the schemas that the value of a property must fit.
+// governing returns the schemas that the value of a property must satisfy.
 func (p *pair) governing(s *lib.Schema, name string) (all []*lib.Schema) {
 	if property := s.Properties[name]; property != nil {
 		all = append(all, property)
@@ -282,7 +282,7 @@ func (p *pair) conditions() {
 	p.implied("else", r.Else, w.Else)
 }
 
-// excluded returns the schema of the values that the keyword "not" keeps out.
+// excluded returns the schema of the values that the keyword "not" excludes.
 func excluded(s *lib.Schema) *lib.Schema {
 	if s.Not == nil {
 		return nothing

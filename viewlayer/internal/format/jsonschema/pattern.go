@@ -13,7 +13,7 @@ import (
 const (
 	patternMax      = 4096    // bytes of one pattern
 	instructionsMax = 200_000 // of all patterns of a schema
-	// backtrackingSize counts for a pattern that package regexp does not serve.
+	// backtrackingSize is the size assumed for a pattern that package regexp does not support.
 	backtrackingSize = 400
 )
 
@@ -26,7 +26,8 @@ type pattern struct {
 
 func (p *pattern) String() string { return p.text }
 
-// MatchString takes a timeout for a mismatch. The meter has refused a value that is always slow.
+// MatchString treats a timeout as a mismatch. The meter has already refused values that are always
+// slow.
 func (p *pattern) MatchString(s string) bool {
 	matches, err := p.match(s)
 	if err != nil {
@@ -39,7 +40,7 @@ func (p *pattern) MatchString(s string) bool {
 type patternSet struct {
 	known        map[string]*pattern
 	instructions int
-	// isClosed says that the schema is compiled. Later calls are for values with the format "regex",
+	// isClosed means that the schema is compiled. Later calls are for values with the format "regex",
 	// which pass unchecked.
 	isClosed bool
 }
@@ -62,7 +63,7 @@ func (set *patternSet) compile(text string) (lib.Regexp, error) {
 	})
 	p := &pattern{text: text}
 	if re, err := expression.Linear(translated); err == nil {
-		tree, _ := syntax.Parse(translated, syntax.Perl) // Linear has done both
+		tree, _ := syntax.Parse(translated, syntax.Perl) // cannot fail: Linear has already translated and parsed it
 		program, _ := syntax.Compile(tree.Simplify())
 		p.match, p.instructions = func(s string) (bool, error) { return re.MatchString(s), nil }, len(program.Inst)
 	} else if p.match, err = expression.Stored(translated); err != nil {

@@ -9,16 +9,17 @@ import (
 	lib "github.com/santhosh-tekuri/jsonschema/v6"
 )
 
-// shape is a schema as skim.go needs it. Each value that a shape takes fits the schema. The zero
-// shape takes none, and stands for a schema with a keyword that only the library serves.
+// shape is a schema in the form that skim.go needs. Every value that a shape accepts is valid under
+// the schema. The zero shape accepts none, and represents a schema with a keyword that only the
+// library supports.
 type shape struct {
 	types types
-	// via has, for a schema that only leads to others, the one that decides on each type.
+	// via holds, for a schema that only refers to others, the shape that applies to each type.
 	via map[types]*shape
 
 	properties map[string]property
-	required   uint64 // the bits of those properties
-	others     *shape // of the other properties
+	required   uint64 // the bits of the required properties
+	others     *shape // the shape of the other properties
 	items      *shape
 
 	minItems, maxItems, minLength, maxLength int
@@ -35,13 +36,13 @@ type property struct {
 
 // bound is a limit of numbers.
 type bound struct {
-	limit    float64 // rounded, which keeps the order of numbers that differ afterwards
+	limit    float64 // rounded, which preserves the order of numbers that still differ after rounding
 	isUpper  bool
 	isWithin bool // the limit is exact, and a number may equal it
 }
 
 var (
-	// idleKeywords are the fields of lib.Schema that bear on no value.
+	// idleKeywords are the fields of lib.Schema that do not affect validation.
 	idleKeywords = []string{
 		"DraftVersion", "Location", "ID", "Anchor", "Title", "Description", "Default", "Comment", "ReadOnly", "WriteOnly", "Examples", "Deprecated",
 	}
@@ -52,7 +53,7 @@ var (
 	schemaFields = reflect.VisibleFields(reflect.TypeFor[lib.Schema]())
 )
 
-// hasOnly looks at every field, so that a keyword which the library learns is not overlooked.
+// hasOnly checks every field, so that a keyword that the library adds later is not overlooked.
 func hasOnly(s *lib.Schema, keywords ...string) bool {
 	value := reflect.ValueOf(s).Elem()
 	return !slices.ContainsFunc(schemaFields, func(f reflect.StructField) bool {
@@ -84,7 +85,7 @@ func (all shapes) of(s *lib.Schema) *shape {
 	return h
 }
 
-// lead serves the types that only one of the branches allows, so no value is read twice.
+// lead handles the types that only one of the branches allows, so that no value is read twice.
 func (all shapes) lead(h *shape, s *lib.Schema, branches []*lib.Schema) {
 	h.types, h.via = typesOf(s), map[types]*shape{}
 	for t := nulls; t <= objects; t <<= 1 {

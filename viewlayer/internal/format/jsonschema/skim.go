@@ -8,12 +8,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
-// skimmer proves in one pass, without building values, that a payload fits. Its methods report
-// false where they find no proof. The library then has the verdict, and the words for a refusal.
+// skimmer proves in one pass, without building values, that a payload is valid. Its methods report
+// false where they find no proof. The library then decides, and provides the error message.
 type skimmer struct {
 	text       []byte
 	at, values int
-	steps      int // that are left for patterns
+	steps      int // steps left for patterns
 }
 
 func (h *shape) takes(payload []byte) bool {
@@ -31,7 +31,7 @@ func (k *skimmer) peek() byte {
 	return 0
 }
 
-// skip passes a byte of punctuation if it is next.
+// skip consumes a punctuation byte if it is next.
 func (k *skimmer) skip(c byte) bool {
 	if k.peek() != c {
 		return false
@@ -40,7 +40,7 @@ func (k *skimmer) skip(c byte) bool {
 	return true
 }
 
-// decider returns the shape that decides on a value of one type, or nil.
+// decider returns the shape that applies to a value of one type, or nil.
 func (h *shape) decider(t types) *shape {
 	for hops := 0; h.types&t != 0 && hops < hopsMax; hops++ {
 		if h.via == nil {
@@ -115,7 +115,7 @@ func (k *skimmer) array(h *shape, depth int) bool {
 	return h.minItems <= n && n <= h.maxItems
 }
 
-// string returns what stands between the quotes.
+// string returns the text between the quotes.
 func (k *skimmer) string() (raw []byte, isEscaped, ok bool) {
 	text, from := k.text, k.at+1
 	for i := from; i < len(text); i++ {
@@ -172,7 +172,7 @@ func (k *skimmer) fittingString(h *shape) bool {
 	return h.format == nil || h.format.Validate(string(raw)) == nil
 }
 
-// digits passes the digits that are next, and returns their number.
+// digits consumes the digits that are next, and returns their number.
 func (k *skimmer) digits() int {
 	from := k.at
 	for k.at < len(k.text) && k.text[k.at]-'0' <= 9 {
@@ -181,7 +181,7 @@ func (k *skimmer) digits() int {
 	return k.at - from
 }
 
-// either passes the next byte if it is one of two.
+// either consumes the next byte if it is one of the two given.
 func (k *skimmer) either(a, b byte) bool {
 	if k.at == len(k.text) || k.text[k.at] != a && k.text[k.at] != b {
 		return false
@@ -191,7 +191,7 @@ func (k *skimmer) either(a, b byte) bool {
 }
 
 func (k *skimmer) number(h *shape) bool {
-	const lengthMax, exactDigits = 40, 15 // a float64 holds every integer of so many digits
+	const lengthMax, exactDigits = 40, 15 // a float64 holds every integer with this many digits
 	from, t := k.at, integers
 	k.either('-', '-')
 	whole := k.digits()

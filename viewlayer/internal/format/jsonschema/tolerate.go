@@ -10,8 +10,8 @@ import (
 
 var knownDialect = regexp.MustCompile(`^https?://json-schema\.org/(draft-0[467]/|draft/20(19-09|20-12)/)?schema#?$`)
 
-// mend removes from a schema what the meta-schemas refuse and other registries let pass. None of it
-// bears on which values fit. A schema of an unknown dialect is then read as draft 7.
+// mend removes from a schema what the meta-schemas refuse but other registries accept. None of it
+// affects validation. A schema of an unknown dialect is then read as draft 7.
 func (l sourceLoader) mend(schema any) {
 	list, _ := schema.([]any)
 	for _, item := range list {

@@ -112,7 +112,7 @@ func requiredWith(s *lib.Schema, name string) []string {
 	return s.DependentRequired[name]
 }
 
-// schemaWith returns the schema that an object must also fit if it has the named property.
+// schemaWith returns the schema that an object must also satisfy if it has the named property.
 func schemaWith(s *lib.Schema, name string) *lib.Schema {
 	if dependent := s.DependentSchemas[name]; dependent != nil {
 		return dependent

@@ -8,8 +8,8 @@ import (
 )
 
 // unevaluatedProperties and unevaluatedItems govern the parts of a value that no other keyword has
-// evaluated, also within the schemas that apply to the same value. A reader with such a keyword
-// reads a writer if it evaluates each part that the writer does, or lets that part pass
+// evaluated, also within the schemas that apply to the same value. A reader with such a keyword is
+// compatible with a writer if it evaluates each part that the writer does, or lets that part pass
 // unevaluated.
 
 // claim is a keyword that evaluates some properties or items.
@@ -119,13 +119,13 @@ func (c *comparison) takes(r, w claim) bool {
 	return r.kind == w.kind && r.name == w.name && r.index == w.index
 }
 
-// evaluation is what a reader surely evaluates of the values in question.
+// evaluation describes what a reader certainly evaluates of the values being compared.
 type evaluation struct {
 	*comparison
 	of          types
 	unevaluated *lib.Schema   // the reader's keyword
-	readers     []*lib.Schema // that these values pass
-	claims      []claim       // of the readers
+	readers     []*lib.Schema // the reader's schemas that these values satisfy
+	claims      []claim       // the claims of readers
 }
 
 // with returns a copy of e that is narrowed to the values that also pass r, a subschema of the
@@ -137,7 +137,7 @@ func (e evaluation) with(r *lib.Schema) evaluation {
 	e.readers, e.claims = slices.Clip(e.readers), slices.Clip(e.claims)
 	e.spend((len(e.readers) + len(e.claims)) / 8)
 	for _, s := range e.closure(r, conjuncts) {
-		if len(e.readers) == 0 { // the keyword in question is no claim
+		if len(e.readers) == 0 { // the keyword being compared is not a claim
 			e.claims = claimsOf(s, e.of)
 		} else if s != e.readers[0] {
 			e.claims = append(e.claims, e.allClaims(s, e.of)...)
@@ -228,7 +228,7 @@ func (p *pair) leftOver(of types, part claim) (all []*lib.Schema) {
 				claims = claimsOf(s, of)
 			}
 			return slices.ContainsFunc(claims, func(c claim) bool {
-				return c.kind == ofContained || p.takes(c, part) || part.kind == ofRest && c.index >= part.index // items from there on
+				return c.kind == ofContained || p.takes(c, part) || part.kind == ofRest && c.index >= part.index // the items from that index on
 			})
 		}
 		if u := unevaluatedOf(w, of); u != nil && !slices.ContainsFunc(p.closure(w, inPlace), mayEvaluate) {

@@ -21,7 +21,7 @@ type field struct {
 	kind     protoreflect.Kind
 	wire     protowire.Type
 	packable bool
-	required int      // its place in message.required, or -1
+	required int      // its index in message.required, or -1
 	message  *message // nil for a scalar
 }
 
@@ -83,7 +83,7 @@ func (s *schema) Check(payload []byte, indexes []int) error {
 var unknownGroup = &message{}
 
 // check walks the fields of a message. Those of a group end with the end tag of its number, and
-// check then returns what follows. Fields that the message lacks pass, as in every decoder.
+// check then returns what follows. Unknown fields are accepted, as in every decoder.
 func (m *message) check(b []byte, group protowire.Number, depth int) (rest []byte, err *format.MismatchError) {
 	if depth > format.DepthMax {
 		return nil, format.TooDeep()

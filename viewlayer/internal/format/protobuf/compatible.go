@@ -11,7 +11,7 @@ import (
 // comparison applies the rules of Confluent's registry. They follow Protobuf's own rules for the
 // wire, and also keep the names of packages and messages, by which consumers find their classes.
 type comparison struct {
-	seen     map[protoreflect.MessageDescriptor]bool // of the writer
+	seen     map[protoreflect.MessageDescriptor]bool // the writer's messages that were compared
 	problems []string
 }
 

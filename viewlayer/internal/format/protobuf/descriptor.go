@@ -20,8 +20,7 @@ import (
 // A record names its message by indexes, which count the entries of maps and the groups too. The
 // text of a descriptor must therefore have each nested message between the right fields.
 
-// decodeDescriptor returns nil for the text of a .proto file, which always has a brace or a
-// semicolon.
+// decodeDescriptor returns nil for .proto source, which always has a brace or a semicolon.
 func decodeDescriptor(text string) *descriptorpb.FileDescriptorProto {
 	raw, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
 	descriptor := &descriptorpb.FileDescriptorProto{}
@@ -90,7 +89,7 @@ func linkDescriptor(descriptor *descriptorpb.FileDescriptorProto, sources []form
 	if err != nil {
 		return nil, err
 	}
-	// The compiler trusts a descriptor more than the printer can.
+	// The compiler accepts descriptors that the printer cannot handle.
 	r := rebuilder{sources: sources}
 	file, err := r.rebuild(linked)
 	if err == nil {
@@ -132,7 +131,7 @@ func printFile(file protoreflect.FileDescriptor, hasFullNames bool) (text string
 
 var errTooLarge = fmt.Errorf("the schema has too many declarations, is nested too deeply, or has a name of more than %d bytes", nameMax)
 
-// isModest holds a descriptor to the limits that checkTree sets for a text.
+// isModest applies to a descriptor the limits that checkTree sets for source text.
 func isModest(m protoreflect.Message, left *int) (ok bool) {
 	*left--
 	ok = *left >= 0
@@ -150,7 +149,7 @@ func isModest(m protoreflect.Message, left *int) (ok bool) {
 	return ok
 }
 
-// The numbers of the fields of descriptor.proto that the path of a source location has.
+// These are the field numbers of descriptor.proto that appear in the path of a source location.
 const (
 	fileMessages, fileExtensions                      = 4, 7
 	messageFields, messageMessages, messageExtensions = 2, 3, 6
@@ -170,7 +169,7 @@ func (l *layout) place(scope []int32, kind, index int) {
 func (l *layout) arrange(in scope, path []int32) {
 	type declaration struct {
 		kind, index int
-		implies     bool // a message: the entry of a map, or a group
+		implies     bool // the field implies a message: a map entry or a group
 	}
 	var fields []declaration
 	implied := map[protoreflect.MessageDescriptor]bool{}

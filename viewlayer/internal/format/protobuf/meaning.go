@@ -44,7 +44,7 @@ func (s *schema) digestFiles(isGenerated bool) [sha256.Size]byte {
 	return [sha256.Size]byte(digest.Sum(nil))
 }
 
-// normal returns a descriptor that serves only for comparing.
+// normal returns a descriptor that is used only for comparisons.
 func (s *schema) normal(file protoreflect.FileDescriptor, isGenerated bool) *descriptorpb.FileDescriptorProto {
 	d, resolved := protodesc.ToFileDescriptorProto(file), &descriptorpb.FileDescriptorProto{}
 	if raw, err := proto.Marshal(d); err == nil && (proto.UnmarshalOptions{Resolver: s.types}).Unmarshal(raw, resolved) == nil {
@@ -100,7 +100,7 @@ func sortMessage(m *descriptorpb.DescriptorProto) {
 	slices.Sort(m.ReservedName)
 	sortByStart(m.ReservedRange)
 	sortByStart(m.ExtensionRange)
-	// No record names the entry of a map, so the entries may swap their places.
+	// No record names the entry of a map, so the entries may be reordered.
 	isEntry := func(m *descriptorpb.DescriptorProto) bool { return m.GetOptions().GetMapEntry() }
 	entries := slices.DeleteFunc(slices.Clone(m.NestedType), func(m *descriptorpb.DescriptorProto) bool { return !isEntry(m) })
 	sortByName(entries)

@@ -21,10 +21,10 @@ const metaFile = "confluent/meta.proto"
 
 // read parses the text of a file within the limits, and adds its nodes to the count.
 //
-// It takes two things that protoc refuses, because Confluent's Java libraries write them: a map as
-// a message with the option map_entry, and the options of metaFile without its import.
-// With isLax it leaves out the custom options and imports the well-known types that the file uses,
-// because other registries resolve neither.
+// It accepts two things that protoc refuses, because Confluent's Java libraries write them: a map
+// as a message with the option map_entry, and the options of metaFile without its import. With
+// isLax it omits the custom options and imports the well-known types that the file uses, because
+// other registries resolve neither.
 func read(name, text string, nodes *int, isLax bool) (none protocompile.SearchResult, err error) {
 	if err := checkTokens(text, nodesMax-*nodes); err != nil {
 		return none, err
@@ -74,7 +74,7 @@ func read(name, text string, nodes *int, isLax bool) (none protocompile.SearchRe
 	return protocompile.SearchResult{Proto: file}, nil
 }
 
-// importWellKnown takes a descriptor whose names are not resolved yet.
+// importWellKnown adds imports to a descriptor whose names are not resolved yet.
 func importWellKnown(file *descriptorpb.FileDescriptorProto) {
 	var paths []string
 	eachMessage(file.ProtoReflect(), func(m protoreflect.Message) {
@@ -88,7 +88,8 @@ func importWellKnown(file *descriptorpb.FileDescriptorProto) {
 	file.Dependency = append(file.Dependency, slices.Compact(paths)...)
 }
 
-// dropCustomOptions takes a descriptor whose options are not interpreted yet.
+// dropCustomOptions removes the custom options from a descriptor whose options are not interpreted
+// yet.
 func dropCustomOptions(m protoreflect.Message) {
 	eachMessage(m, func(m protoreflect.Message) {
 		f := m.Descriptor().Fields().ByName("uninterpreted_option")
@@ -130,12 +131,12 @@ func checkTokens(text string, left int) error {
 	var s scanner.Scanner
 	s.Init(strings.NewReader(text))
 	s.Mode = scanner.GoTokens &^ scanner.ScanRawStrings
-	s.Error = func(*scanner.Scanner, string) {} // the parser judges the spelling
+	s.Error = func(*scanner.Scanner, string) {} // the parser reports syntax errors
 	for depth, isEdition := 0, false; ; left-- {
 		switch s.Scan() {
 		case scanner.Ident:
 			isEdition = depth == 0 && s.TokenText() == "edition"
-		case scanner.String, scanner.Char: // the parser would stumble over a later edition's keywords
+		case scanner.String, scanner.Char: // the parser would fail on a later edition's keywords
 			if name := strings.Trim(s.TokenText(), `"'`); isEdition && len(name) == 4 && name > "2023" && name <= "2999" {
 				return unservedEdition(name)
 			}

@@ -2,9 +2,10 @@
 // the log has dispatched against it. This corresponds to checkout and credit in RabbitMQ's quorum
 // queues.
 //
-// The log stores a counter for each registered consumer (its seat) and the consumer's credit (its
-// request); see logstore/deal.go. A transaction that appends messages also claims them for seats
-// with credit. The node reads these claims from the index topic and passes them to a seat's Table.
+// The log stores a counter for each registered consumer (its registration) and the consumer's
+// credit (its request); see logstore/deal.go. A transaction that appends messages also claims them
+// for consumers with credit. The node reads these claims from the index topic and passes them to
+// the consumer's Table.
 //
 // A seat's counters are cumulative since its creation:
 //
@@ -67,7 +68,7 @@ type Table[C any] struct {
 	inbox   []Receipt[C] // guarded by node.mu
 }
 
-// NewTable returns a table without seats. arrived is called for each receipt before Fetch can
+// NewTable returns a table without seats. arrived is called for each dealt claim before Fetch can
 // return it, and must not block.
 func (n *Node[C]) NewTable(store *logstore.Store, shard logstore.Shard, arrived func(record int64)) *Table[C] {
 	return &Table[C]{node: n, store: store, shard: shard, arrived: arrived}
@@ -89,7 +90,7 @@ type Seat[C any] struct {
 type Receipt[C any] struct {
 	Seat   *Seat[C]
 	Record int64 // its offset in the index topic
-	Time   int64 // Unix ms, by the clock of the node whose transaction has dealt it
+	Time   int64 // Unix ms, by the clock of the node whose transaction dealt the messages
 	claims.Span
 }
 
@@ -136,7 +137,7 @@ func (t *Table[C]) IsOverdue() (is bool) {
 	return is
 }
 
-// Fetch returns and clears the received receipts, in offset order.
+// Fetch returns and clears the received claims, in offset order.
 func (t *Table[C]) Fetch() []Receipt[C] {
 	if t == nil {
 		return nil
@@ -157,7 +158,7 @@ func (s *Seat[C]) Spare(credit int) int64 {
 	return max(s.got+int64(credit)-count, 0)
 }
 
-// Stands reports whether the seat has a request in the log.
+// Stands reports whether the consumer has an active request in the log.
 func (s *Seat[C]) Stands() bool {
 	_, _, stands := s.table.store.LookAt(s.inLog)
 	return stands
@@ -192,8 +193,8 @@ func (t *Table[C]) Withdrawal(leaving []*Seat[C]) (ops []logstore.Op) {
 	return ops
 }
 
-// Withdrawn notes that the Withdrawal is committed, and that all receipts before it were fetched.
-// It reports whether claims were revoked before this node read them.
+// Withdrawn notes that the Withdrawal is committed, and that all claims before it were fetched. It
+// reports whether claims were revoked before this node read them.
 func (t *Table[C]) Withdrawn(left []*Seat[C]) (hasMissed bool) {
 	for _, s := range t.seats {
 		if count, _, _ := t.store.LookAt(s.inLog); count > s.got {

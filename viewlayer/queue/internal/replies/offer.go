@@ -21,7 +21,7 @@ import (
 // its copy was stored.
 type ID struct {
 	Sender Sender
-	Number uint64 // from 1
+	Number uint64 // starts at 1
 }
 
 // Sender is unique in a cluster, also across restarts.

@@ -2,23 +2,24 @@ package schedule
 
 // State says whether a node takes a queue's messages itself or lets the log dispatch (deal) them.
 // The node derives it from the log at each dispatch, because any node can stop the dealing by
-// closing the queue's desk.
+// removing the queue's dispatch config.
 type State uint8
 
 const (
 	// Taking means that the node claims messages in its own transactions, and requests none from the
 	// log.
 	Taking State = iota
-	// Seating is Taking while the node registers its consumers' seats, so that a desk can open.
+	// Seating is like Taking, while the node registers its consumers so that dealing can start.
 	Seating
-	// Opening means that the consumers of all other nodes have seats, so this node opens the desk.
+	// Opening means that the consumers of all other nodes are registered, so this node enables
+	// dealing.
 	Opening
-	// Dealing means that the desk is open, and the node requests messages for its consumers' credit.
+	// Dealing means that dealing is on, and the node requests messages for its consumers' credit.
 	Dealing
 )
 
 // AtClosedDesk returns the node's state when dealing is allowed but not active. Dealing can only
-// start once all consumers have seats, because a consumer without one would get no messages.
+// start once all consumers are registered, because an unregistered consumer would get no messages.
 func AtClosedDesk(othersAreSeated, ownAreSeated bool) State {
 	switch {
 	case othersAreSeated:
@@ -39,11 +40,11 @@ const passedOverMax = 32
 // Dealer holds a node's dealing state for one queue between dispatches.
 type Dealer struct {
 	wasOpen, hadReturned bool
-	hasYielded           bool  // Yields has returned true since the desk was last open
+	hasYielded           bool  // Yields has returned true since dealing was last on
 	askedAt              int64 // the cursor at the last request for waiting messages, plus one
 }
 
-// Observe records whether the desk is open and whether requeued messages exist. It reports whether
+// Observe records whether dealing is on and whether requeued messages exist. It reports whether
 // either has just ended, which starts a cooldown.
 func (d *Dealer) Observe(isOpen, hasReturned bool) (coolsDown bool) {
 	coolsDown = d.wasOpen && !isOpen || d.hadReturned && !hasReturned
@@ -63,7 +64,7 @@ func (d *Dealer) Yields(waiting int64, hasRivals bool) bool {
 // Backlog describes messages that wait although the node is Opening or Dealing.
 type Backlog struct {
 	Waiting     int64
-	Credit      int64 // of the node's consumers, less the offers in flight
+	Credit      int64 // the credit of the node's consumers, minus the offers in flight
 	Cursor      int64
 	HasRequests bool // the node has active requests
 }

@@ -12,7 +12,8 @@ import (
 // after later messages. So messages are preclaimed only while jobs are short and predictable.
 
 const (
-	// longJob is the longest job that allows preclaims, and the most work that they may cover.
+	// longJob is the longest job that allows preclaims, and the maximum amount of work that they may
+	// cover.
 	longJob = PreclaimFor * 3 / 5
 	// jobJitter is the variation that scheduling and the network add to equal jobs.
 	jobJitter = 20 * time.Millisecond

@@ -28,7 +28,7 @@ type Pace struct {
 	granted  time.Time     // when the current take was granted
 	trip     time.Duration // round-trip time of the last take
 	size     int           // mean message size of the last take
-	acked    int64         // messages, since the consumer was last slow
+	acked    int64         // messages acknowledged since the consumer was last slow
 	cooldown time.Time     // nothing is preclaimed before this time
 }
 

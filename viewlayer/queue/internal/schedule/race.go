@@ -19,7 +19,7 @@ const (
 type Outcome uint8
 
 const (
-	Uncontested Outcome = iota // it had no rival, or was empty or large
+	Uncontested Outcome = iota // the take had no competitor, or was empty or large
 	Won
 	Lost
 )
@@ -28,8 +28,8 @@ const (
 // The winner learns its outcome first and would keep winning, so it pauses, and the node that has
 // lost most often goes first.
 type Race struct {
-	last     Outcome // of the last contested take
-	hasRaced bool    // since the last Pause
+	last     Outcome // the outcome of the last contested take
+	hasRaced bool    // a take was contested since the last Pause
 	pause    time.Duration
 }
 
@@ -47,7 +47,7 @@ func (r *Race) Note(o Outcome, trip time.Duration) {
 	r.last = o
 }
 
-// Pause returns how long to wait before the next take. hasAwaitedRound says that the node has just
+// Pause returns how long to wait before the next take. hasAwaitedRound means that the node has just
 // waited for a round of the replicated log to end, as its rivals may have.
 func (r *Race) Pause(hasAwaitedRound bool) time.Duration {
 	isDue := hasAwaitedRound || r.hasRaced

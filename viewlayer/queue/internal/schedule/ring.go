@@ -13,7 +13,7 @@ const TakeMax = 1024
 // Member is a node with consumers of one priority.
 type Member struct {
 	Name      string
-	Key       string // of its first consumer, whose entry stores IsOut
+	Key       string // the key of its first consumer, whose entry stores IsOut
 	Consumers int
 	IsOut     bool // it left the rotation for lack of credit, and takes whenever it can
 }
@@ -25,7 +25,7 @@ type Ring struct {
 	Self    Member   // this node, even if it left the rotation
 	All     int64    // the consumers of all nodes
 
-	consumers int64 // of Members
+	consumers int64 // total number of consumers of Members
 }
 
 // Add adds a node.
