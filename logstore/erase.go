@@ -145,7 +145,7 @@ func (e *eraser) seal(p *erasePass) error {
 	switch {
 	case p.st != nil:
 		return nil
-	case s.diskFull.Load(): // deletions need the room that is left in the segment
+	case s.diskFull.Load(): // deletions need the space that is left in the segment
 		return vfs.ErrNoSpace
 	case isActive:
 		s.sealActive()

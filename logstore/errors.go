@@ -30,7 +30,7 @@ func (e *InvalidError) Error() string { return "invalid: " + e.What }
 
 // DiskFullError means that a disk is full, or that its alarm is set. Nothing was changed. Reads
 // continue, deletions are accepted while the reserve lasts, and other writes resume when there is
-// room.
+// free space.
 type DiskFullError struct {
 	Dir string
 	Err error
@@ -102,7 +102,7 @@ func (e *UnfinishedRestoreError) Error() string {
 	return fmt.Sprintf("%s holds an incomplete copy of another log; restore it again, or empty the directory", e.Dir)
 }
 
-// HoldsLogError means that a directory which was to receive a copy of a store holds a log already.
+// HoldsLogError means that the target directory of a copy already holds a log.
 type HoldsLogError struct{ Dir string }
 
 func (e *HoldsLogError) Error() string {

@@ -16,7 +16,7 @@ const (
 // open, so they stay readable until Close even if they are deleted. It belongs to one goroutine.
 type Extent struct {
 	Bytes int   // total size of the batches
-	Piece int   // the most bytes that one Read returns
+	Piece int   // the maximum size that one Read returns
 	Next  int64 // the offset after the last batch
 
 	store *Store

@@ -6,12 +6,12 @@ import "time"
 // object. The manifest entry then survives any crash or repair of the log's tail, and both
 // checkpoints have a version that older releases reject.
 
-// floors maps each shard to its floor: the offset below which all live records are in bucket
+// floors maps each shard to its local start offset, below which all live records are in bucket
 // objects.
 type floors map[Shard]int64
 
-// floors computes each shard's floor from the manifest entries. If a repair lost an entry, the
-// floor stops before that entry's records.
+// floors computes each shard's local start offset from the manifest entries. If a repair lost an
+// entry, the offset stops before that entry's records.
 func (st *state) floors() floors {
 	all := floors{}
 	st.allObjects(func(o RemoteObject) {
@@ -22,7 +22,7 @@ func (st *state) floors() floors {
 	return all
 }
 
-// keptFloors are the floors of a checkpoint. They never change.
+// keptFloors are the floors of a checkpoint. They are immutable.
 type keptFloors struct {
 	floors  floors
 	uploads uint64 // state.Uploads

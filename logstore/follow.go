@@ -187,7 +187,7 @@ func (f *follower) interrupt(err error, all bool) {
 		if !all && r.txn.OnOutage != nil {
 			select {
 			case r.outage <- err:
-			default: // the committer has been told
+			default: // the committer was already notified
 			}
 		} else if all || !r.txn.Patient {
 			delete(f.waiting, n)

@@ -68,7 +68,7 @@ func (s *Store) Holds(sh Shard) []Hold {
 	return h.byShard[sh]
 }
 
-// Touch changes nothing, and wakes the readers of the shard on every node as an append would.
+// Touch wakes the shard's readers on every node as an append would, but changes nothing.
 func Touch(sh Shard) Op { return TrimBefore(sh, 0) }
 
 func isTouch(o *machine.Change) bool { return o.Kind == machine.OpTrimBefore && o.Offset == 0 }

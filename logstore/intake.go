@@ -33,7 +33,7 @@ type request struct {
 }
 
 const (
-	requestWaiting   = iota // queued in the intake
+	requestWaiting   = iota // waiting in the submit queue
 	requestTaken            // claimed by the ordering goroutine, which will complete it
 	requestWithdrawn        // cancelled, because the committer's context ended first
 )

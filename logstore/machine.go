@@ -15,8 +15,8 @@ func newState() *state { return &state{machine.NewState()} }
 // snapshot returns the state as it is now. Later transactions do not change the copy.
 func (st *state) snapshot() *state { return &state{st.State.Snapshot()} }
 
-// These types belong to the state machine. Each exported field or method of theirs is a part of
-// this package's API.
+// These types belong to the state machine. Their exported fields and methods are part of this
+// package's API.
 type (
 	// Shard identifies an ordered sequence of offsets, such as a topic partition or a queue.
 	// CreateShard assigns the numbers, and never reuses one.

@@ -143,8 +143,8 @@ func (st *state) outsideObjects(sh Shard, r Range, f func(Range)) {
 	}
 }
 
-// Floor returns the offset below which the shard's live records are in objects, or 0. Records above
-// it may be in packs; see LocalFrom.
+// Floor returns the shard's local start offset, below which its live records are in objects, or 0.
+// Records above it may be in packs; see LocalFrom.
 func (s *Store) Floor(sh Shard) int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

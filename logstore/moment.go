@@ -14,8 +14,8 @@ import (
 // ErrCleaned means that a deleted record cannot be read, because cleaning has freed its space.
 var ErrCleaned = errors.New("the deleted record is no longer on the disk")
 
-// Moment is a consistent, point-in-time view of the store's keys and shards. It does not prevent
-// files from being cleaned, so use it promptly. It is not safe for concurrent use.
+// Moment is a snapshot: a consistent, point-in-time view of the store's keys and shards. It does
+// not prevent files from being cleaned, so use it promptly. It is not safe for concurrent use.
 type Moment struct {
 	s        *Store
 	st       *state
@@ -24,7 +24,7 @@ type Moment struct {
 	scratch  record.Scratch
 }
 
-// Moment returns a view of the current state, including transactions that are not durable yet.
+// Moment returns a snapshot of the current state, including transactions that are not durable yet.
 func (s *Store) Moment() *Moment {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -42,7 +42,7 @@ const momentReadBytes = 256 << 10
 
 // Each calls f for every record that was live in the shard when m was captured, until f returns an
 // error. The shard's batches must have a record at each offset. The error is ErrCleaned if a record
-// is gone from the disk by now; the caller then starts again with a new Moment.
+// was removed from the disk meanwhile; the caller then starts again with a new Moment.
 func (m *Moment) Each(ctx context.Context, sh Shard, f func(record.Record) error) error {
 	return m.EachAt(ctx, sh, func(_ int64, rec record.Record) error { return f(rec) })
 }

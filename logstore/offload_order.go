@@ -10,7 +10,7 @@ import (
 // offloads coordinates concurrent Offload calls for a shard. Each call takes the records after the
 // previous call's range, and commits after that call.
 type offloads struct {
-	mu   sync.Mutex // is held while a call chooses its records
+	mu   sync.Mutex // held while a call chooses its records
 	last map[Shard]*offloading
 }
 

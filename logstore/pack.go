@@ -23,7 +23,7 @@ type Packing struct {
 	// MinBytes is the size from which a write is uploaded regardless of the node's other traffic,
 	// unless uploading slows its producer.
 	MinBytes int
-	// Linger is how long a pack gathers batches. It is 25 ms if it is 0.
+	// Linger is how long a pack collects batches. It is 25 ms if it is 0.
 	Linger time.Duration
 	// Obstacle, if set, returns why no pack may be written now. It must not wait. Unlike after a
 	// failed upload, packs resume as soon as it returns nil.

@@ -28,7 +28,7 @@ const (
 type PackLoad struct {
 	Shard Shard
 	Bytes int64 // stop after the batch that reaches this total
-	// Before is the offset at which the batches end. LoadPacks lowers it if it leaves some out.
+	// Before is the offset at which the batches end. LoadPacks lowers it if it skips some batches.
 	Before int64
 }
 

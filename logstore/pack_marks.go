@@ -12,7 +12,7 @@ type PackMark struct {
 	Shard  Shard
 	Folder string // pack name prefix, including the last slash
 	Range         // from the first stub to the end of the last
-	// Dead says that all records of the range are deleted or in objects.
+	// Dead means that all records of the range are deleted or in objects.
 	Dead bool
 }
 

@@ -46,7 +46,7 @@ const (
 	packFailureShown = time.Minute
 )
 
-// packer gathers batches into packs, and uploads each pack on a goroutine of its own. After a
+// packer collects batches into packs, and uploads each pack on a goroutine of its own. After a
 // failure, or when the bucket is slow, no writer waits for it until an upload is quick again.
 type packer struct {
 	s             *Store
@@ -322,7 +322,7 @@ func (k *packer) noteOutcome(p *pack) {
 	}
 }
 
-// fail sends all writes through the log for now. The lock is held.
+// fail sends all writes through the log for now. The caller holds the lock.
 func (k *packer) fail(why error) {
 	if k.failure == nil {
 		k.s.opts.log.Warnf("direct topics are written through the log for now: %v", why)

@@ -203,8 +203,8 @@ func (s *Store) filesVersion() uint64 {
 	return s.segs.replaced
 }
 
-// load reads the located batches that fit into max, verifies them and takes the deleted records
-// out. It sets st.end to where it stopped.
+// load reads the located batches that fit into max, verifies them and removes the deleted records.
+// It sets st.end to where it stopped.
 func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 	if buf.stubsOnly {
 		if buf.items = slices.DeleteFunc(buf.items, func(l located) bool { return !isStub(l.Loc) }); len(buf.items) == 0 {

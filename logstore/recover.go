@@ -460,7 +460,7 @@ func (r *recovery) scan(i int, g *foundSegment) error {
 type collected struct {
 	locs              []segment.Loc
 	firstSeq, lastSeq uint64
-	dropped           bool    // part of the segment was dropped, if only its header
+	dropped           bool    // part of the segment was dropped, even if only its header
 	good              []Range // positions of the valid entries, if dropped is set
 	runFrom           uint32
 	shares            bool // an entry has a shared batch

@@ -8,8 +8,8 @@ import (
 )
 
 type (
-	// Slide assigns the next live offsets at a cursor, if they lie within a window when the
-	// transaction is applied. Concurrent slides get consecutive offsets instead of a conflict.
+	// Slide is a range claim. It assigns the next live offsets at a cursor, if they lie within a
+	// window at apply time. Concurrent claims get consecutive offsets instead of a conflict.
 	Slide = machine.Slide
 	// Lot is one recipient's part of a Slide.
 	Lot = machine.Lot
