@@ -1,4 +1,4 @@
-// Package audit records who has changed, read or been refused what.
+// Package audit records changes, reads and refusals, with the user behind each.
 //
 // A front-end attaches its client's Trail to a context. The views record each change where they
 // commit it, so an operation has the same event in every protocol, and a repeated declaration has
@@ -38,14 +38,14 @@ const (
 type Mode int
 
 const (
-	// Each writes every event.
+	// Each logs every event.
 	Each Mode = iota
 	// Folded counts the repeats of an event, but names every actor and object.
 	Folded
 	// FoldedWithLast is Folded, and the summary has the details of the last repeat. The details
 	// stay in memory until then, so they must be small and must not refer to a client's buffer.
 	FoldedWithLast
-	// Bounded is Folded, but leaves names out if there are too many.
+	// Bounded is Folded, but omits names if there are too many.
 	Bounded
 )
 
@@ -113,7 +113,7 @@ func outcomeOf(err error) Outcome {
 
 type contextKey struct{}
 
-// Attach returns a context whose operations are recorded in the trail.
+// Attach returns a context that records its operations in the trail.
 func (t Trail) Attach(ctx context.Context) context.Context {
 	return AttachFunc(ctx, func() Trail { return t })
 }

@@ -29,7 +29,7 @@ type Log struct {
 
 	mu      sync.Mutex
 	repeats map[key]summary
-	lines   map[key]int // Bounded events that were written, by the summaries that could cover them
+	lines   map[key]int // counts the logged Bounded events, by the summaries that could cover them
 }
 
 // summary describes the repeats of an event.
@@ -38,7 +38,7 @@ type summary struct {
 	last  Details // only for FoldedWithLast
 }
 
-// key is what equal events share.
+// key holds the fields by which events are compared.
 type key struct {
 	Actor
 	vhost, action, object string
@@ -68,7 +68,7 @@ func (l *Log) add(e Event) {
 	}
 }
 
-// shorten returns a copy, because a name may lie in a connection's buffer.
+// shorten returns a copy, because a name may point into a connection's buffer.
 func shorten(name string) string {
 	if len(name) > nameMax {
 		return name[:nameMax] + "..."

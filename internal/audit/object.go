@@ -9,9 +9,9 @@ type Object struct {
 	IsPrivate         bool // exclusive to a connection, or internal to the broker
 }
 
-// Record records a commit that has changed the object, or may have. The operation reports a failed
-// commit with OnError. Clients use temporary and private objects at a high rate, so only what can
-// affect another client is recorded for them, in summary.
+// Record records a commit that has, or may have, changed the object. OnError reports failed
+// commits. Clients use temporary and private objects at a high rate, so for these it records only a
+// summary of what can affect another client.
 func (o Object) Record(ctx context.Context, verb string, details Details, err error) {
 	trail := From(ctx)
 	e := Event{Vhost: o.Vhost, Action: o.Kind + "." + verb, Object: o.Name, Details: details}
@@ -34,7 +34,7 @@ func (o Object) Record(ctx context.Context, verb string, details Details, err er
 	trail.Record(e, err)
 }
 
-// OnError is deferred by an operation whose other outcomes Object.Record records at its commit.
+// OnError records an operation's failure. Operations defer it, and call Object.Record on commit.
 func OnError(ctx context.Context, action, vhost, object string, err *error) {
 	if outcomeOf(*err) == Failure {
 		From(ctx).Record(Event{Action: action, Vhost: vhost, Object: object}, *err)

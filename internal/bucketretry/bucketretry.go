@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// Attempts is how often a request is sent to a store that asks for fewer requests. The pauses
-	// total over 2 s, because some stores take one write a second for a name, and another node may
-	// use the next second.
+	// Attempts is the number of attempts when the store throttles requests. The pauses total over 2 s,
+	// because some stores allow one write per second for a name, and another node may use the next
+	// second.
 	Attempts = 5
-	// attemptsAfterFailures is lower, so that writers soon turn away from a store that is down.
+	// attemptsAfterFailures is lower, so that writers quickly fall back if the store is down.
 	attemptsAfterFailures = 3
 
 	firstPause   = 50 * time.Millisecond
@@ -36,19 +36,19 @@ func IsFinal(err error) bool {
 	return false
 }
 
-// Bucket repeats the requests to another bucket.
+// Bucket retries the requests to another bucket.
 type Bucket struct {
 	to    bucket.Bucket
 	after func(time.Duration) <-chan time.Time
 }
 
-// New returns a bucket that passes its requests on to b. It pauses with after, which is time.After
+// New returns a bucket that forwards its requests to b. It pauses with after, which is time.After
 // outside of tests.
 func New(b bucket.Bucket, after func(time.Duration) <-chan time.Time) *Bucket {
 	return &Bucket{b, after}
 }
 
-// repeat returns the error of the last attempt. mayRepeat, if set, can forbid a further one.
+// repeat retries a request, and returns the last error. mayRepeat, if set, can forbid a retry.
 func (b *Bucket) repeat(ctx context.Context, request func() error, mayRepeat func() bool) error {
 	for attempt, pause := 1, firstPause; ; attempt, pause = attempt+1, min(4*pause, longestPause) {
 		err, limit := request(), attemptsAfterFailures
@@ -59,7 +59,7 @@ func (b *Bucket) repeat(ctx context.Context, request func() error, mayRepeat fun
 			return err
 		}
 		select {
-		case <-b.after(pause + rand.N(pause/4)): // Requests that failed together must not return together.
+		case <-b.after(pause + rand.N(pause/4)): // Jitter keeps requests that failed together from retrying together.
 		case <-ctx.Done():
 			return err
 		}
@@ -80,8 +80,8 @@ func (b *Bucket) Get(ctx context.Context, name string, off int64, p []byte) (n i
 	return n, err
 }
 
-// List implements bucket.Bucket. A list that has begun is not repeated, because each would get its
-// entries twice.
+// List implements bucket.Bucket. It does not retry after the first entry, because the callback
+// would see duplicates.
 func (b *Bucket) List(ctx context.Context, prefix string, each func(bucket.Entry) error) error {
 	isEmpty := true
 	return b.repeat(ctx, func() error {
@@ -97,8 +97,8 @@ func (b *Bucket) Delete(ctx context.Context, name string) error {
 	return b.repeat(ctx, func() error { return b.to.Delete(ctx, name) }, nil)
 }
 
-// DeleteBatch passes bucket.DeleteBatch on, and repeats only the names that are left. The error is
-// a *bucket.PartialError if some are gone.
+// DeleteBatch forwards bucket.DeleteBatch, and retries only the remaining names. The error is a
+// *bucket.PartialError if some were deleted.
 func (b *Bucket) DeleteBatch(ctx context.Context, names []string) error {
 	left := names
 	err := b.repeat(ctx, func() error {
@@ -114,5 +114,5 @@ func (b *Bucket) DeleteBatch(ctx context.Context, names []string) error {
 	return err
 }
 
-// Init passes bucket.Init on.
+// Init forwards bucket.Init.
 func (b *Bucket) Init(ctx context.Context) error { return bucket.Init(ctx, b.to) }

@@ -8,7 +8,7 @@ const (
 	SpareSuffix      = ".spare"
 	CheckpointSuffix = ".ckpt"
 
-	// Reserve holds space for a full disk. The log and the replicated log have one each.
+	// Reserve reserves space for a full disk. The log and the replicated log each have one.
 	Reserve = "reserve"
 	// CleaningReserve holds the space in which the log rewrites a segment.
 	CleaningReserve = "reserve-cleaning"

@@ -6,23 +6,23 @@ import "time"
 // The node therefore also times the commits of its direct topics.
 
 const (
-	// The log is slow when every commit with batches has been late for lateFor. A commit is late if it
-	// takes a whole wait longer than the quickest one. So neither distant nodes make the log slow, nor
-	// does an election, after which all commits end together.
+	// The log counts as slow when every commit with batches has been late for lateFor. A commit is
+	// late if it exceeds the fastest commit by a whole pack wait. This ignores both distant nodes and
+	// elections, after which all commits finish together.
 	lateFor = time.Second
-	// trickleFactor is how much less than a busy node's traffic cannot have filled the log.
+	// Traffic below 1/trickleFactor of a busy node's cannot be what saturates the log.
 	trickleFactor = 64
-	// slowFor is how long a node counts as busy after that. Uploads relieve the log, so only new
-	// writes through it can show whether they are still needed.
+	// slowFor is how long a node counts as busy after the log was slow. Uploads relieve the log, so
+	// only new writes through it can show whether they are still needed.
 	slowFor = time.Minute
 )
 
-// logTimes is what a node knows of the replicated log's speed.
+// logTimes tracks the latency of the replicated log.
 type logTimes struct {
 	commit time.Duration // a moving average of the commits with batches
-	stubs  time.Duration // and of those that follow an upload
+	stubs  time.Duration // a moving average of the commits that follow an upload
 
-	// These describe the late commits in a row, after the one that ended at since.
+	// These describe the consecutive late commits since the one that ended at since.
 	since          time.Time
 	bytes, commits int
 	took           time.Duration
@@ -31,8 +31,8 @@ type logTimes struct {
 	batches time.Duration // the average commit when the log was slow
 }
 
-// NoteCommit follows a write that has gone through the replicated log with so many bytes.
-// quickest is the least time that any commit of the node has taken.
+// NoteCommit records a write of the given size through the replicated log. quickest is the node's
+// lowest commit latency.
 func (n *Node) NoteCommit(now time.Time, l Limits, bytes int, took, quickest time.Duration) {
 	t := &n.log
 	t.commit = average(t.commit, took)
@@ -53,14 +53,14 @@ func (n *Node) NoteCommit(now time.Time, l Limits, bytes int, took, quickest tim
 	t.since, t.bytes, t.commits, t.took = now, 0, 0, 0
 }
 
-// NoteStubs follows the commit of an uploaded write in the replicated log.
+// NoteStubs records the latency of committing an uploaded write to the replicated log.
 func (n *Node) NoteStubs(took time.Duration) { n.log.stubs = average(n.log.stubs, took) }
 
 func (t *logTimes) wasSlow(now time.Time) bool { return now.Sub(t.slowAt) < slowFor }
 
-// isSlowerThan reports whether the log has lately taken longer than an upload and its stubs do. No
-// producer can then fall behind by waiting, and checks of their pace would fill the log again.
-// That knowledge lasts as long as a producer's run.
+// isSlowerThan reports whether the log has recently been slower than an upload plus its stubs.
+// Waiting for uploads then slows no producer, and rate checks would only saturate the log again.
+// The result stays valid for the length of a producer's run.
 func (t *logTimes) isSlowerThan(now time.Time, wait time.Duration) bool {
 	return now.Sub(t.slowAt) < runTime && t.batches > wait+t.stubs
 }

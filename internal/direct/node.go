@@ -12,38 +12,38 @@ const (
 	// and more settings of the topic add to that.
 	BatchMin = 320
 
-	// A node is busy from busyFactor times the large write a second, until its traffic halves. By
-	// default that is 1 MiB/s. Less is not worth the requests.
+	// A node becomes busy at busyFactor large writes per second (1 MiB/s by default), and stays busy
+	// until its traffic halves. Less traffic is not worth the requests.
 	busyFactor = 4
 
-	// firstUpload stands for the time of an upload until the node has made one.
+	// firstUpload is the assumed upload time before the node's first upload.
 	firstUpload = 50 * time.Millisecond
-	// SlowAnswer is the wait for the bucket's answer from which an upload is slow. The time for
-	// sending does not count, because writing through the log would make a busy link busier.
+	// SlowAnswer is the bucket response time from which an upload counts as slow. It excludes the time
+	// for sending, because writing through the log would make a busy link busier.
 	SlowAnswer = 3 * time.Second
-	// slowInARow slow uploads make the bucket slow. One producer waits 15 s for them at most, and
-	// Kafka's clients give a request 30 s.
+	// The bucket counts as slow after slowInARow slow uploads. A producer waits at most 15 s for them,
+	// and Kafka clients time out after 30 s.
 	slowInARow = 3
 )
 
 // Limits are a node's settings.
 type Limits struct {
-	Large  int           // bytes of a write that goes direct by itself
+	Large  int           // bytes from which a write is always uploaded
 	Linger time.Duration // of a pack
 }
 
-// Node is what a node knows of its direct traffic and of its bucket. The zero value is quiet.
+// Node tracks a node's direct traffic and its bucket's latency. The zero value is an idle node.
 type Node struct {
 	rate   float64 // bytes a second, averaged over about a second
 	at     time.Time
 	isBusy bool
 	upload time.Duration // a moving average
-	slow   int           // uploads in a row
+	slow   int           // consecutive slow uploads
 	log    logTimes
 }
 
-// Choose decides on a write whose batches of BatchMin or more have so many bytes and messages.
-// Without a producer, only a large write is uploaded.
+// Choose decides whether to upload a write, given the bytes and messages in its batches of at least
+// BatchMin. Without a producer, only a large write is uploaded.
 func (n *Node) Choose(now time.Time, l Limits, from *Producer, bytes, messages int) Way {
 	way := n.choose(now, l, from, bytes, messages)
 	from.noteWay(way)
@@ -75,7 +75,7 @@ func (n *Node) wait(l Limits) time.Duration { return l.Linger + cmp.Or(n.upload,
 
 func average(old, last time.Duration) time.Duration { return (3*cmp.Or(old, last) + last) / 4 }
 
-// MayUpload reports whether Choose may upload a write of so many bytes.
+// MayUpload reports whether Choose may upload a write of this size.
 func (n *Node) MayUpload(now time.Time, l Limits, bytes int) bool {
 	return bytes >= BatchMin && (bytes >= l.Large || n.add(now, l, 0))
 }
@@ -94,7 +94,7 @@ func (n *Node) add(now time.Time, l Limits, bytes int) bool {
 // Rate returns the bytes of about the last second.
 func (n *Node) Rate() int { return int(n.rate) }
 
-// NoteUpload follows an upload that has succeeded. It reports whether the bucket is slow.
+// NoteUpload records a successful upload, and reports whether the bucket is slow.
 func (n *Node) NoteUpload(took, answer time.Duration) (isSlow bool) {
 	n.upload = average(n.upload, took)
 	n.slow++

@@ -2,10 +2,10 @@ package direct
 
 import "time"
 
-// No protocol tells how much a producer may have unconfirmed, and one that has reached its limit
-// looks like one that has no more to send. So the node tries both ways in turns, and compares the
-// producer's rates. During a check, the writes go through the log, and a backlog drains. During a
-// run, they wait for uploads. Times are counted in waits: a pack's linger and its upload.
+// No protocol reveals a producer's limit on unconfirmed data, and a producer at that limit looks
+// like an idle one. So the node alternates between two phases, and compares the producer's rates.
+// In a check, writes go through the log, and any backlog drains. In a run, they wait for uploads.
+// The unit of time is a wait: a pack's linger plus its upload.
 
 const (
 	// A run has runFirst writes, and grows by that factor after each check that finds no backlog.
@@ -15,20 +15,20 @@ const (
 	// tolerance is how much faster a producer may be in a check than in the run before. Batches are
 	// coarse, so the rates of short times differ.
 	tolerance = 1.25
-	// A check goes on while the producer is faster, and measures twice as long each time. After
-	// throttledAfter measurements the producer counts as throttled, and its next run is short.
+	// A check continues while the producer is faster, and doubles its measuring time. After
+	// throttledAfter measurements, the producer counts as throttled, and its next run is short.
 	throttledAfter = 3
-	// retryAfter is how many waits a check lasts at most. A throttled producer so loses about 3 %.
+	// retryAfter is the maximum length of a check, in waits. It costs a throttled producer about 3 %.
 	retryAfter = 128
 	// runTime ends a run sooner if the waits are long, well before a producer's messages time out.
 	runTime = 20 * time.Second
-	// A producer with a request for each partition needs some waits until its batches have grown. So
-	// a run goes on while its writes grow by this factor in two steps, up to stretchMax times, and
-	// for a quarter of runTime at most.
+	// A producer that sends one request per partition needs a few waits for its batches to grow. So a
+	// run is extended while its writes grow by this factor in two steps, up to stretchMax times, and
+	// by at most a quarter of runTime.
 	growth     = 1.1
 	stretchMax = 4
-	// A backlog makes writes large, so a producer's large writes are checked too after largeFirst of
-	// them. If the waits are long, runFirst suffice once they take largeTime.
+	// A backlog makes writes large, so large writes also get a check after largeFirst of them. If
+	// waits are long, the check comes after runFirst writes that have taken largeTime.
 	largeFirst = 16
 	largeTime  = 2 * time.Second
 	// mixedFor is how long a producer's smaller writes stay local after one to another topic.
@@ -37,8 +37,8 @@ const (
 	lateAgainAfter = 10 * time.Second
 )
 
-// Producer is what a node knows of one connection, whose writes follow each other. It takes two
-// words until the node has to judge the connection's pace. The methods accept nil.
+// Producer tracks the sequential writes of one connection. It takes two words until the node must
+// measure the connection's rate. The methods accept nil.
 type Producer struct {
 	// Patience, unless it is 0, is the longest time for which a write may wait for its pack.
 	Patience time.Duration
@@ -46,7 +46,7 @@ type Producer struct {
 	pace *pace
 }
 
-// delays are what a write takes on this node at present.
+// delays holds this node's current write latencies.
 type delays struct {
 	wait        time.Duration // for a pack
 	commit      time.Duration // of batches in the replicated log
@@ -54,8 +54,8 @@ type delays struct {
 }
 
 type pace struct {
-	// A write brings what the producer has made since the write before. So a measurement begins at a
-	// write, and counts the following ones.
+	// A write carries what was produced since the previous write, so a measurement starts at one write
+	// and counts the following ones.
 	since, last   time.Time
 	bytes, writes int
 	sizes         [4]int // of the last writes, the newest first
@@ -77,15 +77,15 @@ type pace struct {
 	waits      bool // the last write was meant for a pack
 }
 
-// NoteOther says that the producer has written to a topic that is not direct. Its confirms come in
-// order, so that topic's would wait for uploads too.
+// NoteOther records a write to a topic that is not direct. Confirms are ordered, so that topic's
+// confirms would also wait for uploads.
 func (p *Producer) NoteOther() {
 	if p != nil && p.pace != nil {
 		p.pace.wroteOther = true
 	}
 }
 
-// Restart forgets the producer's measured pace. It follows a write that was routed by another rule.
+// Restart discards the producer's measured rate, after a write that another rule has routed.
 func (p *Producer) Restart() {
 	if p != nil && p.pace != nil {
 		*p.pace = pace{wroteOther: p.pace.wroteOther, mixedUntil: p.pace.mixedUntil, lateUntil: p.pace.lateUntil}
@@ -103,8 +103,8 @@ func (p *Producer) isLate(now time.Time) bool {
 	return p != nil && p.pace != nil && now.Before(p.pace.lateUntil)
 }
 
-// HasWaited reports once that the last write has waited for a pack. A producer that has written
-// only large messages is not followed.
+// HasWaited reports whether the last write waited for a pack, and clears that flag. Producers that
+// write only large messages are not tracked.
 func (p *Producer) HasWaited() (has bool) {
 	if p != nil && p.pace != nil {
 		has, p.pace.waits = p.pace.waits, false
@@ -190,7 +190,7 @@ func (s *pace) rate(now time.Time) float64 {
 func (s *pace) continueRun(now time.Time, pause, wait time.Duration) {
 	most := int(runTime / wait)
 	s.left = min(s.left-1, most)
-	if 2*pause < s.idle { // a burst has begun, for which the last check does not hold
+	if 2*pause < s.idle { // a burst has begun, so the last check is outdated
 		s.left = min(s.left, runFirst)
 	}
 	if s.left > 0 {

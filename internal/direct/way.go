@@ -13,7 +13,7 @@ const (
 	Uploaded   Way = iota
 	Quiet          // the node's direct topics get too few bytes
 	Small          // the batch is not worth a stub
-	Throttling     // waiting for uploads would slow the producer, or the node is finding that out
+	Throttling     // waiting for uploads would slow the producer, or the node is checking that
 	Mixed          // the confirms of other topics would wait too
 	Copied         // the broker splits or rewrites the batch
 	Refused        // the bucket fails or is slow, or the node may not upload
@@ -25,5 +25,5 @@ var names = [ways]string{"direct", "quiet_node", "small_batches", "producer_pace
 // String returns the name that the metrics and the API use.
 func (w Way) String() string { return names[w] }
 
-// Tally has the bytes that went each Way.
+// Tally counts the bytes stored in each Way.
 type Tally [ways]int64

@@ -20,7 +20,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// FS implements vfs.FS. It makes no directories, so files can be created only in those that exist.
+// FS is a file with its changes. Each byte comes from a written page if there is one, otherwise
+// from the real file if it is below fromOrigin, and is otherwise zero.
 type FS struct {
 	mu      sync.Mutex
 	changed map[string]*content // by clean path; nil for a file that was removed
@@ -129,7 +130,7 @@ func (f *FS) Stat(name string) (vfs.Info, error) {
 	defer c.mu.Unlock()
 	if c.origin != "" && c.pages == nil && c.size == c.fromOrigin {
 		if info, err := vfs.OS.Stat(c.origin); err != nil || info.Size == c.size {
-			return info, err // only the system knows the holes
+			return info, err // only the OS knows about sparse regions
 		}
 	}
 	return vfs.Info{Size: c.size, Allocated: c.size}, nil
@@ -144,11 +145,11 @@ func (f *FS) MkdirAll(dir string) error {
 // SyncDir implements vfs.FS.
 func (f *FS) SyncDir(string) error { return nil }
 
-// Free implements vfs.FS. A dry run needs no room on the disk.
+// Free implements vfs.FS. A dry run needs no disk space.
 func (f *FS) Free(string) (int64, error) { return math.MaxInt64 / 4, nil }
 
-// Lock implements vfs.FS with the real lock, which keeps a broker out meanwhile. It does not create
-// the file: nobody holds a lock that is missing.
+// Lock implements vfs.FS with the real lock, which keeps a broker from starting. It does not create
+// a missing lock file, because nobody can hold that lock.
 func (f *FS) Lock(name string) (io.Closer, error) {
 	file, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {

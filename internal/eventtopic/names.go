@@ -36,8 +36,8 @@ func legal(name string) string {
 // exchange's bindings.
 func Entry(exchange string) string { return legal("to." + exchange) }
 
-// Wildcards returns the wildcards among an exchange's binding keys that overlap no other key, by
-// the names of their topics. An overlap with AnyKey disqualifies only AnyKey.
+// Wildcards maps topic names to those wildcard binding keys of an exchange that overlap no other
+// key. An overlap with AnyKey disqualifies only AnyKey.
 func Wildcards(exchange string, keys []string) map[string]string {
 	keys = slices.Compact(slices.Sorted(slices.Values(keys)))
 	split := make([][]string, len(keys))

@@ -60,7 +60,7 @@ func wordsOverlap(a, b []string) bool {
 		row, below = below, row
 		for j := len(b); j >= 0; j-- {
 			switch inA, inB := i < len(a), j < len(b); {
-			case inA && a[i] == "#" || inB && b[j] == "#": // it ends, or takes the other's word
+			case inA && a[i] == "#" || inB && b[j] == "#": // the # either ends, or consumes the other key's word
 				row[j] = inA && below[j] || inB && row[j+1]
 			case inA && inB:
 				row[j] = below[j+1] && wordsMatch(a[i], b[j])

@@ -15,7 +15,7 @@ var (
 // RetryOrigins returns the topics for which a name could be the retry or dead-letter topic.
 func RetryOrigins(name string) (origins []string) {
 	m := retrySuffix.FindStringSubmatch(name)
-	if m != nil && m[2] == ".retry" { // after further words, this is more likely an event
+	if m != nil && m[2] == ".retry" { // with further words, this is more likely an event name
 		return m[1:2]
 	}
 	if m == nil {

@@ -40,11 +40,11 @@ type Account struct {
 	mu            sync.Mutex
 	reads, writes answers // separate, so that a publisher's keys never displace a subscription
 	pending       map[Question]bool
-	isAsking      bool // Run is working on the pending questions
+	isAsking      bool // Run is processing the pending questions
 	failure       failure
 	doubted       map[Question]time.Time // the first suspect refusal since the last answer
 	watchers      map[*func()]bool
-	// hasPolledReaders says that an unused read has no consumer or subscription any more.
+	// hasPolledReaders means that a read permission that was not used recently has no consumer left.
 	hasPolledReaders bool
 }
 
@@ -54,8 +54,8 @@ func (a *Account) Generation() uint64 { return a.generation.Load() }
 // IsMixed reports whether a recheck has renewed only some of the answers so far.
 func (a *Account) IsMixed() bool { return a.isMixed.Load() }
 
-// Known returns the answer to a question, or nil if none was requested since the given time. It
-// does not allocate.
+// Known returns the cached answer to a question, or nil if it is older than the given time. It does
+// not allocate.
 func (a *Account) Known(q Question, since time.Time) *Answer {
 	if e := a.find(q); e != nil && !e.at.Before(since) {
 		return &e.Answer
@@ -90,8 +90,8 @@ func (a *Account) answersFor(q Question) *answers {
 	return &a.reads
 }
 
-// Ask returns the answer to a question. It waits for the backend unless it has an allow from the
-// given time or later, or a recent denial.
+// Ask returns the answer to a question. It waits for the backend, unless the cache has an allow no
+// older than the given time, or a recent denial.
 func (a *Account) Ask(q Question, since time.Time) (*Answer, error) {
 	if e := a.find(q); e != nil && !e.at.Before(since) && (e.Allowed || time.Since(e.at) < a.service.denyFor()) {
 		return &e.Answer, nil
@@ -141,8 +141,9 @@ func (a *Account) request(ctx context.Context, q Question) (*Answer, error) {
 	return answer.(*Answer), nil
 }
 
-// doubts reports whether a suspect refusal counts as an outage. It does for one recheck interval,
-// if it would withdraw an allow or skip a delivery. A proxy answers so during a deployment.
+// doubts reports whether to treat a suspect refusal as an outage, such as a proxy's during a
+// deployment. It does so for one recheck interval, if the refusal would revoke an allow or skip a
+// delivery.
 func (a *Account) doubts(q Question) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -164,16 +165,16 @@ func (a *Account) store(e *entry) {
 		delete(a.pending, e.question)
 		delete(a.doubted, e.question)
 		old := set.byQuestion[e.question]
-		if old != nil && old.at.After(e.at) { // a login has overtaken a recheck
+		if old != nil && old.at.After(e.at) { // a login has stored a newer answer than this recheck's
 			return wasPending
 		}
-		// A reader may have kept a decision that no recheck would reach any more.
+		// A reader may have cached a decision that is evicted here, and would never be rechecked.
 		lostReads := set.put(e) && set == &a.reads
 		return wasPending || lostReads || old != nil && (old.Allowed != e.Allowed || !slices.Equal(old.Roles, e.Roles))
 	})
 }
 
-// change runs edit under the lock. If edit returns true, it tells the watchers.
+// change runs edit under the lock. If edit returns true, it notifies the watchers.
 func (a *Account) change(edit func() bool) {
 	var watchers []*func()
 	a.mu.Lock()
@@ -190,7 +191,7 @@ func (a *Account) change(edit func() bool) {
 	}
 }
 
-// AskSoon requests an answer without waiting for it. The watchers are told when it arrives.
+// AskSoon requests an answer without waiting for it. The watchers are notified when it arrives.
 func (a *Account) AskSoon(q Question) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -246,7 +247,7 @@ func (a *Account) nextPending(failed bool) (_ Question, found bool) {
 // recheck requests the account's answers again, and returns the pause until the next recheck.
 func (a *Account) recheck(ctx context.Context) time.Duration {
 	pause := a.service.refreshAfter()
-	if !a.repeat(ctx, Question{}) { // an outage, so nothing is forgotten
+	if !a.repeat(ctx, Question{}) { // keep all answers during an outage
 		return pause / 10
 	}
 	a.isMixed.Store(true)
@@ -262,7 +263,7 @@ func (a *Account) recheck(ctx context.Context) time.Duration {
 	if !a.repeat(ctx, slices.DeleteFunc(questions, func(q Question) bool { return q == Question{} })...) {
 		pause /= 2
 	}
-	// Watchers check their consumers and subscriptions when they are told, which marks those as used.
+	// Notified watchers check their consumers and subscriptions, which marks those answers as used.
 	a.change(func() bool {
 		a.hasPolledReaders = len(a.reads.byQuestion) > idleNamesMax
 		return a.hasPolledReaders
@@ -275,7 +276,7 @@ func (a *Account) repeat(ctx context.Context, questions ...Question) bool {
 	var failed atomic.Bool
 	var running sync.WaitGroup
 	for _, q := range questions {
-		a.backend.rechecks <- struct{}{} // requests end with ctx, and so free their places
+		a.backend.rechecks <- struct{}{} // requests end with ctx, which frees their slots
 		running.Go(func() {
 			defer func() { <-a.backend.rechecks }()
 			if _, err := a.request(ctx, q); err != nil {

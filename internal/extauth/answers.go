@@ -3,12 +3,12 @@ package extauth
 import "time"
 
 const (
-	// answerBytesMax bounds a set of answers. It has room for about 14,000 usual names.
+	// answerBytesMax limits a set of answers to about 14,000 typical names.
 	answerBytesMax = 4 << 20
 	// entryBytes is the memory of an entry without its names.
 	entryBytes = 256
-	// These bound the unused answers of one kind that a recheck repeats. More of them come from unique
-	// keys or temporary queues, so they are forgotten, and asked again if needed.
+	// These limit the unused answers of one kind that are rechecked. Larger numbers come from unique
+	// keys or temporary queues, so they are evicted, and requested again if needed.
 	idleKeysMax, idleNamesMax = 32, 256
 )
 
@@ -28,8 +28,8 @@ type answers struct {
 
 func (q Question) size() int { return entryBytes + len(q.Name) + len(q.Key) }
 
-// put adds or replaces an entry, and reports whether that has displaced others. The answer on
-// admission always stays.
+// put adds or replaces an entry, and reports whether it evicted others. The admission answer is
+// never evicted.
 func (s *answers) put(e *entry) (displaced bool) {
 	if s.byQuestion == nil {
 		s.byQuestion = map[Question]*entry{}
@@ -50,7 +50,7 @@ func (s *answers) put(e *entry) (displaced bool) {
 	return displaced
 }
 
-// forgetIdle removes the unused entries of each kind that has too many, and reports whether it has.
+// forgetIdle evicts the unused entries of each kind that has too many, and reports whether it did.
 func (s *answers) forgetIdle() (forgot bool) {
 	byKind := map[Question][]Question{}
 	for q, e := range s.byQuestion {

@@ -1,7 +1,7 @@
-// Package extauth holds what a node has learned from external authentication backends, such as an
-// LDAP directory. It caches, limits and repeats the requests. It does no network I/O itself.
+// Package extauth caches the answers of external authentication backends, such as an LDAP
+// directory. It limits and repeats their requests, but does no network I/O itself.
 //
-// A failed request never changes what is known: it allows nothing, and withdraws nothing.
+// A failed request never changes the cache: it neither grants nor revokes anything.
 //
 // Service checks passwords. An Account holds the answers about one user's permissions, and package
 // access combines them with the stored grants.
@@ -34,7 +34,7 @@ type Refusal struct {
 	// IsFinal means that the backend knows the name, so no other backend gets the password.
 	IsFinal bool
 	// IsSuspect means that a proxy or a wrong setting is the likely cause. It is also reported as a
-	// failure, and withdraws an allow only if it lasts.
+	// failure, and revokes an allow only if it persists.
 	IsSuspect bool
 }
 
@@ -70,7 +70,7 @@ type Features struct {
 	Tokens       bool // passwords may be tokens
 	Clients      bool // logins depend on the vhost and the client ID
 	Certificates bool // it decides on the names in verified certificates
-	Directory    bool // names ignore letter case, and only a removed user is denied admission
+	Directory    bool // names are case-insensitive, and only a removed user is denied admission
 }
 
 // Backend is a directory or an authentication service. Its errors are logged, so they must contain

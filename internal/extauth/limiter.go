@@ -13,7 +13,7 @@ import (
 const (
 	// requestsMax bounds the concurrent requests to a backend.
 	requestsMax = 32
-	// laneMax bounds the logins among them, and also the rechecks. Neither can then starve the other,
+	// laneMax limits concurrent logins, and separately rechecks. Neither can then starve the other,
 	// and clients that have logged in finish connecting before further ones begin.
 	laneMax = 24
 	// queueTimeMax bounds the wait behind other requests while the backend keeps answering.
@@ -25,7 +25,7 @@ const (
 
 var errBusy = errors.New("too many requests are waiting for an answer")
 
-// lane has a place for each request that may run.
+// lane is a semaphore for concurrent requests.
 type lane chan struct{}
 
 // limiter bounds the requests to one backend, and records their failures.
@@ -51,7 +51,7 @@ func newLimiter(b Backend, timeout time.Duration) *limiter {
 	}
 }
 
-// call runs a request once it has a place in each of the lanes.
+// call runs a request once it has a slot in each lane.
 func (l *limiter) call(ctx context.Context, kind string, request func(context.Context) error, lanes ...lane) error {
 	for _, lane := range lanes {
 		if !l.enter(ctx, lane) {
@@ -68,7 +68,7 @@ func (l *limiter) call(ctx context.Context, kind string, request func(context.Co
 	return l.record(kind, err)
 }
 
-// enter waits for a place. It gives up early if the backend has stopped answering.
+// enter waits for a slot. It gives up early if the backend has stopped answering.
 func (l *limiter) enter(ctx context.Context, lane lane) bool {
 	ctx, cancel := context.WithTimeout(ctx, queueTimeMax)
 	defer cancel()

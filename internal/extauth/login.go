@@ -53,7 +53,7 @@ func (s *Service) login(c Credentials, isFit func(Features) bool) (User, error) 
 }
 
 func (s *Service) loginAt(b *limiter, c Credentials) (cachedLogin, error) {
-	if !b.Features().Clients { // a fleet with an old password then counts once towards a lockout
+	if !b.Features().Clients { // many devices with an old password then count only once towards a lockout
 		c.Vhost, c.ClientID = "", ""
 	}
 	mac := hmac.New(sha256.New, s.key)

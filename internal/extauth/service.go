@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// allowFor is how long an allow serves new connections, and denyFor how long a denial does.
+	// These are how long a cached allow and a cached denial apply to new connections.
 	allowFor, denyFor = time.Minute, 5 * time.Second
 	// idleFor is how long an account is kept after its last use.
 	idleFor = 2 * time.Minute
@@ -30,11 +30,11 @@ type Service struct {
 	checking singleflight.Group
 	wake     chan struct{}
 
-	mu       sync.Mutex // is taken after Account.mu
+	mu       sync.Mutex // locked after Account.mu
 	logins   map[string]cachedLogin
 	accounts map[accountKey]*Account
 	watched  map[*Account]bool
-	asking   []*Account // have new questions for Run
+	asking   []*Account // accounts with new questions for Run
 }
 
 type accountKey struct {
@@ -133,7 +133,7 @@ func (s *Service) Account(u *User, vhost, clientID, host string) *Account {
 	return a
 }
 
-// makeRoom forgets an arbitrary idle account if there are too many. The caller holds s.mu.
+// makeRoom evicts an arbitrary idle account if there are too many. The caller holds s.mu.
 func (s *Service) makeRoom() {
 	for key, a := range s.accounts {
 		if len(s.accounts) < cachedMax+len(s.watched) {
@@ -170,7 +170,7 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// sweep forgets what has expired, and returns the accounts whose recheck must begin.
+// sweep evicts expired entries, and returns the accounts that are due for a recheck.
 func (s *Service) sweep() (due []*Account) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -29,7 +29,7 @@ const (
 
 	// saltKey has the random bytes from which the names are derived.
 	saltKey = "feed/salt"
-	// nameBytes is how much of the hash a name has, and the length of the salt.
+	// nameBytes is the number of hash bytes in a name, and the length of the salt.
 	nameBytes = 16
 )
 

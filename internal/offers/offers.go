@@ -65,8 +65,8 @@ type Suspect struct {
 	HasFailed bool
 }
 
-// Gate keeps the promises of a node's reports. The zero value is ready for concurrent use. It
-// compares wall clock times, because a monotonic clock stops while its machine is suspended.
+// Gate enforces a node's reports. The zero value is ready for concurrent use. It compares wall
+// clock times, because a monotonic clock stops while its machine is suspended.
 type Gate struct {
 	mu       sync.Mutex
 	report   Report

@@ -10,8 +10,8 @@ import (
 
 const reachLimit = 10 * time.Second
 
-// Reach returns nil if the bucket answers. An operator's command calls it first, because lists and
-// downloads would take minutes to find out that it does not.
+// Reach checks that the bucket responds. Commands call it first, because lists and downloads would
+// take minutes to time out.
 func Reach(ctx context.Context, b bucket.Bucket) error {
 	ctx, cancel := context.WithTimeout(ctx, reachLimit)
 	defer cancel()

@@ -26,7 +26,7 @@ const (
 	// settledSize is the length from which a small piece is kept when smallMax is reached. Such
 	// pieces fill at most half of smallMax.
 	settledSize = 2 * Size / smallMax
-	// StallLimit is how long a transfer may move nothing.
+	// StallLimit is how long a transfer may make no progress.
 	StallLimit = 2 * time.Minute
 )
 

@@ -20,24 +20,24 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// Race has texts of steps, which are separated by semicolons. A step is a verb with its words. It
-// runs on the slow node, unless it belongs to Quick or begins with "there". The step "wait 1s" lets
-// time pass. Slow and Quick may have alternatives, which are separated by bars.
+// Race describes a test as lists of steps, separated by semicolons. A step is a verb with
+// arguments. It runs on the slow node, unless it belongs to Quick or begins with "there". The step
+// "wait 1s" lets time pass. Slow and Quick may have alternatives, separated by bars.
 type Race struct {
 	Before string // must not fail
 	Slow   string // one step
-	Quick  string // overtakes it
-	After  string // shows the state, and repeats the background work that a conflict may cut short
-	// Ends, if set, is what the last step of After gives in every order. A race needs it if only the
-	// condition makes the serial order right.
+	Quick  string // runs while Slow is paused
+	After  string // shows the state, and repeats background work that a conflict may have aborted
+	// Ends, if set, is the expected result of After's last step in every order. It is needed when the
+	// serial result itself depends on the transaction's condition.
 	Ends string
-	// OnlyFirst overtakes no later proposal. For one thing, a bubble of testing/synctest hangs at a
-	// proposal that is made under a sync.Mutex for which another goroutine waits.
+	// OnlyFirst pauses only the first proposal. One reason is that synctest hangs if a paused proposal
+	// holds a sync.Mutex that another goroutine waits for.
 	OnlyFirst bool
 }
 
-// Steps are those of one node, by verb. A result is compared as it prints, but all errors are
-// equal. A step is repeated after logstore.ErrConflict.
+// Steps maps verbs to one node's operations. Results are compared as text, and all errors are
+// equal. A step is retried after logstore.ErrConflict.
 type Steps map[string]func(words []string) any
 
 // Open starts a node on a store. Its name is "slow" or "quick".
@@ -68,10 +68,10 @@ func Run(t *testing.T, open Open, races ...Race) {
 	}
 }
 
-// check expects the slow step to come last, unless it has changed something before it is overtaken.
+// check expects the slow step to be ordered last, unless it committed something before its pause.
 func (r Race) check(t *testing.T, open Open) {
 	quick := split(r.Quick)
-	serial := make([]string, len(quick)+1) // by the place of the slow step
+	serial := make([]string, len(quick)+1) // by the position of the slow step
 	inOrder := func(place int) string {
 		if serial[place] == "" {
 			serial[place] = r.play(t, open, func(p *pair) (slow string, results []string) {
@@ -112,7 +112,7 @@ func split(steps string) []string {
 	return slices.DeleteFunc(strings.Split(steps, "; "), func(s string) bool { return s == "" })
 }
 
-// play returns all that can be seen of one run.
+// play returns everything observable of one run.
 func (r Race) play(t *testing.T, open Open, race func(*pair) (slow string, quick []string)) (seen string) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pair{t: t, order: holdingOrder{Order: logtest.New(), passes: -1}}
@@ -196,7 +196,7 @@ func (p *pair) do(node Steps, step string) string {
 	}
 }
 
-// doAll lets both nodes come to rest before each step, and after the last.
+// doAll waits for both nodes to be idle before each step, and after the last.
 func (p *pair) doAll(node Steps, steps []string) (results []string) {
 	for _, step := range steps {
 		synctest.Wait()
@@ -206,8 +206,8 @@ func (p *pair) doAll(node Steps, steps []string) (results []string) {
 	return results
 }
 
-// overtake runs a step of the slow node, and calls meanwhile when some of its proposals have passed
-// and another is on its way. It does not call that if there is none.
+// overtake runs a step on the slow node. After a given number of proposals, it holds the next one,
+// if there is any, and calls meanwhile.
 func (p *pair) overtake(step string, passed int, meanwhile func()) (result string) {
 	done, held := make(chan struct{}), p.order.holdAfter(passed)
 	go func() {
@@ -247,7 +247,7 @@ func (o *holdingOrder) release() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, proposal := range o.held {
-		_ = o.Order.Propose(context.Background(), proposal) // nobody cuts this order
+		_ = o.Order.Propose(context.Background(), proposal) // this sequencer never fails
 	}
 	o.passes, o.held = -1, nil
 }

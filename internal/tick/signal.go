@@ -52,7 +52,7 @@ func (p *Poller) Next() {
 	p.Reset(Pause(Idle))
 }
 
-// Hurry makes the current period end within the short period from now.
+// Hurry shortens the current period, so that it ends within one short period.
 func (p *Poller) Hurry() {
 	if p.Raised != nil {
 		p.Raised = nil

@@ -6,16 +6,16 @@ package tick
 import "time"
 
 const (
-	// grain is the distance between the moments at which periodic work begins.
+	// grain is the interval to which wake-ups are aligned.
 	grain = 50 * time.Millisecond
 	// Idle is the period of a cluster's heartbeats, for which even an idle node must wake. Work
 	// whose period is a multiple of it begins together with them.
 	Idle = 5 * grain
 )
 
-// Pause returns how long work with this period should wait now. That is the period, shortened a
-// little to reach a shared moment. A duration that is no multiple of 50 ms is taken for a
-// deadline, and returned unchanged. So is one of over a second, because rare work costs little.
+// Pause returns how long work with this period should wait: the period, slightly shortened to reach
+// a shared wake-up. A duration that is not a multiple of 50 ms is treated as a deadline, and
+// returned unchanged. So is one of over a second, because rare work costs little.
 func Pause(period time.Duration) time.Duration {
 	if period <= 0 || period > time.Second || period%grain != 0 {
 		return period

@@ -12,7 +12,7 @@ package turnstile
 
 import "runtime"
 
-// Effort is work since the last turn began, in units of about 100 ns. A count costs less than
+// Effort is the work since the turn began, in units of about 100 ns. Counting is cheaper than
 // reading the clock for each message.
 type Effort int
 
@@ -23,11 +23,11 @@ const (
 	Selector Effort = 2
 	// Message is the work of decoding, converting and gathering a small message.
 	Message Effort = 4
-	// Turn is the work after which a publisher gives way.
+	// Turn is the work after which a publisher yields.
 	Turn Effort = 2048
 )
 
-// Bytes returns the work of copying so many bytes.
+// Bytes returns the work of copying this many bytes.
 func Bytes(n int) Effort { return Effort(n / 256) }
 
 // Turnstile is shared by the publishers of one node.
@@ -36,12 +36,12 @@ type Turnstile struct {
 	yield func()
 }
 
-// New returns a turnstile. One lane lets publishers on faster than four cores finish their turns.
+// New returns a turnstile with one lane, plus one for every four cores.
 func New() *Turnstile {
 	return &Turnstile{lanes: make(chan struct{}, runtime.GOMAXPROCS(0)/4+1), yield: runtime.Gosched}
 }
 
-// Pass begins the next turn if the effort has used up this one.
+// Pass yields if the effort has exhausted the current turn.
 func (t *Turnstile) Pass(spent *Effort) {
 	if *spent >= Turn {
 		*spent = 0
@@ -49,7 +49,7 @@ func (t *Turnstile) Pass(spent *Effort) {
 	}
 }
 
-// GiveWay returns when each publisher that waits here now has begun its turn.
+// GiveWay returns once every publisher that is waiting now has begun its turn.
 func (t *Turnstile) GiveWay() {
 	t.lanes <- struct{}{}
 	t.yield()

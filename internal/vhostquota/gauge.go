@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// ageFactor is how many times as long as it took a measurement is used. Measuring a large vhost
-	// thus takes about 2% of a core.
+	// A measurement is cached for ageFactor times as long as it took. Measuring a large vhost
+	// therefore takes about 2% of a core.
 	ageFactor = 50
 	// ageLimit keeps one slow measurement from delaying the next for long.
 	ageLimit = 5 * time.Second
@@ -18,7 +18,7 @@ const (
 type gauge struct {
 	now     func() time.Time
 	measure func(context.Context) int64 // the result is incomplete if the context has ended
-	maxAge  time.Duration               // of a measurement that took no time
+	maxAge  time.Duration               // the minimum time for which a measurement is cached
 
 	measuring sync.Mutex // held during measure, and taken before mu
 
@@ -57,7 +57,7 @@ func (g *gauge) admit(n, most int64) bool {
 	return true
 }
 
-// admitBeyond is admit for a limit that has been reached, and lets the usage grow by a margin.
+// admitBeyond is like admit, but lets the usage exceed a reached limit by a margin.
 func (g *gauge) admitBeyond(n, most, margin int64) bool {
 	g.mu.Lock()
 	if g.base == 0 || g.baseLimit != most {

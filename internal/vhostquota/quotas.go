@@ -63,8 +63,7 @@ func LimitNames() (names []string) {
 type Limits struct {
 	// Reader returns a function that reads the current value of a limit without allocating.
 	Reader func(vhost, name string) func() (most int64, isSet bool)
-	// Stamp returns a condition and an operation. Of two transactions that both get them before
-	// either is committed, only one takes effect.
+	// Stamp returns a condition and an operation that make two concurrent transactions conflict.
 	Stamp func(vhost string) (logstore.Condition, logstore.Op)
 }
 

@@ -14,10 +14,11 @@ import (
 // spans that have gained or lost records are measured again.
 
 const (
-	// spanCost bounds the work of measuring a span again; see Store.LocalSpan.
+	// spanCost limits the cost of remeasuring a span; see Store.LocalSpan.
 	spanCost = 4096
 	// weighingCost bounds the work that one measurement spends on reading partly deleted batches,
-	// because a publisher may wait for it. Further spans are estimated, and weighed in later rounds.
+	// because a publisher may wait for it. Further spans are estimated, and measured exactly in later
+	// rounds.
 	weighingCost = 4 * spanCost
 	// thinnedAfter is the age at which a span with deleted records is measured again, because the
 	// cleaner shrinks partly deleted batches without changing any offset.
@@ -30,12 +31,12 @@ type storage struct {
 	round     int
 	hasQuota  bool
 	allowance int // what is left of weighingCost in this round
-	estimated int // the last round that has left an estimate
+	estimated int // the last round that left an estimate
 	byTopic   atomic.Pointer[map[string]int64]
 }
 
 func (s *storage) measure(ctx context.Context, v Vhost) (sum int64) {
-	// Only a quota is worth reading more than indexes.
+	// Without a quota, read only the indexes.
 	_, hasQuota := v.Limit(Bytes)
 	if s.shards == nil || hasQuota != s.hasQuota {
 		s.shards, s.hasQuota = map[logstore.Shard]*shardSize{}, hasQuota
@@ -163,8 +164,8 @@ func (s *shardSize) liveIn(r logstore.Range, floor int64) (live int64) {
 	return live
 }
 
-// add appends spans. It merges small ones, so that their number follows the live batches. An
-// estimate has an unknown cost, so it stays apart from the spans that have been weighed.
+// add appends spans. It merges small ones, so that their number is proportional to the live
+// batches. An estimate has an unknown cost, so it is not merged with exactly measured spans.
 func (s *shardSize) add(spans []span) {
 	for _, p := range spans {
 		n := len(s.spans)

@@ -79,7 +79,7 @@ func (v Vhost) Admit(r Resource, n int) error {
 	return nil
 }
 
-// The least margins of AdmitWithMargin, so that a small quota has a useful one.
+// The minimum margins of AdmitWithMargin, which matter for small quotas.
 var leastMargins = [resources]int64{Bytes: 1 << 20, Producers: 10}
 
 // AdmitWithMargin is Admit for a request that must not fail as soon as a quota is reached. Such

@@ -2,18 +2,18 @@ package wire
 
 import "strconv"
 
-// MarkBytes is the room that Encoder.Mark gets before each frame.
+// MarkBytes is the space reserved for Encoder.Mark before each frame.
 const MarkBytes = 4
 
 // Encoder appends frames to buffers. The zero value writes version 1.0 for a stream of bytes.
 type Encoder struct {
 	Version Version
-	// Mark is set for a transport of messages. It gets each frame behind MarkBytes of room, in
-	// which it notes where the message ends.
+	// Mark is set for message-based transports. It gets each frame with a prefix of MarkBytes, in
+	// which it records where the message ends.
 	Mark func(room []byte)
 }
 
-// Begin appends a command. The frame starts at the length that b had.
+// Begin appends a command. The frame starts at len(b).
 func (e *Encoder) Begin(b []byte, command string) []byte {
 	return append(append(e.room(b), command...), '\n')
 }
@@ -32,8 +32,8 @@ func (e *Encoder) mark(b []byte, start int) []byte {
 	return b
 }
 
-// AppendHeader appends a header. It leaves out each NUL, for which the protocol has no escape.
-// Version 1.0 gets only the escapes without which a header would be split or misread.
+// AppendHeader appends a header. It drops NUL bytes, for which the protocol has no escape. Version
+// 1.0 gets only the escapes without which a header would be split or misread.
 func AppendHeader[N, V string | []byte](b []byte, v Version, name N, value V) []byte {
 	b = append(appendEscaped(b, name, v > V10 || isEscaped(name), true), ':')
 	return append(appendEscaped(b, value, v > V10 || isEscaped(value), v > V10), '\n')

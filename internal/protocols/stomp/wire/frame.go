@@ -29,7 +29,7 @@ const (
 	Commit      = "COMMIT"
 	Abort       = "ABORT"
 	Connect     = "CONNECT"
-	Stomp       = "STOMP" // another name of CONNECT
+	Stomp       = "STOMP" // an alias of CONNECT
 	Disconnect  = "DISCONNECT"
 )
 
@@ -46,11 +46,10 @@ var (
 	serverCommands = []string{Message, Receipt, Connected, Error}
 )
 
-// Header is a header without its escapes.
+// Header is a header with its escapes decoded.
 type Header struct{ Name, Value []byte }
 
-// Frame is a parsed frame. Of headers with the same name it has the first, as the specification
-// says.
+// Frame is a parsed frame. If a header is repeated, the first value counts, as specified.
 type Frame struct {
 	Command string
 	Headers []Header
@@ -73,8 +72,8 @@ func (f *Frame) Text(name string) string {
 	return string(value)
 }
 
-// FrameError means that the bytes are not a frame, or that the frame exceeds a limit. What follows
-// cannot be understood.
+// FrameError means that the bytes are not a frame, or that the frame exceeds a limit. The stream
+// cannot be parsed further.
 type FrameError struct {
 	TooLarge bool
 	text     string

@@ -8,7 +8,7 @@ import (
 const (
 	// HeadMax bounds the command and the headers of a frame. It has room for a token of 64 KiB.
 	HeadMax = 72 << 10
-	// HeadersMax bounds the headers of a frame. Finding repeated names takes the square of it.
+	// HeadersMax limits the headers of a frame, because finding duplicates takes quadratic time.
 	HeadersMax = 256
 	// OtherBodyMax bounds the body of a frame that carries no message.
 	OtherBodyMax = 4 << 10
@@ -20,22 +20,23 @@ const (
 	bytesKept, headersKept = 2 << 10, 32
 )
 
-// Parser turns a stream of bytes into frames. The zero value takes a client's frames of version 1.0
-// without bodies. It belongs to one goroutine.
+// Parser turns a stream of bytes into frames. The zero value accepts a client's frames of version
+// 1.0 without bodies. It is not safe for concurrent use.
 type Parser struct {
 	Version    Version
 	BodyMax    int  // of a message
-	FromServer bool // the frames are a server's
-	// AllowsUnknown makes an unknown command a frame, whose Command is the quoted start of that line.
+	FromServer bool // parse a server's frames
+	// AllowsUnknown accepts an unknown command. The frame's Command is then the quoted start of the
+	// line.
 	AllowsUnknown bool
-	// Reserve is called before a body takes more than Unreserved, with the size that it may reach. Its
-	// error ends the parsing. It may be nil.
+	// Reserve is called with a body's possible size before it grows beyond Unreserved. An error stops
+	// the parsing. It may be nil.
 	Reserve func(bytes int) error
 
 	frame    Frame
 	head     []byte
 	lineAt   int // in head, where the unfinished line begins
-	lines    int // finished ones
+	lines    int // complete lines
 	inBody   bool
 	body     []byte
 	length   int // of the body; -1: it ends at the first NUL
@@ -43,9 +44,9 @@ type Parser struct {
 	reserved int
 }
 
-// Feed takes the next bytes, up to the end of a frame, and returns how many it took. The frame is
-// nil until it is complete. It may share b, and is valid until Forget, which the caller calls
-// before it feeds more. The error is a *FrameError, or that of Reserve.
+// Feed consumes bytes up to the end of a frame, and returns their number. The frame is nil until it
+// is complete. It may alias b, and is valid until Forget, which must precede the next Feed. The
+// error is a *FrameError, or that of Reserve.
 func (p *Parser) Feed(b []byte) (n int, f *Frame, err error) {
 	for !p.inBody && n < len(b) {
 		if len(p.head) == 0 && (b[n] == '\n' || b[n] == '\r' || b[n] == 0) {
@@ -71,10 +72,10 @@ func (p *Parser) Feed(b []byte) (n int, f *Frame, err error) {
 	return n + taken, f, err
 }
 
-// Unfinished returns the headers that are known of the frame at which Feed has failed.
+// Unfinished returns the headers parsed so far of the frame at which Feed failed.
 func (p *Parser) Unfinished() *Frame { return &p.frame }
 
-// Forget drops the present frame.
+// Forget discards the current frame.
 func (p *Parser) Forget() {
 	clear(p.frame.Headers)
 	p.frame = Frame{Headers: kept(p.frame.Headers, headersKept)}
@@ -89,7 +90,7 @@ func kept[T any](s []T, most int) []T {
 	return s[:0]
 }
 
-// addToHead takes a line, or a part of one.
+// addToHead consumes a header line, or part of one.
 func (p *Parser) addToHead(part []byte) error {
 	switch {
 	case p.lines == 0 && !p.AllowsUnknown && len(p.head)+len(part) > commandMax:
@@ -146,8 +147,8 @@ func unknownCommand(start []byte) error {
 	return malformed("%q is not a STOMP command", bytes.TrimRight(start, "\r\n"))
 }
 
-// endHead parses the headers, and finds the body's length. It goes on after a wrong header, so that
-// the refusal can name the frame's receipt.
+// endHead parses the headers, and finds the body's length. It continues after an invalid header, so
+// that the error can name the frame's receipt.
 func (p *Parser) endHead() (err error) {
 	f := &p.frame
 	rest := p.head[bytes.IndexByte(p.head, '\n')+1:]
@@ -162,7 +163,7 @@ func (p *Parser) endHead() (err error) {
 		return err
 	}
 	p.inBody, p.length, p.lengthOK = true, -1, OtherBodyMax
-	// Some clients copy all headers of a message into its ACK, with a length that the ACK has not.
+	// Some clients copy all headers of a message into its ACK, including a length that is then wrong.
 	if f.Command != Send && !p.FromServer {
 		return nil
 	}
@@ -260,7 +261,7 @@ func unescape(b []byte) (_ []byte, ok bool) {
 	return out, ok
 }
 
-// addToBody takes bytes of the body and its NUL. A body that lies in b as a whole is not copied.
+// addToBody consumes body bytes and the final NUL. A body that is entirely within b is not copied.
 func (p *Parser) addToBody(b []byte) (n int, complete bool, err error) {
 	end := p.length - len(p.body)
 	if p.length < 0 {
@@ -290,8 +291,8 @@ func (p *Parser) addToBody(b []byte) (n int, complete bool, err error) {
 	return end + 1, true, nil
 }
 
-// growBody makes room for a body of so many bytes. Memory follows the bytes that have arrived, so
-// announcing a large message takes none.
+// growBody grows the body buffer. It allocates only for bytes that have arrived, so a large
+// declared length costs no memory.
 func (p *Parser) growBody(need int) error {
 	whole := p.length
 	if whole < 0 {
