@@ -18,7 +18,7 @@ const (
 
 // catchUp waits until the local log has applied nearly all entries of the replicated log.
 func (n *Node) catchUp(ctx context.Context) error {
-	kept, hasRoom := time.Now(), n.roomTimer()
+	kept, hasFreeSpace := time.Now(), n.freeSpaceTimer()
 	check := func(ctx context.Context) error {
 		select {
 		case e := <-n.events:
@@ -30,7 +30,7 @@ func (n *Node) catchUp(ctx context.Context) error {
 		if err := n.store.Failure(); err != nil {
 			return err
 		}
-		if !hasRoom() {
+		if !hasFreeSpace() {
 			return n.p.Fault()
 		}
 		if n.held != nil && time.Since(kept) > copyIdle/4 {

@@ -101,7 +101,7 @@ func (n *Node) serveCopies() (stop func(), err error) {
 		giving.Go(func() { c.give(m, n.store) })
 	})
 	listen("batch."+n.o.Node, n.serveBatch)
-	listen("room", n.handleRoomRequest)
+	listen("room", n.handleFreeSpaceRequest)
 	return func() {
 		for _, s := range subs {
 			s.Unsubscribe() // the connection may be gone

@@ -32,7 +32,7 @@
 //	admit.go, prepare.go              deciding whether a data directory may join
 //	dismissal.go                      keeping removed and replaced nodes out
 //	founding.go, recover.go           creating the replicated log, and preparing a log for a new one
-//	room.go, shrink.go                full disks
+//	free_space.go, shrink.go                full disks
 //	hung.go, slowdisks.go             hung disks, and longer JetStream timeouts for slow disks
 //	heal.go, damaged.go               corruption
 //	clock.go                          clock skew

@@ -137,9 +137,9 @@ func (p *Peer) AwaitRoom(ctx context.Context) error {
 // watchDisk maintains the disk reserve, and closes the log if a full disk stalls it for too long.
 func (n *Node) watchDisk() {
 	n.holdReserve()
-	hasRoom := n.roomTimer()
+	hasFreeSpace := n.freeSpaceTimer()
 	n.every(faultEvery, func() {
-		if hasRoom() {
+		if hasFreeSpace() {
 			n.holdReserve()
 		} else {
 			n.abortLog()
@@ -147,10 +147,10 @@ func (n *Node) watchDisk() {
 	})
 }
 
-// roomTimer returns a check to call periodically. The check raises a fault and returns false once a
-// full disk has stalled the log for logFullAfter. A stalled member would otherwise keep its
+// freeSpaceTimer returns a check to call periodically. The check raises a fault and returns false
+// once a full disk has stalled the log for logFullAfter. A stalled member would otherwise keep its
 // messages, partitions and leadership without serving them.
-func (n *Node) roomTimer() (hasRoom func() bool) {
+func (n *Node) freeSpaceTimer() (hasFreeSpace func() bool) {
 	var before uint64
 	since := time.Now()
 	return func() bool {

@@ -49,7 +49,7 @@ type beat struct {
 
 	Disk    logstore.Room `json:"disk,omitzero"`
 	Damaged bool          `json:"damaged,omitempty"` // the node has failed to heal its log
-	forgoes bool          // see roomRequest
+	forgoes bool          // see freeSpaceRequest
 }
 
 func (n *Node) receiveHeartbeat(b *beat) {

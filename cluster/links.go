@@ -34,7 +34,8 @@ func linkOf(a, b string) link { return link{min(a, b), max(a, b)} }
 func (l link) has(node string) bool { return l[0] == node || l[1] == node }
 
 // hearsDirectly reports whether a node's heartbeat recently arrived without a relay. Unlike a
-// situation, it also covers nodes that have not joined yet, as relaying requires. The lock is held.
+// situation, it also covers nodes that have not joined yet, as relaying requires. The caller holds
+// the lock.
 func (v *clusterView) hearsDirectly(name string, now time.Time) bool {
 	return v.age(name, v.contact(name).direct, now) < missAfter
 }

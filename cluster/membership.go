@@ -110,7 +110,7 @@ func (n *Node) startMembership(epoch uint64) error {
 	n.tasks.Go(n.watchForHungDisk)
 	n.tasks.Go(n.watchDamage)
 	n.updateAdmission()
-	n.tasks.Go(n.watchRoom)
+	n.tasks.Go(n.watchFreeSpace)
 	return nil
 }
 

@@ -56,7 +56,7 @@ func (l *natsLog) Errorf(format string, args ...any) {
 	addr, expected := natsd.FirstRefusal(format, args)
 	if !expected {
 		l.warnf("nats: "+format, args...)
-	} else if _, told := l.awaited.LoadOrStore(addr, true); !told {
+	} else if _, reported := l.awaited.LoadOrStore(addr, true); !reported {
 		l.logf("waiting for the node at %s", addr)
 	}
 }

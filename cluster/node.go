@@ -208,8 +208,8 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 		n.watch()
 		cancel(n.overErr) // otherwise Join would wait forever
 	})
-	told := time.AfterFunc(progressLogEvery, func() { n.o.log.Warnf("still joining: %s", n.whyNotJoined()) })
-	defer told.Stop()
+	reported := time.AfterFunc(progressLogEvery, func() { n.o.log.Warnf("still joining: %s", n.whyNotJoined()) })
+	defer reported.Stop()
 	if epoch, err = n.replicated.join(ctx, w.Epoch, description); err != nil {
 		return 0, fmt.Errorf("joining the cluster: %w", err)
 	}

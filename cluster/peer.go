@@ -29,7 +29,7 @@ type Peer struct {
 	replicaEnd uint64 // the last sequence that the embedded server had stored before its start
 	copies     copies
 	clock      *clock
-	forgoes    bool                 // see roomRequest
+	forgoes    bool                 // see freeSpaceRequest
 	listener   atomic.Pointer[Node] // receives the heartbeats; may be nil
 	lastEpoch  atomic.Uint64        // epoch of the last closed Node, whose join may still arrive
 

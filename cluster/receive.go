@@ -79,18 +79,18 @@ func (n *Node) takeOffer(ctx context.Context, so logstore.Options, o offer, m *c
 	}
 	keep := m.keep || old.exceeds(o.Writers)
 	mayDelete := !keep || m.unreadable
-	room := func() int64 {
-		ifKept, ifDeleted := roomForCopy(so)
+	freeSpace := func() int64 {
+		ifKept, ifDeleted := freeSpaceForCopy(so)
 		if mayDelete {
 			return ifDeleted
 		}
 		return ifKept
 	}
-	if size := o.size(); size > room() {
+	if size := o.size(); size > freeSpace() {
 		h.close()
-		return errors.Join(errors.New("not enough disk space to copy another node's log"), n.awaitSmallerLog(ctx, size, room))
+		return errors.Join(errors.New("not enough disk space to copy another node's log"), n.awaitSmallerLog(ctx, size, freeSpace))
 	}
-	if ifKept, _ := roomForCopy(so); keep && mayDelete && o.size() > ifKept {
+	if ifKept, _ := freeSpaceForCopy(so); keep && mayDelete && o.size() > ifKept {
 		n.o.Errorf("deleting the damaged log to free disk space for a copy from another node")
 	} else if keep {
 		if err := n.setLogAside(so); err != nil {

@@ -48,10 +48,10 @@ type replicatedLog struct {
 	pace   pace
 	staged logstore.Place // location of the proposal being delivered
 
-	last  atomic.Uint64 // the last sequence that was delivered here
-	floor atomic.Uint64 // first sequence of any incomplete proposal, or 0
-	spans spans
-	known atomic.Uint64 // highest sequence known to exist, from acknowledgements and other nodes
+	last       atomic.Uint64 // the last sequence that was delivered here
+	localStart atomic.Uint64 // first sequence of any incomplete proposal, or 0
+	spans      spans
+	known      atomic.Uint64 // highest sequence known to exist, from acknowledgements and other nodes
 
 	admission admission
 	live      func() []Member // members to fetch damaged batches from
@@ -205,7 +205,7 @@ func (r *replicatedLog) message(ctx context.Context, sequence uint64, data []byt
 		return err
 	}
 	r.next, r.done = sequence+1, -1
-	r.noteFloor(sequence, &c)
+	r.noteLocalStart(sequence, &c)
 	r.last.Store(sequence)
 	return nil
 }

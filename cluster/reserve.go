@@ -26,11 +26,11 @@ func (p *Peer) releaseReserve() bool { return os.Remove(p.o.reservePath()) == ni
 // limit. It releases the reserve if that is the only cause of an alarm and consumers have no
 // backlog to drain.
 func (n *Node) holdReserve() {
-	path, size, room := n.o.reservePath(), min(reserveMax, defaultFreeMin(n.o.Dir)/2), n.store.Room()
-	if room.Alarm && room.Free+size > room.Min+size/4 && n.store.Stats().CopyBytes < size {
+	path, size, freeSpace := n.o.reservePath(), min(reserveMax, defaultFreeMin(n.o.Dir)/2), n.store.Room()
+	if freeSpace.Alarm && freeSpace.Free+size > freeSpace.Min+size/4 && n.store.Stats().CopyBytes < size {
 		n.p.releaseReserve()
 	}
-	if _, err := os.Stat(path); len(n.o.External) > 0 || !errors.Is(err, fs.ErrNotExist) || room.Free < room.Min+size*3/2 {
+	if _, err := os.Stat(path); len(n.o.External) > 0 || !errors.Is(err, fs.ErrNotExist) || freeSpace.Free < freeSpace.Min+size*3/2 {
 		return
 	}
 	f, err := vfs.OS.Create(path)

@@ -105,7 +105,7 @@ func (n *Node) limitFor(info *jetstream.StreamInfo) int64 {
 	limit := max(info.Config.MaxBytes, n.o.StreamBytes)
 	applied, _ := n.store.Following()
 	needed, _ := n.s.split(applied)
-	if part := n.replicated.floor.Load(); part != 0 {
+	if part := n.replicated.localStart.Load(); part != 0 {
 		needed = min(needed, part)
 	}
 	if isNearlyFull(info, limit) && needed <= info.State.FirstSeq && n.replicated.applied(n.store) >= info.State.LastSeq {

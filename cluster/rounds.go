@@ -87,15 +87,15 @@ func (r *rounds) end() {
 // Proposals blocked by smallWindow are sent together as the round closes, so that they do not miss
 // it.
 func (r *rounds) admits(small int, now time.Time) bool {
-	hasRoom := small < smallWindow
+	hasFreeSpace := small < smallWindow
 	switch {
 	case !r.apply(now) || !r.isRunning(now):
-		return hasRoom
+		return hasFreeSpace
 	case now.Before(r.closes()):
-		if r.lastCall = !hasRoom; r.lastCall {
+		if r.lastCall = !hasFreeSpace; r.lastCall {
 			r.wakeAt = r.closes()
 		}
-		return hasRoom
+		return hasFreeSpace
 	case r.lastCall && small <= smallWindow:
 		r.lastCall = false
 		return true

@@ -21,13 +21,13 @@ const (
 	// windowBytes and windowChunks limit the chunks that are sent but not yet committed.
 	windowBytes  = 4 << 20
 	windowChunks = 32
-	// quickMax is the largest proposal that uses the high-priority lane.
+	// quickMax is the largest proposal that uses the high-priority send queue.
 	quickMax = 16 << 10
 	// A chunk below smallBytes is not worth its own sync. At most smallWindow such chunks are in
 	// flight, and later proposals are batched in the meantime. For slow disks, see rounds.go.
 	smallBytes  = 32 << 10
 	smallWindow = 2
-	// senderBytes limits the bytes queued in each lane. Further proposals block.
+	// senderBytes limits the bytes queued in each send queue. Further proposals block.
 	senderBytes = 32 << 20
 	// resendAfter is how long the sender waits without progress before it resends; see toResend.
 	resendAfter = time.Second
@@ -47,8 +47,8 @@ type inflightChunk struct {
 	sent   time.Time
 }
 
-// lane is a queue of unsent chunks. The last chunk may still accept proposals.
-type lane struct {
+// sendQueue is a queue of unsent chunks. The last chunk may still accept proposals.
+type sendQueue struct {
 	chunks [][]byte
 	bytes  int // total size of chunks
 	count  int // proposals in the last chunk; 0 if it accepts no more
@@ -59,8 +59,9 @@ type lane struct {
 // Roster.Judge, this applies each chunk exactly once and in order, even if messages are lost or
 // duplicated.
 //
-// Small proposals have a high-priority lane, because they are typically claims and acknowledgements
-// that consumers wait for. Overtaking is safe, because concurrent commits have no defined order.
+// Small proposals have a high-priority send queue, because they are typically claims and
+// acknowledgements that consumers wait for. Overtaking is safe, because concurrent commits have no
+// defined order.
 type sender struct {
 	publish     func(b []byte) error
 	name        string
@@ -71,9 +72,9 @@ type sender struct {
 	chunkMax                 int
 
 	mu          sync.Mutex
-	room        sync.Cond
+	freeSpace   sync.Cond
 	epoch       uint64
-	quick, bulk lane
+	quick, bulk sendQueue
 	bodies      shipping
 	inFlight    []inflightChunk // ascending numbers
 	flightBytes int
@@ -97,7 +98,7 @@ func newSender(name string, incarnation uint64, publish func([]byte) error, disk
 		publish: publish, name: name, incarnation: incarnation, resendAfter: resendAfter, resendPause: resendPause, closed: errNotJoined,
 		disks: disks, chunkMax: chunkMax, kick: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
-	o.room.L = &o.mu
+	o.freeSpace.L = &o.mu
 	o.link.paths, o.link.probeDue = map[probePath]*pathState{}, make(chan struct{}, 1)
 	o.rounds.ordered, o.rounds.awaited = map[string]chunkRef{}, map[string]chunkRef{}
 	go o.run()
@@ -111,26 +112,26 @@ func (o *sender) begin(epoch uint64, description []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.epoch, o.closed, o.next = epoch, nil, 1
-	o.quick, o.bulk, o.inFlight, o.flightBytes = lane{}, lane{}, nil, 0
+	o.quick, o.bulk, o.inFlight, o.flightBytes = sendQueue{}, sendQueue{}, nil, 0
 	o.bodies.shipments, o.bodies.bytes = nil, 0
 	o.link.waiting, o.link.second = nil, nil
 	o.quick.add(append(o.beginChunk(roster.KindJoin, len(description)), description...))
 	o.wake()
 }
 
-func (o *sender) beginChunk(k roster.Kind, room int) []byte {
-	return roster.BeginChunk(make([]byte, 0, roster.ChunkHeader+len(o.name)+room), k, o.name, o.epoch, o.incarnation)
+func (o *sender) beginChunk(k roster.Kind, freeSpace int) []byte {
+	return roster.BeginChunk(make([]byte, 0, roster.ChunkHeader+len(o.name)+freeSpace), k, o.name, o.epoch, o.incarnation)
 }
 
-// add puts a complete chunk into a lane.
-func (l *lane) add(b []byte) {
+// add puts a complete chunk into a send queue.
+func (l *sendQueue) add(b []byte) {
 	l.count = 0
 	l.chunks = append(l.chunks, b)
 	l.bytes += len(b)
 }
 
 // take removes the first chunk.
-func (l *lane) take() []byte {
+func (l *sendQueue) take() []byte {
 	b := l.chunks[0]
 	l.chunks[0] = nil
 	l.bytes -= len(b)
@@ -140,10 +141,10 @@ func (l *lane) take() []byte {
 	return b
 }
 
-// isFull reports whether a proposal of this size must wait for space in the lane.
-func (l *lane) isFull(size int) bool { return l.bytes > 0 && l.bytes+size > senderBytes }
+// isFull reports whether a proposal of this size must wait for space in the send queue.
+func (l *sendQueue) isFull(size int) bool { return l.bytes > 0 && l.bytes+size > senderBytes }
 
-// propose queues a proposal, and blocks while its lane is full.
+// propose queues a proposal, and blocks while its send queue is full.
 func (o *sender) propose(ctx context.Context, p []byte) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -152,10 +153,10 @@ func (o *sender) propose(ctx context.Context, p []byte) error {
 		l = &o.quick
 	}
 	if o.closed == nil && l.isFull(len(p)) {
-		stop := context.AfterFunc(ctx, func() { o.mu.Lock(); o.room.Broadcast(); o.mu.Unlock() })
+		stop := context.AfterFunc(ctx, func() { o.mu.Lock(); o.freeSpace.Broadcast(); o.mu.Unlock() })
 		defer stop()
 		for o.closed == nil && ctx.Err() == nil && l.isFull(len(p)) {
-			o.room.Wait()
+			o.freeSpace.Wait()
 		}
 		if err := ctx.Err(); err != nil {
 			return err
@@ -167,14 +168,14 @@ func (o *sender) propose(ctx context.Context, p []byte) error {
 	case len(p) > o.chunkMax || !o.link.holds(len(p)):
 		o.split(p)
 	default:
-		o.gather(l, p)
+		o.batch(l, p)
 	}
 	o.wake()
 	return nil
 }
 
-// gather adds a proposal to the lane's last chunk, or starts a new chunk.
-func (o *sender) gather(l *lane, p []byte) {
+// batch adds a proposal to the send queue's last chunk, or starts a new chunk.
+func (o *sender) batch(l *sendQueue, p []byte) {
 	if n := len(l.chunks); n == 0 || l.count == 0 || l.count == roster.ProposalsMax || len(l.chunks[n-1])+len(p) > chunkBytes {
 		l.add(o.beginChunk(roster.KindData, max(len(p)+binary.MaxVarintLen32, 4<<10)))
 	}
@@ -246,7 +247,7 @@ func (o *sender) seen(epoch, number uint64, now time.Time) {
 	o.inFlight = o.inFlight[n:]
 	o.link.advance(now)
 	o.progress, o.tried = now, now
-	o.room.Broadcast()
+	o.freeSpace.Broadcast()
 	o.wake()
 }
 
@@ -295,7 +296,7 @@ func (o *sender) unordered() int64 {
 func (o *sender) end(err error) {
 	o.mu.Lock()
 	o.closed = err
-	o.room.Broadcast()
+	o.freeSpace.Broadcast()
 	o.mu.Unlock()
 }
 
@@ -354,9 +355,9 @@ func (o *sender) due(now time.Time) (bs [][]byte) {
 			small++
 		}
 	}
-	// send takes chunks from the front of a lane while the windows and the limit on small chunks
+	// send takes chunks from the front of a send queue while the windows and the limit on small chunks
 	// allow.
-	send := func(l *lane, fits func(size int) bool) {
+	send := func(l *sendQueue, fits func(size int) bool) {
 		for len(l.chunks) > 0 {
 			size := len(l.chunks[0])
 			if !fits(size) || size < smallBytes && !o.rounds.admits(small, now) || !o.admits(l, now) {
@@ -381,7 +382,7 @@ func (o *sender) due(now time.Time) (bs [][]byte) {
 	o.noteSaturation(now)
 	o.link.requestProbe()
 	if len(bs) > 0 {
-		o.room.Broadcast()
+		o.freeSpace.Broadcast()
 	}
 	return bs
 }

@@ -22,7 +22,7 @@ func (n *Node) removeServers() {
 	}
 	followers, err := n.p.streamFollowers(n.ctx)
 	if err != nil {
-		return // an election is under way
+		return // an election is in progress
 	}
 	connected, err := n.p.b.connected()
 	if err != nil {

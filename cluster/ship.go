@@ -7,9 +7,9 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
 )
 
-// This file implements sending bodies. A large chunk in the bulk lane is sent directly to the nodes
-// as a body. Once a majority of the replicas has synced it, a reference to it is sent through the
-// stream, in lane order.
+// This file implements sending bodies. A large chunk in the bulk send queue is sent directly to the
+// nodes as a body. Once a majority of the replicas has synced it, a reference to it is sent through
+// the stream, in the send queue's order.
 
 const (
 	// keepWait is how long a body waits for a majority without any progress. Its content is then sent
@@ -65,8 +65,8 @@ func (o *sender) kept(id roster.BodyID, server string, now time.Time) {
 	}
 }
 
-// shipsNext reports whether the first chunk of the bulk lane is to be sent as a body. A small chunk
-// qualifies only if it is complete and would otherwise have to wait for the bodies before it.
+// shipsNext reports whether the first chunk of the bulk send queue is to be sent as a body. A small
+// chunk qualifies only if it is complete and would otherwise have to wait for the bodies before it.
 func (o *sender) shipsNext(now time.Time) bool {
 	b, l := &o.bodies, &o.bulk
 	if len(l.chunks) == 0 || b.copies == nil || now.Before(b.paused) {
@@ -88,7 +88,7 @@ func (o *sender) ship(now time.Time) {
 		b.shipments, b.bytes = append(b.shipments, s), b.bytes+len(s.Bytes)
 		b.sent++
 		b.send(s.Body)
-		o.room.Broadcast()
+		o.freeSpace.Broadcast()
 	}
 }
 

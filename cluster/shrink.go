@@ -26,21 +26,21 @@ import (
 // shrinkEvery is how often a node with a full disk asks for the size of the other members' log.
 const shrinkEvery = 3 * time.Second
 
-// roomRequest asks the members to reclaim the space of deleted messages, for a smaller copy.
-type roomRequest struct {
+// freeSpaceRequest asks the members to reclaim the space of deleted messages, for a smaller copy.
+type freeSpaceRequest struct {
 	Node string `json:"node"`
 	// Forgoes means that the node will copy a log, so the replicated log need not retain entries
 	// for it.
 	Forgoes bool `json:"forgoes,omitempty"`
 }
 
-func (r roomRequest) send(nc *nats.Conn, o *Options) {
+func (r freeSpaceRequest) send(nc *nats.Conn, o *Options) {
 	text, _ := json.Marshal(r)          // cannot fail
 	nc.Publish(o.subject("room"), text) // the node asks again
 }
 
-func (n *Node) handleRoomRequest(m *nats.Msg) {
-	var r roomRequest
+func (n *Node) handleFreeSpaceRequest(m *nats.Msg) {
+	var r freeSpaceRequest
 	if json.Unmarshal(m.Data, &r) != nil {
 		return
 	}
@@ -117,8 +117,8 @@ func treeBytes(dir string) (total int64) {
 	return total
 }
 
-// askOthers sends a roomRequest and returns the greetings, while the embedded server is down.
-func (p *Peer) askOthers(ctx context.Context, r roomRequest) ([]greeting, error) {
+// askOthers sends a freeSpaceRequest and returns the greetings, while the embedded server is down.
+func (p *Peer) askOthers(ctx context.Context, r freeSpaceRequest) ([]greeting, error) {
 	if len(p.o.External) > 0 {
 		r.send(p.b.nc, &p.o)
 		return sayHello(ctx, p.b.nc, &p.o, helloWait)
@@ -135,13 +135,13 @@ func (p *Peer) discardLog(ctx context.Context) error {
 	dir, margin := p.o.Dir, defaultFreeMin(p.o.Dir)
 	free, err := vfs.OS.Free(dir)
 	own, replica := logBytes(vfs.OS, dir), treeBytes(OrderDir(dir))
-	room := free + own + replica - margin
-	if err != nil || free >= margin || room <= 0 || p.home.Identity == "" {
+	freeSpace := free + own + replica - margin
+	if err != nil || free >= margin || freeSpace <= 0 || p.home.Identity == "" {
 		return err
 	}
-	answers, err := p.askOthers(ctx, roomRequest{p.o.Node, p.forgoes})
+	answers, err := p.askOthers(ctx, freeSpaceRequest{p.o.Node, p.forgoes})
 	theirs, majority := largestLog(answers, p.home.Identity)
-	if p.forgoes = majority && theirs.Bytes <= room; !p.forgoes || theirs.Bytes+theirs.Order > room {
+	if p.forgoes = majority && theirs.Bytes <= freeSpace; !p.forgoes || theirs.Bytes+theirs.Order > freeSpace {
 		return err
 	}
 	if own == 0 {
@@ -171,9 +171,9 @@ func (p *Peer) discardReplica(size, margin int64) error {
 	return os.RemoveAll(aside)
 }
 
-// roomForCopy returns the space available for a copy if the current log is kept, and if it is
+// freeSpaceForCopy returns the space available for a copy if the current log is kept, and if it is
 // deleted.
-func roomForCopy(so logstore.Options) (ifKept, ifDeleted int64) {
+func freeSpaceForCopy(so logstore.Options) (ifKept, ifDeleted int64) {
 	fsys := so.FS
 	if fsys == nil {
 		fsys = vfs.OS
@@ -188,13 +188,13 @@ func roomForCopy(so logstore.Options) (ifKept, ifDeleted int64) {
 
 // awaitSmallerLog waits until the other members' log fits in the available space. It also returns
 // if no member reports its size.
-func (n *Node) awaitSmallerLog(ctx context.Context, size int64, room func() int64) error {
+func (n *Node) awaitSmallerLog(ctx context.Context, size int64, freeSpace func() int64) error {
 	for {
 		why := fmt.Sprintf("not enough disk space to copy another node's log: %d MiB needed, %d MiB "+
-			"available; this node joins when messages are consumed or disk space is freed", size>>20, max(room(), 0)>>20)
+			"available; this node joins when messages are consumed or disk space is freed", size>>20, max(freeSpace(), 0)>>20)
 		n.o.Errorf("%s", why)
 		n.o.noteWait(why)
-		roomRequest{n.o.Node, true}.send(n.p.b.nc, n.o)
+		freeSpaceRequest{n.o.Node, true}.send(n.p.b.nc, n.o)
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -202,7 +202,7 @@ func (n *Node) awaitSmallerLog(ctx context.Context, size int64, room func() int6
 		}
 		answers, err := sayHello(ctx, n.p.b.nc, n.o, helloWait)
 		theirs, _ := largestLog(answers, n.s.identity)
-		if err != nil || theirs == nil || theirs.Bytes <= room() {
+		if err != nil || theirs == nil || theirs.Bytes <= freeSpace() {
 			return err
 		}
 		size = theirs.Bytes

@@ -20,11 +20,11 @@ type span struct {
 	until uint64 // a log that has reached this entry no longer needs the pieces
 }
 
-// noteFloor updates the first sequence of any incomplete proposal, and records the span that this
-// chunk has completed, if any.
-func (r *replicatedLog) noteFloor(sequence uint64, c *roster.Chunk) {
-	floor := r.roster.FirstPart()
-	if was := r.floor.Load(); was != 0 && was != floor {
+// noteLocalStart updates the first sequence of any incomplete proposal, and records the span that
+// this chunk has completed, if any.
+func (r *replicatedLog) noteLocalStart(sequence uint64, c *roster.Chunk) {
+	localStart := r.roster.FirstPart()
+	if was := r.localStart.Load(); was != 0 && was != localStart {
 		ended := span{was, r.s.number(sequence, 0)}
 		if c.Kind == roster.KindLast {
 			ended.until++ // the proposal is applied before the roster update
@@ -33,15 +33,15 @@ func (r *replicatedLog) noteFloor(sequence uint64, c *roster.Chunk) {
 		r.spans.all = append(r.spans.all, ended)
 		r.spans.mu.Unlock()
 	}
-	r.floor.Store(floor)
+	r.localStart.Store(localStart)
 }
 
 // neededFrom returns the first sequence that a log needs if it ends at or after this proposal
 // number. It also deletes the spans before that number.
 func (r *replicatedLog) neededFrom(number uint64) uint64 {
 	need, _ := r.s.split(number)
-	if floor := r.floor.Load(); floor != 0 {
-		need = min(need, floor)
+	if localStart := r.localStart.Load(); localStart != 0 {
+		need = min(need, localStart)
 	}
 	s := &r.spans
 	s.mu.Lock()

@@ -133,7 +133,7 @@ func (s *stream) checkIdentity(info *jetstream.StreamInfo) error {
 
 // retry calls try until it succeeds or ctx ends. It logs what it waits for every progressLogEvery.
 func retry(ctx context.Context, o *Options, what string, try func(ctx context.Context) error) error {
-	told := time.Now()
+	reported := time.Now()
 	defer o.noteWait("")
 	for {
 		err := try(ctx)
@@ -144,8 +144,8 @@ func retry(ctx context.Context, o *Options, what string, try func(ctx context.Co
 		if errors.As(err, &permanent) {
 			return permanent.err
 		}
-		if time.Since(told) > progressLogEvery {
-			told = time.Now()
+		if time.Since(reported) > progressLogEvery {
+			reported = time.Now()
 			why := err.Error()
 			if o.isDeadlocked != nil && o.isDeadlocked() {
 				why = deadlockWarning

@@ -96,15 +96,15 @@ func (n *Node) trim(info *jetstream.StreamInfo) {
 		return // trimming would restart a replica's catch-up
 	}
 	s := n.situation(time.Now())
-	first, floor := info.State.FirstSeq, s.firstNeeded(info.State.LastSeq, crowded)
+	first, localStart := info.State.FirstSeq, s.firstNeeded(info.State.LastSeq, crowded)
 	hasBodies := bodies > 0 || s.bodiesUntil() >= first
 	// A paused replica may be stuck at a damaged entry.
 	isUrgent := hasBodies || crowded || s.hasPausedReplica()
-	if floor <= first || floor < first+trimMin && size < trimBytes && !isUrgent {
+	if localStart <= first || localStart < first+trimMin && size < trimBytes && !isUrgent {
 		return
 	}
 	purge := func(ctx context.Context) (any, error) {
-		return nil, n.s.s.Purge(ctx, jetstream.WithPurgeSequence(floor))
+		return nil, n.s.s.Purge(ctx, jetstream.WithPurgeSequence(localStart))
 	}
 	_, _, err := hedgedRequest[any]{
 		every: apiTimeout, limit: apiTimeout, disks: n.o.disks, syncs: syncsPerWrite, request: purge,
@@ -152,7 +152,7 @@ func (s situation) hasPausedReplica() bool {
 // If crowded is set, it ignores offline members. A majority must remain, because trimmed entries
 // survive only in the logs of the counted members.
 func (s situation) firstNeeded(last uint64, crowded bool) uint64 {
-	floor, counted := last, 0
+	localStart, counted := last, 0
 	for _, p := range s.peers {
 		patience := quietAfter
 		if p.Live { // use the timeout, since a full stream cannot record the member's expiry
@@ -163,10 +163,10 @@ func (s situation) firstNeeded(last uint64, crowded bool) uint64 {
 			continue
 		}
 		counted++
-		floor = min(floor, p.beat.Need)
+		localStart = min(localStart, p.beat.Need)
 	}
 	if counted == 0 || !s.isExternal && !s.isMajority(counted) {
 		return 0
 	}
-	return floor
+	return localStart
 }

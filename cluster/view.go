@@ -58,7 +58,7 @@ func (v *clusterView) init(self string) {
 	v.contacts, v.lastBeats = map[string]*contact{}, map[nodeEpoch]time.Time{}
 }
 
-// contact returns a node's entry, creating it if necessary. The lock is held.
+// contact returns a node's entry, creating it if necessary. The caller holds the lock.
 func (v *clusterView) contact(name string) *contact {
 	if v.contacts[name] == nil {
 		v.contacts[name] = &contact{}
@@ -74,7 +74,7 @@ func (v *clusterView) note(name string, change func(*contact)) {
 }
 
 // announce wakes the goroutines that must not wait for their next tick when a node is lost. The
-// lock is held.
+// caller holds the lock.
 func (v *clusterView) announce() {
 	close(v.news)
 	v.news = make(chan struct{})

@@ -52,8 +52,8 @@ type linkWindow struct {
 	ordered, probed, carried int64
 	ticked                   int64 // the value of carried at the last tick
 	growsFrom                int64 // bytes before this position were sent during congestion
-	// The lanes blocked by the window, in the order in which they resume.
-	waiting, second *lane
+	// The send queues blocked by the window, in the order in which they resume.
+	waiting, second *sendQueue
 	limited         bool      // the window has blocked a chunk since it last grew
 	used            time.Time // when a large part of the window was last in use
 
@@ -123,10 +123,10 @@ func (w *linkWindow) requestProbe() {
 // sentBytes returns the position after the last byte sent.
 func (o *sender) sentBytes() int64 { return o.link.ordered + int64(o.flightBytes+o.bodies.bytes) }
 
-// admits reports whether the window has room for a lane's first chunk. If so, the caller must send
-// it. A chunk larger than the window is sent alone. Small chunks may exceed the window, because
-// consumers wait for them.
-func (o *sender) admits(l *lane, now time.Time) bool {
+// admits reports whether the window has room for a send queue's first chunk. If so, the caller must
+// send it. A chunk larger than the window is sent alone. Small chunks may exceed the window,
+// because consumers wait for them.
+func (o *sender) admits(l *sendQueue, now time.Time) bool {
 	w := &o.link
 	if w.bytes == 0 {
 		return true
@@ -143,7 +143,7 @@ func (o *sender) admits(l *lane, now time.Time) bool {
 	switch {
 	case fits && w.waiting == l:
 		w.waiting, w.second = w.second, nil
-		o.wake() // the other lane may only have been waiting for its turn
+		o.wake() // the other send queue may only have been waiting for its turn
 	case !fits && hasTurn:
 		w.waiting, w.limited = l, true
 	case !fits:

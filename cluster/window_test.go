@@ -93,7 +93,7 @@ func (w *wires) run(d time.Duration) {
 			o.tickLinks(members, w.now)
 			w.sendProbe()
 		}
-		lanes := [2]*lane{&o.quick, &o.bulk}
+		lanes := [2]*sendQueue{&o.quick, &o.bulk}
 		for i, l := range lanes {
 			for w.sizes[i] > 0 && len(l.chunks) < windowChunks {
 				l.add(o.beginChunk(roster.KindData, w.sizes[i])[:w.sizes[i]])
@@ -149,7 +149,7 @@ func TestALargeProposalDoesNotBlockAThinLink(t *testing.T) {
 	}
 	w.rates, w.sizes[1] = [2]int{fastRate, fastRate}, chunkBytes
 	w.run(time.Second)
-	w.o.bulk = lane{}
+	w.o.bulk = sendQueue{}
 	must(t, w.o.propose(t.Context(), make([]byte, size)))
 	if n := len(w.o.bulk.chunks); n != 1 {
 		t.Errorf("on a fast link, a proposal travels in %d pieces", n)
@@ -187,7 +187,7 @@ func TestTheWindowFollowsALinkThatChanges(t *testing.T) {
 		w.sizes[1] = chunkBytes
 		w.run(2 * time.Second)
 		if pause > 0 {
-			w.sizes[1], w.o.bulk, w.o.link.waiting = 0, lane{}, nil
+			w.sizes[1], w.o.bulk, w.o.link.waiting = 0, sendQueue{}, nil
 			w.run(pause)
 		}
 		w.rates, w.sizes[1] = [2]int{thinRate, thinRate}, chunkBytes

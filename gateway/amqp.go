@@ -88,11 +88,11 @@ func (f *amqpFront) Drain(ctx context.Context) error {
 
 // Figures returns the statistics of both versions, added up. An AMQP 1.0 session counts as a
 // channel.
-func (f *amqpFront) Figures() amqp.Figures { return f.figuresWith(f.v1.Figures()) }
+func (f *amqpFront) Figures() amqp.Figures { return f.statsWith(f.v1.Figures()) }
 
-// figuresWith is like Figures, but uses the given AMQP 1.0 statistics, so that the caller can
+// statsWith is like Figures, but uses the given AMQP 1.0 statistics, so that the caller can
 // subtract exactly those.
-func (f *amqpFront) figuresWith(v1 amqp10.Figures) amqp.Figures {
+func (f *amqpFront) statsWith(v1 amqp10.Figures) amqp.Figures {
 	sum := f.Server.Figures()
 	sum.Connections += v1.Connections
 	sum.Channels += v1.Sessions

@@ -198,14 +198,14 @@ func (g *Gateway) mindMembers(ctx context.Context) {
 }
 
 // reapWhen requeues the messages that failed nodes held, when signalled and also periodically.
-func (g *Gateway) reapWhen(ctx context.Context, told <-chan struct{}) {
+func (g *Gateway) reapWhen(ctx context.Context, reported <-chan struct{}) {
 	t := time.NewTicker(reapEvery)
 	defer t.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-told:
+		case <-reported:
 		case <-t.C:
 		}
 		if !g.canLead() {

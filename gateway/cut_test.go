@@ -10,12 +10,12 @@ import (
 // stuckFront has connections that do not end before all front-ends have been told to cut theirs.
 type stuckFront struct {
 	frontEnd
-	told *sync.WaitGroup
+	reported *sync.WaitGroup
 }
 
 func (f stuckFront) Drain(context.Context) error {
-	f.told.Done()
-	f.told.Wait()
+	f.reported.Done()
+	f.reported.Wait()
 	return nil
 }
 
@@ -23,8 +23,8 @@ func (f stuckFront) Drain(context.Context) error {
 func TestAStuckConnectionKeepsNoOtherProtocolOpen(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(*testing.T) {
-		stuck := stuckFront{told: new(sync.WaitGroup)}
-		stuck.told.Add(2)
+		stuck := stuckFront{reported: new(sync.WaitGroup)}
+		stuck.reported.Add(2)
 		g := &Gateway{fronts: []front{{protocol: "amqp", frontEnd: stuck}, {protocol: "kafka", frontEnd: stuck}}}
 		g.cutConnections()
 	})

@@ -148,7 +148,7 @@ func TestANewEpochBeginsOnAFullDisk(t *testing.T) {
 	}
 	disk.SetCapacity(disk.Used())
 	b = launch(t, Options{Config: c, fs: disk})
-	if h, room := b.views.epochs.Of(orders.Shards[partitions-1]), fill(); h.At(0) != 0 || h.At(1) != 1 || room > 0 {
-		t.Errorf("the history is %+v, and there was room for %d records", h, room)
+	if h, capacity := b.views.epochs.Of(orders.Shards[partitions-1]), fill(); h.At(0) != 0 || h.At(1) != 1 || capacity > 0 {
+		t.Errorf("the history is %+v, and there was room for %d records", h, capacity)
 	}
 }

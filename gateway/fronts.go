@@ -40,7 +40,7 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 	}
 	if g.amqp != nil {
 		s.AMQP10 = g.amqp.v1.Figures()
-		s.AMQP = new(g.amqp.figuresWith(s.AMQP10))
+		s.AMQP = new(g.amqp.statsWith(s.AMQP10))
 	}
 	if g.kafka != nil {
 		f := g.kafka.Figures()

@@ -57,16 +57,16 @@ func (g *Gateway) admitsAnonymousKafka(conn net.Conn) bool {
 
 // closeKafkaWhenUsed returns the periodic task that ends open access under kafka.anonymous=auto.
 func (g *Gateway) closeKafkaWhenUsed() func(context.Context) (time.Duration, error) {
-	told := false
+	reported := false
 	return func(ctx context.Context) (time.Duration, error) {
 		if !g.isKafkaClosed() {
 			return kafkaClosedStep, nil
 		}
-		if !told && g.plan.kafkaAuth.anonymous == "auto" {
+		if !reported && g.plan.kafkaAuth.anonymous == "auto" {
 			g.log.Warn(api.KafkaClosed)
 			g.kafka.ReviewAnonymous()
 		}
-		told = true
+		reported = true
 		if _, marked := g.store.Get(kafkaClosedKey); marked {
 			return never, nil
 		}

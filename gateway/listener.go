@@ -68,8 +68,8 @@ type listener struct {
 // refusals periodically logs how many connections were refused, so that a client that keeps
 // retrying cannot fill the log.
 type refusals struct {
-	told  time.Time
-	since int64
+	reported time.Time
+	since    int64
 }
 
 const (
@@ -145,10 +145,10 @@ func (l *listener) refuse(conn net.Conn, key string, limit int64) {
 	l.refused.Add(1)
 	conn.Close() // the connection is closed either way
 	l.lastRefusal.since++
-	if now := l.now(); now.Sub(l.lastRefusal.told) >= tellAgain {
+	if now := l.now(); now.Sub(l.lastRefusal.reported) >= tellAgain {
 		l.log.Warn("connections were refused because the connection limit is reached", zap.String("limit", key), zap.Int64("max", limit),
 			zap.Int64("refused", l.lastRefusal.since), zap.Stringer("last_from", peerOf(conn)))
-		l.lastRefusal = refusals{told: now}
+		l.lastRefusal = refusals{reported: now}
 	}
 }
 

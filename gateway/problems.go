@@ -143,15 +143,15 @@ func (g *Gateway) problems() []stats.Problem {
 }
 
 func (g *Gateway) findLogProblems(l *problemList) {
-	const makeRoom = "Check disk usage with 'polylog disk'. Let consumers catch up, purge or delete unneeded data, lower retention, or enlarge the disk."
+	const makeSpace = "Check disk usage with 'polylog disk'. Let consumers catch up, purge or delete unneeded data, lower retention, or enlarge the disk."
 	stats := g.store.Stats()
-	switch room := stats.Room; {
-	case room.Alarm || stats.DiskFull && g.node == nil:
-		l.add("disk", true, fmt.Sprintf("The disk is full (%s free), so publishers are blocked.", roughSize(room.Free))+g.largestDiskUser(), makeRoom)
-	case room.Free < 2*room.Min:
-		l.add("disk", false, fmt.Sprintf("The disk has %s free. Publishers will be blocked below %s.", roughSize(room.Free), roughSize(room.Min))+g.largestDiskUser(), makeRoom)
-	case room.Free > 0 && room.Free < stats.SegmentBytes/10: // a single node has no disk alarm by default
-		l.add("disk", false, fmt.Sprintf("The disk has only %s free. Publishers will be blocked when it is full.", roughSize(room.Free))+g.largestDiskUser(), makeRoom)
+	switch capacity := stats.Room; {
+	case capacity.Alarm || stats.DiskFull && g.node == nil:
+		l.add("disk", true, fmt.Sprintf("The disk is full (%s free), so publishers are blocked.", roughSize(capacity.Free))+g.largestDiskUser(), makeSpace)
+	case capacity.Free < 2*capacity.Min:
+		l.add("disk", false, fmt.Sprintf("The disk has %s free. Publishers will be blocked below %s.", roughSize(capacity.Free), roughSize(capacity.Min))+g.largestDiskUser(), makeSpace)
+	case capacity.Free > 0 && capacity.Free < stats.SegmentBytes/10: // a single node has no disk alarm by default
+		l.add("disk", false, fmt.Sprintf("The disk has only %s free. Publishers will be blocked when it is full.", roughSize(capacity.Free))+g.largestDiskUser(), makeSpace)
 	}
 	if err := g.hungDisk(); err != nil {
 		l.add("log", true, fmt.Sprintf("Writes are stalled: %v.", err), "Check the disk. The broker resumes automatically when the disk responds.")

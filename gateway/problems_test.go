@@ -279,9 +279,9 @@ func TestMetricsAndOverviewTellTheBrokersTime(t *testing.T) {
 	before := time.Now()
 	var overview struct{ Polylog struct{ Time int64 } }
 	b.must(json.Unmarshal([]byte(b.manage("GET", "overview", "")), &overview))
-	for _, told := range []int64{overview.Polylog.Time / 1000, int64(b.figure("polylog_time_seconds"))} {
-		if told < before.Unix() || told > time.Now().Unix() {
-			t.Errorf("the time is %d, want %d or a little more", told, before.Unix())
+	for _, reported := range []int64{overview.Polylog.Time / 1000, int64(b.figure("polylog_time_seconds"))} {
+		if reported < before.Unix() || reported > time.Now().Unix() {
+			t.Errorf("the time is %d, want %d or a little more", reported, before.Unix())
 		}
 	}
 }

@@ -95,7 +95,7 @@ func runNode(ctx context.Context, o Options) (err error) {
 		}
 	}()
 	for {
-		awaitsRoom := o.peer.Fault() != nil
+		awaitsCapacity := o.peer.Fault() != nil
 		g, err := New(ctx, o)
 		switch {
 		case err == nil:
@@ -106,7 +106,7 @@ func runNode(ctx context.Context, o Options) (err error) {
 			continue
 		case ctx.Err() != nil:
 			return nil // the node was stopped while it waited for the other nodes
-		case awaitsRoom:
+		case awaitsCapacity:
 			return err
 		case vfs.IsNoSpace(err):
 			o.fault = &cluster.FaultError{Reason: err.Error()}

@@ -55,8 +55,8 @@ func (g *Gateway) openWebSTOMP() (frontEnd, error) {
 	}), err
 }
 
-// stompFigures returns the STOMP statistics, or nil if STOMP is disabled.
-func (g *Gateway) stompFigures() *stomp.Figures {
+// stompStats returns the STOMP statistics, or nil if STOMP is disabled.
+func (g *Gateway) stompStats() *stomp.Figures {
 	if g.stomp == nil {
 		return nil
 	}
@@ -68,7 +68,7 @@ func (g *Gateway) stompFigures() *stomp.Figures {
 type stompReader interface{ ReadSTOMP(func() *stomp.Figures) }
 
 func (g *Gateway) stompTraffic() *traffic {
-	f := g.stompFigures()
+	f := g.stompStats()
 	if f == nil {
 		return nil
 	}

@@ -93,8 +93,8 @@ func (g *Gateway) diskPressure() func() bool {
 	}
 	margin := min(earlyMargin, size/earlyShare)
 	return func() bool {
-		room := g.fullestDisk()
-		return room.Free < room.Min+margin
+		capacity := g.fullestDisk()
+		return capacity.Free < capacity.Min+margin
 	}
 }
 

@@ -39,14 +39,14 @@ func (c *cleaner) account() (seq uint64, err error) {
 	rescan := c.scattered > 0 && (s.isLowOnSpace() || uint64(c.scattered) >= total/rescanShare)
 	rescan = rescan || c.isRescanDue()
 	var st *state
-	if uncounted || rescan || released != c.appliedFloors {
+	if uncounted || rescan || released != c.appliedLocalStarts {
 		st = s.st.snapshot()
 	}
 	s.mu.Unlock()
 
-	c.dropBelowFloors(&freed)
-	if released != c.appliedFloors {
-		c.applyFloors(released, st, &freed)
+	c.dropBelowLocalStarts(&freed)
+	if released != c.appliedLocalStarts {
+		c.applyLocalStarts(released, st, &freed)
 	}
 	live := make(map[*sealedSegment]uint64)
 	if rescan {
@@ -60,7 +60,7 @@ func (c *cleaner) account() (seq uint64, err error) {
 		if !rescan && g.counted {
 			continue
 		}
-		n, err := countLive(s.files, g, st, c.floors())
+		n, err := countLive(s.files, g, st, c.localStarts())
 		if err != nil { // keep this segment's stale count, and continue with the others
 			s.noteDamage(err)
 			c.rescanErr = err
@@ -150,15 +150,15 @@ func (c *cleaner) overlap(g *sealedSegment, sh Shard, ranges []Range) (n int64, 
 }
 
 // countLive counts the segment's offsets that are live in the state.
-func countLive(files *fileCache, g *sealedSegment, st *state, floors floors) (uint64, error) {
+func countLive(files *fileCache, g *sealedSegment, st *state, localStarts localStarts) (uint64, error) {
 	var n uint64
-	err := walkLive(files, g, st, floors, func(_ segment.Loc, live int64, _ []Range) { n += uint64(live) })
+	err := walkLive(files, g, st, localStarts, func(_ segment.Loc, live int64, _ []Range) { n += uint64(live) })
 	return n, err
 }
 
 // walkLive calls f for each batch in the segment, in index order, with the count and ranges of the
-// batch's live offsets. Offloaded offsets (those below the floors) count as deleted.
-func walkLive(files *fileCache, g *sealedSegment, st *state, floors floors, f func(l segment.Loc, live int64, runs []Range)) error {
+// batch's live offsets. Offloaded offsets (those below the local start offsets) count as deleted.
+func walkLive(files *fileCache, g *sealedSegment, st *state, localStarts localStarts, f func(l segment.Loc, live int64, runs []Range)) error {
 	var cur segment.Cursor
 	if err := g.index.Seek(&cur, cachedReader{files, g.name}, 0, 0); err != nil {
 		return g.corrupt(err)
@@ -179,7 +179,7 @@ func walkLive(files *fileCache, g *sealedSegment, st *state, floors floors, f fu
 		}
 		if l.Shard != last {
 			if last, sh = l.Shard, st.Shards.Get(Shard(l.Shard)); sh != nil {
-				first = max(sh.First, floors[Shard(last)])
+				first = max(sh.First, localStarts[Shard(last)])
 			}
 		}
 		live := int64(0)

@@ -19,13 +19,13 @@ func (c *checker) measure() error {
 	if n := c.st.remoteRecords(); n > 0 {
 		r.note("%d live records are in the bucket, which was not read", n)
 	}
-	floors := c.st.floors()
+	localStarts := c.st.localStarts()
 	for _, g := range c.sealed {
 		if err := c.ctx.Err(); err != nil {
 			return err
 		}
 		var uses batchUses
-		err := walkLive(c.files, g, c.st, floors, func(l segment.Loc, live int64, runs []Range) {
+		err := walkLive(c.files, g, c.st, localStarts, func(l segment.Loc, live int64, runs []Range) {
 			uses.add(l, runs)
 			if l.Size != record.HeaderSize { // an empty batch only skips offsets
 				r.DeadRecords += int64(l.Span) - live

@@ -36,13 +36,14 @@ type checkpoints struct {
 	kept   []checkpointID // ascending
 	size   int64          // bytes in the newest checkpoint
 	logged int64          // counters.logBytes at the newest checkpoint
-	// newestFloors is nil until this process has written a checkpoint with a manifest.
-	newestFloors *keptFloors
+	// newestLocalStarts is nil until this process has written a checkpoint with a manifest.
+	newestLocalStarts *keptLocalStarts
 	// ofSnapshot is the checkpoint of the last snapshot, or nil.
 	ofSnapshot *checkpointID
 
-	// released holds the oldest checkpoint's floors. The cleaner may drop local records below them.
-	released atomic.Pointer[keptFloors]
+	// released holds the oldest checkpoint's local start offsets. The cleaner may drop local records
+	// below them.
+	released atomic.Pointer[keptLocalStarts]
 
 	newest atomic.Uint64
 	oldest atomic.Uint64 // entries up to here may be cleaned; 0 until keptCheckpoints exist
@@ -128,7 +129,7 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 	}
 	c.publish() // an earlier call skipped this if its removal failed
 	if n := len(c.kept); n > 0 && c.kept[n-1].seq == st.Seq {
-		if n >= keptCheckpoints && c.kept[0].seq == st.Seq && !always && !s.floorsNeedCheckpoint(st) {
+		if n >= keptCheckpoints && c.kept[0].seq == st.Seq && !always && !s.localStartsNeedCheckpoint(st) {
 			return c.kept[n-1], nil
 		}
 		id.copy = c.kept[n-1].copy + 1 // a second copy lets the older checkpoint be removed
@@ -159,7 +160,7 @@ func (s *Store) keepCheckpoint(st *state, logged int64, always bool) (id checkpo
 		}
 	}
 	c.publish()
-	s.keepFloors(st)
+	s.keepLocalStarts(st)
 	s.stats.checkpoints.Add(1)
 	s.stats.checkpointBytes.Store(size)
 	s.cleaner.wake() // the removed checkpoint may have blocked cleaning

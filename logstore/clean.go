@@ -25,7 +25,7 @@ const (
 //
 // A file is removed only when no retained checkpoint needs it for replay, and the deletions that
 // emptied it are durable. Every live record is therefore always in a file or in a bucket object
-// (floors.go), even after a crash.
+// (local_start.go), even after a crash.
 type cleaner struct {
 	s         *Store
 	kick      chan struct{}
@@ -50,8 +50,8 @@ type cleaner struct {
 	rescanAt  time.Time // when to recount all segments because a failed read lost deletions, or zero
 	rescanErr error     // why the last recount skipped a segment
 
-	appliedFloors       *keptFloors // the live counts exclude offsets below these floors
-	nextFloorCheckpoint time.Time
+	appliedLocalStarts       *keptLocalStarts // the live counts exclude offsets below these local start offsets
+	nextLocalStartCheckpoint time.Time
 
 	// waitsForCheckpoint is set while a checkpoint still needs a segment that could be cleaned.
 	waitsForCheckpoint atomic.Bool
@@ -88,7 +88,7 @@ func (c *cleaner) run() {
 		case now := <-t.C:
 			t.Next()
 			c.s.pins.releaseIfDiskLow()
-			c.requestFloorCheckpoint(now)
+			c.requestLocalStartCheckpoint(now)
 			if now.Sub(c.reserve.reviewedAt) > c.s.opts.spareRetention/2 {
 				c.reserve.review()
 			}
@@ -112,7 +112,7 @@ func (c *cleaner) run() {
 		t.Hurry() // the round may leave work for the next one
 		err := c.round()
 		if vfs.IsNoSpace(err) {
-			c.nextResort = time.Now().Add(noRoomPause)
+			c.nextResort = time.Now().Add(diskFullPause)
 			// Disk space can become free without notification.
 			c.recheckAt = cmp.Or(c.recheckAt, time.Now().Add(skipFor))
 		}
@@ -136,7 +136,7 @@ func (c *cleaner) hasWork() bool {
 	}
 	c.s.mu.RLock()
 	defer c.s.mu.RUnlock()
-	return c.s.freed.offsets > 0 || c.s.checkpoints.released.Load() != c.appliedFloors
+	return c.s.freed.offsets > 0 || c.s.checkpoints.released.Load() != c.appliedLocalStarts
 }
 
 // round updates the live counts and cleans until nothing is left to do.
@@ -240,13 +240,13 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 	free := s.checkpoints.oldest.Load()
 	s.mu.RUnlock()
 	disk := s.space()
-	room, alarmed := disk.copyRoom(), s.alarmed()
+	freeSpace, alarmed := disk.copyFreeSpace(), s.alarmed()
 	if s.diskFull.Load() {
-		room = disk.freeForCopy()
+		freeSpace = disk.freeForCopy()
 	}
 	now := time.Now()
-	tight := s.diskFull.Load() || room < 2*s.opts.SegmentBytes || now.Unix() < s.room.reclaimUntil.Load()
-	limit := min(s.opts.SegmentBytes/8*7, room)
+	tight := s.diskFull.Load() || freeSpace < 2*s.opts.SegmentBytes || now.Unix() < s.freeSpace.reclaimUntil.Load()
+	limit := min(s.opts.SegmentBytes/8*7, freeSpace)
 	var (
 		run         []*sealedSegment
 		runLive     int64
@@ -271,7 +271,7 @@ func (c *cleaner) choose() (dead, rewrite []*sealedSegment) {
 		// A rewrite keeps the index of these batches in memory.
 		batches := int(min(g.live, uint64(g.index.Batches)))
 		small := live < s.opts.SegmentBytes/4 && batches < s.maxIndexed()/4
-		if g.live > 0 && (live > room || !mostlyDead && (!small || alarmed)) {
+		if g.live > 0 && (live > freeSpace || !mostlyDead && (!small || alarmed)) {
 			end()
 			continue
 		}

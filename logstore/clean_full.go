@@ -18,9 +18,9 @@ const (
 	// Attempts repeat even without new deletions, because segments become idle and other programs
 	// free space.
 	lastResortPause = 250 * time.Millisecond
-	// noRoomPause is the pause after a rewrite ran out of disk space. An immediate retry would
+	// diskFullPause is the pause after a rewrite ran out of disk space. An immediate retry would
 	// probably fail too.
-	noRoomPause = 5 * time.Second
+	diskFullPause = 5 * time.Second
 	// noFitWarnEvery is the interval between warnings that the disk is too full for any rewrite.
 	noFitWarnEvery = time.Minute
 )
@@ -48,10 +48,10 @@ func (c *cleaner) lastResort() error {
 	return err
 }
 
-// roomWithReserve returns how many bytes a copy may write if it uses the reserve. If the reserve is
-// incomplete, as after a crash during such a copy, the copy may take the missing bytes from the
-// margin of a disk alarm.
-func (c *cleaner) roomWithReserve() int64 {
+// freeSpaceWithReserve returns how many bytes a copy may write if it uses the reserve. If the
+// reserve is incomplete, as after a crash during such a copy, the copy may take the missing bytes
+// from the margin of a disk alarm.
+func (c *cleaner) freeSpaceWithReserve() int64 {
 	held := c.reserve.held()
 	disk := c.s.space()
 	return held + max(disk.freeForCopy(), min(c.reserve.needed(0)-held, disk.free-c.s.reserveBytes()))
@@ -64,7 +64,7 @@ func (g *sealedSegment) measuredLive() int64 { return g.size - g.measured.deadBy
 // cheapest returns the segment that is worth rewriting and needs the least space. It returns nil if
 // none fits in the free space plus the reserve.
 func (c *cleaner) cheapest() (best *sealedSegment) {
-	s, least := c.s, c.roomWithReserve()
+	s, least := c.s, c.freeSpaceWithReserve()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, g := range s.segs.sealed {
@@ -92,7 +92,7 @@ func (c *cleaner) warnIfNoCopyFits() {
 	if time.Since(c.noFitWarned) < noFitWarnEvery {
 		return
 	}
-	s, room := c.s, c.roomWithReserve()
+	s, freeSpace := c.s, c.freeSpaceWithReserve()
 	var sizes []int64
 	s.mu.RLock()
 	for _, g := range s.segs.sealed {
@@ -101,12 +101,12 @@ func (c *cleaner) warnIfNoCopyFits() {
 		}
 	}
 	s.mu.RUnlock()
-	if len(sizes) == 0 || slices.Min(sizes) < room {
+	if len(sizes) == 0 || slices.Min(sizes) < freeSpace {
 		return
 	}
 	c.noFitWarned = time.Now()
 	s.opts.log.Warnf("the space of deleted messages cannot be freed yet: rewriting a segment needs at least %d "+
-		"KiB, but only %d KiB are available; consume more messages, or free disk space", slices.Min(sizes)>>10, room>>10)
+		"KiB, but only %d KiB are available; consume more messages, or free disk space", slices.Min(sizes)>>10, freeSpace>>10)
 }
 
 // hasSettledWithDeadBytes reports whether a mostly live segment is worth rewriting on a full disk.

@@ -134,12 +134,12 @@ func TestTheLentReserveDoesNotEndTheDiskAlarm(t *testing.T) {
 		}
 		defer copies.Add(1)
 		for range 2 { // the first measurement may have begun earlier
-			for last := s.room.last.Load(); s.room.last.Load() == last; {
+			for last := s.freeSpace.last.Load(); s.freeSpace.last.Load() == last; {
 				time.Sleep(time.Millisecond)
 			}
 		}
-		if room := s.Room(); !room.Alarm {
-			t.Errorf("the alarm has ended with %d bytes", room.Free)
+		if freeSpace := s.Room(); !freeSpace.Alarm {
+			t.Errorf("the alarm has ended with %d bytes", freeSpace.Free)
 		}
 		return nil
 	})

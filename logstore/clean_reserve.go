@@ -41,16 +41,16 @@ func (r *cleaningReserve) adjust() {
 		return
 	}
 	held, margin := r.held(), s.Room().Min
-	room := max(0, held+disk.free-margin-margin/alarmSlack)
-	want := r.needed(room)
+	freeSpace := max(0, held+disk.free-margin-margin/alarmSlack)
+	want := r.needed(freeSpace)
 	if want < held/2 {
 		r.release()
 		held = 0
 	}
 	if s.allocated(reserveName) < s.reserveBytes() {
-		room -= 2 * s.reserveBytes() // deletions used up their reserve, and need this space
+		freeSpace -= 2 * s.reserveBytes() // deletions used up their reserve, and need this space
 	}
-	r.grow(held, min(want, room))
+	r.grow(held, min(want, freeSpace))
 }
 
 // review adjusts the reserve periodically. Creating a segment also adjusts it, but a log that has
@@ -73,7 +73,7 @@ func (r *cleaningReserve) yield() {
 }
 
 // needed returns the required size of the reserve, given that the log can grow by room bytes.
-func (r *cleaningReserve) needed(room int64) int64 {
+func (r *cleaningReserve) needed(freeSpace int64) int64 {
 	s := r.s
 	var size int64
 	s.mu.RLock()
@@ -84,8 +84,8 @@ func (r *cleaningReserve) needed(room int64) int64 {
 		size += int64(g.pos)
 	}
 	s.mu.RUnlock()
-	if room < 2*s.opts.SegmentBytes {
-		size += room // the next segment may be the last one
+	if freeSpace < 2*s.opts.SegmentBytes {
+		size += freeSpace // the next segment may be the last one
 	} else if size < s.opts.SegmentBytes/4 {
 		return 0
 	}

@@ -120,12 +120,15 @@ func TestOnlyLiveOffsetsAreDealt(t *testing.T) {
 func TestAClosedDeskDealsNothing(t *testing.T) {
 	t.Parallel()
 	for name, closing := range map[string]func(*table) []Op{
-		"it is removed":       func(x *table) []Op { return []Op{CloseDesk(x.jobs)} },
-		"a key has changed":   func(*table) []Op { return []Op{Put("rules", []byte("2"))} },
-		"a key has gone":      func(*table) []Op { return []Op{Remove("rules")} },
-		"a key has come":      func(*table) []Op { return []Op{Put("pause", nil)} },
-		"a prefix is in use":  func(*table) []Op { return []Op{Put("open/7", nil)} },
-		"the desk is cut off": func(x *table) []Op { v, _ := x.s.Get(deskKey(x.jobs)); return []Op{Put(deskKey(x.jobs), v[:len(v)-1])} },
+		"it is removed":      func(x *table) []Op { return []Op{CloseDesk(x.jobs)} },
+		"a key has changed":  func(*table) []Op { return []Op{Put("rules", []byte("2"))} },
+		"a key has gone":     func(*table) []Op { return []Op{Remove("rules")} },
+		"a key has come":     func(*table) []Op { return []Op{Put("pause", nil)} },
+		"a prefix is in use": func(*table) []Op { return []Op{Put("open/7", nil)} },
+		"the desk is cut off": func(x *table) []Op {
+			v, _ := x.s.Get(dispatchConfigKey(x.jobs))
+			return []Op{Put(dispatchConfigKey(x.jobs), v[:len(v)-1])}
+		},
 		"it has too many guards": func(x *table) []Op {
 			return []Op{OpenDesk(x.jobs, Desk{Cursor: "cursor", Receipts: x.receipts, Unless: slices.Repeat([]string{"none"}, 17)})}
 		},

@@ -28,11 +28,11 @@
 //	deal.go                   dispatching offsets to consumers with credit
 //	locate.go, read.go        reading
 //	recover.go                crash recovery
-//	clean.go, room.go         reclaiming disk space, and the disk alarm
+//	clean.go, free_space.go         reclaiming disk space, and the disk alarm
 //	scrub.go, heal.go         finding and repairing corruption
 //	snapshot.go, restore.go   copying a store
 //	offload.go, manifest.go   offloading records to a bucket
-//	floors.go, remote.go      dropping their local copies, and reading them back
+//	local_start.go, remote.go      dropping their local copies, and reading them back
 //	pack.go, stub.go          writing records straight to the bucket, and reading those
 //
 // docs/internals/log-format.md describes the files. The packages segment and record encode them,

@@ -6,13 +6,13 @@ import "context"
 // is below least. With very many batches, it extrapolates from the oldest. It reads only indexes.
 // Errors are those of Read.
 func (s *Store) DueBytes(ctx context.Context, sh Shard, before, least int64) (int64, error) {
-	floor := s.Floor(sh)
-	if before <= floor {
+	localStart := s.Floor(sh)
+	if before <= localStart {
 		return 0, nil
 	}
 	var bytes, end, batches int64
 	sampled := false
-	err := s.walkShard(ctx, sh, floor, func(b *located) bool {
+	err := s.walkShard(ctx, sh, localStart, func(b *located) bool {
 		if b.remote || b.End() > before {
 			return false
 		}
@@ -26,7 +26,7 @@ func (s *Store) DueBytes(ctx context.Context, sh Shard, before, least int64) (in
 	if !sampled {
 		return bytes, nil
 	}
-	seen, err := s.LiveBetween(sh, floor, end)
+	seen, err := s.LiveBetween(sh, localStart, end)
 	if err != nil || seen == 0 {
 		return bytes, err
 	}

@@ -181,7 +181,7 @@ func (e *eraser) erase(g *sealedSegment, st *state) (isRewritten bool, err error
 	if g.counted {
 		need = g.liveBytes()
 	}
-	if c.s.diskFull.Load() || need > c.s.space().copyRoom() {
+	if c.s.diskFull.Load() || need > c.s.space().copyFreeSpace() {
 		return false, vfs.ErrNoSpace
 	}
 	err = c.clean([]*sealedSegment{g}, false)

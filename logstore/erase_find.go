@@ -15,7 +15,7 @@ func (e *eraser) holdsDeleted(g *sealedSegment, st *state) (bool, error) {
 		return true, nil // transaction entries hold old values, such as retained messages
 	}
 	files := e.c.s.files
-	u, live, err := liveUses(files, g, st, e.c.floors())
+	u, live, err := liveUses(files, g, st, e.c.localStarts())
 	switch {
 	case err != nil:
 		return false, err

@@ -35,7 +35,7 @@ type follower struct {
 	large  chan struct{} // holds a token while a large proposal is being sent
 
 	mu        sync.Mutex
-	room      sync.Cond // signalled when ahead and bytes decrease
+	freeSpace sync.Cond // signalled when ahead and bytes decrease
 	ahead     int
 	bytes     int
 	number    uint64
@@ -52,7 +52,7 @@ func newFollower(s *Store, seq Sequencer) *follower {
 		waiting: map[uint64]*request{}, delivered: s.st.Seq, large: make(chan struct{}, 1),
 	}
 	f.stager, _ = seq.(StagingSequencer)
-	f.room.L = &f.mu
+	f.freeSpace.L = &f.mu
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	return f
 }
@@ -83,7 +83,7 @@ func (f *follower) stop() {
 	f.cancel()
 	f.mu.Lock()
 	f.stopped = true
-	f.room.Broadcast()
+	f.freeSpace.Broadcast()
 	f.mu.Unlock()
 	<-f.done
 }
@@ -234,13 +234,13 @@ func (f *follower) deliver(seq uint64, p []byte) error {
 	}
 	f.mu.Lock()
 	for !f.stopped && (f.ahead >= followAhead || f.bytes > 0 && f.bytes+len(p) > followBytes) {
-		f.room.Wait()
+		f.freeSpace.Wait()
 	}
 	if f.stopped {
 		f.mu.Unlock()
 		return ErrClosed
 	}
-	r := f.s.intake.request(t)
+	r := f.s.submitQueue.request(t)
 	r.size, r.seq = size, seq
 	r.delivered = func() { f.applied(len(p)) }
 	r.txn.Wait = Relaxed // nobody waits for it
@@ -254,7 +254,7 @@ func (f *follower) deliver(seq uint64, p []byte) error {
 	f.bytes += len(p)
 	f.delivered = seq
 	f.mu.Unlock()
-	if err := f.s.intake.put(r); err != nil {
+	if err := f.s.submitQueue.put(r); err != nil {
 		r.fail(err)
 		return err
 	}
@@ -265,6 +265,6 @@ func (f *follower) applied(bytes int) {
 	f.mu.Lock()
 	f.ahead--
 	f.bytes -= bytes
-	f.room.Signal()
+	f.freeSpace.Signal()
 	f.mu.Unlock()
 }

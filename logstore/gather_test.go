@@ -18,9 +18,9 @@ func keepIntakeBusy(s *Store) (end func()) {
 		if ended.Load() {
 			return
 		}
-		r := s.intake.request(Txn{Wait: Relaxed})
+		r := s.submitQueue.request(Txn{Wait: Relaxed})
 		r.delivered = next // the orderer calls it before it is done with r
-		_ = s.intake.put(r)
+		_ = s.submitQueue.put(r)
 	}
 	next()
 	return func() { ended.Store(true) }

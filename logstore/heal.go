@@ -152,7 +152,7 @@ func (c *cleaner) healSegment(g *sealedSegment) error {
 	if g.counted {
 		need = g.liveBytes()
 	}
-	if need > max(s.space().copyRoom(), 0) {
+	if need > max(s.space().copyFreeSpace(), 0) {
 		return fmt.Errorf("not enough disk space to rewrite the segment: %d bytes are needed", need)
 	}
 	// A rewritten segment cannot be replayed, so all kept checkpoints must cover it.

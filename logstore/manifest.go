@@ -11,7 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-const floorPrefix = ManifestPrefix + "f/"
+const localStartPrefix = ManifestPrefix + "f/"
 
 // RemoteObject is a manifest entry. It describes a bucket object that holds an offset range of one
 // shard. Store.EachPacked describes a batch of a pack in the same way.
@@ -39,19 +39,19 @@ func remoteObject(name string, info object.Info, values int64) RemoteObject {
 	}
 }
 
-func floorKey(sh Shard) string { return floorPrefix + machine.BigEndian(uint64(sh)) }
+func localStartKey(sh Shard) string { return localStartPrefix + machine.BigEndian(uint64(sh)) }
 
 func objectKey(sh Shard, end int64) string {
 	return machine.ObjectPrefix + machine.BigEndian(uint64(sh)) + machine.BigEndian(uint64(end))
 }
 
-// entry returns the operations that add the object to the manifest and raise the shard's floor to
-// the object's end.
+// entry returns the operations that add the object to the manifest and raise the shard's local
+// start offset to the object's end.
 func (o *RemoteObject) entry() []Op {
 	return []Op{
 		Touch(o.Shard), // fails if the shard is dropped
 		Put(objectKey(o.Shard, o.To), append(binary.AppendVarint(o.info.Append(nil), o.values), o.Name...)),
-		Put(floorKey(o.Shard), []byte(machine.BigEndian(uint64(o.To)))),
+		Put(localStartKey(o.Shard), []byte(machine.BigEndian(uint64(o.To)))),
 	}
 }
 
@@ -69,7 +69,7 @@ func parseObject(key string, value []byte) (o RemoteObject, ok bool) {
 	return remoteObject(string(rest[n:]), info, values), true
 }
 
-func parseFloor(value []byte) int64 {
+func parseLocalStart(value []byte) int64 {
 	if len(value) != 8 {
 		return 0
 	}
@@ -148,21 +148,21 @@ func (st *state) outsideObjects(sh Shard, r Range, f func(Range)) {
 func (s *Store) Floor(sh Shard) int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.st.floor(sh)
+	return s.st.localStart(sh)
 }
 
-// FloorUnchanged returns a condition that holds until the shard's floor moves.
+// FloorUnchanged returns a condition that holds until the shard's local start offset moves.
 func (s *Store) FloorUnchanged(sh Shard) Condition {
-	value, _ := s.Get(floorKey(sh))
-	return KeyUnchanged(floorKey(sh), value)
+	value, _ := s.Get(localStartKey(sh))
+	return KeyUnchanged(localStartKey(sh), value)
 }
 
-func (st *state) floor(sh Shard) int64 {
+func (st *state) localStart(sh Shard) int64 {
 	if st.Uploads == 0 {
 		return 0
 	}
-	value, _ := st.KV.Get(floorKey(sh))
-	return parseFloor(value)
+	value, _ := st.KV.Get(localStartKey(sh))
+	return parseLocalStart(value)
 }
 
 // objectsAtOnce is how many entries are read under the lock. A shard may have a million.
@@ -216,8 +216,8 @@ func (st *state) liveBytesOf(o *RemoteObject) int64 {
 }
 
 // ForgetObjects removes dead objects from the manifest, atomically with the transaction passed in.
-// Removing a shard's last object also removes its floor. The error is an *InvalidError if an object
-// has a live record, or else that of Commit.
+// Removing a shard's last object also removes its local start offset. The error is an *InvalidError
+// if an object has a live record, or else that of Commit.
 func (s *Store) ForgetObjects(ctx context.Context, objects []RemoteObject, with Txn) error {
 	st := s.Moment().st
 	t := Txn{Wait: with.Wait, MakesRoom: true}
@@ -247,8 +247,8 @@ func (s *Store) ForgetObjects(ctx context.Context, objects []RemoteObject, with 
 			emptied = leaving[objectKey(other.Shard, other.To)]
 			return emptied
 		})
-		if floor, has := st.KV.Get(floorKey(o.Shard)); has && emptied {
-			t.If, t.Do = append(t.If, KeyIs(floorKey(o.Shard), floor)), append(t.Do, Remove(floorKey(o.Shard)))
+		if localStart, has := st.KV.Get(localStartKey(o.Shard)); has && emptied {
+			t.If, t.Do = append(t.If, KeyIs(localStartKey(o.Shard), localStart)), append(t.Do, Remove(localStartKey(o.Shard)))
 		}
 	}
 	_, err := s.Commit(ctx, t)

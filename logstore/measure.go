@@ -137,7 +137,7 @@ func (c *cleaner) keptBytes(g *sealedSegment) (int64, error) {
 		kept   int64
 		unsure batchUses // to save memory, only batches that may be shared or partly dead
 	)
-	err := walkLive(s.files, g, st, c.floors(), func(l segment.Loc, live int64, runs []Range) {
+	err := walkLive(s.files, g, st, c.localStarts(), func(l segment.Loc, live int64, runs []Range) {
 		switch {
 		case live == 0:
 		case live == int64(l.Span) && !g.header.Shares:

@@ -46,14 +46,14 @@ func (s *Store) Bucket() bucket.Bucket { return s.opts.Bucket }
 func (s *Store) requests() bucket.Bucket { return bucketretry.New(s.opts.Bucket, time.After) }
 
 // Offload uploads the shard's oldest local records as one object, and reads it back to verify it.
-// One transaction then adds the object to the manifest and raises the floor. ok is false if too
-// little data is eligible. Concurrent calls take consecutive ranges, and each fails if its
-// predecessor fails.
+// One transaction then adds the object to the manifest and raises the local start offset. ok is
+// false if too little data is eligible. Concurrent calls take consecutive ranges, and each fails if
+// its predecessor fails.
 //
-// The error is a *BucketError, a *ConflictError if a condition has failed or the floor has moved,
-// an *InvalidError if the log cannot have remote records yet, or one of Read or Commit. An object
-// that was uploaded stays in the bucket after an error, because its transaction may still take
-// effect.
+// The error is a *BucketError, a *ConflictError if a condition has failed or the local start offset
+// has moved, an *InvalidError if the log cannot have remote records yet, or one of Read or Commit.
+// An object that was uploaded stays in the bucket after an error, because its transaction may still
+// take effect.
 func (s *Store) Offload(ctx context.Context, sh Shard, how Offload) (_ RemoteObject, ok bool, err error) {
 	var none RemoteObject
 	if s.opts.Bucket == nil {
@@ -82,7 +82,7 @@ func (s *Store) Offload(ctx context.Context, sh Shard, how Offload) (_ RemoteObj
 		return none, false, err
 	}
 	t := Txn{Do: o.entry(), MakesRoom: true}
-	t.If = append(append(t.If, how.If...), KeyUnchanged(floorKey(sh), due.floor))
+	t.If = append(append(t.If, how.If...), KeyUnchanged(localStartKey(sh), due.localStart))
 	if _, err := s.Commit(ctx, t); err != nil {
 		return none, false, err
 	}
@@ -99,16 +99,16 @@ func (s *Store) OffloadBytes() int64 {
 
 // dueRange finds the offsets of the next object, from the indexes. bytes is 0 if too little data is
 // eligible.
-func (s *Store) dueRange(ctx context.Context, sh Shard, floor int64, how Offload) (due Range, bytes int64, err error) {
+func (s *Store) dueRange(ctx context.Context, sh Shard, localStart int64, how Offload) (due Range, bytes int64, err error) {
 	least := cmp.Or(how.MinBytes, object.MinSize)
 	most := min(cmp.Or(how.MaxBytes, object.MaxSize), object.MaxSize, max(s.OffloadBytes(), least))
 	full := false
-	err = s.walkShard(ctx, sh, floor, func(b *located) bool {
-		if b.remote || b.End() > how.Before { // remote: another call has raised the floor
+	err = s.walkShard(ctx, sh, localStart, func(b *located) bool {
+		if b.remote || b.End() > how.Before { // remote: another call has raised the local start offset
 			return false
 		}
 		if bytes == 0 {
-			due.From = max(b.Base, floor)
+			due.From = max(b.Base, localStart)
 		} else if full = bytes+b.bytes() > most || b.End()-due.From > math.MaxInt32; full {
 			return false
 		}

@@ -17,10 +17,10 @@ type offloads struct {
 // offloading is an upload in progress.
 type offloading struct {
 	Range
-	bytes int64
-	floor []byte          // expected value of the floor key at commit
-	after <-chan struct{} // closed when the previous call ends; nil if there is none
-	ended chan struct{}
+	bytes      int64
+	localStart []byte          // expected value of the local start offset key at commit
+	after      <-chan struct{} // closed when the previous call ends; nil if there is none
+	ended      chan struct{}
 }
 
 // beginOffload chooses the records of the next object. It returns nil if too few are due. Otherwise
@@ -30,11 +30,11 @@ func (s *Store) beginOffload(ctx context.Context, sh Shard, how Offload) (_ *off
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	o := &offloading{ended: make(chan struct{})}
-	o.floor, _ = s.Get(floorKey(sh))
-	if before := all.last[sh]; before != nil && before.To > parseFloor(o.floor) {
-		o.floor, o.after = []byte(machine.BigEndian(uint64(before.To))), before.ended
+	o.localStart, _ = s.Get(localStartKey(sh))
+	if before := all.last[sh]; before != nil && before.To > parseLocalStart(o.localStart) {
+		o.localStart, o.after = []byte(machine.BigEndian(uint64(before.To))), before.ended
 	}
-	if o.Range, o.bytes, err = s.dueRange(ctx, sh, parseFloor(o.floor), how); err != nil || o.bytes == 0 {
+	if o.Range, o.bytes, err = s.dueRange(ctx, sh, parseLocalStart(o.localStart), how); err != nil || o.bytes == 0 {
 		return nil, err
 	}
 	if all.last == nil {

@@ -197,10 +197,10 @@ func TestDeletingRemoteRecordsDoesNotFreeTheirLocalNeighbours(t *testing.T) {
 	x.mu.Unlock()
 	for _, g := range sealed {
 		x.mu.RLock()
-		appliedFloors, counted := g.live, g.counted
+		appliedLocalStarts, counted := g.live, g.counted
 		x.mu.RUnlock()
-		if live, err := countLive(x.files, g, st, nil); err != nil || counted && live != appliedFloors {
-			t.Errorf("%s has %d live offsets (%v), the books say %d", g.name, live, err, appliedFloors)
+		if live, err := countLive(x.files, g, st, nil); err != nil || counted && live != appliedLocalStarts {
+			t.Errorf("%s has %d live offsets (%v), the books say %d", g.name, live, err, appliedLocalStarts)
 		}
 	}
 	if got := values(t, x.Store, other, 0, 1<<20); !slices.Equal(got, want) {

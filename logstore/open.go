@@ -22,8 +22,8 @@ func Open(opts Options) (*Store, error) {
 	}
 	s := &Store{
 		opts: opts, fs: opts.FS, dir: opts.Dir,
-		files:  newFileCache(opts.FS, opts.Dir, opts.OpenFiles),
-		intake: newIntake(), wide: semaphore.NewWeighted(wideWindow),
+		files:       newFileCache(opts.FS, opts.Dir, opts.OpenFiles),
+		submitQueue: newSubmitQueue(), wide: semaphore.NewWeighted(wideWindow),
 		lazy:   lazyRecords{syncNow: make(chan struct{}, 1)},
 		groups: make(chan *group), ahead: make(chan *group), spare: make(chan *group, keptGroups),
 		prepare: make(chan struct{}, 1), prepared: make(chan preparation, 1),
@@ -89,7 +89,7 @@ func (s *Store) start() error {
 		return fmt.Errorf("reserving disk space in %s: %w", s.dir, err)
 	}
 	if s.opts.FreeMin > 0 {
-		s.measureRoom()
+		s.measureFreeSpace()
 	}
 	s.remote.start(s)
 	w := &writer{s: s}
@@ -108,7 +108,7 @@ func (s *Store) start() error {
 	go s.cleaner.run()
 	if s.opts.FreeMin > 0 {
 		s.tasks.Add(1)
-		go s.watchRoom()
+		go s.watchFreeSpace()
 	}
 	if s.opts.ScrubRate > 0 {
 		s.tasks.Add(1)

@@ -115,7 +115,7 @@ func (o *orderer) awaitPace() bool {
 	select {
 	case <-o.paceTimer.C:
 		return true
-	case <-o.s.intake.kick:
+	case <-o.s.submitQueue.kick:
 		return false
 	}
 }

@@ -25,7 +25,7 @@ func (st *state) packMarks(prefix string) (marks []PackMark) {
 	st.KV.Scan(prefix, func(key string, value []byte) bool {
 		if rest := key[len(machine.PackMarkPrefix):]; len(rest) >= 8 && len(value) == 16 {
 			sh := Shard(binary.BigEndian.Uint64([]byte(rest[:8])))
-			marks = append(marks, PackMark{Shard: sh, Folder: rest[8:], Range: Range{From: parseFloor(value[:8]), To: parseFloor(value[8:])}})
+			marks = append(marks, PackMark{Shard: sh, Folder: rest[8:], Range: Range{From: parseLocalStart(value[:8]), To: parseLocalStart(value[8:])}})
 		}
 		return true
 	})
@@ -33,7 +33,7 @@ func (st *state) packMarks(prefix string) (marks []PackMark) {
 }
 
 // unmergedIn counts the live offsets in a mark's range that are not merged into an object yet. It
-// ignores the stored floor, because a repair may have lost an object below it.
+// ignores the stored local start offset, because a repair may have lost an object below it.
 func (st *state) unmergedIn(m PackMark) (n int64) {
 	st.outsideObjects(m.Shard, m.Range, func(r Range) { n += st.LiveIn(m.Shard, r) })
 	return n
@@ -51,7 +51,7 @@ func (s *Store) PackMarks() []PackMark {
 	st := s.Moment().st
 	marks := st.packMarks(machine.PackMarkPrefix)
 	for i, m := range marks {
-		marks[i].Dead = st.LiveIn(m.Shard, Range{From: max(m.From, st.floor(m.Shard)), To: m.To}) == 0
+		marks[i].Dead = st.LiveIn(m.Shard, Range{From: max(m.From, st.localStart(m.Shard)), To: m.To}) == 0
 	}
 	return marks
 }
@@ -73,19 +73,19 @@ func (s *Store) ForgetPackMarks(ctx context.Context, marks []PackMark) error {
 // Floor it counts packs, so some records below it may be local too.
 func (s *Store) LocalFrom(sh Shard) int64 { return s.markedRange(sh).To }
 
-// markedRange returns the offset range above the floor that contains the shard's stubs. If there
-// are none, it returns an empty range at the floor.
+// markedRange returns the offset range above the local start offset that contains the shard's
+// stubs. If there are none, it returns an empty range at the local start offset.
 func (s *Store) markedRange(sh Shard) Range {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	floor := s.st.floor(sh)
-	r := Range{From: floor, To: floor}
+	localStart := s.st.localStart(sh)
+	r := Range{From: localStart, To: localStart}
 	if !s.st.Marked {
 		return r
 	}
 	for i, m := range s.st.packMarks(machine.PackMarkPrefix + machine.BigEndian(uint64(sh))) {
 		if i == 0 || m.From < r.From {
-			r.From = max(m.From, floor)
+			r.From = max(m.From, localStart)
 		}
 		r.To = max(r.To, m.To)
 	}

@@ -41,7 +41,7 @@ func (p *pins) init(s *Store) {
 	p.cache = newFileCache(s.fs, s.dir, pinHandles)
 }
 
-// hold adds a reference to each file. The lock is held.
+// hold adds a reference to each file. The caller holds the lock.
 func (p *pins) hold(files []SnapshotFile) {
 	for _, f := range files {
 		if p.files[f.Name] == nil {
@@ -68,7 +68,7 @@ func (p *pins) release(files []SnapshotFile) {
 	}
 }
 
-// remove deletes the file if it is retired. The lock is held.
+// remove deletes the file if it is retired. The caller holds the lock.
 func (p *pins) remove(h *pinned) {
 	if !h.retired || h.lost {
 		return

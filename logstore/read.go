@@ -62,7 +62,7 @@ type Buffer struct {
 	scratch record.Scratch
 	hint    uint64 // id of the segment that the last step was in
 	ahead   readAhead
-	past    *machine.ShardState // earlier state for historical reads; see moment.go
+	past    *machine.ShardState // earlier state for historical reads; see read_snapshot.go
 	held    int                 // bytes retained by the last Read result
 
 	borrowed []*[]byte // see blocks.go

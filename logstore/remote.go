@@ -102,12 +102,12 @@ func (s *Store) loadRemote(st *step, buf *Buffer, got *int, max int) error {
 	if err := buf.Memory.Admit(size); err != nil {
 		return err
 	}
-	room := buf.take(size)
+	freeSpace := buf.take(size)
 	for k := range buf.items {
 		it := &buf.items[k]
-		n := copy(room, block.batches[it.Pos].Bytes()) // copy, because the caller may modify the result
-		b, _, err := record.ParseTrusted(room[:n:n])
-		room = room[n:]
+		n := copy(freeSpace, block.batches[it.Pos].Bytes()) // copy, because the caller may modify the result
+		b, _, err := record.ParseTrusted(freeSpace[:n:n])
+		freeSpace = freeSpace[n:]
 		if err == nil {
 			err = buf.addLive(b, it)
 		}

@@ -99,16 +99,16 @@ type remoteCache struct {
 	limiter  downloadLimiter
 	running  sync.WaitGroup
 
-	mu      sync.Mutex
-	pieces  map[pieceID]*piece
-	unspent map[*piece]struct{} // the few blocks not yet read to the end; see makeRoom
-	written writtenBlocks
-	loaded  map[pieceID]*piece // blocks held and accounted for by LoadPacks
-	order   list.List          // the least recently used first
-	memory  *budget.Account
-	room    chan struct{} // is closed when there may be room again; nil if nobody waits
-	failing bool          // the last download failed
-	stats   RemoteStats
+	mu        sync.Mutex
+	pieces    map[pieceID]*piece
+	unspent   map[*piece]struct{} // the few blocks not yet read to the end; see makeSpace
+	written   writtenBlocks
+	loaded    map[pieceID]*piece // blocks held and accounted for by LoadPacks
+	order     list.List          // the least recently used first
+	memory    *budget.Account
+	freeSpace chan struct{} // is closed when there may be room again; nil if nobody waits
+	failing   bool          // the last download failed
+	stats     RemoteStats
 }
 
 // start initializes the cache and starts its goroutine, if the store has a bucket.
@@ -224,11 +224,11 @@ func (c *remoteCache) get(id pieceID, size int64, depth int, fetch func(context.
 	}
 	if p == nil {
 		// Always admit an index, because the cached blocks cannot be used without it.
-		if !c.makeRoom(size, depth, now) && id.block >= 0 {
-			if c.room == nil {
-				c.room = make(chan struct{})
+		if !c.makeSpace(size, depth, now) && id.block >= 0 {
+			if c.freeSpace == nil {
+				c.freeSpace = make(chan struct{})
 			}
-			return nil, &NotYetError{Ready: c.room, object: id.object, lacksRoom: true}
+			return nil, &NotYetError{Ready: c.freeSpace, object: id.object, lacksFreeSpace: true}
 		}
 		p = &piece{id: id, depth: depth, ready: make(chan struct{})}
 		p.urgent.Store(depth == demanded)
@@ -269,10 +269,10 @@ func (c *remoteCache) noteRead(p *piece, finished bool) (first bool) {
 	return first
 }
 
-// makeRoom evicts entries to free size bytes, and reports whether the new entry may be added.
+// makeSpace evicts entries to free size bytes, and reports whether the new entry may be added.
 // Read-ahead evicts only fully read or abandoned blocks, and leaves half of the cache for waiting
 // readers.
-func (c *remoteCache) makeRoom(size int64, depth int, now time.Time) bool {
+func (c *remoteCache) makeSpace(size int64, depth int, now time.Time) bool {
 	if depth != demanded && (c.unread(now)+size > (c.capacity-c.written.bytes)/2 || c.s.opts.Memory.IsTight(budget.ReadAhead)) {
 		return false
 	}
@@ -338,9 +338,9 @@ func (c *remoteCache) count(bytes int64) {
 }
 
 func (c *remoteCache) wakeWaiters() {
-	if c.room != nil {
-		close(c.room)
-		c.room = nil
+	if c.freeSpace != nil {
+		close(c.freeSpace)
+		c.freeSpace = nil
 	}
 }
 

@@ -48,8 +48,8 @@ type NotYetError struct {
 	// Ready is closed when the read is worth repeating.
 	Ready <-chan struct{}
 
-	object    string
-	lacksRoom bool // no download has begun
+	object         string
+	lacksFreeSpace bool // no download has begun
 }
 
 func (e *NotYetError) Error() string { return ErrNotYet.Error() }

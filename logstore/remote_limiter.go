@@ -49,7 +49,7 @@ type download struct {
 	transfer *bucket.Transfer // is set before begun is closed
 }
 
-// run calls request once the window has room for size bytes. The request's context is cancelled if
+// run calls request once the window has space for size bytes. The request's context is cancelled if
 // it stalls. All calls must pass the same ctx.
 func (l *downloadLimiter) run(ctx context.Context, size int64, urgent *atomic.Bool, request func(context.Context) error) error {
 	d := &download{size: size, urgent: urgent, begun: make(chan struct{}), ctx: ctx}

@@ -37,7 +37,7 @@ func (c *remoteCache) keepWritten(blocks []*piece) {
 	c.evict(c.capacity, (*piece).isFree)
 }
 
-// dropWritten evicts blocks, oldest first, until isDue returns false. The lock is held.
+// dropWritten evicts blocks, oldest first, until isDue returns false. The caller holds the lock.
 func (c *remoteCache) dropWritten(isDue func(*piece) bool) {
 	for w := &c.written; len(w.queue) > 0 && isDue(w.queue[0]); w.queue = w.queue[1:] {
 		p := w.queue[0]

@@ -176,7 +176,7 @@ func coverAsStaged(w vfs.File, piece Range, h segment.Header) error {
 	for at := piece.From; at < piece.To; {
 		size := piece.To - at
 		if size > segment.MaxEntry {
-			size = segment.MaxEntry - segment.EntryHeaderSize // so that the rest has room for a header
+			size = segment.MaxEntry - segment.EntryHeaderSize // so that the rest has space for a header
 		}
 		entry := make([]byte, size)
 		segment.FinishEntry(entry, h.Salt, h.LastSeq, segment.UnsyncedUnknown, segment.KindStaged, 0)

@@ -25,7 +25,7 @@ func (s *Store) smallestSegment() int64 { return max(minSegmentBytes, s.opts.Seg
 func (s *Store) holdReserve() error { return s.reserve(reserveName, s.reserveBytes()) }
 
 // reserveOnClose reserves what it can when a store closes on a full disk. Another program could
-// otherwise take the room that consumers need after the next start.
+// otherwise take the space that consumers need after the next start.
 func (s *Store) reserveOnClose() {
 	size := s.reserveBytes()
 	for s.diskFull.Load() && size >= minSegmentBytes && vfs.IsNoSpace(s.reserve(reserveName, size)) {

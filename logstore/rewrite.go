@@ -115,7 +115,7 @@ type rewriter struct {
 // copyLive copies the batches of a segment that have live records, in the order in which they lie
 // in the file.
 func (k *rewriter) copyLive(g *sealedSegment, st *state) error {
-	u, live, err := liveUses(k.c.s.files, g, st, k.c.floors())
+	u, live, err := liveUses(k.c.s.files, g, st, k.c.localStarts())
 	if err != nil {
 		return err
 	}

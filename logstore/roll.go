@@ -74,13 +74,13 @@ func (o *orderer) setDiskFull(err error) error {
 // file.
 func (s *Store) maxIndexed() int { return int(max(s.opts.SegmentBytes/128, 2*MaxOps)) }
 
-// isIndexFull reports whether the active segment must end although its file has room.
+// isIndexFull reports whether the active segment must end although its file has space.
 func (o *orderer) isIndexFull() bool {
 	a := o.s.segs.active
 	return a != nil && a.index.Len() >= o.s.maxIndexed()
 }
 
-// rollFor makes room for a request whose entry does not fit in the active segment, or refuses it.
+// rollFor makes space for a request whose entry does not fit in the active segment, or refuses it.
 func (o *orderer) rollFor(r *request) {
 	err := o.roll(r)
 	if err == nil {
@@ -100,7 +100,7 @@ func (o *orderer) rollFor(r *request) {
 		return
 	}
 	if why == stopRoll && r.delivered != nil && o.s.failure.Load() == nil {
-		// A transaction that the sequencer has ordered cannot be refused, so it waits for room. The
+		// A transaction that the sequencer has ordered cannot be refused, so it waits for space. The
 		// cleaner can make that room only once the earlier deletions are on the disk.
 		if o.s.durableSeq.Load() < o.s.st.Seq {
 			o.g.force = true
@@ -138,7 +138,7 @@ func (o *orderer) orderLocked(r *request) stop {
 	return o.orderOne(r, true)
 }
 
-// roll makes a segment active that has room for the request.
+// roll makes a segment active that has space for the request.
 func (o *orderer) roll(r *request) error {
 	s := o.s
 	if o.isBlockedByFullDisk(r) {

@@ -51,8 +51,8 @@ const (
 	indexReserve         = 1 << 10
 )
 
-// room is how many bytes of entries with the given number of batches still fit.
-func (g *openSegment) room(batches int) int64 {
+// freeSpace is how many bytes of entries with the given number of batches still fit.
+func (g *openSegment) freeSpace(batches int) int64 {
 	return g.capacity - int64(g.pos) - indexReserve - int64(g.index.Len()+batches)*indexReservePerBatch
 }
 

@@ -13,16 +13,16 @@ const sizeSample = 4096
 // of Read.
 func (s *Store) Size(ctx context.Context, sh Shard) (int64, error) {
 	remote := s.CountObjects(sh).LiveBytes // first, so that an upload in between is not counted twice
-	local, err := s.sizeAboveFloor(ctx, sh, (*located).bytes)
+	local, err := s.sizeAboveLocalStart(ctx, sh, (*located).bytes)
 	return remote + local, err
 }
 
 // LocalSize is Size for the bytes that are not in the bucket.
 func (s *Store) LocalSize(ctx context.Context, sh Shard) (int64, error) {
-	return s.sizeAboveFloor(ctx, sh, func(b *located) int64 { return int64(b.Size) })
+	return s.sizeAboveLocalStart(ctx, sh, func(b *located) int64 { return int64(b.Size) })
 }
 
-func (s *Store) sizeAboveFloor(ctx context.Context, sh Shard, sizeOf func(*located) int64) (int64, error) {
+func (s *Store) sizeAboveLocalStart(ctx context.Context, sh Shard, sizeOf func(*located) int64) (int64, error) {
 	first, next, err := s.Bounds(sh)
 	if first = max(first, s.Floor(sh)); err != nil || first >= next {
 		return 0, err

@@ -2,9 +2,9 @@ package logstore
 
 import "math"
 
-// This file measures free disk space and defines the thresholds below. The alarm is in room.go, and
-// the reserves have rules of their own (reserve.go, clean_reserve.go). M is Options.FreeMin, S the
-// size of a segment, and C that of a checkpoint.
+// This file measures free disk space and defines the thresholds below. The alarm is in
+// free_space.go, and the reserves have rules of their own (reserve.go, clean_reserve.go). M is
+// Options.FreeMin, S the size of a segment, and C that of a checkpoint.
 //
 //	free bytes         what happens
 //	M + 2S             below it the disk is nearly full: no spares are kept
@@ -20,7 +20,7 @@ import "math"
 type space struct {
 	free    int64 // 0 if it is not known
 	isKnown bool
-	isFull  bool // a write has found no room, and none has succeeded since
+	isFull  bool // a write has found no space, and none has succeeded since
 
 	margin, segment int64
 }
@@ -36,7 +36,7 @@ func (s *Store) space() space {
 // isBelow reports whether the free space is known and is less than bytes.
 func (p space) isBelow(bytes int64) bool { return p.isKnown && p.free < bytes }
 
-// isNearlyFull reports whether the disk has no room for two more segments.
+// isNearlyFull reports whether the disk has no space for two more segments.
 func (p space) isNearlyFull() bool { return p.isFull || p.isBelow(2*p.segment+p.margin) }
 
 // above returns by how many bytes the free space exceeds a limit. Without a disk alarm the log may
@@ -48,14 +48,14 @@ func (p space) above(limit int64) int64 {
 	return p.free - limit
 }
 
-// segmentCapacity returns the size of the next segment file. It reserves at most half of the room
+// segmentCapacity returns the size of the next segment file. It reserves at most half of the space
 // above the margin, so that reserving alone does not set the alarm.
 func (p space) segmentCapacity(least int64) int64 {
 	return min(p.segment, max(p.above(p.margin)/2, least))
 }
 
-// copyRoom returns how many bytes a rewritten segment may have. It leaves half of the margin.
-func (p space) copyRoom() int64 { return p.above(p.margin / 2) }
+// copyFreeSpace returns how many bytes a rewritten segment may have. It leaves half of the margin.
+func (p space) copyFreeSpace() int64 { return p.above(p.margin / 2) }
 
 // freeForCopy returns how many bytes a rewrite may use on a full disk, without the reserve.
-func (p space) freeForCopy() int64 { return max(0, min(p.free, p.copyRoom())) }
+func (p space) freeForCopy() int64 { return max(0, min(p.free, p.copyFreeSpace())) }

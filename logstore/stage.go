@@ -43,9 +43,9 @@ func (s *Store) Stage(pieces ...[]byte) (Place, error) {
 		return Place{}, ErrNotStaged
 	}
 	st := &staging{pieces: pieces}
-	r := s.intake.request(Txn{})
+	r := s.submitQueue.request(Txn{})
 	r.staging = st
-	if err := s.intake.put(r); err != nil {
+	if err := s.submitQueue.put(r); err != nil {
 		r.free()
 		return Place{}, err
 	}
@@ -97,7 +97,7 @@ func (o *orderer) stage(r *request) stop {
 	// Leave room for the transactions that will point to the staged data. After one rejection,
 	// reject smaller requests too, because their transactions would arrive after the segment is
 	// full.
-	if seg.stagingFull = seg.stagingFull || seg.room(0)-seg.capacity/32-seg.capacity/64 < int64(size); seg.stagingFull {
+	if seg.stagingFull = seg.stagingFull || seg.freeSpace(0)-seg.capacity/32-seg.capacity/64 < int64(size); seg.stagingFull {
 		o.refuse(r, ErrNotStaged)
 		return stopNone
 	}

@@ -43,9 +43,9 @@ func (u *batchUses) sort() {
 
 // liveUses returns a segment's batch references that have live offsets, and the number of those
 // offsets.
-func liveUses(files *fileCache, g *sealedSegment, st *state, floors floors) (u *batchUses, offsets uint64, err error) {
+func liveUses(files *fileCache, g *sealedSegment, st *state, localStarts localStarts) (u *batchUses, offsets uint64, err error) {
 	u = &batchUses{}
-	err = walkLive(files, g, st, floors, func(l segment.Loc, live int64, runs []Range) {
+	err = walkLive(files, g, st, localStarts, func(l segment.Loc, live int64, runs []Range) {
 		if live > 0 {
 			offsets += uint64(live)
 			u.add(l, runs)

@@ -100,7 +100,7 @@ func (s *Store) readStubsAhead(sh Shard, from int64, bytes, depth int) {
 	chunk, _ := s.read(sh, from, min(min(bytes, stubsAheadBytes)<<depth, stubsAheadBytes), &buf)
 	for _, stub := range chunk.Batches[:min(len(chunk.Batches), stubsAhead)] {
 		_, _, err := s.packBlock(stub.Ref(), depth)
-		if notYet, is := errors.AsType[*NotYetError](err); err != nil && (!is || notYet.lacksRoom) {
+		if notYet, is := errors.AsType[*NotYetError](err); err != nil && (!is || notYet.lacksFreeSpace) {
 			return
 		}
 	}

@@ -124,7 +124,7 @@ func (w *Watcher) add(e Event) bool {
 	return ok
 }
 
-// dropWatcher forgets a watcher. The store's lock is held.
+// dropWatcher forgets a watcher. The caller holds the store's lock.
 func (s *Store) dropWatcher(w *Watcher) {
 	for i := range s.watchers {
 		if s.watchers[i] == w {
@@ -134,7 +134,7 @@ func (s *Store) dropWatcher(w *Watcher) {
 	}
 }
 
-// notifyWatchers delivers a transaction's key changes. The store's lock is held.
+// notifyWatchers delivers a transaction's key changes. The caller holds the store's lock.
 func (s *Store) notifyWatchers(seq uint64, t *Txn, out *machine.Outcome) {
 	if len(s.watchers) == 0 {
 		return

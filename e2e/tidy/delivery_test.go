@@ -13,7 +13,7 @@ var deliveryCalls = []callRule{
 	}, "entryWriter.appendOps"},
 	// The other three files load records that are in the index already.
 	{"viewlayer/queue", []string{"makeAvailable"}, []string{
-		"viewlayer/queue/index_return.go", "viewlayer/queue/node_follow.go", "viewlayer/queue/node_reap.go", "viewlayer/queue/delete_purge.go",
+		"viewlayer/queue/index_requeue.go", "viewlayer/queue/node_follow.go", "viewlayer/queue/node_reap.go", "viewlayer/queue/delete_purge.go",
 	}, "entryWriter.planReturn"},
 }
 

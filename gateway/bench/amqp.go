@@ -134,11 +134,11 @@ func (p *amqpProducer) write(ctx context.Context) error {
 	out := make([]byte, 0, max(writeBytes, longest))
 	burst := cap(out) / longest
 	for {
-		room := p.window.room(ctx)
-		if room == 0 {
+		capacity := p.window.capacity(ctx)
+		if capacity == 0 {
 			return nil
 		}
-		n, at := pace.next(min(room, burst))
+		n, at := pace.next(min(capacity, burst))
 		if n == 0 {
 			return nil
 		}

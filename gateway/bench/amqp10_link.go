@@ -161,19 +161,19 @@ func (l *link10) next() (p wire.Performative, payload []byte, err error) {
 			p, payload, err = l.decoder.Decode(b[h.BodyAt:])
 		}
 	}
-	var told *wire.Error
+	var reported *wire.Error
 	switch p := p.(type) {
 	case *wire.Transfer:
 		l.nextIn++
 	case *wire.Detach:
-		told = p.Error
+		reported = p.Error
 	case *wire.End:
-		told = p.Error
+		reported = p.Error
 	case *wire.Close:
-		told = p.Error
+		reported = p.Error
 	}
-	if told != nil {
-		return nil, nil, fmt.Errorf("the broker says %w", told)
+	if reported != nil {
+		return nil, nil, fmt.Errorf("the broker says %w", reported)
 	} else if errors.Is(err, io.EOF) {
 		return nil, nil, fmt.Errorf("the broker closed the connection unexpectedly: %w", err)
 	}

@@ -89,11 +89,11 @@ func (p *producer10) write(ctx context.Context) error {
 	pace := p.r.pace(p.index)
 	burst := max(writeBytes/(len(p.message)+wire.TransferMax), 1)
 	for {
-		room := min(p.window.room(ctx), p.await(ctx, &p.creditEnd, uint32(pace.sent)), burst)
-		if room == 0 {
+		capacity := min(p.window.capacity(ctx), p.await(ctx, &p.creditEnd, uint32(pace.sent)), burst)
+		if capacity == 0 {
 			return nil
 		}
-		n, at := pace.next(room)
+		n, at := pace.next(capacity)
 		if n == 0 {
 			return nil
 		}

@@ -204,9 +204,9 @@ func (p *kafkaProducer) run(ctx context.Context) error {
 	}
 	const burst = 100 // records sent between two reads of the clock
 	for {
-		room := p.window.room(ctx)
-		n, at := pace.next(min(room, burst))
-		if room == 0 || n == 0 {
+		capacity := p.window.capacity(ctx)
+		n, at := pace.next(min(capacity, burst))
+		if capacity == 0 || n == 0 {
 			break
 		}
 		for range n {

@@ -121,9 +121,9 @@ func (b *backlog) delivered() {
 	}
 }
 
-// room waits until the publisher may send more, and returns how many messages. It returns 0 when
-// ctx ends, or after patience without any delivery.
-func (b *backlog) room(ctx context.Context, sent uint64, patience time.Duration) int {
+// capacity waits until the publisher may send more, and returns how many messages. It returns 0
+// when ctx ends, or after patience without any delivery.
+func (b *backlog) capacity(ctx context.Context, sent uint64, patience time.Duration) int {
 	if b.subscribers == 0 {
 		return windowMax
 	}

@@ -65,11 +65,11 @@ func (p *mqttPublisher) write(ctx context.Context) error {
 	burst := max(writeBytes/p.message.Size(p.version), 1)
 	var out []byte
 	for {
-		room := min(p.window.room(ctx), p.backlog.room(ctx, pace.sent, patience), burst)
-		if room == 0 {
+		capacity := min(p.window.capacity(ctx), p.backlog.capacity(ctx, pace.sent, patience), burst)
+		if capacity == 0 {
 			return nil
 		}
-		n, at := pace.next(room)
+		n, at := pace.next(capacity)
 		if n == 0 {
 			return nil
 		}

@@ -44,11 +44,11 @@ func TestBacklogHoldsAPublisherUntilSubscribersHaveAMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := backlog{limit: 3, subscribers: 2, shrunk: make(chan struct{}, 1)}
 		b.delivered()
-		if n := b.room(t.Context(), 3, time.Minute); n != 0 {
+		if n := b.capacity(t.Context(), 3, time.Minute); n != 0 {
 			t.Errorf("room for %d with a full backlog", n)
 		}
 		time.AfterFunc(time.Second, b.delivered)
-		if n := b.room(t.Context(), 3, time.Minute); n != 1 {
+		if n := b.capacity(t.Context(), 3, time.Minute); n != 1 {
 			t.Errorf("room for %d after one message reached both subscribers", n)
 		}
 	})

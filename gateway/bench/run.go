@@ -276,15 +276,15 @@ func (r *round) drive(ctx context.Context, b Broker, logf Logf) (result *Result,
 			c.start(cl, r.who(i), &producing)
 		}
 	}
-	told := make(chan struct{})
+	reported := make(chan struct{})
 	progress, endProgress := context.WithCancel(c.ctx)
 	go func() {
-		defer close(told)
+		defer close(reported)
 		r.tell(progress, logf)
 	}()
 	defer func() {
 		endProgress()
-		<-told
+		<-reported
 	}()
 	producing.Wait()
 	sending := time.Duration(r.moved.Load())

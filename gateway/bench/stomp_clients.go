@@ -57,11 +57,11 @@ func (p *stompSender) write(ctx context.Context) error {
 	pace, body := p.r.pace(p.index), noise(p.r.load.Size)
 	var out []byte
 	for {
-		room := min(p.window.room(ctx), p.backlog.room(ctx, pace.sent, p.r.load.Patience), max(writeBytes/len(body), 1))
-		if room == 0 {
+		capacity := min(p.window.capacity(ctx), p.backlog.capacity(ctx, pace.sent, p.r.load.Patience), max(writeBytes/len(body), 1))
+		if capacity == 0 {
 			return nil
 		}
-		n, at := pace.next(room)
+		n, at := pace.next(capacity)
 		if n == 0 {
 			return nil
 		}

@@ -20,8 +20,8 @@ func newWindow(length int) *window {
 	return &window{at: make([]atomic.Int64, length), wake: make(chan struct{}, 1)}
 }
 
-// room waits until messages may be sent, and returns how many. It returns 0 when ctx ends.
-func (w *window) room(ctx context.Context) int {
+// capacity waits until messages may be sent, and returns how many. It returns 0 when ctx ends.
+func (w *window) capacity(ctx context.Context) int {
 	for {
 		if n := len(w.at) - int(w.sent.Load()-w.low.Load()); n > 0 {
 			return n

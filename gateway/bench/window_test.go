@@ -17,8 +17,8 @@ func TestWindowBoundsWhatIsUnsettled(t *testing.T) {
 	go func() {
 		defer close(sent)
 		for n := uint64(0); n < total; {
-			room := w.room(t.Context())
-			for range min(room, 1+int(n%7), int(total-n)) {
+			capacity := w.capacity(t.Context())
+			for range min(capacity, 1+int(n%7), int(total-n)) {
 				w.send(time.Duration(n))
 				sent <- n // blocks the test if more than length are unsettled
 				n++
@@ -60,7 +60,7 @@ func TestWindowGivesUpWhatIsNotSettled(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if n := w.room(ctx); n != 0 {
+	if n := w.capacity(ctx); n != 0 {
 		t.Errorf("a full window has room for %d", n)
 	}
 	if w.drain(ctx, time.Hour) {

@@ -37,7 +37,7 @@ func writeReport(w io.Writer, dir string, r *logstore.Report) {
 	} else {
 		fmt.Fprintf(w, "%s: the log is DAMAGED, in %s\n\n", dir, counted(r.ProblemCount, "place"))
 	}
-	writeFigures(w, r)
+	writeStats(w, r)
 	writeLargest(w, r.Largest)
 	if len(r.Notes) > 0 {
 		fmt.Fprint(w, "\nnotes, none of them damage:\n")
@@ -57,8 +57,8 @@ func writeReport(w io.Writer, dir string, r *logstore.Report) {
 	}
 }
 
-// writeFigures prints a table whose rows have a name, a count, a size and a remark.
-func writeFigures(w io.Writer, r *logstore.Report) {
+// writeStats prints a table whose rows have a name, a count, a size and a remark.
+func writeStats(w io.Writer, r *logstore.Report) {
 	var table strings.Builder
 	t := tabwriter.NewWriter(&table, 0, 0, 2, ' ', tabwriter.AlignRight)
 	row := func(name, count, size, remark string) {

@@ -32,9 +32,9 @@ func runVersion(_ context.Context, env Env, args []string) int {
 
 // buildVersion returns the version that was set at build time, or else the module version that go
 // install recorded.
-func buildVersion(told string) string {
-	if told != "" {
-		return told
+func buildVersion(reported string) string {
+	if reported != "" {
+		return reported
 	}
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
 		return info.Main.Version

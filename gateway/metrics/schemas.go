@@ -2,8 +2,8 @@ package metrics
 
 import "strings"
 
-// ofMisfits returns a counter of schema violations, with a series for each topic and outcome.
-func ofMisfits(name, help string) row {
+// ofViolations returns a counter of schema violations, with a series for each topic and outcome.
+func ofViolations(name, help string) row {
 	return row{Description{name, help, Counter, []string{"vhost", "topic", "outcome"}}, func(s *Snapshot, out func(float64, ...string)) {
 		// Merge equal labels. Labels must be unique and valid UTF-8, but AMQP names may be any bytes.
 		sums := map[[3]string]int64{}

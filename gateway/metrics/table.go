@@ -278,7 +278,7 @@ var rows = append([]row{
 		"protocol", func(c topic.MissCount) string { return c.Protocol }),
 	ofMisses("polylog_reader_missed_messages_total", "The same messages, by the kind of reader.", "reader", func(c topic.MissCount) string { return c.Reader }),
 	endsOfNode,
-	ofMisfits("polylog_topic_invalid_messages_total", "Messages that did not fit their topic's schema, and were refused, diverted or only counted."),
+	ofViolations("polylog_topic_invalid_messages_total", "Messages that did not fit their topic's schema, and were refused, diverted or only counted."),
 	ofDeaths("polylog_queue_dead_lettered_total", "Messages that became dead letters, parked ones included.", func(c queue.DeathCount) int64 { return c.DeadLettered }),
 	ofDeaths("polylog_queue_dropped_total", "Messages that a queue removed or refused, and did not dead-letter or keep.", func(c queue.DeathCount) int64 { return c.Dropped }),
 	counter("polylog_queues_expired_total", "Queues deleted by x-expires.", func(s *Snapshot) int64 { return s.Queues.ExpiredQueues }),

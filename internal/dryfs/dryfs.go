@@ -30,7 +30,7 @@ type FS struct {
 // New returns a file system without changes.
 func New() *FS { return &FS{changed: map[string]*content{}} }
 
-// find returns the content of a file. The lock is held.
+// find returns the content of a file. The caller holds the lock.
 func (f *FS) find(op, name string) (*content, error) {
 	if c, isChanged := f.changed[filepath.Clean(name)]; c != nil {
 		return c, nil

@@ -49,7 +49,7 @@ func (f file) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// read fills p, also beyond the file's end. The lock is held.
+// read fills p, also beyond the file's end. The caller holds the lock.
 func (f file) read(p []byte, off int64) error {
 	unchanged := max(min(int64(len(p)), f.fromOrigin-off), 0)
 	if unchanged > 0 {

@@ -125,7 +125,7 @@ func (s *Service) Account(u *User, vhost, clientID, host string) *Account {
 	defer s.mu.Unlock()
 	a := s.accounts[key]
 	if a == nil {
-		s.makeRoom()
+		s.makeSpace()
 		a = &Account{accountKey: key, service: s, due: time.Now().Add(s.refreshAfter())}
 		s.accounts[key] = a
 	}
@@ -133,8 +133,8 @@ func (s *Service) Account(u *User, vhost, clientID, host string) *Account {
 	return a
 }
 
-// makeRoom evicts an arbitrary idle account if there are too many. The caller holds s.mu.
-func (s *Service) makeRoom() {
+// makeSpace evicts an arbitrary idle account if there are too many. The caller holds s.mu.
+func (s *Service) makeSpace() {
 	for key, a := range s.accounts {
 		if len(s.accounts) < cachedMax+len(s.watched) {
 			return
@@ -185,7 +185,7 @@ func (s *Service) sweep() (due []*Account) {
 	for _, a := range s.accounts {
 		add(a)
 	}
-	for a := range s.watched { // makeRoom may have removed one just before it was watched
+	for a := range s.watched { // makeSpace may have removed one just before it was watched
 		add(a)
 	}
 	return due

@@ -48,7 +48,7 @@ func (a *Account) Set(bytes int) {
 	}
 }
 
-// TrySet is like Set, but returns false and changes nothing if the budget has no room for an
+// TrySet is like Set, but returns false and changes nothing if the budget has no space for an
 // increase.
 func (a *Account) TrySet(bytes int) bool {
 	return a == nil || counted(bytes) == a.held || a.change(counted(bytes), false)
@@ -58,8 +58,8 @@ func (a *Account) change(bytes int, force bool) bool {
 	b := a.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	// Waiters exist only while there is no room, so this cannot jump the queue.
-	if !force && bytes > a.held && !b.hasRoom(a.kind) && b.overdraft.account != a {
+	// Waiters exist only while there is no space, so this cannot jump the queue.
+	if !force && bytes > a.held && !b.hasCapacity(a.kind) && b.overdraft.account != a {
 		return false
 	}
 	b.record(a, bytes)
@@ -67,7 +67,7 @@ func (a *Account) change(bytes int, force bool) bool {
 	return true
 }
 
-// Await is like Set, but waits for its turn if there is no room. It reports false and changes
+// Await is like Set, but waits for its turn if there is no space. It reports false and changes
 // nothing if done is closed first.
 func (a *Account) Await(bytes int, done <-chan struct{}) bool {
 	if a.TrySet(bytes) {

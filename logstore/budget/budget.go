@@ -102,9 +102,9 @@ func (b *Budget) Window(k Kind, usual int) int {
 	return usual
 }
 
-// hasRoom reports whether a request of kind k can be granted. It ignores the request's size, so
+// hasCapacity reports whether a request of kind k can be granted. It ignores the request's size, so
 // that large requests never starve. The caller must hold b.mu, as for all unexported methods.
-func (b *Budget) hasRoom(k Kind) bool {
+func (b *Budget) hasCapacity(k Kind) bool {
 	switch reserve := b.limit / 32; {
 	case b.used[k] < reserve:
 		return true
@@ -137,13 +137,13 @@ func (b *Budget) record(a *Account, bytes int) {
 func (b *Budget) serve() {
 	for k, passed := b.next, Kind(0); passed < Kinds; k = (k + 1) % Kinds {
 		passed++
-		if len(b.queues[k]) > 0 && b.hasRoom(k) {
+		if len(b.queues[k]) > 0 && b.hasCapacity(k) {
 			b.grant(k, 0)
 			b.next, passed = (k+1)%Kinds, 0
 		}
 	}
 	for k := range Kinds {
-		if tight := !b.hasRoom(k); tight != b.tight[k].Load() {
+		if tight := !b.hasCapacity(k); tight != b.tight[k].Load() {
 			b.tight[k].Store(tight)
 		}
 	}

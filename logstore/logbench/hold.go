@@ -17,7 +17,7 @@ import (
 // childReport is a status report that the child process sends to its parent as a line of JSON.
 type childReport struct {
 	Progress string  `json:",omitempty"`
-	Ready    bool    `json:",omitempty"` // the figures are complete
+	Ready    bool    `json:",omitempty"` // the statistics are complete
 	Empty    int64   // resident bytes with nothing in the log
 	Resident int64   // current resident bytes
 	Peak     int64   // peak resident bytes
@@ -74,10 +74,10 @@ func holdFull(ctx context.Context, dir string, messages int, segmentBytes int64,
 		return err
 	}
 	var (
-		writers sync.WaitGroup
-		errs    [fillWriters]error
-		taken   atomic.Int64
-		told    sync.Mutex
+		writers  sync.WaitGroup
+		errs     [fillWriters]error
+		taken    atomic.Int64
+		reported sync.Mutex
 	)
 	ops := make([]logstore.Op, fillAtOnce)
 	for i := range ops {
@@ -94,9 +94,9 @@ func holdFull(ctx context.Context, dir string, messages int, segmentBytes int64,
 				}
 				_, errs[w] = s.Commit(ctx, logstore.Txn{Do: ops[:n], Wait: logstore.Relaxed})
 				if after/tenth > (after-fillAtOnce)/tenth {
-					told.Lock()
+					reported.Lock()
 					tell(childReport{Progress: thousands(float64(after/tenth*tenth)) + " messages wait"})
-					told.Unlock()
+					reported.Unlock()
 				}
 			}
 		})

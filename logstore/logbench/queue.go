@@ -29,7 +29,7 @@ type queue struct {
 	appended atomic.Int64 // confirmed
 	deleted  atomic.Int64 // written only by the consumer
 	mu       sync.Mutex
-	room     sync.Cond // deleted has grown, or failed is set
+	capacity sync.Cond // deleted has grown, or failed is set
 	failed   error     // the error that stopped the consumer
 }
 
@@ -41,7 +41,7 @@ func (q *queue) produce(w int) error {
 	if q.waiting() >= q.backlog {
 		q.mu.Lock()
 		for q.waiting() >= q.backlog && q.failed == nil {
-			q.room.Wait()
+			q.capacity.Wait()
 		}
 		err := q.failed
 		q.mu.Unlock()
@@ -64,7 +64,7 @@ func (q *queue) consume(stop <-chan struct{}) {
 		err := q.deleteSome()
 		q.mu.Lock()
 		q.failed = err
-		q.room.Broadcast()
+		q.capacity.Broadcast()
 		q.mu.Unlock()
 		if err != nil {
 			return
@@ -157,7 +157,7 @@ func measureQueue(ctx context.Context, c *Config) (rows []Row, err error) {
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
 	q := &queue{s: s, backlog: c.Scale.Backlog}
-	q.room.L = &q.mu
+	q.capacity.L = &q.mu
 	if q.sh, err = newShard(s); err != nil {
 		return nil, err
 	}
@@ -177,10 +177,10 @@ func measureQueue(ctx context.Context, c *Config) (rows []Row, err error) {
 	live, plain, err := c.alternate(ctx, RecordsPerSecond,
 		side{"queue", func(ctx context.Context) (rate, error) { return q.run(ctx, c.Round) }},
 		side{"appends only", func(ctx context.Context) (rate, error) { return load{queueWriters, c.Round}.run(ctx, appendOnly) }})
-	for told := int64(0); err == nil && q.appended.Load() < warm+total; {
-		if n := q.appended.Load(); n-told >= total/10 {
+	for reported := int64(0); err == nil && q.appended.Load() < warm+total; {
+		if n := q.appended.Load(); n-reported >= total/10 {
 			c.Logf("  %s of %s records went through the queue", thousands(float64(n)), thousands(float64(warm+total)))
-			told = n
+			reported = n
 		}
 		_, err = q.run(ctx, c.Round)
 	}

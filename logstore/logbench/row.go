@@ -8,7 +8,7 @@ import (
 // Unit is what a Figure counts.
 type Unit string
 
-// The units of figures.
+// The units of statistics.
 const (
 	RecordsPerSecond  Unit = "records/s"
 	MessagesPerSecond Unit = "messages/s"

@@ -113,7 +113,7 @@ func (b *Builder) AppendAt(offsetDelta int32, ts int64, key, value []byte, heade
 	for i := range headers {
 		size += varlongSize(int64(len(headers[i].Key))) + len(headers[i].Key) + bytesSize(headers[i].Value)
 	}
-	if room := MaxBatchSize - len(b.buf) - varlongSize(int64(size)); size > room {
+	if capacity := MaxBatchSize - len(b.buf) - varlongSize(int64(size)); size > capacity {
 		b.fail(ErrTooLarge, "adding a record of %d bytes to a batch of %d bytes exceeds the limit of %d", size, len(b.buf), MaxBatchSize)
 		return
 	}

@@ -84,8 +84,8 @@ const minDecodeBuffer = 4 << 10
 // limit.
 func (s *Scratch) readAll(r io.Reader, compressed, limit int) ([]byte, error) {
 	buf := s.buf[:0]
-	if room := min(max(minDecodeBuffer, 2*compressed), limit+1); cap(buf) < room {
-		buf = make([]byte, 0, room)
+	if capacity := min(max(minDecodeBuffer, 2*compressed), limit+1); cap(buf) < capacity {
+		buf = make([]byte, 0, capacity)
 	}
 	defer func() { s.buf = buf }()
 	for {

@@ -21,9 +21,9 @@ func Empty(base, last int64, ts int64, dst []byte) Batch {
 		BaseSequence:    -1,
 	}
 	start := len(dst)
-	return h.seal(appendHeaderRoom(dst)[start:])
+	return h.seal(appendHeaderCapacity(dst)[start:])
 }
 
 const maxOffsetDelta = 1<<31 - 1
 
-func appendHeaderRoom(dst []byte) []byte { return append(dst, make([]byte, HeaderSize)...) }
+func appendHeaderCapacity(dst []byte) []byte { return append(dst, make([]byte, HeaderSize)...) }

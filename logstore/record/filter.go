@@ -21,9 +21,9 @@ func (b Batch) Filter(keep func(offset int64) bool, s *Scratch, dst []byte) (out
 	}
 	codec := b.Codec()
 	recompress := codec != None
-	start, gathered := len(dst), dst
+	start, batched := len(dst), dst
 	if recompress {
-		gathered = s.kept[:0]
+		batched = s.kept[:0]
 	}
 
 	// Copy nothing until a record is dropped, because all records may be kept.
@@ -35,16 +35,16 @@ func (b Batch) Filter(keep func(offset int64) bool, s *Scratch, dst []byte) (out
 			kept++
 			newest = max(newest, it.Timestamp())
 			if dropped {
-				gathered = append(gathered, it.data[begin:it.pos]...)
+				batched = append(batched, it.data[begin:it.pos]...)
 			}
 		case !dropped:
 			dropped = true
-			gathered = append(appendHeaderRoom(gathered), it.data[:begin]...)
+			batched = append(appendHeaderCapacity(batched), it.data[:begin]...)
 		}
 		begin = it.pos
 	}
 	if recompress {
-		s.kept = gathered
+		s.kept = batched
 	}
 	if it.err != nil {
 		return Batch{}, 0, it.err
@@ -60,16 +60,16 @@ func (b Batch) Filter(keep func(offset int64) bool, s *Scratch, dst []byte) (out
 	}
 	switch {
 	case recompress && kept > 0:
-		gathered, err = s.compressor.compress(codec, appendHeaderRoom(dst), gathered[HeaderSize:])
+		batched, err = s.compressor.compress(codec, appendHeaderCapacity(dst), batched[HeaderSize:])
 	case recompress:
 		h.Attributes &^= codecMask
-		gathered = appendHeaderRoom(dst)
+		batched = appendHeaderCapacity(dst)
 	}
 	if err != nil {
 		return Batch{}, 0, failure(ErrMalformed, h.BaseOffset, "%v failed: %v", codec, err)
 	}
-	if n := len(gathered) - start; n > MaxBatchSize {
+	if n := len(batched) - start; n > MaxBatchSize {
 		return Batch{}, 0, failure(ErrTooLarge, h.BaseOffset, "the filtered batch has %d bytes, at most %d are allowed", n, MaxBatchSize)
 	}
-	return h.seal(gathered[start:]), kept, nil
+	return h.seal(batched[start:]), kept, nil
 }

@@ -249,8 +249,8 @@ func (it *Iter) Err() error { return it.err }
 
 // failAt stops the iteration with a decoding error. found is the value that was read, and room is
 // the number of bytes left.
-func (it *Iter) failAt(pos int, what string, found int32, room int) bool {
-	it.err = failure(ErrMalformed, it.base, "byte %d of the records: %s: found %d, %d bytes are left, %d records to come", pos, what, found, room, it.left)
+func (it *Iter) failAt(pos int, what string, found int32, capacity int) bool {
+	it.err = failure(ErrMalformed, it.base, "byte %d of the records: %s: found %d, %d bytes are left, %d records to come", pos, what, found, capacity, it.left)
 	it.rec = Record{}
 	return false
 }

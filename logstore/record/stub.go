@@ -26,7 +26,7 @@ func (r *Ref) numbers() [6]*uint32 {
 
 // Stub returns a batch that has b's header, and the reference in place of the records.
 func (b Batch) Stub(r Ref) Batch {
-	raw := appendHeaderRoom(nil)
+	raw := appendHeaderCapacity(nil)
 	for _, n := range r.numbers() {
 		raw = binary.AppendUvarint(raw, uint64(*n))
 	}

@@ -13,9 +13,9 @@ const (
 	zstdRatioMax = zstdBlockMax / 4
 	// zstdSlack is padding after the output that lets the decoder copy by words.
 	zstdSlack = 16
-	// If the output size is unknown, the first buffer is four times the input plus zstdFirstRoom.
+	// If the output size is unknown, the first buffer is four times the input plus zstdFirstCapacity.
 	// Each retry quadruples it, which adds at most a third to the decoding cost.
-	zstdFirstRoom = 64 << 10
+	zstdFirstCapacity = 64 << 10
 )
 
 var errZstdClaim = errors.New("a frame declares an impossibly large decompressed size")
@@ -41,23 +41,23 @@ func (s *Scratch) unzstd(src []byte, limit int) ([]byte, error) {
 	// The decoder's error does not always distinguish a full buffer from corruption. With one spare
 	// block of space, the output length does: it exceeds room if the buffer filled up.
 	const spare = zstdBlockMax + zstdSlack
-	room := 4*len(src) + zstdFirstRoom
+	capacity := 4*len(src) + zstdFirstCapacity
 	for {
-		room = min(max(room, cap(s.buf)-spare), most)
-		out, err := s.decodeZstd(src, room+spare)
+		capacity = min(max(capacity, cap(s.buf)-spare), most)
+		out, err := s.decodeZstd(src, capacity+spare)
 		switch {
 		case err == nil && len(out) <= limit:
 			return out, nil
 		case err == nil:
 			return nil, errOverLimit
-		case len(out) <= room && !errors.Is(err, zstd.ErrDecoderSizeExceeded):
+		case len(out) <= capacity && !errors.Is(err, zstd.ErrDecoderSizeExceeded):
 			return nil, err
-		case room == limit:
+		case capacity == limit:
 			return nil, errOverLimit
-		case room == most:
+		case capacity == most:
 			return nil, errZstdClaim
 		}
-		room *= 4
+		capacity *= 4
 	}
 }
 

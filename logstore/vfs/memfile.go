@@ -97,7 +97,7 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	f.m.count.writes.Add(1)
 	f.node.mu.Lock()
 	defer f.node.mu.Unlock()
-	fit := f.room(off, int64(len(p)))
+	fit := f.freeSpace(off, int64(len(p)))
 	if fit > 0 {
 		prev := f.node.current.size
 		f.node.current.writeAt(p[:fit], off)
@@ -109,8 +109,8 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-// room allocates disk space for a write, and returns how many of its bytes fit.
-func (f *memFile) room(off, n int64) int64 {
+// freeSpace allocates disk space for a write, and returns how many of its bytes fit.
+func (f *memFile) freeSpace(off, n int64) int64 {
 	if f.node.gone || n == 0 {
 		return n
 	}

@@ -13,7 +13,7 @@ func (o osFile) Prefetch(off, size int64) {
 	unix.Fadvise(int(o.f.Fd()), off, size, unix.FADV_WILLNEED) // a hint
 }
 
-// StartWriteback starts writing to the disk, and waits only for room in the disk's queue. It omits
+// StartWriteback starts writing to the disk, and waits only for space in the disk's queue. It omits
 // the wait flags, which would consume a write error that the next Sync must report.
 func (o osFile) StartWriteback(off, size int64) {
 	unix.SyncFileRange(int(o.f.Fd()), off, size, unix.SYNC_FILE_RANGE_WRITE) // a hint

@@ -50,8 +50,8 @@ func TestFailureInTheBackgroundClosesItsChannel(t *testing.T) {
 	r.send(1, missing, &wire.QueueDeclare{Queue: []byte("q")})
 	r.channelClosed(1, wire.NotFound)
 	r.send(2, missing) // the second method of channel 1 had no effect
-	if told := r.channelClosed(2, wire.NotFound); told.MethodID != wire.QueueDeclareID.Method() {
-		t.Errorf("the failure is put down to method %d", told.MethodID)
+	if reported := r.channelClosed(2, wire.NotFound); reported.MethodID != wire.QueueDeclareID.Method() {
+		t.Errorf("the failure is put down to method %d", reported.MethodID)
 	}
 }
 

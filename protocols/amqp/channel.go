@@ -59,15 +59,15 @@ func newChannel(c *connection, id uint16) *channel {
 	ch.order.Barrier = &c.settler.Barrier
 	ch.size.Store(sizeAtFirst)
 	ch.ledger.Init(c.s.limits.UnackedMax)
-	ch.converter.PropertiesMax = c.frameMax - propertiesRoom
+	ch.converter.PropertiesMax = c.frameMax - propertiesCapacity
 	ch.ledger.Holder = c.s.o.Queues.NewHolder(fmt.Sprintf("amqp %v channel %d", c.sock.RemoteAddr(), id), ch.expired)
 	c.s.counts.channels.Add(1)
 	return ch
 }
 
-// propertiesRoom is the size of a header frame without its properties: the frame overhead, class,
-// weight and body size.
-const propertiesRoom = wire.FrameOverhead + 12
+// propertiesCapacity is the size of a header frame without its properties: the frame overhead,
+// class, weight and body size.
+const propertiesCapacity = wire.FrameOverhead + 12
 
 // take handles one frame.
 func (ch *channel) take(f wire.Frame) error {

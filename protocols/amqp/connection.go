@@ -93,7 +93,7 @@ func newConnection(s *Server, sock net.Conn) *connection {
 	c.frames = wire.NewReader(c.in, c.frameMax)
 	c.initPublisher()
 	c.settler.Init(&c.Conn, amqpconn.SettlerOptions{
-		GatherFor: s.gatherAcksFor, Counters: &s.counts.SettleCounters, Explain: func(err error) error { return explain(err) },
+		BatchFor: s.batchAcksFor, Counters: &s.counts.SettleCounters, Explain: func(err error) error { return explain(err) },
 	})
 	return c
 }
@@ -135,17 +135,17 @@ func (c *connection) run() {
 		c.s.counts.handshakesFailed.Add(1)
 	}
 	why := queue.ConnectionLost
-	var told *exception
+	var reported *exception
 	writeErr := c.out.Err()
-	if errors.As(err, &told) && writeErr != nil && errors.Is(told.cause, writeErr) {
+	if errors.As(err, &reported) && writeErr != nil && errors.Is(reported.cause, writeErr) {
 		err = writeErr // a reply found the socket broken, which is not a broker failure
 	}
 	switch {
 	case errors.Is(err, errClosed):
 		why = queue.ChannelClosed
-	case errors.As(err, &told):
-		why = told.requeueReason()
-		c.sayGoodbye(told)
+	case errors.As(err, &reported):
+		why = reported.requeueReason()
+		c.sayGoodbye(reported)
 	case errors.Is(writeErr, os.ErrDeadlineExceeded): // closeSocket logs this
 	case writeErr != nil:
 		c.s.o.Logf("connection %s: lost: %v", c.Name, writeErr)
@@ -219,8 +219,8 @@ func (c *connection) serve() error {
 			err = c.AwaitQuota(c.RunEvents)
 		}
 		if err != nil {
-			var told *wire.FrameError
-			if errors.As(err, &told) {
+			var reported *wire.FrameError
+			if errors.As(err, &reported) {
 				return explain(err)
 			}
 			return err

@@ -221,7 +221,7 @@ func TestFailedLoginIsToldOnlyToThoseWhoUnderstand(t *testing.T) {
 	b := newBroker(t)
 	for _, c := range []struct {
 		mechanism, response string
-		told                bool
+		reported            bool
 		code                wire.Code
 	}{
 		{"PLAIN", "\x00guest\x00wrong", true, wire.AccessRefused},
@@ -236,7 +236,7 @@ func TestFailedLoginIsToldOnlyToThoseWhoUnderstand(t *testing.T) {
 		r.write([]byte(wire.Header0091))
 		expect[wire.ConnectionStart](r, 0)
 		start := &wire.ConnectionStartOk{Mechanism: []byte(c.mechanism), Response: []byte(c.response)}
-		start.ClientProperties = table(t, "capabilities", []any{"authentication_failure_close", c.told})
+		start.ClientProperties = table(t, "capabilities", []any{"authentication_failure_close", c.reported})
 		r.send(0, start)
 		if c.code == 0 {
 			r.ended()
@@ -532,11 +532,11 @@ func TestOnlyClientsThatUnderstandAreToldOfBlocking(t *testing.T) {
 	mem := vfs.NewMem()
 	b := startBroker(t, mem)
 	declare(t, b.open(), "orders")
-	told := b.login(func(start *wire.ConnectionStartOk, _ *wire.ConnectionTuneOk) {
+	reported := b.login(func(start *wire.ConnectionStartOk, _ *wire.ConnectionTuneOk) {
 		start.ClientProperties = table(t, "capabilities", []any{"connection.blocked", true})
 	})
 	untold := b.login()
-	for _, r := range []*raw{told, untold} {
+	for _, r := range []*raw{reported, untold} {
 		r.channel(1)
 		r.send(1, &wire.ConfirmSelect{})
 		expect[wire.ConfirmSelectOk](r, 1)
@@ -548,7 +548,7 @@ func TestOnlyClientsThatUnderstandAreToldOfBlocking(t *testing.T) {
 		if sent++; sent > 1000 {
 			t.Fatal("the disk does not get full")
 		}
-		for _, r := range []*raw{told, untold} {
+		for _, r := range []*raw{reported, untold} {
 			before := b.server.Figures()
 			r.publish(1, "orders", body)
 			seed.Await(t, "it is confirmed or blocked", func() bool {
@@ -560,9 +560,9 @@ func TestOnlyClientsThatUnderstandAreToldOfBlocking(t *testing.T) {
 	mem.SetCapacity(-1)
 	seed.Await(t, "all are confirmed", func() bool { f := b.server.Figures(); return f.Confirmed == f.Published })
 	for _, c := range []struct {
-		r    *raw
-		told bool
-	}{{told, true}, {untold, false}} {
+		r        *raw
+		reported bool
+	}{{reported, true}, {untold, false}} {
 		c.r.send(1, &wire.ChannelClose{})
 		var blocked, unblocked bool
 		for closed := false; !closed; {
@@ -579,8 +579,8 @@ func TestOnlyClientsThatUnderstandAreToldOfBlocking(t *testing.T) {
 				closed = true
 			}
 		}
-		if blocked != c.told || unblocked != c.told {
-			t.Errorf("told %v: blocked %v, unblocked %v", c.told, blocked, unblocked)
+		if blocked != c.reported || unblocked != c.reported {
+			t.Errorf("told %v: blocked %v, unblocked %v", c.reported, blocked, unblocked)
 		}
 	}
 }

@@ -517,7 +517,7 @@ func TestConsumerTimeoutCancelsTheConsumerOrClosesTheChannel(t *testing.T) {
 	}
 	// A client that understands it is told that its consumer is cancelled.
 	ch := b.open()
-	told := ch.NotifyCancel(make(chan string, 1))
+	reported := ch.NotifyCancel(make(chan string, 1))
 	ds, err := ch.Consume("orders", "me", false, false, false, false, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -526,7 +526,7 @@ func TestConsumerTimeoutCancelsTheConsumerOrClosesTheChannel(t *testing.T) {
 	next(t, ds)
 	seed.Await(t, "the message goes back", func() bool {
 		sweep()
-		return len(told) > 0
+		return len(reported) > 0
 	})
 	seed.Await(t, "the message waits", func() bool { // it may have come to the consumer once more before that was cancelled
 		sweep()

@@ -16,7 +16,7 @@ import (
 func patientWorkers(t *testing.T, queues int, bodies ...string) (*broker, []*client.Channel, []<-chan client.Delivery) {
 	_, nodes := newCluster(t, 1)
 	b := nodes[0]
-	b.tune(func() { b.server.gatherAcksFor = time.Hour })
+	b.tune(func() { b.server.batchAcksFor = time.Hour })
 	conn := b.dial()
 	var channels []*client.Channel
 	var deliveries []<-chan client.Delivery

@@ -299,7 +299,7 @@ func TestConsumersOfADeletedQueueAreTold(t *testing.T) {
 	b := newBroker(t)
 	ch := b.open()
 	declare(t, ch, "orders")
-	told := ch.NotifyCancel(make(chan string, 1))
+	reported := ch.NotifyCancel(make(chan string, 1))
 	ds, err := ch.Consume("orders", "me", false, false, false, false, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -309,7 +309,7 @@ func TestConsumersOfADeletedQueueAreTold(t *testing.T) {
 	if _, err := b.open().QueueDelete("orders", false, false, false); err != nil {
 		t.Fatal(err)
 	}
-	if tag := <-told; tag != "me" {
+	if tag := <-reported; tag != "me" {
 		t.Errorf("%q was cancelled", tag)
 	}
 	// What was delivered can be acknowledged, without effect.
@@ -321,11 +321,11 @@ func TestConsumersOfADeletedQueueAreTold(t *testing.T) {
 	if _, err := ch.Consume("orders", "me", false, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
-	told = ch.NotifyCancel(make(chan string, 1))
+	reported = ch.NotifyCancel(make(chan string, 1))
 	if _, err := ch.QueueDelete("orders", false, false, false); err != nil {
 		t.Fatal(err)
 	}
-	if tag := <-told; tag != "me" {
+	if tag := <-reported; tag != "me" {
 		t.Errorf("%q was cancelled", tag)
 	}
 }

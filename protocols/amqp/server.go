@@ -21,7 +21,7 @@ type Server struct {
 	roster  *stream.Roster[*connection]
 	orphans amqpconn.Orphans
 
-	gatherAcksFor time.Duration // 0 on a single node
+	batchAcksFor time.Duration // 0 on a single node
 	// refillPatience returns how long a publisher waits for more messages after a commit of the given
 	// duration. If it is nil, publishers never wait.
 	refillPatience func(commit time.Duration) time.Duration
@@ -46,7 +46,7 @@ func New(o Options) (*Server, error) {
 	o.Logf = o.log.Infof
 	s := &Server{o: o, limits: limits, roster: stream.NewRoster[*connection]()}
 	if o.Store.IsFollowing() {
-		s.gatherAcksFor, s.refillPatience = amqpconn.GatherAcksFor, amqpconn.RefillPatience
+		s.batchAcksFor, s.refillPatience = amqpconn.BatchAcksFor, amqpconn.RefillPatience
 	}
 	return s, nil
 }

@@ -66,7 +66,7 @@ func TestConnectionOverTLSOutlivesInterruptedReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := b.open()
-	told := ch.NotifyCancel(make(chan string, 1))
+	reported := ch.NotifyCancel(make(chan string, 1))
 	for range 20 {
 		declare(t, ch, "orders")
 		ds, err := ch.Consume("orders", "me", true, false, false, false, nil)
@@ -80,7 +80,7 @@ func TestConnectionOverTLSOutlivesInterruptedReads(t *testing.T) {
 		if _, err := other.QueueDelete("orders", false, false, false); err != nil { // the reader is told of the cancellation
 			t.Fatal(err)
 		}
-		if tag := <-told; tag != "me" {
+		if tag := <-reported; tag != "me" {
 			t.Fatalf("%q was cancelled", tag)
 		}
 	}

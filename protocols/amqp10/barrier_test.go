@@ -32,7 +32,7 @@ func TestFailedSendAffectsOnlyItsLink(t *testing.T) {
 	b := startBroker(t)
 	p := b.workerWithJobs(2)
 	p.transfer(wire.Transfer{Settled: true}, []byte("no message"))
-	p.told(expect[*wire.Detach](p).Error, wire.DecodeError)
+	p.reported(expect[*wire.Detach](p).Error, wire.DecodeError)
 	for id := range uint32(2) { // before and after the client's detach
 		p.acceptUnsettled(id)
 		if got := expect[*wire.Disposition](p).State.Kind; got != wire.Accepted {
@@ -60,7 +60,7 @@ func TestBarrierFailsADetachBehindABlockedOutcome(t *testing.T) {
 	if got := expect[*wire.Disposition](p).State.Kind; got != wire.Released {
 		t.Errorf("the outcome is %v", got)
 	}
-	p.told(expect[*wire.Close](p).Error, wire.ConnectionForced)
+	p.reported(expect[*wire.Close](p).Error, wire.ConnectionForced)
 	b.ready("work", 1)
 }
 

@@ -104,7 +104,7 @@ func TestOverrunCreditEndsTheLink(t *testing.T) {
 	for range credit {
 		p.transfer(wire.Transfer{}, dataSection("body"))
 	}
-	p.told(expect[*wire.Detach](p).Error, wire.TransferLimitExceeded)
+	p.reported(expect[*wire.Detach](p).Error, wire.TransferLimitExceeded)
 }
 
 // lagging is a node's access to the replicated log with the longest possible delay: the node hears
@@ -175,7 +175,7 @@ func TestMessageInDoubtGetsNoOutcomeAndEndsItsConnection(t *testing.T) {
 	order.Cut()
 	defer order.Mend()
 	p.transfer(wire.Transfer{}, dataSection("in doubt"))
-	p.told(expect[*wire.Close](p).Error, wire.ConnectionForced)
+	p.reported(expect[*wire.Close](p).Error, wire.ConnectionForced)
 }
 
 // unreachableSchemas is a registry that cannot ask the other nodes.
@@ -223,7 +223,7 @@ func TestSettledMessageThatIsRefusedWhenReroutedEndsItsLink(t *testing.T) {
 			p.transfer(wire.Transfer{Settled: true}, dataSection("bad"))
 			seed.Await(t, "the message is routed", func() bool { return behind.server.counts.published.Load() == 1 })
 			seat.Release()
-			p.told(expect[*wire.Detach](p).Error, condition)
+			p.reported(expect[*wire.Detach](p).Error, condition)
 		})
 	}
 }
@@ -246,7 +246,7 @@ func TestAMessageForAQueueThatAnotherNodeHasDeletedGetsNoOutcome(t *testing.T) {
 	p.transfer(wire.Transfer{}, dataSection("late"))
 	seed.Await(t, "the message is routed", func() bool { return behind.server.counts.published.Load() == 1 })
 	seat.Release()
-	p.told(expect[*wire.Detach](p).Error, wire.ResourceDeleted)
+	p.reported(expect[*wire.Detach](p).Error, wire.ResourceDeleted)
 	seed.Await(t, "the message is unroutable", func() bool { return behind.server.Figures().Unroutable == 1 })
 }
 
@@ -270,7 +270,7 @@ func TestReroutedMessageThatCannotBeJudgedIsNotRejected(t *testing.T) {
 	p.transfer(wire.Transfer{}, dataSection("good"))
 	seed.Await(t, "the message is routed", func() bool { return behind.server.counts.published.Load() == 1 })
 	seat.Release()
-	p.told(expect[*wire.Close](p).Error, wire.ConnectionForced)
+	p.reported(expect[*wire.Close](p).Error, wire.ConnectionForced)
 }
 
 // The first delayed message needs a new shard, so it meets the full disk before it is committed.

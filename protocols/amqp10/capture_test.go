@@ -10,11 +10,11 @@ import (
 func TestTransactionIsCapturedOnlyIfItCommits(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		room, want int64
-		rollsBack  bool
+		capacity, want int64
+		rollsBack      bool
 	}{"commit": {2, 2, false}, "rollback": {2, 0, true}, "refused commit": {1, 0, false}} {
 		t.Run(name, func(t *testing.T) {
-			w := startWorker(t, map[string]any{"x-max-length": int(c.room), "x-overflow": "reject-publish"})
+			w := startWorker(t, map[string]any{"x-max-length": int(c.capacity), "x-overflow": "reject-publish"})
 			all, err := w.topics.Create(w.ctx, topic.Spec{Namespace: "/", Name: "all", Partitions: 1, AckPolicy: topic.Retain, Durable: true})
 			w.check(err)
 			w.check(w.topics.Alter(w.ctx, all, []topic.Change{{Op: topic.Set, Name: topic.ConfigCaptureExchanges, Value: ".*"}}))
@@ -22,7 +22,7 @@ func TestTransactionIsCapturedOnlyIfItCommits(t *testing.T) {
 			if n := w.count("all"); n != 0 {
 				t.Errorf("%d messages of an open transaction are captured", n)
 			}
-			if s := w.discharge(id, c.rollsBack); (s.Kind == wire.Accepted) != (c.room == 2) {
+			if s := w.discharge(id, c.rollsBack); (s.Kind == wire.Accepted) != (c.capacity == 2) {
 				t.Fatalf("the discharge is %+v", s)
 			}
 			after := w.afterPowerCut()

@@ -52,7 +52,7 @@ func TestAClientIDServesOneConnectionOfAUserInAVhost(t *testing.T) {
 	holder := admit("ann", soleOpen("shop"), true)
 	for range 2 { // a refusal does not free the id
 		_, _, refusal := b.openAs("ann", soleOpen("shop"))
-		holder.told(refusal, wire.InvalidField)
+		holder.reported(refusal, wire.InvalidField)
 		if field, _ := refusal.Info.Get("invalid-field").Text(); string(field) != "container-id" {
 			t.Errorf("the invalid field is %q", field)
 		}
@@ -81,5 +81,5 @@ func TestASilentConnectionGivesItsClientIDToANewOne(t *testing.T) {
 		_, _, refusal := b.openAs("ann", soleOpen("shop"))
 		return refusal == nil
 	})
-	silent.told(expect[*wire.Close](silent).Error, wire.ConnectionForced)
+	silent.reported(expect[*wire.Close](silent).Error, wire.ConnectionForced)
 }

@@ -43,16 +43,16 @@ type connection struct {
 	isQpidJMS  bool
 	isJMS      bool // the client is Qpid JMS, or its .NET counterpart
 
-	sessions map[uint16]*session // changed only through show
-	last     *session            // the session of the last frame
-	hasOwn   bool                // the connection has declared an exclusive queue
-	trusts   bool                // the client has sent a pre-settled message
-	doubt    *wire.Error         // why the client's outcomes may not be on disk
+	sessions  map[uint16]*session // changed only through show
+	last      *session            // the session of the last frame
+	hasOwn    bool                // the connection has declared an exclusive queue
+	trusts    bool                // the client has sent a pre-settled message
+	uncertain *wire.Error         // why the client's outcomes may not be on disk
 
 	replyLinks int // number of links that have a queue for direct replies
 
 	publisher    amqpconn.Publisher[origin]
-	intake       intake
+	input        input
 	consuming    consuming
 	transactions transactions
 

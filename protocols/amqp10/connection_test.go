@@ -127,7 +127,7 @@ func TestDrainTellsOutcomesBeforeItCloses(t *testing.T) {
 	if d := expect[*wire.Disposition](p); d.State.Kind != wire.Accepted {
 		t.Errorf("the outcome is %+v", d.State)
 	}
-	p.told(expect[*wire.Close](p).Error, wire.ConnectionForced)
+	p.reported(expect[*wire.Close](p).Error, wire.ConnectionForced)
 	p.send(&wire.Close{})
 	p.sock.Close()
 	b.check(<-drained)
@@ -196,7 +196,7 @@ func TestMisusedHandlesEndOnlyTheirSession(t *testing.T) {
 	} {
 		p.attachSender(0, targetAt(""))
 		p.send(c.frame)
-		p.told(expect[*wire.End](p).Error, c.condition)
+		p.reported(expect[*wire.End](p).Error, c.condition)
 		p.transfer(wire.Transfer{}, dataSection("crosses the end"))
 		p.send(&wire.End{})
 		p.send(&wire.Begin{HandleMax: 1 << 20})

@@ -221,7 +221,8 @@ func (to *consumer) recheck() error {
 }
 
 // release ends the deliveries, and requeues the link's unsettled messages. The client's earlier
-// outcomes are on disk when it returns, unless the connection is lost or doubtOutcomes was called.
+// outcomes are on disk when it returns, unless the connection is lost or uncertainOutcomes was
+// called.
 func (to *consumer) release(why queue.Why) {
 	s, c := to.s, to.s.c
 	if to.blame != nil {
@@ -231,7 +232,7 @@ func (to *consumer) release(why queue.Why) {
 	}
 	to.cancel()
 	if err := cmp.Or(s.barrier.Abandon(), c.PublishFailure()); err != nil {
-		c.doubtOutcomes(err)
+		c.uncertainOutcomes(err)
 	}
 	giveBack := func() error {
 		s.mu.Lock()
@@ -265,21 +266,21 @@ func (to *consumer) release(why queue.Why) {
 		err = s.syncOutcomes()
 	}
 	if err != nil {
-		c.doubtOutcomes(err)
+		c.uncertainOutcomes(err)
 	}
 	if err = cmp.Or(err, cancelErr); err != nil && !errors.Is(err, context.Canceled) {
 		c.srv.o.log.Warnf("connection %s: messages of link '%s' may be delivered again: %v", c.Name, to.l.name, err)
 	}
 }
 
-// doubtOutcomes closes a connection whose outcomes may not be on disk. Until it is closed, every
-// detach, end or close is answered with an error, because a normal response tells the client that
-// its outcomes are on disk.
-func (c *connection) doubtOutcomes(cause error) {
-	if c.doubt == nil {
-		doubt := explain(raise(wire.ConnectionForced, "settled messages may be delivered again: %s", explain(cause).Description))
-		c.doubt = doubt
-		c.Post(func() error { return doubt })
+// uncertainOutcomes closes a connection whose outcomes may not be on disk. Until it is closed,
+// every detach, end or close is answered with an error, because a normal response tells the client
+// that its outcomes are on disk.
+func (c *connection) uncertainOutcomes(cause error) {
+	if c.uncertain == nil {
+		uncertain := explain(raise(wire.ConnectionForced, "settled messages may be delivered again: %s", explain(cause).Description))
+		c.uncertain = uncertain
+		c.Post(func() error { return uncertain })
 	}
 }
 

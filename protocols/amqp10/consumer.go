@@ -96,16 +96,16 @@ func (to *consumer) Reserve(n int) int {
 		o.waiting[to] = struct{}{}
 		return 0
 	}
-	room := 0
+	capacity := 0
 	// A message that is being requeued must be delivered before the messages behind it.
 	if s.remoteWindow > 0 && len(o.stalled) == 0 && o.settler.goingBack == 0 {
-		room = s.writerRoom()
+		capacity = s.writerCapacity()
 	}
-	if room == 0 {
+	if capacity == 0 {
 		to.heldBack, o.waiting[to] = true, struct{}{}
 		return 0
 	}
-	n = int(min(int64(n), int64(s.remoteWindow), int64(1+c.Meter.Portion(quota.Fetch, room)/to.size)))
+	n = int(min(int64(n), int64(s.remoteWindow), int64(1+c.Meter.Portion(quota.Fetch, capacity)/to.size)))
 	to.reserved += n
 	return n
 }
@@ -260,17 +260,17 @@ func (g *consuming) forget(s *session) {
 	delete(g.starved, s)
 }
 
-// writerRoom returns how many bytes the session may add. If the result is 0, drained will wake the
-// session.
-func (s *session) writerRoom() int {
+// writerCapacity returns how many bytes the session may add. If the result is 0, drained will wake
+// the session.
+func (s *session) writerCapacity() int {
 	c := s.c
 	if pause := c.Meter.Pause(quota.Fetch); pause > 0 {
 		c.consuming.starve(s)
 		c.Meter.Remind(pause, c.drained)
 		return 0
 	}
-	if room := c.out.Room(); room > 0 {
-		return room
+	if capacity := c.out.Room(); capacity > 0 {
+		return capacity
 	}
 	c.consuming.starve(s)
 	return c.out.Room() // space may have become free before the session was listed

@@ -51,7 +51,7 @@ func (s *session) disposition(d *wire.Disposition) error {
 	}
 	annotations, err := annotationsOf(&d.State)
 	if err == nil && !annotations.IsEmpty() {
-		err = s.makeRoomForAnnotations(how)
+		err = s.makeSpaceForAnnotations(how)
 	}
 	if err != nil {
 		return err
@@ -88,9 +88,9 @@ func (s *session) disposition(d *wire.Disposition) error {
 	return nil
 }
 
-// makeRoomForAnnotations waits for earlier outcomes, so that the settler and the barrier each keep
+// makeSpaceForAnnotations waits for earlier outcomes, so that the settler and the barrier each keep
 // at most one table in memory.
-func (s *session) makeRoomForAnnotations(how outcome) error {
+func (s *session) makeSpaceForAnnotations(how outcome) error {
 	for how.kind != requeued && s.barrier.Await() != nil && s.c.Pause(amqpconn.RetryEvery) {
 		s.c.NoteAlive()
 	}

@@ -29,7 +29,7 @@ func (c *connection) end(err error) {
 		if loss = cmp.Or(loss, c.PublishFailure()); loss != nil {
 			answer.Error = explain(loss)
 		}
-		answer.Error = c.fitting(cmp.Or(answer.Error, c.doubt))
+		answer.Error = c.fitting(cmp.Or(answer.Error, c.uncertain))
 		c.pulse.Stop()
 		c.write(&answer)
 	case errtype.Is[*wire.Error](err):
@@ -130,11 +130,11 @@ func (c *connection) waitsInVain() bool {
 
 // closeSocket flushes the output and closes the socket. A client that was sent close gets a moment
 // to read it, because closing a socket with unread input discards the unsent output.
-func (c *connection) closeSocket(told bool) {
+func (c *connection) closeSocket(reported bool) {
 	if !c.CloseWriter() {
 		return
 	}
-	if half, ok := c.sock.(interface{ CloseWrite() error }); ok && told && !c.IsGone() && half.CloseWrite() == nil {
+	if half, ok := c.sock.(interface{ CloseWrite() error }); ok && reported && !c.IsGone() && half.CloseWrite() == nil {
 		c.IgnoreEvents(time.Now().Add(lingerMax))
 		io.Copy(io.Discard, c.sock) // the result does not matter
 	}

@@ -29,7 +29,7 @@ func TestLeavingWithOutcomesInDoubtIsNotAnsweredInOrder(t *testing.T) {
 				seed.Await(t, "the link has ended", func() bool { return b.server.Figures().Consumers == 0 })
 				order.Mend()
 			}
-			p.told(expect[*wire.Close](p).Error, wire.ConnectionForced)
+			p.reported(expect[*wire.Close](p).Error, wire.ConnectionForced)
 		})
 	}
 }

@@ -16,10 +16,10 @@ func (s *Server) countUnroutable(all, released int64) {
 }
 
 // countUnroutableOf counts a commit's messages that were routed to no queue.
-func (s *Server) countUnroutableOf(receipts []receipt) {
+func (s *Server) countUnroutableOf(publishResults []publishResult) {
 	var all, released int64
-	for i := range receipts {
-		if r := &receipts[i]; r.Unroutable {
+	for i := range publishResults {
+		if r := &publishResults[i]; r.Unroutable {
 			all++
 			if r.Wanted && !r.From.watches && stateOf(r).Kind == wire.Released {
 				released++

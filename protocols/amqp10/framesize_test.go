@@ -30,7 +30,7 @@ func TestRejectionsFitIntoTheSmallestFrame(t *testing.T) {
 	p := b.narrowPeer()
 	p.attachSender(0, targetAt("/exchanges/amq.fanout"))
 	p.transfer(wire.Transfer{}, dataSection("body"))
-	p.told(expect[*wire.Disposition](p).State.Error, wire.ResourceLimitExceeded)
+	p.reported(expect[*wire.Disposition](p).State.Error, wire.ResourceLimitExceeded)
 
 	longest := explain(raise(wire.TransferLimitExceeded, "%s", strings.Repeat("x", 1000)))
 	d := &wire.Disposition{First: 1 << 30, Last: 1<<30 + 1, Settled: true, State: wire.State{Kind: wire.Rejected, Error: longest, TxnID: make([]byte, txnIDMax)}}
@@ -54,8 +54,8 @@ func TestAnAttachThatCannotBeAnsweredIsRefused(t *testing.T) {
 		if reply := expect[*wire.Attach](p); reply.Source != nil || reply.Target != nil {
 			t.Errorf("the answer is %+v", reply)
 		}
-		p.told(expect[*wire.Detach](p).Error, wire.FrameSizeTooSmall)
+		p.reported(expect[*wire.Detach](p).Error, wire.FrameSizeTooSmall)
 	}
 	p.send(&wire.Attach{Name: long, Handle: math.MaxUint8, Target: &wire.Target{Terminus: ours}})
-	p.told(expect[*wire.End](p).Error, wire.FrameSizeTooSmall)
+	p.reported(expect[*wire.End](p).Error, wire.FrameSizeTooSmall)
 }

@@ -16,7 +16,7 @@ import (
 func TestAClusterGathersOutcomesUntilAClientWaits(t *testing.T) {
 	t.Parallel()
 	b := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: logtest.New()})
-	b.tune(func() { b.server.gatherAcksFor = time.Hour })
+	b.tune(func() { b.server.batchAcksFor = time.Hour })
 	b.stock("q", 3, nil)
 	r := b.receiverOn(b.session(), "q", amqp.ReceiverOptions{Credit: 1})
 	for i := range 3 {

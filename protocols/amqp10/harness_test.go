@@ -297,20 +297,20 @@ func (b *broker) sender(s *amqp.Session, address string) *amqp.Sender {
 
 // toldCondition returns the condition of the error that the broker has told a client, or "".
 func toldCondition(err error) string {
-	var told *amqp.Error
+	var reported *amqp.Error
 	if e, ok := errors.AsType[*amqp.LinkError](err); ok {
-		told = e.RemoteErr
+		reported = e.RemoteErr
 	} else if e, ok := errors.AsType[*amqp.SessionError](err); ok {
-		told = e.RemoteErr
+		reported = e.RemoteErr
 	} else if e, ok := errors.AsType[*amqp.ConnError](err); ok {
-		told = e.RemoteErr
+		reported = e.RemoteErr
 	} else {
-		told, _ = errors.AsType[*amqp.Error](err)
+		reported, _ = errors.AsType[*amqp.Error](err)
 	}
-	if told == nil {
+	if reported == nil {
 		return ""
 	}
-	return string(told.Condition)
+	return string(reported.Condition)
 }
 
 // refused checks that the broker has told a client an error with this condition.

@@ -14,7 +14,7 @@ const (
 	// publish always gets this much.
 	firstCredit = 256
 	// A publishing link gets credit for half of the publish buffer, but within these bounds.
-	creditMin, creditMax = 2, amqpconn.GatheredMax / 2
+	creditMin, creditMax = 2, amqpconn.WriteBatchMax / 2
 	// messageOverhead is added to each message's size, so that empty messages are limited too.
 	messageOverhead = 64
 	// unfinishedMax limits a connection's partly received messages, as a multiple of the maximum
@@ -98,7 +98,7 @@ func (in *inbound) release(why queue.Why) {
 		in.ended(why)
 	}
 	if in.publishes {
-		delete(c.intake.wanting, in)
+		delete(c.input.wanting, in)
 		c.countPublishers(-1)
 	}
 }
@@ -117,17 +117,17 @@ func (in *inbound) sendFlow() {
 func (in *inbound) grant() {
 	c, credit := in.l.s.c, firstCredit
 	if in.publishes {
-		if len(c.intake.wanting) > 0 {
-			c.intake.want(in)
+		if len(c.input.wanting) > 0 {
+			c.input.want(in)
 			return
 		}
-		room := c.publisher.Room()
-		if room == 0 {
-			c.intake.want(in)
+		capacity := c.publisher.Room()
+		if capacity == 0 {
+			c.input.want(in)
 			return
 		}
 		if messages := int(in.granted - in.credit()); messages > 0 {
-			credit = min(max(room/(in.bytes/messages+messageOverhead), creditMin), creditMax)
+			credit = min(max(capacity/(in.bytes/messages+messageOverhead), creditMin), creditMax)
 		}
 	}
 	if uint32(credit) > in.credit() {

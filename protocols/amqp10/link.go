@@ -152,7 +152,7 @@ func (s *session) detach(d *wire.Detach) error {
 				answer.Error = s.c.fitting(explain(err))
 			}
 		}
-		if answer.Error != nil || s.c.doubt == nil {
+		if answer.Error != nil || s.c.uncertain == nil {
 			s.send(&answer)
 		}
 	}

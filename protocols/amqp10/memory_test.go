@@ -54,6 +54,6 @@ func TestStalledSenderIsEvictedWhenAnotherWaitsForItsMemory(t *testing.T) {
 		memory.Sweep(time.Second, 2*time.Second)
 		return memory.Figures().Evictions > 0
 	})
-	stalled.told(expect[*wire.Close](stalled).Error, wire.ResourceLimitExceeded)
+	stalled.reported(expect[*wire.Close](stalled).Error, wire.ResourceLimitExceeded)
 	b.check(<-sent)
 }

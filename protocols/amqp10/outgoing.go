@@ -83,8 +83,8 @@ func (s *session) appendOrHold(b []byte, t *transmission) []byte {
 func (s *session) appendFrames(b []byte, t *transmission) (_ []byte, done bool) {
 	o := &s.outgoing
 	for !done && s.remoteWindow > 0 {
-		room := s.c.frameMax - wire.FrameHeaderSize - wire.TransferMax
-		done = t.size() <= room
+		capacity := s.c.frameMax - wire.FrameHeaderSize - wire.TransferMax
+		done = t.size() <= capacity
 		frame := wire.Transfer{Handle: t.l.handle, Settled: t.settled, More: !done}
 		var tag [4]byte
 		if !t.begun {
@@ -100,8 +100,8 @@ func (s *session) appendFrames(b []byte, t *transmission) (_ []byte, done bool) 
 		b, mark = wire.BeginFrame(b, wire.FrameAMQP, s.channel)
 		b = frame.AppendTo(b)
 		for i, part := range t.rest {
-			n := min(len(part), room)
-			b, t.rest[i], room = append(b, part[:n]...), part[n:], room-n
+			n := min(len(part), capacity)
+			b, t.rest[i], capacity = append(b, part[:n]...), part[n:], capacity-n
 		}
 		b = wire.EndFrame(b, mark, 0)
 		s.nextOutgoingID++

@@ -151,8 +151,8 @@ func targetAt(address string) *wire.Target {
 	return &wire.Target{Terminus: wire.Terminus{Address: address}}
 }
 
-// told checks the condition of an error in a frame.
-func (p *peer) told(e *wire.Error, condition string) {
+// reported checks the condition of an error in a frame.
+func (p *peer) reported(e *wire.Error, condition string) {
 	p.t.Helper()
 	if e == nil || e.Condition != condition {
 		p.t.Fatalf("got the error %v, want %s", e, condition)

@@ -21,12 +21,12 @@ func (p *producer) guess() guess {
 	if !p.target.isGuess || !p.target.isQueue() {
 		return guess{}
 	}
-	return guess{isQueue: true, key: keyingOf(&p.l.s.c.intake.sections)}
+	return guess{isQueue: true, key: keyingOf(&p.l.s.c.input.sections)}
 }
 
 // makeProvisional makes the commit check the bindings, which other routes to a queue do not need.
 func (c *connection) makeProvisional(g guess, m *message.Published) error {
-	o, t := &c.srv.o, &c.intake
+	o, t := &c.srv.o, &c.input
 	if !g.isQueue || !o.Store.IsFollowing() || len(t.route.Queues) != 1 || o.Queues.IsTaken(t.route.Queues[0]) {
 		return nil
 	}

@@ -20,9 +20,9 @@ import (
 // outcomeFor sends a message, and returns "accepted", "released" or the condition of its rejection.
 func (b *broker) outcomeFor(l *amqp.Sender, m *amqp.Message) string {
 	b.t.Helper()
-	receipt, err := l.SendWithReceipt(b.ctx, m, nil)
+	publishResult, err := l.SendWithReceipt(b.ctx, m, nil)
 	b.check(err)
-	state, err := receipt.Wait(b.ctx)
+	state, err := publishResult.Wait(b.ctx)
 	b.check(err)
 	switch s := state.(type) {
 	case *amqp.StateAccepted:
@@ -44,20 +44,20 @@ func TestAcceptedMessagesSurviveAPowerCut(t *testing.T) {
 	b := startBroker(t)
 	b.declare("q", nil)
 	l := b.sender(b.session(), "/queues/q")
-	receipts := make([]amqp.SendReceipt, 3*firstCredit)
-	for i := range receipts {
+	publishResults := make([]amqp.SendReceipt, 3*firstCredit)
+	for i := range publishResults {
 		var err error
-		receipts[i], err = l.SendWithReceipt(b.ctx, amqp.NewMessage([]byte("body")), nil)
+		publishResults[i], err = l.SendWithReceipt(b.ctx, amqp.NewMessage([]byte("body")), nil)
 		b.check(err)
 	}
-	for _, r := range receipts {
+	for _, r := range publishResults {
 		state, err := r.Wait(b.ctx)
 		if _, ok := state.(*amqp.StateAccepted); !ok {
 			t.Fatalf("got %v, %v", state, err)
 		}
 	}
-	if n := b.afterPowerCut().count("q"); n != int64(len(receipts)) {
-		t.Errorf("%d of %d messages are left", n, len(receipts))
+	if n := b.afterPowerCut().count("q"); n != int64(len(publishResults)) {
+		t.Errorf("%d of %d messages are left", n, len(publishResults))
 	}
 }
 
@@ -198,13 +198,13 @@ func TestFullQueueIsNamedInTheRejection(t *testing.T) {
 	for i := range 8 {
 		p.transfer(wire.Transfer{Handle: uint32(i % 2), Settled: i == 1}, dataSection("body"))
 	}
-	for told := 0; told < 7; {
+	for reported := 0; reported < 7; {
 		d := expect[*wire.Disposition](p)
-		for id := d.First; id <= d.Last; id, told = id+1, told+1 {
+		for id := d.First; id <= d.Last; id, reported = id+1, reported+1 {
 			if full := id == 4 || id == 6; full != (d.State.Kind == wire.Rejected) {
 				t.Fatalf("delivery %d is %+v", id, d.State)
 			} else if full {
-				p.told(d.State.Error, wire.ResourceLimitExceeded)
+				p.reported(d.State.Error, wire.ResourceLimitExceeded)
 				if name, _ := d.State.Error.Info.Get("queue").Text(); string(name) != "small" {
 					t.Errorf("the info names %q", name)
 				}
@@ -225,7 +225,7 @@ func TestDeletedQueueDetachesItsSendersAtOnce(t *testing.T) {
 	p.attachSender(1, targetAt("/queues/other"))
 	_, err := b.queues.Delete(b.ctx, "/", "q", "", false, false)
 	b.check(err)
-	p.told(expect[*wire.Detach](p).Error, wire.ResourceDeleted)
+	p.reported(expect[*wire.Detach](p).Error, wire.ResourceDeleted)
 	p.transfer(wire.Transfer{}, dataSection("crosses the detach, and gets no outcome"))
 	id := p.transfer(wire.Transfer{Handle: 1}, dataSection("body"))
 	if d := expect[*wire.Disposition](p); d.First != id || d.State.Kind != wire.Accepted {
@@ -246,7 +246,7 @@ func TestAMessageThatOvertakesTheNewsOfADeletionGetsNoOutcome(t *testing.T) {
 	transfer := wire.Transfer{DeliveryID: wire.Some(0), DeliveryTag: []byte{0}}
 	p.raw(append(wire.AppendFrame(nil, 0, &wire.Detach{Handle: 1, Closed: true}), frameOf(transfer.AppendTo(nil), dataSection("body"))...))
 	expect[*wire.Detach](p)
-	p.told(expect[*wire.Detach](p).Error, wire.ResourceDeleted)
+	p.reported(expect[*wire.Detach](p).Error, wire.ResourceDeleted)
 }
 
 func TestOtherDeletedTargetsReleaseTheMessageAndEndTheLink(t *testing.T) {
@@ -263,7 +263,7 @@ func TestOtherDeletedTargetsReleaseTheMessageAndEndTheLink(t *testing.T) {
 		if d := expect[*wire.Disposition](p); d.State.Kind != wire.Released {
 			t.Errorf("the outcome is %+v", d.State)
 		}
-		p.told(expect[*wire.Detach](p).Error, wire.ResourceDeleted)
+		p.reported(expect[*wire.Detach](p).Error, wire.ResourceDeleted)
 	}
 }
 
@@ -296,7 +296,7 @@ func TestMessagesOfManyFrames(t *testing.T) {
 	for range 76 {
 		p.transfer(wire.Transfer{More: true}, make([]byte, 4000))
 	}
-	p.told(expect[*wire.Detach](p).Error, wire.MessageSizeExceeded)
+	p.reported(expect[*wire.Detach](p).Error, wire.MessageSizeExceeded)
 	b.ready("q", 2)
 }
 
@@ -312,7 +312,7 @@ func TestMalformedMessagesAreRejected(t *testing.T) {
 		append(bytes.Clone(value), "\xd0\x00\x00\x00\x05\xff\xff\xff\xff\x40"...),
 	} {
 		p.transfer(wire.Transfer{}, payload)
-		p.told(expect[*wire.Disposition](p).State.Error, wire.DecodeError)
+		p.reported(expect[*wire.Disposition](p).State.Error, wire.DecodeError)
 	}
 	b.ready("q", 0)
 }
@@ -323,7 +323,7 @@ func TestWhatIsNotServedIsRefusedByName(t *testing.T) {
 	refusedAs := func(name string) {
 		t.Helper()
 		e := expect[*wire.Detach](p).Error
-		if p.told(e, wire.NotImplemented); !strings.Contains(e.Description, name) {
+		if p.reported(e, wire.NotImplemented); !strings.Contains(e.Description, name) {
 			t.Errorf("%v does not name %s", e, name)
 		}
 		p.send(&wire.Detach{Closed: true})

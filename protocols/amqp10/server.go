@@ -24,8 +24,8 @@ type Server struct {
 
 	shadowedLog loglimit.Limiter // limits the warnings about receivers whose topic has the name of a queue
 
-	soleIdle      time.Duration
-	gatherAcksFor time.Duration // 0 on a single node
+	soleIdle     time.Duration
+	batchAcksFor time.Duration // 0 on a single node
 	// refillPatience returns how long a publisher waits for more messages after a commit of the given
 	// duration. If it is nil, publishers never wait.
 	refillPatience func(commit time.Duration) time.Duration
@@ -45,7 +45,7 @@ func New(o Options) (*Server, error) {
 	o.log = logging.To(o.Logger, nil)
 	s := &Server{o: o, limits: o.Limits.withDefaults(), roster: stream.NewRoster[*connection](), soleIdle: soleIdle}
 	if o.Store.IsFollowing() {
-		s.gatherAcksFor, s.refillPatience = amqpconn.GatherAcksFor, amqpconn.RefillPatience
+		s.batchAcksFor, s.refillPatience = amqpconn.BatchAcksFor, amqpconn.RefillPatience
 	}
 	return s, nil
 }

@@ -160,7 +160,7 @@ func (s *session) end(e *wire.Error) {
 	if e == nil {
 		e = s.unstored()
 	}
-	if e != nil || s.c.doubt == nil {
+	if e != nil || s.c.uncertain == nil {
 		s.c.out.End(wire.AppendFrame(s.c.out.Begin(), s.channel, &wire.End{Error: s.c.fitting(e)}))
 	}
 }

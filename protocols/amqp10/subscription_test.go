@@ -241,11 +241,11 @@ func TestUnsubscribingFindsTheSubscriptionByItsName(t *testing.T) {
 		}
 		return d.Error
 	}
-	p.told(unsubscribe("list"), wire.NotFound)
+	p.reported(unsubscribe("list"), wire.NotFound)
 	own := client.subscribe("a/b%.*", filtered(durably("list"), amqp.NewSelectorFilter("word = 'a'"), noLocal))
 	global := client.subscribe("prices", durably("list|global", "shared", "global"))
-	p.told(unsubscribe("list"), wire.ResourceLocked)
-	p.told(unsubscribe("list|global", "shared", "global"), wire.ResourceLocked)
+	p.reported(unsubscribe("list"), wire.ResourceLocked)
+	p.reported(unsubscribe("list|global", "shared", "global"), wire.ResourceLocked)
 	own.leave()
 	global.leave()
 
@@ -299,7 +299,7 @@ func TestRefusedLinkNeitherBeginsNorReplacesASubscription(t *testing.T) {
 		long := definition{exchange: "amq.topic", key: "prices", selector: strings.Repeat("a", wire.MinMaxFrameSize)}
 		p.send(&wire.Attach{Name: name, Handle: uint32(handle), Role: wire.Receiver, Source: long.source(subscriptionID{})})
 		expect[*wire.Attach](p)
-		p.told(expect[*wire.Detach](p).Error, wire.FrameSizeTooSmall)
+		p.reported(expect[*wire.Detach](p).Error, wire.FrameSizeTooSmall)
 	}
 	if b.hasQueue("jms.client.peer.new") {
 		t.Error("a refused link has left a subscription")
@@ -327,7 +327,7 @@ func TestUnsubscribingNeedsNoRightToRead(t *testing.T) {
 		}
 		p, _ := attach(own)
 		p.send(&wire.Flow{IncomingWindow: 10, Handle: wire.Some(0), LinkCredit: wire.Some(1)})
-		p.told(expect[*wire.Detach](p).Error, wire.UnauthorizedAccess)
+		p.reported(expect[*wire.Detach](p).Error, wire.UnauthorizedAccess)
 		b.ready(queue, 1)
 		p, _ = attach(own)
 		p.send(&wire.Detach{Closed: true})

@@ -90,8 +90,8 @@ func TestCommitPublishesAndSettlesDurably(t *testing.T) {
 	if after := w.afterPowerCut(); after.count("in") != 0 || after.count("out") != 2 {
 		t.Error("the commit is not on disk")
 	}
-	w.told(w.discharge(id, false).Error, unknownTransaction)
-	w.told(w.publishIn(id, dataSection("late")).Error, unknownTransaction)
+	w.reported(w.discharge(id, false).Error, unknownTransaction)
+	w.reported(w.publishIn(id, dataSection("late")).Error, unknownTransaction)
 }
 
 func TestRollbackCountsAsAFailedDelivery(t *testing.T) {
@@ -126,7 +126,7 @@ func TestFullQueueRollsTheWholeTransactionBack(t *testing.T) {
 	t.Parallel()
 	w := startWorker(t, map[string]any{"x-max-length": 1, "x-overflow": "reject-publish"})
 	e := w.discharge(w.work(), false).Error
-	if w.told(e, rolledBack); !strings.Contains(e.Description, "'out'") {
+	if w.reported(e, rolledBack); !strings.Contains(e.Description, "'out'") {
 		t.Errorf("%v does not name the queue", e)
 	}
 	w.isUndone()
@@ -138,8 +138,8 @@ func TestDeletedQueueRollsTheWholeTransactionBack(t *testing.T) {
 	id := w.work()
 	_, err := w.queues.Delete(w.ctx, "/", "out", "", false, false)
 	w.check(err)
-	w.told(expect[*wire.Detach](w.peer).Error, wire.ResourceDeleted)
-	w.told(w.discharge(id, false).Error, rolledBack)
+	w.reported(expect[*wire.Detach](w.peer).Error, wire.ResourceDeleted)
+	w.reported(w.discharge(id, false).Error, rolledBack)
 	w.ready("in", 1)
 }
 
@@ -147,8 +147,8 @@ func TestRejectedMessageDoomsItsTransaction(t *testing.T) {
 	t.Parallel()
 	w := startWorker(t, nil)
 	id := w.work()
-	w.told(w.publishIn(id, []byte("no section")).Error, wire.DecodeError)
-	w.told(w.discharge(id, false).Error, rolledBack)
+	w.reported(w.publishIn(id, []byte("no section")).Error, wire.DecodeError)
+	w.reported(w.discharge(id, false).Error, rolledBack)
 	w.isUndone()
 }
 
@@ -156,13 +156,13 @@ func TestCoordinatorRefusesXAAndEndlessTransactions(t *testing.T) {
 	t.Parallel()
 	w := startWorker(t, nil)
 	e := w.request(codeDeclare, amqptype.AppendBinary(nil, []byte("global id"))).Error
-	if w.told(e, wire.NotImplemented); !strings.Contains(e.Description, "XA") {
+	if w.reported(e, wire.NotImplemented); !strings.Contains(e.Description, "XA") {
 		t.Errorf("%v does not name XA", e)
 	}
 	for range transactionsMax {
 		w.declareTxn()
 	}
-	w.told(w.request(codeDeclare, nil).Error, wire.ResourceLimitExceeded)
+	w.reported(w.request(codeDeclare, nil).Error, wire.ResourceLimitExceeded)
 }
 
 func TestLinksAreListed(t *testing.T) {
@@ -224,7 +224,7 @@ func TestOnlyAMessageForATopicCommitsWithoutAQueue(t *testing.T) {
 		if e := w.discharge(id, false).Error; c.commits {
 			w.ready("out", 2)
 		} else {
-			w.told(e, rolledBack)
+			w.reported(e, rolledBack)
 			w.isUndone()
 		}
 	}
@@ -261,7 +261,7 @@ func TestCommitFailsIfItsDeliveryHasGoneBack(t *testing.T) {
 			id := w.declareTxn()
 			w.publishIn(id, dataSection("result"))
 			w.settleIn(id, job)
-			w.told(w.discharge(id, false).Error, rolledBack)
+			w.reported(w.discharge(id, false).Error, rolledBack)
 			w.ready("slow", 1)
 			w.ready("out", 0)
 		})
@@ -289,7 +289,7 @@ func TestWorkThatIsLostWithALinkOrSessionRollsBack(t *testing.T) {
 			w := startWorker(t, nil)
 			id := w.work()
 			lose(w, id)
-			w.told(w.discharge(id, false).Error, rolledBack)
+			w.reported(w.discharge(id, false).Error, rolledBack)
 			w.isUndone()
 		})
 	}
@@ -319,7 +319,7 @@ func TestFailedCommitsEndAtTheDeliveryLimit(t *testing.T) {
 		id := w.declareTxn()
 		w.settleIn(id, job)
 		w.publishIn(id, dataSection("result"))
-		w.told(w.discharge(id, false).Error, rolledBack)
+		w.reported(w.discharge(id, false).Error, rolledBack)
 	}
 	w.ready("dead", 1)
 }

@@ -389,7 +389,7 @@ func (c *call) placed(p *produced, base int64) {
 		c.server.opts.Producers.Appended(p.Shard, b.ProducerID(), b.ProducerEpoch(), b.BaseSequence(), base)
 	}
 	c.describe(p, base)
-	f := &c.server.figures
+	f := &c.server.stats
 	f.producedBatches.Add(1)
 	f.producedRecords.Add(int64(b.Count()))
 	f.producedBytes.Add(int64(b.Len()))

@@ -33,9 +33,9 @@ func (c *call) describeTopicPartitions() {
 	if invalid {
 		start = 0
 	}
-	nodes, room := c.server.placement(c.conn.net), min(max(req.ResponsePartitionLimit, 1), pagePartitionsMax)
+	nodes, capacity := c.server.placement(c.conn.net), min(max(req.ResponsePartitionLimit, 1), pagePartitionsMax)
 	for _, name := range names[start:] {
-		if room == 0 {
+		if capacity == 0 {
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name}
 			break
 		}
@@ -54,7 +54,7 @@ func (c *call) describeTopicPartitions() {
 		if name == from.Topic {
 			p = from.Partition
 		}
-		for ; int(p) < len(t.Shards) && room > 0; p, room = p+1, room-1 {
+		for ; int(p) < len(t.Shards) && capacity > 0; p, capacity = p+1, capacity-1 {
 			out.Partitions = append(out.Partitions, nodes.describePartition(t, p))
 		}
 		resp.Topics = append(resp.Topics, out)

@@ -219,7 +219,7 @@ func (f *shareFetch) noteSent(a *queue.Acquired) {
 		}
 	}
 	f.meter.Charge(quota.Fetch, float64(len(a.Batches)))
-	f.server.figures.fetchedBytes.Add(int64(len(a.Batches)))
+	f.server.stats.fetchedBytes.Add(int64(len(a.Batches)))
 }
 
 // subscribe makes the session read the partitions that the client may read, and reports whether it

@@ -40,8 +40,8 @@ type layout struct {
 
 	coordinators []int32 // ids, plus the brokers that are unreachable
 
-	mu    sync.Mutex
-	dealt map[topic.ID][]int32 // the leaders of the requested topics; see leaders.go
+	mu       sync.Mutex
+	assigned map[topic.ID][]int32 // the leaders of the requested topics; see leaders.go
 }
 
 func (s *Server) layout(conn net.Conn) *layout {

@@ -117,11 +117,11 @@ func TestAnswersTellOfAFailure(t *testing.T) {
 	}
 	store.Close()
 	d := &durability{store: store}
-	told := make(chan error, 2)
-	d.await(1<<60, func(err error) { told <- err })
-	d.awaitAll(func(err error) { told <- err })
+	reported := make(chan error, 2)
+	d.await(1<<60, func(err error) { reported <- err })
+	d.awaitAll(func(err error) { reported <- err })
 	for range 2 {
-		if err := <-told; code(err) == codeNone {
+		if err := <-reported; code(err) == codeNone {
 			t.Error("no error")
 		}
 	}

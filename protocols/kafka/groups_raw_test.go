@@ -210,9 +210,9 @@ func (m *groupMember) topicNamed(name string) kmsg.MetadataResponseTopic {
 
 // lives lets a group of two live its life, and returns what both are told. Requests have the
 // version round, or the nearest that is in both of the ranges.
-func lives(t *testing.T, addr, group string, versions func(key int16) int16) (told []string) {
+func lives(t *testing.T, addr, group string, versions func(key int16) int16) (reported []string) {
 	scene := ""
-	say := func(format string, args ...any) { told = append(told, scene+": "+fmt.Sprintf(format, args...)) }
+	say := func(format string, args ...any) { reported = append(reported, scene+": "+fmt.Sprintf(format, args...)) }
 	a, b := newMember(t, addr, group, versions), newMember(t, addr, group, versions)
 	jobs := a.topicNamed("jobs")
 	joined := func(m *groupMember, r *kmsg.JoinGroupResponse) {
@@ -321,13 +321,13 @@ func lives(t *testing.T, addr, group string, versions func(key int16) int16) (to
 	say("%s", b.list())
 	scene = "a group that does not exist"
 	say("%s", b.fetched(jobs, false))
-	return told
+	return reported
 }
 
 // staticLives lets static members come, come back, be fenced and be taken out.
-func staticLives(t *testing.T, addr, group string, versions func(key int16) int16) (told []string) {
+func staticLives(t *testing.T, addr, group string, versions func(key int16) int16) (reported []string) {
 	scene := "static members"
-	say := func(format string, args ...any) { told = append(told, scene+": "+fmt.Sprintf(format, args...)) }
+	say := func(format string, args ...any) { reported = append(reported, scene+": "+fmt.Sprintf(format, args...)) }
 	member := func(instance string) *groupMember {
 		m := newMember(t, addr, group, versions)
 		m.instance = &instance
@@ -376,7 +376,7 @@ func staticLives(t *testing.T, addr, group string, versions func(key int16) int1
 	say("heartbeat %d", leader.untilTold())
 	say("heartbeat %d", b.heartbeat())
 	joined("a", leader, leader.join()())
-	return told
+	return reported
 }
 
 // upTo gives requests the version v, or the nearest in the range that this broker serves.
@@ -399,8 +399,8 @@ func TestGroupLivesInEveryVersion(t *testing.T) {
 	for v := range int16(11) {
 		t.Run(fmt.Sprint(v), func(t *testing.T) {
 			t.Parallel()
-			told := lives(t, b.addr, fmt.Sprint("group", v), upTo(v))
-			t.Log(strings.Join(told, "\n"))
+			reported := lives(t, b.addr, fmt.Sprint("group", v), upTo(v))
+			t.Log(strings.Join(reported, "\n"))
 		})
 	}
 }

@@ -35,19 +35,19 @@ func (l *layout) leaderOf(t *topic.Topic, partition int32) int32 {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.dealt == nil {
-		l.dealt = map[topic.ID][]int32{}
+	if l.assigned == nil {
+		l.assigned = map[topic.ID][]int32{}
 	}
-	if len(l.dealt[id]) != len(t.Shards) {
-		l.dealt[id] = dealLeaders(l.ids, key, len(t.Shards))
+	if len(l.assigned[id]) != len(t.Shards) {
+		l.assigned[id] = assignLeaders(l.ids, key, len(t.Shards))
 	}
-	return l.dealt[id][partition]
+	return l.assigned[id][partition]
 }
 
-// seatsMax bounds the work of dealLeaders. Brokers with higher ids still get their share.
-const seatsMax = 16
+// assignedNodesMax bounds the work of assignLeaders. Brokers with higher ids still get their share.
+const assignedNodesMax = 16
 
-// dealLeaders returns the leader of each partition of a topic. The brokers' shares differ by at
+// assignLeaders returns the leader of each partition of a topic. The brokers' shares differ by at
 // most one. ids are ascending, and key is a hash of the topic.
 //
 // Nothing is stored, so it replays how a cluster would have reached this set of brokers: it starts
@@ -55,10 +55,10 @@ const seatsMax = 16
 // partitions than necessary. When a broker joins or leaves an otherwise complete cluster, only its
 // own partitions therefore move. The first three brokers alternate, so that among them a new
 // partition moves no older one.
-func dealLeaders(ids []int32, key uint64, partitions int) []int32 {
+func assignLeaders(ids []int32, key uint64, partitions int) []int32 {
 	joined := []int32{1, 2, 3}
 	leaders := slices.Repeat(electFirst(joined, key, len(joined)), partitions/len(joined)+1)[:partitions]
-	if seated := slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return id < 1 || id > seatsMax }); len(seated) > 0 {
+	if seated := slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return id < 1 || id > assignedNodesMax }); len(seated) > 0 {
 		for id := int32(len(joined)) + 1; id <= slices.Max(seated); id++ {
 			joined = append(joined, id)
 			rebalance(leaders, joined, key)
@@ -82,24 +82,24 @@ func electFirst(ids []int32, key uint64, n int) (winners []int32) {
 // decides which brokers get one more, and which partitions stay. That spreads small topics too, and
 // so is partition 0.
 func rebalance(leaders, ids []int32, key uint64) {
-	room := slices.Repeat([]int{len(leaders) / len(ids)}, len(ids))
+	capacity := slices.Repeat([]int{len(leaders) / len(ids)}, len(ids))
 	for _, id := range electFirst(ids, key, len(leaders)%len(ids)) {
-		room[slices.Index(ids, id)]++
+		capacity[slices.Index(ids, id)]++
 	}
 	var moving []int
 	first := int(key % uint64(len(leaders)))
 	for n := range leaders {
 		p := (first + n) % len(leaders)
-		if i := slices.Index(ids, leaders[p]); i >= 0 && room[i] > 0 {
-			room[i]--
+		if i := slices.Index(ids, leaders[p]); i >= 0 && capacity[i] > 0 {
+			capacity[i]--
 		} else {
 			moving = append(moving, p)
 		}
 	}
 	for i, id := range ids {
-		for _, p := range moving[:room[i]] {
+		for _, p := range moving[:capacity[i]] {
 			leaders[p] = id
 		}
-		moving = moving[room[i]:]
+		moving = moving[capacity[i]:]
 	}
 }

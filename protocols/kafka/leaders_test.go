@@ -12,7 +12,7 @@ func TestLeadersAreEvenAndOnlyThoseOfALostBrokerMove(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
 	deal := func(ids []int32, key uint64, partitions int) []int32 {
-		leaders, shares := dealLeaders(ids, key, partitions), make([]int, len(ids))
+		leaders, shares := assignLeaders(ids, key, partitions), make([]int, len(ids))
 		for _, id := range leaders {
 			shares[slices.Index(ids, id)]++
 		}
@@ -43,7 +43,7 @@ func TestFirstPartitionsAreSpreadOverTheBrokers(t *testing.T) {
 	for _, partitions := range []int{2, 12} {
 		var leads [3]int
 		for range 900 {
-			leads[dealLeaders([]int32{1, 2, 3}, r.Uint64(), partitions)[0]-1]++
+			leads[assignLeaders([]int32{1, 2, 3}, r.Uint64(), partitions)[0]-1]++
 		}
 		if slices.Min(leads[:]) < 250 {
 			t.Errorf("the brokers lead the first of %d partitions in %v topics", partitions, leads)
@@ -54,12 +54,12 @@ func TestFirstPartitionsAreSpreadOverTheBrokers(t *testing.T) {
 func TestNewPartitionsMoveNoLeaderAmongThreeBrokers(t *testing.T) {
 	t.Parallel()
 	for key := range uint64(20) {
-		grown := dealLeaders([]int32{1, 2, 3}, key, 64)
+		grown := assignLeaders([]int32{1, 2, 3}, key, 64)
 		if first := group.Elect([]int32{1, 2, 3}, key); grown[0] != first {
 			t.Fatalf("a single partition moves from %d to %d", first, grown[0])
 		}
 		for partitions := 2; partitions < len(grown); partitions++ {
-			if before := dealLeaders([]int32{1, 2, 3}, key, partitions); !slices.Equal(before, grown[:partitions]) {
+			if before := assignLeaders([]int32{1, 2, 3}, key, partitions); !slices.Equal(before, grown[:partitions]) {
 				t.Fatalf("the leaders %v become %v", before, grown)
 			}
 		}

@@ -116,8 +116,8 @@ type groupShard struct {
 // noteSkip counts the deleted records between a group's stored offset and the offset that is
 // returned. It ignores a tool that monitors a running group, because the members may have read
 // those records.
-func (c *call) noteSkip(name string, t *topic.Topic, stored, told group.Bookmark) {
-	if told.Offset <= stored.Offset || t.Compacts() {
+func (c *call) noteSkip(name string, t *topic.Topic, stored, reported group.Bookmark) {
+	if reported.Offset <= stored.Offset || t.Compacts() {
 		return
 	}
 	d, err := c.server.opts.Groups.Describe(c.conn.namespace, name)
@@ -125,9 +125,9 @@ func (c *call) noteSkip(name string, t *topic.Topic, stored, told group.Bookmark
 	if err != nil || len(d.Members) > 0 && !slices.ContainsFunc(d.Members, isAsker) {
 		return
 	}
-	sh := t.Shards[told.Partition]
-	from := max(stored.Offset, c.server.skipped.raise(groupShard{name, sh}, told.Offset))
-	c.server.opts.Topics.NoteMiss(t, topic.MissGroup, transaction.Removed(c.server.opts.Store, sh, from, told.Offset), func() string {
+	sh := t.Shards[reported.Partition]
+	from := max(stored.Offset, c.server.skipped.raise(groupShard{name, sh}, reported.Offset))
+	c.server.opts.Topics.NoteMiss(t, topic.MissGroup, transaction.Removed(c.server.opts.Store, sh, from, reported.Offset), func() string {
 		return fmt.Sprintf("Kafka group %.128q", name)
 	})
 }

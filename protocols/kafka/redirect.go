@@ -19,7 +19,7 @@ const redirectQuiet = time.Second
 // node. Redirect returns when no more clients arrive, or ctx ends.
 func (s *Server) Redirect(ctx context.Context) {
 	s.redirect.Do(func() { close(s.redirecting) })
-	for s.figures.connections.Load() > 0 {
+	for s.stats.connections.Load() > 0 {
 		select {
 		case <-s.redirected:
 		case <-time.After(redirectQuiet):

@@ -29,7 +29,7 @@ func TestStoppingNodeNamesTheNewLeader(t *testing.T) {
 	waiting := fetchRequest(16, tp, 0)
 	waiting.MinBytes, waiting.MaxWaitMillis = 1, 3_600_000
 	sent := r.send(waiting)
-	seed.Await(t, "the fetch waits", func() bool { return c.nodes[0].server.figures.fetchesWaited.Load() == 1 })
+	seed.Await(t, "the fetch waits", func() bool { return c.nodes[0].server.stats.fetchesWaited.Load() == 1 })
 	c.withdrawFirst()
 	if p := r.receive(waiting, sent).(*kmsg.FetchResponse).Topics[0].Partitions[0]; p.ErrorCode != codeNotLeaderOrFollower {
 		t.Errorf("the waiting fetch got %+v", p)

@@ -19,9 +19,9 @@ const (
 	mostSearchingRemote = 16
 )
 
-// noteCold reports whether a read has only started a download. The partition's response then has no
-// records, unless the download finishes while the fetch waits.
-func (r *fetchReader) noteCold(err error) bool {
+// noteRemote reports whether a read has only started a download. The partition's response then has
+// no records, unless the download finishes while the fetch waits.
+func (r *fetchReader) noteRemote(err error) bool {
 	notYet, is := errors.AsType[*logstore.NotYetError](err)
 	if !is {
 		return false

@@ -20,7 +20,7 @@ type Server struct {
 
 	opts      Options
 	table     *apiTable
-	figures   figures
+	stats     stats
 	decode    *allowance
 	appender  *publish.Appender
 	memory    *budget.Budget
@@ -81,9 +81,9 @@ func (s *Server) Handle(nc net.Conn) {
 		return
 	}
 	defer s.roster.Leave(c)
-	s.figures.connections.Add(1)
-	defer s.figures.connections.Add(-1)
-	c.accepted = presence{s.figures.connectionsTotal.Add(1), s.opts.LeaderEpoch()}
+	s.stats.connections.Add(1)
+	defer s.stats.connections.Add(-1)
+	c.accepted = presence{s.stats.connectionsTotal.Add(1), s.opts.LeaderEpoch()}
 	c.openAccounts()
 	c.serve()
 }

@@ -26,8 +26,8 @@ func sessionRequest(version int16, t *topic.Topic, id, epoch int32, partitions .
 	return req
 }
 
-// told returns the partitions that an answer has.
-func told(resp kmsg.Response) []int32 {
+// reported returns the partitions that an answer has.
+func reported(resp kmsg.Response) []int32 {
 	var ps []int32
 	for _, t := range resp.(*kmsg.FetchResponse).Topics {
 		for _, p := range t.Partitions {
@@ -49,7 +49,7 @@ func TestFetchSession(t *testing.T) {
 			r := b.dial()
 			full := r.ask(sessionRequest(version, tp, 0, 0, 0, 1, 2)).(*kmsg.FetchResponse)
 			id := full.SessionID
-			if got := told(full); id == 0 || !slices.Equal(got, []int32{0, 1, 2}) {
+			if got := reported(full); id == 0 || !slices.Equal(got, []int32{0, 1, 2}) {
 				t.Fatalf("a full fetch: session %d, partitions %v", id, got)
 			}
 			epoch := int32(0)
@@ -61,7 +61,7 @@ func TestFetchSession(t *testing.T) {
 					change(req)
 				}
 				resp := r.ask(req).(*kmsg.FetchResponse)
-				if got := told(resp); resp.ErrorCode != 0 || resp.SessionID != id || !slices.Equal(got, want) {
+				if got := reported(resp); resp.ErrorCode != 0 || resp.SessionID != id || !slices.Equal(got, want) {
 					t.Fatalf("%s: error %d, session %d, partitions %v; want session %d, %v", what, resp.ErrorCode, resp.SessionID, got, id, want)
 				}
 			}
@@ -108,14 +108,14 @@ func TestFetchSession(t *testing.T) {
 				t.Errorf("names and ids in one session: error %d", resp.ErrorCode)
 			}
 			again := r.ask(sessionRequest(version, tp, id, 0, 3)).(*kmsg.FetchResponse)
-			if again.SessionID == id || again.SessionID == 0 || !slices.Equal(told(again), []int32{3}) {
+			if again.SessionID == id || again.SessionID == 0 || !slices.Equal(reported(again), []int32{3}) {
 				t.Errorf("a new session for the old one: %+v", again)
 			}
 			if resp := r.ask(sessionRequest(version, tp, id, epoch+1)).(*kmsg.FetchResponse); resp.ErrorCode != codeFetchSessionIDNotFound {
 				t.Errorf("the old session is still there: error %d", resp.ErrorCode)
 			}
 			last := r.ask(sessionRequest(version, tp, again.SessionID, -1, 3)).(*kmsg.FetchResponse)
-			if last.SessionID != 0 || !slices.Equal(told(last), []int32{3}) || b.server.Figures().FetchSessions != 0 {
+			if last.SessionID != 0 || !slices.Equal(reported(last), []int32{3}) || b.server.Figures().FetchSessions != 0 {
 				t.Errorf("the end of a session: %+v", last)
 			}
 		})
@@ -194,10 +194,10 @@ func TestFetchSessionEpochWraps(t *testing.T) {
 func TestFetchSessionsHaveBoundedPartitions(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t, nil)
-	b.server.sessions.room = 5
+	b.server.sessions.capacity = 5
 	tp := b.topic("example", func(s *topic.Spec) { s.Partitions = 10 })
 	r := b.dial()
-	if resp := r.ask(sessionRequest(12, tp, 0, 0, 0, 1, 2, 3, 4, 5)).(*kmsg.FetchResponse); resp.SessionID != 0 || len(told(resp)) != 6 {
+	if resp := r.ask(sessionRequest(12, tp, 0, 0, 0, 1, 2, 3, 4, 5)).(*kmsg.FetchResponse); resp.SessionID != 0 || len(reported(resp)) != 6 {
 		t.Errorf("a session of 6: %+v", resp)
 	}
 	id := r.ask(sessionRequest(12, tp, 0, 0, 0, 1, 2, 3)).(*kmsg.FetchResponse).SessionID

@@ -81,8 +81,8 @@ func (s *sharer) request(records int32) *kmsg.ShareFetchRequest {
 	}
 }
 
-// told is an answer as text: its error, or each record's value with its delivery count.
-func (s *sharer) told(r kmsg.Response) string {
+// reported is an answer as text: its error, or each record's value with its delivery count.
+func (s *sharer) reported(r kmsg.Response) string {
 	resp := r.(*kmsg.ShareFetchResponse)
 	if resp.ErrorCode != codeNone {
 		return fmt.Sprint("error ", resp.ErrorCode)
@@ -107,7 +107,7 @@ func (s *sharer) told(r kmsg.Response) string {
 
 func (s *sharer) gets(records int32, want string) {
 	s.t.Helper()
-	if got := s.told(s.ask(s.request(records))); got != want {
+	if got := s.reported(s.ask(s.request(records))); got != want {
 		s.t.Fatalf("got %q, want %q", got, want)
 	}
 }
@@ -269,7 +269,7 @@ func TestShareSessions(t *testing.T) {
 		r.mustProduce(tp, "a", "b")
 		first.gets(1, "a1")
 		r.produce(tp, 1, batchOf(t, nil, "z"))
-		if got := second.told(second.receive(waiting, correlation)); got != "z1" {
+		if got := second.reported(second.receive(waiting, correlation)); got != "z1" {
 			t.Errorf("the member that waits for partition 1 got %q", got)
 		}
 		first.epoch++
@@ -282,7 +282,7 @@ func TestShareSessions(t *testing.T) {
 		first.gets(1, "error 122")
 		first.epoch = openingEpoch
 		small := first.request(9)
-		if small.MaxBytes = 1; first.told(first.ask(small)) != "a2" {
+		if small.MaxBytes = 1; first.reported(first.ask(small)) != "a2" {
 			t.Error("an answer of 1 byte has not exactly the first record")
 		}
 		first.gets(9, "b2")
@@ -310,7 +310,7 @@ func TestAWaitingShareFetchGetsATopicThatWasAddedMeanwhile(t *testing.T) {
 		second.mustProduce(added, "a")
 		resp := first.receive(waiting, correlation).(*kmsg.ShareFetchResponse)
 		resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.ShareFetchResponseTopic) bool { return t.TopicID != added.ID })
-		if got := first.told(resp); got != "a1" {
+		if got := first.reported(resp); got != "a1" {
 			t.Errorf("got %q", got)
 		}
 	})
@@ -325,7 +325,7 @@ func TestShareSessionsAreBounded(t *testing.T) {
 			for part := 1; part < n; part++ {
 				req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: int32(part)})
 			}
-			return s.told(s.ask(req))
+			return s.reported(s.ask(req))
 		}
 		s.gets(9, "")
 		b.opts.Store.Memory().Measure(0, 1) // the state has no room, whatever the buffers have used
@@ -528,7 +528,7 @@ func TestNoMemberGetsRecordsBeforeTheGroupsStartIsDurable(t *testing.T) {
 		}
 		close(written)
 		for _, s := range []*sharer{first, second} {
-			if got := s.told(s.receive(s.request(1), s.corr)); len(got) != 2 {
+			if got := s.reported(s.receive(s.request(1), s.corr)); len(got) != 2 {
 				t.Errorf("a member gets %q", got)
 			}
 		}

@@ -47,7 +47,7 @@ func TestAPoisonRecordIsGivenUpAlone(t *testing.T) {
 }
 
 // everything fetches from all partitions, and returns the sizes of those that have records.
-func (s *sharer) everything(bytes int32) (sizes []int, told string) {
+func (s *sharer) everything(bytes int32) (sizes []int, reported string) {
 	req := s.request(99)
 	req.MaxBytes = bytes
 	for part := 1; part < len(s.topic.Shards); part++ {
@@ -59,7 +59,7 @@ func (s *sharer) everything(bytes int32) (sizes []int, told string) {
 			sizes = append(sizes, len(p.Records))
 		}
 	}
-	return sizes, s.told(resp)
+	return sizes, s.reported(resp)
 }
 
 func TestALastDeliveryIsAloneAmongPartitions(t *testing.T) {
@@ -89,15 +89,15 @@ func TestAShareFetchKeepsToItsBytes(t *testing.T) {
 		r.produce(tp, 1, batchOf(t, nil, values...))
 		s := b.dial().sharer("g", tp)
 		for left := 2 * len(values); left > 0; {
-			sizes, told := s.everything(10_000)
+			sizes, reported := s.everything(10_000)
 			total := 0
 			for _, size := range sizes {
 				total += size
 			}
-			if total == 0 || total > 10_000 || strings.Contains(told, "2") {
+			if total == 0 || total > 10_000 || strings.Contains(reported, "2") {
 				t.Fatalf("with %d records left, an answer has %v bytes or a second delivery", left, sizes)
 			}
-			left -= strings.Count(told, "1")
+			left -= strings.Count(reported, "1")
 		}
 	})
 }
@@ -132,7 +132,7 @@ func TestAGroupHoldsNoMoreOfAPartitionThanItsSettingSays(t *testing.T) {
 		correlation := two.send(waiting)
 		synctest.Wait()
 		one.acks(codeNone, 0, 1, accept)
-		if got := two.told(two.receive(waiting, correlation)); got != "a1 a1" {
+		if got := two.reported(two.receive(waiting, correlation)); got != "a1 a1" {
 			t.Errorf("after two acknowledgements the waiting member got %q", got)
 		}
 		one.leave()

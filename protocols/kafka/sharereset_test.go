@@ -23,8 +23,8 @@ func (r *rawConn) resetShare(name string, t *topic.Topic, part int32, offset int
 func (s *sharer) drains(want string) {
 	s.t.Helper()
 	var got []string
-	for _, told := s.everything(1 << 20); told != ""; _, told = s.everything(1 << 20) {
-		if got = append(got, strings.Fields(told)...); strings.HasPrefix(told, "error") {
+	for _, reported := s.everything(1 << 20); reported != ""; _, reported = s.everything(1 << 20) {
+		if got = append(got, strings.Fields(reported)...); strings.HasPrefix(reported, "error") {
 			break
 		}
 	}

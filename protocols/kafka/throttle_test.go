@@ -50,11 +50,11 @@ func TestAClientOverItsQuotaIsToldAndMuted(t *testing.T) {
 				t.Fatalf("%s: error %d", key, code)
 			}
 			began := time.Now()
-			told, _ := r.ask(request(tp)).(kmsg.ThrottleResponse).Throttle()
+			reported, _ := r.ask(request(tp)).(kmsg.ThrottleResponse).Throttle()
 			answered := time.Since(began)
 			r.ask(metadataRequest(12, true))
-			if muted := time.Since(began).Milliseconds(); answered != 0 || told < 2000 || told > 2200 || muted != int64(told) {
-				t.Errorf("%s: answered after %v with a throttle time of %d ms, and muted for %d ms", key, answered, told, muted)
+			if muted := time.Since(began).Milliseconds(); answered != 0 || reported < 2000 || reported > 2200 || muted != int64(reported) {
+				t.Errorf("%s: answered after %v with a throttle time of %d ms, and muted for %d ms", key, answered, reported, muted)
 			}
 		})
 	}
@@ -71,8 +71,8 @@ func TestTimeSpentOnRequestsIsThrottled(t *testing.T) {
 		r.setQuota("request_percentage", 10, "user")
 		r.ask(metadataRequest(12, true))
 		// A second of work is worth ten. One was saved up, and one passes in this request.
-		if told := r.ask(metadataRequest(12, true)).(*kmsg.MetadataResponse).ThrottleMillis; told != 8000 {
-			t.Errorf("a throttle time of %d ms", told)
+		if reported := r.ask(metadataRequest(12, true)).(*kmsg.MetadataResponse).ThrottleMillis; reported != 8000 {
+			t.Errorf("a throttle time of %d ms", reported)
 		}
 		began := time.Now()
 		admin.setQuota("request_percentage", 0, "user")

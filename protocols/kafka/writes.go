@@ -20,8 +20,8 @@ import (
 // throughput. After an upload during which requests arrived, the next commit therefore waits for a
 // fraction of that upload's duration.
 const (
-	gatherShare = 8
-	gatherMax   = 10 * time.Millisecond
+	batchShare = 8
+	batchMax   = 10 * time.Millisecond
 )
 
 // pendingWrite is one or more requests of a kind that are committed together.
@@ -43,8 +43,8 @@ type writes struct {
 	running  bool // a goroutine is committing the writes
 	deserted bool // the client will get no more responses
 	overlaps bool // a request has arrived during a commit since the last commit ended
-	// gather is how long the next commit waits for more requests.
-	gather time.Duration
+	// batch is how long the next commit waits for more requests.
+	batch time.Duration
 	// done lets the reading goroutine wait until nothing is running.
 	done sync.WaitGroup
 	// producer belongs to the commit in progress, and needs no lock.
@@ -61,7 +61,7 @@ func (c *connection) submit(next pendingWrite, isQuick bool) {
 	w := &c.writes
 	c.mu.Lock()
 	wasRunning := w.running
-	gathers := !isQuick && w.gather > 0
+	gathers := !isQuick && w.batch > 0
 	if n := len(w.waiting); (wasRunning || gathers) && (n == 0 || !w.waiting[n-1].absorb(next)) {
 		w.waiting = append(w.waiting, next)
 	}
@@ -87,9 +87,9 @@ func (c *connection) commitTimed(next pendingWrite) {
 	next.commit()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	w.gather = 0
+	w.batch = 0
 	if w.producer.HasWaited() && w.overlaps {
-		w.gather = min(time.Since(began)/gatherShare, gatherMax)
+		w.batch = min(time.Since(began)/batchShare, batchMax)
 	}
 	w.overlaps = false
 }
@@ -103,15 +103,15 @@ func (c *connection) commitWaiting() {
 			c.mu.Unlock()
 			return
 		}
-		if gather := w.gather; gather > 0 && !w.isFull() {
+		if batch := w.batch; batch > 0 && !w.isFull() {
 			c.mu.Unlock()
-			time.Sleep(gather)
+			time.Sleep(batch)
 			c.mu.Lock()
 		}
 		next, deserted := w.waiting[0], w.deserted
 		w.waiting = slices.Delete(w.waiting, 0, 1)
 		c.mu.Unlock()
-		wake(c.room)
+		wake(c.capacity)
 		// A client that has disconnected may have retried the requests elsewhere, and sent newer ones.
 		if c.ctx.Err() != nil || deserted && next.isAnswered() {
 			next.refuse(context.Canceled)

@@ -256,7 +256,7 @@ func TestAConnectionIsNotReadBeyondItsNextCommit(t *testing.T) {
 		one := n.r.f.AppendRequest(nil, produceRequest(9, n.plain, 0, 0, batchOf(t, nil, strings.Repeat("x", 100<<10))), 0)
 		go n.r.conn.Write(slices.Repeat(one, 40))
 		synctest.Wait()
-		if read := n.server.figures.bytesIn.Load(); read > int64(produceBytes+len(one)) {
+		if read := n.server.stats.bytesIn.Load(); read > int64(produceBytes+len(one)) {
 			t.Errorf("%d bytes were read", read)
 		}
 		n.seat.Release()

@@ -76,9 +76,9 @@ func (c *connection) addResponseInformation(ack *wire.Connack) {
 }
 
 // negotiate records the client's limits, and returns the properties with the server's limits.
-func (c *connection) negotiate(p *wire.Connect) (told wire.Properties) {
+func (c *connection) negotiate(p *wire.Connect) (reported wire.Properties) {
 	l := &c.server.opts.Limits
-	told = told.AddInt(wire.ReceiveMaximum, uint32(l.ReceiveMax)).
+	reported = reported.AddInt(wire.ReceiveMaximum, uint32(l.ReceiveMax)).
 		AddInt(wire.MaximumPacketSize, uint32(l.PacketMax)).AddInt(wire.TopicAliasMaximum, aliasesMax)
 
 	if size, found := p.Properties.Int(wire.MaximumPacketSize); found {
@@ -92,7 +92,7 @@ func (c *connection) negotiate(p *wire.Connect) (told wire.Properties) {
 	keepAlive := time.Duration(p.KeepAlive) * time.Second
 	if p.Version == wire.V5 && l.KeepAliveMax > 0 && (keepAlive == 0 || keepAlive > l.KeepAliveMax) {
 		keepAlive = l.KeepAliveMax
-		told = told.AddInt(wire.ServerKeepAlive, uint32(keepAlive/time.Second))
+		reported = reported.AddInt(wire.ServerKeepAlive, uint32(keepAlive/time.Second))
 	}
 	c.patience = keepAlive * 3 / 2
 
@@ -101,9 +101,9 @@ func (c *connection) negotiate(p *wire.Connect) (told wire.Properties) {
 		expiry = session.Forever
 	}
 	if c.expiry = c.server.limitExpiry(expiry); c.expiry != expiry {
-		told = told.AddInt(wire.SessionExpiry, c.expiry)
+		reported = reported.AddInt(wire.SessionExpiry, c.expiry)
 	}
-	return told
+	return reported
 }
 
 func (s *Server) limitExpiry(seconds uint32) uint32 {

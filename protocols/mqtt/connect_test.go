@@ -96,7 +96,7 @@ func TestClientIdentifiers(t *testing.T) {
 func TestResponseInformationIsAUsableTopicAndComesOnRequest(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		asks := with(wire.RequestResponseInformation, 1)
-		told := func(c *client) string {
+		reported := func(c *client) string {
 			topic, _ := c.connack.Properties.Bytes(wire.ResponseInformation)
 			return string(topic)
 		}
@@ -105,14 +105,14 @@ func TestResponseInformationIsAUsableTopicAndComesOnRequest(t *testing.T) {
 			strings.Repeat("#", session.ClientIDMax): strings.Repeat("%23", session.ClientIDMax),
 		} {
 			c := b.connect(id, asks)
-			equal(t, "response information", told(c), "mqtt-responses/"+level)
-			c.subscribe(told(c)+"/#", 0).send(msg(told(c)+"/1=x", 0)).expect(told(c) + "/1=x")
+			equal(t, "response information", reported(c), "mqtt-responses/"+level)
+			c.subscribe(reported(c)+"/#", 0).send(msg(reported(c)+"/1=x", 0)).expect(reported(c) + "/1=x")
 		}
 		one, two := b.connect("", asks), b.connect("", asks)
-		equal(t, "assigned identifiers differ", told(one) != told(two), true)
-		equal(t, "not requested", told(b.connect("a")), "")
-		equal(t, "declined", told(b.connect("b", with(wire.RequestResponseInformation, 0))), "")
-		equal(t, "without room", told(b.connect("c", asks, with(wire.MaximumPacketSize, 20))), "")
+		equal(t, "assigned identifiers differ", reported(one) != reported(two), true)
+		equal(t, "not requested", reported(b.connect("a")), "")
+		equal(t, "declined", reported(b.connect("b", with(wire.RequestResponseInformation, 0))), "")
+		equal(t, "without room", reported(b.connect("c", asks, with(wire.MaximumPacketSize, 20))), "")
 	})
 }
 

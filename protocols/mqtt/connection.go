@@ -199,7 +199,7 @@ func (c *connection) isPresent() bool {
 		return true
 	}
 	c.conn.SetReadDeadline(time.Now().Add(stream.PresenceWait)) // the read fails too
-	n, err := c.conn.Read(c.in.room(0))
+	n, err := c.conn.Read(c.in.capacity(0))
 	c.in.add(n)
 	c.countRead(n)
 	return n > 0 || err == nil || errors.Is(err, os.ErrDeadlineExceeded)
@@ -210,10 +210,10 @@ func (c *connection) read(size int) error {
 	if err := c.reserve(size); err != nil {
 		return err
 	}
-	room := c.in.room(size)
+	capacity := c.in.capacity(size)
 	c.receiving.BeginIO()
 	ending := c.prepareRead()
-	n, err := c.conn.Read(room)
+	n, err := c.conn.Read(capacity)
 	c.receiving.EndIO(n)
 	if n == 0 && err != nil {
 		return c.readFailed(err, ending)

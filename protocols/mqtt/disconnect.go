@@ -77,11 +77,11 @@ func (c *connection) end(cause error) {
 	c.cutoff.Reset(farewell)
 	defer c.cutoff.Stop()
 	defer c.cut()
-	told := !errors.Is(cause, errGone)
-	if told {
+	reported := !errors.Is(cause, errGone)
+	if reported {
 		c.tell(cause, s != nil)
 	}
-	if c.out.Close() == nil && told {
+	if c.out.Close() == nil && reported {
 		c.linger()
 	}
 }

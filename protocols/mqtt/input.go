@@ -34,10 +34,10 @@ func (in *input) take(size int) bool {
 	return whole
 }
 
-// room returns the space into which the rest of a packet of this size is read. Earlier packets
+// capacity returns the space into which the rest of a packet of this size is read. Earlier packets
 // become invalid. The buffer grows only as it fills up, so a length that a client merely claims
 // costs nothing.
-func (in *input) room(size int) []byte {
+func (in *input) capacity(size int) []byte {
 	rest, want := in.pending(), max(len(in.buf), calmBytes)
 	switch {
 	case 3*in.to >= 2*want && want < max(busyBytes, size): // a WebSocket read never fills the buffer completely

@@ -18,7 +18,7 @@ func TestInputKeepsPacketsWholeAndShrinksAgain(t *testing.T) {
 	unread := bytes.Join(packets, nil)
 	for i, p := range packets {
 		for !in.take(len(p)) {
-			n := copy(in.room(len(p)), unread[:min(len(unread), 1<<r.IntN(22))])
+			n := copy(in.capacity(len(p)), unread[:min(len(unread), 1<<r.IntN(22))])
 			equal(t, "there is room", n > 0, true)
 			in.add(n)
 			unread = unread[n:]
@@ -27,8 +27,8 @@ func TestInputKeepsPacketsWholeAndShrinksAgain(t *testing.T) {
 			t.Fatalf("packet %d has changed", i)
 		}
 	}
-	in.add(copy(in.room(len(ping)), ping))
+	in.add(copy(in.capacity(len(ping)), ping))
 	in.take(len(ping))
 	in.calm()
-	equal(t, "the room after a ping, for a packet that claims 16 MiB", len(in.room(16<<20)), calmBytes)
+	equal(t, "the room after a ping, for a packet that claims 16 MiB", len(in.capacity(16<<20)), calmBytes)
 }

@@ -53,8 +53,8 @@ func (b *batch) confirmed() (n int) {
 
 var batches = sync.Pool{New: func() any { return new(batch) }}
 
-// gather adds an empty packet to the connection's batch.
-func (c *connection) gather() (*session.Incoming, error) {
+// collect adds an empty packet to the connection's batch.
+func (c *connection) collect() (*session.Incoming, error) {
 	if c.batch != nil && len(c.batch.packets) == batchMax {
 		if err := c.flush(); err != nil {
 			return nil, err
@@ -81,7 +81,7 @@ func (c *connection) publish(f wire.Frame) error {
 	if err := c.awaitPublishDelay(p.QoS > 0); err != nil {
 		return err
 	}
-	in, err := c.gather()
+	in, err := c.collect()
 	if err != nil {
 		return err
 	}
@@ -196,7 +196,7 @@ func (c *connection) acknowledge(f wire.Frame) error {
 	a := heldAck{kind: p.Type, id: p.PacketID, isRefusal: p.Code.Failed()}
 	switch b := c.batch; {
 	case p.Type == wire.PUBREL:
-		in, err := c.gather()
+		in, err := c.collect()
 		if err != nil {
 			return err
 		}

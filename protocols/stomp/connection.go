@@ -70,7 +70,7 @@ type connection struct {
 // messageTransport is a socket that carries messages, and not a stream of bytes.
 type messageTransport interface {
 	// MarkMessage is wire.Encoder.Mark.
-	MarkMessage(room []byte)
+	MarkMessage(capacity []byte)
 	// OnActivity sets the function that Read calls for traffic without data, such as a ping.
 	OnActivity(func())
 }
@@ -90,7 +90,7 @@ func newConnection(s *Server, sock net.Conn) *connection {
 	publishing := amqpconn.PublisherOptions{Router: s.o.Router, Queues: s.o.Queues, Now: s.o.Now, Bytes: l.PublishBytes, KeepsUntold: true}
 	settling := amqpconn.SettlerOptions{Counters: &s.counts.SettleCounters, Explain: func(err error) error { return explain(err) }}
 	if s.o.Store.IsFollowing() {
-		publishing.Patience, settling.GatherFor = amqpconn.RefillPatience, amqpconn.GatherAcksFor
+		publishing.Patience, settling.BatchFor = amqpconn.RefillPatience, amqpconn.BatchAcksFor
 	}
 	c.publisher.Init(&c.Conn, func() amqpconn.Client[origin] { return (*confirmer)(c) }, publishing)
 	c.settler.Init(&c.Conn, settling)

@@ -118,7 +118,7 @@ func (c *connection) originOf(r receipt) (from origin, err error) {
 // confirmer is the connection as its publisher's goroutines see it.
 type confirmer connection
 
-type outcome = amqpconn.Receipt[origin]
+type outcome = amqpconn.PublishResult[origin]
 
 // Committed writes the receipts of stored messages, up to the first message that has failed.
 func (f *confirmer) Committed(all []outcome, waited time.Duration, commitErr error) error {

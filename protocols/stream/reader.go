@@ -83,7 +83,7 @@ func (r *Reader) Discard(n int) {
 
 // fill reads once, for a piece of n bytes.
 func (r *Reader) fill(n int) error {
-	r.makeRoom(n)
+	r.makeSpace(n)
 	var began time.Time
 	if len(r.buf) > calmBytes {
 		began = time.Now()
@@ -106,9 +106,9 @@ func (r *Reader) fill(n int) error {
 	return io.ErrNoProgress
 }
 
-// makeRoom prepares the buffer for the next read. The buffer grows to at most twice the received
+// makeSpace prepares the buffer for the next read. The buffer grows to at most twice the received
 // bytes, however long the peer says that the data is.
-func (r *Reader) makeRoom(n int) {
+func (r *Reader) makeSpace(n int) {
 	have, size := r.to-r.from, len(r.buf)
 	switch {
 	case size == 0:

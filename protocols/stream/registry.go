@@ -116,7 +116,7 @@ func (r *Registry) countChannel(c *Client, delta int) (here Counts, isIn bool) {
 	return r.count(c, 0, delta), true
 }
 
-// count changes the counts of a client, its user and its vhost. The lock is held.
+// count changes the counts of a client, its user and its vhost. The caller holds the lock.
 func (r *Registry) count(c *Client, connections, channels int) Counts {
 	if r.byUser == nil {
 		r.byUser, r.byVhost = map[string]usage{}, map[string]usage{}

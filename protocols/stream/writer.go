@@ -32,7 +32,7 @@ type Writer struct {
 
 	mu       sync.Mutex
 	work     sync.Cond // the writing goroutine waits here for output
-	room     sync.Cond // Await waits here
+	capacity sync.Cond // Await waits here
 	buf      *[]byte   // the pending output; nil if there is none
 	inserts  []insert  // the uncopied parts that are inserted into buf
 	inserted int       // total size of the inserts
@@ -63,7 +63,7 @@ func NewWriter(conn net.Conn, limit int, patience time.Duration, drained func())
 // stack, exist only while output is pending.
 func NewLazyWriter(conn net.Conn, limit int, patience time.Duration, drained func()) *Writer {
 	w := &Writer{conn: conn, limit: limit, deadline: writeDeadline{conn: conn, patience: patience}, drained: drained, done: make(chan struct{})}
-	w.work.L, w.room.L = &w.mu, &w.mu
+	w.work.L, w.capacity.L = &w.mu, &w.mu
 	w.lazy, w.resting = true, true
 	return w
 }
@@ -76,7 +76,7 @@ func (w *Writer) Charge(a *budget.Account) {
 	w.account = a
 }
 
-// count updates the account. The lock is held.
+// count updates the account. The caller holds the lock.
 func (w *Writer) count() {
 	held := w.flyingCap
 	if w.buf != nil && len(*w.buf) > 0 {
@@ -192,7 +192,7 @@ func (w *Writer) Await() error {
 	}
 	if w.ceiling > 0 && w.waiting() > w.ceiling {
 		for w.err == nil && !w.closing && w.waiting() > w.limit/2 {
-			w.room.Wait()
+			w.capacity.Wait()
 		}
 	}
 	if w.err == nil && w.closing {
@@ -217,7 +217,7 @@ func (w *Writer) Close() error {
 	w.start()
 	w.mu.Unlock()
 	w.work.Signal()
-	w.room.Broadcast()
+	w.capacity.Broadcast()
 	<-w.done
 	return w.Err()
 }
@@ -260,7 +260,7 @@ func (w *Writer) run() {
 	w.buf, w.flying, w.inserts, w.inserted = nil, 0, nil, 0
 	w.count()
 	w.mu.Unlock()
-	w.room.Broadcast()
+	w.capacity.Broadcast()
 	close(w.done)
 }
 
@@ -287,7 +287,7 @@ func (w *Writer) flush(b []byte) {
 		if w.waiting() > w.limit/2 && w.err == nil {
 			continue
 		}
-		w.room.Broadcast()
+		w.capacity.Broadcast()
 		if w.wanted && w.drained != nil {
 			w.wanted = false
 			w.mu.Unlock()

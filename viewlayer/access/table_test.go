@@ -134,12 +134,12 @@ func TestOtherNodesFollowAChange(t *testing.T) {
 		here, there := nodeAndLaggingNode(t, func(here *fixture) { here.permit("app", "", "", ".*") })
 		p := there.enter("app") // waits for the user, instead of refusing
 
-		var told atomic.Bool
-		defer p.Watch(func() { told.Store(true) })()
+		var reported atomic.Bool
+		defer p.Watch(func() { reported.Store(true) })()
 		there.has(p, QueueNamed("q"), Consume|describing)
 		here.ok(here.DeleteUser(t.Context(), "admin", "app"))
-		if synctest.Wait(); !told.Load() || p.Err() == nil {
-			t.Errorf("told: %v, error: %v", told.Load(), p.Err())
+		if synctest.Wait(); !reported.Load() || p.Err() == nil {
+			t.Errorf("told: %v, error: %v", reported.Load(), p.Err())
 		}
 		there.has(p, QueueNamed("q"), 0)
 	})
@@ -158,9 +158,9 @@ func TestATokensExpiryIsTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		token := &Token{Expires: time.Now().Add(time.Hour), Scopes: []Scope{{Permission: "read", Vhost: "*", Name: "*"}}}
 		p := must(newFixture(t).Enter(Identity{Name: TokenPrefix + "x", Token: token}, "/", ""))
-		told := make(chan error, 1)
-		defer p.Watch(func() { told <- p.Err() })()
-		if err := <-told; !errors.Is(err, ErrExpired) || !time.Now().Equal(token.Expires) {
+		reported := make(chan error, 1)
+		defer p.Watch(func() { reported <- p.Err() })()
+		if err := <-reported; !errors.Is(err, ErrExpired) || !time.Now().Equal(token.Expires) {
 			t.Errorf("at %v: %v", time.Now(), err)
 		}
 	})

@@ -79,17 +79,17 @@ func (all *watches) tell(changed map[int]bool) {
 	if len(changed) == 0 {
 		return
 	}
-	var told []*watch
+	var reported []*watch
 	all.mu.Lock()
 	for stripe, watches := range &all.byStripe {
 		if len(watches) > 0 && (changed[allStripes] || changed[stripe]) {
 			for w := range watches {
-				told = append(told, w)
+				reported = append(reported, w)
 			}
 		}
 	}
 	all.mu.Unlock()
-	for _, w := range told {
+	for _, w := range reported {
 		w.changed()
 	}
 }

@@ -100,7 +100,7 @@ func (r *Router) deleteTransient(ctx context.Context) error {
 		return err
 	}
 	for _, x := range r.table.Load().byID.all {
-		if x.Durable || needed.exchanges[x.id] || needed.letters[x.id] {
+		if x.Durable || needed.exchanges[x.id] || needed.deadLetterTargets[x.id] {
 			continue
 		}
 		// A conflict means that the exchange was auto-deleted with an earlier one.

@@ -42,8 +42,8 @@ func (r *Router) appendCountKey(dst []byte, namespace string, name []byte) ([]by
 
 // counterOf returns nil if the exchange does not exist, or has no counter and must not get one.
 func (r *Router) counterOf(namespace string, name []byte, create bool) *counter {
-	var room [128]byte
-	key, exists := r.appendCountKey(room[:0], namespace, name)
+	var capacity [128]byte
+	key, exists := r.appendCountKey(capacity[:0], namespace, name)
 	if !exists {
 		return nil
 	}

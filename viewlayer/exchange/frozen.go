@@ -64,5 +64,5 @@ func (f frozen[V]) without(key string) frozen[V] {
 	return f
 }
 
-// borrow returns bytes as a string without copying them, for a look-up that does not keep it.
+// borrow returns bytes as a string without copying them, for a lookup that does not keep it.
 func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -17,8 +17,8 @@ type needs struct {
 	// exchanges are those that lead to a topic that keeps its exchanges, or are reachable from a
 	// route.exchange.
 	exchanges map[string]bool
-	// letters are the exchanges and queues that the dead letters of such a topic can reach.
-	letters map[string]bool
+	// deadLetterTargets are the exchanges and queues that the dead letters of such a topic can reach.
+	deadLetterTargets map[string]bool
 }
 
 // neededAfterRestart follows bindings, alternate exchanges and dead-letter exchanges.
@@ -86,7 +86,7 @@ func (r *Router) AwaitingLetters(queues []*topic.Topic) ([]*topic.Topic, error) 
 	}
 	r.Refresh()
 	needed, err := r.neededAfterRestart()
-	return slices.DeleteFunc(slices.Clone(queues), func(t *topic.Topic) bool { return !needed.letters[idText(t.ID)] }), err
+	return slices.DeleteFunc(slices.Clone(queues), func(t *topic.Topic) bool { return !needed.deadLetterTargets[idText(t.ID)] }), err
 }
 
 // eachLink calls f with the ids at both ends of every step that a message can take: a binding, or a

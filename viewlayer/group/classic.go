@@ -139,10 +139,10 @@ type classic struct {
 	byInstance             map[string]*member
 	pending                map[string]time.Time // member IDs that were issued but not used to join yet, with their expiry times
 
-	deadline time.Time     // members are removed unless they join (in PreparingRebalance) or sync by then; zero if none
-	initial  bool          // a new group waits for members until the deadline, even if all known ones have joined
-	room     time.Duration // how much longer the deadline of an initial rebalance may be extended
-	grown    bool          // a member has joined since the deadline was last extended
+	deadline  time.Time     // members are removed unless they join (in PreparingRebalance) or sync by then; zero if none
+	initial   bool          // a new group waits for members until the deadline, even if all known ones have joined
+	extension time.Duration // how much longer the deadline of an initial rebalance may be extended
+	grown     bool          // a member has joined since the deadline was last extended
 
 	said int // total size of the members' metadata
 	out  []func()

@@ -68,10 +68,10 @@ func (f *office) wantBookmark(want int64) {
 func TestSlowCommitIsNotOvertaken(t *testing.T) {
 	withBookmark(t, func(t *testing.T, f *office) {
 		for _, offsets := range [][2]int64{{164, 165}, {165, 3}} { // the second is a deliberate rewind
-			f.seat.Delay()
+			f.memberFor.Delay()
 			slow := f.start(t.Context(), nil, offsets[0], 0)
 			next := f.start(t.Context(), nil, offsets[1], 0)
-			f.seat.Arrive()
+			f.memberFor.Arrive()
 			succeed(t, slow, next)
 			f.wantBookmark(offsets[1])
 		}
@@ -80,12 +80,12 @@ func TestSlowCommitIsNotOvertaken(t *testing.T) {
 
 func TestCommitThatIsTriedAgainKeepsItsPlace(t *testing.T) {
 	withBookmark(t, func(t *testing.T, f *office) {
-		f.seat.Delay()
+		f.memberFor.Delay()
 		slow := f.start(t.Context(), nil, 164, 0)
 		f.c.drawOwner() // as after any group's unknown outcome; the next commit rewrites the head
 		succeed(t, f.start(t.Context(), nil, 7, 1))
 		next := f.start(t.Context(), nil, 165, 0)
-		f.seat.Arrive()
+		f.memberFor.Arrive()
 		succeed(t, slow, next)
 		f.wantBookmark(165)
 	})
@@ -95,7 +95,7 @@ func TestStuckCommitHoldsOthersUpOnlyUntilItsDeadline(t *testing.T) {
 	withBookmark(t, func(t *testing.T, f *office) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		f.seat.Delay()
+		f.memberFor.Delay()
 		stuck := f.start(ctx, nil, 164, 0)
 		succeed(t, f.start(t.Context(), nil, 7, 1))
 		if ctx.Err() != nil {
@@ -103,7 +103,7 @@ func TestStuckCommitHoldsOthersUpOnlyUntilItsDeadline(t *testing.T) {
 		}
 		succeed(t, f.start(t.Context(), nil, 165, 0))
 		wantError[*UnavailableError](t, <-stuck)
-		f.seat.Arrive()
+		f.memberFor.Arrive()
 		f.wantBookmark(165)
 	})
 }
@@ -111,14 +111,14 @@ func TestStuckCommitHoldsOthersUpOnlyUntilItsDeadline(t *testing.T) {
 func TestCommitThatStopsWaitingLetsNoOtherPass(t *testing.T) {
 	withBookmark(t, func(t *testing.T, f *office) {
 		ctx, cancel := context.WithCancel(t.Context())
-		f.seat.Delay()
+		f.memberFor.Delay()
 		slow := f.start(t.Context(), nil, 163, 0)
 		impatient := f.start(ctx, nil, 164, 1, 0)
 		last := f.start(t.Context(), nil, 165, 0, 1, 0)
 		cancel()
 		wantError[*UnavailableError](t, <-impatient)
 		synctest.Wait()
-		f.seat.Arrive()
+		f.memberFor.Arrive()
 		succeed(t, slow, last)
 		f.wantBookmark(165)
 	})
@@ -141,15 +141,15 @@ func TestCommitWhoseContextHasEndedIsNotProposed(t *testing.T) {
 // The client goes to another coordinator while its commit waits for the first one to catch up.
 func TestExpiredCommitDoesNotUndoThatOfAnotherCoordinator(t *testing.T) {
 	withBookmark(t, func(t *testing.T, f *office) {
-		other := newOffice(t, f.seat, false, nil)
+		other := newOffice(t, f.memberFor, false, nil)
 		other.reassign(true)
 		ctx, cancel := context.WithCancel(t.Context())
 		f.c.term.Add(1)
-		f.seat.Delay()
+		f.memberFor.Delay()
 		late := f.start(ctx, nil, 164, 0)
 		cancel()
 		succeed(t, other.start(t.Context(), nil, 165, 0))
-		f.seat.Arrive()
+		f.memberFor.Arrive()
 		wantError[*UnavailableError](t, <-late)
 		f.wantBookmark(165)
 	})

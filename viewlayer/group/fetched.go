@@ -177,10 +177,10 @@ func (a *Activity) causes(c commitRun, mark commitMark) []uint64 {
 		return older
 	}
 	// A script that sets offsets is not a member, and another group's consumer may look the same.
-	isRival := func(o commitRun) bool {
+	isCompetitor := func(o commitRun) bool {
 		return o.Group != c.Group && o.Client == c.Client && o.Opened >= c.Opened && o.Opened <= mark.Time
 	}
-	if !c.IsMember && slices.ContainsFunc(a.Commits, isRival) {
+	if !c.IsMember && slices.ContainsFunc(a.Commits, isCompetitor) {
 		return nil
 	}
 	return newer

@@ -146,7 +146,7 @@ func (g *group) joinManaged(now time.Time, r *HeartbeatRequest) (HeartbeatResult
 	if err != nil {
 		return HeartbeatResult{}, err
 	}
-	m = g.seat(id, r.InstanceID, r.ClientID, r.Host, nil)
+	m = g.memberFor(id, r.InstanceID, r.ClientID, r.Host, nil)
 	return g.advance(now, m, r, wish, matches)
 }
 
@@ -162,8 +162,9 @@ func (g *group) predecessor(id, instance string) (*member, error) {
 	return m, nil
 }
 
-// seat returns the member for a joining client that predecessor and admitManaged have accepted.
-func (g *group) seat(id, instance, clientID, host string, protocols []Protocol) *member {
+// memberFor returns the member for a joining client that predecessor and admitManaged have
+// accepted.
+func (g *group) memberFor(id, instance, clientID, host string, protocols []Protocol) *member {
 	m, _ := g.predecessor(id, instance)
 	if m == nil {
 		m = g.enter(id, instance)

@@ -28,8 +28,8 @@ func (s *stage) createTopic(name string, partitions int) *topic.Topic {
 type consumer struct {
 	s *stage
 	HeartbeatRequest
-	owns, told partitions
-	due        time.Time
+	owns, nextTick partitions
+	due            time.Time
 }
 
 func (s *stage) consumer(id string, topics ...string) *consumer {
@@ -52,14 +52,14 @@ func (c *consumer) beat() *consumer {
 	}
 	c.Epoch, c.due = res.Epoch, c.s.now.Add(res.Interval)
 	if res.Assignment != nil {
-		c.told = setOf(res.Assignment)
-		maps.Copy(c.owns, c.told)
+		c.nextTick = setOf(res.Assignment)
+		maps.Copy(c.owns, c.nextTick)
 	}
 	return c
 }
 
 func (c *consumer) revoke() *consumer {
-	maps.DeleteFunc(c.owns, func(p TopicPartition, _ int32) bool { return !c.told.has(p) })
+	maps.DeleteFunc(c.owns, func(p TopicPartition, _ int32) bool { return !c.nextTick.has(p) })
 	return c
 }
 
@@ -82,7 +82,7 @@ func (s *stage) settle(members ...*consumer) time.Duration {
 	s.t.Helper()
 	for began := s.now; s.now.Sub(began) < 2*time.Minute; s.pass(50 * time.Millisecond) {
 		for _, c := range members {
-			if !s.now.Before(c.due) && len(c.beat().owns) > len(c.told) {
+			if !s.now.Before(c.due) && len(c.beat().owns) > len(c.nextTick) {
 				c.revoke().beat()
 			}
 		}

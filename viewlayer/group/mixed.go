@@ -161,7 +161,7 @@ func (g *group) joinMixed(now time.Time, r *JoinRequest) (JoinResult, error) {
 	if err != nil {
 		return JoinResult{}, err
 	}
-	m := g.seat(id, r.InstanceID, r.ClientID, r.Host, r.Protocols)
+	m := g.memberFor(id, r.InstanceID, r.ClientID, r.Host, r.Protocols)
 	m.session, m.rebalance, m.unreadable = r.Session, r.Rebalance, sortedSet(r.Unreadable)
 	m.alive(now)
 	if len(m.revoking) == 0 {

@@ -19,23 +19,23 @@ func newOrder() *logtest.Order { return logtest.New() }
 
 // office is a coordinator on a store of its own that follows the order.
 type office struct {
-	t     testing.TB
-	seat  *logtest.Order
-	store *logstore.Store
-	c     *Coordinator
-	mine  atomic.Bool
-	clock atomic.Int64          // nanoseconds
-	after chan (chan time.Time) // of Options.After, who waits
+	t         testing.TB
+	memberFor *logtest.Order
+	store     *logstore.Store
+	c         *Coordinator
+	mine      atomic.Bool
+	clock     atomic.Int64          // nanoseconds
+	after     chan (chan time.Time) // of Options.After, who waits
 }
 
 var offices atomic.Int64
 
 func newOffice(t testing.TB, o *logtest.Order, mine bool, change func(*Options)) *office {
-	f := &office{t: t, seat: o.Node(), after: make(chan (chan time.Time), 100)}
+	f := &office{t: t, memberFor: o.Node(), after: make(chan (chan time.Time), 100)}
 	f.mine.Store(mine)
 	f.clock.Store(time.Unix(1_000_000, 0).UnixNano())
 	var err error
-	if f.store, err = logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Sequencer: f.seat}); err != nil {
+	if f.store, err = logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), SegmentBytes: 1 << 20, Sequencer: f.memberFor}); err != nil {
 		t.Fatal(err)
 	}
 	prefix := strconv.FormatInt(offices.Add(1), 36) + "."
@@ -56,7 +56,7 @@ func newOffice(t testing.TB, o *logtest.Order, mine bool, change func(*Options))
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		f.seat.Mend()
+		f.memberFor.Mend()
 		f.c.Close()
 		f.store.Close()
 	})

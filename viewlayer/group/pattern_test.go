@@ -75,8 +75,8 @@ func TestAssignmentsKeepTheirInterval(t *testing.T) {
 	}
 	a := s.consumer("a", "jobs").beat()
 	b, c := s.consumer("b", "jobs").beat(), s.consumer("c", "jobs").beat()
-	if s.pass(4 * time.Second); len(a.beat().told) != 6 || a.Epoch != 1 {
-		t.Errorf("within the interval the first member has %v in epoch %d", a.told, a.Epoch)
+	if s.pass(4 * time.Second); len(a.beat().nextTick) != 6 || a.Epoch != 1 {
+		t.Errorf("within the interval the first member has %v in epoch %d", a.nextTick, a.Epoch)
 	}
 	s.pass(time.Second)
 	if s.settle(a, b, c); len(b.owns) != 2 || len(c.owns) != 2 || a.Epoch != 2 {

@@ -120,7 +120,7 @@ func (u *run) sync(a *actor) {
 		a.syncing--
 		u.note("%s sync: %s %v", a.name, res.Assignment, err)
 		if err != nil {
-			u.told(a, err)
+			u.nextTick(a, err)
 			return
 		}
 		// A static member that came back has what its place was given.
@@ -130,8 +130,8 @@ func (u *run) sync(a *actor) {
 	})
 }
 
-// told is what a client does on an error.
-func (u *run) told(a *actor, err error) {
+// nextTick is what a client does on an error.
+func (u *run) nextTick(a *actor, err error) {
 	switch {
 	case errors.As(err, new(*UnknownMemberError)), errors.As(err, new(*FencedInstanceError)):
 		a.member, a.generation = "", -1
@@ -158,7 +158,7 @@ func (u *run) commit(a *actor) {
 	_, err := u.c.Commit(context.Background(), r)
 	u.note("%s commit as %q in %d: %v", a.name, r.MemberID, r.Generation, err)
 	if err != nil {
-		u.told(a, err)
+		u.nextTick(a, err)
 		return
 	}
 	if g != nil && g.state != Empty && r.Generation != g.generation {
@@ -260,7 +260,7 @@ func (u *run) step() {
 		err := u.c.Heartbeat("/", "g", a.member, a.instance, a.generation)
 		u.note("%s heartbeat: %v", a.name, err)
 		if err != nil {
-			u.told(a, err)
+			u.nextTick(a, err)
 		}
 	case n < 75:
 		u.commit(a)
@@ -300,7 +300,7 @@ func (u *run) settle() {
 			}
 			if a.member != "" && a.generation >= 0 {
 				if err := u.c.Heartbeat("/", "g", a.member, a.instance, a.generation); err != nil {
-					u.told(a, err)
+					u.nextTick(a, err)
 					a.generation = -1
 				} else if g := u.inside(); g == nil || g.state != Stable {
 					u.sync(a)

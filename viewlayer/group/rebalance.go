@@ -254,7 +254,7 @@ func (g *classic) rebalance(now time.Time, why string) {
 	g.state = PreparingRebalance
 	if g.initial {
 		wait := min(g.rules.initialDelay, patience)
-		g.deadline, g.room, g.grown = now.Add(wait), patience-wait, false
+		g.deadline, g.extension, g.grown = now.Add(wait), patience-wait, false
 		if wait <= 0 {
 			g.joinDeadline(now)
 		}
@@ -287,10 +287,10 @@ func (g *classic) completeIfAllJoined(now time.Time) {
 // joinDeadline begins the next generation with the members that have joined. For a new group, it
 // may extend the deadline instead.
 func (g *classic) joinDeadline(now time.Time) {
-	if g.initial && g.grown && g.room > 0 && g.generation == 0 {
-		wait := min(g.rules.initialDelay, g.room)
+	if g.initial && g.grown && g.extension > 0 && g.generation == 0 {
+		wait := min(g.rules.initialDelay, g.extension)
 		if wait > 0 {
-			g.deadline, g.room, g.grown = now.Add(wait), g.room-wait, false
+			g.deadline, g.extension, g.grown = now.Add(wait), g.extension-wait, false
 			return
 		}
 	}

@@ -50,7 +50,7 @@ func TestNextCoordinatorBeginsWhereTheLastOneEnded(t *testing.T) {
 	t.Parallel()
 	o := newOrder()
 	a, b := newOffice(t, o, true, nil), newOffice(t, o, false, nil)
-	b.seat.Hold()
+	b.memberFor.Hold()
 	m := a.enter("g")
 	for i := range int64(5) {
 		if err := a.commit(t.Context(), "g", m, i); err != nil {
@@ -88,7 +88,7 @@ func TestNextCoordinatorBeginsWhereTheLastOneEnded(t *testing.T) {
 	for a.proposed() < n+3 && !t.Failed() { // all three wait for what is not here yet
 		time.Sleep(time.Millisecond)
 	}
-	b.seat.Release()
+	b.memberFor.Release()
 	wg.Wait()
 	if err := b.commit(t.Context(), "g", m, 5); err != nil {
 		t.Errorf("the member's commit at the next coordinator: %v", err)
@@ -178,7 +178,7 @@ func TestLateCommitDoesNotMoveABookmarkBack(t *testing.T) {
 			}
 			lose := func(f *office, offset int64) {
 				t.Helper()
-				f.seat.Delay()
+				f.memberFor.Delay()
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 				defer cancel()
 				wantError[*UnavailableError](t, f.commit(ctx, "g", m, offset))
@@ -187,7 +187,7 @@ func TestLateCommitDoesNotMoveABookmarkBack(t *testing.T) {
 			if err := a.commit(t.Context(), "g", m, 9); err != nil {
 				t.Fatal(err)
 			}
-			a.seat.Arrive()
+			a.memberFor.Arrive()
 			if at := a.bookmark("g"); at != 9 {
 				t.Errorf("the late commit moved the bookmark to %d", at)
 			}
@@ -197,7 +197,7 @@ func TestLateCommitDoesNotMoveABookmarkBack(t *testing.T) {
 			if err := b.commit(t.Context(), "g", m, 11); err != nil {
 				t.Fatal(err)
 			}
-			a.seat.Arrive()
+			a.memberFor.Arrive()
 			if at := b.bookmark("g"); at != 11 {
 				t.Errorf("the late commit of the last coordinator moved the bookmark to %d", at)
 			}
@@ -214,7 +214,7 @@ func TestWaitingForAMajorityHoldsNobodyUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.seat.Hold()
+	a.memberFor.Hold()
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if err := a.sync("g", m); err != nil {
@@ -227,7 +227,7 @@ func TestWaitingForAMajorityHoldsNobodyUp(t *testing.T) {
 	beat := make(chan error)
 	wg.Go(func() { beat <- a.heartbeat("g", m) })
 	look := <-a.after // it waits for the group
-	a.seat.Isolate(errNoMajority)
+	a.memberFor.Isolate(errNoMajority)
 	look <- time.Time{}
 	wantError[*UnavailableError](t, <-beat)
 	wantError[*UnavailableError](t, a.heartbeat("g", m))
@@ -235,7 +235,7 @@ func TestWaitingForAMajorityHoldsNobodyUp(t *testing.T) {
 	_, err = a.join("other")
 	wantError[*UnavailableError](t, err)
 	a.pass(time.Hour)
-	a.seat.Mend()
+	a.memberFor.Mend()
 	wg.Wait()
 	a.c.Tick(a.now())
 	if err := a.heartbeat("g", m); err != nil {
@@ -247,7 +247,7 @@ func TestWaitingForAMajorityHoldsNobodyUp(t *testing.T) {
 
 // proposed is how many proposals the order has.
 func (f *office) proposed() int {
-	return f.seat.Len()
+	return f.memberFor.Len()
 }
 
 // Who waits for others to join, or for the assignment, is not left waiting while there is no
@@ -259,14 +259,14 @@ func TestOutageIsToldToThoseWhoWait(t *testing.T) {
 	joined := make(chan error, 1)
 	a.c.Join(&JoinRequest{Namespace: "/", Group: "g", ClientID: "c", Session: 10 * time.Second, Rebalance: time.Minute, ProtocolType: "consumer",
 		Protocols: []Protocol{{"range", nil}}}, func(_ JoinResult, err error) { joined <- err })
-	a.seat.Isolate(errNoMajority)
+	a.memberFor.Isolate(errNoMajority)
 	a.c.Tick(a.now())
 	wantError[*UnavailableError](t, <-joined)
-	a.seat.Mend()
+	a.memberFor.Mend()
 	a.c.Tick(a.now())
 	wantError[*RebalanceInProgressError](t, a.heartbeat("g", m))
 
-	a.seat.Hold()
+	a.memberFor.Hold()
 	synced, before := make(chan error, 1), a.proposed()
 	go func() { synced <- a.commit(context.Background(), "new", nobody, 1) }()
 	seed.Await(t, "the commit is proposed", func() bool { return a.proposed() > before })
@@ -386,16 +386,16 @@ func TestTwoCoordinatorsAtOnce(t *testing.T) {
 		f.c.Describe("/", name(r))
 	})
 	each(func(r *rand.Rand, f *office) {
-		f.seat.Hold()
+		f.memberFor.Hold()
 		time.Sleep(time.Duration(r.IntN(3000)) * time.Microsecond)
-		f.seat.Release()
+		f.memberFor.Release()
 		if r.IntN(3) == 0 {
 			f.reassign(r.IntN(3) > 0)
 		}
 	})
 	wg.Wait()
 	for _, f := range both {
-		f.seat.Release()
+		f.memberFor.Release()
 		if err := f.c.CatchUp(t.Context()); err != nil {
 			t.Error(err)
 		}
@@ -431,7 +431,7 @@ func TestAFailedTakeoverIsRetriedWithPauses(t *testing.T) {
 	t.Parallel()
 	wakes := 0
 	f := newOffice(t, newOrder(), false, func(o *Options) { o.Wake = func() { wakes++ } })
-	f.seat.Hold()
+	f.memberFor.Hold()
 	f.c.Close() // From here on, catching up fails at once, as on a node that is stopping.
 	f.reassign(true)
 	if next := f.c.Tick(f.now()); wakes != 1 || !next.After(f.now()) {

@@ -178,8 +178,8 @@ func (c *Coordinator) sitOut(now time.Time, cause error) (next time.Time) {
 	if c.cutOff.IsZero() {
 		c.cutOff = now
 	}
-	c.told = now.Add(outageLook)
-	next = c.told
+	c.nextTick = now.Add(outageLook)
+	next = c.nextTick
 	c.mu.Unlock()
 	for _, g := range c.loaded() {
 		if !g.turn.TryLock() {

@@ -54,10 +54,10 @@ func (c *Coordinator) schedule(g *group) (wake bool) {
 	} else {
 		heap.Push(&c.timers, g)
 	}
-	if !c.told.IsZero() && !next.Before(c.told) {
+	if !c.nextTick.IsZero() && !next.Before(c.nextTick) {
 		return false
 	}
-	c.told = next
+	c.nextTick = next
 	return true
 }
 
@@ -105,14 +105,14 @@ func (c *Coordinator) Tick(now time.Time) (next time.Time) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.told = time.Time{}
+	c.nextTick = time.Time{}
 	if len(c.timers) > 0 {
-		c.told = c.timers[0].due
+		c.nextTick = c.timers[0].due
 	}
-	if soon := now.Add(outageLook); !whole && (c.told.IsZero() || soon.Before(c.told)) {
-		c.told = soon
+	if soon := now.Add(outageLook); !whole && (c.nextTick.IsZero() || soon.Before(c.nextTick)) {
+		c.nextTick = soon
 	}
-	return c.told
+	return c.nextTick
 }
 
 // postpone schedules a later tick for a group that another goroutine has locked.

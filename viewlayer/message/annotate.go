@@ -28,7 +28,7 @@ func (t Table) has(name []byte) bool {
 // those that a consumer adds or replaces. The same names are allowed as for Death.Annotations,
 // except those that describe the record. If they exceed the given size, new ones are preferred to
 // earlier ones and small ones to large ones, and a marker header says that some were omitted.
-func Annotate(earlier *Table, added Table, room int) (Table, error) {
+func Annotate(earlier *Table, added Table, capacity int) (Table, error) {
 	fields := annotationsIn(added, Table{})
 	if earlier != nil {
 		fields = append(fields, annotationsIn(*earlier, added)...)
@@ -36,11 +36,11 @@ func Annotate(earlier *Table, added Table, room int) (Table, error) {
 	var b TableBuilder
 	omits := false
 	for _, f := range fields {
-		if string(f.Name) == headerOmittedAnnotations || f.size() > room {
+		if string(f.Name) == headerOmittedAnnotations || f.size() > capacity {
 			omits = true
 			continue
 		}
-		room -= f.size()
+		capacity -= f.size()
 		b.Value(string(f.Name), f.Value)
 	}
 	if omits {

@@ -72,7 +72,7 @@ func (c *Converter) putBinaryID(id []byte, flags uint16, toCaller bool) {
 	}
 }
 
-// correlate sets f.correlation after gather, and reports whether the message has that property.
+// correlate sets f.correlation after collect, and reports whether the message has that property.
 // With toCaller, a binary id keeps its bytes. dropHeader leaves the id out of the headers table.
 func (f *foreign) correlate(toCaller, dropHeader bool) bool {
 	f.correlation = nil

@@ -131,7 +131,7 @@ func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIt
 	if c != nil {
 		c.dropsKeys = c.omit.routing || c.omit.copiedKeys && (copied || first&hasAddress == 0)
 		c.owesKey = rec.Key != nil && !c.omit.key && (copied || c.omit.routing)
-		if o.told() || o.Streamed || c.owesKey {
+		if o.reported() || o.Streamed || c.owesKey {
 			out |= FlagHeaders
 		}
 		c.out = binary.BigEndian.AppendUint16(c.out[:0], out)

@@ -35,8 +35,8 @@ type foreignHeader struct {
 	property    uint16 // the property it becomes
 }
 
-// gather reads the record's headers, and decides how each is converted.
-func (f *foreign) gather(it record.HeaderIter, set func(name []byte) bool) (properties uint16) {
+// collect reads the record's headers, and decides how each is converted.
+func (f *foreign) collect(it record.HeaderIter, set func(name []byte) bool) (properties uint16) {
 	f.headers, f.byName, f.names = f.headers[:0], f.byName[:0], f.names[:0]
 	f.priority, f.expiration, f.replyTo = NoPriority, nil, nil
 	for it.Next() {
@@ -74,7 +74,7 @@ func (f *foreign) gather(it record.HeaderIter, set func(name []byte) bool) (prop
 	return properties
 }
 
-// property returns the value of a property that gather found.
+// property returns the value of a property that collect found.
 func (f *foreign) property(flag uint16) []byte {
 	if flag == FlagCorrelationID {
 		return f.correlation
@@ -142,7 +142,7 @@ func (c *Converter) abroad(rec record.Record, e *envelope, ts int64, o *Origin, 
 		deliveryMode = deliveryModeOf(e.mqtt.qos)
 		c.addressMQTT(e, rec.Key, d)
 	}
-	flags := FlagHeaders | c.foreign.gather(e.plain, func(name []byte) bool {
+	flags := FlagHeaders | c.foreign.collect(e.plain, func(name []byte) bool {
 		switch string(name) {
 		case HeaderRecordKey:
 			return showKey

@@ -22,8 +22,8 @@ type Arena struct {
 }
 
 // Reset empties the arena and reserves about this many bytes.
-func (a *Arena) Reset(room int) {
-	a.bytes, a.user, a.constant = slices.Grow(a.bytes[:0], room), a.user[:0], 0
+func (a *Arena) Reset(capacity int) {
+	a.bytes, a.user, a.constant = slices.Grow(a.bytes[:0], capacity), a.user[:0], 0
 }
 
 // Size returns the bytes in use.

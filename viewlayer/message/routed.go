@@ -35,7 +35,7 @@ func (c *Converter) ToAnswer(rec record.Record, ts int64, withKey, exclusive boo
 
 func (c *Converter) toRouted(rec record.Record, ts int64, o *Origin, omit omissions) Published {
 	var d Delivered
-	c.room, c.omit, o.ContentType = 0, omit, c.RoutedContentType
+	c.capacity, c.omit, o.ContentType = 0, omit, c.RoutedContentType
 	c.convert(rec, ts, o, &d)
 	c.omit = omissions{}
 	c.deliverProfile(c.RoutedProfile, &d, 0)

@@ -34,8 +34,8 @@ func (s *Set) Match(kind Kind, name string) (a Applied) {
 	return a
 }
 
-// Of returns the policies of a vhost as this node's store has them. It costs one look-up of a key
-// if they have not changed.
+// Of returns the policies of a vhost as this node's store has them. It costs one lookup of a key if
+// they have not changed.
 func (t *Table) Of(vhost string) *Set {
 	for {
 		generation, _ := t.store.Get(vhostKey(vhost, generationID))

@@ -8,9 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
-// batches are the record batches of a gathering, in the order in which they are appended. A message
-// may only join a batch that is the newest for all of the batch's shards. This keeps each shard's
-// messages in order.
+// batches are the record batches of a write batch, in the order in which they are appended. A
+// message may only join a batch that is the newest for all of the batch's shards. This keeps each
+// shard's messages in order.
 type batches struct {
 	list    []*batch // the first n are in use
 	n       int

@@ -13,8 +13,8 @@ import (
 // errOutdated makes Store repeat the admission.
 var errOutdated = errors.New("a message's deduplication id or destination changed before the commit")
 
-// hasRoomForIDs reports whether the transaction has space for a message's id for these topics.
-func (l *limits) hasRoomForIDs(to []*topic.Topic) bool {
+// hasCapacityForIDs reports whether the transaction has space for a message's id for these topics.
+func (l *limits) hasCapacityForIDs(to []*topic.Topic) bool {
 	n := l.keys
 	if n+len(to) > dedup.IDsMax {
 		for _, t := range to {
@@ -49,7 +49,7 @@ func (l *limits) admitCandidate(ctx context.Context, c *candidate) (stored bool,
 }
 
 // commitIDs adds the ids of the admitted messages to the transaction that stores the messages, and
-// passes it to commit. The transaction must have room for dedup.IDsMax more conditions.
+// passes it to commit. The transaction must have space for dedup.IDsMax more conditions.
 func (g *Gathering) commitIDs(ctx context.Context, txn logstore.Txn, commit func(logstore.Txn) error) error {
 	ids, own := g.limits.ids, len(txn.If)
 	if ids == nil {

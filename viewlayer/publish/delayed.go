@@ -99,7 +99,7 @@ func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMilli
 		}
 	}
 	reserved := (len(to) - len(queues)) * (len(m.Body) + len(raw) + framingMax)
-	if reserved > g.room() {
+	if reserved > g.capacity() {
 		return &FullError{len(m.Body), len(to)}
 	}
 	g.bytes += reserved

@@ -61,8 +61,8 @@ func (g *Gathering) Refusal(i int) OverflowError {
 		if i--; i >= 0 {
 			continue
 		}
-		if misfit, ok := errors.AsType[*SchemaError](why); ok {
-			return OverflowError{misfit.Namespace, misfit.Topic}
+		if violation, ok := errors.AsType[*SchemaError](why); ok {
+			return OverflowError{violation.Namespace, violation.Topic}
 		}
 		return *why.(*OverflowError)
 	}

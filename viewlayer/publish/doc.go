@@ -16,7 +16,7 @@
 //
 //	delay/inbox   the shard of new delayed messages, see delayed.go and held.go
 //
-// Start with gathering.go and store.go for AMQP and MQTT, and with produce.go for Kafka.
+// Start with write_batch.go and store.go for AMQP and MQTT, and with produce.go for Kafka.
 //
 // # Reasons and limits
 //

@@ -9,7 +9,7 @@ import (
 // A single node can deliver messages before their fsync (docs/internals/log.md#early-delivery). The
 // publisher asks for that with Txn.Early, and Store grants it if all messages qualify.
 
-// earliness tracks whether a gathering's messages qualify.
+// earliness tracks whether a write batch's messages qualify.
 type earliness struct {
 	scope     logstore.EarlyDelivery
 	transient int // the number of leading messages that qualify under EarlyTransient

@@ -62,7 +62,7 @@ func (g *Gathering) hold(closed []*topic.Topic, nowMillis int64, convert func(*G
 		if err != nil {
 			return err
 		}
-		if records, reserved = append(records, r), reserved+size; reserved > g.room() {
+		if records, reserved = append(records, r), reserved+size; reserved > g.capacity() {
 			return &FullError{len(r.value), len(closed)}
 		}
 	}

@@ -53,7 +53,7 @@ func (g *Gathering) keep(ctx context.Context, txn *logstore.Txn) (k Keeper, err 
 	if k, _ = l.admission.(Keeper); k == nil || l.missed+len(l.unrouted) == 0 {
 		return nil, nil
 	}
-	k.BeginKeeping(GatheringMax-g.room()-g.refusedBytes(), g.Splits)
+	k.BeginKeeping(GatheringMax-g.capacity()-g.refusedBytes(), g.Splits)
 	for _, b := range g.batches.list[:g.batches.n] {
 		for c, it := range b.refusedRecords() {
 			if c.kept = c.keeps && !c.duplicate; c.kept {

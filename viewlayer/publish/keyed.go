@@ -74,7 +74,7 @@ func (g *Gathering) addKeyed(to []*topic.Topic, m *message.Published, nowMillis 
 		for n < len(rest) && variantOf(rest[n]) == variantOf(rest[0]) {
 			n++
 		}
-		reserved := left * g.reserve(m) // leave room for the remaining variants
+		reserved := left * g.reserve(m) // leave space for the remaining variants
 		g.bytes += reserved
 		err = g.addVariant(rest[:n], *m, nowMillis)
 		g.bytes -= reserved

@@ -8,9 +8,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// layout is how a gathering stores a message for several queues. With mixed, the total size depends
-// on the order of all messages. With copied and shared, it can be summed batch by batch, so the
-// broker knows in advance whether a Kafka transaction will fit.
+// layout is how a write batch stores a message for several queues. With mixed, the total size
+// depends on the order of all messages. With copied and shared, it can be summed batch by batch, so
+// the broker knows in advance whether a Kafka transaction will fit.
 type layout uint8
 
 const (

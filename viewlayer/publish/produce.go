@@ -33,22 +33,22 @@ type Produced struct {
 	Err      error
 	Worked   time.Duration // time spent copying and routing the records
 
-	rules         recordRules
-	copiedHeaders copiedHeaders
-	schemaCheck   topic.SchemaCheck // nil unless the topic has a schema
-	misfitsFrom   int64             // schema violations below this index are already counted
-	hasValue      bool              // some record is not a tombstone; set only if rules apply
-	delayed       bool              // a record has asked for a delay
-	misplaced     bool              // a record belongs in another partition by its priority
-	parts         []logstore.Op     // the appends of a split batch
-	shards        []logstore.Shard  // the topic's shards that parts append to
-	packed        *logstore.Packed  // the upload that may contain the batch
-	counted       bool              // an earlier attempt has routed the records
-	reported      bool              // an earlier attempt counted the routed messages' schema violations
-	conflicted    bool              // an earlier attempt had a conflict; see requireOnce
-	caughtUp      *bool             // shared by the batches of one Append; see CatchUpOnce
-	appendAt      int               // index among the transaction's appends
-	atCommit      bool              // the batch is already stored, and is being routed at commit
+	rules          recordRules
+	copiedHeaders  copiedHeaders
+	schemaCheck    topic.SchemaCheck // nil unless the topic has a schema
+	violationsFrom int64             // schema violations below this index are already counted
+	hasValue       bool              // some record is not a tombstone; set only if rules apply
+	delayed        bool              // a record has asked for a delay
+	misplaced      bool              // a record belongs in another partition by its priority
+	parts          []logstore.Op     // the appends of a split batch
+	shards         []logstore.Shard  // the topic's shards that parts append to
+	packed         *logstore.Packed  // the upload that may contain the batch
+	counted        bool              // an earlier attempt has routed the records
+	reported       bool              // an earlier attempt counted the routed messages' schema violations
+	conflicted     bool              // an earlier attempt had a conflict; see requireOnce
+	caughtUp       *bool             // shared by the batches of one Append; see CatchUpOnce
+	appendAt       int               // index among the transaction's appends
+	atCommit       bool              // the batch is already stored, and is being routed at commit
 }
 
 // UnknownOffset is the offset of a batch that was split, whose records have no consecutive offsets.
@@ -329,12 +329,12 @@ func beginAll(ctx context.Context, batches []*Produced) logstore.Txn {
 	return txn
 }
 
-// commit commits the transaction of the batches, if their queues have room for them.
+// commit commits the transaction of the batches, if their queues have space for them.
 func (a *Appender) commit(ctx context.Context, txn logstore.Txn, batches []*Produced) (logstore.Result, error) {
 	if !slices.ContainsFunc(batches, (*Produced).needsAdmission) {
 		return a.Store.Commit(ctx, txn)
 	}
-	g := a.takeGathering()
+	g := a.takeWriteBatch()
 	defer g.recycle()
 	for _, p := range batches {
 		g.SetAside(p.Batch.Len())

@@ -24,13 +24,13 @@ func (e *RouteError) Error() string {
 	return fmt.Sprintf("the route.exchange of topic '%s' cannot take the records: %s", e.Topic, e.Reason)
 }
 
-var routedGatherings = sync.Pool{New: func() any { return new(Gathering) }}
+var routedWriteBatches = sync.Pool{New: func() any { return new(Gathering) }}
 
 // pooledBytesMax is the largest buffer capacity that is returned to a pool.
 const pooledBytesMax = 8 << 20
 
-func (a *Appender) takeGathering() *Gathering {
-	g := routedGatherings.Get().(*Gathering)
+func (a *Appender) takeWriteBatch() *Gathering {
+	g := routedWriteBatches.Get().(*Gathering)
 	g.Log, g.Gate = a.Store, a.Gate
 	return g
 }
@@ -40,7 +40,7 @@ func (g *Gathering) recycle() {
 	g.Log, g.Gate, g.source = nil, nil, nil
 	g.Holds, g.layout, g.sizeMeter = false, mixed, nil
 	if g.Cap() <= pooledBytesMax {
-		routedGatherings.Put(g)
+		routedWriteBatches.Put(g)
 	}
 }
 
@@ -86,18 +86,18 @@ func (a *Appender) routeAll(ctx context.Context, batches []*Produced, g *Gatheri
 // routeConforming calls route, and fails if a routed message fails schema validation.
 func (a *Appender) routeConforming(ctx context.Context, p *Produced, g *Gathering) ([]logstore.Condition, error) {
 	s := &g.schemas
-	earlier := len(s.misfits)
+	earlier := len(s.violations)
 	unchanged, err := a.route(ctx, p, g)
 	if err != nil {
 		return nil, err
 	}
-	if err := g.firstMisfit(); err != nil {
-		s.misfits = s.misfits[earlier:]
+	if err := g.firstViolation(); err != nil {
+		s.violations = s.violations[earlier:]
 		g.ReportMisfits()
 		return nil, err
 	}
 	if p.reported {
-		s.misfits = s.misfits[:earlier]
+		s.violations = s.violations[:earlier]
 	}
 	return unchanged, nil
 }
@@ -112,10 +112,10 @@ func (a *Appender) commitAdmitted(ctx context.Context, txn logstore.Txn, batches
 	}
 	txn.If = append(txn.If, unchanged...)
 	own := func(admission Admission) error { return admitEach(ctx, admission, batches) }
-	hasMisfits := len(g.schemas.misfits) > 0
+	hasViolations := len(g.schemas.violations) > 0
 	err = g.Store(ctx, a.Store, Plan{Txn: txn, OnRefusal: StoreNone.Always, Admit: own, Reroutes: len(unchanged) > 0})
 	for _, p := range batches {
-		p.reported = p.reported || hasMisfits && len(g.schemas.misfits) == 0
+		p.reported = p.reported || hasViolations && len(g.schemas.violations) == 0
 	}
 	if _, full := errors.AsType[*OverflowError](err); full {
 		for number, why := range g.Refusals() {

@@ -14,7 +14,7 @@ import (
 )
 
 // Limits on the routed messages of a Kafka transaction. The commit is one log transaction, which
-// must also have room for the markers and offsets of the largest Kafka transaction.
+// must also have space for the markers and offsets of the largest Kafka transaction.
 const (
 	routedBytesMax   = logstore.MaxTxn - 1<<20
 	routedAppendsMax = shardsMax / 2

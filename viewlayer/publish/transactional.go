@@ -89,14 +89,14 @@ func (a *Appender) commitIfRoutable(ctx context.Context, txn logstore.Txn, p *Pr
 	if err != nil {
 		return logstore.Result{}, err
 	}
-	if err := g.firstMisfit(); err != nil {
+	if err := g.firstViolation(); err != nil {
 		g.ReportMisfits()
 		return logstore.Result{}, err
 	}
 	txn.If = p.requireOnce(txn.If, unchanged)
 	g.sizeMeter.finish(g.turn != turn, p.misplaced)
 	total.ids += g.limits.keys
-	if _, err := g.ApplyCutovers(ctx, a.Store); err != nil { // an omitted copy needs no room
+	if _, err := g.ApplyCutovers(ctx, a.Store); err != nil { // an omitted copy needs no space
 		return logstore.Result{}, err
 	}
 	if err := g.admitTotal(ctx, p, total); err != nil {
@@ -110,8 +110,8 @@ func (a *Appender) commitIfRoutable(ctx context.Context, txn logstore.Txn, p *Pr
 }
 
 // admitTotal refuses a batch whose transaction would not fit the log or a queue. Otherwise it adds
-// the gathering's messages to the total's backlogs. It stores and dead-letters nothing, because the
-// records are not committed.
+// the write batch's messages to the total's backlogs. It stores and dead-letters nothing, because
+// the records are not committed.
 func (g *Gathering) admitTotal(ctx context.Context, p *Produced, total *routedTotal) error {
 	if reason := total.excess(); reason != "" {
 		return &TransactionError{p.Topic.Name, reason + "; commit more often"}
@@ -164,7 +164,7 @@ func (a *Appender) CommitRoutable(ctx context.Context, txn logstore.Txn, r Routa
 }
 
 func (a *Appender) commitWithLayout(ctx context.Context, txn logstore.Txn, r Routable, l layout) error {
-	g := a.takeGathering()
+	g := a.takeWriteBatch()
 	defer g.recycle()
 	g.Holds, g.layout = true, l
 	if g.Gate != nil {

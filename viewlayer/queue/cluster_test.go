@@ -108,7 +108,7 @@ func (c *crowd) leftNothing(queue string) {
 			q := s.find(queue)
 			q.mu.Lock()
 			defer q.mu.Unlock()
-			return q.returned[0].isEmpty() && q.returned[0].size() == 0 && len(q.returned[0].recs) == 0
+			return q.requeued[0].isEmpty() && q.requeued[0].size() == 0 && len(q.requeued[0].recs) == 0
 		})
 		if n := s.find(queue).Consumers(); n != 0 {
 			c.t.Errorf("on %s the queue has %d consumers", name, n)

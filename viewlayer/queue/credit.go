@@ -65,10 +65,10 @@ func (q *Queue) localCredit() []Credit {
 		if c.Describe().Waiting {
 			continue
 		}
-		if n := int64(c.credit()); c.seat == nil {
+		if n := int64(c.credit()); c.dealRegistration == nil {
 			all[0].Messages += n
 		} else if n > 0 {
-			all = append(all, Credit{Messages: n, Seat: []byte(c.reg.key), Dealt: c.seat.Fetched()})
+			all = append(all, Credit{Messages: n, Seat: []byte(c.reg.key), Dealt: c.dealRegistration.Fetched()})
 		}
 	}
 	return all

@@ -5,7 +5,7 @@ import "testing"
 func TestCreditExcludesDealtMessagesThatTheNodeHasNotSeen(t *testing.T) {
 	t.Parallel()
 	d := newDealt(t)
-	p, leader := d.seat("b", 10), d.first.find("q")
+	p, leader := d.dealRegistration("b", 10), d.first.find("q")
 	var reports [][]Credit
 	p.whileDealtTo(func() {
 		d.send(3)

@@ -187,7 +187,7 @@ func TestRollbackMergesTopicsByTime(t *testing.T) {
 		withoutMemory := timeMerge{store: s.store}
 		s.check(withoutMemory.run([]*unreadPartition{{topic: s.topicNamed("a"), end: 3}, {topic: s.topicNamed("b"), end: 5}}, func(p *unreadPartition) error {
 			got = append(got, string(p.reader.Record().Value))
-			if held := -withoutMemory.room; held != p.reader.Size() {
+			if held := -withoutMemory.capacity; held != p.reader.Size() {
 				return fmt.Errorf("the merge holds %d bytes, and needs %d", held, p.reader.Size())
 			}
 			return nil

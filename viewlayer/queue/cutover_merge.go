@@ -30,7 +30,7 @@ type unreadPartition struct {
 // timeMerge reads partitions in the order of their records' timestamps.
 type timeMerge struct {
 	store     *logstore.Store
-	room      int // remaining memory budget in bytes
+	capacity  int // remaining memory budget in bytes
 	loadBytes int
 	waiting   []*unreadPartition // the one with the oldest record is last
 	isHeld    bool               // an open transaction hides the rest of a partition
@@ -79,9 +79,9 @@ func (m *timeMerge) enqueue(p *unreadPartition) error {
 		return cmp.Or(cmp.Compare(b.time, a.time), cmp.Compare(b.topic.Name, a.topic.Name), b.part-a.part)
 	})
 	m.waiting = slices.Insert(m.waiting, at, p)
-	for i := 0; m.room < 0 && i < len(m.waiting)-1; i++ { // unload those that are needed last
+	for i := 0; m.capacity < 0 && i < len(m.waiting)-1; i++ { // unload those that are needed last
 		if later := m.waiting[i]; later.reader != nil {
-			m.room, later.reader = m.room+later.reader.Size(), nil
+			m.capacity, later.reader = m.capacity+later.reader.Size(), nil
 		}
 	}
 	return nil
@@ -93,7 +93,7 @@ func (m *timeMerge) advance(p *unreadPartition) error {
 	if !isLoaded {
 		r = &partition.Reader{PassOpen: p.passOpen, Before: p.end}
 	}
-	m.room, p.reader = m.room+r.Size(), nil
+	m.capacity, p.reader = m.capacity+r.Size(), nil
 	for p.next < p.end {
 		if !isLoaded {
 			if _, err := r.Load(m.store, p.topic.Shards[p.part], p.next, m.loadBytes); err != nil {
@@ -102,7 +102,7 @@ func (m *timeMerge) advance(p *unreadPartition) error {
 		}
 		for more := isLoaded || r.NextBatch(true); more; more = r.NextBatch(true) {
 			if r.Next() {
-				m.room, p.reader, p.next, p.time = m.room-r.Size(), r, r.Offset(), r.Timestamp()
+				m.capacity, p.reader, p.next, p.time = m.capacity-r.Size(), r, r.Offset(), r.Timestamp()
 				return nil
 			}
 		}

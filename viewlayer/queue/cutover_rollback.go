@@ -143,16 +143,16 @@ type chunk struct {
 
 // copyTarget is a queue into which a chunk copies records.
 type copyTarget struct {
-	queue   *topic.Topic
-	reroute rerouter
-	room    *fill         // nil unless the queue has a length limit
-	match   cutover.Match // the match of the current record
+	queue    *topic.Topic
+	reroute  rerouter
+	capacity *fill         // nil unless the queue has a length limit
+	match    cutover.Match // the match of the current record
 }
 
-// hasRoom reports whether a copy may be added. Half of a length limit stays free for new messages,
-// which would otherwise be refused or push the copies out.
-func (t *copyTarget) hasRoom(size int) bool {
-	r := t.room
+// hasCapacity reports whether a copy may be added. Half of a length limit stays free for new
+// messages, which would otherwise be refused or push the copies out.
+func (t *copyTarget) hasCapacity(size int) bool {
+	r := t.capacity
 	return r == nil || r.fits(size) && !r.stored.plus(r.added).exceeds(length{r.most.messages / 2, r.most.bytes / 2})
 }
 
@@ -233,12 +233,12 @@ func (c *chunk) read(ctx context.Context) (err error) {
 	}
 	for i, t := range c.targets {
 		if t.queue.Overflow != topic.Unlimited { // with drop-head, the copies would push other messages out
-			if c.targets[i].room, err = v.fillOf(ctx, v.states.of(t.queue), exactly); err != nil {
+			if c.targets[i].capacity, err = v.fillOf(ctx, v.states.of(t.queue), exactly); err != nil {
 				return err
 			}
 		}
 	}
-	merge, committed := timeMerge{store: v.store, room: mergeMemory}, make([][]int64, len(c.topics))
+	merge, committed := timeMerge{store: v.store, capacity: mergeMemory}, make([][]int64, len(c.topics))
 	var unread []*unreadPartition
 	for i, t := range c.topics {
 		var unchanged []logstore.Condition
@@ -335,11 +335,11 @@ func (c *chunk) addCopies(m *message.Published, best cutover.Match) error {
 		if t.match != best || best != cutover.Routed && len(queues) > 0 {
 			continue
 		}
-		if !t.hasRoom(len(m.Body)) {
+		if !t.hasCapacity(len(m.Body)) {
 			return errQueueFull
 		}
-		if t.room != nil { // every error ends the chunk, so counting early is harmless
-			t.room.add(len(m.Body))
+		if t.capacity != nil { // every error ends the chunk, so counting early is harmless
+			t.capacity.add(len(m.Body))
 		}
 		if t.queue.DedupWindow > 0 {
 			c.dedupIDs++

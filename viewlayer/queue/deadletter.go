@@ -25,17 +25,19 @@ type deadLettering struct {
 	dropsUndelivered bool // see undelivered.go
 }
 
-func readLetterExchange(a *arguments, name string, r *rules) { r.letters.exchange = a.shortText(name) }
+func readDeadLetterExchange(a *arguments, name string, r *rules) {
+	r.deadLetters.exchange = a.shortText(name)
+}
 
-func readLetterKey(a *arguments, name string, r *rules) {
-	r.letters.routingKey = a.shortText(name)
-	if r.letters.exchange == nil {
+func readDeadLetterKey(a *arguments, name string, r *rules) {
+	r.deadLetters.routingKey = a.shortText(name)
+	if r.deadLetters.exchange == nil {
 		a.refuse(name, "it needs x-dead-letter-exchange")
 	}
 }
 
-func readLetterStrategy(a *arguments, name string, r *rules) {
-	r.letters.atLeastOnce = a.word(name, "at-most-once", "at-least-once") == "at-least-once" && r.letters.exchange != nil
+func readDeadLetterStrategy(a *arguments, name string, r *rules) {
+	r.deadLetters.atLeastOnce = a.word(name, "at-most-once", "at-least-once") == "at-least-once" && r.deadLetters.exchange != nil
 }
 
 // ReusesKeys implements exchange.Gate.
@@ -44,7 +46,7 @@ func (v *View) ReusesKeys(t *topic.Topic) bool {
 		return false
 	}
 	r, err := rulesOf(t, v.requeue)
-	return err == nil && r.letters.exchange != nil && r.letters.routingKey == nil
+	return err == nil && r.deadLetters.exchange != nil && r.deadLetters.routingKey == nil
 }
 
 // deaths collects the messages that die in one transaction. The zero value is empty.
@@ -66,33 +68,33 @@ type deathRun struct {
 	n      int64
 }
 
-// errNoRoom means that a message has to wait for the next transaction. The first message of a
+// errTxnFull means that a message has to wait for the next transaction. The first message of a
 // transaction never gets it.
-var errNoRoom = errors.New("the transaction has no room for more dead letters")
+var errTxnFull = errors.New("the transaction has no room for more dead letters")
 
 // add records that a message died, and writes its dead letter.
 func (d *deaths) add(ctx context.Context, q *Queue, part int, it *item, reason message.Reason) error {
-	return d.addBy(ctx, &q.rules().letters, q, part, it, reason)
+	return d.addBy(ctx, &q.rules().deadLetters, q, part, it, reason)
 }
 
 // addBy is like add, but uses the given configuration. The item may be nil if no dead letter or
 // kept copy is needed.
-func (d *deaths) addBy(ctx context.Context, letters *deadLettering, q *Queue, part int, it *item, reason message.Reason) (err error) {
-	if d.writer != nil && !d.whole && d.writer.letters.Bytes() > moveBytes {
-		return errNoRoom
+func (d *deaths) addBy(ctx context.Context, deadLetters *deadLettering, q *Queue, part int, it *item, reason message.Reason) (err error) {
+	if d.writer != nil && !d.whole && d.writer.deadLetters.Bytes() > moveBytes {
+		return errTxnFull
 	}
-	if it != nil && (letters.exchange != nil || reason == message.DeliveryLimit) {
+	if it != nil && (deadLetters.exchange != nil || reason == message.DeliveryLimit) {
 		p := d.open(q.v)
 		p.requeuedWith = q.annotationsOf(it.rec, Position{part, it.offset})
 		defer func() { p.requeuedWith = nil }()
 	}
 	f := fateNoExchange
-	if letters.exchange != nil {
-		f, err = d.open(q.v).sendDead(ctx, letters, q, part, it, reason, letters.atLeastOnce)
+	if deadLetters.exchange != nil {
+		f, err = d.open(q.v).sendDead(ctx, deadLetters, q, part, it, reason, deadLetters.atLeastOnce)
 	} else if it != nil && reason == message.DeliveryLimit {
 		f, err = d.open(q.v).keepStored(ctx, q, part, it, keptDeliveryLimit, fateNotKept)
 	}
-	if err == nil && letters.atLeastOnce && f != fateSent && f != fateTooLarge {
+	if err == nil && deadLetters.atLeastOnce && f != fateSent && f != fateTooLarge {
 		f, err = d.writer.park(q)
 	}
 	if err == nil {
@@ -101,12 +103,12 @@ func (d *deaths) addBy(ctx context.Context, letters *deadLettering, q *Queue, pa
 	return err
 }
 
-// addRefused notes a message that a full queue has refused. Its letter is never parked, or the
+// addRefused notes a message that a full queue has refused. Its dead letter is never parked, or the
 // queue would grow without bound.
 func (d *deaths) addRefused(ctx context.Context, q *Queue, it *item) (err error) {
 	f := fateRefused
 	if r := q.rules(); r.passesRefusedOn() {
-		f, err = d.open(q.v).sendDead(ctx, &r.letters, q, 0, it, message.MaxLength, false)
+		f, err = d.open(q.v).sendDead(ctx, &r.deadLetters, q, 0, it, message.MaxLength, false)
 	}
 	if err == nil {
 		d.note(q, message.MaxLength, f)
@@ -123,13 +125,13 @@ func (d *deaths) note(q *Queue, reason message.Reason, f fate) {
 
 // addHeld is like add for a claimed message. It reads the message only if it must be copied.
 func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason message.Reason) error {
-	q, letters := c.q, &c.q.rules().letters
-	if letters.exchange == nil && (reason != message.DeliveryLimit || !q.keepsAtLimit()) {
-		return d.addBy(ctx, letters, q, c.part, nil, reason)
+	q, deadLetters := c.q, &c.q.rules().deadLetters
+	if deadLetters.exchange == nil && (reason != message.DeliveryLimit || !q.keepsAtLimit()) {
+		return d.addBy(ctx, deadLetters, q, c.part, nil, reason)
 	}
 	it, err := d.open(q.v).finder.find(q.v.store, c.shard, offset)
-	if partition.IsCold(err) && len(d.runs) > 0 && !d.whole {
-		return errNoRoom // commit the earlier letters now, so they need not stay cached
+	if partition.IsRemote(err) && len(d.runs) > 0 && !d.whole {
+		return errTxnFull // commit the earlier dead letters now, so they need not stay cached
 	}
 	if err != nil && !isDeleted(q.goneOr(err)) {
 		return fmt.Errorf("reading queue '%s' for a dead letter: %w", q.t.Name, err)
@@ -137,12 +139,12 @@ func (d *deaths) addHeld(ctx context.Context, c *claim, offset int64, reason mes
 	if it == nil {
 		return nil // the message was deleted while it was unacknowledged
 	}
-	return d.addBy(ctx, letters, q, c.part, it, reason)
+	return d.addBy(ctx, deadLetters, q, c.part, it, reason)
 }
 
 func (d *deaths) open(v *View) *deadLetterWriter {
 	if d.writer == nil {
-		d.writer = v.letters.openWriter()
+		d.writer = v.deadLetters.openWriter()
 		d.writer.finder.memory, d.writer.finder.patient = d.memory, d.whole
 	}
 	d.writer.annotations = d.annotations
@@ -155,7 +157,7 @@ func (d *deaths) conditions(ctx context.Context) ([]logstore.Condition, error) {
 	if d.writer == nil {
 		return nil, nil
 	}
-	return d.writer.letters.ApplyCutovers(ctx, d.writer.v.store)
+	return d.writer.deadLetters.ApplyCutovers(ctx, d.writer.v.store)
 }
 
 // addTo appends the conditions and the operations of the dead letters to those of a transaction.
@@ -173,11 +175,11 @@ func (d *deaths) appendOps(ops []logstore.Op) ([]logstore.Op, error) {
 	if d.writer == nil {
 		return ops, nil
 	}
-	return d.writer.letters.AppendOps(d.writer.appendOrigins(ops))
+	return d.writer.deadLetters.AppendOps(d.writer.appendOrigins(ops))
 }
 
 // mustRepeat reports whether a commit has failed because a target was deleted, or because the disk
-// has no room for undelivered messages. The caller then collects the deaths again.
+// has no space for undelivered messages. The caller then collects the deaths again.
 func (d *deaths) mustRepeat(err error) bool {
 	p := d.writer
 	if p == nil {
@@ -188,7 +190,7 @@ func (d *deaths) mustRepeat(err error) bool {
 		return true
 	}
 	_, unknown := errors.AsType[*logstore.UnknownShardError](err)
-	return unknown && p.letters.DropDeleted(p.v.store)
+	return unknown && p.deadLetters.DropDeleted(p.v.store)
 }
 
 // committed counts the deaths, and empties d.
@@ -200,7 +202,7 @@ func (d *deaths) committed() {
 		for _, run := range p.refusals.deaths {
 			run.q.countDeaths(run.reason, run.fate, run.n)
 		}
-		p.v.trimSoon(p.letters.Limited()...)
+		p.v.trimSoon(p.deadLetters.Limited()...)
 	}
 	d.reset()
 }
@@ -226,13 +228,13 @@ func (h *Holder) planRejects(ctx context.Context, end *claimEnd, how *settlement
 		switch err := h.addDeath(ctx, c, &c.held[i], message.Rejected, how); {
 		case err == nil:
 			end.died++
-		case !errors.Is(err, errNoRoom):
+		case !errors.Is(err, errTxnFull):
 			return err
 		case how.discard:
 			c.postpone(k)
 			return nil
 		default:
-			return &logstore.LimitError{What: "rejected messages of this size in a transaction", Got: len(how.rejected), Max: h.deaths.writer.letters.Len()}
+			return &logstore.LimitError{What: "rejected messages of this size in a transaction", Got: len(how.rejected), Max: h.deaths.writer.deadLetters.Len()}
 		}
 	}
 	return nil

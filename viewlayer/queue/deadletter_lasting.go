@@ -17,16 +17,16 @@ func DeadLettersOf(t *topic.Topic) (exchange, routingKey []byte) {
 	if err != nil {
 		return nil, nil // every use of the queue reports the error
 	}
-	return r.letters.exchange, r.letters.routingKey
+	return r.deadLetters.exchange, r.deadLetters.routingKey
 }
 
 // NoteReliance calls topic.Catalog.NoteReliance for the queue's topic.
 func (q *Queue) NoteReliance(r topic.Reliance) { q.v.topics.NoteReliance(q.Topic(), r) }
 
-// keepLetterTargets returns the transient queues that may be deleted with their node. It excludes
-// dead-letter targets that the source queue's readers cannot redeclare, and makes them lasting
-// queues.
-func (d *deadLetters) keepLetterTargets(ctx context.Context, transient []*topic.Topic) ([]*topic.Topic, error) {
+// keepDeadLetterTargets returns the transient queues that may be deleted with their node. It
+// excludes dead-letter targets that the source queue's readers cannot redeclare, and makes them
+// lasting queues.
+func (d *deadLetterState) keepDeadLetterTargets(ctx context.Context, transient []*topic.Topic) ([]*topic.Topic, error) {
 	named := slices.DeleteFunc(slices.Clone(transient), func(t *topic.Topic) bool { return t.Hidden })
 	targets, err := d.v.router.AwaitingLetters(named)
 	if err != nil {

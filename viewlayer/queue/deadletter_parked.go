@@ -22,14 +22,14 @@ const (
 
 // creatingParked returns the operation that creates the shard for parked messages, if the queue
 // needs one.
-func (d *deadLetters) creatingParked(t *topic.Topic) []logstore.Op {
-	if r, err := rulesOf(t, d.v.requeue); err != nil || !r.letters.atLeastOnce {
+func (d *deadLetterState) creatingParked(t *topic.Topic) []logstore.Op {
+	if r, err := rulesOf(t, d.v.requeue); err != nil || !r.deadLetters.atLeastOnce {
 		return nil
 	}
 	return []logstore.Op{logstore.CreateShard(ofTopic(parkedPrefix, t.ID))}
 }
 
-func (d *deadLetters) deletingParked(t *topic.Topic) []logstore.Op {
+func (d *deadLetterState) deletingParked(t *topic.Topic) []logstore.Op {
 	sh, ok := d.parkedShard(t)
 	if !ok {
 		return nil
@@ -37,7 +37,7 @@ func (d *deadLetters) deletingParked(t *topic.Topic) []logstore.Op {
 	return []logstore.Op{logstore.DropShard(sh), logstore.Remove(ofTopic(parkedPrefix, t.ID))}
 }
 
-func (d *deadLetters) parkedShard(t *topic.Topic) (sh logstore.Shard, ok bool) {
+func (d *deadLetterState) parkedShard(t *topic.Topic) (sh logstore.Shard, ok bool) {
 	raw, ok := d.v.store.Get(ofTopic(parkedPrefix, t.ID))
 	if !ok {
 		return 0, false
@@ -47,25 +47,25 @@ func (d *deadLetters) parkedShard(t *topic.Topic) (sh logstore.Shard, ok bool) {
 }
 
 // countParked returns how many dead letters a queue has parked.
-func (d *deadLetters) countParked(t *topic.Topic) (n int64) {
+func (d *deadLetterState) countParked(t *topic.Topic) (n int64) {
 	if sh, ok := d.parkedShard(t); ok {
 		n, _ = d.v.store.Live(sh) // a deleted topic counts as empty
 	}
 	return n
 }
 
-// park adds p.letter to the parked letters of its queue.
+// park adds p.deadLetter to the parked dead letters of its queue.
 func (p *deadLetterWriter) park(q *Queue) (fate, error) {
-	sh, ok := p.v.letters.parkedShard(q.t)
+	sh, ok := p.v.deadLetters.parkedShard(q.t)
 	if !ok {
 		return fateUnroutable, nil // the queue was deleted, which the commit reports
 	}
-	return p.add([]*topic.Topic{{Shards: []logstore.Shard{sh}}}, &p.letter, fateParked)
+	return p.add([]*topic.Topic{{Shards: []logstore.Shard{sh}}}, &p.deadLetter, fateParked)
 }
 
-// purgeParked drops a queue's parked letters.
+// purgeParked drops a queue's parked dead letters.
 func (q *Queue) purgeParked(ctx context.Context) error {
-	sh, ok := q.v.letters.parkedShard(q.t)
+	sh, ok := q.v.deadLetters.parkedShard(q.t)
 	if !ok {
 		return nil
 	}
@@ -76,9 +76,9 @@ func (q *Queue) purgeParked(ctx context.Context) error {
 	return q.goneOr(err)
 }
 
-// resendParked tries each parked letter once.
+// resendParked tries each parked dead letter once.
 func (q *Queue) resendParked(ctx context.Context) error {
-	sh, ok := q.v.letters.parkedShard(q.t)
+	sh, ok := q.v.deadLetters.parkedShard(q.t)
 	if !ok {
 		return nil
 	}
@@ -89,7 +89,8 @@ func (q *Queue) resendParked(ctx context.Context) error {
 	return q.goneOr(err)
 }
 
-// resendSome sends parked letters in one transaction, and returns the offset at which to continue.
+// resendSome sends parked dead letters in one transaction, and returns the offset at which to
+// continue.
 func (q *Queue) resendSome(ctx context.Context, sh logstore.Shard, from, end int64) (next int64, err error) {
 	var d deaths
 	defer d.reset()
@@ -98,7 +99,7 @@ func (q *Queue) resendSome(ctx context.Context, sh logstore.Shard, from, end int
 		return next, err
 	}
 	txn := logstore.Txn{Wait: logstore.Relaxed}
-	for _, r := range sent { // a second Expirer may have sent any of the letters
+	for _, r := range sent { // a second Expirer may have sent any of the dead letters
 		txn.If = append(txn.If, logstore.Live(sh, r.From))
 	}
 	txn.Do = []logstore.Op{logstore.Delete(sh, mergeRanges(sent)...)}
@@ -114,20 +115,20 @@ func (q *Queue) resendSome(ctx context.Context, sh logstore.Shard, from, end int
 	return next, err
 }
 
-// resend adds the parked letters that have targets now, and returns a range for each of them.
+// resend adds the parked dead letters that have targets now, and returns a range for each of them.
 func (p *deadLetterWriter) resend(ctx context.Context, q *Queue, sh logstore.Shard, from, end int64) (sent []logstore.Range, next int64, err error) {
 	for it, err := range p.finder.between(p.v.store, sh, from, end) {
 		if err == nil {
-			p.letter, err = p.converter.Again(it.rec, it.ts, message.Origin{})
+			p.deadLetter, err = p.converter.Again(it.rec, it.ts, message.Origin{})
 		}
 		if err != nil {
 			return nil, 0, err
 		}
-		if len(sent) == takeMax || p.letters.Bytes() > moveBytes {
+		if len(sent) == takeMax || p.deadLetters.Bytes() > moveBytes {
 			return sent, it.offset, nil
 		}
 		switch f, err := p.send(ctx, q, true); {
-		case errors.Is(err, errNoRoom):
+		case errors.Is(err, errTxnFull):
 			return sent, it.offset, nil
 		case err != nil:
 			return nil, 0, err

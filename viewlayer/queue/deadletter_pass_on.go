@@ -16,15 +16,15 @@ import (
 type refusals struct {
 	deaths []deathRun // to be counted when the transaction has succeeded
 
-	// The counts of letters and deaths before the current message.
-	lettersBefore, deathsBefore int
+	// The counts of dead letters and deaths before the current message.
+	deadLettersBefore, deathsBefore int
 	// forwarders holds the queues that have already forwarded the current message. Each does so only
 	// once, or full queues that dead-letter to each other would duplicate it on every path.
 	forwarders map[topic.ID]bool
 }
 
-func (r *refusals) begin(letters int) {
-	r.lettersBefore, r.deathsBefore = letters, len(r.deaths)
+func (r *refusals) begin(deadLetters int) {
+	r.deadLettersBefore, r.deathsBefore = deadLetters, len(r.deaths)
 	clear(r.forwarders)
 }
 
@@ -48,7 +48,7 @@ func (p *deadLetterWriter) handleFullTargets(ctx context.Context, from *Queue, f
 			continue
 		}
 		k := keptFrom(from, keptTargetFull, t.Name, fateTargetFull)
-		k.dropped = k.dropped || q.rules().letters.dropsUndelivered
+		k.dropped = k.dropped || q.rules().deadLetters.dropsUndelivered
 		f, err := p.finalIfPartial(p.keep(ctx, k, &p.route.Message))
 		if err != nil {
 			return 0, err
@@ -66,10 +66,10 @@ func (p *deadLetterWriter) handleFullTargets(ctx context.Context, from *Queue, f
 	return f, err
 }
 
-// finalIfPartial turns errNoRoom into fateTooLarge if the transaction already has a dead letter for
-// this message, because the message can then no longer be deferred to the next transaction.
+// finalIfPartial turns errTxnFull into fateTooLarge if the transaction already has a dead letter
+// for this message, because the message can then no longer be deferred to the next transaction.
 func (p *deadLetterWriter) finalIfPartial(f fate, err error) (fate, error) {
-	if p.letters.Len() > p.refusals.lettersBefore {
+	if p.deadLetters.Len() > p.refusals.deadLettersBefore {
 		return orTooLarge(f, err)
 	}
 	return f, err
@@ -94,7 +94,7 @@ func (p *deadLetterWriter) passOn(ctx context.Context, full []*Queue) (passed bo
 		}
 		r.forwarders[t.ID], passed = true, true
 		f := fateTooLarge
-		if p.write(&rules.letters, q, 0, refused, message.MaxLength) {
+		if p.write(&rules.deadLetters, q, 0, refused, message.MaxLength) {
 			f, err = p.finalIfPartial(p.deliver(ctx, q, false))
 		}
 		if err != nil {
@@ -107,8 +107,8 @@ func (p *deadLetterWriter) passOn(ctx context.Context, full []*Queue) (passed bo
 
 // asItem converts a dead letter to its stored form, or returns nil if that fails. Only the body is
 // shared with the argument.
-func asItem(letter *message.Published, now int64) *item {
-	head, b := *letter, record.NewBuilder()
+func asItem(deadLetter *message.Published, now int64) *item {
+	head, b := *deadLetter, record.NewBuilder()
 	head.Body = nil
 	if (&message.Converter{Tombstones: true}).AppendAMQP(b, now, &head) != nil {
 		return nil
@@ -120,8 +120,8 @@ func asItem(letter *message.Published, now int64) *item {
 	it := batch.Iter(nil)
 	it.Next()
 	stored := &item{rec: it.Record(), ts: now}
-	if len(letter.Body) > 0 {
-		stored.rec.Value = letter.Body
+	if len(deadLetter.Body) > 0 {
+		stored.rec.Value = deadLetter.Body
 	}
 	return stored
 }

@@ -32,7 +32,7 @@ type Letters struct {
 type redrive struct {
 	Redriven
 	Letters
-	drops bool // drop the letters instead of moving them
+	drops bool // drop the dead letters instead of moving them
 	// chosen, if set, chooses the messages that are dropped, whether or not they are dead letters.
 	chosen func(*item) bool
 	below  int64        // stop at this offset; 0: at the end of the queue
@@ -46,9 +46,9 @@ type redrive struct {
 }
 
 // Redrive moves up to limit ready dead letters to the tails of the queues that last dead-lettered
-// them. Unless origin is empty, it moves only the letters from that queue. It leaves out letters
-// that arrive after its start, so it ends even if they are all dead-lettered again. After an error,
-// the counts cover the transactions known to have committed.
+// them. Unless origin is empty, it moves only the dead letters from that queue. It leaves out
+// letters that arrive after its start, so it ends even if they are all dead-lettered again. After
+// an error, the counts cover the transactions known to have committed.
 func (q *Queue) Redrive(ctx context.Context, origin string, limit int64) (Redriven, error) {
 	return q.RedriveLetters(ctx, Letters{Origin: origin, Limit: limit})
 }
@@ -112,15 +112,15 @@ func (r *redrive) step(ctx context.Context, q *Queue) error {
 	defer d.reset()
 	before := r.Moved
 	r.targets = map[topic.ID]*topic.Topic{}
-	w, err := r.gather(ctx, q, d.open(q.v))
+	w, err := r.collect(ctx, q, d.open(q.v))
 	if err != nil || len(w) == 0 {
 		return err
 	}
-	letters := logstore.Txn{Do: r.keepTargets(q.v, nil)}
-	if err := d.addTo(ctx, &letters); err != nil {
+	deadLetters := logstore.Txn{Do: r.keepTargets(q.v, nil)}
+	if err := d.addTo(ctx, &deadLetters); err != nil {
 		return err
 	}
-	if err = q.withdraw(ctx, r.part, w, letters.Do, letters.If...); err == nil {
+	if err = q.withdraw(ctx, r.part, w, deadLetters.Do, deadLetters.If...); err == nil {
 		d.committed()
 		q.end(r.why, r.how, r.Moved-before)
 	} else if d.mustRepeat(err) {
@@ -129,14 +129,14 @@ func (r *redrive) step(ctx context.Context, q *Queue) error {
 	return err
 }
 
-// gather adds the letters of one step to the writer, and returns their offsets.
-func (r *redrive) gather(ctx context.Context, q *Queue, p *deadLetterWriter) (withdrawal, error) {
+// collect adds the dead letters of one step to the writer, and returns their offsets.
+func (r *redrive) collect(ctx context.Context, q *Queue, p *deadLetterWriter) (withdrawal, error) {
 	var read length
 	w := withdrawal{}
-	err := q.eachReady(r.part, r.left, func(it *item, of *returnedRecord) error {
+	err := q.eachReady(r.part, r.left, func(it *item, of *requeuedRecord) error {
 		r.left.From = it.offset
-		if r.Moved == r.Limit || read.messages == takeMax || read.bytes > moveBytes || p.letters.Bytes() > moveBytes {
-			return errNoRoom
+		if r.Moved == r.Limit || read.messages == takeMax || read.bytes > moveBytes || p.deadLetters.Bytes() > moveBytes {
+			return errTxnFull
 		}
 		read = read.plus(lengthOf(it))
 		count, err := r.judge(ctx, q, p, it)
@@ -149,7 +149,7 @@ func (r *redrive) gather(ctx context.Context, q *Queue, p *deadLetterWriter) (wi
 		}
 		return ctx.Err()
 	})
-	if errors.Is(err, errNoRoom) || partition.IsCold(err) && read.messages > 0 {
+	if errors.Is(err, errTxnFull) || partition.IsRemote(err) && read.messages > 0 {
 		return w, nil
 	}
 	if err == nil {
@@ -169,21 +169,21 @@ func (r *redrive) judge(ctx context.Context, q *Queue, p *deadLetterWriter, it *
 	case q.t.Undelivered:
 		return r.redriveUndelivered(ctx, q, p, it)
 	}
-	var letter message.Delivered
+	var deadLetter message.Delivered
 	p.converter.KeepSections = true
-	if err := p.converter.ToAMQP(it.rec, it.ts, message.Origin{}, &letter); err != nil {
+	if err := p.converter.ToAMQP(it.rec, it.ts, message.Origin{}, &deadLetter); err != nil {
 		return nil, err
 	}
-	return r.sendBack(ctx, q, p, &letter)
+	return r.sendBack(ctx, q, p, &deadLetter)
 }
 
 // sendBack adds a dead letter for its origin queue, if possible. It returns the counter to
 // increment.
-func (r *redrive) sendBack(ctx context.Context, q *Queue, p *deadLetterWriter, letter *message.Delivered) (*int64, error) {
-	death, isLetter := message.LastDeath(letter)
-	name, revived, ok := message.Revive(letter)
+func (r *redrive) sendBack(ctx context.Context, q *Queue, p *deadLetterWriter, deadLetter *message.Delivered) (*int64, error) {
+	death, isDeadLetter := message.LastDeath(deadLetter)
+	name, revived, ok := message.Revive(deadLetter)
 	switch {
-	case !isLetter, !r.drops && (!ok || name == q.t.Name):
+	case !isDeadLetter, !r.drops && (!ok || name == q.t.Name):
 		return &r.NoOrigin, nil
 	case !death.Matches(r.Origin, r.Reason):
 		return &r.OtherOrigin, nil
@@ -208,16 +208,16 @@ func (r *redrive) sendTo(ctx context.Context, q *Queue, p *deadLetterWriter, nam
 // addFor adds a message for all the given queues or for none, and returns the counter to increment.
 func (r *redrive) addFor(ctx context.Context, p *deadLetterWriter, to []*topic.Topic, m *message.Published) (_ *int64, err error) {
 	for _, t := range to {
-		// A drop-head queue counts as full too: the letters would push other messages out.
+		// A drop-head queue counts as full too: the dead letters would push other messages out.
 		if t.Overflow != topic.Unlimited && p.fills[t.ID] == nil {
 			if p.fills[t.ID], err = p.v.fillOf(ctx, p.v.states.of(t), exactly); err != nil {
 				return nil, err
 			}
 		}
-		if !p.letters.Conforms(t, m) {
+		if !p.deadLetters.Conforms(t, m) {
 			return &r.Invalid, nil
 		}
-		if room := p.fills[t.ID]; t.Importing || room != nil && !room.fits(len(m.Body)) {
+		if capacity := p.fills[t.ID]; t.Importing || capacity != nil && !capacity.fits(len(m.Body)) {
 			return &r.OriginFull, nil
 		}
 	}

@@ -27,7 +27,7 @@ const stalledMax = 64 << 10
 type stalls struct {
 	waiting  []stall
 	messages int
-	cold     map[*Queue]bool // the queues whose settlements wait for a download
+	remote   map[*Queue]bool // the queues whose settlements wait for a download
 }
 
 type stall struct {
@@ -84,7 +84,7 @@ func isDiskFull(err error) bool {
 func (how *settlement) copies(h *Holder, q *Queue, m *held) bool {
 	_, failed := how.why.counters(m.acquired, m.failed)
 	if how.discard || how.requeue && q.rules().isOverLimit(failed) {
-		return q.rules().letters.exchange != nil || !how.discard && q.keepsAtLimit()
+		return q.rules().deadLetters.exchange != nil || !how.discard && q.keepsAtLimit()
 	}
 	return how.requeue && q.requeuesAtTail() && !h.delays(q, how.why, failed)
 }
@@ -107,7 +107,7 @@ func (h *Holder) stall(ctx context.Context, claims []*claim, how *settlement, ca
 		return false
 	}
 	if isFirst {
-		h.stalls.cold = map[*Queue]bool{}
+		h.stalls.remote = map[*Queue]bool{}
 		if isDiskFull(cause) { // the store already logs bucket failures
 			h.v.log.Warnf("dead letters or requeued messages of '%s' wait for room on the disk", h.name)
 		}
@@ -115,16 +115,16 @@ func (h *Holder) stall(ctx context.Context, claims []*claim, how *settlement, ca
 	}
 	for q, isWaiting := range waits {
 		if isWaiting && !isDiskFull(cause) {
-			h.stalls.cold[q] = true
+			h.stalls.remote[q] = true
 		}
 	}
 	return true
 }
 
-// stallBehindCold stalls dead letters that would overtake one of the same queue that awaits a
+// stallBehindRemote stalls dead letters that would overtake one of the same queue that awaits a
 // download. A requeue does not wait, because other consumers could work on its messages.
-func (h *Holder) stallBehindCold(ctx context.Context, claims []*claim, how *settlement) bool {
-	return len(h.stalls.cold) > 0 && how.discard && h.mayStall(how) && h.stallCopies(ctx, claims, how, h.stalls.cold)
+func (h *Holder) stallBehindRemote(ctx context.Context, claims []*claim, how *settlement) bool {
+	return len(h.stalls.remote) > 0 && how.discard && h.mayStall(how) && h.stallCopies(ctx, claims, how, h.stalls.remote)
 }
 
 func (h *Holder) mayStall(how *settlement) bool {
@@ -160,8 +160,8 @@ func (h *Holder) resume(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	defer h.acting.unlock()
-	cold := map[*Queue]bool{}
-	isBehind := func(l Lease) bool { return cold[l.c.q] }
+	remote := map[*Queue]bool{}
+	isBehind := func(l Lease) bool { return remote[l.c.q] }
 	var left []stall
 	for i, s := range h.stalls.waiting {
 		err := logstore.ErrNotYet
@@ -172,10 +172,10 @@ func (h *Holder) resume(ctx context.Context) (done bool, err error) {
 		case err == nil:
 			h.stalls.messages -= s.weight()
 			h.v.stalledRejects.add(&s, -1)
-		case partition.IsCold(err):
+		case partition.IsRemote(err):
 			left = append(left, s)
 			for _, l := range s.leases {
-				cold[l.c.q] = true
+				remote[l.c.q] = true
 			}
 		default:
 			h.stalls.waiting = append(left, h.stalls.waiting[i:]...)
@@ -185,6 +185,6 @@ func (h *Holder) resume(ctx context.Context) (done bool, err error) {
 			return false, err
 		}
 	}
-	h.stalls.waiting, h.stalls.cold = left, cold
+	h.stalls.waiting, h.stalls.remote = left, remote
 	return len(left) == 0, nil
 }

@@ -120,7 +120,7 @@ func TestAtLeastOnceKeepsDeadLettersUntilTheTargetTakesThem(t *testing.T) {
 	s.expireAfter(e, parkedPause)
 	s.expectAll("dead")
 
-	parked, _ := s.v.letters.parkedShard(s.find("q").t)
+	parked, _ := s.v.deadLetters.parkedShard(s.find("q").t)
 	_, err = s.v.Delete(t.Context(), "/", "q", "", false, false)
 	s.check(err)
 	if _, err := s.store.Live(parked); !errors.As(err, new(*logstore.UnknownShardError)) {

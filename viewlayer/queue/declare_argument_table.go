@@ -68,9 +68,9 @@ var queueArguments = []queueArgument{
 
 	{"x-undelivered", textKind, allNodes, readUndelivered}, // takes effect only once all nodes support it
 
-	{"x-dead-letter-exchange", textKind, revision.First, readLetterExchange},
-	{"x-dead-letter-routing-key", textKind, revision.First, readLetterKey},
-	{"x-dead-letter-strategy", textKind, revision.First, readLetterStrategy},
+	{"x-dead-letter-exchange", textKind, revision.First, readDeadLetterExchange},
+	{"x-dead-letter-routing-key", textKind, revision.First, readDeadLetterKey},
+	{"x-dead-letter-strategy", textKind, revision.First, readDeadLetterStrategy},
 
 	{"x-max-length", numberKind, revision.First, whole(0, never, func(r *rules, n int64) { r.length.most.messages = n })},
 	{argMaxBytes, numberKind, revision.First, whole(0, never, func(r *rules, n int64) { r.length.most.bytes = n })},

@@ -32,4 +32,4 @@ func IgnoresSchemaArgument(t *topic.Topic) bool {
 }
 
 // ParkedLetters returns how many dead letters of a queue wait for a target.
-func (v *View) ParkedLetters(t *topic.Topic) int64 { return v.letters.countParked(t) }
+func (v *View) ParkedLetters(t *topic.Topic) int64 { return v.deadLetters.countParked(t) }

@@ -111,8 +111,8 @@ func (q *Queue) readHead(part int) error {
 func (q *Queue) headOffset(part int) (int64, error) {
 	p := &q.parts[part]
 	h, err := q.v.headsOf(q, part, p.shard, p.cursor)
-	if h.requeued != noHead {
-		h.fresh = h.requeued
+	if h.requeuedAt != noHead {
+		h.fresh = h.requeuedAt
 	}
 	if err != nil || h.fresh == noHead {
 		return noHead, err

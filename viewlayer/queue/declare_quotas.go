@@ -18,7 +18,7 @@ func (v *View) eachStoredShard(namespace string, f func(name string, sh logstore
 			f(t.Name, sh)
 		}
 		if anyParks {
-			if sh, exists := v.letters.parkedShard(t); exists {
+			if sh, exists := v.deadLetters.parkedShard(t); exists {
 				f(t.Name, sh)
 			}
 		}

@@ -18,10 +18,10 @@ type rules struct {
 	counted     bool          // deliveries carry the failure count
 	ttl         int64         // message TTL in ms, or never
 	earlierTTLs ttlSteps      // TTLs of messages that arrived before a policy change
-	expires     time.Duration // how long the queue may be unused; 0: for ever
+	expires     time.Duration // how long the queue may be unused; 0: forever
 	dedupWindow int64         // ms for which an id is remembered; 0: no deduplication
 	stream      bool          // consuming removes no messages; see stream.go
-	letters     deadLettering
+	deadLetters deadLettering
 	length      lengthLimit
 
 	hasDefaultLimit bool // no argument or policy has chosen the delivery limit
@@ -37,7 +37,7 @@ func (r *rules) retains() bool { return r.topic.AckPolicy != topic.Delete }
 // rules returns the cached rules, which may briefly lag behind the log.
 func (q *Queue) rules() *rules { return q.current.Load() }
 
-// latestRules refreshes the cached rules from the log, and returns them. It costs one look-up of a
+// latestRules refreshes the cached rules from the log, and returns them. It costs one lookup of a
 // key if the topic has not changed. A deleted queue keeps its last rules.
 func (q *Queue) latestRules() *rules {
 	for {

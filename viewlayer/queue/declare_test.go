@@ -164,7 +164,7 @@ func TestWhatMayHaveBeenOutIsRedelivered(t *testing.T) {
 		t.Errorf("not there when it crashed: %+v", g)
 	}
 	left := 0
-	s.store.Scan(doubtPrefix, func(string, []byte) bool { left++; return true })
+	s.store.Scan(redeliveryMarkPrefix, func(string, []byte) bool { left++; return true })
 	if left != 0 {
 		t.Errorf("%d notes of doubt are left when nothing is in doubt", left)
 	}

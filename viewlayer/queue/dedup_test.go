@@ -115,16 +115,16 @@ func TestMessagesThatKeepMovingKeepTheirIDs(t *testing.T) {
 	s.publishIDs("q", "a")
 	h, sweeper := s.holder("h"), s.v.NewIDSweeper()
 	for round := range 300 {
-		lease, requeued := s.getReadable("q", h).lease, make(chan error)
+		lease, requeuedAt := s.getReadable("q", h).lease, make(chan error)
 		s.check(h.Requeue(t.Context(), []Lease{lease}, Nacked)) // so the message is not located
 		lease = s.getReadable("q", h).lease
-		go func() { requeued <- h.Requeue(t.Context(), []Lease{lease}, Nacked) }()
+		go func() { requeuedAt <- h.Requeue(t.Context(), []Lease{lease}, Nacked) }()
 		if round%2 == 0 {
 			_, err := sweeper.Round(t.Context())
 			s.check(err)
 		}
 		s.publishIDs("q", "a")
-		if s.check(<-requeued); s.ready("q") != 1 {
+		if s.check(<-requeuedAt); s.ready("q") != 1 {
 			t.Fatalf("round %d: %d messages", round, s.ready("q"))
 		}
 	}

@@ -51,7 +51,7 @@ func TestAWithdrawnRecallAnswersNoOther(t *testing.T) {
 		quick.expectNotEmpty(reason)
 		d.passed(d.nodes["slow"])
 	})
-	d.seat("b", 10).whileDealtTo(func() {
+	d.dealRegistration("b", 10).whileDealtTo(func() {
 		d.send(2)
 		slow.expectNotEmpty(reason)
 		if n := slow.store.Count(recallPrefix); n > 0 {
@@ -68,7 +68,7 @@ func TestTheSlowerOfTwoDeletionsIsNoError(t *testing.T) {
 			_, err := s.v.Delete(t.Context(), "/", "q", "", false, ifEmpty)
 			s.check(err)
 		}
-		d.seat("b", 10)
+		d.dealRegistration("b", 10)
 		quick := d.asker("quick", func() {})
 		deleteOn(d.asker("slow", func() { deleteOn(quick) }))
 	}
@@ -80,7 +80,7 @@ func TestARecallHasTheKeyThatAnOlderNodeAnswers(t *testing.T) {
 	key, isAsked := ofTopic(recallPrefix, d.queue(d.first).t.ID)+"b", false
 	d.revision = revision.Dealing - 1
 	s := d.asker("d", func() { _, isAsked = d.nodes["d"].store.Get(key) })
-	d.seat("b", 10).whileBusy(func() {
+	d.dealRegistration("b", 10).whileBusy(func() {
 		if _, err := s.v.Purge(t.Context(), "/", "q", ""); err != nil || !isAsked {
 			t.Errorf("the purge has written the key: %v; error %v", isAsked, err)
 		}
@@ -90,7 +90,7 @@ func TestARecallHasTheKeyThatAnOlderNodeAnswers(t *testing.T) {
 func TestAnAnswerDoesNotCoverWhatIsDealtLater(t *testing.T) {
 	t.Parallel()
 	d := newDealt(t)
-	p := d.seat("b", 10)
+	p := d.dealRegistration("b", 10)
 	s := d.asker("d", func() {
 		if s := d.nodes["d"]; d.sent == 0 {
 			seed.Await(t, "the answer", func() bool { return s.store.Count(recallPrefix) == 0 })
@@ -109,11 +109,11 @@ func TestAnAnswerDoesNotCoverWhatIsDealtLater(t *testing.T) {
 func TestAClaimThatReturnsDuringTheCountIsOwed(t *testing.T) {
 	t.Parallel()
 	d := newDealt(t)
-	d.seat("b", 10).deal(2)
+	d.dealRegistration("b", 10).deal(2)
 	d.ends["a"]() // it has not read the return when it counts
 	d.first.check(d.nodes["c"].v.Reap(t.Context(), d.dead(d.kill("b"))))
 	d.passed(d.first)
-	if o, err := d.queue(d.first).owedInLog(t.Context(), []string{"b"}); err != nil || o.ready != 2 {
+	if o, err := d.queue(d.first).outstandingInLog(t.Context(), []string{"b"}); err != nil || o.ready != 2 {
 		t.Errorf("the queue owes %+v; error %v", o, err)
 	}
 }
@@ -122,7 +122,7 @@ func TestIfEmptyIsRefusedBesideASteadyFlow(t *testing.T) {
 	t.Parallel()
 	for _, messages := range []int{arrivalsMax - 1, 10 * arrivalsMax} {
 		d := dealtOn(newCrowd(t).dealing().without(recallWait))
-		p := d.seat("b", 100)
+		p := d.dealRegistration("b", 100)
 		d.first.beforeEachDeletion(func() {
 			if d.sent < messages {
 				p.deal(1)
@@ -148,7 +148,7 @@ func TestAMessageWithANewPriorityStopsIfEmpty(t *testing.T) {
 func TestClaimsThatOutlastTheirConsumersStopIfEmpty(t *testing.T) {
 	t.Parallel()
 	d := newDealt(t)
-	p := d.seat("b", 10)
+	p := d.dealRegistration("b", 10)
 	p.deal(2)
 	d.kill("b")
 	d.first.commitOps(logstore.Remove(p.c.reg.key))

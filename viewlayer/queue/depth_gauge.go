@@ -31,7 +31,7 @@ type gauge struct {
 	mu       sync.Mutex
 	weighs   bool // the lengths below include bytes
 	shards   map[logstore.Shard]*weights
-	returned map[int64]length // by the offset of the index record
+	requeued map[int64]length // by the offset of the index record
 }
 
 // weights caches the sizes of consecutive offset ranges of a shard.
@@ -90,7 +90,7 @@ func (v *View) measureWithout(omits omission, a *localState, limit length, p pre
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if weighs := m.finder != nil; weighs != m.weighs { // a policy has changed the limit
-		m.weighs, m.shards, m.returned = weighs, nil, nil
+		m.weighs, m.shards, m.requeued = weighs, nil, nil
 	}
 	t, parts := v.latest(a.t), partReady|partBlocked
 	if t.Overflow == topic.DropHead { // never drop a message for one that may be aborted
@@ -108,27 +108,28 @@ func (v *View) measureWithout(omits omission, a *localState, limit length, p pre
 			return total, err
 		}
 	}
-	// As in RabbitMQ, parked letters count for reject-publish. They must not cause drop-head drops.
-	if sh, ok := v.letters.parkedShard(t); ok && t.Overflow == topic.RejectPublish {
+	// As in RabbitMQ, parked dead letters count for reject-publish. They must not cause drop-head
+	// drops.
+	if sh, ok := v.deadLetters.parkedShard(t); ok && t.Overflow == topic.RejectPublish {
 		if err := m.addShard(&total, sh, 0, parts); err != nil {
 			return total, err
 		}
 	}
-	err = m.addReturned(&total, t)
+	err = m.addRequeued(&total, t)
 	return total, err
 }
 
 // count returns the number of a partition's undelivered messages from an offset on.
-func (m *measurement) count(sh logstore.Shard, from int64, parts owedParts) (int64, error) {
+func (m *measurement) count(sh logstore.Shard, from int64, parts outstandingParts) (int64, error) {
 	if m.precision == atMost {
 		return m.v.store.LiveBetween(sh, from, maxOffset)
 	}
-	o, err := m.v.owedFrom(sh, from, parts, partition.Whole)
+	o, err := m.v.outstandingFrom(sh, from, parts, partition.Whole)
 	return o.ready + o.blocked, err
 }
 
 // addShard adds the messages from a cursor on.
-func (m *measurement) addShard(total *length, sh logstore.Shard, from int64, parts owedParts) error {
+func (m *measurement) addShard(total *length, sh logstore.Shard, from int64, parts outstandingParts) error {
 	n, err := m.count(sh, from, parts)
 	total.messages += n
 	if err != nil || m.finder == nil {
@@ -158,8 +159,9 @@ func (m *measurement) addShard(total *length, sh logstore.Shard, from int64, par
 	return err
 }
 
-// each visits the sizes of the messages in a range above the shard's floor. Local messages are
-// visited one by one. Messages in the bucket are visited per batch, using the batch's average size.
+// each visits the sizes of the messages in a range above the shard's local start offset. Local
+// messages are visited one by one. Messages in the bucket are visited per batch, using the batch's
+// average size.
 func (m *measurement) each(sh logstore.Shard, from, end int64, visit func(piece)) error {
 	for from < end {
 		for it, err := range m.finder.between(m.v.store, sh, from, end) {
@@ -246,20 +248,20 @@ func (m *measurement) between(sh logstore.Shard, from, end int64) (l length, err
 	return l, err
 }
 
-// addReturned adds the messages that were requeued.
-func (m *measurement) addReturned(total *length, t *topic.Topic) error {
+// addRequeued adds the messages that were requeued.
+func (m *measurement) addRequeued(total *length, t *topic.Topic) error {
 	m.v.mu.Lock()
 	q := m.v.queues[t.ID]
 	m.v.mu.Unlock()
-	known := m.returned
-	m.returned = nil
+	known := m.requeued
+	m.requeued = nil
 	for part := 0; q != nil && part < len(t.Shards); part++ {
 		if m.omits(t, part) {
 			continue
 		}
-		var records []*returnedRecord
+		var records []*requeuedRecord
 		q.mu.Lock()
-		if set := q.returnedTo(part); m.precision == atMost && m.finder == nil {
+		if set := q.requeuedTo(part); m.precision == atMost && m.finder == nil {
 			total.messages += set.size()
 		} else {
 			records = append(records, set.heap...)
@@ -274,8 +276,8 @@ func (m *measurement) addReturned(total *length, t *topic.Topic) error {
 	return nil
 }
 
-// addRecord adds the messages of a returned record. After a crash its spans include settled ones.
-func (m *measurement) addRecord(total *length, sh logstore.Shard, r *returnedRecord, known map[int64]length) error {
+// addRecord adds the messages of a requeue record. After a crash its spans include settled ones.
+func (m *measurement) addRecord(total *length, sh logstore.Shard, r *requeuedRecord, known map[int64]length) error {
 	l, measured := known[r.rec]
 	for i := 0; !measured && i < len(r.spans); i++ {
 		part, err := m.between(sh, r.spans[i].First, r.spans[i].End)
@@ -284,9 +286,9 @@ func (m *measurement) addRecord(total *length, sh logstore.Shard, r *returnedRec
 		}
 		l = l.plus(part)
 	}
-	if m.returned == nil {
-		m.returned = make(map[int64]length, len(known))
+	if m.requeued == nil {
+		m.requeued = make(map[int64]length, len(known))
 	}
-	m.returned[r.rec], *total = l, total.plus(l)
+	m.requeued[r.rec], *total = l, total.plus(l)
 	return nil
 }

@@ -93,7 +93,7 @@ func (v *View) Unacknowledged(ctx context.Context) (map[topic.ID]int64, error) {
 // countClaimed is Unacknowledged, and also counts the messages that no-ack consumers have received
 // and whose records are not deleted yet.
 func (v *View) countClaimed(ctx context.Context) (held, noAck map[topic.ID]int64, err error) {
-	err = v.atMoment(ctx, func(m *moment) error {
+	err = v.atSnapshot(ctx, func(m *snapshot) error {
 		held, noAck = map[topic.ID]int64{}, map[topic.ID]int64{}
 		return m.eachEntry(ctx, func(r indexRecord) error {
 			if r.Kind != claims.KindClaim {

@@ -75,14 +75,14 @@ func (l *Layout) At(offset int64) (at Run) {
 // claims and retries, not the backlog.
 func (v *View) Layouts(ctx context.Context, t *topic.Topic) ([]Layout, error) {
 	var all []Layout
-	err := v.atMoment(ctx, func(m *moment) (err error) {
+	err := v.atSnapshot(ctx, func(m *snapshot) (err error) {
 		all, err = v.layoutsAt(ctx, m, t)
 		return err
 	}, t.ID)
 	return all, err
 }
 
-func (v *View) layoutsAt(ctx context.Context, m *moment, t *topic.Topic) ([]Layout, error) {
+func (v *View) layoutsAt(ctx context.Context, m *snapshot, t *topic.Topic) ([]Layout, error) {
 	parts, err := cursorsAndRetries(ctx, m, t)
 	if err != nil {
 		return nil, err

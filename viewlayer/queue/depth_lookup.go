@@ -19,7 +19,7 @@ func (v *View) ShareLayouts(ctx context.Context, t *topic.Topic, group string) (
 
 // ParkedShard returns the shard in which a queue parks its dead letters, if it has one.
 func (v *View) ParkedShard(t *topic.Topic) (sh logstore.Shard, ok bool) {
-	return v.letters.parkedShard(t)
+	return v.deadLetters.parkedShard(t)
 }
 
 // HasConsumers reports whether a consumer on any node takes from a topic's own queue.

@@ -64,8 +64,8 @@ func (u Unsettled) String() string {
 // survey is a snapshot of a queue's index records and retries.
 type survey struct {
 	Unsettled
-	returned []surveyedRecord
-	ranges   map[int][]logstore.Range // the offsets in the returned records, by partition
+	requeued []surveyedRecord
+	ranges   map[int][]logstore.Range // the offsets in the requeue records, by partition
 }
 
 // surveyedRecord is an index record of requeued messages.
@@ -82,7 +82,7 @@ type surveyedRecord struct {
 // to the queue's claims, not the backlog.
 func (q *Queue) survey(ctx context.Context) (survey, error) {
 	var s survey
-	err := q.v.atMoment(ctx, func(m *moment) (err error) {
+	err := q.v.atSnapshot(ctx, func(m *snapshot) (err error) {
 		s, err = q.surveyAt(ctx, m)
 		if err != nil && !q.v.exists(q.t) { // retrying with a later snapshot would fail too
 			return &GoneError{q.t.Namespace, q.t.Name}
@@ -92,7 +92,7 @@ func (q *Queue) survey(ctx context.Context) (survey, error) {
 	return s, err
 }
 
-func (q *Queue) surveyAt(ctx context.Context, m *moment) (s survey, err error) {
+func (q *Queue) surveyAt(ctx context.Context, m *snapshot) (s survey, err error) {
 	v, t := q.v, q.latestRules().topic
 	if s.Delayed = q.Delayed(); s.Delayed == 0 { // a retry may have ended since the snapshot
 		parts := make([]partitionBacklog, len(t.Shards))
@@ -116,7 +116,7 @@ func (q *Queue) surveyAt(ctx context.Context, m *moment) (s survey, err error) {
 			for _, sp := range e.spans {
 				s.ranges[e.Partition] = append(s.ranges[e.Partition], logstore.Range{From: sp.First, To: sp.End})
 			}
-			s.returned = append(s.returned, surveyedRecord{e.offset, e.Partition, e.spans[0].First, live, deliveredEnd(e.spans)})
+			s.requeued = append(s.requeued, surveyedRecord{e.offset, e.Partition, e.spans[0].First, live, deliveredEnd(e.spans)})
 		} else if live > 0 && e.Holder != noAckHolder {
 			held[Holding{Holder: e.Holder, Node: e.Node}] += live
 		}
@@ -131,10 +131,10 @@ func (q *Queue) surveyAt(ctx context.Context, m *moment) (s survey, err error) {
 	return s, err
 }
 
-// awaited returns the messages that a move waits for. It omits returned records that have no
+// awaited returns the messages that a move waits for. It omits requeue records that have no
 // delivered message, because those are part of the backlog.
 func (s survey) awaited() Unsettled {
-	for _, r := range s.returned {
+	for _, r := range s.requeued {
 		if r.delivered == 0 {
 			s.Requeued -= r.live
 		}

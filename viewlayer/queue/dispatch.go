@@ -22,7 +22,7 @@ import (
 //     memory, so the consumer keeps working during the next round trip (take_preclaim.go).
 //  4. A range claim replaces the exact take if other nodes compete, and the next messages need
 //     nothing but a claim. The log chooses the offsets within a window, so concurrent takes do not
-//     conflict (take_slide.go).
+//     conflict (take_range.go).
 //  5. The race covers the remaining exact takes that are made without a turn. Only one wins each
 //     round trip, so the winner pauses to let the others catch up (take_race.go).
 //
@@ -32,7 +32,7 @@ import (
 //	dealing      Queue.dealer         Queue.taking, dealer.asking      deal/ keys
 //	turns        Queue.rotation       Queue.taking                     rotation/ key
 //	preclaiming  Consumer.preclaimer  preclaimer.mu, after taking      ordinary claims
-//	range claim  Queue.slider         Queue.taking                     fence/ key
+//	range claim  Queue.rangeClaimer         Queue.taking                     fence/ key
 //	race         Queue.race           Queue.taking, or the dispatcher  nothing
 //
 // A queue's rules can disable dealing, turns and preclaiming (schedule.Traits). A wrong choice
@@ -56,14 +56,14 @@ func (q *Queue) dispatch(r *budget.Reservation) (int, error) {
 	n, served, err := q.dispatchDealt()
 	if served || err != nil {
 		q.rotation.stopWaiting()
-		q.race.hadRivals, q.taker.preclaimed = false, false
+		q.race.hadCompetitors, q.taker.preclaimed = false, false
 	} else {
 		n, err = q.takeRacing(func() (int, error) { return q.takeForConsumers(r) })
 		if n >= requestMax || n > 0 && q.taker.preclaimed { // dealing is too slow for this message rate
 			q.beginCooldown(true)
 		}
 	}
-	q.gathers.Store(q.hasPreclaimedAll())
+	q.isBatching.Store(q.hasPreclaimedAll())
 	if n == 0 && err == nil && q.anyBlocked {
 		err = q.unblock()
 	}

@@ -26,7 +26,7 @@ const (
 	buriedPasses = 12
 	// buriedRetry bounds the pause after a pass that has failed for some queue.
 	buriedRetry = expiryRetry * time.Millisecond
-	// buriedRecordsMax bounds the returned records that one transaction rewrites.
+	// buriedRecordsMax bounds the requeue records that one transaction rewrites.
 	buriedRecordsMax = 32
 )
 
@@ -119,9 +119,9 @@ func (e *BuriedExpirer) expireIn(ctx context.Context, t *topic.Topic, part int, 
 	if err != nil || h == noHeads {
 		return err
 	}
-	from := min(h.requeued, h.fresh)
+	from := min(h.requeuedAt, h.fresh)
 	if from == noHead {
-		from = max(h.requeued, h.fresh)
+		from = max(h.requeuedAt, h.fresh)
 	}
 	if s.t != t || from < s.From || s.due <= cutoff {
 		s = scan{logstore.Range{From: from, To: from}, t, never}
@@ -223,7 +223,7 @@ func (q *Queue) expireSome(ctx context.Context, part int, offsets []int64) (n in
 		if q.isInGrace(part, it, graceAll, now) {
 			continue
 		}
-		if err := d.add(ctx, q, part, it, message.Expired); errors.Is(err, errNoRoom) {
+		if err := d.add(ctx, q, part, it, message.Expired); errors.Is(err, errTxnFull) {
 			break
 		} else if err != nil {
 			return 0, err
@@ -233,11 +233,11 @@ func (q *Queue) expireSome(ctx context.Context, part int, offsets []int64) (n in
 	if len(w) == 0 {
 		return n, nil
 	}
-	var letters logstore.Txn
-	if err := d.addTo(ctx, &letters); err != nil {
+	var deadLetters logstore.Txn
+	if err := d.addTo(ctx, &deadLetters); err != nil {
 		return 0, err
 	}
-	if err = q.withdraw(ctx, part, w, letters.Do, letters.If...); err == nil {
+	if err = q.withdraw(ctx, part, w, deadLetters.Do, deadLetters.If...); err == nil {
 		d.committed()
 	} else if d.mustRepeat(err) {
 		err = logstore.ErrConflict

@@ -15,7 +15,7 @@ import (
 const noHead = -1
 
 // heads are the offsets at which a partition's waiting messages begin.
-type heads struct{ requeued, fresh int64 }
+type heads struct{ requeuedAt, fresh int64 }
 
 var noHeads = heads{noHead, noHead}
 
@@ -40,8 +40,8 @@ func (v *View) headsOf(q *Queue, part int, sh logstore.Shard, c cursor) (heads, 
 	if q != nil {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if set := q.returnedTo(part); !set.isEmpty() {
-			h.requeued = set.heap[0].spans[0].First
+		if set := q.requeuedTo(part); !set.isEmpty() {
+			h.requeuedAt = set.heap[0].spans[0].First
 		}
 	}
 	return h, nil
@@ -61,7 +61,7 @@ func (q *Queue) refreshNextExpiry(part int) error {
 		return err
 	}
 	o := nextExpiry{h, never}
-	for _, offset := range [...]int64{h.requeued, h.fresh} {
+	for _, offset := range [...]int64{h.requeuedAt, h.fresh} {
 		if offset == noHead {
 			continue
 		}
@@ -106,24 +106,24 @@ func (q *Queue) expireHeads(ctx context.Context) error {
 
 func (q *Queue) removeExpired(ctx context.Context) error {
 	now := q.v.now().UnixMilli()
-	var cold partition.Cold
+	var remote partition.RemoteReads
 	for part := range q.parts {
 		err := q.refreshNextExpiry(part)
 		if err == nil && now >= q.parts[part].nextExpiry.due {
 			err = q.takeDead(ctx, part, demand{asOf: now})
 		}
-		if err != nil && !cold.Skips(err) {
+		if err != nil && !remote.Skips(err) {
 			return q.goneOr(err)
 		}
 	}
-	return cold.Err
+	return remote.Err
 }
 
 // expireBeforeCount keeps expired messages out of a count. A failure is only logged, so that a
 // queue with a damaged record can still be counted, purged and deleted. Messages that are only in
 // the bucket are not expired here.
 func (q *Queue) expireBeforeCount(ctx context.Context) {
-	if err := q.expireHeads(ctx); err != nil && !isDeleted(err) && !partition.IsCold(err) {
+	if err := q.expireHeads(ctx); err != nil && !isDeleted(err) && !partition.IsRemote(err) {
 		q.v.log.Warnf("the count of queue '%s' in vhost '%s' may include expired messages: %v", q.t.Name, q.t.Namespace, err)
 	}
 }
@@ -147,7 +147,7 @@ func (q *Queue) takeDead(ctx context.Context, part int, d demand) error {
 	if t.part != part {
 		q.saveReadAhead()
 	}
-	if _, err := q.takeReturned(ctx, part, d); err != nil {
+	if _, err := q.takeRequeued(ctx, part, d); err != nil {
 		return err
 	}
 	if _, err := q.takeFresh(ctx, part, d); err != nil {

@@ -49,7 +49,7 @@ func (x *expiry) keepsRedriven(ctx context.Context, w *watch) (bool, error) {
 			return true, err
 		}
 		for part, b := range backlogs[w.t.ID] {
-			o, err := x.v.owedFrom(w.t.Shards[part], b.cursor, partReady|partBlocked, partition.Near)
+			o, err := x.v.outstandingFrom(w.t.Shards[part], b.cursor, partReady|partBlocked, partition.Near)
 			if err != nil || o.some() || len(b.below) > 0 {
 				return true, err
 			}

@@ -8,13 +8,13 @@ import (
 
 // features are the arguments of a queue. A time or a limit of 0 is none, except deliveryLimit.
 type features struct {
-	quorum, tail, singleActive  bool
-	deadLetters, atLeastOnce    bool
-	ttl, timeout, deliveryLimit int
-	maxLength, maxBytes         int
-	maxPriority, dedupWindow    int
-	changesPolicy               bool
-	overflow, retry             string
+	quorum, tail, singleActive   bool
+	deadLetterState, atLeastOnce bool
+	ttl, timeout, deliveryLimit  int
+	maxLength, maxBytes          int
+	maxPriority, dedupWindow     int
+	changesPolicy                bool
+	overflow, retry              string
 }
 
 const modelRetryMin, modelRetryMax = 300, 700
@@ -24,7 +24,7 @@ func oneOf[T any](r *rand.Rand, some ...T) T { return some[r.IntN(len(some))] }
 func randomFeatures(r *rand.Rand) features {
 	return features{
 		quorum: oneOf(r, false, true), tail: oneOf(r, false, false, true), singleActive: oneOf(r, false, true),
-		deadLetters: oneOf(r, false, true, true), atLeastOnce: oneOf(r, false, true),
+		deadLetterState: oneOf(r, false, true, true), atLeastOnce: oneOf(r, false, true),
 		ttl: oneOf(r, 0, 2000), timeout: oneOf(r, 0, 1500), deliveryLimit: oneOf(r, -1, 0, 2),
 		maxLength: oneOf(r, 0, 4, 12), maxBytes: oneOf(r, 0, 150), maxPriority: oneOf(r, 0, 2), dedupWindow: oneOf(r, 0, 600),
 		changesPolicy: oneOf(r, false, true, true),
@@ -46,7 +46,7 @@ func (f features) arguments() []any {
 	}
 	add(f.quorum, "x-queue-type", "quorum")
 	add(f.tail, "x-requeue", "tail")
-	add(f.deadLetters, lettersTo("dead")...)
+	add(f.deadLetterState, lettersTo("dead")...)
 	add(f.atLeastOnce, "x-dead-letter-strategy", "at-least-once")
 	add(f.ttl > 0, "x-message-ttl", f.ttl)
 	add(f.maxLength > 0, "x-max-length", f.maxLength)
@@ -140,9 +140,9 @@ func (m *featureModel) publish(x *featureMessage) (refused bool) {
 
 func (m *featureModel) kill(x *featureMessage, reason string) {
 	switch x.reason = reason; {
-	case m.deadLetters && m.hasTarget:
+	case m.deadLetterState && m.hasTarget:
 		x.stage = stageDead
-	case m.deadLetters && m.atLeastOnce:
+	case m.deadLetterState && m.atLeastOnce:
 		x.stage = stageParked
 	default:
 		x.stage = stageGone

@@ -133,7 +133,7 @@ func (h *featureHistory) eachStored(store *logstore.Store, f func(place string, 
 			shards[name] = t.Shards
 		}
 	}
-	if sh, ok := h.v.letters.parkedShard(h.find("q").t); ok {
+	if sh, ok := h.v.deadLetters.parkedShard(h.find("q").t); ok {
 		shards["parked"] = []logstore.Shard{sh}
 	}
 	queue, err := topic.Open(topic.Options{Store: store}).Find("/", "q")
@@ -205,8 +205,8 @@ func (h *featureHistory) newMessage() (*featureMessage, message.Properties) {
 	return x, p
 }
 
-// gather makes n messages for the queue.
-func (h *featureHistory) gather(n int) (g *publish.Gathering, xs []*featureMessage) {
+// collect makes n messages for the queue.
+func (h *featureHistory) collect(n int) (g *publish.Gathering, xs []*featureMessage) {
 	g = &publish.Gathering{Gate: h.v}
 	for range n {
 		x, p := h.newMessage()
@@ -219,7 +219,7 @@ func (h *featureHistory) gather(n int) (g *publish.Gathering, xs []*featureMessa
 }
 
 func (h *featureHistory) publish() {
-	g, xs := h.gather(1 + h.r.IntN(7))
+	g, xs := h.collect(1 + h.r.IntN(7))
 	h.t.Log("publish up to", h.order)
 	h.check(g.Commit(h.t.Context(), h.store, logstore.Txn{}))
 	for i, x := range xs {
@@ -326,7 +326,7 @@ func (h *featureHistory) transact() {
 	holder := h.r.IntN(2)
 	held, leases := h.someHeld(holder)
 	acks := h.r.IntN(len(held) + 1)
-	g, published := h.gather(h.r.IntN(3))
+	g, published := h.collect(h.r.IntN(3))
 	h.t.Log("transaction up to", h.order)
 	err := h.holders[holder].Commit(h.t.Context(), leases[:acks], leases[acks:], g)
 	if before := h.m.messages; slices.ContainsFunc(published, h.m.publish) {

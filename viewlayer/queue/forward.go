@@ -24,7 +24,7 @@ func (h *Holder) CommitPlan(ctx context.Context, settled []Lease, published *pub
 // an error rather than dropping a message that it cannot keep.
 func (v *View) Keeping(ctx context.Context, namespace string, m *message.Published, u message.Undelivered) (txn logstore.Txn, err error) {
 	// The returned operations reference the writer's memory, so it must not come from the pool.
-	p := &deadLetterWriter{v: v, now: v.now().UnixMilli(), letters: publish.Gathering{Log: v.store}, undelivered: map[string]*topic.Topic{}, origins: map[topic.ID]string{}}
+	p := &deadLetterWriter{v: v, now: v.now().UnixMilli(), deadLetters: publish.Gathering{Log: v.store}, undelivered: map[string]*topic.Topic{}, origins: map[topic.ID]string{}}
 	switch f, err := p.keep(ctx, kept{Undelivered: u, namespace: namespace, otherwise: fateNotKept}, m); {
 	case err != nil:
 		return txn, err
@@ -32,7 +32,7 @@ func (v *View) Keeping(ctx context.Context, namespace string, m *message.Publish
 		return txn, errors.New("cannot store the message in __undelivered")
 	}
 	txn.If = []logstore.Condition{p.undelivered[namespace].Exists()}
-	txn.Do, err = p.letters.AppendOps(nil)
+	txn.Do, err = p.deadLetters.AppendOps(nil)
 	return txn, err
 }
 

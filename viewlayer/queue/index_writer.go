@@ -14,26 +14,26 @@ const IndexTopic = "__claims"
 // entryWriter collects the index records of a transaction. It belongs to one goroutine at a time.
 type entryWriter struct {
 	records   claims.Writer
-	returning []*Queue // the queues that have returned records in this batch
-	pending   []*pendingReturn
+	requeuing []*Queue // the queues that have requeue records in this batch
+	pending   []*pendingRequeue
 }
 
 func (w *entryWriter) Reset() {
 	w.records.Reset()
-	w.returning, w.pending = nil, nil
+	w.requeuing, w.pending = nil, nil
 }
 
 // Len returns the number of records, which is the next record's index in the batch.
 func (w *entryWriter) Len() int { return w.records.Len() }
 
 // appendOps appends the operations that store the batch. They also disable dealing for each queue
-// with requeued messages, or the log would deal newer messages first (take_desk.go).
+// with requeued messages, or the log would deal newer messages first (take_dealing_config.go).
 func (w *entryWriter) appendOps(ops []logstore.Op, index logstore.Shard) ([]logstore.Op, error) {
 	if w.Len() == 0 {
 		return ops, nil
 	}
-	for _, q := range w.returning {
-		ops = q.closeDesk(ops)
+	for _, q := range w.requeuing {
+		ops = q.disableDealing(ops)
 	}
 	op, err := w.records.Op(index)
 	return append(ops, op), err
@@ -44,11 +44,11 @@ func (w *entryWriter) claim(q *Queue, part int, spans []claims.Span, h *Holder, 
 	w.records.Add(claims.KindClaim, q.subject, part, spans, h.suffix, at)
 }
 
-// returned adds a record for requeued messages.
-func (w *entryWriter) returned(q *Queue, part int, spans []claims.Span, at int64) {
+// requeued adds a record for requeued messages.
+func (w *entryWriter) requeued(q *Queue, part int, spans []claims.Span, at int64) {
 	w.records.Add(claims.KindReturned, q.subject, part, spans, q.v.stamp, at)
-	if !slices.Contains(w.returning, q) {
-		w.returning = append(w.returning, q)
+	if !slices.Contains(w.requeuing, q) {
+		w.requeuing = append(w.requeuing, q)
 	}
 }
 

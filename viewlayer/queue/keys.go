@@ -19,9 +19,9 @@ import "github.com/polylog-broker/polylog/viewlayer/topic"
 //	annotated/<topic id><partition><offset>  a field table: the annotations of a requeued message
 //	ticket/<topic id>        a counter, once consumers have priorities or only one is active
 //	retry/<topic id><delay>  the shard of the messages that wait so many ms for a retry
-//	replay/<topic id>        changes with every replay, which stops a sweep that is under way
+//	replay/<topic id>        changes with every replay, which stops a sweep that is in progress
 //	pause/<topic id>         why the queue delivers no new messages (pause.go), if it is paused
-//	fence/<topic id>         changes to stop the range claims in flight (take_slide.go)
+//	fence/<topic id>         changes to stop the range claims in flight (take_range.go)
 //	rotation/<topic id>      the node that took last, while several have consumers (node_rotation.go)
 //	recall/<topic id><node>...  asks the node to requeue its preclaimed messages (take_recall.go)
 //	deal/...                 the dispatch config, and each consumer's registration (take_dealing.go)

@@ -41,7 +41,7 @@ func (v *View) fillOf(ctx context.Context, a *localState, p precision) (r *fill,
 // measure sets r.stored. To keep publishers from waiting for the bucket, it counts offloaded
 // transaction markers as messages.
 func (r *fill) measure(v *View, p precision) (err error) {
-	if r.stored, err = v.measure(r.localState, r.most, p); partition.IsCold(err) {
+	if r.stored, err = v.measure(r.localState, r.most, p); partition.IsRemote(err) {
 		r.stored, err = v.measure(r.localState, r.most, atMost)
 	}
 	return err
@@ -149,7 +149,7 @@ func (a *admission) Refuse(ctx context.Context, t *topic.Topic, rec record.Recor
 		return // every other use of the queue reports the error
 	}
 	it := &item{rec: rec, ts: ts}
-	if err = a.refused.addRefused(ctx, q, it); errors.Is(err, errNoRoom) {
+	if err = a.refused.addRefused(ctx, q, it); errors.Is(err, errTxnFull) {
 		a.storeRefused(ctx)
 		err = a.refused.addRefused(ctx, q, it)
 	}
@@ -161,10 +161,10 @@ func (a *admission) Refuse(ctx context.Context, t *topic.Topic, rec record.Recor
 // storeRefused commits the dead letters of refused messages. They need not be part of the
 // publisher's transaction, because the publisher is told that the messages were not stored.
 func (a *admission) storeRefused(ctx context.Context) {
-	if p := a.refused.writer; p != nil && p.letters.Len() > 0 {
+	if p := a.refused.writer; p != nil && p.deadLetters.Len() > 0 {
 		txn := logstore.Txn{Do: p.appendOrigins(nil), Wait: logstore.Relaxed}
-		if err := p.letters.Commit(ctx, a.v.store, txn); err != nil {
-			a.v.log.Errorf("%d refused messages could not be dead-lettered: %v", p.letters.Len(), err)
+		if err := p.deadLetters.Commit(ctx, a.v.store, txn); err != nil {
+			a.v.log.Errorf("%d refused messages could not be dead-lettered: %v", p.deadLetters.Len(), err)
 			for i := range a.refused.runs {
 				a.refused.runs[i].fate = fateRefused
 			}

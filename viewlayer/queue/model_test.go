@@ -14,10 +14,10 @@ import (
 // model is what a queue should be: its messages by offset, nothing clever.
 type model struct {
 	keeping
-	next     int64
-	messages map[int64]*modelMessage
-	limit    int64
-	doubt    int64 // what lies below may have been out when a process crashed
+	next           int64
+	messages       map[int64]*modelMessage
+	limit          int64
+	redeliveryMark int64 // what lies below may have been out when a process crashed
 }
 
 type modelMessage struct {
@@ -118,7 +118,7 @@ func runHistory(t *testing.T, r *rand.Rand, steps int) {
 			}
 			for i, g := range gs {
 				x := m.messages[wait[i]]
-				if g.offset != wait[i] || g.body != x.body || g.acquired != x.acquired || g.failed != x.failed || g.redelivered != (x.acquired > 0 || g.offset < m.doubt) {
+				if g.offset != wait[i] || g.body != x.body || g.acquired != x.acquired || g.failed != x.failed || g.redelivered != (x.acquired > 0 || g.offset < m.redeliveryMark) {
 					t.Fatalf("step %d, %s: got %+v, want offset %d and %+v", step, what, g, wait[i], x)
 				}
 				x.holder, x.lease, x.since = h, g.lease, s.clock.Load()
@@ -187,9 +187,9 @@ func runHistory(t *testing.T, r *rand.Rand, steps int) {
 			s.check(c.read(s.store))
 			switch {
 			case !orderly && c.raw != nil && c.at < m.next:
-				m.doubt = m.next
-			case c.at >= m.doubt:
-				m.doubt = 0
+				m.redeliveryMark = m.next
+			case c.at >= m.redeliveryMark:
+				m.redeliveryMark = 0
 			}
 			s.topics, s.v = s.open("n1")
 			for o, x := range m.messages {

@@ -67,10 +67,10 @@ func (v *View) delayRule(t *topic.Topic) (rule exchange.DeadLetterRule, is bool)
 		return rule, false
 	}
 	r, err := rulesOf(t.Unmoved(), v.requeue)
-	if err != nil || r.letters.exchange == nil || v.countConsumers(t.ID) > 0 {
+	if err != nil || r.deadLetters.exchange == nil || v.countConsumers(t.ID) > 0 {
 		return rule, false
 	}
-	rule = exchange.DeadLetterRule{Queue: t, Exchange: string(r.letters.exchange), RoutingKey: r.letters.routingKey}
+	rule = exchange.DeadLetterRule{Queue: t, Exchange: string(r.deadLetters.exchange), RoutingKey: r.deadLetters.routingKey}
 	return rule, r.ttl != never || v.headExpires(t, &r)
 }
 

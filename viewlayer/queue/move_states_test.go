@@ -41,15 +41,15 @@ func (s *stand) requeueSingly(n int) {
 
 func TestAnyNumberOfRequeuedMessagesGoesToTheGroup(t *testing.T) {
 	t.Parallel()
-	const requeued = handedOverMax + 250
+	const requeuedAt = handedOverMax + 250
 	c := newCrowd(t, "n1", "n2")
 	a, b := withGroups(c.nodes["n1"]), c.nodes["n2"]
 	a.declare("q")
-	a.produce("q", 0, slices.Repeat([]string{"m"}, requeued+2)...)
+	a.produce("q", 0, slices.Repeat([]string{"m"}, requeuedAt+2)...)
 	b.settleNext("q")
-	b.requeueSingly(requeued)
+	b.requeueSingly(requeuedAt)
 	c.passed(a.stand)
-	if n := len(a.indexRecords()); n != requeued {
+	if n := len(a.indexRecords()); n != requeuedAt {
 		t.Fatalf("the index has %d records", n)
 	}
 	done, err := a.find("q").MoveToGroup(t.Context(), Move{Group: "g", DryRun: true, Timeout: time.Minute})
@@ -62,8 +62,8 @@ func TestAnyNumberOfRequeuedMessagesGoesToTheGroup(t *testing.T) {
 	}
 	a.moveBack()
 	c.passed(b)
-	if n := len(b.drained("q")); n != requeued+1 {
-		t.Errorf("%d messages come back, want %d", n, requeued+1)
+	if n := len(b.drained("q")); n != requeuedAt+1 {
+		t.Errorf("%d messages come back, want %d", n, requeuedAt+1)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestMergedRecordsKeepTheOrderAndTheCounters(t *testing.T) {
 	s.publish("q", "0", "1", "2", "3", "4")
 	s.requeueSingly(4)
 	s.requeueSingly(2)
-	s.check(s.find("q").mergeReturned(t.Context()))
+	s.check(s.find("q").mergeRequeued(t.Context()))
 	if n := len(s.indexRecords()); n != 1 || s.ready("q") != 5 {
 		t.Fatalf("the index has %d records, and %d messages are ready", n, s.ready("q"))
 	}
@@ -113,7 +113,7 @@ func TestRequeuedMessagesAreRedeliveredAfterTheWayBack(t *testing.T) {
 			t.Errorf("%s delivers %+v and %+v", node, again, fresh)
 		}
 		c.passed(b)
-		if n := b.store.Count(doubtPrefix); n > 0 {
+		if n := b.store.Count(redeliveryMarkPrefix); n > 0 {
 			t.Errorf("%d marks are left", n)
 		}
 	}

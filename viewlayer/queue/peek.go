@@ -47,7 +47,7 @@ func (p *peeking) resume(ctx context.Context, q *Queue) error {
 	}
 	for err == nil && len(p.parts) > 0 {
 		part := p.parts[0]
-		err = q.eachReady(part, logstore.Range{From: p.next, To: maxOffset}, func(it *item, _ *returnedRecord) error {
+		err = q.eachReady(part, logstore.Range{From: p.next, To: maxOffset}, func(it *item, _ *requeuedRecord) error {
 			p.next = it.offset + 1
 			if !p.show(&Delivery{
 				Queue: q, Record: it.rec, Timestamp: it.ts, Offset: it.offset, Partition: int32(part),

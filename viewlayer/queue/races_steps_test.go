@@ -122,7 +122,7 @@ func (r *racer) messageSteps() racetest.Steps {
 		"nack":         r.answer(func(ctx context.Context, ls []Lease) error { return r.worker.Requeue(ctx, ls, Nacked) }),
 		"drop":         r.on(func(q *Queue, _ []string) any { return q.Drop(r.ctx, Position{}) }),
 		"replay":       r.on(func(q *Queue, _ []string) any { return q.Replay(r.ctx, Position{}) }),
-		"merge":        r.on(func(q *Queue, _ []string) any { return q.mergeReturned(r.ctx) }),
+		"merge":        r.on(func(q *Queue, _ []string) any { return q.mergeRequeued(r.ctx) }),
 		"ready":        r.on(func(q *Queue, _ []string) any { return racetest.Or(q.Ready()) }),
 		"purge":        func([]string) any { return racetest.Or(r.v.Purge(r.ctx, "/", "q", "")) },
 		"truncate": r.on(func(q *Queue, words []string) any { // as retention does

@@ -126,7 +126,7 @@ func TestAMergeWritesNoRecordForADeletedQueue(t *testing.T) {
 	q := s.find("q")
 	elsewhere := topic.Open(topic.Options{Store: s.store, Now: s.now})
 	s.check(elsewhere.Delete(t.Context(), q.Topic()))
-	if _, err := q.mergeRecords(t.Context(), 0, q.liveReturned(0)); !errors.Is(err, logstore.ErrConflict) {
+	if _, err := q.mergeRecords(t.Context(), 0, q.liveRequeued(0)); !errors.Is(err, logstore.ErrConflict) {
 		t.Errorf("the merge gives %v", err)
 	}
 }

@@ -22,9 +22,9 @@ func TestWhatEachCallerDoesWithARefusal(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		store           func(context.Context, *stand, *publish.Gathering) error
-		fails           bool
-		stored, letters int64
+		store               func(context.Context, *stand, *publish.Gathering) error
+		fails               bool
+		stored, deadLetters int64
 	}{
 		"a publisher with confirms": {func(ctx context.Context, s *stand, g *publish.Gathering) error {
 			return g.Commit(ctx, s.store, logstore.Txn{})
@@ -54,8 +54,8 @@ func TestWhatEachCallerDoesWithARefusal(t *testing.T) {
 				t.Errorf("the error is %v", err)
 			}
 			s.check(s.store.AwaitDurable(t.Context()))
-			if stored, letters := s.ready("q"), s.ready("dead"); stored != c.stored || letters != c.letters {
-				t.Errorf("%d messages and %d dead letters, want %d and %d", stored, letters, c.stored, c.letters)
+			if stored, deadLetters := s.ready("q"), s.ready("dead"); stored != c.stored || deadLetters != c.deadLetters {
+				t.Errorf("%d messages and %d dead letters, want %d and %d", stored, deadLetters, c.stored, c.deadLetters)
 			}
 		})
 	}

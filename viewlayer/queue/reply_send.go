@@ -66,7 +66,7 @@ func (v *View) replyNode(t *topic.Topic) (node string) {
 func (r *rules) needsStoredReplies() bool {
 	t := r.topic
 	return t.IsGated() || t.SchemaRule() != nil || t.MayHoldSettled() || len(t.Shards) != 1 ||
-		r.placement == Tail || r.letters.exchange != nil
+		r.placement == Tail || r.deadLetters.exchange != nil
 }
 
 // encodeReply returns the request that offers a reply. If it fails, so will storing the reply,

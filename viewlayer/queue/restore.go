@@ -16,15 +16,15 @@ import (
 func NoteRestore(ctx context.Context, topics *topic.Catalog) error {
 	v := &View{store: topics.Store(), topics: topics}
 	v.shares.v = v
-	if err := v.writeDoubts(ctx, true); err != nil {
+	if err := v.writeRedeliveryMarks(ctx, true); err != nil {
 		return err
 	}
-	return v.flagReturned(ctx)
+	return v.flagRequeued(ctx)
 }
 
-// flagReturned sets the delivery count to 1 for messages that were requeued without being
+// flagRequeued sets the delivery count to 1 for messages that were requeued without being
 // delivered. The cursor has already passed them, so no stored redeliveredBelow would cover them.
-func (v *View) flagReturned(ctx context.Context) error {
+func (v *View) flagRequeued(ctx context.Context) error {
 	index, err := v.indexTopic(ctx)
 	if err != nil {
 		return err
@@ -61,8 +61,8 @@ func (v *View) flagReturned(ctx context.Context) error {
 	})
 }
 
-// withoutGaps removes from spans the offsets that a restore skipped. In a returned record they
-// would count as ready messages.
+// withoutGaps removes from spans the offsets that a restore skipped. In a requeue record they would
+// count as ready messages.
 func (v *View) withoutGaps(sh logstore.Shard, spans []claims.Span) (rest []claims.Span) {
 	gaps := partition.Gaps(v.store, sh)
 	for _, sp := range spans {

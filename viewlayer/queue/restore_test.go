@@ -61,7 +61,7 @@ func TestRequeuingAClaimAcrossAGapLeavesTheDepthExact(t *testing.T) {
 	s.topics, s.v = s.open("n1") // as after a crash
 	census, err := s.v.Census(ctx)
 	s.check(err)
-	if d, requeued := census.Of(s.find("q").Topic()), s.v.counts.returned.Load(); d.Ready != 2 || requeued != 2 {
-		t.Errorf("the depth is %+v after %d requeues", d, requeued)
+	if d, requeuedAt := census.Of(s.find("q").Topic()), s.v.counts.requeued.Load(); d.Ready != 2 || requeuedAt != 2 {
+		t.Errorf("the depth is %+v after %d requeues", d, requeuedAt)
 	}
 }

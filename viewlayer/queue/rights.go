@@ -68,8 +68,8 @@ func (v *View) AllowDeclare(p *access.Principal, d *Declaration) error {
 		return err
 	}
 	r, err := parseRules(d.Name, d.Arguments, v.requeue)
-	if err != nil || r.letters.exchange == nil {
+	if err != nil || r.deadLetters.exchange == nil {
 		return err
 	}
-	return p.AllowForwarding(v.topics, queue, string(r.letters.exchange), r.letters.routingKey)
+	return p.AllowForwarding(v.topics, queue, string(r.deadLetters.exchange), r.deadLetters.routingKey)
 }

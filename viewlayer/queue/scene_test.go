@@ -265,9 +265,9 @@ func (s *sceneStand) count(queue string) {
 	if n := s.v.ParkedLetters(q.Topic()); n > 0 {
 		s.say("%d parked", n)
 	}
-	returns := q.Topic().Returns()
-	for _, reason := range slices.Sorted(maps.Keys(returns)) {
-		s.say("%d returned: %s", returns[reason], reason)
+	requeueCount := q.Topic().Returns()
+	for _, reason := range slices.Sorted(maps.Keys(requeueCount)) {
+		s.say("%d returned: %s", requeueCount[reason], reason)
 	}
 	for _, e := range q.Topic().Ends() {
 		s.say("%d ended: %v, %v", e.Messages, e.Reason, e.Outcome)

@@ -51,7 +51,7 @@ func TestConsumerRegainsItsPriorityOverOtherNodesWithItsCredit(t *testing.T) {
 		low.receives(t, "y")
 		high.settled(1)
 		first.Wake()
-		seed.Await(t, "the mark to go", func() bool { return b.find("q").rivals().ready == 1 })
+		seed.Await(t, "the mark to go", func() bool { return b.find("q").competitors().ready == 1 })
 	}
 }
 

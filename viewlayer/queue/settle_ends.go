@@ -51,12 +51,12 @@ func (v *View) CountUnended(ctx context.Context, t *topic.Topic) (n int64) {
 		backlog = all[t.ID]
 	}
 	for part, sh := range t.Shards {
-		o, _ := v.owedFrom(sh, backlog[part].cursor, partReady|partBlocked, partition.Near)
+		o, _ := v.outstandingFrom(sh, backlog[part].cursor, partReady|partBlocked, partition.Near)
 		n += o.ready + o.blocked - o.open
 		for _, r := range backlog[part].below {
 			live, _ := v.store.LiveBetween(sh, r.From, r.To)
 			n += live
 		}
 	}
-	return n + v.letters.countParked(t)
+	return n + v.deadLetters.countParked(t)
 }

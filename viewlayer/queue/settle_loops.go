@@ -13,10 +13,10 @@ import (
 // node tracks one message per queue that its consumers keep requeuing.
 
 const (
-	// Tracking starts after loopFollowed requeues. A message is reported after loopReturns requeues,
+	// Tracking starts after loopFollowed requeues. A message is reported after loopRequeues requeues,
 	// once it has been tracked for loopMillis.
 	loopFollowed = 3
-	loopReturns  = 10
+	loopRequeues = 10
 	loopMillis   = 2 * 60_000
 	// A loop ends when there is no requeue for three times its average interval, and at least for
 	// loopQuietMillis. Until a second requeue gives an interval, the timeout is loopSlowMillis.
@@ -35,9 +35,9 @@ type Loop struct {
 // loop is a node's tracking state for a Loop. It is immutable.
 type loop struct {
 	Position
-	moves          bool   // each requeue gives the message a new offset
-	returns, noted uint32 // total requeues, and those that this node has tracked
-	first, last    int64  // Unix ms
+	moves               bool   // each requeue gives the message a new offset
+	requeueCount, noted uint32 // total requeues, and those that this node has tracked
+	first, last         int64  // Unix ms
 }
 
 func (l *loop) hasEnded(now int64) bool {
@@ -47,18 +47,18 @@ func (l *loop) hasEnded(now int64) bool {
 	return now-l.last > max(loopQuietMillis, 3*(l.last-l.first)/int64(l.noted-1))
 }
 
-// noteReturn tracks a requeue for loop detection. Another message replaces the tracked one only if
+// trackLoop tracks a requeue for loop detection. Another message replaces the tracked one only if
 // it has twice as many requeues, so that two looping messages do not keep replacing each other.
-func (q *Queue) noteReturn(first Position, returns uint32, moves bool) {
-	if returns < loopFollowed {
+func (q *Queue) trackLoop(first Position, requeueCount uint32, moves bool) {
+	if requeueCount < loopFollowed {
 		return
 	}
 	followed, now := &q.v.states.of(q.Topic()).loop, q.v.now().UnixMilli()
 	switch l := followed.Load(); {
-	case l == nil || l.hasEnded(now) || l.Position != first && returns/2 >= l.returns:
-		followed.Store(&loop{first, moves, returns, 1, now, now})
-	case l.Position == first && returns > l.returns:
-		followed.Store(&loop{first, moves, returns, l.noted + 1, l.first, now})
+	case l == nil || l.hasEnded(now) || l.Position != first && requeueCount/2 >= l.requeueCount:
+		followed.Store(&loop{first, moves, requeueCount, 1, now, now})
+	case l.Position == first && requeueCount > l.requeueCount:
+		followed.Store(&loop{first, moves, requeueCount, l.noted + 1, l.first, now})
 	}
 }
 
@@ -68,12 +68,12 @@ func (v *View) Loops() (all []Loop) {
 	now := v.now().UnixMilli()
 	for _, a := range v.states.all() {
 		l := a.loop.Load()
-		if l == nil || l.returns < loopReturns || l.last-l.first < loopMillis || l.hasEnded(now) {
+		if l == nil || l.requeueCount < loopRequeues || l.last-l.first < loopMillis || l.hasEnded(now) {
 			continue
 		}
 		sh, _ := a.t.Latest().Partition(int32(l.Partition))
 		if live, err := v.store.LiveBetween(sh, l.Offset, l.Offset+1); err == nil && (live > 0 || l.moves) {
-			all = append(all, Loop{a.t.Namespace, a.t.Name, l.Position, l.returns, time.Duration(l.last-l.first) * time.Millisecond})
+			all = append(all, Loop{a.t.Namespace, a.t.Name, l.Position, l.requeueCount, time.Duration(l.last-l.first) * time.Millisecond})
 		}
 	}
 	slices.SortFunc(all, func(a, b Loop) int { return cmp.Or(cmp.Compare(b.Returns, a.Returns), cmp.Compare(a.Queue, b.Queue)) })

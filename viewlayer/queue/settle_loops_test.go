@@ -50,11 +50,11 @@ func TestASlowLoopEndsWithItsMessage(t *testing.T) {
 	s.declare("q")
 	s.publish("q", "a")
 	h := s.holder("h")
-	s.bounce(h, loopReturns-1, 5*time.Minute)
+	s.bounce(h, loopRequeues-1, 5*time.Minute)
 	s.expectLoops()
 	s.bounce(h, 1, 5*time.Minute)
 	s.clock.Add(10 * 60_000)
-	s.expectLoops(Loop{"/", "q", Position{0, 0}, loopReturns, (loopReturns - loopFollowed) * 5 * time.Minute})
+	s.expectLoops(Loop{"/", "q", Position{0, 0}, loopRequeues, (loopRequeues - loopFollowed) * 5 * time.Minute})
 	s.settleNext("q")
 	s.expectLoops()
 }
@@ -66,7 +66,7 @@ func TestMessagesThatAreEachReturnedBrieflyAreNoLoop(t *testing.T) {
 	h := s.holder("h")
 	for range 15 {
 		s.publish("q", "a")
-		s.bounce(h, 2*loopReturns, time.Second)
+		s.bounce(h, 2*loopRequeues, time.Second)
 		s.expectLoops()
 		s.settleNext("q")
 	}

@@ -8,9 +8,9 @@ import (
 // A message's counters say how often it was requeued, but not why. So each node counts a queue's
 // requeues by reason, in memory (docs/reference/metrics.md#requeue-reasons).
 
-// returnReasons are the names of the reasons in the API and the metrics. Undelivered has none,
+// requeueReasons are the names of the reasons in the API and the metrics. Undelivered has none,
 // because no consumer gets such a message twice.
-var returnReasons = map[Why]string{
+var requeueReasons = map[Why]string{
 	Nacked: "nacked", Rejected: "rejected", Recovered: "recovered", ChannelClosed: "channel_closed", ConnectionLost: "connection_lost",
 	TimedOut: "timed_out", lockEnded: "timed_out", NodeLost: "node_lost", BrokerClosed: "broker_closed",
 }
@@ -18,8 +18,8 @@ var returnReasons = map[Why]string{
 // replayedReason is the reason reported when an operator replays a settled message.
 const replayedReason = "replayed"
 
-// countReturns adds requeues to the topic's metrics. It ignores a share group's requeues.
-func (q *Queue) countReturns(reason string, n int64) {
+// countRequeues adds requeues to the topic's metrics. It ignores a share group's requeues.
+func (q *Queue) countRequeues(reason string, n int64) {
 	if reason != "" && !isShare(q.t) {
 		q.t.CountReturns(reason, n)
 	}

@@ -51,9 +51,9 @@ func (q *Queue) replayOnce(ctx context.Context, at Position) error {
 		If: []logstore.Condition{logstore.Live(q.parts[at.Partition].shard, at.Offset), logstore.KeyUnchanged(key, stamp)},
 		Do: []logstore.Op{logstore.Put(key, q.v.uniqueValue())},
 	}
-	err := q.commitReturning(ctx, txn, at.Partition, []claims.Span{{First: at.Offset, End: at.Offset + 1, Acquired: 1, Failed: q.interruption(BrokerClosed)}})
+	err := q.commitRequeuing(ctx, txn, at.Partition, []claims.Span{{First: at.Offset, End: at.Offset + 1, Acquired: 1, Failed: q.interruption(BrokerClosed)}})
 	if err == nil {
-		q.countReturns(replayedReason, 1)
+		q.countRequeues(replayedReason, 1)
 	}
 	return err
 }

@@ -14,15 +14,15 @@ import (
 )
 
 // A message that waits for a delayed retry stays at its offset. The transaction that ends its claim
-// appends a small record to a retry shard instead of a "returned" record to the index topic. A
-// queue has one retry shard for each delay in use, so each shard is ordered by due time and only
-// its head needs watching (settle_retrier.go).
+// appends a small record to a retry shard instead of a requeue record to the index topic. A queue
+// has one retry shard for each delay in use, so each shard is ordered by due time and only its head
+// needs watching (settle_retrier.go).
 
 const argRetryMin = "x-delayed-retry-min"
 
 // retryRules say which requeued messages are delayed, and for how many milliseconds.
 type retryRules struct {
-	failed, returned bool // whether to delay failed deliveries, and other requeues
+	failed, requeued bool // whether to delay failed deliveries, and other requeues
 	min, max         int64
 	backsOff         bool // no retry type is configured, so settle_backoff.go applies
 }
@@ -38,14 +38,14 @@ func readRetryMax(a *arguments, name string, r *rules) {
 
 func readRetryType(a *arguments, name string, r *rules) {
 	kind := a.word(name, "disabled", "all", "failed", "returned")
-	r.retry.failed, r.retry.returned = kind == "all" || kind == "failed", kind == "all" || kind == "returned"
+	r.retry.failed, r.retry.requeued = kind == "all" || kind == "failed", kind == "all" || kind == "returned"
 	r.retry.backsOff = false
 	if r.retry.enabled() && r.retry.min == 0 {
 		a.refuse(argRetryMin, "it must be at least 1 if "+name+" is '"+kind+"'")
 	}
 }
 
-func (r *retryRules) enabled() bool { return r.failed || r.returned }
+func (r *retryRules) enabled() bool { return r.failed || r.requeued }
 
 // delays reports whether a message requeued for this reason is delayed.
 func (r *retryRules) delays(why Why) bool {
@@ -53,7 +53,7 @@ func (r *retryRules) delays(why Why) bool {
 	if failed > 0 {
 		return r.failed
 	}
-	return r.returned && acquired > 0
+	return r.requeued && acquired > 0
 }
 
 // delay returns min(r.min * max(1, failed), r.max) without overflow, or the backoff.
@@ -75,7 +75,7 @@ type retry struct {
 	offset           int64
 	acquired, failed uint32
 
-	isDead bool // the share group will not deliver the record again; see share_letters.go
+	isDead bool // the share group will not deliver the record again; see share_deadletters.go
 	reason message.Reason
 }
 

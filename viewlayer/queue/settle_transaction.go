@@ -90,20 +90,20 @@ func (h *Holder) commitClaims(ctx context.Context, claims []*claim, how *settlem
 	if err != nil {
 		return err
 	}
-	ofLetters := e.txn.If[len(claims):]
-	room := max(logstore.MaxConditions-max(len(txn.If), dedup.IDsMax)-len(ofLetters), 0)
-	guarded := min(len(claims), room)
+	ofDeadLetters := e.txn.If[len(claims):]
+	capacity := max(logstore.MaxConditions-max(len(txn.If), dedup.IDsMax)-len(ofDeadLetters), 0)
+	guarded := min(len(claims), capacity)
 	if err := h.secureUnguarded(ctx, claims[guarded:]); err != nil {
 		return err
 	}
-	txn.If = slices.Concat(txn.If, e.txn.If[:guarded], ofLetters)
+	txn.If = slices.Concat(txn.If, e.txn.If[:guarded], ofDeadLetters)
 	txn.Do, txn.Wait = append(e.txn.Do, txn.Do...), logstore.Durable // e.done expects its append first
 	txn.Bookkeeping = txn.MakesRoom && e.txn.Bookkeeping             // MakesRoom means that nothing is published
 	res, err := h.v.commit(ctx, txn)
 	if err == nil {
 		e.done(&res)
 	}
-	if conflict, ok := errors.AsType[*logstore.ConflictError](err); ok && conflict.Condition >= len(txn.If)-len(ofLetters) {
+	if conflict, ok := errors.AsType[*logstore.ConflictError](err); ok && conflict.Condition >= len(txn.If)-len(ofDeadLetters) {
 		return errPlanAgain
 	}
 	return err

@@ -13,7 +13,7 @@ import (
 
 // A share lists the records whose dead letters it has written, in a shard with the format of a
 // retry shard. Those records are settled. The list lets an operator count them and redrive them
-// without reading the dead-letter topic, where any producer could forge a letter.
+// without reading the dead-letter topic, where any producer could forge a dead letter.
 
 const (
 	shareDeadPrefix = "share-dead/"

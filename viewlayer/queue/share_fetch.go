@@ -86,7 +86,7 @@ func (s *ShareSession) Fetch(ctx context.Context, terms ShareFetch) []Acquired {
 	s.mu.Unlock()
 	for _, c := range s.consumers() {
 		c.spent.Store(false)
-		if !s.gather(ctx, c, f) {
+		if !s.collect(ctx, c, f) {
 			c.Wake()
 		}
 	}
@@ -108,10 +108,10 @@ func (s *ShareSession) Fetch(ctx context.Context, terms ShareFetch) []Acquired {
 // fetchWaitMin is a fetch's minimum wait, which gives the dispatchers time to notice its credit.
 const fetchWaitMin = 10 * time.Millisecond
 
-// gather dispatches on the caller's goroutine while that adds messages, to fill one response from
+// collect dispatches on the caller's goroutine while that adds messages, to fill one response from
 // many partitions. It reports whether the fetch has messages. In a cluster it does nothing, because
 // a take blocks while there is no quorum.
-func (s *ShareSession) gather(ctx context.Context, c *Consumer, f *shareFetch) bool {
+func (s *ShareSession) collect(ctx context.Context, c *Consumer, f *shareFetch) bool {
 	had := 0
 	for gains := !s.v.clustered; gains; {
 		_, err := withMemory(ctx, s.v, c.q.dispatch)
@@ -171,7 +171,7 @@ func (k *shareSink) wants(part int) int {
 	if !k.Partitions[p.partition] || k.fetch.served[p] {
 		return 0
 	}
-	return k.s.lockRoom(p, k.fetch.LocksMax)
+	return k.s.lockCapacity(p, k.fetch.LocksMax)
 }
 
 func (k *shareSink) Reserve(n int) int {
@@ -221,7 +221,7 @@ func (k *shareSink) Deliver(ds []Delivery) int {
 	a := Acquired{Topic: k.Topic, Partition: ds[0].Partition, encoder: batchEncoders.Get().(*batchEncoder)}
 	k.single = f.responseMax(&ds[0], offered) == 1
 	p := sharePartition{k.Topic.ID, a.Partition}
-	ds, most := f.admit(ds[:min(offered, s.lockRoom(p, f.LocksMax))])
+	ds, most := f.admit(ds[:min(offered, s.lockCapacity(p, f.LocksMax))])
 	ds, a.Batches, a.Err = a.encoder.encode(ds, f.Bytes, f.count == 0, k.Topic.LogAppendTime())
 	if len(ds) == 0 {
 		a.Free()

@@ -78,8 +78,8 @@ type lockCount struct {
 	wanted bool // a take is waiting for locks to be released
 }
 
-// lockRoom returns how many further records of a partition the session's group may lock.
-func (s *ShareSession) lockRoom(p sharePartition, most int) int {
+// lockCapacity returns how many further records of a partition the session's group may lock.
+func (s *ShareSession) lockCapacity(p sharePartition, most int) int {
 	if most <= 0 {
 		return math.MaxInt
 	}

@@ -163,17 +163,17 @@ func (st *streamer) serve() {
 }
 
 func (st *streamer) run() error {
-	var cold coldLog
+	var remote remoteLog
 	for st.ctx.Err() == nil {
 		st.watchPartitions()
 		waits, atEnd, err := st.reader.step(st)
-		if partition.IsCold(err) {
-			cold.note(st.q, err)
+		if partition.IsRemote(err) {
+			remote.note(st.q, err)
 			st.reader.Pause()
 			if partition.Downloaded(err) == nil { // nothing is ready while the bucket fails
 				st.answerDrains()
 			}
-			st.q.v.awaitCold(st.ctx, err, st.grown)
+			st.q.v.awaitRemote(st.ctx, err, st.grown)
 			continue
 		}
 		if err == nil && waits {

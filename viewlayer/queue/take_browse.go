@@ -44,7 +44,7 @@ func (b *browser) step(st *streamer) (waits, atEnd bool, err error) {
 	defer q.taking.unlock()
 	seen, now := 0, q.v.now().UnixMilli()
 	for _, part := range q.serviceOrder() {
-		err := q.eachReady(part, logstore.Range{From: b.next[part], To: maxOffset}, func(it *item, _ *returnedRecord) error {
+		err := q.eachReady(part, logstore.Range{From: b.next[part], To: maxOffset}, func(it *item, _ *requeuedRecord) error {
 			show := func(int) Delivery {
 				return Delivery{
 					Queue: q, Record: it.rec, Timestamp: it.ts, Offset: it.offset, Partition: int32(part),

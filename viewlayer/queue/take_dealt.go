@@ -19,7 +19,7 @@ import (
 
 // readDealtClaim passes a claim that the log has made for this node to its queue.
 func (v *View) readDealtClaim(rec int64, value []byte) error {
-	isExpected, err := v.seats.Receive(rec, value)
+	isExpected, err := v.registrations.Receive(rec, value)
 	if !isExpected {
 		v.claimLost.Store(true)
 	}
@@ -29,27 +29,27 @@ func (v *View) readDealtClaim(rec int64, value []byte) error {
 // deliverDealt delivers the received claims, and returns the number of messages. The caller holds
 // the taking lock.
 func (q *Queue) deliverDealt(ctx context.Context) (int, error) {
-	return q.handDealt(), q.returnRefused(ctx)
+	return q.handDealt(), q.requeueRefused(ctx)
 }
 
-// handDealt is deliverDealt, but leaves the refused messages to returnRefused.
+// handDealt is deliverDealt, but leaves the refused messages to requeueRefused.
 func (q *Queue) handDealt() (n int) {
 	d := &q.dealer
-	receipts := d.table.Fetch()
-	if len(receipts) == 0 {
+	dealtClaims := d.table.Fetch()
+	if len(dealtClaims) == 0 {
 		return 0
 	}
-	cs, isAccepted := q.acceptOffers(receipts)
+	cs, isAccepted := q.acceptOffers(dealtClaims)
 	d.recounts = d.recounts || !isAccepted
-	returned := q.firstReturned()
+	requeued := q.firstRequeued()
 	// The callback never fails, so withMemory never waits for memory.
 	_, _ = withMemory(context.Background(), q.v, func(memory *budget.Reservation) (struct{}, error) {
 		q.taker.charge(memory)
 		defer q.taker.charge(nil)
-		for k, r := range receipts {
+		for k, r := range dealtClaims {
 			c, cl, took := r.Seat.Consumer, cs[k], 0
 			c.wasAsked.Store(false)
-			if isAccepted && !q.wouldOvertake(r, returned) && !d.refusing && !q.isGone() {
+			if isAccepted && !q.wouldOvertake(r, requeued) && !d.refusing && !q.isGone() {
 				took = q.handClaim(c, cl)
 			}
 			for i := took; i < len(cl.held); i++ {
@@ -72,12 +72,12 @@ func (q *Queue) handDealt() (n int) {
 
 // wouldOvertake reports whether a dealt claim must be refused so that a requeued message goes
 // first.
-func (q *Queue) wouldOvertake(r dealing.Receipt[*Consumer], returned *returnedRecord) bool {
-	if returned == nil || r.First < returned.spans[0].First {
+func (q *Queue) wouldOvertake(r dealing.Claim[*Consumer], requeued *requeuedRecord) bool {
+	if requeued == nil || r.First < requeued.spans[0].First {
 		return false
 	}
 	// If the requeue follows the claim in the log, this delivery was already in flight.
-	isLaterRequeue := returned.rec > r.Record && returned.spans[0].Acquired > 0
+	isLaterRequeue := requeued.rec > r.Record && requeued.spans[0].Acquired > 0
 	return !isLaterRequeue || q.dealtClaimsYield()
 }
 
@@ -117,7 +117,7 @@ func (c *Consumer) dealtHolder() *Holder {
 }
 
 // claimOf converts a dealt claim from the index into a claim, which no holder has yet.
-func (q *Queue) claimOf(r dealing.Receipt[*Consumer]) *claim {
+func (q *Queue) claimOf(r dealing.Claim[*Consumer]) *claim {
 	c, n := r.Seat.Consumer, int(r.End-r.First)
 	// The record has the publisher's time, and the consumer timeout must not depend on that clock.
 	cl := &claim{q: q, shard: q.parts[0].shard, h: c.dealtHolder(), c: c, at: q.v.now().UnixMilli(), rec: r.Record, held: make([]held, n), left: n, isDealt: true}
@@ -183,8 +183,8 @@ func (q *Queue) readDealt(cl *claim, i int) []Delivery {
 	return t.deliveries
 }
 
-// returnRefused requeues the refused messages. The caller holds the taking lock.
-func (q *Queue) returnRefused(ctx context.Context) error {
+// requeueRefused requeues the refused messages. The caller holds the taking lock.
+func (q *Queue) requeueRefused(ctx context.Context) error {
 	d := &q.dealer
 	for len(d.refused) > 0 {
 		first, n := d.refused[0].c, 1

@@ -5,9 +5,9 @@ import "testing"
 // requeueBesideWaitingClaim has a worker requeue message 0 while message 2 is dealt to it and waits
 // for credit. An AMQP 1.0 session does that, because it withholds credit during a requeue. A worker
 // on another node has messages 1 and 3. It returns the next delivery and the queue depth.
-func requeueBesideWaitingClaim(t *testing.T, otherLeaves bool, args ...any) (next got, returned int64) {
+func requeueBesideWaitingClaim(t *testing.T, otherLeaves bool, args ...any) (next got, requeued int64) {
 	d := dealtOn(newCrowd(t).dealing().without(preclaimFor), args...)
-	p, other := d.seat("b", 10), d.seat("c", 2)
+	p, other := d.dealRegistration("b", 10), d.dealRegistration("c", 2)
 	p.awaitRequest()
 	d.send(2)
 	first := p.expect(0, 1)[0]
@@ -31,10 +31,10 @@ func requeueBesideWaitingClaim(t *testing.T, otherLeaves bool, args ...any) (nex
 		p.node.check(p.h.Requeue(t.Context(), []Lease{first.lease}, Nacked))
 		p.node.check(p.c.q.requeueRevoked(t.Context()))
 	})
-	returned = p.node.ready("q")
+	requeued = p.node.ready("q")
 	p.settled(1)
 	p.c.Wake()
-	return p.receive(1)[0], returned
+	return p.receive(1)[0], requeued
 }
 
 // If message 2 returned to the queue, the other worker could receive it after message 3.
@@ -42,9 +42,9 @@ func TestARequeueKeepsAWaitingDealtClaim(t *testing.T) {
 	t.Parallel()
 	delayed := []any{argType, "quorum", "x-delayed-retry-type", "all", "x-delayed-retry-min", 3_600_000}
 	for want, args := range [][]any{0: delayed, 1: nil} {
-		next, returned := requeueBesideWaitingClaim(t, false, args...)
-		if returned != int64(want) {
-			t.Errorf("with %v, %d messages are ready, want %d", args, returned, want)
+		next, requeued := requeueBesideWaitingClaim(t, false, args...)
+		if requeued != int64(want) {
+			t.Errorf("with %v, %d messages are ready, want %d", args, requeued, want)
 		}
 		expectDelivery(t, next, 2, 0)
 	}

@@ -51,7 +51,7 @@ func (c *Consumer) takeAlone(ctx context.Context, r *budget.Reservation) (n int,
 		return 0, false, err
 	}
 	defer q.taking.unlock()
-	if err := q.quiesce(ctx, beforeDrain, c.seats()...); err != nil {
+	if err := q.quiesce(ctx, beforeDrain, c.registrations()...); err != nil {
 		return 0, false, err
 	}
 	if some, err := q.hasMessages(); err != nil || !some {
@@ -83,7 +83,7 @@ func (c *Consumer) takeAlone(ctx context.Context, r *budget.Reservation) (n int,
 // message. The caller holds the taking lock.
 func (c *Consumer) comesFirst() (bool, error) {
 	consumers, err := c.q.mayServe()
-	if !slices.Contains(consumers, c) || c.priority < c.q.rivals().ready {
+	if !slices.Contains(consumers, c) || c.priority < c.q.competitors().ready {
 		return false, err
 	}
 	return !slices.ContainsFunc(consumers, func(o *Consumer) bool { return o.priority > c.priority && o.hasCredit() }), nil

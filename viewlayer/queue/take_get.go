@@ -122,7 +122,7 @@ func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (l
 func (q *Queue) takeFor(ctx context.Context, h *Holder, noAck bool, g *getter) (int, error) {
 	// A consumer with credit has waited longer than the Get, even if its goroutine has not run yet.
 	if len(q.localConsumers()) > 0 {
-		if _, err := q.takeForConsumers(g.memory); err != nil && !partition.IsCold(err) {
+		if _, err := q.takeForConsumers(g.memory); err != nil && !partition.IsRemote(err) {
 			return 0, err
 		}
 		q.nudge()

@@ -7,9 +7,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/schedule"
 )
 
-// gatherClaimsFor is how long the dispatcher lets messages accumulate after it has preclaimed the
+// batchClaimsFor is how long the dispatcher lets messages accumulate after it has preclaimed the
 // whole backlog. Each claim is an entry that every node syncs, and publishes queue behind it.
-const gatherClaimsFor = 10 * time.Millisecond
+const batchClaimsFor = 10 * time.Millisecond
 
 // noteTake updates the consumer's rate estimate after a take. The caller holds the lock.
 func (p *preclaimer) noteTake(now time.Time, ds []Delivery) {
@@ -22,11 +22,11 @@ func (p *preclaimer) noteTake(now time.Time, ds []Delivery) {
 	p.pace.NoteTake(now, size/len(ds), acks)
 }
 
-// preclaimRoom returns how many messages a take may preclaim for one consumer. It returns 0 if the
-// queue's rules depend on which messages wait or on who has credit. Competing consumers together
-// preclaim at most half of the backlog, so that a short backlog goes to idle ones. byJobs means
-// that the consumer qualifies only by its job durations.
-func (q *Queue) preclaimRoom(byJobs bool) int {
+// preclaimCapacity returns how many messages a take may preclaim for one consumer. It returns 0 if
+// the queue's rules depend on which messages wait or on who has credit. Competing consumers
+// together preclaim at most half of the backlog, so that a short backlog goes to idle ones. byJobs
+// means that the consumer qualifies only by its job durations.
+func (q *Queue) preclaimCapacity(byJobs bool) int {
 	_, ranked := q.v.store.Get(ofTopic(ticketPrefix, q.t.ID))
 	if ranked || !q.modes().Preclaims || q.pause().raw != nil || q.v.store.Memory().IsTight(budget.ReadAhead) {
 		return 0

@@ -11,29 +11,29 @@ import "context"
 type barrier uint8
 
 const (
-	withdrawOwn    barrier = 1 << iota // withdraw requests and deliver their offers; costs a round trip
-	awaitOffers                        // read the applied offers; costs a local fsync
-	deliverOffers                      // deliver or return the offers that were read
-	settleNoAck                        // delete the messages that no-ack consumers have received
-	returnBuffered                     // requeue the preclaimed messages
+	withdrawOwn     barrier = 1 << iota // withdraw requests and deliver their offers; costs a round trip
+	awaitOffers                         // read the applied offers; costs a local fsync
+	deliverOffers                       // deliver or return the offers that were read
+	settleNoAck                         // delete the messages that no-ack consumers have received
+	requeueBuffered                     // requeue the preclaimed messages
 )
 
 // Each operation runs only the steps that it needs. Otherwise a get would cost another round trip.
 const (
-	beforeTake        = withdrawOwn
-	beforeUnseating   = withdrawOwn // a cancel, or the cleanup of a deleted queue
-	beforeDrain       = withdrawOwn | deliverOffers | returnBuffered
-	beforeGet         = returnBuffered
-	beforePurge       = returnBuffered                 // follows a recall
-	afterCatchUp      = deliverOffers | returnBuffered // an empty get, a drop, a redrive or a replay
-	beforeRecall      = awaitOffers | deliverOffers | settleNoAck
-	beforeRecallReply = awaitOffers | deliverOffers | settleNoAck | returnBuffered
-	beforeOrphanCheck = deliverOffers
+	beforeTake          = withdrawOwn
+	beforeUnregistering = withdrawOwn // a cancel, or the cleanup of a deleted queue
+	beforeDrain         = withdrawOwn | deliverOffers | requeueBuffered
+	beforeGet           = requeueBuffered
+	beforePurge         = requeueBuffered                 // follows a recall
+	afterCatchUp        = deliverOffers | requeueBuffered // an empty get, a drop, a redrive or a replay
+	beforeRecall        = awaitOffers | deliverOffers | settleNoAck
+	beforeRecallReply   = awaitOffers | deliverOffers | settleNoAck | requeueBuffered
+	beforeOrphanCheck   = deliverOffers
 )
 
 // quiesce runs the steps of a barrier. withdrawOwn also removes the registrations of cancelled
 // consumers. The caller holds the taking lock.
-func (q *Queue) quiesce(ctx context.Context, b barrier, leaving ...*seat) (err error) {
+func (q *Queue) quiesce(ctx context.Context, b barrier, leaving ...*dealRegistration) (err error) {
 	if !q.v.clustered {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (q *Queue) quiesce(ctx context.Context, b barrier, leaving ...*seat) (err e
 	if isDue(settleNoAck) {
 		err = q.settleAutoAcks(ctx)
 	}
-	if isDue(returnBuffered) {
+	if isDue(requeueBuffered) {
 		for _, c := range q.localConsumers() {
 			c.preclaimer.revoke()
 		}

@@ -64,7 +64,7 @@ type keeper struct {
 }
 
 func readUndelivered(a *arguments, name string, r *rules) {
-	r.letters.dropsUndelivered = a.word(name, "keep", "drop") == "drop"
+	r.deadLetters.dropsUndelivered = a.word(name, "keep", "drop") == "drop"
 }
 
 // kept is a message on its way to __undelivered.
@@ -80,11 +80,11 @@ type kept struct {
 func keptFrom(q *Queue, reason, to string, otherwise fate) kept {
 	return kept{
 		Undelivered: message.Undelivered{Reason: reason, From: q.t.Name, To: to},
-		namespace:   q.t.Namespace, origin: q.t.ID, dropped: q.rules().letters.dropsUndelivered, otherwise: otherwise,
+		namespace:   q.t.Namespace, origin: q.t.ID, dropped: q.rules().deadLetters.dropsUndelivered, otherwise: otherwise,
 	}
 }
 
-// keep adds a message for __undelivered, and returns its fate. The error is errNoRoom or the
+// keep adds a message for __undelivered, and returns its fate. The error is errTxnFull or the
 // store's.
 func (p *deadLetterWriter) keep(ctx context.Context, k kept, m *message.Published) (fate, error) {
 	if k.dropped {
@@ -223,20 +223,20 @@ func (p *deadLetterWriter) appendOrigins(ops []logstore.Op) []logstore.Op {
 // exhaust. It does not apply to a share, whose topic still has the message.
 func (q *Queue) keepsAtLimit() bool {
 	r := q.rules()
-	return r.hasDefaultLimit && r.letters.exchange == nil && !isShare(q.t) && q.v.keeping.Time > 0
+	return r.hasDefaultLimit && r.deadLetters.exchange == nil && !isShare(q.t) && q.v.keeping.Time > 0
 }
 
 // BeginKeeping implements publish.Keeper.
 func (a *admission) BeginKeeping(taken int, splits bool) {
 	a.missed.whole, a.splits = true, splits
-	a.missed.open(a.v).letters.SetAside(taken)
+	a.missed.open(a.v).deadLetters.SetAside(taken)
 }
 
 // orSplit is like orTooLarge, but returns a *publish.FullError if the caller can retry with fewer
 // messages.
 func (a *admission) orSplit(f fate, err error) (fate, error) {
-	if a.splits && errors.Is(err, errNoRoom) {
-		return 0, &publish.FullError{Bytes: a.missed.writer.letters.Bytes(), Queues: 1}
+	if a.splits && errors.Is(err, errTxnFull) {
+		return 0, &publish.FullError{Bytes: a.missed.writer.deadLetters.Bytes(), Queues: 1}
 	}
 	return orTooLarge(f, err)
 }
@@ -250,7 +250,7 @@ func (a *admission) KeepRefused(ctx context.Context, t *topic.Topic, rec record.
 	var f fate
 	p, it := a.missed.writer, &item{rec: rec, ts: ts}
 	if r := q.rules(); r.passesRefusedOn() {
-		f, err = p.sendDead(ctx, &r.letters, q, 0, it, message.MaxLength, false)
+		f, err = p.sendDead(ctx, &r.deadLetters, q, 0, it, message.MaxLength, false)
 	} else {
 		f, err = p.keepStored(ctx, q, 0, it, keptFull, fateTargetFull)
 	}
@@ -269,9 +269,9 @@ func (a *admission) KeepUnrouted(ctx context.Context, e *publish.Envelope) error
 	return err
 }
 
-// orTooLarge turns errNoRoom into fateTooLarge, for a message that no later transaction can hold.
+// orTooLarge turns errTxnFull into fateTooLarge, for a message that no later transaction can hold.
 func orTooLarge(f fate, err error) (fate, error) {
-	if errors.Is(err, errNoRoom) {
+	if errors.Is(err, errTxnFull) {
 		return fateTooLarge, nil
 	}
 	return f, err

@@ -51,15 +51,15 @@ func (r *redrive) redriveUndelivered(ctx context.Context, q *Queue, p *deadLette
 // readdress applies the source queue's current dead-letter exchange and routing key, if any,
 // because the operator may have corrected them. It finds the queue by name, because correcting an
 // argument requires recreating the queue.
-func (k *keeper) readdress(letter *message.Published, namespace, queue string) {
+func (k *keeper) readdress(deadLetter *message.Published, namespace, queue string) {
 	t, err := k.v.topics.Find(namespace, queue)
 	if err != nil {
 		return
 	}
-	if r, err := rulesOf(t, k.v.requeue); err == nil && r.letters.exchange != nil {
-		letter.Exchange = r.letters.exchange
-		if r.letters.routingKey != nil {
-			letter.RoutingKey = r.letters.routingKey
+	if r, err := rulesOf(t, k.v.requeue); err == nil && r.deadLetters.exchange != nil {
+		deadLetter.Exchange = r.deadLetters.exchange
+		if r.deadLetters.routingKey != nil {
+			deadLetter.RoutingKey = r.deadLetters.routingKey
 		}
 	}
 }

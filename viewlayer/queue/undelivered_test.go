@@ -241,8 +241,8 @@ func TestTheOldestUndeliveredMessagesGiveWay(t *testing.T) {
 	s := newStand(t, func(o *Options) { o.Undelivered = Keeping{Time: time.Hour, Bytes: 35_000} })
 	s.declare("q", "x-dead-letter-exchange", "dlx")
 	var kept []string
-	for _, letter := range "abcde" {
-		body := strings.Repeat(string(letter), 10_000)
+	for _, deadLetter := range "abcde" {
+		body := strings.Repeat(string(deadLetter), 10_000)
 		s.publish("q", body)
 		s.rejectAll("q")
 		kept = append(kept, body+" unroutable q>dlx")

@@ -206,14 +206,14 @@ func (c *contract) fit(t *term, payload []byte, indexes []int) error {
 			*parsed, err = c.parseFor(context.Background(), s, c.ignoresFormats)
 		}
 		if err != nil {
-			return c.misfit(t, err)
+			return c.violation(t, err)
 		}
 		t.parsed.Store(parsed)
 	}
-	return c.misfit(t, (*parsed).Check(payload, indexes))
+	return c.violation(t, (*parsed).Check(payload, indexes))
 }
 
-func (c *contract) misfit(t *term, err error) error {
+func (c *contract) violation(t *term, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -342,7 +342,7 @@ func (c *checker) tryNamed(marker, rest, payload []byte, inHeader bool) (unknown
 	var indexes []int
 	if t.kind == Protobuf {
 		if indexes, rest, err = cutIndexes(rest); err != nil {
-			return nil, c.misfit(t, err)
+			return nil, c.violation(t, err)
 		}
 	}
 	if !inHeader {

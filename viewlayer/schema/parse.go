@@ -156,11 +156,11 @@ func (v Vhost) parseFor(ctx context.Context, s *Schema, ignoresFormats bool) (fo
 	if ignoresFormats && s.Type == JSON {
 		fmt.Fprint(digest, "without formats")
 	}
-	lane := v.r.parsed.stored
+	semaphore := v.r.parsed.stored
 	if s.digest == nil {
-		lane = v.r.parsed.sent
+		semaphore = v.r.parsed.sent
 	}
-	return v.r.parsed.get(ctx, lane, [sha256.Size]byte(digest.Sum(nil)), func() (parsed format.Schema, err error) {
+	return v.r.parsed.get(ctx, semaphore, [sha256.Size]byte(digest.Sum(nil)), func() (parsed format.Schema, err error) {
 		switch s.Type {
 		case Avro:
 			parsed, err = avro.Parse(s.Text, c.list)
@@ -224,13 +224,13 @@ func (c *cache) find(key [sha256.Size]byte) format.Schema {
 	return e.Value.(cached).Schema
 }
 
-func (c *cache) get(ctx context.Context, lane chan struct{}, key [sha256.Size]byte, parse func() (format.Schema, error)) (format.Schema, error) {
+func (c *cache) get(ctx context.Context, semaphore chan struct{}, key [sha256.Size]byte, parse func() (format.Schema, error)) (format.Schema, error) {
 	if parsed := c.find(key); parsed != nil {
 		return parsed, nil
 	}
 	select {
-	case lane <- struct{}{}:
-		defer func() { <-lane }()
+	case semaphore <- struct{}{}:
+		defer func() { <-semaphore }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

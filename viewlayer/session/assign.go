@@ -30,18 +30,18 @@ type assignment struct {
 	members  []*storedReader // all members of the group; nil until isAwaited needs them
 	txn      logstore.Txn
 	losses   []loss // reported by the node whose transaction succeeds
-	cold     partition.Cold
+	remote   partition.RemoteReads
 	held     []logstore.Shard // shards whose new messages must not overtake a requeued one that is in the bucket
 }
 
 // portion holds the messages that one member gets in an assignment.
 type portion struct {
-	s       *Session
-	sub     subscription
-	reader  reader
-	room    int
-	flights []flight
-	entries []*entry
+	s        *Session
+	sub      subscription
+	reader   reader
+	capacity int
+	flights  []flight
+	entries  []*entry
 }
 
 // assign makes one assignment. It reports whether there was anything to do, and whether it has left
@@ -64,17 +64,17 @@ func (g *group) assign() (more, deferred bool, err error) {
 	a.open, a.full = g.portions()
 	if a.mayPass() {
 		more, err = a.takePassing()
-	} else if err = a.takeReturned(); err == nil && len(a.txn.Do) == 0 && len(a.open) > 0 {
+	} else if err = a.takeRequeued(); err == nil && len(a.txn.Do) == 0 && len(a.open) > 0 {
 		err = a.takeNew()
 	}
-	g.live = err == nil && a.cold.Err == nil && !a.blocked && len(a.open) > 0 && (g.live || len(a.txn.Do) == 0 && !a.deferred)
+	g.live = err == nil && a.remote.Err == nil && !a.blocked && len(a.open) > 0 && (g.live || len(a.txn.Do) == 0 && !a.deferred)
 	if !a.deferred {
 		g.waitedFor = turn{}
 	}
-	a.turns.update(&a.txn, a.given, a.membersWithRoom())
+	a.turns.update(&a.txn, a.given, a.membersWithCapacity())
 	if err != nil || len(a.txn.Do) == 0 {
 		if err == nil && !more {
-			err = a.cold.Err
+			err = a.remote.Err
 		}
 		return more, a.deferred, err
 	}
@@ -128,10 +128,10 @@ func (g *group) portions() (open, full []*portion) {
 		s := m.s
 		s.mu.Lock()
 		switch passes := s.mayPass(); {
-		case !s.paused && s.hasRoom() && len(s.settled) < assignMax:
-			open = append(open, &portion{s: s, sub: *m.sub, room: s.window - s.flights.len()})
+		case !s.paused && s.hasCapacity() && len(s.settled) < assignMax:
+			open = append(open, &portion{s: s, sub: *m.sub, capacity: s.window - s.flights.len()})
 		case passes && m.sub.QoS == 0:
-			open = append(open, &portion{s: s, sub: *m.sub, room: s.window})
+			open = append(open, &portion{s: s, sub: *m.sub, capacity: s.window})
 		default:
 			if passes {
 				full = append(full, &portion{s: s, sub: *m.sub})
@@ -146,14 +146,14 @@ func (g *group) portions() (open, full []*portion) {
 	return open, full
 }
 
-// takeReturned assigns the messages that members left unacknowledged.
-func (a *assignment) takeReturned() error {
+// takeRequeued assigns the messages that members left unacknowledged.
+func (a *assignment) takeRequeued() error {
 	g, bytes := a.g, 0
-	for rest, value := range g.v.under(g.id.key(returnedPart)) {
+	for rest, value := range g.v.under(g.id.key(requeuedPart)) {
 		if len(a.open) == 0 || len(a.txn.If) == assignMax || bytes >= pageBytes {
 			break
 		}
-		at, key := parseLocation(rest), g.id.key(returnedPart+rest)
+		at, key := parseLocation(rest), g.id.key(requeuedPart+rest)
 		if slices.Contains(a.held, at.shard) {
 			continue
 		}
@@ -162,7 +162,7 @@ func (a *assignment) takeReturned() error {
 			return err
 		}
 		e, err := g.v.entryAt(src, at.offset)
-		if a.cold.Skips(err) {
+		if a.remote.Skips(err) {
 			a.held = append(a.held, at.shard)
 			continue
 		}
@@ -234,7 +234,7 @@ func (a *assignment) takeNew() error {
 			return err
 		}
 		next, err := a.takeFrom(sh, at.offset, &mark)
-		if a.cold.Skips(err) {
+		if a.remote.Skips(err) {
 			continue
 		}
 		if err != nil {
@@ -333,7 +333,7 @@ func (a *assignment) next(among []*portion, takes func(*portion) bool) int {
 func (a *assignment) give(i int, src source, e *entry) {
 	p := a.open[i]
 	a.add(p, src, e)
-	if len(p.flights) == p.room {
+	if len(p.flights) == p.capacity {
 		a.open = slices.Delete(a.open, i, i+1)
 	}
 }

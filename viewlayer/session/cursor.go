@@ -25,7 +25,7 @@ type cursor struct {
 	queued  bool // the cursor is in Session.behind
 	hurried bool // the cursor is in Session.hurried
 	busy    bool // the last page had a message for the session, so summaries would not help
-	cold    bool // the cursor waits for the bucket; see putOff
+	remote  bool // the cursor waits for the bucket; see putOff
 	hasRead bool // the pump has offered it a page
 
 	// These let QoS 0 messages overtake a full window (pass.go).
@@ -44,9 +44,9 @@ func (c *cursor) position() int64 {
 	return c.next
 }
 
-// openCursor gives the session a cursor in a shard, unless it has one. An implied cursor begins
-// where its feed is. The caller holds s.mu, as for all
-// methods of Session in this file except offerLive.
+// openCursor gives the session a cursor in a shard, unless it has one. An implicit cursor begins
+// where its feed is. The caller holds s.mu, as for all methods of Session in this file except
+// offerLive.
 func (s *Session) openCursor(t *topic.Topic, sh logstore.Shard, next, resumed int64) {
 	if s.closed || s.cursors[sh] != nil {
 		return
@@ -169,7 +169,7 @@ func (s *Session) endTurn(c *cursor, hurried bool, messages int) {
 // catchUp offers one page to a cursor that is behind.
 func (s *Session) catchUp() error {
 	c, hurried := s.nextBehind()
-	if !s.isOpen(c) || c.live || c.cold {
+	if !s.isOpen(c) || c.live || c.remote {
 		return nil
 	}
 	if s.holds(c.feed.topic) {
@@ -184,7 +184,7 @@ func (s *Session) catchUp() error {
 	switch {
 	case errtype.Is[*logstore.UnknownShardError](err):
 		s.closeCursor(c)
-	case partition.IsCold(err):
+	case partition.IsRemote(err):
 		s.putOff(c, err)
 	case err != nil:
 		return err
@@ -215,7 +215,7 @@ func (s *Session) readAhead(c *cursor, offset int64) (p *page, from, allowed int
 		if err == nil {
 			p, err = s.v.pageAt(c.feed.connectedSince(c.resumed), from)
 		}
-		if partition.IsCold(err) && from > allowed { // the cursor keeps the progress that it has made
+		if partition.IsRemote(err) && from > allowed { // the cursor keeps the progress that it has made
 			p, err = &page{from: from, next: from}, nil
 		}
 	})

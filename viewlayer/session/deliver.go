@@ -48,7 +48,7 @@ func (s *Session) fits(qos uint8) bool {
 	if qos == 0 && s.flights.queued.len() == 0 {
 		return s.sink.HasRoom()
 	}
-	return s.hasRoom()
+	return s.hasCapacity()
 }
 
 // launch assigns a packet identifier to an in-flight message, and sends it or queues it for the
@@ -125,12 +125,12 @@ func (s *Session) sendQueued() (err error) {
 	} else {
 		s.unlocked(func() { e, err = s.v.entryAt(s.sourceOf(&f), f.offset) })
 	}
-	if partition.IsCold(err) {
-		cold, named := errors.AsType[*coldTopicError](err)
+	if partition.IsRemote(err) {
+		remote, named := errors.AsType[*remoteTopicError](err)
 		if !named {
-			cold = &coldTopicError{f.name, err}
+			remote = &remoteTopicError{f.name, err}
 		}
-		s.hold(cold)
+		s.hold(remote)
 		return nil
 	}
 	if err == nil && !s.closed {

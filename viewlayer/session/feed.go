@@ -48,8 +48,8 @@ func (f *feed) run() (more bool) {
 		err = f.skipDamage() // the store has logged it
 	}
 	v.untilRead.mark(f.of.ID)
-	if partition.IsCold(err) {
-		f.rest(func() { v.awaitCold(err, nil) })
+	if partition.IsRemote(err) {
+		f.rest(func() { v.awaitRemote(err, nil) })
 	} else if err != nil && !errtype.Is[*logstore.UnknownShardError](err) && v.ctx.Err() == nil {
 		v.opts.log.Warnf("reading topic '%s' for subscribers failed; will retry: %v", f.topic, err)
 		f.rest(func() { v.pause(retryPause) })

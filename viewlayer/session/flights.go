@@ -39,7 +39,7 @@ func (f *flight) fields(c *codec) {
 type flights struct {
 	sent   flightList
 	queued flightList // waiting to be sent; only the pump removes entries
-	aside  flightList // queued flights that wait for the bucket (cold.go)
+	aside  flightList // queued flights that wait for the bucket (remote.go)
 	serial uint64     // the next flight's serial
 	oldest uint64     // no flight has a lower serial
 }

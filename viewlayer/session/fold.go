@@ -29,12 +29,12 @@ func (v *View) fold(id sessionID, h *header) (ops []logstore.Op) {
 	if len(h.folded) > 0 || !v.store.AllUpgraded() {
 		return nil
 	}
-	room := foldedMax
+	capacity := foldedMax
 	for part, value := range v.under(id.key("")) {
 		if part != progressPart && part != incomingPart && part != identityPart && part != renewedPart && !strings.HasPrefix(part, filterPart) {
 			continue
 		}
-		if room -= len(part) + len(value); room < 0 {
+		if capacity -= len(part) + len(value); capacity < 0 {
 			break
 		}
 		h.folded = append(h.folded, foldedKey{part, string(value)})

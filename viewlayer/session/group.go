@@ -198,7 +198,7 @@ func (v *View) wakeGroup(id groupID) {
 
 // wakeGroups wakes the groups that wait for capacity in this session. The caller holds s.mu.
 func (s *Session) wakeGroups() {
-	if len(s.waiting) > 0 && !s.paused && (s.hasRoom() || s.waitsToPass && s.mayPass()) {
+	if len(s.waiting) > 0 && !s.paused && (s.hasCapacity() || s.waitsToPass && s.mayPass()) {
 		for _, g := range s.waiting {
 			g.wake()
 		}
@@ -214,8 +214,8 @@ func (g *group) run(ctx context.Context) {
 		case errors.Is(err, logstore.ErrConflict): // another node assigned the messages first, or a member has left
 		case errtype.Is[*logstore.UnknownShardError](err):
 			g.outdated.Store(true)
-		case partition.IsCold(err):
-			g.v.awaitCold(err, g.work)
+		case partition.IsRemote(err):
+			g.v.awaitRemote(err, g.work)
 		case isDamage(err):
 			g.reportDamage(err) // the store has logged it
 			g.v.pause(retryPause)

@@ -76,7 +76,7 @@ func (a *assignment) takePassing() (more bool, err error) {
 		more, err = a.passIn(sh)
 		switch {
 		case isDamage(err): // the members are notified when the cursor reaches the damage
-		case a.cold.Skips(err):
+		case a.remote.Skips(err):
 			g.unsearched.push(sh)
 		case more || err != nil:
 			g.unsearched.push(sh)

@@ -25,7 +25,7 @@ const (
 	progressPart = "p"
 	incomingPart = "i"
 	claimPart    = "c"
-	returnedPart = "r"
+	requeuedPart = "r"
 	chunkPart    = "q"
 	turnsPart    = "t"
 	passedPart   = "o"

@@ -76,7 +76,7 @@ func (s *Session) beginLeaving(removed map[string]*subscription) (ops []logstore
 	return ops, nil
 }
 
-// noteLeaving makes the next regular save call finishLeaving. The caller holds s.mu.
+// noteLeaving makes the next periodic save call finishLeaving. The caller holds s.mu.
 func (s *Session) noteLeaving() {
 	s.isLeaving = true
 	s.noteChange()

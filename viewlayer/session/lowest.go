@@ -38,7 +38,7 @@ func (v *View) LowestOffset(t *topic.Topic, sh logstore.Shard) (offset int64, su
 		if g != lastGroup {
 			lastGroup, offset = g, min(offset, v.lowestOfGroup(g, sh, start))
 		}
-		offset = min(offset, v.firstLocated(id.key(claimPart), sh), v.firstLocated(g.key(returnedPart), sh),
+		offset = min(offset, v.firstLocated(id.key(claimPart), sh), v.firstLocated(g.key(requeuedPart), sh),
 			v.lowestOfSession(id, sh, math.MaxInt64))
 	}
 	if !subscribed {
@@ -174,7 +174,7 @@ func (v *View) lowestOfGroup(id groupID, sh logstore.Shard, start int64) int64 {
 	} else if !saved {
 		lowest = start
 	}
-	return min(lowest, v.firstLocated(id.key(returnedPart), sh))
+	return min(lowest, v.firstLocated(id.key(requeuedPart), sh))
 }
 
 // firstLocated returns the lowest offset of a shard among the keys whose prefix is followed by a

@@ -170,7 +170,7 @@ func (v *View) cleanupOps(s *stored, end bool) (ops []logstore.Op, groups map[gr
 		g := groupID(claim[locationBytes:])
 		groups[g] = true
 		ops = append(ops, logstore.Remove(id.key(claimPart+claim)),
-			logstore.Put(g.key(returnedPart+claim[:locationBytes]), nil))
+			logstore.Put(g.key(requeuedPart+claim[:locationBytes]), nil))
 	}
 	if !end {
 		return ops, groups

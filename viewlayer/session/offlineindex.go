@@ -206,7 +206,7 @@ func (v *View) listOfflineFilters(index *offlineIndex, src source, end int64) {
 			}
 		}
 	}
-	room := indexFiltersMax - v.indexes.filterCount()
+	capacity := indexFiltersMax - v.indexes.filterCount()
 	index.mu.Lock()
 	defer index.mu.Unlock()
 	if fresh {
@@ -222,7 +222,7 @@ func (v *View) listOfflineFilters(index *offlineIndex, src source, end int64) {
 		if index.byPattern[pattern] != nil {
 			continue
 		}
-		if room--; room < 0 || v.store.Memory().AdmitState(indexLevelBytes*(1+strings.Count(pattern, "/"))) != nil {
+		if capacity--; capacity < 0 || v.store.Memory().AdmitState(indexLevelBytes*(1+strings.Count(pattern, "/"))) != nil {
 			return
 		}
 		ranges := &matchRanges{{To: index.end}} // the filter may match any record that is indexed already

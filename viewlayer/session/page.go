@@ -92,7 +92,7 @@ func (d *decoder) giveBack() {
 }
 
 // read fills a page from an offset on. At the end of the shard, p.next equals from. It waits if the
-// records are large and the memory budget is exhausted, but not for the bucket (cold.go).
+// records are large and the memory budget is exhausted, but not for the bucket (remote.go).
 func (v *View) read(src source, from int64, p *page) error {
 	const copies = 2 // one copy in the decoder and one in the page
 	return v.store.Memory().Run(v.ctx, budget.Outgoing, copies, func(r *budget.Reservation) error {

@@ -65,7 +65,7 @@ func (s *Session) schedulePassing(c *cursor) {
 func (s *Session) passPage() error {
 	c := s.stalled[0]
 	s.stalled, c.stalled = s.stalled[1:], false
-	if !s.isOpen(c) || c.passing || c.cold {
+	if !s.isOpen(c) || c.passing || c.remote {
 		return nil
 	}
 	if s.holds(c.feed.topic) {
@@ -73,7 +73,7 @@ func (s *Session) passPage() error {
 		return nil
 	}
 	p, from, _, err := s.readAhead(c, max(c.next, c.passed))
-	if partition.IsCold(err) {
+	if partition.IsRemote(err) {
 		s.putOff(c, err)
 		return nil
 	}

@@ -37,7 +37,7 @@ func TestOvertakenAssignmentsGiveEachMessageToOneMember(t *testing.T) {
 	const (
 		narrow   = "connect ann narrow; there connect bob narrow; "
 		bothFull = narrow + "join ann; publish a 1; there join bob; publish a 2; "
-		returned = "connect cid; join cid; publish a 3; close cid; delete cid"
+		requeued = "connect cid; join cid; publish a 3; close cid; delete cid"
 		backlog  = narrow + "connect cid; join cid; close cid; publish a 1 once"
 		annBusy  = "; subscribe ann b/c; publish b/c 8"
 		bobBusy  = "; there subscribe bob c/d; publish c/d 9"
@@ -45,9 +45,9 @@ func TestOvertakenAssignmentsGiveEachMessageToOneMember(t *testing.T) {
 	)
 	racetest.Run(t, openRacer,
 		racetest.Race{Before: bothFull + "publish a 3; publish a 4", Slow: "ack ann", Quick: "ack bob", After: read},
-		racetest.Race{Before: bothFull + returned, Slow: "ack ann", Quick: "ack bob", After: read},
+		racetest.Race{Before: bothFull + requeued, Slow: "ack ann", Quick: "ack bob", After: read},
 		racetest.Race{
-			Before: narrow + "join ann; publish a 1; " + returned,
+			Before: narrow + "join ann; publish a 1; " + requeued,
 			Slow:   "unsubscribe ann " + sharedFilter, Quick: "join bob", After: read, OnlyFirst: true,
 		},
 		racetest.Race{Before: narrow + "publish a 0", Slow: "join ann", Quick: "join bob", After: "turns"},

@@ -83,8 +83,9 @@ func (a *assignment) stopsAt(src source, e *entry) bool {
 	return awaited
 }
 
-// membersWithRoom returns the number of members for which the other nodes should leave messages.
-func (a *assignment) membersWithRoom() int {
+// membersWithCapacity returns the number of members for which the other nodes should leave
+// messages.
+func (a *assignment) membersWithCapacity() int {
 	if a.blocked {
 		return 0
 	}

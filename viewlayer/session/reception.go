@@ -106,7 +106,7 @@ func (v *View) progressWith(id sessionID, f filter, rs *ruleSet, src source, e *
 			return 0
 		}
 		_, isOut = v.store.Get(id.key(claimPart + at.text() + string(g)))
-		_, isBack = v.store.Get(g.key(returnedPart + at.text()))
+		_, isBack = v.store.Get(g.key(requeuedPart + at.text()))
 	} else {
 		if s.expiry == 0 {
 			return isUnsaved

@@ -100,7 +100,7 @@ type Session struct {
 	waiting       []*group      // groups that wait for capacity in this session
 	final         []logstore.Op // operations that record the disconnection
 	losses        lossLog
-	cold          *coldReads    // nil unless a read waits for the bucket
+	remote        *remoteReads  // nil unless a read waits for the bucket
 	stepped       chan struct{} // closed by the pump's next step; nil if nobody waits
 
 	loaded, paused, pumping, failed, closed bool
@@ -115,7 +115,7 @@ func (s *Session) Resume() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.paused = false
-	s.cold.retrySoon()
+	s.remote.retrySoon()
 	s.wake()
 }
 
@@ -150,7 +150,7 @@ func (s *Session) pump() {
 	}
 	s.pumping = false
 	s.noteStep()
-	if len(s.walks)+s.countBehind()+s.flights.queued.len() == 0 && s.cold == nil {
+	if len(s.walks)+s.countBehind()+s.flights.queued.len() == 0 && s.remote == nil {
 		s.ahead = lookahead{}
 		s.hurried = nil
 	}
@@ -168,13 +168,13 @@ func (s *Session) nextStep() func(*Session) error {
 		return nil
 	case len(queued) > 0 && s.maySend(&queued[0]):
 		return (*Session).sendQueued
-	case len(s.walks) > 0 && (s.hasRoom() || !s.walkWaits && s.sink.HasRoom()):
+	case len(s.walks) > 0 && (s.hasCapacity() || !s.walkWaits && s.sink.HasRoom()):
 		return (*Session).sendRetained
 	case len(s.releases) > 0 || len(queued) > 0 && queued[0].unsaved:
 		return (*Session).saveFlights
 	case len(s.settled) >= settledMax:
 		return (*Session).saveSettled
-	case s.countBehind() > 0 && s.hasRoom():
+	case s.countBehind() > 0 && s.hasCapacity():
 		return (*Session).catchUp
 	case len(s.stalled) > 0 && s.mayPass():
 		return (*Session).passPage
@@ -187,7 +187,7 @@ func (s *Session) maySend(f *flight) bool {
 	return !f.unsaved && (f.qos == 0 || s.flights.sent.len() < s.window) && s.sink.HasRoom()
 }
 
-func (s *Session) hasRoom() bool { return s.flights.len() < s.window && s.sink.HasRoom() }
+func (s *Session) hasCapacity() bool { return s.flights.len() < s.window && s.sink.HasRoom() }
 
 // unlocked runs f without s.mu, which the caller holds.
 func (s *Session) unlocked(f func()) {

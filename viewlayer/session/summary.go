@@ -127,7 +127,7 @@ func (f *feed) summaryAt(offset int64) (summary, error) {
 		s, start := slices.Clone(begun.summary), max(begun.next, end-blockRecords)
 		for from := start; from < end; {
 			p, err := f.v.pageAt(f.source, from)
-			if partition.IsCold(err) && from > start {
+			if partition.IsRemote(err) && from > start {
 				s = s.sorted()
 				f.v.unfinished.add(at, unfinished{s, from}, 4*len(s))
 			}

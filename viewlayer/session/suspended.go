@@ -53,23 +53,23 @@ func (s *Session) reviewSuspensions() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cold.retrySoon()
+	s.remote.retrySoon()
 }
 
 // owesSuspended reports whether a message should be kept for a suspended subscription, and whether
 // that would block a permitted one. The caller holds s.mu.
-func (s *Session) owesSuspended(t *topic.Topic, f *flight, e *entry) (isOwed, blocksOthers bool) {
+func (s *Session) owesSuspended(t *topic.Topic, f *flight, e *entry) (isOutstanding, blocksOthers bool) {
 	if !s.persistent || f.qos == 0 || t == nil || !s.suspends() {
 		return false, false
 	}
 	for _, sub := range s.subscriptions {
 		if s.isSuspended(sub) {
-			isOwed = isOwed || matchesTopic(sub.pattern, e.Topic)
+			isOutstanding = isOutstanding || matchesTopic(sub.pattern, e.Topic)
 		} else if t.Name == message.BridgeTopic || sub.home == anyHome || slices.Contains(s.v.lastRules.Load().homes(sub.filter), t.Name) {
 			blocksOthers = true
 		}
 	}
-	return isOwed, blocksOthers
+	return isOutstanding, blocksOthers
 }
 
 // isSuspended reports whether no member may use the shared subscription, and an external user among

@@ -78,12 +78,12 @@ func (s *Session) whyHeld(t *topic.Topic, f *flight, e *entry) error {
 	if s.isUndecided(guardOf(s.principal, t, e), e.Topic) {
 		return access.ErrUndecided
 	}
-	switch isOwed, blocksOthers := s.owesSuspended(t, f, e); {
-	case isOwed && !blocksOthers:
+	switch isOutstanding, blocksOthers := s.owesSuspended(t, f, e); {
+	case isOutstanding && !blocksOthers:
 		return errSuspended
-	case isOwed && s.principal.IsRechecking(), s.principal.Generation() != generation && s.suspends():
+	case isOutstanding && s.principal.IsRechecking(), s.principal.Generation() != generation && s.suspends():
 		return access.ErrUndecided // the permission may be restored soon
-	case isOwed, s.missesUnbound(t, e):
+	case isOutstanding, s.missesUnbound(t, e):
 		s.v.topics.NoteIncident(topic.IncidentWithheld, s.id.namespace(), s.id.client(), 1, nil)
 	}
 	return nil
@@ -93,13 +93,13 @@ func (s *Session) whyHeld(t *topic.Topic, f *flight, e *entry) error {
 func (s *Session) holdIfUndecided(c *cursor, f *flight, e *entry) bool {
 	why := s.whyHeld(c.topic, f, e)
 	if why != nil {
-		s.holdCursors(&coldTopicError{c.feed.topic, why})
+		s.holdCursors(&remoteTopicError{c.feed.topic, why})
 	}
 	return why != nil
 }
 
 // undecidedHome names the topic to hold for a flight that must wait, or returns nil.
-func (s *Session) undecidedHome(f *flight, e *entry) *coldTopicError {
+func (s *Session) undecidedHome(f *flight, e *entry) *remoteTopicError {
 	if f.checked {
 		return nil
 	}
@@ -107,8 +107,8 @@ func (s *Session) undecidedHome(f *flight, e *entry) *coldTopicError {
 	case why == nil:
 		return nil
 	case f.location != (location{}):
-		return &coldTopicError{f.name, why}
+		return &remoteTopicError{f.name, why}
 	default:
-		return &coldTopicError{s.homesOf(e.Topic)[0], why}
+		return &remoteTopicError{s.homesOf(e.Topic)[0], why}
 	}
 }

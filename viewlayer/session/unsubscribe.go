@@ -46,9 +46,9 @@ func (s *Session) removeSubscriptions(removed map[string]*subscription, also []l
 	}
 	// The last member takes a group's requeued messages before it leaves. After a crash, the sweep
 	// would drop them with a group that has no members.
-	room := returnedMax
+	capacity := requeuedMax
 	for _, sub := range removed {
-		if err := s.takeReturned(sub, 1, &room); err != nil {
+		if err := s.takeRequeued(sub, 1, &capacity); err != nil {
 			return err
 		}
 	}
@@ -63,7 +63,7 @@ func (s *Session) removeSubscriptions(removed map[string]*subscription, also []l
 			continue
 		}
 		// If two members leave at once, each has left the requeued messages to the other.
-		if err := s.takeReturned(sub, 0, &room); err != nil {
+		if err := s.takeRequeued(sub, 0, &capacity); err != nil {
 			return err
 		}
 		if err := s.v.dropIfEmpty(sub.group(s.id.namespace())); err != nil {
@@ -73,33 +73,33 @@ func (s *Session) removeSubscriptions(removed map[string]*subscription, also []l
 	return nil
 }
 
-// takeReturned takes the requeued messages of a subscription's group, up to the session's capacity,
+// takeRequeued takes the requeued messages of a subscription's group, up to the session's capacity,
 // while the group has at most the given number of members.
-func (s *Session) takeReturned(sub *subscription, members int, room *int) error {
+func (s *Session) takeRequeued(sub *subscription, members int, capacity *int) error {
 	if sub.share == "" {
 		return nil
 	}
 	id := sub.group(s.id.namespace())
-	for *room > 0 && s.v.anyUnder(id.key(returnedPart)) && s.v.store.Count(filterPrefix+string(id)) <= members {
-		returned, err := s.returnedFlights(sub, min(assignMax, *room))
-		if err != nil || len(returned) == 0 {
+	for *capacity > 0 && s.v.anyUnder(id.key(requeuedPart)) && s.v.store.Count(filterPrefix+string(id)) <= members {
+		requeued, err := s.requeuedFlights(sub, min(assignMax, *capacity))
+		if err != nil || len(requeued) == 0 {
 			return err
 		}
-		n, err := s.claimReturned(id, returned)
+		n, err := s.claimRequeued(id, requeued)
 		if err != nil {
 			return err
 		}
-		*room -= n
+		*capacity -= n
 	}
 	return nil
 }
 
-// claimReturned transfers a group's requeued messages to the session, and returns their number. It
+// claimRequeued transfers a group's requeued messages to the session, and returns their number. It
 // claims them first, and transfers none if any was assigned or taken meanwhile.
-func (s *Session) claimReturned(id groupID, returned []flight) (int, error) {
+func (s *Session) claimRequeued(id groupID, requeued []flight) (int, error) {
 	txn := logstore.Txn{If: []logstore.Condition{s.owned}, Wait: logstore.Relaxed}
-	for i := range returned {
-		f := &returned[i]
+	for i := range requeued {
+		f := &requeued[i]
 		value, isThere := s.v.store.Get(f.claim)
 		if !isThere {
 			return 0, nil
@@ -115,12 +115,12 @@ func (s *Session) claimReturned(id groupID, returned []flight) (int, error) {
 	} else if err != nil {
 		return 0, unlessConflict(err)
 	}
-	s.unsubscribe(nil, returned)
-	return len(returned), s.save(s.durability())
+	s.unsubscribe(nil, requeued)
+	return len(requeued), s.save(s.durability())
 }
 
 // unsubscribe changes the session in memory, and leaves the keys to the next save.
-func (s *Session) unsubscribe(subs map[string]*subscription, returned []flight) {
+func (s *Session) unsubscribe(subs map[string]*subscription, requeued []flight) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, sub := range subs {
@@ -136,7 +136,7 @@ func (s *Session) unsubscribe(subs map[string]*subscription, returned []flight) 
 			s.retire(sub, until)
 		}
 	}
-	for _, f := range returned {
+	for _, f := range requeued {
 		s.flights.number(&f)
 		s.settle(&f)
 		s.enqueue(&f)
@@ -181,15 +181,15 @@ func (s *Session) keepClaimed(id groupID) {
 	}
 }
 
-// returnedMax limits the requeued messages that a group's last member takes over when it leaves.
-const returnedMax = 4096
+// requeuedMax limits the requeued messages that a group's last member takes over when it leaves.
+const requeuedMax = 4096
 
-// returnedFlights returns flights for the first messages that were sent once and then requeued to a
+// requeuedFlights returns flights for the first messages that were sent once and then requeued to a
 // group. Such a flight's claim is the group's key.
-func (s *Session) returnedFlights(sub *subscription, most int) (flights []flight, _ error) {
+func (s *Session) requeuedFlights(sub *subscription, most int) (flights []flight, _ error) {
 	v, id := s.v, sub.group(s.id.namespace())
 	sources, _, err := v.sourcesOf(s.id.namespace(), sub.pattern)
-	for rest := range v.under(id.key(returnedPart)) {
+	for rest := range v.under(id.key(requeuedPart)) {
 		at := parseLocation(rest)
 		i := slices.IndexFunc(sources, func(src source) bool { return src.shard == at.shard })
 		if err != nil || len(flights) == most {
@@ -203,7 +203,7 @@ func (s *Session) returnedFlights(sub *subscription, most int) (flights []flight
 			return err
 		})
 		if e != nil {
-			f := flight{location: at, name: sources[i].topic, claim: id.key(returnedPart + rest), unsaved: true}
+			f := flight{location: at, name: sources[i].topic, claim: id.key(requeuedPart + rest), unsaved: true}
 			sub.apply(e, &f)
 			flights = append(flights, f)
 		}

@@ -80,14 +80,14 @@ func (u *untilReadTopics) takeMarked() []topic.ID {
 // saveReadPositions marks sessions for the next save if their saved cursors prevent the deletion of
 // an until-read topic's records.
 func (v *View) saveReadPositions() {
-	room := idleSavesMax
+	capacity := idleSavesMax
 	for _, id := range v.untilRead.takeMarked() {
 		t, err := v.topics.FindID(id)
 		if errtype.Is[*topic.UnknownIDError](err) {
 			v.untilRead.forget(id)
 			continue
 		}
-		if err != nil || v.noteHoldingReaders(t, &room) {
+		if err != nil || v.noteHoldingReaders(t, &capacity) {
 			v.untilRead.mark(id) // keep it marked until a round finds every cursor saved
 		}
 	}
@@ -95,14 +95,14 @@ func (v *View) saveReadPositions() {
 
 // noteHoldingReaders marks at most room sessions for the next save, among those that prevent the
 // deletion of a topic's records. It reports whether the topic has any such session.
-func (v *View) noteHoldingReaders(t *topic.Topic, room *int) (found bool) {
+func (v *View) noteHoldingReaders(t *topic.Topic, capacity *int) (found bool) {
 	v.eachReader(t.Namespace, t.Name, func(s *Session) {
-		if found && *room == 0 || !slices.ContainsFunc(t.Shards, s.holdsBack) {
+		if found && *capacity == 0 || !slices.ContainsFunc(t.Shards, s.holdsBack) {
 			return
 		}
 		found, s.reportsProgress = true, true
-		if !s.changed && *room > 0 {
-			*room--
+		if !s.changed && *capacity > 0 {
+			*capacity--
 			s.noteChange()
 		}
 	})

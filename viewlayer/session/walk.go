@@ -46,10 +46,10 @@ func (s *Session) isLeftOut(w walk, e *entry) bool {
 // allWalks returns all walks, including those that wait for the bucket. The caller must not change
 // the result.
 func (s *Session) allWalks() []walk {
-	if s.cold == nil {
+	if s.remote == nil {
 		return s.walks
 	}
-	return slices.Concat(s.walks, s.cold.walks)
+	return slices.Concat(s.walks, s.remote.walks)
 }
 
 // walksToSave joins the parts of split walks, so the next connection may repeat some messages.
@@ -72,8 +72,8 @@ func (s *Session) walksToSave() []walk {
 
 func (s *Session) dropWalks(isOver func(walk) bool) {
 	s.walks = slices.DeleteFunc(s.walks, isOver)
-	if s.cold != nil {
-		s.cold.walks = slices.DeleteFunc(s.cold.walks, isOver)
+	if s.remote != nil {
+		s.remote.walks = slices.DeleteFunc(s.remote.walks, isOver)
 	}
 }
 
@@ -91,15 +91,15 @@ const retainedBatch = 64
 
 // sendRetained is the pump's step that sends the next retained messages.
 func (s *Session) sendRetained() (err error) {
-	w, changes, room := s.walks[0], s.changes, min(max(s.window-s.flights.len(), 1), retainedBatch)
+	w, changes, capacity := s.walks[0], s.changes, min(max(s.window-s.flights.len(), 1), retainedBatch)
 	var batch []*entry
-	s.unlocked(func() { batch, err = s.v.nextRetained(s.id.namespace(), w, room) })
+	s.unlocked(func() { batch, err = s.v.nextRetained(s.id.namespace(), w, capacity) })
 	if err == nil {
 		err = s.lookAhead(w, batch...)
 	}
-	if cold, is := errors.AsType[*coldTopicError](err); is {
+	if remote, is := errors.AsType[*remoteTopicError](err); is {
 		if !s.closed && s.changes == changes {
-			s.putOffWalk(cold)
+			s.putOffWalk(remote)
 		}
 		return nil
 	}
@@ -285,7 +285,7 @@ func (s *Session) homesOf(mqttTopic []byte) []string {
 }
 
 // lookAhead scans the shards that may hold the topics of a walk's retained messages, up to their
-// ends. The error is a *coldTopicError if one of them waits for the bucket.
+// ends. The error is a *remoteTopicError if one of them waits for the bucket.
 func (s *Session) lookAhead(w walk, retained ...*entry) error {
 	if err := s.applyRules(); err != nil {
 		return err
@@ -297,7 +297,7 @@ func (s *Session) lookAhead(w walk, retained ...*entry) error {
 		}
 	}
 	if i := slices.IndexFunc(homes, s.holds); i >= 0 {
-		return &coldTopicError{homes[i], logstore.ErrNotYet}
+		return &remoteTopicError{homes[i], logstore.ErrNotYet}
 	}
 	slices.Sort(homes)
 	topics, err := s.v.reached(s.id.namespace(), slices.Compact(homes))
@@ -309,8 +309,8 @@ func (s *Session) lookAhead(w walk, retained ...*entry) error {
 			continue
 		}
 		s.openCursor(t, end.shard, s.startIn(t, end.shard), 0) // topicCreated may not have run yet
-		if err := s.scan(s.cursors[end.shard], end.offset); partition.IsCold(err) {
-			return &coldTopicError{t.Name, err}
+		if err := s.scan(s.cursors[end.shard], end.offset); partition.IsRemote(err) {
+			return &remoteTopicError{t.Name, err}
 		} else if err != nil && !errtype.Is[*logstore.UnknownShardError](err) {
 			return err
 		}

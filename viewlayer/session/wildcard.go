@@ -108,7 +108,7 @@ func (s *Session) closeImpliedCursors() {
 	if s.wildcards == nil {
 		return
 	}
-	busy, left := len(s.walks)+len(s.formers)+s.flights.queued.len() > 0 || s.cold != nil, false
+	busy, left := len(s.walks)+len(s.formers)+s.flights.queued.len() > 0 || s.remote != nil, false
 	for _, c := range s.cursors {
 		done := c.feed.done.Load()
 		switch {

@@ -42,9 +42,9 @@ type Reader struct {
 	part    int     // the partition that was read last
 	readAhead
 
-	passed []int64 // for each partition, the offset up to which removed records are counted
-	missed int64   // removed records below passed
-	told   int64   // the total that TakeMissed has returned
+	passed   []int64 // for each partition, the offset up to which removed records are counted
+	missed   int64   // removed records below passed
+	reported int64   // the total that TakeMissed has returned
 
 	loading *budget.Reservation // accounts for readAhead while the reader is active
 	kept    *budget.Account     // accounts for readAhead during a pause
@@ -116,8 +116,8 @@ func (r *Reader) Rewind(partition int32, offset int64) {
 
 // TakeMissed returns how many removed records the reader has skipped since the last call.
 func (r *Reader) TakeMissed() (n int64) {
-	n = max(r.missed-r.told, 0)
-	r.told += n
+	n = max(r.missed-r.reported, 0)
+	r.reported += n
 	return n
 }
 
@@ -187,16 +187,16 @@ func (r *Reader) read() (atEnd bool, err error) {
 	r.offsets[r.part] = max(r.offsets[r.part], r.records.Resume())
 	r.records.Memory, r.records.NoWait = r.loading, true
 	size := r.loading.Restart(readBytes)
-	var cold partition.Cold
+	var remote partition.RemoteReads
 	for range r.shards {
 		r.part = (r.part + 1) % len(r.shards)
 		more, err := r.records.Load(r.store, r.shards[r.part], r.offsets[r.part], size)
-		if !cold.Skips(err) && (err != nil || more) {
+		if !remote.Skips(err) && (err != nil || more) {
 			return false, err
 		}
 		if err == nil { // all remaining records may have been removed
 			r.skipTo(r.records.Resume())
 		}
 	}
-	return cold.Err == nil, cold.Err
+	return remote.Err == nil, remote.Err
 }

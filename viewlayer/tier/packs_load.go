@@ -63,17 +63,17 @@ func (u *Uploader) loadGroup(ctx context.Context, due []*duePartition) (release 
 // groupAround returns the partitions that merge together with one of them. Each gets the same share
 // of its due bytes, so that all need the same packs, but at least an object.
 func (u *Uploader) groupAround(merges []*duePartition, at int) (group []*duePartition, loads []logstore.PackLoad) {
-	room := min(u.store.OffloadBytes()/4*3, loadMax) // leave a quarter for the gaps between blocks
+	capacity := min(u.store.OffloadBytes()/4*3, loadMax) // leave a quarter for the gaps between blocks
 	var all float64
 	for _, p := range merges {
 		all += float64(p.bytes)
 	}
-	share := float64(room) / all
+	share := float64(capacity) / all
 	before := slices.Clone(merges[:at])
 	slices.Reverse(before)
 	for _, p := range slices.Concat(merges[at:], before) {
 		bytes := max(int64(share*float64(p.bytes)), u.opts.ObjectMin)
-		if room -= min(bytes, p.bytes); room < 0 && len(group) > 0 {
+		if capacity -= min(bytes, p.bytes); capacity < 0 && len(group) > 0 {
 			break
 		}
 		group, loads = append(group, p), append(loads, logstore.PackLoad{Shard: p.shard(), Bytes: bytes, Before: p.before})

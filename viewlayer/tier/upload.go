@@ -73,7 +73,7 @@ type Uploader struct {
 	surveyCost     tick.Cost
 	width          int // how many uploads may run at once
 	pressed        bool
-	toldOfPressure time.Time
+	loggedPressure time.Time
 }
 
 // NewUploader returns an uploader that has not examined any topic yet.
@@ -127,8 +127,8 @@ func (u *Uploader) round(ctx context.Context, leads bool) (next time.Duration) {
 	if u.pressed {
 		next = max(next/surveyShare, surveyPauseMin)
 	}
-	if u.pressed && len(due) > 0 && began.Sub(u.toldOfPressure) >= pressureLogEvery {
-		u.toldOfPressure = began
+	if u.pressed && len(due) > 0 && began.Sub(u.loggedPressure) >= pressureLogEvery {
+		u.loggedPressure = began
 		u.log.Infof("a disk is nearly full, so records are offloaded to the bucket before their local retention ends")
 	}
 	release := u.loadGroup(ctx, due)

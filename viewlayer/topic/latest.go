@@ -8,7 +8,7 @@ type versions struct {
 	latest   atomic.Pointer[Topic]
 	counters atomic.Pointer[counters]     // see counts.go
 	ends     atomic.Pointer[endTally]     // see ends.go
-	returns  atomic.Pointer[returnTally]  // see returns.go
+	returns  atomic.Pointer[returnTally]  // see requeues.go
 	written  atomic.Pointer[writtenTally] // see written.go
 
 	kafkaRead atomic.Int64 // Unix seconds; see kafka_readers.go

@@ -6,7 +6,7 @@ import (
 )
 
 // listed is a topic in the last result of All. The next scan finds an unchanged topic there by the
-// address of its value, which is several times quicker than a look-up by name in a large catalog.
+// address of its value, which is several times quicker than a lookup by name in a large catalog.
 type listed struct {
 	raw   *byte
 	topic *Topic

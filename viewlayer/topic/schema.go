@@ -95,7 +95,7 @@ func DivertTarget(config map[string]string) string {
 	return ""
 }
 
-// checkDivertTarget returns a *ConfigError if a topic would divert its misfits to itself.
+// checkDivertTarget returns a *ConfigError if a topic would divert its schema violations to itself.
 func checkDivertTarget(name string, config map[string]string) error {
 	if name != "" && DivertTarget(config) == name {
 		return &ConfigError{ConfigSchemaInvalid, config[ConfigSchemaInvalid], "a topic cannot divert to itself; name another topic, or use count"}

@@ -74,10 +74,10 @@ func (t *Topic) beginsCompaction(config map[string]string) bool {
 	return !t.Compacts() && (&Topic{Config: config}).Compacts()
 }
 
-// floors returns one condition for each partition, which holds until an upload from it takes
+// localStarts returns one condition for each partition, which holds until an upload from it takes
 // effect. Alter needs them because an upload can land between checkCompaction and the commit. With
 // thousands of partitions, Alter leaves out the conditions that do not fit.
-func (c *Catalog) floors(t *Topic) (all []logstore.Condition) {
+func (c *Catalog) localStarts(t *Topic) (all []logstore.Condition) {
 	if c.store.Bucket() == nil {
 		return nil
 	}

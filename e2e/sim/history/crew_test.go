@@ -11,7 +11,7 @@ import (
 )
 
 // Takes slide only while workers on several nodes drain a backlog
-// (docs/internals/queues.md#sliding-takes). A history with a crew builds such a backlog, and then
+// (docs/internals/queues.md#range-claims). A history with a crew builds such a backlog, and then
 // runs commands and faults that race with those takes.
 
 // addCrew adds workers and a backlog to the queues of half of the clusters that are not steady.

@@ -308,24 +308,24 @@ func (s *bridged) send(ctx, reading context.Context, c *connection, confirmed <-
 			retry = time.After(holdTime)
 		}
 		inFlight := len(c.sent) + len(c.pending)
-		room, isIdle := c.window-inFlight, inFlight == 0
+		space, isIdle := c.window-inFlight, inFlight == 0
 		if s.suspects > 0 { // send one at a time, so that a disconnect identifies the message that the remote rejects
-			room = 1 - inFlight
+			space = 1 - inFlight
 		}
 		if c.holdsUp || !c.isOpen && len(s.a.bridge.in) > 0 { // a refused subscription would close the connection before the confirms arrive
-			room = 0
+			space = 0
 		}
 		c.mu.Unlock()
 		if ctx.Err() != nil && isIdle {
 			return nil
 		}
 		if ctx.Err() != nil {
-			room, stopped = 0, nil
+			space, stopped = 0, nil
 		}
 		if err := s.a.checkBridgeLoop(c.at); err != nil {
 			return err
 		}
-		if some := s.next(room); len(some) > 0 {
+		if some := s.next(space); len(some) > 0 {
 			if err := s.publish(c, some); err != nil {
 				return err
 			}

@@ -60,7 +60,7 @@ type demand struct {
 
 // capacity is one measurement of a federated queue.
 type capacity struct {
-	room     int   // how many more messages the queue should get
+	space    int   // how many more messages the queue should get
 	prefetch int   // the best prefetch for the upstream consumer; at least 1
 	idle     int64 // the credit of consumers that are not known to be fast
 	patience time.Duration
@@ -106,7 +106,7 @@ func (d *demand) measure(stored int) capacity {
 	}
 	isAwaited := credit > ready || ready == 0 && d.elsewhere > 0 // otherwise a stale value of elsewhere is good enough
 	if c.mustHold = d.limits.expires() && !isAwaited; c.mustHold && d.gatesStores {
-		c.room = 0
+		c.space = 0
 	}
 	return c
 }
@@ -135,7 +135,7 @@ func (d *demand) capacityFor(ready, credit, window int64) capacity {
 		credit = min(credit, depth)
 		ahead = min(ahead, depth-credit)
 	}
-	c.room, c.prefetch = int(credit+ahead-ready), int(min(max(credit+ahead/2, 1), window))
+	c.space, c.prefetch = int(credit+ahead-ready), int(min(max(credit+ahead/2, 1), window))
 	return c
 }
 
@@ -148,7 +148,7 @@ func (d *demand) await(ctx context.Context, from side) error {
 		if !d.q.HasConsumersFrom(0) {
 			d.a.noteBacklog(nil) // counting would keep an unused upstream queue from expiring
 			d.a.awaitLook(ctx)
-		} else if c := d.measure(0); c.room < c.prefetch {
+		} else if c := d.measure(0); c.space < c.prefetch {
 			if s, isRemote := from.(*remoteVhost); isRemote && time.Since(counted) > countEvery {
 				counted = time.Now()
 				if n, _, err := s.count(d.a.from.queue); err == nil { // the next consumer reports an error
@@ -164,9 +164,9 @@ func (d *demand) await(ctx context.Context, from side) error {
 	return ctx.Err()
 }
 
-// awaitRoom polls until the queue has room for n messages, or the upstream consumer should end.
-func (d *demand) awaitRoom(c capacity, n int) capacity {
-	for began := time.Now(); c.room < n && d.supplying.Err() == nil; {
+// awaitCapacity polls until the queue has room for n messages, or the upstream consumer should end.
+func (d *demand) awaitCapacity(c capacity, n int) capacity {
+	for began := time.Now(); c.space < n && d.supplying.Err() == nil; {
 		if !d.keepsConsumer && time.Since(began) > c.patience {
 			break
 		}
@@ -184,25 +184,25 @@ func (d *demand) admit(held []*heldMessage) ([]*heldMessage, error) {
 	d.limits.noteMessages(held, d.pending == 0)
 	mayDrop := d.limits.mayDrop(d.ready + int64(len(held)))
 	d.mu.Unlock()
-	room := len(held)
+	space := len(held)
 	if d.gatesStores {
-		room = d.awaitRoom(d.measure(0), 1).room
+		space = d.awaitCapacity(d.measure(0), 1).space
 	} else if mayDrop {
-		room = d.hold()
+		space = d.hold()
 	}
-	if room <= 0 {
+	if space <= 0 {
 		return nil, errSated
 	}
-	return held[:min(room, len(held))], nil
+	return held[:min(space, len(held))], nil
 }
 
 // hold waits for room as long as the queue has consumers. It outlasts the upstream consumer,
 // because a requeue would count against the upstream's delivery limit.
-func (d *demand) hold() (room int) {
+func (d *demand) hold() (space int) {
 	for began := time.Now(); d.a.lifetime.Err() == nil && d.q.HasConsumersFrom(0); {
 		c := d.measure(0)
-		if c.room > 0 && !c.mustHold {
-			return c.room
+		if c.space > 0 && !c.mustHold {
+			return c.space
 		}
 		tick.Sleep(d.a.lifetime, c.poll(began))
 	}
@@ -212,7 +212,7 @@ func (d *demand) hold() (room int) {
 // noteStored records that messages were stored. It runs before they are acknowledged, because the
 // acknowledgement lets the upstream send more.
 func (d *demand) noteStored(n int) {
-	if c := d.measure(n); !d.gatesStores && !d.fits(d.awaitRoom(c, d.prefetch)) {
+	if c := d.measure(n); !d.gatesStores && !d.fits(d.awaitCapacity(c, d.prefetch)) {
 		d.stop(errSated)
 	}
 }
@@ -221,10 +221,10 @@ func (d *demand) noteStored(n int) {
 // prefetch grows only in large steps.
 func (d *demand) fits(c capacity) bool {
 	if d.gatesStores {
-		return c.room > 0 || d.keepsConsumer
+		return c.space > 0 || d.keepsConsumer
 	}
 	isTooSmall := c.prefetch > d.prefetch && c.prefetch >= min(4*d.prefetch, d.a.window())
-	return c.room >= d.prefetch && !isTooSmall
+	return c.space >= d.prefetch && !isTooSmall
 }
 
 // watch ends the upstream consumer if the demand changes while no message arrives.

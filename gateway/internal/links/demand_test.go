@@ -14,7 +14,7 @@ import (
 // roomAfterBurst returns the room of a queue that 100 messages have just left, and in which 4 wait.
 func roomAfterBurst(d *demand, credit int64) int {
 	d.pending, d.recent, d.stored = 104, 0, time.Now().Add(time.Hour) // recent, however slow the test
-	return d.capacityFor(4, credit, 1000).room
+	return d.capacityFor(4, credit, 1000).space
 }
 
 func TestAFederatedQueueFetchesNoMoreThanItKeeps(t *testing.T) {
@@ -22,7 +22,7 @@ func TestAFederatedQueueFetchesNoMoreThanItKeeps(t *testing.T) {
 	for _, c := range []struct {
 		setting       string
 		value, credit int64
-		room          int
+		space         int
 	}{
 		{"max-length", 10, 0, 6}, {"max-length", 10, 500, 6}, {"max-length", 1e6, 0, 96},
 		{"message-ttl", 300, 5, 1}, {"message-ttl", 60_000, 5, 101}, {"max-length-bytes", 1000, 0, 6},
@@ -35,8 +35,8 @@ func TestAFederatedQueueFetchesNoMoreThanItKeeps(t *testing.T) {
 		var d demand
 		d.limits.noteMessages([]*heldMessage{{in: message.Published{Body: make([]byte, 100)}}}, true)
 		d.limits.noteSettings([]queue.Setting{{Name: c.setting, Ranked: []policy.Choice{{Value: value}}}})
-		if room := roomAfterBurst(&d, c.credit); room != c.room {
-			t.Errorf("%+v: the room is %d", c, room)
+		if space := roomAfterBurst(&d, c.credit); space != c.space {
+			t.Errorf("%+v: the room is %d", c, space)
 		}
 	}
 }
@@ -48,8 +48,8 @@ func TestDroppedMessagesPauseTheReadAhead(t *testing.T) {
 			var d demand
 			for _, want := range []int{first, 100} {
 				d.limits.noteEnds([]topic.EndCount{{Reason: reason, Messages: 100}})
-				if room := roomAfterBurst(&d, 4); room != want {
-					t.Errorf("%v: the room is %d, want %d", reason, room, want)
+				if space := roomAfterBurst(&d, 4); space != want {
+					t.Errorf("%v: the room is %d, want %d", reason, space, want)
 				}
 				time.Sleep(readAheadPause + time.Second)
 			}
@@ -60,7 +60,7 @@ func TestDroppedMessagesPauseTheReadAhead(t *testing.T) {
 func TestAReadAheadThatMayHaveExpiredIsNotReplaced(t *testing.T) {
 	t.Parallel()
 	d := demand{pending: 100, stored: time.Now().Add(-readAheadTTLMin)}
-	if room := d.capacityFor(0, 0, 1000).room; room != 0 {
-		t.Errorf("the room is %d", room)
+	if space := d.capacityFor(0, 0, 1000).space; space != 0 {
+		t.Errorf("the room is %d", space)
 	}
 }

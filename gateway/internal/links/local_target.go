@@ -57,7 +57,7 @@ func (t *localTarget) obstacle(ctx context.Context) error {
 	if t.queue == nil {
 		return nil
 	}
-	if room, isLimited, err := t.Queues.RoomForImport(ctx, t.queue.Latest()); err == nil && isLimited && room <= 0 {
+	if space, isLimited, err := t.Queues.RoomForImport(ctx, t.queue.Latest()); err == nil && isLimited && space <= 0 {
 		return &publish.OverflowError{Namespace: t.at.vhost, Queue: t.queue.Name}
 	}
 	return nil
@@ -79,7 +79,7 @@ func (t *localTarget) store(ctx context.Context, held []*heldMessage) (int, erro
 			g = &publish.Gathering{Log: t.Store, Gate: t.Router.Gate(), Quota: t.Router.Quota(t.at.vhost)}
 		}
 		var plan publish.Plan
-		numbers, err := t.gather(g, &plan.Txn, held)
+		numbers, err := t.accumulate(g, &plan.Txn, held)
 		if len(numbers) == 0 {
 			return t.refuseFirst(ctx, held[0], err)
 		}
@@ -119,9 +119,9 @@ func (t *localTarget) store(ctx context.Context, held []*heldMessage) (int, erro
 	}
 }
 
-// gather adds messages to a batch until one cannot be added, and returns why. numbers holds each
-// added message's index in the batch, or -1 if it is routed nowhere.
-func (t *localTarget) gather(g *publish.Gathering, txn *logstore.Txn, held []*heldMessage) (numbers []int, err error) {
+// accumulate adds messages to a batch until one cannot be added, and returns why. numbers holds
+// each added message's index in the batch, or -1 if it is routed nowhere.
+func (t *localTarget) accumulate(g *publish.Gathering, txn *logstore.Txn, held []*heldMessage) (numbers []int, err error) {
 	t.guarded = t.guarded[:0]
 	now := t.Now().UnixMilli()
 	for _, p := range held {

@@ -113,12 +113,12 @@ func (p *plan) feedsItself() bool {
 }
 
 // fitted shortens a generated name, and keeps it unique.
-func fitted(name string, room int) string {
-	if len(name) <= room {
+func fitted(name string, space int) string {
+	if len(name) <= space {
 		return name
 	}
 	sum := digest([]byte(name))
-	return strings.ToValidUTF8(name[:room-len(sum)], "") + sum
+	return strings.ToValidUTF8(name[:space-len(sum)], "") + sum
 }
 
 // sourceName identifies a shovel's source queue, to distinguish it from the sources of earlier

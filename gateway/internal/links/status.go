@@ -292,26 +292,26 @@ func (r *Runner) Live() (all []Status) {
 // __undelivered.
 func (r *Runner) Totals() (finished, kept int64) { return r.moved.Load(), r.kept.Load() }
 
-// List returns the links of a vhost, and completes them from live, which is the leader's report.
-// It calls census only if it needs the backlog of a queue.
-func (r *Runner) List(vhost string, live []Status, census func() (*queue.Census, error)) (all []Status) {
+// List returns the links of a vhost, and completes them from live, which is the leader's report. It
+// calls queueStats only if it needs the backlog of a queue.
+func (r *Runner) List(vhost string, live []Status, queueStats func() (*queue.Census, error)) (all []Status) {
 	name := func(s *Status) string { return fmt.Sprintf("%q", []string{s.Name, s.Kind, s.Object, s.From, s.To}) }
-	told := map[string]Status{}
+	reported := map[string]Status{}
 	for _, s := range live {
 		if s.Vhost == vhost {
-			told[name(&s)] = s
+			reported[name(&s)] = s
 		}
 	}
 	for _, l := range linksOf(r.b, vhost) {
 		s := l.describe()
 		s.Migrating = r.migratingVhost(l)
-		if t, is := told[name(&s)]; is {
+		if t, is := reported[name(&s)]; is {
 			s.Node, s.Moved, s.Undelivered, s.Rate, s.Backlog = t.Node, t.Moved, t.Undelivered, t.Rate, t.Backlog
 			if s.State != Paused && t.State != Paused {
 				s.State, s.Reason, s.Since, s.IsStuck, s.Peer = t.State, t.Reason, t.Since, t.IsStuck, t.Peer
 			}
 		}
-		if n, known := r.backlog(l, census); known && (s.Backlog == nil || l.kind != Bridge) {
+		if n, known := r.backlog(l, queueStats); known && (s.Backlog == nil || l.kind != Bridge) {
 			s.Backlog = &n
 		}
 		all = append(all, s)
@@ -321,7 +321,7 @@ func (r *Runner) List(vhost string, live []Status, census func() (*queue.Census,
 }
 
 // backlog counts the messages that wait in a local source, if the link's creator may see that.
-func (r *Runner) backlog(l *link, census func() (*queue.Census, error)) (n int64, known bool) {
+func (r *Runner) backlog(l *link, queueStats func() (*queue.Census, error)) (n int64, known bool) {
 	if l.err != nil || l.raw == nil || l.kind == Upstream {
 		return 0, false
 	}
@@ -346,7 +346,7 @@ func (r *Runner) backlog(l *link, census func() (*queue.Census, error)) (n int64
 		n, err = q.MessagesFrom(at.Offsets)
 		return n, err == nil && at.In == positionName(q.Topic(), l.from.consumerArguments)
 	}
-	c, err := census()
+	c, err := queueStats()
 	if err != nil {
 		return 0, false
 	}

@@ -20,7 +20,7 @@ func (p *planner) planFinish() {
 		if q := p.Queues[name]; p.replaced[name] {
 			p.out.Finish = append(p.out.Finish, p.command("queue delete", []string{name}, "-if-empty"))
 		} else {
-			x, _ := q.letterExchange()
+			x, _ := q.deadLetterExchange()
 			p.needed[x], p.needed[q.Route.Exchange] = true, true
 		}
 	}

@@ -70,11 +70,11 @@ type planner struct {
 	*Topology
 	out Vhost
 
-	from, into map[string][]*exchange.Binding // by source, and by queue or topic
-	routed     map[string][]string            // the existing topics, by their route.exchange
-	fed        map[string]bool                // exchanges that get another exchange's messages
-	letters    map[string]bool                // dead-letter exchanges
-	byName     keySet                         // the keys of dead letters to the default exchange
+	from, into  map[string][]*exchange.Binding // by source, and by queue or topic
+	routed      map[string][]string            // the existing topics, by their route.exchange
+	fed         map[string]bool                // exchanges that get another exchange's messages
+	deadLetters map[string]bool                // dead-letter exchanges
+	byName      keySet                         // the keys of dead letters to the default exchange
 
 	created  map[string]bool     // the topics that the plan creates
 	paired   map[string][]string // existing and planned topics, by exchange
@@ -122,7 +122,7 @@ func newPlanner(t *Topology, work *budget) *planner {
 			Setup: []Command{}, Queues: []Service{}, Producers: []Producer{}, Finish: []Command{},
 		},
 		from: map[string][]*exchange.Binding{}, into: map[string][]*exchange.Binding{}, routed: map[string][]string{},
-		fed: map[string]bool{}, letters: map[string]bool{}, created: map[string]bool{}, paired: map[string][]string{},
+		fed: map[string]bool{}, deadLetters: map[string]bool{}, created: map[string]bool{}, paired: map[string][]string{},
 		events: map[address]string{}, served: map[address]bool{}, needed: map[string]bool{}, replaced: map[string]bool{},
 	}
 	if t.Vhost != topic.DefaultNamespace {
@@ -168,11 +168,11 @@ func (p *planner) indexBindings() {
 }
 
 func (p *planner) indexDeadLetters(name string, q *Queue) {
-	x, has := q.letterExchange()
-	switch key, hasKey := q.letterKey(); {
+	x, has := q.deadLetterExchange()
+	switch key, hasKey := q.deadLetterKey(); {
 	case !has:
 	case x != "":
-		p.letters[x] = true
+		p.deadLetters[x] = true
 	case hasKey:
 		p.byName.add(key)
 	default:

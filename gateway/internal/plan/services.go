@@ -34,7 +34,7 @@ func (p *planner) planServices() {
 			together[cutover] = append(together[cutover], name)
 		}
 	}
-	letters, ordered := p.deadLetterQueues(), map[string]bool{}
+	deadLetters, ordered := p.deadLetterQueues(), map[string]bool{}
 	for _, name := range names {
 		if q := p.Queues[name]; q.needsOrder() && p.whyStays(name) == "" {
 			for _, t := range p.eventTopicsOf(name, q) {
@@ -50,7 +50,7 @@ func (p *planner) planServices() {
 		}
 		s := Service{Name: name, Stays: p.whyStays(name)}
 		if s.Stays == "" {
-			s.DeadLetters = letters[name]
+			s.DeadLetters = deadLetters[name]
 			p.planSwitch(&s, q, moved, ordered)
 		}
 		p.out.Queues = append(p.out.Queues, s)
@@ -120,7 +120,7 @@ func (p *planner) eventTopicsOf(name string, q *Queue) (topics []string) {
 	if q.Cutover == nil && p.mayBeAddressed() {
 		return nil
 	}
-	var hasWildcard, getsLetters bool
+	var hasWildcard, getsDeadLetters bool
 	keys := map[string]*keySet{}
 	for _, b := range p.into[name] {
 		a := p.addressOf(b)
@@ -131,12 +131,12 @@ func (p *planner) eventTopicsOf(name string, q *Queue) (topics []string) {
 		topics, keys[a.exchange] = append(topics, event), cmp.Or(keys[a.exchange], &keySet{})
 		keys[a.exchange].add(a.key)
 		choosesKey := event != a.key || p.Topics[event] != nil && p.Topics[event].Route.Key != fromTopic
-		hasWildcard, getsLetters = hasWildcard || choosesKey && a.key != eventtopic.AnyKey, getsLetters || p.letters[a.exchange]
+		hasWildcard, getsDeadLetters = hasWildcard || choosesKey && a.key != eventtopic.AnyKey, getsDeadLetters || p.deadLetters[a.exchange]
 	}
 	slices.Sort(topics)
 	// A record of a wildcard's topic can have any key, so move cannot rule out that it returns as a
 	// dead letter.
-	if topics = slices.Compact(topics); hasWildcard && getsLetters || len(topics) > eventtopic.CutoverMax {
+	if topics = slices.Compact(topics); hasWildcard && getsDeadLetters || len(topics) > eventtopic.CutoverMax {
 		return nil
 	}
 	if q.needsOrder() && q.Cutover == nil && p.isSpread(topics) {
@@ -197,8 +197,8 @@ func (p *planner) addLosses(s *Service, q *Queue, topics []string, ordered map[s
 }
 
 func (p *planner) retryAdvice(q *Queue) string {
-	x, has := q.letterExchange()
-	key, hasKey := q.letterKey()
+	x, has := q.deadLetterExchange()
+	key, hasKey := q.deadLetterKey()
 	const retry = "to retry or dead-letter a record, produce it "
 	switch target := p.Exchanges[x]; {
 	case has && x == "" && p.Queues[key] != nil:

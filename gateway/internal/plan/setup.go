@@ -28,7 +28,7 @@ func (p *planner) planSetup() {
 		case strings.TrimSpace(name) != name: // route.exchange would name the exchange without the spaces
 			p.note("Kafka producers cannot reach exchange %s, because its name starts or ends with a space. "+
 				"Bind it to a new fanout exchange, and plan again.", Quote(name))
-		case p.letters[name]:
+		case p.deadLetters[name]:
 			last = append(last, x)
 		default:
 			first = append(first, x)

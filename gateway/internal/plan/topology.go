@@ -128,7 +128,7 @@ func (q *Queue) has(keys ...string) bool {
 	})
 }
 
-func (q *Queue) letterExchange() (string, bool) { return text(q.setting("dead-letter-exchange")) }
-func (q *Queue) letterKey() (string, bool)      { return text(q.setting("dead-letter-routing-key")) }
-func (q *Queue) needsOrder() bool               { return q.has("single-active-consumer") }
-func (q *Queue) isTemporary() bool              { return q.AutoDelete || q.Exclusive }
+func (q *Queue) deadLetterExchange() (string, bool) { return text(q.setting("dead-letter-exchange")) }
+func (q *Queue) deadLetterKey() (string, bool)      { return text(q.setting("dead-letter-routing-key")) }
+func (q *Queue) needsOrder() bool                   { return q.has("single-active-consumer") }
+func (q *Queue) isTemporary() bool                  { return q.AutoDelete || q.Exclusive }

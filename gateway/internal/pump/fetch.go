@@ -42,7 +42,7 @@ func (p *Pump) carryGets(n int) error {
 	p.asked = n
 	err := p.in.Send(slices.Repeat([]wire.Method{&wire.BasicGet{Queue: []byte(p.From.Name)}}, n)...)
 	for err == nil && p.asked > 0 {
-		batch, _, failure := p.gather(n, true)
+		batch, _, failure := p.collect(n, true)
 		if failure != nil && !errtype.Is[Fatal](failure) {
 			return failure
 		}

@@ -147,7 +147,7 @@ func (p *Pump) Run(ctx, grace context.Context) error {
 	p.ctx, p.grace = ctx, grace
 	defer p.To.Close()
 	for isFirst, isEmpty := true, false; p.ctx.Err() == nil && !isEmpty; isFirst = false {
-		err := p.awaitRoom(isFirst)
+		err := p.awaitCapacity(isFirst)
 		switch {
 		case err != nil, p.ctx.Err() != nil:
 		case p.From.IsFetched:
@@ -167,19 +167,19 @@ func (p *Pump) Run(ctx, grace context.Context) error {
 
 func (p *Pump) tag() []byte { return []byte(cmp.Or(p.Tag, ConsumerTag)) }
 
-// awaitRoom waits until the target has capacity. It returns nil if the pump is stopped.
-func (p *Pump) awaitRoom(ask bool) error {
+// awaitCapacity waits until the target has capacity. It returns nil if the pump is stopped.
+func (p *Pump) awaitCapacity(ask bool) error {
 	for waited := false; ; ask, waited = true, true {
-		room, err := p.To.Room(p.ctx, ask)
+		capacity, err := p.To.Room(p.ctx, ask)
 		switch {
 		case p.ctx.Err() != nil:
 			return nil
 		case err != nil:
 			return err
-		case room > 0 && (waited || ask && time.Since(p.Refused) > carefulTime):
+		case capacity > 0 && (waited || ask && time.Since(p.Refused) > carefulTime):
 			p.Owner.NoteTrouble(nil)
 			return nil
-		case room > 0:
+		case capacity > 0:
 			return nil
 		}
 		p.Owner.NoteTrouble(ErrFull)
@@ -194,18 +194,18 @@ var ErrFull = errors.New("the queue is at its length limit here, or the disk is 
 // which counts towards a RabbitMQ quorum queue's delivery limit. While messages may be at that
 // limit, the pump therefore holds only one (docs/internals/imports.md#quorum-queues).
 func (p *Pump) window() int {
-	room, _ := p.To.Room(p.ctx, false) // cannot fail, because it sends no query
+	capacity, _ := p.To.Room(p.ctx, false) // cannot fail, because it sends no query
 	switch {
 	case p.From.DropsReturned:
-		return min(room, 1)
+		return min(capacity, 1)
 	case p.From.KeepsConsumer:
 		return fixedPrefetch
 	case p.size == 0 && p.Prefetch == 0, p.size > 0 && p.From.CountsReturns && !p.isFresh, p.wasRefused():
-		return min(room, 1)
+		return min(capacity, 1)
 	case p.Prefetch > 0:
-		return min(p.Prefetch, room)
+		return min(p.Prefetch, capacity)
 	}
-	return min(max(windowBytes/p.size, 1), prefetchMax, room)
+	return min(max(windowBytes/p.size, 1), prefetchMax, capacity)
 }
 
 func (p *Pump) wasRefused() bool {
@@ -272,7 +272,7 @@ func (p *Pump) close() error {
 func (p *Pump) carryAll(window, prefetch int) error {
 	var stopping, arrived time.Time
 	for hasCancelled := false; ; {
-		batch, isOver, err := p.gather(max(prefetch/2, 1), !stopping.IsZero() || len(p.stored) > 0)
+		batch, isOver, err := p.collect(max(prefetch/2, 1), !stopping.IsZero() || len(p.stored) > 0)
 		if err != nil && !errtype.Is[Fatal](err) {
 			return err // the batch cannot be acknowledged, so it will be redelivered
 		}
@@ -292,7 +292,7 @@ func (p *Pump) carryAll(window, prefetch int) error {
 			err = p.acknowledgeWithinLimit(prefetch)
 		case stopping.IsZero():
 			if err = p.acknowledge(true); err == nil && p.From.KeepsConsumer {
-				err = p.awaitRoom(false)
+				err = p.awaitCapacity(false)
 			}
 		case hasCancelled:
 		case !p.From.IsQuorum || len(p.stored) >= prefetch || time.Since(stopping) > time.Second || len(batch) == 0 && time.Since(stopping) >= QuietTime:
@@ -306,9 +306,9 @@ func (p *Pump) carryAll(window, prefetch int) error {
 	}
 }
 
-// gather waits for a message and batches it with others that have already arrived. The batch is
+// collect waits for a message and batches it with others that have already arrived. The batch is
 // empty if the pump is stopped, or is stopping and has been idle for QuietTime.
-func (p *Pump) gather(most int, isStopping bool) (batch []*Delivery, isOver bool, err error) {
+func (p *Pump) collect(most int, isStopping bool) (batch []*Delivery, isOver bool, err error) {
 	p.in.Release()
 	stopped, quiet := p.ctx.Done(), (<-chan time.Time)(nil)
 	if isStopping {

@@ -13,7 +13,7 @@ const lagTime = 500 * time.Millisecond
 type budget struct {
 	mu       sync.Mutex
 	free     int
-	room     chan struct{} // closed when free is no longer negative; nil unless free is negative
+	capacity chan struct{} // closed when free is no longer negative; nil unless free is negative
 	refilled time.Time     // when room was last closed
 }
 
@@ -24,21 +24,21 @@ func (b *budget) add(bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch b.free += bytes; {
-	case b.free < 0 && b.room == nil:
-		b.room = make(chan struct{})
-	case b.free >= 0 && b.room != nil:
-		close(b.room)
-		b.room, b.refilled = nil, time.Now()
+	case b.free < 0 && b.capacity == nil:
+		b.capacity = make(chan struct{})
+	case b.free >= 0 && b.capacity != nil:
+		close(b.capacity)
+		b.capacity, b.refilled = nil, time.Now()
 	}
 }
 
-func (b *budget) awaitRoom(stop <-chan struct{}) {
+func (b *budget) awaitCapacity(stop <-chan struct{}) {
 	b.mu.Lock()
-	room := b.room
+	capacity := b.capacity
 	b.mu.Unlock()
-	if room != nil {
+	if capacity != nil {
 		select {
-		case <-room:
+		case <-capacity:
 		case <-stop:
 		}
 	}
@@ -48,5 +48,5 @@ func (b *budget) awaitRoom(stop <-chan struct{}) {
 func (b *budget) wasSpent(within time.Duration) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.room != nil || time.Since(b.refilled) < within
+	return b.capacity != nil || time.Since(b.refilled) < within
 }

@@ -65,8 +65,8 @@ func (p *Pool) tryOpen(ctx context.Context, vhost string) (*Channel, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	others, hasRoom := p.reserve()
-	if !hasRoom {
+	others, hasCapacity := p.reserve()
+	if !hasCapacity {
 		return nil, ErrNoChannel
 	}
 	ch, err := p.openOn(ctx, s, vhost)
@@ -110,7 +110,7 @@ func (p *Pool) sharedOf(vhost string) *shared {
 	return p.vhosts[vhost]
 }
 
-func (p *Pool) reserve() (others int, hasRoom bool) {
+func (p *Pool) reserve() (others int, hasCapacity bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.open >= p.most {

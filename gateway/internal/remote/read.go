@@ -114,7 +114,7 @@ func (c *conn) readContent(ch *Channel, payload []byte) error {
 	if ch.received >= e.Size {
 		ch.put(*e)
 		ch.partial, ch.expected = Event{}, wire.FrameMethod
-		c.budget.awaitRoom(c.failed)
+		c.budget.awaitCapacity(c.failed)
 	}
 	return nil
 }

@@ -13,16 +13,16 @@ const capacitySamples = 12
 // capacity holds a queue's latest samples since it has had consumers. Sampling adds no cost to
 // deliveries, unlike a clock in the dispatcher.
 type capacity struct {
-	samples int
-	hadRoom uint // one bit per sample, with the latest in the lowest bit
+	samples      int
+	hadFreeSpace uint // one bit per sample, with the latest in the lowest bit
 }
 
 // with adds a sample. A queue with consumers has ready messages only while none of its consumers
 // has capacity.
 func (c capacity) with(d queue.Depth) capacity {
-	c.samples, c.hadRoom = min(c.samples+1, capacitySamples), c.hadRoom<<1&(1<<capacitySamples-1)
+	c.samples, c.hadFreeSpace = min(c.samples+1, capacitySamples), c.hadFreeSpace<<1&(1<<capacitySamples-1)
 	if d.Ready == 0 {
-		c.hadRoom |= 1
+		c.hadFreeSpace |= 1
 	}
 	return c
 }
@@ -38,5 +38,5 @@ func (st *Stats) ConsumerCapacity(id topic.ID, d queue.Depth) float64 {
 		c = totals.capacities[id]
 	}
 	c = c.with(d)
-	return float64(bits.OnesCount(c.hadRoom)) / float64(c.samples)
+	return float64(bits.OnesCount(c.hadFreeSpace)) / float64(c.samples)
 }

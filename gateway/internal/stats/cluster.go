@@ -37,10 +37,10 @@ type Stats struct {
 // Reader reads the cluster's statistics for one call. It fetches each kind only once.
 type Reader struct {
 	*api.Call
-	Stats     *Stats
-	census    *queue.Census       // nil until it is needed
-	elsewhere map[Place][]reading // the other nodes' readings; see fetchReadings
-	restarted int64               // the latest Report.Started among those readings
+	Stats      *Stats
+	queueStats *queue.Census       // nil until it is needed
+	elsewhere  map[Place][]reading // the other nodes' readings; see fetchReadings
+	restarted  int64               // the latest Report.Started among those readings
 }
 
 // Reader returns the Reader of a call.

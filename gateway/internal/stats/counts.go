@@ -52,7 +52,7 @@ func (c *Reader) askForReadings(q readingsQuestion) {
 func (st *Stats) answerReadings(q *readingsQuestion) (all []placedReading) {
 	if q.Vhosts {
 		if sampled := st.samples.totals.Load(); sampled != nil {
-			for vhost, r := range sampled.figures {
+			for vhost, r := range sampled.stats {
 				all = append(all, placedReading{Place{Vhost: vhost}, *r})
 			}
 		}
@@ -82,7 +82,7 @@ func (st *Stats) answerReadings(q *readingsQuestion) (all []placedReading) {
 	}
 	for _, t := range topics {
 		if mqtt, _ := t.OtherCounts(); mqtt > 0 || t.Counts() != (topic.Counts{}) {
-			r := reading{Values: queueFigures(nil, t, queue.Depth{}), Rates: st.samples.queues.rates(t.ID)}
+			r := reading{Values: queueStatistics(nil, t, queue.Depth{}), Rates: st.samples.queues.rates(t.ID)}
 			all = append(all, placedReading{Place{t.Namespace, t.Name}, r})
 		}
 	}
@@ -106,7 +106,7 @@ func (c *Reader) ExchangeStats(p Place) object {
 
 // QueueReading returns a queue's statistics, summed over all nodes.
 func (c *Reader) QueueReading(t *topic.Topic, d queue.Depth) reading {
-	r := c.Stats.samples.queues.read(t.ID, queueFigures(nil, t, d), c.Now())
+	r := c.Stats.samples.queues.read(t.ID, queueStatistics(nil, t, d), c.Now())
 	for _, other := range c.elsewhere[Place{t.Namespace, t.Name}] {
 		r.add(other, FigureCounts)
 	}
@@ -130,9 +130,9 @@ func (c *Reader) VhostReading(vhost string) reading {
 		// An older node ignores Vhosts, and returns nothing for an empty list of places.
 		c.askForReadings(readingsQuestion{Vhosts: true, Places: []Place{}})
 	}
-	r := noFigures()
-	if sampled := c.Stats.samples.totals.Load(); sampled != nil && sampled.figures[vhost] != nil {
-		r.add(*sampled.figures[vhost], 0)
+	r := noStats()
+	if sampled := c.Stats.samples.totals.Load(); sampled != nil && sampled.stats[vhost] != nil {
+		r.add(*sampled.stats[vhost], 0)
 	}
 	for _, other := range c.elsewhere[Place{Vhost: vhost}] {
 		r.add(other, FigureCounts)
@@ -148,7 +148,7 @@ var EventNames = [topic.Events]string{
 
 // QueueStats returns the message_stats of a queue.
 func QueueStats(r reading) object {
-	o := WithRate(object{}, "publish", r.value(FigureAppended)+r.value(figureUnstored), r.Rate(FigureAppended)+r.Rate(figureUnstored))
+	o := WithRate(object{}, "publish", r.value(FigureAppended)+r.value(statUnstored), r.Rate(FigureAppended)+r.Rate(statUnstored))
 	var out int64
 	var outRate float64
 	for e, name := range EventNames {

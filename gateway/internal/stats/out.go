@@ -9,8 +9,8 @@ type outRates struct {
 }
 
 func outRatesOf(rates []float64) outRates {
-	o := outRates{kafka: entry(rates, FigureCounts+int(topic.Fetched)), mqtt: entry(rates, figureSentByMQTT)}
-	o.share = entry(rates, figureTakenByShare)
+	o := outRates{kafka: entry(rates, FigureCounts+int(topic.Fetched)), mqtt: entry(rates, statSentByMQTT)}
+	o.share = entry(rates, statTakenByShare)
 	for _, e := range []topic.Event{topic.Delivered, topic.DeliveredNoAck, topic.Got, topic.GotNoAck} {
 		o.amqp += entry(rates, FigureCounts+int(e))
 	}

@@ -33,14 +33,14 @@ const (
 // UnstoredReplies.
 const (
 	FigureAppended = iota
-	figureMessages
-	figureReady
-	figureUnacknowledged
+	statMessages
+	statReady
+	statUnacknowledged
 	FigureCounts
 
-	figureSentByMQTT   = FigureCounts + int(topic.Events)
-	figureTakenByShare = figureSentByMQTT + 1
-	figureUnstored     = figureTakenByShare + 1
+	statSentByMQTT   = FigureCounts + int(topic.Events)
+	statTakenByShare = statSentByMQTT + 1
+	statUnstored     = statTakenByShare + 1
 )
 
 func pauseAfter(cost time.Duration) time.Duration {
@@ -68,20 +68,20 @@ type samples struct {
 type sampledTotals struct {
 	all     tally
 	byVhost map[string]*tally
-	figures map[string]*reading // the totals of this node's queue statistics, by vhost
+	stats   map[string]*reading // the totals of this node's queue statistics, by vhost
 
 	capacities map[topic.ID]capacity // only for the queues that have consumers
 }
 
-func queueFigures(dst []int64, t *topic.Topic, d queue.Depth) []int64 {
+func queueStatistics(dst []int64, t *topic.Topic, d queue.Depth) []int64 {
 	counts := t.Counts()
 	dst = append(append(dst, d.Appended, d.Messages(), d.Ready, d.Unacknowledged), counts[:]...)
 	mqtt, share := t.OtherCounts()
 	return append(dst, mqtt, share, t.UnstoredReplies())
 }
 
-func noFigures() *reading {
-	const n = figureUnstored + 1
+func noStats() *reading {
+	const n = statUnstored + 1
 	return &reading{Values: make([]int64, n), Rates: make([]float64, n)}
 }
 
@@ -95,39 +95,39 @@ func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 		}
 	})
 	all, err := st.Topics.All()
-	var census *queue.Census
+	var queueStats *queue.Census
 	if err == nil {
-		census, err = st.Queues.Census(ctx)
+		queueStats, err = st.Queues.Census(ctx)
 	}
 	if err != nil {
 		s.totals.Store(nil) // requests then count for themselves, and report the error
 		return SampleStep, nil
 	}
-	totals := &sampledTotals{byVhost: map[string]*tally{}, figures: map[string]*reading{}, capacities: map[topic.ID]capacity{}}
+	totals := &sampledTotals{byVhost: map[string]*tally{}, stats: map[string]*reading{}, capacities: map[topic.ID]capacity{}}
 	before := cmp.Or(s.totals.Load(), new(sampledTotals))
 	var points []queuePoint
 	s.queues.sampleAll(began, func(note func(topic.ID, []int64) []float64) {
-		var figures []int64
+		var stats []int64
 		for _, t := range all {
 			if t.Internal {
 				continue
 			}
-			d, sum := census.Of(t), totals.byVhost[t.Namespace]
+			d, sum := queueStats.Of(t), totals.byVhost[t.Namespace]
 			if sum == nil {
 				sum = new(tally)
-				totals.byVhost[t.Namespace], totals.figures[t.Namespace] = sum, noFigures()
+				totals.byVhost[t.Namespace], totals.stats[t.Namespace] = sum, noStats()
 			}
 			if d.Consumers > 0 {
 				totals.capacities[t.ID] = before.capacities[t.ID].with(d)
 			}
-			figures = queueFigures(figures[:0], t, d)
-			rates := note(t.ID, figures)
+			stats = queueStatistics(stats[:0], t, d)
+			rates := note(t.ID, stats)
 			sum.add(TallyOf(t, d, rates))
 			if p := pointOf(t, d, rates); p.weight() > 0 {
 				points = append(points, p)
 			}
-			ofVhost := totals.figures[t.Namespace]
-			for i, value := range figures {
+			ofVhost := totals.stats[t.Namespace]
+			for i, value := range stats {
 				ofVhost.Values[i] += value
 				ofVhost.Rates[i] += entry(rates, i)
 			}
@@ -145,9 +145,9 @@ func (st *Stats) SampleQueues(ctx context.Context) (time.Duration, error) {
 func (st *Stats) ForgetVhost(name string) {
 	if old := st.samples.totals.Load(); old != nil {
 		rest := *old
-		rest.byVhost, rest.figures = maps.Clone(old.byVhost), maps.Clone(old.figures)
+		rest.byVhost, rest.stats = maps.Clone(old.byVhost), maps.Clone(old.stats)
 		delete(rest.byVhost, name)
-		delete(rest.figures, name)
+		delete(rest.stats, name)
 		st.samples.totals.CompareAndSwap(old, &rest)
 	}
 }
@@ -161,7 +161,7 @@ func (st *Stats) ExchangeCounts() []exchange.Count {
 	return st.Router.Counts(func(vhost string) bool { return vhosts[vhost] })
 }
 
-// SampleNode samples this node's own figures, and returns the delay before the next call. One
+// SampleNode samples this node's own statistics, and returns the delay before the next call. One
 // goroutine calls it.
 func (st *Stats) SampleNode(context.Context) (time.Duration, error) {
 	n, now, s := st.Cluster.Self(false), st.Now(), &st.samples

@@ -40,17 +40,17 @@ func (t *tally) add(o tally) {
 // WithDepths adds the queue depths to an object. Messages that wait for a retry count toward the
 // total, although they are neither ready nor unacknowledged.
 func (t tally) WithDepths(o object) object {
-	WithRate(o, "messages", t.messages, t.rates[figureMessages])
-	WithRate(o, "messages_ready", t.ready, t.rates[figureReady])
-	return WithRate(o, "messages_unacknowledged", t.unacknowledged, t.rates[figureUnacknowledged])
+	WithRate(o, "messages", t.messages, t.rates[statMessages])
+	WithRate(o, "messages_ready", t.ready, t.rates[statReady])
+	return WithRate(o, "messages_unacknowledged", t.unacknowledged, t.rates[statUnacknowledged])
 }
 
 // QueueCensus returns the queue statistics, which are collected once per call.
 func (c *Reader) QueueCensus() (_ *queue.Census, err error) {
-	if c.census == nil {
-		c.census, err = c.Queues.Census(c.Ctx)
+	if c.queueStats == nil {
+		c.queueStats, err = c.Queues.Census(c.Ctx)
 	}
-	return c.census, err
+	return c.queueStats, err
 }
 
 // Describe describes a topic as a queue. A stale call uses the cached counts, because an exact
@@ -59,11 +59,11 @@ func (c *Reader) Describe(t *topic.Topic) (queue.Description, error) {
 	if !c.IsStale {
 		return c.Queues.Describe(t)
 	}
-	census, err := c.QueueCensus()
+	queueStats, err := c.QueueCensus()
 	if err != nil {
 		return queue.Description{}, err
 	}
-	return c.Queues.DescribeBy(census, t)
+	return c.Queues.DescribeBy(queueStats, t)
 }
 
 // SumQueues sums the queues that the principals may see.
@@ -76,7 +76,7 @@ func (c *Reader) SumQueues(vhosts ...*access.Principal) (sum tally, err error) {
 			}
 			continue
 		}
-		census, err := c.QueueCensus()
+		queueStats, err := c.QueueCensus()
 		if err != nil {
 			return sum, err
 		}
@@ -85,7 +85,7 @@ func (c *Reader) SumQueues(vhosts ...*access.Principal) (sum tally, err error) {
 			return sum, err
 		}
 		for _, t := range all {
-			sum.add(TallyOf(t, census.Of(t), c.Stats.samples.queues.rates(t.ID)))
+			sum.add(TallyOf(t, queueStats.Of(t), c.Stats.samples.queues.rates(t.ID)))
 		}
 	}
 	return sum, nil

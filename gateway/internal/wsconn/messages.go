@@ -22,13 +22,13 @@ const (
 )
 
 // MarkMessage writes a message's marker into the four bytes that were reserved before it.
-func (c *Conn) MarkMessage(room []byte) {
-	message := room[markBytes:]
+func (c *Conn) MarkMessage(capacity []byte) {
+	message := capacity[markBytes:]
 	mark := uint32(len(message))
 	if !utf8.Valid(message) {
 		mark |= binaryBit
 	}
-	binary.BigEndian.PutUint32(room, mark)
+	binary.BigEndian.PutUint32(capacity, mark)
 }
 
 // frameBuffers let many messages share a system call, without a buffer for each connection.

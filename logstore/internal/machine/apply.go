@@ -220,5 +220,5 @@ func (st *State) drop(id Shard, out *Outcome) {
 	sh := st.Shards.Get(id)
 	out.free(id, sh, sh.First, sh.Next)
 	st.Shards.remove(id)
-	delete(st.desks, id)
+	delete(st.dispatchConfigs, id)
 }

@@ -19,9 +19,9 @@ const (
 	DesksMax = 64
 	// DealBytes is the most bytes that dispatch adds to an entry.
 	DealBytes = 32 << 10
-	// deskCost and requestCost are the fixed entry overhead per shard and per consumer, excluding
-	// keys and templates.
-	deskCost, requestCost = 256, 192
+	// dispatchConfigCost and requestCost are the fixed entry overhead per shard and per consumer,
+	// excluding keys and templates.
+	dispatchConfigCost, requestCost = 256, 192
 	// requestCostMax is the most entry space that one consumer's request may use.
 	requestCostMax = 16 << 10
 )
@@ -36,13 +36,13 @@ const (
 // fieldBytes is the maximum length of a decimal int64.
 const fieldBytes = 20
 
-// Deal assigns the shards' waiting offsets to seats with credit, like checkout in a RabbitMQ quorum
-// queue. It applies the resulting operations and appends them to ops.
+// Deal assigns the shards' waiting offsets to registrations with credit, like checkout in a
+// RabbitMQ quorum queue. It applies the resulting operations and appends them to ops.
 func (st *State) Deal(ops []Op, shards []Shard, now int64, out *Outcome) []Op {
-	room := DealBytes
+	capacity := DealBytes
 	for _, sh := range shards {
 		before := len(ops)
-		ops = st.planDeal(ops, sh, now, &room)
+		ops = st.planDeal(ops, sh, now, &capacity)
 		st.Apply(ops[before:], out)
 	}
 	return ops
@@ -50,19 +50,19 @@ func (st *State) Deal(ops []Op, shards []Shard, now int64, out *Outcome) []Op {
 
 // share holds a consumer's credit, and the offsets assigned to it in this transaction.
 type share struct {
-	seat, request   string // the consumer's keys
-	template        []byte
-	limit, given, n int64
+	registration, request string // the consumer's keys
+	template              []byte
+	limit, given, n       int64
 }
 
 // planDeal appends the dispatch operations for one shard, and subtracts their size from room.
-func (st *State) planDeal(ops []Op, sh Shard, now int64, room *int) []Op {
-	d, isOpen := st.openDeskCached(sh)
+func (st *State) planDeal(ops []Op, sh Shard, now int64, capacity *int) []Op {
+	d, isOpen := st.openDispatchConfigCached(sh)
 	if !isOpen {
 		return ops
 	}
 	run := st.waitingRun(sh, d.Cursor)
-	left := *room - deskCost - len(d.Cursor)
+	left := *capacity - dispatchConfigCost - len(d.Cursor)
 	shares, isCut := st.nextRequests(d, run.To-run.From, &left)
 	if len(shares) == 0 {
 		return ops
@@ -72,23 +72,23 @@ func (st *State) planDeal(ops []Op, sh Shard, now int64, room *int) []Op {
 	}
 	last, before := divide(shares, run.To-run.From), len(ops)
 	ops = slices.Grow(ops, 2*len(shares)+3)
-	receipts := record.NewBuilder()
-	receipt := make([]byte, 0, 512) // on the stack
+	dealtClaims := record.NewBuilder()
+	dealtClaim := make([]byte, 0, 512) // on the stack
 	for _, s := range shares {
-		receipts.Append(now, d.ReceiptKey, fill(receipt, s.template, run.From, s.n, now), nil)
+		dealtClaims.Append(now, d.ReceiptKey, fill(dealtClaim, s.template, run.From, s.n, now), nil)
 		run.From += s.n
-		ops = append(ops, Change{Kind: OpPut, Key: s.seat, Value: Count(s.given + s.n)}.Op())
+		ops = append(ops, Change{Kind: OpPut, Key: s.registration, Value: Count(s.given + s.n)}.Op())
 		if s.given+s.n == s.limit {
 			ops = append(ops, Change{Kind: OpRemove, Key: s.request}.Op())
 		}
 	}
-	batch, err := receipts.Build()
+	batch, err := dealtClaims.Build()
 	if err != nil {
 		return ops[:before]
 	}
-	*room = left
+	*capacity = left
 	return append(ops,
-		Change{Kind: OpPut, Key: d.turnKey, Value: []byte(last[len(d.seatPrefix):])}.Op(),
+		Change{Kind: OpPut, Key: d.turnKey, Value: []byte(last[len(d.registrationPrefix):])}.Op(),
 		moveCursor(d.Cursor, run.From),
 		Change{Kind: OpAppend, Shard: d.Receipts, Batch: batch}.Op())
 }
@@ -125,7 +125,7 @@ func (st *State) waitingRun(id Shard, cursor string) Range {
 // nextRequests returns the consumers with credit in round-robin order, limited by most and by the
 // entry space in room. Unusable requests also consume room, which bounds the work. isCut reports
 // whether room ran out.
-func (st *State) nextRequests(d *cachedDesk, most int64, room *int) (shares []share, isCut bool) {
+func (st *State) nextRequests(d *cachedDispatchConfig, most int64, capacity *int) (shares []share, isCut bool) {
 	prefix := d.requestPrefix
 	add := func(key string, v []byte) bool {
 		if isCut || !strings.HasPrefix(key, prefix) || int64(len(shares)) == most {
@@ -135,21 +135,21 @@ func (st *State) nextRequests(d *cachedDesk, most int64, room *int) (shares []sh
 		if cost > requestCostMax { // skip an oversized request, which would block later ones
 			cost, v = requestCost, nil
 		}
-		isCut = cost > *room
+		isCut = cost > *capacity
 		if isCut {
 			return false
 		}
-		*room -= cost
-		s := share{seat: d.seatPrefix + key[len(prefix):], request: key}
-		seat, _ := st.KV.Get(s.seat)
-		given, isSeated := ParseCount(seat)
-		if limit, template, ok := parseRequest(v); ok && isSeated && limit > given {
+		*capacity -= cost
+		s := share{registration: d.registrationPrefix + key[len(prefix):], request: key}
+		registration, _ := st.KV.Get(s.registration)
+		given, isRegistered := ParseCount(registration)
+		if limit, template, ok := parseRequest(v); ok && isRegistered && limit > given {
 			s.template, s.limit, s.given = template, limit, given
 			shares = append(shares, s)
 		}
 		return true
 	}
-	// Most desks have one request at most. They need no turn, which saves two lookups.
+	// Most dispatch configs have one request at most. They need no turn, which saves two lookups.
 	var key string
 	var value []byte
 	requests := 0
@@ -170,15 +170,15 @@ func (st *State) nextRequests(d *cachedDesk, most int64, room *int) (shares []sh
 	return shares, isCut
 }
 
-// divide distributes offsets as evenly as credit allows, and returns the seat that got the last
-// one. There must be at least one offset per consumer.
+// divide distributes offsets as evenly as credit allows, and returns the registration that got the
+// last one. There must be at least one offset per consumer.
 func divide(shares []share, waiting int64) (last string) {
 	for open := int64(len(shares)); waiting > 0 && open > 0; {
 		each := max(1, waiting/open)
 		for i := range shares {
 			s := &shares[i]
 			if n := min(each, waiting, s.limit-s.given-s.n); n > 0 {
-				s.n, waiting, last = s.n+n, waiting-n, s.seat
+				s.n, waiting, last = s.n+n, waiting-n, s.registration
 				if s.given+s.n == s.limit {
 					open--
 				}

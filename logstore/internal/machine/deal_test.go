@@ -79,7 +79,7 @@ func TestCachedDesksAgreeWithTheirGuards(t *testing.T) {
 	if dealt < 1000 {
 		t.Errorf("only %d steps have dealt", dealt)
 	}
-	if st.drop(sh, out); len(st.desks) > 0 {
+	if st.drop(sh, out); len(st.dispatchConfigs) > 0 {
 		t.Error("the cache keeps the desk of a dropped shard")
 	}
 }

@@ -12,7 +12,7 @@ type KV struct {
 	Map   btree.Map[string, []byte]
 	Bytes int64 // total size of keys and values
 
-	changes *keyGroups // nil until a desk is cached
+	changes *keyGroups // nil until a dispatch config is cached
 }
 
 func (k *KV) Get(key string) ([]byte, bool) { return k.Map.Get(key) }

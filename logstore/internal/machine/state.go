@@ -23,7 +23,7 @@ type State struct {
 	// Marked is set once this process has seen a PackMark. It is not hashed.
 	Marked bool
 
-	desks map[Shard]*cachedDesk // not hashed, and not part of a snapshot
+	dispatchConfigs map[Shard]*cachedDispatchConfig // not hashed, and not part of a snapshot
 }
 
 // NewState returns the state before the first transaction.

@@ -41,16 +41,16 @@ func (c *Conn) Portion(to *Consumer, size int) int {
 		c.Meter.Remind(pause, c.Drained)
 		return 0
 	}
-	room := c.out.Room()
-	if room <= 0 {
+	space := c.out.Room()
+	if space <= 0 {
 		c.starve(to)
 		// Check again, because space may have become free before the consumer was listed, and nothing
 		// would wake it.
-		if room = c.out.Room(); room <= 0 {
+		if space = c.out.Room(); space <= 0 {
 			return 0
 		}
 	}
-	return 1 + c.Meter.Portion(quota.Fetch, room)/size
+	return 1 + c.Meter.Portion(quota.Fetch, space)/size
 }
 
 func (c *Conn) starve(to *Consumer) {

@@ -11,16 +11,16 @@ import "time"
 // that.
 const recheckAfter = time.Millisecond
 
-// room returns how many more deliveries the channel's limits allow. The lock is held.
-func (l *Ledger) room() int {
+// space returns how many more deliveries the channel's limits allow. The caller holds the lock.
+func (l *Ledger) space() int {
 	if l.closed || l.stopped {
 		return 0
 	}
-	room := l.most - l.live - l.reserved
+	space := l.most - l.live - l.reserved
 	if l.limit > 0 {
-		room = min(room, l.limit-l.used)
+		space = min(space, l.limit-l.used)
 	}
-	return room
+	return space
 }
 
 // Reserve reserves credit for up to n messages to a consumer, and returns how many it granted.
@@ -56,7 +56,7 @@ func (l *Ledger) credit(c *Consumer, n int) int {
 		}
 	}
 	if !c.NoAck || l.stopped {
-		n = min(n, l.room())
+		n = min(n, l.space())
 	}
 	if n <= 0 {
 		if c.inLine == nil {
@@ -100,10 +100,10 @@ func (l *Ledger) Free(es []Entry, dst []*Consumer) []*Consumer {
 			dst = append(dst, c)
 		}
 	}
-	return l.nextInLine(l.room(), dst)
+	return l.nextInLine(l.space(), dst)
 }
 
-// nextInLine moves up to n consumers from the waiting list to dst. The lock is held.
+// nextInLine moves up to n consumers from the waiting list to dst. The caller holds the lock.
 func (l *Ledger) nextInLine(n int, dst []*Consumer) []*Consumer {
 	for ; n > 0 && l.line.Len() > 0; n-- {
 		c := l.line.Remove(l.line.Front()).(*Consumer)
@@ -114,10 +114,10 @@ func (l *Ledger) nextInLine(n int, dst []*Consumer) []*Consumer {
 	return dst
 }
 
-// recheckSoon schedules recheck if consumers are waiting although there is credit. The lock is
-// held.
+// recheckSoon schedules recheck if consumers are waiting although there is credit. The caller holds
+// the lock.
 func (l *Ledger) recheckSoon() {
-	if l.line.Len() > 0 && !l.rechecking && l.room() > 0 {
+	if l.line.Len() > 0 && !l.rechecking && l.space() > 0 {
 		l.rechecking = true
 		time.AfterFunc(recheckAfter, l.recheck)
 	}
@@ -129,8 +129,8 @@ func (l *Ledger) recheck() {
 	var woken []*Consumer
 	l.mu.Lock()
 	l.rechecking = false
-	if room := l.room(); room > 0 {
-		woken = l.nextInLine(room+l.wokenInVain, nil)
+	if space := l.space(); space > 0 {
+		woken = l.nextInLine(space+l.wokenInVain, nil)
 		l.wokenInVain += len(woken)
 	}
 	l.mu.Unlock()

@@ -17,7 +17,7 @@ const (
 // awaitFlood yields for as long as the reader keeps adding to a small batch for many queues.
 // Without busy publishers, that takes microseconds. The caller holds the lock, which is released
 // during the wait.
-func (p *lane[T]) awaitFlood(giveWay func()) {
+func (p *committer[T]) awaitFlood(giveWay func()) {
 	g := p.filling
 	for idle := 0; g.isWide && g.count() < wideMessages && idle < idleTurnsMax && p.hurried == 0; idle++ {
 		before := g.count()

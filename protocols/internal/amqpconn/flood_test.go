@@ -13,12 +13,12 @@ func TestAWideGatheringWaitsOnlyWhileTheReaderFillsIt(t *testing.T) {
 		"a reader that flushes": {true, 1000, 1, 0},
 		"a few queues":          {false, 1000, 0, 0},
 	} {
-		g := &gathering[int]{isWide: c.isWide, receipts: make([]Receipt[int], 1)}
-		p, turns := &lane[int]{filling: g, hurried: c.hurried}, 0
+		g := &writeBatch[int]{isWide: c.isWide, results: make([]PublishResult[int], 1)}
+		p, turns := &committer[int]{filling: g, hurried: c.hurried}, 0
 		p.mu.Lock()
 		p.awaitFlood(func() {
 			if turns++; turns <= c.backlog {
-				g.receipts = append(g.receipts, Receipt[int]{})
+				g.results = append(g.results, PublishResult[int]{})
 			}
 		})
 		p.mu.Unlock()

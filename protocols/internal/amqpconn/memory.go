@@ -32,9 +32,9 @@ func (c *Conn) SetReceived(bytes int) {
 // holdsUpOthers reports whether a publisher must fail instead of waiting for its vhost's storage
 // quota, because a shutdown waits for it, or other clients wait for its memory. A full disk affects
 // all vhosts, but a quota must not. gathered is the memory of the publisher's buffered messages.
-func (c *Conn) holdsUpOthers(cause error, gathered int) bool {
+func (c *Conn) holdsUpOthers(cause error, batched int) bool {
 	b := c.o.Store.Memory()
-	holdsMemory := max(gathered, int(c.received.Load())) > budget.Small && b.IsTight(budget.Incoming) && b.Figures().Waiting > 0
+	holdsMemory := max(batched, int(c.received.Load())) > budget.Small && b.IsTight(budget.Incoming) && b.Figures().Waiting > 0
 	return errtype.Is[*vhostquota.Error](cause) && (holdsMemory || c.forced.Load() != nil)
 }
 

@@ -61,7 +61,7 @@ func (o *Orphans) Drop() {
 }
 
 // awaitRetry pauses a blocked commit, and reports whether to try it again.
-func (p *lane[T]) awaitRetry(reason string, cause error) bool {
+func (p *committer[T]) awaitRetry(reason string, cause error) bool {
 	if p.c.holdsUpOthers(cause, p.held()) {
 		return false
 	}
@@ -84,11 +84,11 @@ func (p *lane[T]) awaitRetry(reason string, cause error) bool {
 
 // isOrphan reports whether the committer has outlived its connection. The caller holds the lock,
 // unless it is the committer's goroutine.
-func (p *lane[T]) isOrphan() bool { return p.dropOrphan != nil }
+func (p *committer[T]) isOrphan() bool { return p.dropOrphan != nil }
 
 // becomeOrphan keeps the committer running if it has messages that nobody will resend. The
 // connection sees the committer as failed, so that the reader stops waiting and requeues its jobs.
-func (p *lane[T]) becomeOrphan(cause error) bool {
+func (p *committer[T]) becomeOrphan(cause error) bool {
 	p.mu.Lock()
 	if p.lastUnwanted > p.commits && p.c.forced.Load() == nil {
 		p.dropOrphan = p.c.o.Orphans.add()
@@ -108,8 +108,9 @@ func (p *lane[T]) becomeOrphan(cause error) bool {
 	return true
 }
 
-// finishOrphan commits the last batch, unless the blocked one has failed. The lock is held.
-func (p *lane[T]) finishOrphan(err error) {
+// finishOrphan commits the last batch, unless the blocked one has failed. The caller holds the
+// lock.
+func (p *committer[T]) finishOrphan(err error) {
 	if err == nil && p.filling.count() > 0 {
 		err = p.commitNext()
 	}

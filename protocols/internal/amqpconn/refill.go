@@ -54,7 +54,7 @@ func (l *refill) learn(filled bool) {
 
 // awaitWindow waits for the messages that the client sends in answer to confirms. The lock is held,
 // and is released meanwhile.
-func (p *lane[T]) awaitWindow(unconfirmed int, patience time.Duration) {
+func (p *committer[T]) awaitWindow(unconfirmed int, patience time.Duration) {
 	l := &p.refill
 	window := l.window(unconfirmed)
 	if window <= max(p.filling.count(), 1) || p.hurried > 0 || p.starved || p.stopping || p.filling.held() >= RefillBytes {
@@ -77,15 +77,15 @@ func (p *lane[T]) awaitWindow(unconfirmed int, patience time.Duration) {
 	}
 }
 
-// noteAdded ends the wait if the window is full. The lock is held.
-func (p *lane[T]) noteAdded() {
+// noteAdded ends the wait if the window is full. The caller holds the lock.
+func (p *committer[T]) noteAdded() {
 	if a := p.refill.awaited; a > 0 && (p.filling.count() >= a || p.filling.held() >= RefillBytes) {
 		p.stopAwaitingWindow()
 	}
 }
 
-// stopAwaitingWindow lets the next commit begin. The lock is held.
-func (p *lane[T]) stopAwaitingWindow() {
+// stopAwaitingWindow lets the next commit begin. The caller holds the lock.
+func (p *committer[T]) stopAwaitingWindow() {
 	if p.refill.awaited > 0 {
 		p.refill.awaited = 0
 		p.work.Signal()
@@ -94,7 +94,7 @@ func (p *lane[T]) stopAwaitingWindow() {
 
 // awaitIdle waits until the committer's goroutine is idle. That goroutine stops waiting for more
 // messages meanwhile. The caller holds the lock.
-func (p *lane[T]) awaitIdle() {
+func (p *committer[T]) awaitIdle() {
 	p.hurried++
 	p.stopAwaitingWindow()
 	p.idle.Wait()

@@ -19,7 +19,7 @@ const (
 
 // noteReply records the queue of the message being added, if that message and all before it are
 // direct replies that routing has left unchanged.
-func (g *gathering[T]) noteReply(m *message.Published, to *exchange.Route) {
+func (g *writeBatch[T]) noteReply(m *message.Published, to *exchange.Route) {
 	if len(g.replyQueues) != g.count() || g.count() >= repliesMax || len(m.Exchange) > 0 || len(to.Queues) != 1 || len(to.Captures) > 0 {
 		return
 	}
@@ -30,12 +30,12 @@ func (g *gathering[T]) noteReply(m *message.Published, to *exchange.Route) {
 
 // sendReplies delivers a batch's direct replies until one is refused, and leaves the rest in the
 // batch. It reports whether none is left. The committer's earlier commits must have ended.
-func (p *lane[T]) sendReplies(g *gathering[T], wait logstore.Durability) (sentAll bool, err error) {
+func (p *committer[T]) sendReplies(g *writeBatch[T], wait logstore.Durability) (sentAll bool, err error) {
 	if len(g.replyQueues) != g.count() || g.bytes() > replyBytesMax {
 		return false, nil
 	}
 	storeCopy := func(add func(*publish.Gathering)) error {
-		alone := p.newGathering()
+		alone := p.newWriteBatch()
 		add(&alone.messages)
 		return p.commit(alone, nil, publish.Plan{Txn: logstore.Txn{Wait: wait}, Reroutes: true})
 	}
@@ -53,7 +53,7 @@ func (p *lane[T]) sendReplies(g *gathering[T], wait logstore.Durability) (sentAl
 }
 
 // dropSentReplies removes the first n messages of a batch, and keeps their results.
-func (p *lane[T]) dropSentReplies(g *gathering[T], n int32) error {
+func (p *committer[T]) dropSentReplies(g *writeBatch[T], n int32) error {
 	if n == 0 {
 		return nil
 	}
@@ -61,12 +61,12 @@ func (p *lane[T]) dropSentReplies(g *gathering[T], n int32) error {
 	g.spool = Spool[int32]{}
 	g.messages.Reset()
 	for m, i := range all.All {
-		g.receipts[i].number = unplaced
+		g.results[i].number = unplaced
 		if i < n {
 			continue
 		}
 		g.spool.Add(m, i)
-		if err := p.place(g, &g.receipts[i], &exchange.Route{Queues: g.replyQueues[i : i+1], Message: *m}); err != nil {
+		if err := p.place(g, &g.results[i], &exchange.Route{Queues: g.replyQueues[i : i+1], Message: *m}); err != nil {
 			return err
 		}
 	}

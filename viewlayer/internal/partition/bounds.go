@@ -49,7 +49,7 @@ const (
 // Count returns the number of messages at from <= offset < to, including those that are ordered but
 // not readable yet. It ends at the oldest open transaction. Markers and aborted records can only be
 // recognized by reading, so they are counted too if they lie beyond the first countedBytes, or
-// behind a cold record.
+// behind a remote record.
 func Count(s *logstore.Store, sh logstore.Shard, from, to int64) (int64, error) {
 	to = min(to, Held(s, sh))
 	if !HasMarkers(s, sh) {
@@ -64,7 +64,7 @@ func Count(s *logstore.Store, sh logstore.Shard, from, to int64) (int64, error) 
 		n, err = countByReading(&Reader{Memory: memory, NoWait: true, HeadersOnly: true, Before: to}, s, sh, from, min(to, end))
 		return err
 	})
-	if IsCold(err) {
+	if IsRemote(err) {
 		return n, nil
 	}
 	return n, err

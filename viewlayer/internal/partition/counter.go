@@ -23,8 +23,8 @@ type Counter struct {
 type Reach int
 
 const (
-	Near   Reach = iota // those beyond the first 4 MiB, or behind a cold record, may count as messages
-	Whole               // the count is exact, or fails at a cold record
+	Near   Reach = iota // those beyond the first 4 MiB, or behind a remote record, may count as messages
+	Whole               // the count is exact, or fails at a remote record
 	AtHand              // like Near, but starts no download; for lists that are polled
 )
 
@@ -83,7 +83,7 @@ func (c *Counter) Between(s *logstore.Store, sh logstore.Shard, from, to int64, 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.advance(counted.From)
-	isTolerated := func(err error) bool { return reach != Whole && IsCold(err) }
+	isTolerated := func(err error) bool { return reach != Whole && IsRemote(err) }
 	if err := t.extend(s, sh, counted, reach); err != nil && !isTolerated(err) {
 		return 0, err
 	}

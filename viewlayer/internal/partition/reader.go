@@ -30,7 +30,7 @@ type Reader struct {
 	Memory *budget.Reservation
 	// KeepBatches decompresses each batch into a separate buffer.
 	KeepBatches bool
-	// NoWait makes a load fail instead of waiting for the bucket; see IsCold.
+	// NoWait makes a load fail instead of waiting for the bucket; see IsRemote.
 	NoWait bool
 	// NoDownload makes a load fail instead of starting a download from the bucket.
 	NoDownload bool

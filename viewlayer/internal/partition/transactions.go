@@ -28,8 +28,8 @@ func appendNumbers(b []byte, numbers ...int64) []byte {
 }
 
 func keyOf(prefix string, sh logstore.Shard, numbers ...int64) string {
-	var room [32]byte
-	return string(appendNumbers(appendNumbers(append(room[:0], prefix...), int64(sh)), numbers...))
+	var capacity [32]byte
+	return string(appendNumbers(appendNumbers(append(capacity[:0], prefix...), int64(sh)), numbers...))
 }
 
 // numberAt returns the i-th number of a value, or 0 if the value is too short.

@@ -117,14 +117,14 @@ func (b *Batch) Note(key, contentType []byte, user func() string) {
 		if old := slot.Load(); old.Last < b.now || old.ContentType == "" && len(contentType) > 0 {
 			slot.Store(&Publish{old.Vhost, old.Exchange, old.Key, user(), string(contentType), b.now, false})
 		}
-	case b.m.hasRoom(b.x, keys):
+	case b.m.hasCapacity(b.x, keys):
 		b.m.add(Publish{b.x.vhost, b.x.exchange, slices.Clone(key), user(), string(contentType), b.now, false})
 	case b.x.omitted.Load() < b.now:
 		b.x.omitted.Store(b.now)
 	}
 }
 
-func (m *Memory) hasRoom(x *exchange, keys keyMap) bool {
+func (m *Memory) hasCapacity(x *exchange, keys keyMap) bool {
 	total := m.total.Load()
 	return len(keys) < keysMax && (total < totalMax || x.inVhost.Load() < vhostShare && total < sharesMax)
 }
@@ -136,7 +136,7 @@ func (m *Memory) add(p Publish) {
 	x := m.exchangeAt(place{p.Vhost, p.Exchange})
 	switch keys := *x.keys.Load(); {
 	case !p.Omitted && keys[string(p.Key)] != nil:
-	case p.Omitted || !m.hasRoom(x, keys):
+	case p.Omitted || !m.hasCapacity(x, keys):
 		x.omitted.Store(max(x.omitted.Load(), p.Last))
 	default:
 		slot := new(atomic.Pointer[Publish])

@@ -151,8 +151,8 @@ func (c *call) importTopic() (any, error) {
 		t, err = c.Topics.Create(c.Ctx, spec)
 	}
 	if err == nil {
-		resets, told := onlyHere(t, &wish)
-		warnings = append(warnings, told...)
+		resets, reported := onlyHere(t, &wish)
+		warnings = append(warnings, reported...)
 		t, err = c.adjustImported(t, &spec, &wish, resets, dryRun)
 	}
 	if err != nil {

@@ -100,13 +100,13 @@ func (c *call) readBack() (any, error) {
 	waiting, cancel := context.WithTimeout(c.Ctx, min(time.Duration(fetch.WaitMillis)*time.Millisecond, backWaitMax))
 	defer cancel()
 	for {
-		room := backAnswerBytes
+		capacity := backAnswerBytes
 		for i, t := range topics {
-			if t == nil || room <= 0 {
+			if t == nil || capacity <= 0 {
 				continue
 			}
 			r := fetch.Reads[i]
-			piece, err := c.readPiece(t, r.Partition, r.From, min(r.Bytes, room))
+			piece, err := c.readPiece(t, r.Partition, r.From, min(r.Bytes, capacity))
 			if err != nil {
 				piece.Error = err.Error()
 			}
@@ -118,7 +118,7 @@ func (c *call) readBack() (any, error) {
 			if err := c.HoldMore(2 * len(piece.Batches)); err != nil {
 				return nil, err
 			}
-			piece.Read, room = i, room-len(piece.Batches)
+			piece.Read, capacity = i, capacity-len(piece.Batches)
 			if piece.To > r.From || piece.Error != "" || piece.IsOver {
 				pieces = append(pieces, piece)
 			}

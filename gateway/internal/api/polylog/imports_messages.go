@@ -103,7 +103,7 @@ func (c *call) importMessages() (any, error) {
 	}
 	if err == nil && in.Taken {
 		answer.Oversized = slices.ContainsFunc(messages, func(m message.Published) bool { return len(m.Body) > c.MessageMax })
-		answer.Room, err = c.roomForImport(t)
+		answer.Room, err = c.capacityForImport(t)
 	}
 	return answer, err
 }
@@ -121,16 +121,16 @@ func (c *call) selectFor(t *topic.Topic, all []message.Published) (selected []me
 	return selected, append(places, len(all))
 }
 
-// roomForImport returns how many more messages a queue accepts, or nil if it has no limit.
-func (c *call) roomForImport(t *topic.Topic) (*int64, error) {
+// capacityForImport returns how many more messages a queue accepts, or nil if it has no limit.
+func (c *call) capacityForImport(t *topic.Topic) (*int64, error) {
 	if c.Store.Stats().DiskFull {
 		return new(int64), nil
 	}
-	room, isLimited, err := c.Queues.RoomForImport(c.Ctx, t)
+	capacity, isLimited, err := c.Queues.RoomForImport(c.Ctx, t)
 	if !isLimited {
 		return nil, err
 	}
-	return &room, err
+	return &capacity, err
 }
 
 func (c *call) importRetained() (any, error) {

@@ -221,7 +221,7 @@ func (c *call) queuesForImport() ([]importapi.Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	census, err := c.QueueCensus()
+	queueStats, err := c.QueueCensus()
 	if err != nil {
 		return nil, err
 	}
@@ -234,19 +234,19 @@ func (c *call) queuesForImport() ([]importapi.Queue, error) {
 		if t.Undelivered || !t.IsQueue() && t.Implicit != topic.Explicit {
 			continue
 		}
-		d, err := c.Queues.DescribeBy(census, t)
+		d, err := c.Queues.DescribeBy(queueStats, t)
 		if err != nil {
 			return nil, err
 		}
 		ttl, _ := d.Arguments.Get("x-message-ttl")
-		letters, _ := d.Arguments.Get("x-dead-letter-exchange")
+		deadLetters, _ := d.Arguments.Get("x-dead-letter-exchange")
 		expires, stamp := c.Queues.UseStamp(t)
 		_, eventTopics := c.Queues.CutoverOf(t)
 		all = append(all, importapi.Queue{
 			Name: t.Name, Type: d.Type, Durable: t.Durable, AutoDelete: t.AutoDelete, Exclusive: t.Owner != "",
 			Arguments: argumentsAsJSON(d.Arguments), Consumers: d.Consumers + members[t.ID], Ready: d.Ready,
 			HasTTL: len(queue.AppliedTo(t).Rank("message-ttl", policy.Classic, ttl)) > 0, DropsReturned: d.DeliveryLimit == 0,
-			DeadLetters:   len(queue.AppliedTo(t).Rank("dead-letter-exchange", policy.Classic, letters)) > 0,
+			DeadLetters:   len(queue.AppliedTo(t).Rank("dead-letter-exchange", policy.Classic, deadLetters)) > 0,
 			ExpiresMillis: expires.Milliseconds(), UseStamp: stamp, SpillsRefused: d.Type == "classic" && spillsRefused(t, d.Arguments),
 			Captures: t.Captures(), Retains: t.IsQueue() && t.AckPolicy != topic.Delete, IsCutOver: len(eventTopics) > 0,
 		})

@@ -69,9 +69,9 @@ func deathOf(converter *message.Converter, t *topic.Topic, m *stream.Message) *m
 		u := message.UndeliveredOf(m.Record)
 		return &message.DeathSummary{Queue: u.From, Reason: u.Reason, Count: 1, Time: m.Timestamp}
 	}
-	var letter message.Delivered
-	if converter.ToAMQP(m.Record, m.Timestamp, message.Origin{}, &letter) == nil {
-		if death, ok := message.LastDeath(&letter); ok {
+	var deadLetter message.Delivered
+	if converter.ToAMQP(m.Record, m.Timestamp, message.Origin{}, &deadLetter) == nil {
+		if death, ok := message.LastDeath(&deadLetter); ok {
 			return &death
 		}
 	}

@@ -63,11 +63,11 @@ func (c *call) addObjects(o *metrics.Objects, p *access.Principal, leads, withGr
 	for _, t := range all {
 		q := metrics.Queue{Topic: t, Bytes: sizes[t.Name]}
 		if leads {
-			census, err := c.QueueCensus()
+			queueStats, err := c.QueueCensus()
 			if err != nil {
 				return err
 			}
-			q.Depth = new(census.Of(t))
+			q.Depth = new(queueStats.Of(t))
 			q.IsDelay = q.Depth.Ready > 0 && c.Queues.IsDelayQueue(t)
 		}
 		o.Queues = append(o.Queues, q)

@@ -12,8 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// onLetters reads the parameters that choose dead letters.
-func onLetters(p *httpcall.Parameters, do func(*call, *queue.Queue, queue.Letters) (any, error)) queueAction {
+// onDeadLetters reads the parameters that choose dead letters.
+func onDeadLetters(p *httpcall.Parameters, do func(*call, *queue.Queue, queue.Letters) (any, error)) queueAction {
 	which := queue.Letters{Origin: p.Text("origin"), Reason: p.Text("reason"), Limit: p.Number("count", 1, math.MaxInt64, math.MaxInt64)}
 	if p.Has("offset") || p.Has("partition") {
 		p.Require("offset")
@@ -30,7 +30,7 @@ func onLetters(p *httpcall.Parameters, do func(*call, *queue.Queue, queue.Letter
 }
 
 func redrive(p *httpcall.Parameters) queueAction {
-	return onLetters(p, func(c *call, q *queue.Queue, which queue.Letters) (any, error) {
+	return onDeadLetters(p, func(c *call, q *queue.Queue, which queue.Letters) (any, error) {
 		if err := c.allowRedrive(q, which.Origin); err != nil {
 			return nil, err
 		}
@@ -65,8 +65,8 @@ func redriveGroup(p *httpcall.Parameters) topicAction {
 	}
 }
 
-func dropLetters(p *httpcall.Parameters) queueAction {
-	return onLetters(p, func(c *call, q *queue.Queue, which queue.Letters) (any, error) {
+func dropDeadLetters(p *httpcall.Parameters) queueAction {
+	return onDeadLetters(p, func(c *call, q *queue.Queue, which queue.Letters) (any, error) {
 		n, err := q.DropFailed(c.Ctx, which)
 		return map[string]int64{"dropped": n}, after(n, "dropped", err)
 	})

@@ -28,14 +28,14 @@ func (c *call) listTopics() (any, error) {
 		all, vhosts[p.Vhost()], lags[p.Vhost()] = append(all, some...), within, sync.OnceValues(within.lags)
 	}
 	needsFeatures := c.Columns().Has("features") || strings.HasPrefix(c.Query.Get("sort"), "features")
-	census, err := c.QueueCensus()
+	queueStats, err := c.QueueCensus()
 	l := api.ListOfTopics(all, func(t *topic.Topic) (object, error) {
 		byTopic, err := lags[t.Namespace]()
 		if err != nil {
 			return nil, err
 		}
 		within := vhosts[t.Namespace]
-		o, err := c.describeTopic(t, census, within.summarize(t), byTopic[t.Name])
+		o, err := c.describeTopic(t, queueStats, within.summarize(t), byTopic[t.Name])
 		if cutover := within.cutoverOf(t); err == nil && cutover != nil {
 			o["cutover"] = cutover
 		}
@@ -51,10 +51,10 @@ func (c *call) listTopics() (any, error) {
 			size, _ := c.StoredBytes(all[i]) // the descriptions report the error
 			return size
 		},
-		"ready":          func(i int) any { return census.Of(all[i]).Ready },
-		"unacknowledged": func(i int) any { return census.Of(all[i]).Unacknowledged },
-		"delayed":        func(i int) any { return census.Of(all[i]).Delayed },
-		"consumers":      func(i int) any { return census.Of(all[i]).Consumers },
+		"ready":          func(i int) any { return queueStats.Of(all[i]).Ready },
+		"unacknowledged": func(i int) any { return queueStats.Of(all[i]).Unacknowledged },
+		"delayed":        func(i int) any { return queueStats.Of(all[i]).Delayed },
+		"consumers":      func(i int) any { return queueStats.Of(all[i]).Consumers },
 		"records":        func(i int) any { return vhosts[all[i].Namespace].records(all[i]) },
 		"lag": func(i int) any {
 			byTopic, _ := lags[all[i].Namespace]() // the descriptions report the error
@@ -83,19 +83,19 @@ func largest(lags []int64) int64 {
 	return slices.Max(lags)
 }
 
-func (c *call) describeTopic(t *topic.Topic, census *queue.Census, s Topic, lags []int64) (object, error) {
+func (c *call) describeTopic(t *topic.Topic, queueStats *queue.Census, s Topic, lags []int64) (object, error) {
 	d, err := c.Describe(t)
 	if err != nil {
 		return nil, err
 	}
 	size, err := c.StoredBytes(t)
-	r := c.QueueReading(t, census.Of(t))
+	r := c.QueueReading(t, queueStats.Of(t))
 	return stats.WithOutRates(object{
 		"type": d.Type, "policy": queue.AppliedTo(t).Policy, "importing": t.Importing,
 		"bytes": size, "in_rate": stats.RoundRate(r.Rate(stats.FigureAppended)), "durable": t.Durable, "auto_delete": t.AutoDelete,
 		"vhost": t.Namespace, "name": s.Name, "kind": s.Kind, "partitions": s.Partitions, "ack_policy": s.AckPolicy,
 		"records": s.Records, "settings": s.Settings,
-		"ready": d.Ready, "unacknowledged": census.Of(t).Unacknowledged, "delayed": d.Delayed, "consumers": d.Consumers,
+		"ready": d.Ready, "unacknowledged": queueStats.Of(t).Unacknowledged, "delayed": d.Delayed, "consumers": d.Consumers,
 		"paused": c.Queues.IsPaused(t), "moved_to": t.MovedTo, "groups": len(lags), "lag": largest(lags),
 	}, t, r), err
 }

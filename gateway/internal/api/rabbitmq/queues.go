@@ -16,7 +16,7 @@ import (
 const idleFormat = "2006-01-02T15:04:05.000-07:00"
 
 func (c *call) describeQueue(t *topic.Topic) (object, error) {
-	census, err := c.QueueCensus()
+	queueStats, err := c.QueueCensus()
 	if err != nil {
 		return nil, err
 	}
@@ -31,7 +31,7 @@ func (c *call) describeQueue(t *topic.Topic) (object, error) {
 	if err != nil {
 		return nil, err
 	}
-	depth := census.Of(t)
+	depth := queueStats.Of(t)
 	r := c.QueueReading(t, depth)
 	o := object{
 		"name": t.Name, "vhost": t.Namespace, "node": c.Stats.Cluster.Node, "type": d.Type, "state": "running",
@@ -85,17 +85,17 @@ func (c *call) listQueues() (any, error) {
 		}
 		all = append(all, some...)
 	}
-	census, err := c.QueueCensus()
+	queueStats, err := c.QueueCensus()
 	if err != nil {
 		return nil, err
 	}
 	l := api.ListOfTopics(all, c.describeQueue)
 	l.Prepare = func(rows []api.Row) { c.FetchReadings(false, rows) }
 	l.Quick = map[string]func(int) any{
-		"messages":                           func(i int) any { return census.Of(all[i]).Messages() },
-		"messages_ready":                     func(i int) any { return census.Of(all[i]).Ready },
-		"messages_unacknowledged":            func(i int) any { return census.Of(all[i]).Unacknowledged },
-		"consumers":                          func(i int) any { return census.Of(all[i]).Consumers },
+		"messages":                           func(i int) any { return queueStats.Of(all[i]).Messages() },
+		"messages_ready":                     func(i int) any { return queueStats.Of(all[i]).Ready },
+		"messages_unacknowledged":            func(i int) any { return queueStats.Of(all[i]).Unacknowledged },
+		"consumers":                          func(i int) any { return queueStats.Of(all[i]).Consumers },
 		"message_stats.publish_details.rate": func(i int) any { return c.Stats.AppendRate(all[i]) },
 	}
 	return l, nil

@@ -120,8 +120,8 @@ func TestCensusAgreesWithTheQueues(t *testing.T) {
 		}
 		h.Settle(ctx, leases[1:4])
 		h.Requeue(ctx, leases[4:5], queue.Nacked)
-		census, err := f.Queues.Census(ctx)
-		if got := census.Of(q.Topic()); err != nil || got != (queue.Depth{Ready: 5, Unacknowledged: 2, Appended: 10}) {
+		queueStats, err := f.Queues.Census(ctx)
+		if got := queueStats.Of(q.Topic()); err != nil || got != (queue.Depth{Ready: 5, Unacknowledged: 2, Appended: 10}) {
 			t.Errorf("%s: %+v, %v", policy, got, err)
 		}
 		q.Get(ctx, h, true, func(*queue.Delivery) {})

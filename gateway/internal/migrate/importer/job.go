@@ -48,7 +48,7 @@ type Job struct {
 	// Done and Total count messages or offsets for the progress line. Total is 0 while unknown.
 	Done, Total atomic.Int64
 
-	told        sync.Map    // warnings already reported by WarnOnce
+	reported    sync.Map    // warnings already reported by WarnOnce
 	fromPolylog atomic.Bool // the source was detected to be Polylog
 
 	leftMu sync.Mutex
@@ -89,7 +89,7 @@ func (j *Job) Sayf(format string, args ...any) { j.Say(fmt.Sprintf(format, args.
 // WarnOnce reports a warning, suppressing duplicates.
 func (j *Job) WarnOnce(format string, args ...any) {
 	line := fmt.Sprintf(format, args...)
-	if _, told := j.told.LoadOrStore(line, true); !told {
+	if _, reported := j.reported.LoadOrStore(line, true); !reported {
 		j.Warn(line)
 	}
 }

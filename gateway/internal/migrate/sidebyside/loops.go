@@ -144,18 +144,18 @@ func (s *session) stopLinks(ctx context.Context) error {
 
 // stopBridges sends the node any further names and addresses by which links reach the source. told
 // belongs to the caller's goroutine.
-func (s *session) stopBridges(told *agreed) error {
+func (s *session) stopBridges(reported *agreed) error {
 	links, err := s.linksToSource(s.ctx)
 	if err != nil {
 		return err
 	}
 	for _, l := range links {
-		told.add(item(importapi.SourceItem(l.Peer.Cluster)), true)
+		reported.add(item(importapi.SourceItem(l.Peer.Cluster)), true)
 	}
 	for _, name := range s.There.Cluster.Names() {
-		told.add(item(importapi.SourceItem(name)), true)
+		reported.add(item(importapi.SourceItem(name)), true)
 	}
-	return told.save(s.ctx)
+	return reported.save(s.ctx)
 }
 
 // pauseBlockedLinks pauses the links to the source before a migration ends. Such a link would

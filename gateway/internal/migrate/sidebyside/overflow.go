@@ -26,8 +26,8 @@ type spill struct {
 // raised, so the message is then retried anyway.
 const spillPause = time.Minute
 
-// checkRoom keeps a message from adding a dead letter with each retry.
-func (t *sourceQueue) checkRoom() error {
+// checkCapacity keeps a message from adding a dead letter with each retry.
+func (t *sourceQueue) checkCapacity() error {
 	t.s.mu.Lock()
 	last := t.q.lastSpill
 	t.s.mu.Unlock()
@@ -85,9 +85,10 @@ func (t *sourceQueue) readSettings(ctx context.Context, name string) (s settings
 	return s, true
 }
 
-// takesLetters reports whether a queue is available and rejects nothing, because the source does
-// not confirm dead letters. A policy can override an argument, so neither may enable rejection.
-func (t *sourceQueue) takesLetters(ctx context.Context, name string) bool {
+// takesDeadLetters reports whether a queue is available and rejects nothing, because the source
+// does not confirm dead letters. A policy can override an argument, so neither may enable
+// rejection.
+func (t *sourceQueue) takesDeadLetters(ctx context.Context, name string) bool {
 	s, isRead := t.readSettings(ctx, name)
 	refuses := func(overflow any) bool { return overflow != nil && overflow != "drop-head" }
 	if !isRead || refuses(s.arguments["x-overflow"]) || refuses(s.policy["overflow"]) {
@@ -113,7 +114,7 @@ func (t *sourceQueue) noteSpilled(ctx context.Context, refused []*pump.Delivery)
 	t.s.mu.Unlock()
 	if !isRead && maySpill {
 		ready, _ := t.count() // the next publish reports a failure
-		t.awaitRoom(ready)
+		t.awaitCapacity(ready)
 		return false
 	}
 	setting := own.get
@@ -136,20 +137,20 @@ func (t *sourceQueue) noteSpilled(ctx context.Context, refused []*pump.Delivery)
 		}
 		m.IsStored = v != nil && slices.ContainsFunc(v.route(exchange, key, map[string]bool{}), func(name string) bool {
 			if _, isKnown := takes[name]; !isKnown {
-				takes[name] = t.takesLetters(ctx, name)
+				takes[name] = t.takesDeadLetters(ctx, name)
 			}
 			return takes[name]
 		})
 		areAll = areAll && m.IsStored
 	}
 	if !areAll {
-		t.awaitRoom(ready)
+		t.awaitCapacity(ready)
 	}
 	return areAll
 }
 
-// awaitRoom makes checkRoom refuse messages until the queue is shorter.
-func (t *sourceQueue) awaitRoom(ready uint32) {
+// awaitCapacity makes checkCapacity refuse messages until the queue is shorter.
+func (t *sourceQueue) awaitCapacity(ready uint32) {
 	if ready > 0 {
 		t.s.mu.Lock()
 		defer t.s.mu.Unlock()

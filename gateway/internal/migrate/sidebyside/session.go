@@ -44,13 +44,13 @@ type session struct {
 	lockNames    [2]string // see freeLock
 
 	// These fields belong to the polling goroutine.
-	counter      counter
-	planner      planner
-	refusals     map[item]refusal
-	listed       time.Time     // when the source was last listed
-	listing      time.Duration // how long that took
-	warnedOfRoom time.Time
-	thisLook     chan struct{} // closed when a complete poll has succeeded
+	counter          counter
+	planner          planner
+	refusals         map[item]refusal
+	listed           time.Time     // when the source was last listed
+	listing          time.Duration // how long that took
+	warnedOfCapacity time.Time
+	thisLook         chan struct{} // closed when a complete poll has succeeded
 
 	stability        stability
 	leaders          map[string]leaderCheck // by quorum queue

@@ -106,14 +106,14 @@ func (s *session) steer(counted []*queue) {
 		}
 	}
 	if starved > 0 {
-		s.makeRoom(starved)
+		s.makeSpace(starved)
 	}
 	s.mu.Unlock()
 	for _, line := range lines {
 		s.Say(line)
 	}
-	if starved > 0 && time.Since(s.warnedOfRoom) > 60*warnEvery {
-		s.warnedOfRoom = time.Now()
+	if starved > 0 && time.Since(s.warnedOfCapacity) > 60*warnEvery {
+		s.warnedOfCapacity = time.Now()
 		s.Warn(fmt.Sprintf("more than %d queues are forwarded in vhost '%s', so they take turns", s.Channels, s.name))
 	}
 }
@@ -150,8 +150,8 @@ func (s *session) steerPump(q *queue) bool {
 	return true
 }
 
-// makeRoom stops the pumps that have been idle the longest.
-func (s *session) makeRoom(pumps int) {
+// makeSpace stops the pumps that have been idle the longest.
+func (s *session) makeSpace(pumps int) {
 	var old []*carrier
 	for _, queues := range []map[string]*queue{s.queues, s.relays, s.twins[here], s.twins[there]} {
 		for _, q := range queues {

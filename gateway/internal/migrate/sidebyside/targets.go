@@ -168,7 +168,7 @@ func (t *sourceQueue) Close() {
 // tokens, so a publish without a confirm can only be repeated.
 func (t *sourceQueue) Store(ctx context.Context, messages []*pump.Delivery) (isOpen bool, err error) {
 	if err = t.open(ctx); err == nil {
-		err = t.checkRoom()
+		err = t.checkCapacity()
 	}
 	if err == nil {
 		err = t.publish(ctx, messages)

@@ -10,15 +10,15 @@ type Encoder struct {
 	Version Version
 	// Mark is set for message-based transports. It gets each frame with a prefix of MarkBytes, in
 	// which it records where the message ends.
-	Mark func(room []byte)
+	Mark func(capacity []byte)
 }
 
 // Begin appends a command. The frame starts at len(b).
 func (e *Encoder) Begin(b []byte, command string) []byte {
-	return append(append(e.room(b), command...), '\n')
+	return append(append(e.capacity(b), command...), '\n')
 }
 
-func (e *Encoder) room(b []byte) []byte {
+func (e *Encoder) capacity(b []byte) []byte {
 	if e.Mark == nil {
 		return b
 	}
@@ -75,4 +75,4 @@ func (e *Encoder) End(b []byte, start int, body []byte) []byte {
 }
 
 // Heartbeat returns a heartbeat.
-func (e *Encoder) Heartbeat() []byte { return e.mark(append(e.room(nil), '\n'), 0) }
+func (e *Encoder) Heartbeat() []byte { return e.mark(append(e.capacity(nil), '\n'), 0) }

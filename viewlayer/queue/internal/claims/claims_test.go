@@ -37,8 +37,8 @@ func FuzzNoNameMisleadsParseDealt(f *testing.F) {
 	f.Fuzz(func(t *testing.T, name string) {
 		template := Template(SubjectOf(&topic.Topic{Namespace: name, Name: name}), 7, Suffix(name, Stamp(name, 3)))
 		value := []byte(fill.Replace(string(template)))
-		if seat, s, at, err := ParseDealt(value); seat != 7 || s != (Span{First: 40, End: 42}) || at != 1700 || err != nil {
-			t.Errorf("%s is read as %d, %v, %d; error %v", value, seat, s, at, err)
+		if registration, s, at, err := ParseDealt(value); registration != 7 || s != (Span{First: 40, End: 42}) || at != 1700 || err != nil {
+			t.Errorf("%s is read as %d, %v, %d; error %v", value, registration, s, at, err)
 		}
 		for _, cut := range []int{0, len(value) / 2, len(value) - 1} {
 			if _, _, _, err := ParseDealt(value[:cut]); err == nil {

@@ -7,13 +7,13 @@
 // for consumers with credit. The node reads these claims from the index topic and passes them to
 // the consumer's Table.
 //
-// A seat's counters are cumulative since its creation:
+// A registration's counters are cumulative since its creation:
 //
 //	got <= the log's count <= limit
 //
 // got is the number of messages that the queue has fetched from the table, and limit is the highest
-// count ever requested. When they are equal, no claim for the seat is in flight and the log will
-// create none.
+// count ever requested. When they are equal, no claim for the registration is in flight and the log
+// will create none.
 //
 // The package only builds transactions. It does not commit them, deliver messages or implement
 // queue semantics.
@@ -27,19 +27,19 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
-// Node holds all seats of a node's current epoch. C is the consumer type.
+// Node holds all registrations of a node's current epoch. C is the consumer type.
 type Node[C any] struct {
-	mu     sync.Mutex
-	serial uint64
-	seats  map[uint64]*Seat[C]
-	read   int64 // index records below this offset were received
+	mu            sync.Mutex
+	serial        uint64
+	registrations map[uint64]*Registration[C]
+	read          int64 // index records below this offset were received
 }
 
-// Receive passes a claim that the log dispatched to this node to its seat's table. It returns false
-// if the seat was removed, in which case the claim has no holder. Records must arrive in offset
-// order, and duplicates are ignored.
+// Receive passes a claim that the log dispatched to this node to its registration's table. It
+// returns false if the registration was removed, in which case the claim has no holder. Records
+// must arrive in offset order, and duplicates are ignored.
 func (n *Node[C]) Receive(record int64, value []byte) (isExpected bool, err error) {
-	seat, span, at, err := claims.ParseDealt(value)
+	registration, span, at, err := claims.ParseDealt(value)
 	if err != nil {
 		return false, err
 	}
@@ -49,33 +49,33 @@ func (n *Node[C]) Receive(record int64, value []byte) (isExpected bool, err erro
 		return true, nil
 	}
 	n.read = record + 1
-	s := n.seats[seat]
+	s := n.registrations[registration]
 	if s == nil {
 		return false, nil
 	}
-	s.table.inbox = append(s.table.inbox, Receipt[C]{s, record, at, span})
+	s.table.inbox = append(s.table.inbox, Claim[C]{s, record, at, span})
 	s.table.arrived(record)
 	return true, nil
 }
 
-// Table holds a node's seats for one queue. It is not safe for concurrent use.
+// Table holds a node's registrations for one queue. It is not safe for concurrent use.
 type Table[C any] struct {
-	node    *Node[C]
-	store   *logstore.Store
-	shard   logstore.Shard
-	arrived func(record int64)
-	seats   []*Seat[C]
-	inbox   []Receipt[C] // guarded by node.mu
+	node          *Node[C]
+	store         *logstore.Store
+	shard         logstore.Shard
+	arrived       func(record int64)
+	registrations []*Registration[C]
+	inbox         []Claim[C] // guarded by node.mu
 }
 
-// NewTable returns a table without seats. arrived is called for each dealt claim before Fetch can
-// return it, and must not block.
+// NewTable returns a table without registrations. arrived is called for each dealt claim before
+// Fetch can return it, and must not block.
 func (n *Node[C]) NewTable(store *logstore.Store, shard logstore.Shard, arrived func(record int64)) *Table[C] {
 	return &Table[C]{node: n, store: store, shard: shard, arrived: arrived}
 }
 
-// Seat is a consumer's registration for dispatch by the log.
-type Seat[C any] struct {
+// Registration is a consumer's registration for dispatch by the log.
+type Registration[C any] struct {
 	Consumer C
 
 	table      *Table[C]
@@ -86,51 +86,51 @@ type Seat[C any] struct {
 	checked    int64 // the log's count at the last IsOverdue
 }
 
-// Receipt is a claim that the log has made for a seat.
-type Receipt[C any] struct {
-	Seat   *Seat[C]
+// Claim is a claim that the log has made for a registration.
+type Claim[C any] struct {
+	Seat   *Registration[C]
 	Record int64 // its offset in the index topic
 	Time   int64 // Unix ms, by the clock of the node whose transaction dealt the messages
 	claims.Span
 }
 
-// Add creates a seat for a consumer. The next Ask registers it in the log. holder comes from
-// claims.Suffix.
-func (t *Table[C]) Add(c C, name string, q claims.Subject, holder []byte) *Seat[C] {
+// Add creates a registration for a consumer. The next Ask registers it in the log. holder comes
+// from claims.Suffix.
+func (t *Table[C]) Add(c C, name string, q claims.Subject, holder []byte) *Registration[C] {
 	n := t.node
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.seats == nil {
-		n.seats = map[uint64]*Seat[C]{}
+	if n.registrations == nil {
+		n.registrations = map[uint64]*Registration[C]{}
 	}
 	n.serial++
-	s := &Seat[C]{
+	s := &Registration[C]{
 		Consumer: c, table: t, id: n.serial, inLog: logstore.Seat{Shard: t.shard, Name: name},
 		template: claims.Template(q, n.serial, holder),
 	}
-	n.seats[s.id], t.seats = s, append(t.seats, s)
+	n.registrations[s.id], t.registrations = s, append(t.registrations, s)
 	return s
 }
 
-// Seats returns the table's seats. A nil table has none.
-func (t *Table[C]) Seats() []*Seat[C] {
+// Registrations returns the table's registrations. A nil table has none.
+func (t *Table[C]) Registrations() []*Registration[C] {
 	if t == nil {
 		return nil
 	}
-	return slices.Clone(t.seats)
+	return slices.Clone(t.registrations)
 }
 
-// Expects reports whether any seat has requested more messages than it has fetched.
+// Expects reports whether any registration has requested more messages than it has fetched.
 func (t *Table[C]) Expects() bool {
-	return t != nil && slices.ContainsFunc(t.seats, func(s *Seat[C]) bool { return s.got < s.limit })
+	return t != nil && slices.ContainsFunc(t.registrations, func(s *Registration[C]) bool { return s.got < s.limit })
 }
 
 // IsOverdue reports whether a claim that existed at the previous call is still not fetched. Another
 // node may have revoked the claim before this node read it. Its credit then stays used up until
 // Withdrawn is called.
 func (t *Table[C]) IsOverdue() (is bool) {
-	for i := 0; t != nil && i < len(t.seats); i++ {
-		s := t.seats[i]
+	for i := 0; t != nil && i < len(t.registrations); i++ {
+		s := t.registrations[i]
 		is = is || s.got < s.checked
 		s.checked, _, _ = t.store.LookAt(s.inLog)
 	}
@@ -138,7 +138,7 @@ func (t *Table[C]) IsOverdue() (is bool) {
 }
 
 // Fetch returns and clears the received claims, in offset order.
-func (t *Table[C]) Fetch() []Receipt[C] {
+func (t *Table[C]) Fetch() []Claim[C] {
 	if t == nil {
 		return nil
 	}
@@ -153,21 +153,21 @@ func (t *Table[C]) Fetch() []Receipt[C] {
 }
 
 // Spare returns a consumer's credit minus the messages that are dispatched but not yet fetched.
-func (s *Seat[C]) Spare(credit int) int64 {
+func (s *Registration[C]) Spare(credit int) int64 {
 	count, _, _ := s.table.store.LookAt(s.inLog)
 	return max(s.got+int64(credit)-count, 0)
 }
 
 // Stands reports whether the consumer has an active request in the log.
-func (s *Seat[C]) Stands() bool {
+func (s *Registration[C]) Stands() bool {
 	_, _, stands := s.table.store.LookAt(s.inLog)
 	return stands
 }
 
-// Ask appends the operations, if needed, that register the seat and request messages for its
-// credit. An active request is topped up once a third of it is used, or if messages are waiting.
-// The outcome of the previous Ask must be known.
-func (s *Seat[C]) Ask(ops []logstore.Op, credit int, messagesWait bool) []logstore.Op {
+// Ask appends the operations, if needed, that register the registration and request messages for
+// its credit. An active request is topped up once a third of it is used, or if messages are
+// waiting. The outcome of the previous Ask must be known.
+func (s *Registration[C]) Ask(ops []logstore.Op, credit int, messagesWait bool) []logstore.Op {
 	count, isTaken, stands := s.table.store.LookAt(s.inLog)
 	if !isTaken {
 		ops = append(ops, s.inLog.Take())
@@ -180,10 +180,10 @@ func (s *Seat[C]) Ask(ops []logstore.Op, credit int, messagesWait bool) []logsto
 	return append(ops, s.inLog.Request(limit, s.template))
 }
 
-// Withdrawal returns the operations that end all requests, and remove some seats. The outcome of
-// each Ask must be known.
-func (t *Table[C]) Withdrawal(leaving []*Seat[C]) (ops []logstore.Op) {
-	for _, s := range t.seats {
+// Withdrawal returns the operations that end all requests, and remove some registrations. The
+// outcome of each Ask must be known.
+func (t *Table[C]) Withdrawal(leaving []*Registration[C]) (ops []logstore.Op) {
+	for _, s := range t.registrations {
 		if _, isTaken, stands := t.store.LookAt(s.inLog); isTaken && slices.Contains(leaving, s) {
 			ops = append(ops, s.inLog.Leave()...)
 		} else if stands {
@@ -195,18 +195,18 @@ func (t *Table[C]) Withdrawal(leaving []*Seat[C]) (ops []logstore.Op) {
 
 // Withdrawn notes that the Withdrawal is committed, and that all claims before it were fetched. It
 // reports whether claims were revoked before this node read them.
-func (t *Table[C]) Withdrawn(left []*Seat[C]) (hasMissed bool) {
-	for _, s := range t.seats {
+func (t *Table[C]) Withdrawn(left []*Registration[C]) (hasMissed bool) {
+	for _, s := range t.registrations {
 		if count, _, _ := t.store.LookAt(s.inLog); count > s.got {
 			s.got, hasMissed = count, true
 		}
 		s.limit = s.got
 	}
-	t.seats = slices.DeleteFunc(t.seats, func(s *Seat[C]) bool { return slices.Contains(left, s) })
+	t.registrations = slices.DeleteFunc(t.registrations, func(s *Registration[C]) bool { return slices.Contains(left, s) })
 	t.node.mu.Lock()
 	defer t.node.mu.Unlock()
 	for _, s := range left {
-		delete(t.node.seats, s.id)
+		delete(t.node.registrations, s.id)
 	}
 	return hasMissed
 }

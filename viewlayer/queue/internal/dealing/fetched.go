@@ -1,4 +1,4 @@
 package dealing
 
-// Fetched returns how many of the seat's messages Fetch has returned.
-func (s *Seat[C]) Fetched() int64 { return s.got }
+// Fetched returns how many of the registration's messages Fetch has returned.
+func (s *Registration[C]) Fetched() int64 { return s.got }

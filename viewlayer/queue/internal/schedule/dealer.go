@@ -9,8 +9,8 @@ const (
 	// Taking means that the node claims messages in its own transactions, and requests none from the
 	// log.
 	Taking State = iota
-	// Seating is like Taking, while the node registers its consumers so that dealing can start.
-	Seating
+	// Registering is like Taking, while the node registers its consumers so that dealing can start.
+	Registering
 	// Opening means that the consumers of all other nodes are registered, so this node enables
 	// dealing.
 	Opening
@@ -18,14 +18,14 @@ const (
 	Dealing
 )
 
-// AtClosedDesk returns the node's state when dealing is allowed but not active. Dealing can only
+// WhileNotDealing returns the node's state when dealing is allowed but not active. Dealing can only
 // start once all consumers are registered, because an unregistered consumer would get no messages.
-func AtClosedDesk(othersAreSeated, ownAreSeated bool) State {
+func WhileNotDealing(othersAreRegistered, ownAreRegistered bool) State {
 	switch {
-	case othersAreSeated:
+	case othersAreRegistered:
 		return Opening
-	case !ownAreSeated:
-		return Seating
+	case !ownAreRegistered:
+		return Registering
 	}
 	return Taking
 }
@@ -39,24 +39,24 @@ const passedOverMax = 32
 
 // Dealer holds a node's dealing state for one queue between dispatches.
 type Dealer struct {
-	wasOpen, hadReturned bool
+	wasOpen, hadRequeued bool
 	hasYielded           bool  // Yields has returned true since dealing was last on
 	askedAt              int64 // the cursor at the last request for waiting messages, plus one
 }
 
 // Observe records whether dealing is on and whether requeued messages exist. It reports whether
 // either has just ended, which starts a cooldown.
-func (d *Dealer) Observe(isOpen, hasReturned bool) (coolsDown bool) {
-	coolsDown = d.wasOpen && !isOpen || d.hadReturned && !hasReturned
-	d.wasOpen, d.hadReturned, d.hasYielded = isOpen, hasReturned, d.hasYielded && !isOpen
+func (d *Dealer) Observe(isOpen, hasRequeued bool) (coolsDown bool) {
+	coolsDown = d.wasOpen && !isOpen || d.hadRequeued && !hasRequeued
+	d.wasOpen, d.hadRequeued, d.hasYielded = isOpen, hasRequeued, d.hasYielded && !isOpen
 	return coolsDown
 }
 
 // Yields reports whether an Opening node should wait for one more cooldown. With dealing, the first
 // node to ask would get a whole burst, whereas taking turns spreads it. Steady traffic outlasts the
 // cooldown, and is then dealt.
-func (d *Dealer) Yields(waiting int64, hasRivals bool) bool {
-	yields := waiting > 0 && hasRivals && !d.hasYielded
+func (d *Dealer) Yields(waiting int64, hasCompetitors bool) bool {
+	yields := waiting > 0 && hasCompetitors && !d.hasYielded
 	d.hasYielded = d.hasYielded || yields
 	return yields
 }

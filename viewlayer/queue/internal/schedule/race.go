@@ -48,7 +48,7 @@ func (r *Race) Note(o Outcome, trip time.Duration) {
 }
 
 // Pause returns how long to wait before the next take. hasAwaitedRound means that the node has just
-// waited for a round of the replicated log to end, as its rivals may have.
+// waited for a round of the replicated log to end, as its competitors may have.
 func (r *Race) Pause(hasAwaitedRound bool) time.Duration {
 	isDue := hasAwaitedRound || r.hasRaced
 	r.hasRaced = false

@@ -60,7 +60,7 @@ type Kafka struct {
 	backClient *kgo.Client // a separate client, so that its fetches do not wait behind those of client
 	groupsHere map[string]*groupHere
 	reported   kafkaReport
-	figures    atomic.Pointer[kafkaFigures] // nil before the first round
+	stats      atomic.Pointer[kafkaStats] // nil before the first round
 	// searchesAll is set in the rounds that also translate the offsets of groups with members.
 	searchesAll       bool
 	searched, retried time.Time // see searchTime and secondChanceTime
@@ -149,7 +149,7 @@ func (k *Kafka) Run(ctx context.Context) (_ importer.Summary, err error) {
 			if err != nil && k.Back {
 				_ = k.readStates(ctx) // the local backlog keeps growing while the source is down
 			}
-			k.publishFigures(err)
+			k.publishStats(err)
 			// The round is repeated without a topic that fails permanently, so that this topic blocks no
 			// other row.
 			_, isOfTopic := errors.AsType[topicError](err)

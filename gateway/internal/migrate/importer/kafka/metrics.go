@@ -7,39 +7,39 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/migrate/importmetrics"
 )
 
-// kafkaFigures is an immutable snapshot of the job's state after a round.
-type kafkaFigures struct {
+// kafkaStats is an immutable snapshot of the job's state after a round.
+type kafkaStats struct {
 	rows      []importapi.Row
 	hasFailed bool
 	succeeded time.Time // when the last successful round ended; zero before the first
 }
 
-// publishFigures is called after each round. failure is that round's error, or nil.
-func (k *Kafka) publishFigures(failure error) {
+// publishStats is called after each round. failure is that round's error, or nil.
+func (k *Kafka) publishStats(failure error) {
 	if k.Metrics == "" {
 		return
 	}
-	f := &kafkaFigures{rows: k.newReport(failure).Rows, hasFailed: failure != nil, succeeded: time.Now()}
+	f := &kafkaStats{rows: k.newReport(failure).Rows, hasFailed: failure != nil, succeeded: time.Now()}
 	if f.hasFailed {
-		f.succeeded = k.lastFigures().succeeded
+		f.succeeded = k.lastStats().succeeded
 	}
-	k.figures.Store(f)
+	k.stats.Store(f)
 }
 
-func (k *Kafka) lastFigures() kafkaFigures {
-	if f := k.figures.Load(); f != nil {
+func (k *Kafka) lastStats() kafkaStats {
+	if f := k.stats.Load(); f != nil {
 		return *f
 	}
-	return kafkaFigures{}
+	return kafkaStats{}
 }
 
 // isJoined reports whether the importer is in contact with both brokers. It is also false while a
 // round hangs.
-func (f kafkaFigures) isJoined() bool {
+func (f kafkaStats) isJoined() bool {
 	return !f.hasFailed && time.Since(f.succeeded) < importapi.ReportLate
 }
 
-func (k *Kafka) isReady() bool { return k.lastFigures().isJoined() }
+func (k *Kafka) isReady() bool { return k.lastStats().isJoined() }
 
 func (k *Kafka) fillMetrics(p *importmetrics.Page) {
 	var (
@@ -51,7 +51,7 @@ func (k *Kafka) fillMetrics(p *importmetrics.Page) {
 		verdicts  = p.Define("verdicts", "gauge", "Topics and groups that may move, have moved or must wait.")
 		losses    = p.Define("losses", "gauge", "Topics from which a broker has removed messages before they were forwarded.")
 	)
-	f, vhost, troubles := k.lastFigures(), importmetrics.Label("vhost", k.Vhost), 0
+	f, vhost, troubles := k.lastStats(), importmetrics.Label("vhost", k.Vhost), 0
 	isJoined.Add(vhost, f.isJoined())
 	if f.succeeded.IsZero() {
 		return

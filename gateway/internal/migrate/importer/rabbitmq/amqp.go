@@ -200,15 +200,15 @@ type deliveries struct {
 
 const (
 	prefetch = 2000 // the most that a quorum queue gives to a consumer
-	// gatherTime is how long a message waits for others, and idleTime how long gather waits for the
+	// collectTime is how long a message waits for others, and idleTime how long gather waits for the
 	// first.
-	gatherTime, idleTime = 20 * time.Millisecond, 500 * time.Millisecond
+	collectTime, idleTime = 20 * time.Millisecond, 500 * time.Millisecond
 )
 
-// gather collects messages up to about maxBytes, and up to half the prefetch, so that the source
+// collect collects messages up to about maxBytes, and up to half the prefetch, so that the source
 // sends the other half while the node stores these. After an error, it still returns the messages
 // collected so far.
-func (c *amqpChannel) gather(maxBytes int) (d deliveries, err error) {
+func (c *amqpChannel) collect(maxBytes int) (d deliveries, err error) {
 	c.Release()
 	timer := time.NewTimer(idleTime)
 	defer timer.Stop()
@@ -225,7 +225,7 @@ func (c *amqpChannel) gather(maxBytes int) (d deliveries, err error) {
 			timer.Reset(idleTime)
 		case *wire.BasicDeliver:
 			if len(d.messages) == 0 {
-				timer.Reset(gatherTime)
+				timer.Reset(collectTime)
 			}
 			if e.Size > record.MaxBatchSize {
 				d.refused = importer.Lastingf("a message has %d bytes, and the log takes at most %d", e.Size, record.MaxBatchSize)

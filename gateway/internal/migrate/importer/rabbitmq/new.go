@@ -70,7 +70,7 @@ func (n *newcomers) look(ctx context.Context, file definitions, start func([]*ra
 		return err
 	}
 	part.lowerLimits(file)
-	if err := part.leaveMisfits(ctx, file); err != nil {
+	if err := part.skipNameConflicts(ctx, file); err != nil {
 		return err
 	}
 	for _, q := range part.open() {

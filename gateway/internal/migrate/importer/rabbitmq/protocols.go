@@ -101,7 +101,7 @@ func (m *bothMove) run(ctx context.Context) error {
 			}
 			m.q.known, m.q.ownReturns = nil, nil
 		} else {
-			err = m.awaitRoom(ctx)
+			err = m.awaitCapacity(ctx)
 		}
 		if err == nil && !m.isDone && (!isEmpty || m.q.needsVisit()) {
 			err = m.round(storing, length.MessageCount)
@@ -139,8 +139,8 @@ func (m *bothMove) round(ctx context.Context, length uint32) (err error) {
 	}
 	for len(q.known) > 0 && err == nil && m.window() > 0 {
 		most := min(len(q.known), prefetch)
-		if q.isQuorum && m.room != nil {
-			most = int(min(int64(most), *m.room))
+		if q.isQuorum && m.capacity != nil {
+			most = int(min(int64(most), *m.capacity))
 		}
 		// A message that the inspection has brought to its delivery limit is consumed on its own, so that
 		// a crash can lose only that one.
@@ -243,7 +243,7 @@ func withAdvice(err error, q *rabbitQueue) error {
 // must not overtake them.
 func (m *bothMove) awaitReturn(ctx context.Context, length uint32) error {
 	for began := time.Now(); time.Since(began) < 2*time.Second; {
-		if err := tick.Sleep(ctx, gatherTime); err != nil {
+		if err := tick.Sleep(ctx, collectTime); err != nil {
 			return err
 		}
 		now, err := answerOf[*wire.QueueDeclareOk](m.c, askLength(m.q.name))
@@ -370,7 +370,7 @@ func (m *bothMove) takeBy091(ctx context.Context, seen []sighting) (isAsSeen boo
 		return false, err
 	}
 	for cancelled := (time.Time{}); ; {
-		got, err := c.gather(batchBytes)
+		got, err := c.collect(batchBytes)
 		if err != nil {
 			return false, err
 		}

@@ -27,8 +27,8 @@ type queueMove struct {
 	isDone  bool
 	gaveWay bool // the move is done only for this turn
 	// These fields decide how many messages of a quorum queue may be held (quorum.go).
-	isFresh bool   // the last message had never been delivered before
-	room    *int64 // the node's last reported free capacity
+	isFresh  bool   // the last message had never been delivered before
+	capacity *int64 // the node's last reported free capacity
 }
 
 // moveOver moves as many messages as the queue had at the start or, with Follow, all that arrive.
@@ -65,7 +65,7 @@ func (r *RabbitMQ) moveOver(ctx context.Context, q *rabbitQueue, isShared bool) 
 
 func (m *queueMove) moveBy091(ctx context.Context) error {
 	for !m.isDone && ctx.Err() == nil {
-		if err := m.awaitRoom(ctx); err != nil || m.isDone {
+		if err := m.awaitCapacity(ctx); err != nil || m.isDone {
 			return err
 		}
 		if err := m.runConsumer(ctx); err != nil {
@@ -112,7 +112,7 @@ func (m *queueMove) runConsumer(ctx context.Context) error {
 	var alive liveness
 	var stopping time.Time // when stopping began
 	for cancelled := false; ; {
-		d, err := c.gather(batchBytes)
+		d, err := c.collect(batchBytes)
 		if err == nil {
 			err = alive.check(c, q.name, &d)
 		}
@@ -147,9 +147,9 @@ func (m *queueMove) runConsumer(ctx context.Context) error {
 }
 
 var (
-	errWithheld = errors.New("the source delivers none of its messages; does another consumer have precedence?")
-	errFull     = errors.New("the queue is at its length limit here")
-	errNoRoom   = fmt.Errorf("%w, or the disk is full", errFull)
+	errWithheld   = errors.New("the source delivers none of its messages; does another consumer have precedence?")
+	errFull       = errors.New("the queue is at its length limit here")
+	errTargetFull = fmt.Errorf("%w, or the disk is full", errFull)
 )
 
 // offer sends messages to the node. It waits while the node is unreachable, and while check finds
@@ -182,7 +182,7 @@ func (m *queueMove) offer(ctx context.Context, d *deliveries, check func(importa
 	if err != nil {
 		return stored, importer.Lasting{Err: err}
 	}
-	m.room = stored.Room
+	m.capacity = stored.Room
 	return stored, nil
 }
 

@@ -28,13 +28,13 @@ func (m *queueMove) window() int {
 	switch {
 	case !m.q.isQuorum:
 		return most
-	case m.room != nil && *m.room <= 0:
+	case m.capacity != nil && *m.capacity <= 0:
 		return 0
 	// A queue delivers its requeued messages first, so all messages after a fresh one are fresh too.
 	case m.q.deliveryLimit == 0 || !m.isFresh:
 		return 1
-	case m.room != nil:
-		return int(min(*m.room, int64(most)))
+	case m.capacity != nil:
+		return int(min(*m.capacity, int64(most)))
 	}
 	return most
 }
@@ -46,9 +46,9 @@ func (m *queueMove) needsOtherWindow() bool {
 	return window < m.c.prefetch || window >= 2*m.c.prefetch
 }
 
-// awaitRoom waits until the node has room for a message of a quorum queue, or until the source
+// awaitCapacity waits until the node has room for a message of a quorum queue, or until the source
 // queue is empty.
-func (m *queueMove) awaitRoom(ctx context.Context) error {
+func (m *queueMove) awaitCapacity(ctx context.Context) error {
 	if !m.q.isQuorum {
 		return nil
 	}
@@ -64,7 +64,7 @@ func (m *queueMove) awaitRoom(ctx context.Context) error {
 	_, err := m.offer(ctx, new(deliveries), func(s importapi.Stored) error {
 		if s.Room != nil && *s.Room <= 0 {
 			m.warnOfExpiry()
-			return errNoRoom
+			return errTargetFull
 		}
 		return nil
 	})

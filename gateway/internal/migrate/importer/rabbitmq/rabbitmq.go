@@ -180,7 +180,7 @@ func (r *RabbitMQ) runOneWay(ctx context.Context, began time.Time) (importer.Sum
 	}
 	r.shared = remote.NewPool(r.dialer(), r.channelsAllowed(file), sharedBytes)
 	r.warnOfFederation(file)
-	if err := r.leaveMisfits(ctx, file); err != nil {
+	if err := r.skipNameConflicts(ctx, file); err != nil {
 		return nil, err
 	}
 	if err := r.writeDefinitions(ctx, file); err != nil {

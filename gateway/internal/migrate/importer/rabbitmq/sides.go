@@ -83,9 +83,9 @@ func (r *RabbitMQ) dropUnchosen(file definitions) {
 
 const unchosenWarning = "the queues that are left out are not declared here by this run, and then get NOTHING that is published or dead-lettered here"
 
-// leaveMisfits skips the queues whose names belong to a topic, stream or exclusive queue here. It
-// removes their bindings from the file, because those would feed the unrelated local object.
-func (r *RabbitMQ) leaveMisfits(ctx context.Context, file definitions) error {
+// skipNameConflicts skips the queues whose names belong to a topic, stream or exclusive queue here.
+// It removes their bindings from the file, because those would feed the unrelated local object.
+func (r *RabbitMQ) skipNameConflicts(ctx context.Context, file definitions) error {
 	if !r.Definitions || len(r.queues) == 0 {
 		return nil
 	}
@@ -93,18 +93,18 @@ func (r *RabbitMQ) leaveMisfits(ctx context.Context, file definitions) error {
 	if err := r.Persist(ctx, func() error { return r.Get(ctx, "/api/queues", &all) }); err != nil {
 		return err
 	}
-	here, misfits := byName(all), map[place]bool{}
+	here, violations := byName(all), map[place]bool{}
 	for _, q := range r.queues {
 		if f := here[[2]string{q.vhost, q.name}]; q.isStream || f.Type != "stream" && !f.Exclusive {
 			continue
 		}
 		if _, err := r.checkQueue(ctx, q, true); importer.HasStatus(err, http.StatusBadRequest) {
-			misfits[q.place()] = true
+			violations[q.place()] = true
 			r.leaveQueue(q, err)
 		} else if err != nil && !errtype.Is[*importer.StatusError](err) { // prepare reports other refusals
 			return err
 		}
 	}
-	file.filter("bindings", func(e entry) bool { return !misfits[e.destination()] })
+	file.filter("bindings", func(e entry) bool { return !violations[e.destination()] })
 	return nil
 }

@@ -129,7 +129,7 @@ func newStreamReader091(c *amqpChannel, q *rabbitQueue, from int64, last bool) (
 }
 
 func (s *streamReader091) read(maxBytes int) (d deliveries, isQuiet bool, err error) {
-	if d, err = s.c.gather(maxBytes); err == nil {
+	if d, err = s.c.collect(maxBytes); err == nil {
 		err = s.alive.check(s.c, s.name, &d)
 	}
 	for i := 0; i < len(d.messages) && err == nil; i++ {
