@@ -135,8 +135,7 @@ func isRemovedVoter(server string, others []greeting) bool {
 	return answered
 }
 
-// joinInfo returns nil while this node rejects writes, because its view of the cluster may then be
-// stale.
+// joinInfo returns nil while this node rejects writes, because its cluster view may be stale.
 func (n *Node) joinInfo() *joinInfo {
 	if n.store.Available() != nil {
 		return nil

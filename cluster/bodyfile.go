@@ -55,7 +55,6 @@ func sealOf(identity string, length uint32, body []byte) uint32 {
 	return crc32.Checksum(sealed, roster.CRCTable)
 }
 
-// recordHead returns the header of a body's record.
 func recordHead(identity string, body []byte) []byte {
 	length := uint32(len(body))
 	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, length), sealOf(identity, length, body))

@@ -73,7 +73,6 @@ func (l *bodyLink) publish(subject string, data []byte) {
 	l.nc.Publish(l.o.subject(subject), data) // any of these messages may be lost
 }
 
-// attach lets a replicated log send and read bodies.
 func (l *bodyLink) attach(r *replicatedLog) {
 	l.bodies.attach(r, func(body []byte) {
 		select {
@@ -103,7 +102,6 @@ func (n *Node) closeBodies() {
 	}
 }
 
-// bodyBytes returns the size of the bodies on this node.
 func (n *Node) bodyBytes() int64 {
 	if n.bodies == nil {
 		return 0
@@ -111,8 +109,7 @@ func (n *Node) bodyBytes() int64 {
 	return n.bodies.store.size()
 }
 
-// watchBodies frees bodies, and tells the sender whether to send them and which servers must store
-// them.
+// watchBodies frees bodies, and tells the sender whether to send them and where to store them.
 func (n *Node) watchBodies() {
 	var before *replicaState // the local replica in the last round
 	var trusted time.Time    // until this time, the server list is queried only if the replica changes

@@ -28,8 +28,7 @@ const (
 	bodyCacheBytes = 4 * bodyWindowBytes
 	// bodyQueueLength bounds the bodies that wait for their write, and those that wait for a sync.
 	bodyQueueLength = 1024
-	// spareFor is how long an empty file is kept for reuse, which is cheaper than growing a new
-	// one.
+	// spareFor is how long an empty file is kept for reuse, which is cheaper than a new one.
 	spareFor = 10 * time.Second
 )
 

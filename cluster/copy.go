@@ -150,8 +150,7 @@ func (n *Node) offer(c *copies, m *nats.Msg) {
 	reply(m, o)
 }
 
-// expire closes the copies that have been idle since the given time, or all copies for the zero
-// time.
+// expire closes the copies idle since the given time, or all copies for the zero time.
 func (c *copies) expire(before time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -94,8 +94,7 @@ func (e *dismissedError) Error() string {
 		"an empty data directory to add it again", e.node, e.cluster)
 }
 
-// hasJoined reports whether the directory has joined the given replicated log under this node's
-// name.
+// hasJoined reports whether the directory has joined the given replicated log as this node.
 func (h home) hasJoined(o *Options, identity string) bool {
 	return h.Identity != "" && h.Identity == identity && h.Node == o.Node
 }

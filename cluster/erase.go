@@ -16,8 +16,7 @@ import (
 // entries until enough newer ones follow, so a quiet cluster writes padding.
 
 const (
-	// paddingBytes is the size of a padding proposal. A larger one could bypass the stream as a
-	// body.
+	// paddingBytes is a padding proposal's size. A larger one could bypass the stream as a body.
 	paddingBytes = quickMax - 1<<10
 	// paddingProposals is enough padding to push out all older entries, even if a trim leaves
 	// trimMin entries.

@@ -13,8 +13,7 @@ const (
 	// is below quietAfter, so that other nodes do not notice. It exceeds the interval of
 	// subscription heartbeats, which arrive even if the uplink is saturated.
 	frozenAfter = 6 * beatEvery
-	// staleAfter is the ping timeout. It is long because pings queue behind data on a saturated
-	// link.
+	// staleAfter is the ping timeout. It is long, as pings queue behind data on a busy link.
 	staleAfter = 15 * time.Second
 )
 

@@ -36,7 +36,6 @@ func defaultFreeMin(dir string) int64 {
 	return min(max(size/20, freeMinLow), freeMinHigh, size/3)
 }
 
-// memberFreeSpace is a member's free disk space and alarm state.
 type memberFreeSpace struct {
 	node string
 	logstore.Room
@@ -186,8 +185,7 @@ func (s situation) diskWarnings(own logstore.Room) (warnings []string) {
 	return warnings
 }
 
-// crowdsDisk reports whether a replicated log of this size contributes significantly to a disk
-// alarm.
+// crowdsDisk reports whether a replicated log of this size adds much to a disk alarm.
 func (n *Node) crowdsDisk(bytes int64) bool {
 	margin := n.alarmMin.Load()
 	return margin > 0 && bytes > margin/4

@@ -101,7 +101,6 @@ func (n *Node) noteBeat(b *beat, now time.Time) (relay bool) {
 	return v.shouldRelay(b, now)
 }
 
-// sendHeartbeat broadcasts this node's heartbeat.
 func (n *Node) sendHeartbeat() {
 	b := n.ownBeat(time.Now())
 	b.DiskWait, b.Leaves = n.p.b.disk.Waited(), n.p.b.hung.Load()

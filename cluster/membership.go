@@ -14,7 +14,6 @@ import (
 )
 
 const (
-	// beatEvery is the time between a node's heartbeats.
 	beatEvery = 250 * time.Millisecond
 	// quietAfter is how long a node may be silent before it stops counting toward quorum.
 	quietAfter = 8 * beatEvery
@@ -83,7 +82,6 @@ func (n *Node) listen() error {
 	return nil
 }
 
-// startMembership starts the background tasks of a member with this epoch.
 func (n *Node) startMembership(epoch uint64) error {
 	if err := n.view.refresh(n.store); err != nil {
 		return err

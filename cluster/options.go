@@ -107,7 +107,6 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-// noteWait sets the text that Peer.Waiting returns.
 func (o *Options) noteWait(text string) {
 	if o.waiting != nil {
 		o.waiting.Store(text)

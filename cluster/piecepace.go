@@ -10,7 +10,6 @@ import (
 // still be in flight.
 
 const (
-	// minPieceBytes is the initial and minimum piece size.
 	minPieceBytes = 16 << 10
 	// pieceDelay is the latency above the fastest round trip at which the piece size is halved.
 	pieceDelay = 500 * time.Millisecond
@@ -24,7 +23,6 @@ type piecePace struct {
 	quickest, latest time.Duration
 }
 
-// size returns the size of the next piece.
 func (p *piecePace) size() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -180,8 +180,7 @@ func Combine(all []*Survivor) (*Survivor, error) {
 }
 
 // Recover applies the remaining replica entries to the log, and converts it to a standalone log. It
-// returns the folder to which the old replica was moved, if any. It is safe to repeat after a
-// crash.
+// returns the old replica's new folder, if any. It is safe to repeat after a crash.
 func (s *Survivor) Recover(ctx context.Context) (aside string, err error) {
 	if err := s.lockForWriting(); err != nil {
 		return "", err

@@ -37,7 +37,6 @@ func remainsOf(all ...*Survivor) *remains {
 	return r
 }
 
-// entryRange is a contiguous range of entries in one source.
 type entryRange struct {
 	first, last uint64
 	source      int

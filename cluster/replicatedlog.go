@@ -176,8 +176,7 @@ func (r *replicatedLog) begin(after uint64) {
 	}
 }
 
-// gap returns the error for a gap in the stream, and determines whether trimming or damage caused
-// it.
+// gap returns the error for a stream gap, and says whether trimming or damage caused it.
 func (r *replicatedLog) gap(ctx context.Context, need, got uint64) error {
 	err := &BehindError{Need: need, First: got}
 	if info, infoErr := r.s.info(ctx); infoErr == nil && info.State.FirstSeq <= need {

@@ -28,8 +28,7 @@ const (
 	overdraftMax = 2 * logstore.MaxTxn
 )
 
-// targetReplicas returns the stream's target replica count, which applies once there are enough
-// nodes.
+// targetReplicas returns the stream's replica count that applies once there are enough nodes.
 func targetReplicas(c *jetstream.StreamConfig) int {
 	meant, _ := strconv.Atoi(c.Metadata[metaCopies]) // the first release does not set it
 	return max(meant, c.Replicas)

@@ -20,8 +20,7 @@ import (
 // a manual recovery, because only the operator may discard confirmed messages.
 
 // forked reports whether the replicated log has lost an entry that this node has seen at a
-// sequence. last is the end of the stream as reported by its leader, and isOwn recognizes the
-// entry.
+// sequence. last is the stream's end as its leader reports it, and isOwn recognizes the entry.
 func (n *Node) forked(ctx context.Context, sequence, last uint64, isOwn func(*roster.Chunk) bool) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout+n.o.disks.times(syncsPerWrite))
 	defer cancel()

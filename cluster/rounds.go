@@ -34,7 +34,6 @@ const (
 	bulkPause = 250 * time.Millisecond
 )
 
-// chunkRef identifies one of a writer's chunks.
 type chunkRef struct{ incarnation, number uint64 }
 
 // covers reports whether committing c implies that other is committed too.
@@ -74,7 +73,6 @@ func (r *rounds) isRunning(now time.Time) bool {
 	return len(r.awaited) > 0 && now.Before(r.expires())
 }
 
-// end forgets the current round.
 func (r *rounds) end() {
 	clear(r.awaited)
 	if r.ended != nil {
@@ -84,8 +82,7 @@ func (r *rounds) end() {
 }
 
 // admits reports whether another small chunk may be sent, given the number already in flight.
-// Proposals blocked by smallWindow are sent together as the round closes, so that they do not miss
-// it.
+// Proposals blocked by smallWindow are sent together as the round closes, so none misses it.
 func (r *rounds) admits(small int, now time.Time) bool {
 	hasFreeSpace := small < smallWindow
 	switch {
@@ -143,8 +140,7 @@ func (o *sender) noticed(n notice, now time.Time) {
 	}
 }
 
-// noteOrdered records that a chunk from any writer was committed, and ends the round if it was the
-// last.
+// noteOrdered records that any writer's chunk was committed, and ends the round after the last.
 func (o *sender) noteOrdered(c *roster.Chunk, now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -130,7 +130,6 @@ func (l *sendQueue) add(b []byte) {
 	l.bytes += len(b)
 }
 
-// take removes the first chunk.
 func (l *sendQueue) take() []byte {
 	b := l.chunks[0]
 	l.chunks[0] = nil
@@ -300,7 +299,6 @@ func (o *sender) end(err error) {
 	o.mu.Unlock()
 }
 
-// close stops the sender and waits for its goroutine.
 func (o *sender) close() {
 	o.end(logstore.ErrClosed)
 	close(o.stop)
@@ -355,8 +353,7 @@ func (o *sender) due(now time.Time) (bs [][]byte) {
 			small++
 		}
 	}
-	// send takes chunks from the front of a send queue while the windows and the limit on small chunks
-	// allow.
+	// send takes chunks from a send queue while the windows and the small-chunk limit allow.
 	send := func(l *sendQueue, fits func(size int) bool) {
 		for len(l.chunks) > 0 {
 			size := len(l.chunks[0])

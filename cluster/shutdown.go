@@ -19,8 +19,7 @@ import (
 const (
 	// shutdownLimit is how long the embedded server may take to shut down.
 	shutdownLimit = 20 * time.Second
-	// lockLimitMin is the minimum time for which the embedded server must hold a lock to count as
-	// hung.
+	// lockLimitMin is how long the embedded server must hold a lock to count as hung.
 	lockLimitMin = 10 * time.Second
 )
 

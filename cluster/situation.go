@@ -71,7 +71,6 @@ func (p peerState) isStarting() bool {
 	return p.Live && p.isRunning() && !p.heard.IsZero() && p.beat.Epoch == 0
 }
 
-// names returns the names of the members that match a predicate.
 func (s situation) names(is func(peerState) bool) (names []string) {
 	for _, p := range s.peers {
 		if is(p) {

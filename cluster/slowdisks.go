@@ -12,7 +12,6 @@ import (
 // therefore extended by a multiple of the sync latency that the nodes' watchdogs measure.
 
 const (
-	// slowSyncTTL is how long a slow sync is remembered.
 	slowSyncTTL = 10 * time.Second
 	// slowWarning is the sync latency from which the status shows a warning.
 	slowWarning = 250 * time.Millisecond
@@ -89,7 +88,6 @@ func (s *slowDisks) isOnly(node string) bool {
 	return own && !other
 }
 
-// of returns a node's longest recent sync.
 func (s *slowDisks) of(node string) (slowest time.Duration) {
 	if s == nil {
 		return 0
@@ -104,7 +102,6 @@ func (s *slowDisks) of(node string) (slowest time.Duration) {
 	return slowest
 }
 
-// warnings returns a warning for each member with a slow disk.
 func (s *slowDisks) warnings(members []Member) (warnings []string) {
 	for _, m := range members {
 		if took := s.of(m.Name); took >= slowWarning {

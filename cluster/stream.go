@@ -113,7 +113,6 @@ func (b *natsServer) checkPayload(context.Context) error {
 	return nil
 }
 
-// info queries the stream's bounds and its leader.
 func (s *stream) info(ctx context.Context) (*jetstream.StreamInfo, error) {
 	return query(ctx, s.disks, func(ctx context.Context) (*jetstream.StreamInfo, error) { return s.s.Info(ctx) })
 }

@@ -30,13 +30,11 @@ type subscription struct {
 const (
 	// pinTries limits the attempts to create a consumer on the preferred server. JetStream chooses
 	// the server at random.
-	pinTries = 12
-	// pullBytes is the size of a pull request.
+	pinTries  = 12
 	pullBytes = 4 << 20
 	// pullSilence is how long a subscription may deliver nothing while the stream has more entries.
 	pullSilence = 2 * time.Second
-	// firstProbe is how long awaitRoute waits for the first response: a few round trips within one
-	// site.
+	// firstProbe is how long awaitRoute waits for a response: a few round trips in one site.
 	firstProbe = 5 * time.Millisecond
 	// consumerIdleTimeout is the idle time after which the server deletes a consumer.
 	consumerIdleTimeout = 30 * time.Second

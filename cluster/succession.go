@@ -23,8 +23,7 @@ const (
 	pauseDoublings = 5
 	// syncsPerElection is the number of sequential syncs that a vote needs.
 	syncsPerElection = 4
-	// turnsPerPause divides electionPause into time slots, so that two servers do not campaign at
-	// once.
+	// turnsPerPause divides electionPause into time slots, so no two servers campaign at once.
 	turnsPerPause = 4
 	// steerEvery is how often a node checks a Raft group that needs a leader.
 	steerEvery = 25 * time.Millisecond

@@ -88,8 +88,7 @@ func (v *clusterView) nextNews() <-chan struct{} {
 }
 
 // begin sets this node's epoch, which may be 0, and resets the silence timers. It is called once
-// the node is receiving heartbeats, so that time spent opening the log is not blamed on other
-// nodes.
+// the node is receiving heartbeats, so that opening the log is not blamed on other nodes.
 func (v *clusterView) begin(epoch uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -47,14 +47,12 @@ func (b *natsServer) connected() (map[natsd.VoterID]bool, error) {
 }
 
 // reachesMajority reports whether the embedded server has routes to a majority of both the seeds
-// and the voters. These can differ, because a node that has lost its disk is reachable but has no
-// vote.
+// and the voters. These can differ, because a node without its disk is reachable but has no vote.
 func (b *natsServer) reachesMajority(seeds int, voters map[natsd.VoterID]string) bool {
 	connected, _ := b.connected() // on error, count no servers
 	return 2*len(connected) > seeds && 2*countReached(voters, connected) > len(voters)
 }
 
-// countReached returns how many voters are connected.
 func countReached(voters map[natsd.VoterID]string, connected map[natsd.VoterID]bool) (reached int) {
 	for id := range voters {
 		if connected[id] {
@@ -102,7 +100,6 @@ func (p *Peer) removeStreamFollower(ctx context.Context, id natsd.VoterID) error
 	return callJetStream(ctx, p.b.nc, subject, request, &server.ApiResponse{})
 }
 
-// callJetStream makes one JetStream API request.
 func callJetStream(ctx context.Context, nc *nats.Conn, subject string, request any, answer interface{ ToError() error }) error {
 	q, err := json.Marshal(request)
 	if err != nil {
@@ -120,8 +117,7 @@ func callJetStream(ctx context.Context, nc *nats.Conn, subject string, request a
 	return answer.ToError()
 }
 
-// metaNode returns the embedded server's Raft node in the meta group, or nil if its JetStream is
-// off.
+// metaNode returns the embedded server's Raft node in the meta group, or nil without JetStream.
 func (b *natsServer) metaNode() server.RaftNode {
 	for _, group := range natsd.RaftGroups(b.srv) {
 		if group.Group() == natsd.MetaGroup {

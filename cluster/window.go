@@ -34,7 +34,6 @@ type probePath struct {
 	Raft bool `json:"raft,omitempty"`
 }
 
-// pathState holds the measurements for one path.
 type pathState struct {
 	carried     int64
 	sent, acked time.Time     // times of the last acked probe

@@ -24,7 +24,6 @@ func writeAddresses(name string, addresses map[string]string) error {
 	return writeWhole(name, append(text, '\n'))
 }
 
-// writeWhole writes a file atomically.
 func writeWhole(name string, text []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+"-*")
 	if err != nil {

@@ -50,7 +50,6 @@ func (e *membershipError) Error() string {
 }
 func (e *membershipError) Unwrap() error { return e.err }
 
-// clusterOptions builds the cluster's options from the configuration.
 func clusterOptions(c *config.Config) cluster.Options {
 	k := &c.Cluster
 	dir, err := filepath.Abs(c.Data)
@@ -125,7 +124,6 @@ func (g *Gateway) published(a net.Addr) string {
 	return net.JoinHostPort(host, port)
 }
 
-// brokerID returns this node's Kafka broker id.
 func (g *Gateway) brokerID() int32 {
 	for _, m := range g.node.Members() {
 		if m.Name == g.opts.Config.Node {

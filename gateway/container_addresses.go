@@ -44,8 +44,7 @@ func (g *Gateway) discoverBridges() {
 	}
 }
 
-// nearIf returns the predicate for clients that count as local in addition to loopback clients, or
-// nil.
+// nearIf returns the predicate for clients that count as local besides loopback ones, or nil.
 func (g *Gateway) nearIf(allowed bool) func(net.Addr) bool {
 	if !allowed {
 		return nil

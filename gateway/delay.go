@@ -15,8 +15,7 @@ func (g *Gateway) openDelays() {
 	v.queues.AttachDelayed(v.delays.CountFor)
 }
 
-// releaseDelayed is the periodic task that moves delayed messages to their queues when they are
-// due.
+// releaseDelayed is the periodic task that moves due messages to their queues.
 func (g *Gateway) releaseDelayed(ctx context.Context) (time.Duration, error) {
 	g.views.delays.Await(ctx)
 	return 0, g.views.delays.Release(ctx)

@@ -46,8 +46,7 @@ func lockedError(dir string) error {
 	return &LockedError{dir, cmp.Or(lockHolder(cluster.OrderDir(dir)), lockHolder(dir))}
 }
 
-// detach disconnects a cluster node's log from its replicated log, before a single node writes to
-// it.
+// detach disconnects a node's log from its replicated log, before a single node writes to it.
 func (g *Gateway) detach(ctx context.Context, dir string) error {
 	if !g.opts.Config.Cluster.ServeAlone && cluster.IsAttached(g.store) {
 		return fmt.Errorf("the log in %s belongs to a cluster, and a standalone broker would not replicate its "+
@@ -113,8 +112,7 @@ func logsBelow(dir string) (logs []string) {
 	return logs
 }
 
-// foldersIn lists a directory's subfolders, except symbolic links and folders that a node has set
-// aside.
+// foldersIn lists a directory's subfolders, except symbolic links and those that a node set aside.
 func foldersIn(dir string) (folders []string) {
 	d, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {

@@ -13,8 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// measuredFilesMax limits how long a measurement takes if the data directory holds many unrelated
-// files.
+// measuredFilesMax limits a measurement's time if the data directory holds many unrelated files.
 const measuredFilesMax = 200_000
 
 func (g *Gateway) diskFiles() *stats.DiskFiles {
@@ -31,8 +30,7 @@ func (g *Gateway) diskFiles() *stats.DiskFiles {
 func measureDirectory(dir string) *stats.DiskFiles {
 	f, linked, files := new(stats.DiskFiles), map[uint64]bool{}, 0
 	// Errors are ignored, because a file that is deleted meanwhile takes no space. The walk visits the
-	// segments first, so a segment counts as a segment even if the replicated log has a hard link to
-	// it.
+	// segments first, so they count as such even if the replicated log has a hard link to it.
 	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
 		if files++; files > measuredFilesMax {
 			return fs.SkipAll

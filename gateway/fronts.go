@@ -2,7 +2,6 @@ package gateway
 
 import "github.com/polylog-broker/polylog/gateway/metrics"
 
-// makeFronts creates the enabled front-ends.
 func (g *Gateway) makeFronts() (err error) {
 	for _, l := range g.listeners {
 		p := protocolNamed(l.plan.protocol)
@@ -21,7 +20,6 @@ func (g *Gateway) makeFronts() (err error) {
 	return nil
 }
 
-// snapshot collects all statistics for the metrics.
 func (g *Gateway) snapshot() *metrics.Snapshot {
 	problems := g.problems()
 	s := &metrics.Snapshot{

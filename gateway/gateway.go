@@ -120,7 +120,6 @@ type Gateway struct {
 	stopLoops context.CancelFunc
 }
 
-// front is a front-end with its protocol's name.
 type front struct {
 	protocol string
 	frontEnd
@@ -187,7 +186,6 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 	return g, nil
 }
 
-// serveHTTP starts serving the administration listener.
 func (g *Gateway) serveHTTP() {
 	g.serveRegistry()
 	if first := cmp.Or(g.httpLn, g.httpsLn); first != nil {

@@ -45,7 +45,6 @@ func (g *Gateway) flushPeers(ctx context.Context) {
 	}
 }
 
-// kafkaIDs returns the broker ids of the members that serve Kafka.
 func kafkaIDs(members []cluster.Member) (ids []int32) {
 	for _, m := range members {
 		if m.Serves["kafka"] != "" {

@@ -43,7 +43,6 @@ type recentIncident struct {
 	since int64 // the start of the counted period, in Unix ms
 }
 
-// collectIncidents is the periodic task that collects new incidents.
 func (g *Gateway) collectIncidents(context.Context) (time.Duration, error) {
 	taken := slices.DeleteFunc(g.views.topics.TakeIncidents(), g.views.isHarmlessUnbinding)
 	if !g.hasLogins() {
@@ -135,7 +134,6 @@ func (r *recentIncidents) dropResolved(isResolved func(kind topic.IncidentKind, 
 	}
 }
 
-// forget drops the incidents of a deleted vhost.
 func (r *recentIncidents) forget(vhost string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -37,7 +37,6 @@ func (g *Gateway) isKafkaOpen(encrypted bool) bool {
 	return mode == "all" || mode == "auto" && !encrypted && !g.isKafkaClosed() && !g.isRestricted()
 }
 
-// kafkaVhosts returns the default vhost of each Kafka listener.
 func (g *Gateway) kafkaVhosts() (vhosts []string) {
 	k := &g.opts.Config.Kafka
 	for _, l := range append(k.Listeners(), k.ListenersTLS()...) {

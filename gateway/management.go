@@ -66,7 +66,6 @@ func (g *Gateway) openManagement(ctx context.Context) {
 	context.AfterFunc(ctx, stop)
 }
 
-// serveAPI answers the requests below /api/.
 func (g *Gateway) serveAPI(w http.ResponseWriter, r *http.Request) {
 	if !g.opened.Load() {
 		text := "the broker is starting"
@@ -149,7 +148,6 @@ func (g *Gateway) describeSelf(withFiles bool) stats.Node {
 	return n
 }
 
-// addCounters adds the counters of the overview to this node's description.
 func (g *Gateway) addCounters(n *stats.Node) {
 	churn, topics := g.clients.Churn(), g.views.topics.Totals()
 	n.Connections, n.Counters = map[string]int64{}, map[string]int64{

@@ -57,7 +57,6 @@ func countByKind(problems []stats.Problem) map[string]int64 {
 	return counts
 }
 
-// confirmTimes returns the confirm latencies of each protocol.
 func (g *Gateway) confirmTimes() map[string]timing.Counts {
 	times := map[string]timing.Counts{"http": g.stats.ConfirmTimes.Counts()}
 	for _, t := range g.traffics {

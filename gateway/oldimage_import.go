@@ -128,8 +128,7 @@ func (g *Gateway) dropBuiltInPermissions(ctx context.Context) error {
 	return err
 }
 
-// granteesOf returns the users that a definitions file has permissions for. An invalid file has
-// none.
+// granteesOf returns the users with permissions in a definitions file. An invalid file has none.
 func granteesOf(text []byte) (grantees []string) {
 	file, err := api.ParseFields(text)
 	if err != nil {

@@ -21,13 +21,11 @@ import (
 const (
 	// expiryWarningDays is how many days before its expiry a certificate is reported.
 	expiryWarningDays = 14
-	// problemStep is the interval between checks for problems.
-	problemStep = 5 * time.Second
+	problemStep       = 5 * time.Second
 	// shownOfAKind limits how many problems of one kind are listed individually.
 	shownOfAKind = 5
 )
 
-// problemList collects one node's problems.
 type problemList struct {
 	node     string
 	accepted []string // kinds that are suppressed
@@ -44,7 +42,6 @@ func (l *problemList) report(kind string, facts problem.Facts) {
 	l.add(kind, false, k.Say(facts), k.Step)
 }
 
-// add adds a problem with custom text.
 func (l *problemList) add(kind string, isError bool, sentence, nextStep string) {
 	nextStep = withAnonymousKeys(nextStep)
 	if slices.Contains(l.accepted, kind) {
@@ -117,7 +114,6 @@ func (g *Gateway) logNewProblems() {
 	g.logged.kinds = kinds
 }
 
-// problems returns this node's current problems.
 func (g *Gateway) problems() []stats.Problem {
 	l := g.newProblemList()
 	l.all = g.lastingProblems()

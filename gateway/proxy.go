@@ -19,7 +19,6 @@ func (g *Gateway) behindProxies(ln net.Listener, isHTTP bool) net.Listener {
 	}}
 }
 
-// behindHTTPProxies is behindProxies for the socket of an HTTP server.
 func (g *Gateway) behindHTTPProxies(ln net.Listener) net.Listener { return g.behindProxies(ln, true) }
 
 // awaitProxyHeader reports whether a connection can be served. Otherwise it has been closed.

@@ -17,7 +17,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/schema"
 )
 
-// registry holds the HTTP server of the schema registry.
 type registry struct {
 	sockets map[string]net.Listener // keyed by name; nil for a disabled listener
 	server  *admin.Server           // nil until a socket is served

@@ -87,7 +87,6 @@ func (g *Gateway) openSockets() error {
 	return b.err(g.log)
 }
 
-// httpSockets returns the open HTTP sockets by name.
 func (g *Gateway) httpSockets() map[string]net.Listener {
 	all := map[string]net.Listener{"http": g.httpLn, "http" + tlsSuffix: g.httpsLn}
 	maps.Copy(all, g.registry.sockets)

@@ -10,7 +10,6 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
-// stompPlan holds the STOMP settings.
 type stompPlan struct {
 	limits    stomp.Limits
 	anonymous string // none, local, all

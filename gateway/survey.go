@@ -54,7 +54,6 @@ func (g *Gateway) findGroupless(l *problemList) {
 	}
 }
 
-// findUndelivered reports the vhosts that hold undelivered messages.
 func (g *Gateway) findUndelivered(l *problemList) {
 	for _, t := range g.views.queues.Undelivered() {
 		if n, _ := g.store.Live(t.Shards[0]); n > 0 { // a deleted queue has none

@@ -84,7 +84,6 @@ func (g *Gateway) outdateBackup(ctx context.Context) {
 	}
 }
 
-// describeTier adds the state of the node's uploads to its description.
 func (g *Gateway) describeTier(n *stats.Node) {
 	if g.tier == nil {
 		return

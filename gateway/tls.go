@@ -35,7 +35,6 @@ const reloadEvery = time.Second
 // stopped.
 const revocationsCopy = "crl/newest.pem"
 
-// tlsPlan holds the TLS settings.
 type tlsPlan struct {
 	config.TLS
 	nodes config.ClusterTLS

@@ -5,7 +5,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// openTransactions creates the Kafka transaction coordinator.
 func (g *Gateway) openTransactions() {
 	o := g.plan.txns
 	o.Store, o.Topics, o.Producers = g.store, g.views.topics, g.views.producers

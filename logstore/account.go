@@ -149,7 +149,6 @@ func (c *cleaner) overlap(g *sealedSegment, sh Shard, ranges []Range) (n int64, 
 	return n, true, nil
 }
 
-// countLive counts the segment's offsets that are live in the state.
 func countLive(files *fileCache, g *sealedSegment, st *state, localStarts localStarts) (uint64, error) {
 	var n uint64
 	err := walkLive(files, g, st, localStarts, func(_ segment.Loc, live int64, _ []Range) { n += uint64(live) })

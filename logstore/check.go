@@ -129,7 +129,6 @@ func (c *checker) run() error {
 	return nil
 }
 
-// reportOtherFiles reports the files that are not part of the log.
 func (c *checker) reportOtherFiles(names []string) {
 	for _, name := range names {
 		switch {

@@ -24,8 +24,7 @@ type goodCheckpoint struct {
 	hash uint64
 }
 
-// checkCheckpoints verifies all checkpoint files, and loads the second newest as the starting
-// state.
+// checkCheckpoints verifies all checkpoint files, and loads the second newest to start from.
 func (c *checker) checkCheckpoints(names []string) error {
 	var good []goodCheckpoint
 	for _, id := range checkpointIDs(names) {
@@ -70,7 +69,6 @@ func (c *checker) checkCheckpoints(names []string) error {
 	return c.loadState(older)
 }
 
-// loadState replaces the current state with the checkpoint's.
 func (c *checker) loadState(g goodCheckpoint) error {
 	c.st = nil // avoid holding two states in memory
 	st, _, err := openCheckpoint(c.fs, c.dir, g.id)
@@ -138,8 +136,7 @@ func (c *checker) compareCheckpoint() error {
 	return c.loadState(newest)
 }
 
-// endReplay completes the replay after the last entry, and reports the final sequence number and
-// hash.
+// endReplay completes the replay, and reports the final sequence number and hash.
 func (c *checker) endReplay() error {
 	if c.replayed.ahead != nil {
 		if err := c.compareCheckpoint(); err != nil {

@@ -148,8 +148,7 @@ func (c *checker) missingBefore(i int) string {
 	return missingName(from, c.found[i].header.ID, "0") // too recent to have been rewritten
 }
 
-// missingName describes the file names of the segment ids in [from, to), or returns "" for an empty
-// range.
+// missingName describes the file names of the segment ids in [from, to), or returns "".
 func missingName(from, to uint64, generation string) string {
 	if from >= to {
 		return ""

@@ -38,8 +38,7 @@ type checkpoints struct {
 	logged int64          // counters.logBytes at the newest checkpoint
 	// newestLocalStarts is nil until this process has written a checkpoint with a manifest.
 	newestLocalStarts *keptLocalStarts
-	// ofSnapshot is the checkpoint of the last snapshot, or nil.
-	ofSnapshot *checkpointID
+	ofSnapshot        *checkpointID
 
 	// released holds the oldest checkpoint's local start offsets. The cleaner may drop local records
 	// below them.

@@ -99,7 +99,6 @@ func writeCheckpoint(f vfs.File, st *state) (int64, error) {
 	return w.pos, w.err
 }
 
-// blockWriter writes items in blocks.
 type blockWriter struct {
 	f   vfs.File
 	pos int64
@@ -202,7 +201,6 @@ func readCheckpointBlocks(r io.ReaderAt, size int64, visit func(items []byte) er
 	return nil
 }
 
-// readItems puts a block's items into the state.
 func (st *state) readItems(items []byte) error {
 	d := decoder{b: items}
 	for len(d.b) > 0 {

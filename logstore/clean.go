@@ -327,7 +327,6 @@ func (s *Store) idle() bool {
 	return s.st.Seq == s.checkpoints.newest.Load()
 }
 
-// removeDead removes segments without live records.
 func (c *cleaner) removeDead(dead []*sealedSegment) error {
 	s := c.s
 	for _, g := range dead {

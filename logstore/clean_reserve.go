@@ -29,7 +29,6 @@ type cleaningReserve struct {
 
 func (r *cleaningReserve) path() string { return filepath.Join(r.s.dir, cleaningReserveName) }
 
-// held returns how many bytes are reserved.
 func (r *cleaningReserve) held() int64 { return r.s.allocated(cleaningReserveName) }
 
 // adjust gives the reserve the size that the log needs. It does not wait for the disk to fill,

@@ -7,8 +7,7 @@ import "time"
 const steadyRounds = 3
 
 // drain tracks a segment's current series of deletions, which ends after a pause of settleTime.
-// Consumers with a backlog empty segments in order, so rewriting a draining segment would be wasted
-// work.
+// Lagging consumers empty segments in order, so rewriting a draining segment would be wasted.
 type drain struct {
 	began, last time.Time
 	from        uint64 // live offsets at the start of the series

@@ -72,7 +72,6 @@ func encodeMeta(dst []byte, t *Txn, out *machine.Outcome) []byte {
 	return dst
 }
 
-// encodeAppended encodes an append operation with its assigned base offset.
 func encodeAppended(dst []byte, sh Shard, base int64, size int, crc uint32) []byte {
 	return encodeBatchFields(append(dst, byte(machine.OpAppend)), sh, base, size, crc)
 }
@@ -333,8 +332,7 @@ func (d *decoder) shard() Shard {
 	return Shard(v)
 }
 
-// bytes reads a length-prefixed byte string without copying it. It fails if the length exceeds
-// limit.
+// bytes reads a length-prefixed byte string without copying it. It fails above limit.
 func (d *decoder) bytes(limit uint64) []byte {
 	n := d.uvarint()
 	if n > limit || n > uint64(len(d.b)) {

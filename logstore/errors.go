@@ -42,8 +42,7 @@ func (e *DiskFullError) Error() string {
 func (e *DiskFullError) Unwrap() error { return e.Err }
 
 // FailedError means that a write or sync of the log failed. The transactions of that write may or
-// may not survive. Retrying a failed sync is unsafe, so the store refuses writes until it is opened
-// again.
+// may not survive. Retrying a failed sync is unsafe, so the store refuses writes until reopened.
 type FailedError struct {
 	Op  string
 	Err error
@@ -109,6 +108,5 @@ func (e *HoldsLogError) Error() string {
 	return fmt.Sprintf("%s holds a log, which a restore would overwrite; use another directory, or remove that log first", e.Dir)
 }
 
-// ErrWatchLagged means that a watcher did not keep up and lost events; scan again and start a new
-// watch.
+// ErrWatchLagged means that a watcher lagged and lost events; scan again and start a new watch.
 var ErrWatchLagged = errors.New("the watcher fell too far behind")

@@ -54,8 +54,7 @@ func parseNumberedName(name, suffix string) (number uint64, second uint32, ok bo
 	return number, uint32(n), err == nil && err2 == nil
 }
 
-// fileCache keeps segment files open for reading. Idle files beyond the limit are closed in LRU
-// order.
+// fileCache keeps segment files open for reading, and closes excess idle ones in LRU order.
 type fileCache struct {
 	fs    vfs.FS
 	dir   string
@@ -67,7 +66,6 @@ type fileCache struct {
 	closed bool
 }
 
-// cachedFile is a reference-counted open file.
 type cachedFile struct {
 	vfs.File
 	name    string
@@ -76,8 +74,7 @@ type cachedFile struct {
 	dropped bool // close on the last release
 }
 
-// prefetch asks the OS to load part of the file in the background, if the file system supports
-// that.
+// prefetch asks the OS to load part of the file in the background, if it can.
 func (f *cachedFile) prefetch(pos, size int64) {
 	if p, can := f.File.(vfs.Prefetcher); can {
 		p.Prefetch(pos, size)

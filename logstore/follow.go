@@ -78,7 +78,6 @@ func (f *follower) run() {
 	}
 }
 
-// stop stops the follower and waits for its goroutine to exit.
 func (f *follower) stop() {
 	f.cancel()
 	f.mu.Lock()

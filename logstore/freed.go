@@ -51,7 +51,6 @@ func (l *freedLog) addOne(sh Shard, r Range) {
 	l.n++
 }
 
-// take returns the collected ranges and resets l.
 func (l *freedLog) take() freedLog {
 	t := *l
 	*l = freedLog{}

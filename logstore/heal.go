@@ -102,8 +102,7 @@ func (c *cleaner) healAll(now time.Time) {
 	}
 }
 
-// heal tries to repair a file. It returns nil if the file is now intact or no longer part of the
-// log.
+// heal repairs a file. It returns nil if the file is now intact or no longer part of the log.
 func (c *cleaner) heal(f *damagedFile) error {
 	s, name := c.s, f.cause.File
 	if name == s.dir {

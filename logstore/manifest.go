@@ -91,7 +91,6 @@ func (st *state) objectsFrom(sh Shard, offset int64, f func(RemoteObject) bool) 
 	})
 }
 
-// objectAt returns the object that has the offset, or nil.
 func (st *state) objectAt(sh Shard, offset int64) (found *RemoteObject) {
 	st.objectsFrom(sh, offset, func(o RemoteObject) bool {
 		if o.From <= offset {

@@ -12,8 +12,7 @@ import (
 // bytes (docs/internals/cleaning.md#measuring-dead-bytes).
 
 const (
-	// useBytes is the approximate metadata and index overhead for each shard that references a
-	// batch.
+	// useBytes is about the metadata and index overhead per shard that references a batch.
 	useBytes = 16
 
 	surveyStep    = 10 * time.Millisecond // time budget for one survey step

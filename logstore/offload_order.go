@@ -14,7 +14,6 @@ type offloads struct {
 	last map[Shard]*offloading
 }
 
-// offloading is an upload in progress.
 type offloading struct {
 	Range
 	bytes      int64

@@ -80,7 +80,6 @@ func (s *Store) LoadPacks(ctx context.Context, loads []PackLoad) (release func()
 	}
 }
 
-// blocksOf returns the blocks that a load needs.
 func (s *Store) blocksOf(ctx context.Context, l *PackLoad) map[pieceID]record.Ref {
 	blocks, bytes := map[pieceID]record.Ref{}, int64(0)
 	_ = s.EachPacked(ctx, l.Shard, func(b RemoteObject) bool { // the merge will report errors
@@ -121,7 +120,6 @@ func spansOf(blocks []record.Ref) (spans []span) {
 	return spans
 }
 
-// loadSpan returns the verified blocks of a span, or nil.
 func (s *Store) loadSpan(ctx context.Context, sp span) (blocks []*piece) {
 	if ctx.Err() != nil {
 		return nil

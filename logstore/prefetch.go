@@ -19,7 +19,6 @@ type readAhead struct {
 	prefetchedTo int64
 }
 
-// minPrefetchRead is the minimum read size that triggers prefetching.
 const minPrefetchRead = 128 << 10
 
 // indexAhead is how much of a segment's index is prefetched for a sequential reader. Eight blocks

@@ -27,8 +27,7 @@ type Chunk struct {
 // Buffer holds Read's options and reusable memory. The zero value is ready. It belongs to one
 // goroutine, and what Read returned is valid until it is passed to Read again.
 type Buffer struct {
-	// Memory, if set, limits the memory that Read uses. Read returns budget.ErrShort if no batch
-	// fits.
+	// Memory, if set, limits Read's memory. Read returns budget.ErrShort if no batch fits.
 	Memory *budget.Reservation
 	// Unsynced lets Read return the records of Lazy and Early transactions before their fsync. A
 	// power loss may undo them.
@@ -235,7 +234,6 @@ func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 	return err
 }
 
-// loadFrom is load for batches of a file that is open.
 func (s *Store) loadFrom(f *cachedFile, st *step, items []located, buf *Buffer, got *int, max int) error {
 	for len(items) > 0 {
 		n, size := nextRun(items, *got, max)
@@ -276,9 +274,8 @@ func nextRun(items []located, got, max int) (n, size int) {
 	return n, size
 }
 
-// loadRun reads neighbouring batches with one call, and reports whether that call has waited for
-// the disk. It prefetches only in sealed files, because an open segment ends in empty, preallocated
-// space.
+// loadRun reads neighbouring batches with one call, and reports whether it waited for the disk. It
+// prefetches only in sealed files, because an open segment ends in empty, preallocated space.
 func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, buf *Buffer) (waited bool, err error) {
 	name, size := f.name, 0
 	for i := range items {

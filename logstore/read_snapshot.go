@@ -94,8 +94,7 @@ func (m *Moment) EachIn(ctx context.Context, sh Shard, within Range, f func(offs
 }
 
 // ReadWithDeleted is like Read, but also returns deleted records that are still on disk. The error
-// is ErrCleaned if the record at from is gone from the disk. Later records that are gone are left
-// out.
+// is ErrCleaned if the record at from is gone from the disk. Later missing records are skipped.
 func (s *Store) ReadWithDeleted(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) {
 	return s.readPast(&machine.ShardState{}, sh, from, max, buf)
 }

@@ -52,7 +52,6 @@ type recovery struct {
 	ops          []appliedOp
 }
 
-// foundSegment is a segment file found during recovery.
 type foundSegment struct {
 	name     string
 	header   segment.Header
@@ -206,7 +205,6 @@ func checkpointIDs(names []string) (ids []checkpointID) {
 	return ids
 }
 
-// openCheckpoint reads and verifies a checkpoint file.
 func openCheckpoint(fsys vfs.FS, dir string, id checkpointID) (*state, int64, error) {
 	f, err := fsys.Open(filepath.Join(dir, checkpointName(id)))
 	if err != nil {
@@ -411,7 +409,6 @@ func (r *recovery) laterEntry(g *foundSegment, pos uint32, lastSeq uint64) (*seg
 	return proof, err
 }
 
-// keep adds a sealed segment to the log.
 func (r *recovery) keep(g *foundSegment) {
 	r.sealed = append(r.sealed, &sealedSegment{header: g.header, name: g.name, size: g.size, index: g.index})
 }
@@ -518,7 +515,6 @@ func (r *recovery) scanRun(sc *segment.Scanner, g *foundSegment, c *collected) (
 	}
 }
 
-// appendLocs appends the locations of an entry's batches.
 func appendLocs(locs []segment.Loc, ops []appliedOp) []segment.Loc {
 	for i := range ops {
 		if o := &ops[i]; o.Kind == machine.OpAppend {

@@ -21,11 +21,9 @@ const (
 	// reservationTTL is how long a cached block is reserved for the reader that requested it.
 	reservationTTL = 5 * time.Second
 	// idleTTL is how long an unused block or index stays cached.
-	idleTTL = time.Minute
-	// batchOverhead is the memory overhead of a parsed batch.
+	idleTTL       = time.Minute
 	batchOverhead = 24
-	// pieceOverhead is the memory overhead of a cache entry. It can exceed the size of a small pack
-	// block.
+	// pieceOverhead is the memory overhead of a cache entry. It can exceed a small pack block.
 	pieceOverhead = 512
 )
 

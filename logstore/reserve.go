@@ -86,9 +86,8 @@ func (o *orderer) endEmergency() error {
 	return o.s.Failure()
 }
 
-// pollFreeSpace clears the disk-full state once clearly more space is free than when the disk
-// filled. The threshold excludes the released reserve, which is only for transactions that free
-// space.
+// pollFreeSpace clears the disk-full state once clearly more is free than when the disk filled. The
+// threshold excludes the released reserve, which is only for transactions that free space.
 func (o *orderer) pollFreeSpace() {
 	s := o.s
 	if s.space().free < o.freeWhenFull+2*s.reserveBytes() || s.failure.Load() != nil {

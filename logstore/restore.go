@@ -38,7 +38,6 @@ type Restoring struct {
 	over  bool
 }
 
-// restored is a file that is being received.
 type restored struct {
 	path string
 	name string

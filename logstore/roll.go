@@ -56,7 +56,6 @@ func (o *orderer) nextSegment() (*openSegment, error) {
 	return nil, o.s.Failure()
 }
 
-// setDiskFull remembers that the disk is full.
 func (o *orderer) setDiskFull(err error) error {
 	if o.full == nil {
 		o.s.opts.log.Errorf("the disk is full (%v): messages are refused until there is room", err)
@@ -70,8 +69,7 @@ func (o *orderer) setDiskFull(err error) error {
 }
 
 // maxIndexed is about how many batches a segment may have, counted once for each shard. The index
-// of an open segment takes 64 bytes of memory for each, but a shared batch takes only a few in the
-// file.
+// of an open segment takes 64 bytes for each, but a shared batch takes only a few in the file.
 func (s *Store) maxIndexed() int { return int(max(s.opts.SegmentBytes/128, 2*MaxOps)) }
 
 // isIndexFull reports whether the active segment must end although its file has space.

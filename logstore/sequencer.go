@@ -20,8 +20,7 @@ type Sequencer interface {
 	// Attach is called once, after the store has recovered and before the first call to Follow.
 	// That call resumes from the store's last applied entry.
 	Attach(s *Store) error
-	// Available returns an *UnavailableError if proposals are currently rejected, and otherwise
-	// nil.
+	// Available returns an *UnavailableError if proposals are currently rejected.
 	Available() error
 }
 

@@ -92,8 +92,7 @@ func (s *Store) takeSnapshot(ctx context.Context, isIncremental bool) (_ *Snapsh
 	return snap, nil
 }
 
-// files lists the non-empty segment files and their current sizes. The caller holds the store's
-// lock.
+// files lists the non-empty segment files with sizes. The caller holds the store's lock.
 func (s *segments) files() []SnapshotFile {
 	list := make([]SnapshotFile, 0, len(s.sealed)+2)
 	for _, g := range s.sealed {

@@ -75,7 +75,6 @@ func (s *Store) hasHardLink(name string) bool {
 	return n > 1 || err != nil && !errors.Is(err, errors.ErrUnsupported)
 }
 
-// staging holds the arguments and result of a call to Stage.
 type staging struct {
 	pieces [][]byte
 	at     Place
@@ -94,9 +93,8 @@ func (o *orderer) stage(r *request) stop {
 		o.refuse(r, ErrNotStaged)
 		return stopNone
 	}
-	// Leave room for the transactions that will point to the staged data. After one rejection,
-	// reject smaller requests too, because their transactions would arrive after the segment is
-	// full.
+	// Leave room for the transactions that will point to the staged data. After one rejection, reject
+	// smaller requests too, whose transactions would find the segment full.
 	if seg.stagingFull = seg.stagingFull || seg.freeSpace(0)-seg.capacity/32-seg.capacity/64 < int64(size); seg.stagingFull {
 		o.refuse(r, ErrNotStaged)
 		return stopNone

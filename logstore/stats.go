@@ -2,7 +2,6 @@ package logstore
 
 import "sync/atomic"
 
-// counters are the running totals that Stats reports.
 type counters struct {
 	entries, batches, logBytes             atomic.Int64
 	writes, syncs                          atomic.Int64

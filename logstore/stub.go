@@ -61,7 +61,6 @@ func (s *Store) packBlock(ref record.Ref, depth int) (block *piece, isOwn bool, 
 	return block, false, err
 }
 
-// downloadBlock downloads and verifies the block that contains the referenced batch.
 func (s *Store) downloadBlock(ctx context.Context, ref record.Ref) ([]record.Batch, error) {
 	raw := make([]byte, ref.BlockSize)
 	if n, err := s.requests().Get(ctx, ref.Pack, int64(ref.BlockPos), raw); err != nil {

@@ -163,7 +163,6 @@ func (in *submitQueue) close(err error) {
 	in.wake()
 }
 
-// isDrained reports whether the submit queue is closed and empty.
 func (in *submitQueue) isDrained() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -17,9 +17,8 @@ type thinner struct {
 	erases  bool // thin drops dead records however small the gain
 }
 
-// thin removes a batch's deleted records if that is worthwhile. runs holds the live ranges,
-// relative to the base offset, and live is their total length. The result is valid until the next
-// call.
+// thin removes a batch's deleted records if worthwhile. runs holds the live ranges, relative to the
+// base offset, and live is their length. The result is valid until the next call.
 func (t *thinner) thin(batch record.Batch, runs []Range, live int64) (record.Batch, error) {
 	span := int64(batch.LastOffsetDelta()) + 1
 	if live == span || batch.IsStub() {

@@ -16,7 +16,6 @@ type Times struct {
 	Syncs   timing.Counts // sync latencies of all groups
 }
 
-// times are the running totals behind Times.
 type times struct {
 	ordering, writing, syncing timing.Total
 	syncs                      timing.Histogram

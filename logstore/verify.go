@@ -11,7 +11,6 @@ import (
 // The functions of this file compare a segment file with its checksums, in constant memory. They
 // return a *CorruptError for damage. Check is more thorough, but needs exclusive access to the log.
 
-// verifySealed verifies a sealed segment of size bytes.
 func verifySealed(r io.ReaderAt, name string, size int64) error {
 	index, err := segment.OpenSealed(r, size)
 	if err == nil {

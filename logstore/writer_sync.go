@@ -72,7 +72,6 @@ func (w *writer) syncAll() {
 	w.sync(w.takeNext())
 }
 
-// syncLoop is the sync goroutine.
 func (w *writer) syncLoop() {
 	for y := range w.toSync {
 		began := timing.Now()
@@ -98,8 +97,7 @@ func (w *writer) sync(y *syncing) {
 }
 
 // syncTo syncs the segment and publishes end and lastSeq as durable. A failed fsync is never
-// retried, because the kernel may have dropped the dirty pages and would report success the second
-// time.
+// retried, because the kernel may have dropped the dirty pages and would then report success.
 func (s *Store) syncTo(seg *openSegment, end position, lastSeq uint64) (took time.Duration) {
 	if s.failure.Load() != nil {
 		return 0

@@ -48,11 +48,9 @@ type Options struct {
 	API http.HandlerFunc
 	// Backup serves GET /backup, and sets its own deadlines. It may be nil.
 	Backup http.HandlerFunc
-	// SingleSignOn returns the web UI's settings for logging in at an identity provider. It may be
-	// nil.
+	// SingleSignOn returns the web UI's identity provider settings. It may be nil.
 	SingleSignOn func() page.SingleSignOn
-	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may be
-	// nil.
+	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.
 	Logger *slog.Logger
 	Logf   func(format string, args ...any)
 }

@@ -55,7 +55,6 @@ type Users struct {
 	compare func(hash, password []byte) error
 }
 
-// user is one user of the configuration.
 type user struct {
 	config.User
 	digest   digest // digest of the password, if the configuration has it in plain text

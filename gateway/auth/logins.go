@@ -67,7 +67,6 @@ func (l *Logins) Anonymous(c access.Client) access.Identity {
 	return access.Identity{Name: access.AnonymousName, Anonymous: true, Host: hostOf(c), Protocol: c.Protocol}
 }
 
-// hostOf returns the client's IP address, or "".
 func hostOf(c access.Client) string {
 	if a, isTCP := c.Remote.(*net.TCPAddr); isTCP {
 		return a.IP.String()
@@ -204,7 +203,6 @@ func (l *Logins) token(token string, c access.Client) (access.Identity, error) {
 	return access.Identity{Name: l.nameOfToken(name), Host: hostOf(c), Protocol: c.Protocol, Token: grants}, nil
 }
 
-// nameOfToken returns the principal for the name in a token.
 func (l *Logins) nameOfToken(name string) string {
 	if l.localUsers {
 		if u, known := l.findUser(name); known && u.AcceptsTokens() {

@@ -16,7 +16,6 @@ const scramMessageMax = 4096
 
 var errMechanism = errors.New("the SCRAM mechanism is unknown")
 
-// conversation is one SCRAM exchange.
 type conversation struct {
 	logins *Logins
 	client access.Client
@@ -33,8 +32,7 @@ func (l *Logins) SCRAM(m access.Mechanism, c access.Client, user func(sent strin
 		return conv
 	}
 	server, _ := scram.HashGeneratorFcn(m.Hash()).NewServer(func(sent string) (scram.StoredCredentials, error) {
-		// A stale verifier cannot be replaced in the middle of the exchange, so every login catches up
-		// first.
+		// A stale verifier cannot be replaced during the exchange, so every login catches up first.
 		l.table.CatchUp(context.Background())
 		conv.user = user(sent)
 		var v access.Verifier

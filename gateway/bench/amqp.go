@@ -81,7 +81,6 @@ type amqpProducer struct {
 	body      []byte
 }
 
-// payloadAt is the offset of the payload in a frame.
 const payloadAt = wire.FrameOverhead - 1
 
 func (a *AMQP) producer(ctx context.Context, r *round, index int) (client, error) {
@@ -289,7 +288,6 @@ func (c *amqpConsumer) run(context.Context) error {
 	}
 }
 
-// take reads the content of a delivery.
 func (c *amqpConsumer) take(m *wire.BasicDeliver) error {
 	if bytes.HasSuffix(m.ConsumerTag, []byte(entranceSuffix)) {
 		tag := m.DeliveryTag

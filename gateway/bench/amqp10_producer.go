@@ -111,8 +111,7 @@ func (p *producer10) write(ctx context.Context) error {
 	}
 }
 
-// transfer appends the frames of the message. It writes them early if the session's window is used
-// up.
+// transfer appends the message's frames. It writes them early if the session's window is used up.
 func (p *producer10) transfer(ctx context.Context, id uint32) error {
 	var tag [4]byte
 	binary.BigEndian.PutUint32(tag[:], id)

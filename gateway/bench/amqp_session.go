@@ -275,7 +275,6 @@ func (s *session) body() ([]byte, error) {
 	return s.first[:have], nil
 }
 
-// end closes the connection cleanly.
 func (s *session) end() error {
 	s.idle = nil
 	if err := s.conn.SetDeadline(time.Now().Add(s.patience)); err != nil {

@@ -25,7 +25,6 @@ func (r *round) dial(ctx context.Context, address string, secure bool, trust *x5
 
 func (k *Kafka) usesTLS() bool { return strings.Contains(k.Broker, kafkaTLS) }
 
-// connectOpts returns the client options for connecting to the broker.
 func (k *Kafka) connectOpts() []kgo.Opt {
 	opts := []kgo.Opt{kgo.SeedBrokers(k.Addresses()...)}
 	if k.usesTLS() {

@@ -53,7 +53,6 @@ func (l *Load) envelopes() int {
 	return max(l.Bindings, 1)
 }
 
-// queueArguments returns the arguments of one of a round's queues.
 func (a *AMQP) queueArguments(r *round, queue int, suffix string) ([]byte, error) {
 	var b message.TableBuilder
 	if a.QueueType != "" {

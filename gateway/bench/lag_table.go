@@ -8,7 +8,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/logbench"
 )
 
-// lagTable returns a table with a row for each result.
 func lagTable(results []LagResult) logbench.Table {
 	t := logbench.Table{Columns: []logbench.Column{
 		{Name: "acknowledged at"}, {Name: "read at"}, {Name: "rate", Right: true}, {Name: "confirm p50", Right: true}, {Name: "confirm p99", Right: true},

@@ -20,8 +20,7 @@ type Load struct {
 	// ends at whichever limit is reached first. 0 means no limit.
 	Messages int64
 	Time     time.Duration
-	// Patience is how long the round waits without any progress before it gives up. The default is 15
-	// s.
+	// Patience is how long the round waits without progress before it gives up. Default: 15 s.
 	Patience time.Duration
 	Routing  // AMQP only
 	// Feature is "", limits, dead-letter or priority, see feature.go. AMQP only.

@@ -101,7 +101,6 @@ func (s *mqttSubscriber) complete(f wire.Frame) error {
 	return nil
 }
 
-// report adds the subscriber's counts to the round's.
 func (s *mqttSubscriber) report() {
 	if s.received > 0 {
 		s.r.received(s.received, s.heard)

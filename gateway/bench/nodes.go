@@ -9,7 +9,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
-// nodesIn splits a comma-separated list of nodes.
 func nodesIn(list string) (all []string) {
 	for n := range strings.SplitSeq(list, ",") {
 		all = append(all, strings.TrimSpace(n))
@@ -22,7 +21,6 @@ func nodesIn(list string) (all []string) {
 func producersNode(index, n int) int { return index % n }
 func consumersNode(index, n int) int { return (index + 1) % n }
 
-// amqpNode holds a node's address and credentials.
 type amqpNode struct {
 	address, user, password, vhost string
 	secure                         bool
@@ -30,7 +28,6 @@ type amqpNode struct {
 
 var amqpPorts = map[string]string{"amqp": "5672", "amqps": "5671"}
 
-// parseAMQPNode parses a node's URL, and fills in the defaults.
 func parseAMQPNode(text string) (n amqpNode, err error) {
 	u, err := url.Parse(text)
 	if err != nil || amqpPorts[u.Scheme] == "" || u.Hostname() == "" {

@@ -13,8 +13,7 @@ type Result struct {
 	Broker    string `json:"broker"`
 	Producers int    `json:"producers"`
 	Consumers int    `json:"consumers"`
-	// Copies is the number of queues in which each message must arrive. Deliveries are counted per
-	// queue.
+	// Copies is how many queues each message must reach. Deliveries are counted per queue.
 	Copies int `json:"copies"`
 
 	// Seconds is the time from the first message until all messages were delivered and acknowledged.

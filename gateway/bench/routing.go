@@ -72,8 +72,7 @@ func (l *Load) envelopeOf(s stamp) int {
 	return int((s.number + uint64(s.producer)) % uint64(l.envelopes()))
 }
 
-// copyIn returns the index of the message's copy that belongs in a queue, or false if none belongs
-// there.
+// copyIn returns the index of the message's copy that belongs in a queue, or false.
 func (l *Load) copyIn(queue int, s stamp) (int, bool) {
 	if l.Exchange == fanoutExchange || l.Broadcast {
 		return queue, true

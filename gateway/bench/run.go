@@ -160,7 +160,6 @@ func Run(ctx context.Context, b Broker, l Load, logf Logf) (*Result, error) {
 	return result, nil
 }
 
-// crew holds the running clients of a round.
 type crew struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc

@@ -187,7 +187,6 @@ func listenersIn(lines *bufio.Scanner) (found []listener) {
 	return found
 }
 
-// process holds the statistics of one process.
 type process struct {
 	parent   int
 	used     time.Duration // CPU time, including that of reaped children

@@ -43,7 +43,6 @@ func stampOf(body []byte) (s stamp, ok bool) {
 	}, true
 }
 
-// noise returns n incompressible bytes, for filling bodies.
 func noise(n int) []byte {
 	b := make([]byte, n)
 	rand.NewChaCha8([32]byte{}).Read(b) // it cannot fail

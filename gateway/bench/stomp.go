@@ -135,7 +135,6 @@ func (c *stompConnection) limitReading(isLimited bool) {
 	c.socket.SetReadDeadline(deadline) // the read fails too
 }
 
-// lastReceipt is the receipt id of the DISCONNECT frame.
 const lastReceipt = "last"
 
 func (c *stompConnection) disconnect() error {

@@ -22,15 +22,13 @@ const needsAdministrator = needsTag + "administrator."
 
 const needsTag = needsLogin + "\nRequired user tag: "
 
-// apiCall is a command that calls a node's HTTP API.
 type apiCall struct {
 	name           string // as typed after polylog, such as "user add"
 	arguments      string // argument names; the last may be optional, as [USER], or repeated, as [SETTING=VALUE]...
 	summary, about string
 	// shownArguments replaces arguments in errors, if an alias has its own names for them.
 	shownArguments string
-	// dashedPaths allows an argument to begin with a dash if it contains a slash, as an object's name
-	// does.
+	// dashedPaths lets an argument begin with a dash if it contains a slash, as object names do.
 	dashedPaths bool
 	// define adds the command's own flags, and returns the command's action.
 	define func(fs *flag.FlagSet) apiAction
@@ -67,8 +65,7 @@ func (c apiCall) command() Command {
 	return Command{Name: c.name[strings.LastIndexByte(c.name, ' ')+1:], Summary: c.summary, Usage: line + "\n\n" + c.about, Run: c.run}
 }
 
-// apiGroup returns a command with these calls as its subcommands. The calls require the given user
-// tag.
+// apiGroup returns a command with these calls as subcommands. They require the given user tag.
 func apiGroup(name, summary, tag string, calls func() []apiCall) Command {
 	return Command{
 		Name: name, Summary: summary, Usage: "polylog " + name + " COMMAND [flags] [ARGUMENTS]\n\n" + needsTag + tag + ".",
@@ -124,7 +121,6 @@ func withoutFlags(act apiAction) func(*flag.FlagSet) apiAction {
 	return func(*flag.FlagSet) apiAction { return act }
 }
 
-// apiPath joins parts into an API path.
 func apiPath(parts ...string) string {
 	escaped := make([]string, len(parts))
 	for i, part := range parts {

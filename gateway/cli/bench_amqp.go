@@ -41,7 +41,6 @@ const (
 	exchangeTarget = 10
 )
 
-// featureTarget is the default of -target with -feature.
 const featureTarget = 8
 
 func runBenchAMQP(ctx context.Context, env Env, args []string) int {

@@ -28,7 +28,6 @@ Exits with status 1 if an acknowledged record is missing, or a reader's p99 lag 
 	}
 }
 
-// lagFlags are the flags of polylog bench lag.
 type lagFlags struct {
 	l                  bench.Lag
 	readers            string

@@ -101,7 +101,6 @@ func given(fs *flag.FlagSet, name string) (is bool) {
 	return is
 }
 
-// loads returns the loads that the flags describe.
 func (l *loadFlags) loads() ([]bench.Load, error) {
 	switch {
 	case l.fs.NArg() > 0:

@@ -7,7 +7,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/certs"
 )
 
-// trustFlag adds the flag for the CAs that a benchmark trusts.
 func trustFlag(fs *flag.FlagSet, schemes string, trust **x509.CertPool) {
 	fs.Func("ca", "trust the CAs in this PEM `FILE` for addresses that begin with "+schemes, func(name string) (err error) {
 		*trust, err = certs.ReadAuthorities(certs.File{Setting: "-ca", Path: name})

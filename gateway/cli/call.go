@@ -21,8 +21,7 @@ import (
 const needsSecret = needsLogin + `
 Alternatively, pass the node's http.secret with -secret or $POLYLOG_HTTP_SECRET for full access.`
 
-// definePassing is the define function of a command that forwards its flags and arguments to the
-// node.
+// definePassing is the define function of a command that forwards its arguments to the node.
 func (r *apiRequest) definePassing(fs *flag.FlagSet) apiAction {
 	r.node.addSecretTo(fs, "http.secret")
 	fs.BoolVar(&r.asJSON, "json", false, "print JSON")

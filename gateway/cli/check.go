@@ -62,7 +62,6 @@ func runCheck(ctx context.Context, env Env, args []string) int {
 	return ExitFailed
 }
 
-// logCheck is one run of the command.
 type logCheck struct {
 	env    Env
 	dir    string

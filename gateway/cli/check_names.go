@@ -8,7 +8,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// shardNames maps shards to descriptions that users understand.
 type shardNames map[logstore.Shard]string
 
 // ownShards lists the key prefixes of the shards that are not partitions. If a topic id follows the
@@ -53,7 +52,6 @@ func nameShards(s *logstore.Store) shardNames {
 	return names
 }
 
-// describe returns a range of offsets with the name of its shard.
 func (names shardNames) describe(l logstore.LostRange) string {
 	text := l.String()
 	if name := names[l.Shard]; name != "" {

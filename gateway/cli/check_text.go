@@ -117,7 +117,6 @@ func writeLargest(w io.Writer, shards []logstore.ShardReport) {
 	t.Flush() // the underlying writer records the error
 }
 
-// writeRepair prints all that a repair did.
 func writeRepair(w io.Writer, r *logstore.Recovery, names shardNames) {
 	fmt.Fprint(w, "\nThe repair\n")
 	for _, b := range r.BadCheckpoints {
@@ -144,7 +143,6 @@ func writeRepair(w io.Writer, r *logstore.Recovery, names shardNames) {
 	fmt.Fprintf(w, "  lost %s in all\n", counted(lost, "live record"))
 }
 
-// counted formats a count with its noun.
 func counted[T ~int | ~int64](n T, thing string) string {
 	switch {
 	case n == 1:

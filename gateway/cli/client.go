@@ -21,7 +21,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 )
 
-// nodeClient is an HTTP client for a running node.
 type nodeClient struct {
 	address   string
 	authority string // path of a CA file
@@ -43,7 +42,6 @@ func (c *nodeClient) addSecretTo(fs *flag.FlagSet, key string) {
 	c.secret = os.Getenv(variable)
 }
 
-// statusError is an HTTP response with an error status.
 type statusError struct {
 	status int
 	text   string

@@ -112,7 +112,6 @@ func runClusterStatus(ctx context.Context, env Env, args []string) int {
 	return ExitOK
 }
 
-// printStatus prints a cluster's status as text.
 func printStatus(out io.Writer, st *cluster.Status) error {
 	fmt.Fprintf(out, "cluster %s, as node %s sees it\n", st.Cluster, st.Node) // the final flush reports errors
 	if st.Unavailable != "" {

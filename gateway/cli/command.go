@@ -105,8 +105,7 @@ func Dispatch(ctx context.Context, env Env, table []Command, args []string) int 
 	return ExitUsage
 }
 
-// printTable writes the usage of a command that has subcommands, such as polylog itself, and lists
-// them.
+// printTable writes the usage of a command with subcommands, such as polylog, and lists them.
 func (env Env) printTable(w io.Writer, table []Command) {
 	env.offer.addCommands(table...)
 	usage := strings.TrimSpace(env.usage)
@@ -219,7 +218,6 @@ func (env Env) Failed(err error) int {
 	return ExitFailed
 }
 
-// printUsage writes the usage of the running command and its flags.
 func (env Env) printUsage(w io.Writer, fs *flag.FlagSet) {
 	fmt.Fprintf(w, "usage: %s\n", strings.TrimSpace(env.usage))
 	env.offer.addFlags(fs)

@@ -142,7 +142,6 @@ func forRabbitMQ(text []byte, plugins []string, caller string, warn func(string)
 	return append(text, '\n'), err
 }
 
-// filter keeps the entries of a section that keep accepts.
 func (t *trimming) filter(section string, keep func(definition) bool) {
 	if entries, isList := t.file[section].([]any); isList {
 		t.file[section] = slices.DeleteFunc(entries, func(entry any) bool {
@@ -175,8 +174,7 @@ func (t *trimming) leaveUser(name, why string) {
 	}
 }
 
-// trimUser removes a hash that RabbitMQ cannot read. The user stays, because permissions refer to
-// it.
+// trimUser removes a hash that RabbitMQ cannot read. The user stays, as permissions name it.
 func (t *trimming) trimUser(u definition) bool {
 	if algorithm := u.text("hashing_algorithm"); u.text("password_hash") != "" && !strings.HasPrefix(algorithm, "rabbit_") {
 		u["password_hash"], u["hashing_algorithm"] = "", auth.RabbitSHA256

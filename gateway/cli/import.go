@@ -73,7 +73,6 @@ imported, because new records reuse their offsets. If the source is still runnin
 	},
 }
 
-// importFlags are the flags of an import from a running broker.
 type importFlags struct {
 	job    importer.Job
 	source sourceFlags
@@ -87,7 +86,6 @@ func (f *importFlags) addTo(fs *flag.FlagSet) {
 	f.source.addTo(fs)
 }
 
-// addFollowing adds the flags of a source that can be followed.
 func (f *importFlags) addFollowing(fs *flag.FlagSet, closed string) {
 	fs.BoolVar(&f.job.Follow, "follow", false, "keep running until Ctrl-C, and wait for unreachable brokers")
 	fs.BoolVar(&f.job.Finish, "finish", false, "verify that nothing is left to import, and open the "+closed+" to all writers")

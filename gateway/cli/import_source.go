@@ -18,7 +18,6 @@ import (
 const needsSource = "The source's password comes from -source-password-file, $" + config.SourcePasswordEnv + " or a prompt.\n\n" +
 	needsAdministrator
 
-// sourceFlags holds the flags for logging in at the source broker.
 type sourceFlags struct {
 	user, passwordFile   string
 	authority, cert, key string // file paths

@@ -87,8 +87,7 @@ func (g *migrationGate) check(reports []importapi.Report) (age time.Duration, er
 			}
 			return 0, err
 		}
-		// A running importer may still find a selected object, such as one with the same name in another
-		// vhost.
+		// A running importer may still find a selected object, such as a namesake in another vhost.
 		mayFindMore := hasOtherSource || g.covers(m.Vhost) && (m.Kind == importapi.KindRabbitMQ || !g.hasSelector())
 		if mayFindMore && m.HasInventory && m.AgeMillis < importapi.ReportEvery.Milliseconds() && !m.IsStale() {
 			age = max(age, readingAge(m))
@@ -162,8 +161,7 @@ func (g *migrationGate) checkRows(m importapi.Report, found map[gateName]bool) (
 }
 
 // checkOmissions checks the objects that no importer migrates. Its arguments say whether any
-// importer reports on the gate's vhost, and whether one does so for another source of the same
-// kind.
+// importer reports on the gate's vhost, and whether one does so for another such source.
 func (g *migrationGate) checkOmissions(m importapi.Report, isVhostReported, hasOtherSource bool) error {
 	for _, o := range m.Omitted {
 		blocks := g.selects(o.Kind, o.Name) && (g.hasSelector() || !o.IsExcluded)

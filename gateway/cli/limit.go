@@ -62,7 +62,6 @@ func listLimits(fs *flag.FlagSet) apiAction {
 	})
 }
 
-// inUnitOf formats a limit's value in the limit's unit.
 func inUnitOf(limit string, n int64) string {
 	if limit == vhostquota.Bytes.LimitName() {
 		return inBytes(n)

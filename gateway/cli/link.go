@@ -109,7 +109,6 @@ func readEnd(value map[string]any, side, flagName, text string) error {
 	return nil
 }
 
-// readLimit adds -limit to a shovel.
 func readLimit(value map[string]any, text string) error {
 	switch n, err := strconv.ParseUint(text, 10, 63); {
 	case err == nil:
@@ -156,7 +155,6 @@ func listLinks(fs *flag.FlagSet) apiAction {
 	})
 }
 
-// findLinks returns the components that have a link with the command's name.
 func (r *apiRequest) findLinks(vhost string) (components []string, err error) {
 	answer, err := r.send(http.MethodGet, apiPath("polylog", "links", vhost), nil)
 	var all []links.Status

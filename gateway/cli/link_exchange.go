@@ -25,8 +25,7 @@ const (
 	// only bodies, which can be empty.
 	bufferBytesPerMessage = 100
 	bufferMin             = 1 << 10
-	// bufferDeliveryLimit is effectively unlimited. RabbitMQ 3 and 4 have no common value for no
-	// limit.
+	// bufferDeliveryLimit is huge, because RabbitMQ 3 and 4 share no value for no limit.
 	bufferDeliveryLimit = 1_000_000_000
 	// discardExchange is never declared, so the source discards dead letters for it. Its prefix is
 	// that of the link's queue, on which the link's user has permissions.

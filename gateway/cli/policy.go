@@ -105,7 +105,6 @@ func clearPolicy(fs *flag.FlagSet) apiAction {
 	}
 }
 
-// choice is a value of a queue's setting.
 type choice struct {
 	Value  json.RawMessage `json:"value"`
 	Origin string          `json:"origin"`

@@ -31,7 +31,6 @@ func statusCommand() Command {
 	}.command()
 }
 
-// brokerStatus is the JSON output of polylog status.
 type brokerStatus struct {
 	Health  string       `json:"health"` // ok, unknown, or the highest severity among the problems
 	Cluster string       `json:"cluster"`

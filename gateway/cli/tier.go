@@ -148,8 +148,7 @@ func tierStatus(fs *flag.FlagSet) apiAction {
 	}
 }
 
-// printAnswer prints a response as JSON or as text. An error from print fails the command in both
-// cases.
+// printAnswer prints a response as JSON or text. An error from print fails the command either way.
 func (r *apiRequest) printAnswer(asJSON bool, answer []byte, print func(io.Writer, []byte) error) error {
 	if !asJSON {
 		return print(r.Stdout, answer)

@@ -122,7 +122,6 @@ func printTopics(w io.Writer, list *polylog.Topics) error {
 	return printRows(w, rows)
 }
 
-// headline returns a one-line summary of a topic.
 func headline(t *polylog.Topic) string {
 	items := []string{counted(t.Partitions, "partition"), "ack.policy=" + t.AckPolicy}
 	for _, name := range slices.Sorted(maps.Keys(t.Settings)) {

@@ -46,8 +46,7 @@ const (
 	unsearchedShown = 100
 )
 
-// tracing holds a running trace and the totals of its responses. It keeps the messages only for
-// -json.
+// tracing holds a running trace and the totals of its responses. Only -json keeps the messages.
 type tracing struct {
 	*apiRequest
 	sum   polylog.Traced

@@ -51,7 +51,6 @@ func at(file string, line int) string {
 	return fmt.Sprintf("%s:%d", file, line)
 }
 
-// readFile loads the keys of the configuration file.
 func (l *loader) readFile(file string, text []byte) {
 	doc, err := parseYAML(text)
 	if err != nil {
@@ -118,7 +117,6 @@ func (l *loader) readSection(file, prefix string, n *yaml.Node) {
 	}
 }
 
-// setNode sets a key to its value in the file.
 func (l *loader) setNode(s setting, n *yaml.Node, file, where string) {
 	if v, structured := s.to.(nodeValue); structured {
 		l.took(s, v.parseNode(n, file), "what is there", where)

@@ -116,7 +116,6 @@ func (e imageEnv) take(names []string) (set []string) {
 
 func (e imageEnv) follow(names ...string) { e.c.Followed = append(e.c.Followed, e.take(names)...) }
 
-// matching returns the names of the remaining variables that match a pattern.
 func (e imageEnv) matching(pattern *regexp.Regexp) (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(e.values)) {
 		if pattern.MatchString(name) {

@@ -123,8 +123,7 @@ func protocolOf(listener string, entries []string) string {
 	return listener
 }
 
-// bindable removes a container's host name from an address, because this container may have another
-// name.
+// bindable removes a container's host name from an address, because this one's may differ.
 func (e endpoint) bindable() string {
 	if host, _, err := net.SplitHostPort(e.address); err == nil && host != "localhost" && net.ParseIP(host) == nil {
 		return e.port()
@@ -132,5 +131,4 @@ func (e endpoint) bindable() string {
 	return e.address
 }
 
-// port returns the ":PORT" suffix of an address.
 func (e endpoint) port() string { return e.address[max(0, strings.LastIndex(e.address, ":")):] }

@@ -104,7 +104,6 @@ func (l *loader) refuse(s setting, err error, given string) {
 	l.wrong("%s: %s is %s: %w; allowed: %s", l.c.Source(s.key), s.key, given, err, s.to.allowed())
 }
 
-// polylogOf returns the environment variables that are meant for Polylog.
 func polylogOf(environ []string) map[string]string {
 	env := map[string]string{}
 	for _, e := range environ {
@@ -209,7 +208,6 @@ func (l *loader) check() {
 	}
 }
 
-// checkCluster validates the consistency of the cluster settings.
 func (l *loader) checkCluster() {
 	c := l.c
 	if c.sources["node"] == "" {

@@ -26,8 +26,7 @@ type LDAPLogins struct {
 	UserFilter, UserDN, GroupFilter string
 }
 
-// HTTPLogins has the URLs of a service for RabbitMQ's HTTP backend. It is disabled if User is
-// empty.
+// HTTPLogins has the URLs of RabbitMQ's HTTP backend. It is disabled if User is empty.
 type HTTPLogins struct {
 	User, Vhost, Resource, Topic, Method string
 	Certificates                         bool

@@ -11,7 +11,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/spelling"
 )
 
-// vhosts is a list of names.
 type vhosts struct{ to *[]string }
 
 func (v vhosts) parse(string) error { panic("vhosts must be parsed as YAML") }
@@ -31,7 +30,6 @@ func (v vhosts) parseNode(n *yaml.Node, file string) (err error) {
 
 func (v vhosts) write(w *writer, indent int) { w.list(indent, *v.to) }
 
-// names parses a list of names.
 func names(n *yaml.Node, file string) ([]string, error) {
 	if n.Kind != yaml.SequenceNode {
 		return nil, fmt.Errorf("%s: not a list", at(file, n.Line))
@@ -61,7 +59,6 @@ func checkNames(list []string) error {
 // passwordMax is the longest password that bcrypt accepts, in bytes.
 const passwordMax = 72
 
-// users is the setting that lists the users.
 type users struct{ to *[]User }
 
 func (v users) parse(string) error { panic("users must be parsed as YAML") }

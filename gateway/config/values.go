@@ -21,7 +21,6 @@ type value interface {
 	text() string
 	// allowed describes the valid values, such as "1 to 65535".
 	allowed() string
-	// check returns an error if the value is invalid.
 	check() error
 }
 
@@ -198,7 +197,6 @@ func (v address) check() error {
 	return checkHostPort(*v.to, 0)
 }
 
-// advertised is an address that is advertised to clients.
 type advertised struct{ to *string }
 
 func (v advertised) allowed() string {

@@ -101,7 +101,6 @@ func (w *writer) config(c *Config) {
 	}
 }
 
-// commentWidth is the maximum width of a comment line.
 const commentWidth = 110
 
 func (w *writer) comment(indent int, s setting) {

@@ -49,8 +49,7 @@ type network struct {
 	routers  []netip.Addr // the next hops of all routes
 }
 
-// Discover returns the bridges of this process's container, or the reason why it cannot identify
-// any.
+// Discover returns the bridges of this process's container, or why it cannot identify any.
 func Discover() (Bridges, error) {
 	n, err := readNetwork()
 	if err != nil {

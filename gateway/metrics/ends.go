@@ -13,8 +13,7 @@ var losable = []topic.Reason{
 	topic.EndFull, topic.EndNoQueue, topic.EndInvalid, topic.EndRefused,
 }
 
-// The outcomes of each queue's messages are in /metrics/per-object, because every queue in use has
-// some.
+// Each queue's message outcomes are in /metrics/per-object, because every busy queue has some.
 
 var endsOfNode = row{
 	Description{"polylog_messages_ended_total", "Messages that ended, by reason and outcome.", Counter, []string{"reason", "outcome"}},

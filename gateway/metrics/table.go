@@ -118,7 +118,6 @@ func plain(kind Kind, name, help string, read func(s *Snapshot) int64) row {
 	return row{Description{name, help, kind, nil}, func(s *Snapshot, out func(float64, ...string)) { out(float64(read(s))) }}
 }
 
-// perListener is a row with a value for each listener.
 func perListener(kind Kind, name, help string, read func(l *Listener) int64) row {
 	return row{Description{name, help, kind, []string{"protocol"}}, func(s *Snapshot, out func(float64, ...string)) {
 		for i := range s.Listeners {

@@ -2,7 +2,6 @@ package metrics
 
 import "github.com/polylog-broker/polylog/logstore/timing"
 
-// distribution is one series of a histogram.
 type distribution struct {
 	count  uint64
 	sum    float64
@@ -18,7 +17,6 @@ func inSeconds(c timing.Counts, labels ...string) distribution {
 	return d
 }
 
-// histogram is a row of the kind Histogram.
 type histogram struct {
 	Description
 	read func(s *Snapshot) []distribution

@@ -32,7 +32,6 @@ type Log struct {
 	lines   map[key]int // counts the logged Bounded events, by the summaries that could cover them
 }
 
-// summary describes the repeats of an event.
 type summary struct {
 	count int
 	last  Details // only for FoldedWithLast

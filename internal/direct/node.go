@@ -26,7 +26,6 @@ const (
 	slowInARow = 3
 )
 
-// Limits are a node's settings.
 type Limits struct {
 	Large  int           // bytes from which a write is always uploaded
 	Linger time.Duration // of a pack

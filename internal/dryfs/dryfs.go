@@ -27,7 +27,6 @@ type FS struct {
 	changed map[string]*content // by clean path; nil for a file that was removed
 }
 
-// New returns a file system without changes.
 func New() *FS { return &FS{changed: map[string]*content{}} }
 
 // find returns the content of a file. The caller holds the lock.

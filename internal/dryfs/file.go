@@ -20,7 +20,6 @@ type content struct {
 	pages      map[int64]*[pageBytes]byte // by number
 }
 
-// file is an open content.
 type file struct {
 	*content
 	real vfs.File // nil without an origin

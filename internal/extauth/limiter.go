@@ -11,7 +11,6 @@ import (
 )
 
 const (
-	// requestsMax bounds the concurrent requests to a backend.
 	requestsMax = 32
 	// laneMax limits concurrent logins, and separately rechecks. Neither can then starve the other,
 	// and clients that have logged in finish connecting before further ones begin.

@@ -22,8 +22,7 @@ import (
 const (
 	// Purpose is the queue.Purpose of a feed.
 	Purpose = "feed"
-	// Prefix begins the name of a feed.
-	Prefix = "stomp-feed-"
+	Prefix  = "stomp-feed-"
 	// Keep is how far a reader may fall behind. A feed keeps a message for up to twice as long.
 	Keep = time.Minute
 
@@ -33,7 +32,6 @@ const (
 	nameBytes = 16
 )
 
-// IsName reports whether a name has the form of a feed's.
 func IsName(name string) bool {
 	return len(name) == len(Prefix)+base64.RawURLEncoding.EncodedLen(nameBytes) && strings.HasPrefix(name, Prefix)
 }

@@ -30,7 +30,6 @@ func WithListStart(ctx context.Context, name string) context.Context {
 	return context.WithValue(ctx, listStartKey{}, name)
 }
 
-// ListStart returns the name that WithListStart has set.
 func ListStart(ctx context.Context) (name string, isSet bool) {
 	name, isSet = ctx.Value(listStartKey{}).(string)
 	return name, isSet

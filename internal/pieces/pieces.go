@@ -33,7 +33,6 @@ const (
 // ErrCorrupt means that an object does not match its checksum.
 var ErrCorrupt = errors.New("the data read from the bucket differs from what was written")
 
-// File is a file in a snapshot's list.
 type File struct {
 	Name   string   `json:"name"`
 	Size   int64    `json:"size"`
@@ -42,13 +41,11 @@ type File struct {
 	Lengths []int64 `json:"lengths,omitempty"`
 }
 
-// Piece is a range of a file.
 type Piece struct {
 	Offset, Length int64
 	Digest         string
 }
 
-// End returns the offset after the piece.
 func (p Piece) End() int64 { return p.Offset + p.Length }
 
 // End returns the number of bytes in the leading pieces of a file.
@@ -59,7 +56,6 @@ func End(all []Piece) int64 {
 	return all[len(all)-1].End()
 }
 
-// NewFile returns the file that consists of the pieces.
 func NewFile(name string, all []Piece) File {
 	f, isUneven := File{Name: name, Size: End(all)}, false
 	for _, p := range all {
@@ -72,7 +68,6 @@ func NewFile(name string, all []Piece) File {
 	return f
 }
 
-// Split returns the pieces of the file.
 func (f File) Split() []Piece {
 	all := make([]Piece, 0, len(f.Pieces))
 	for i, digest := range f.Pieces {

@@ -51,7 +51,6 @@ func Or(result any, err error) any {
 	return result
 }
 
-// ErrorOf drops a result.
 func ErrorOf(_ any, err error) error { return err }
 
 // Run plays each pair of alternatives in a subtest.
@@ -173,7 +172,6 @@ type pair struct {
 	slow, quick Steps
 }
 
-// failed is the result of a step that has returned an error.
 const failed = "error"
 
 func (p *pair) do(node Steps, step string) string {

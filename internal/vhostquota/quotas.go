@@ -51,7 +51,6 @@ var quotaTable = [Shards]struct{ limit, remedy string }{
 // LimitName returns the name of the limit of a resource that can have a quota.
 func (r Resource) LimitName() string { return quotaTable[r].limit }
 
-// LimitNames returns the names of all quotas.
 func LimitNames() (names []string) {
 	for _, q := range quotaTable {
 		names = append(names, q.limit)
@@ -87,12 +86,10 @@ type Quotas struct {
 	accounts map[string]*account
 }
 
-// New returns Quotas without any limits.
 func New(store *logstore.Store, now func() time.Time) *Quotas {
 	return &Quotas{store: store, now: now, accounts: map[string]*account{}, EachShard: func(string, func(string, logstore.Shard)) {}}
 }
 
-// Of returns the quotas of one vhost.
 func (q *Quotas) Of(vhost string) Vhost { return Vhost{q, vhost} }
 
 // KeepOnly forgets the measurements of all vhosts that are not in a sorted list.

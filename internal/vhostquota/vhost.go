@@ -62,7 +62,6 @@ func (v Vhost) count(r Resource) int64 {
 	return 0
 }
 
-// Limit returns the quota of a resource.
 func (v Vhost) Limit(r Resource) (most int64, isSet bool) {
 	if v.q == nil || v.q.Limits.Reader == nil {
 		return 0, false
@@ -173,7 +172,6 @@ const (
 	StateReached = "reached"
 )
 
-// Uses returns the quotas that are set.
 func (v Vhost) Uses() (all []Use) {
 	for r := range Shards {
 		most, isSet := v.Limit(r)

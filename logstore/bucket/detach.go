@@ -14,8 +14,7 @@ import (
 // thread.
 const callsMax = 64
 
-// call is a request that its caller can abandon, because nothing interrupts a system call on a hung
-// mount.
+// call is a request that its caller can abandon, as a hung mount blocks system calls.
 type call struct {
 	ctx context.Context
 	mu  sync.Mutex // held while using the caller's buffer or callback

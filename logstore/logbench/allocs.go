@@ -12,9 +12,8 @@ import (
 
 const (
 	allocsLimit = 2
-	// copyTarget is the allowed extra allocation per extra payload byte. It covers the more
-	// frequent checkpoints and segments. A log that copied each payload into new memory would score
-	// 1.
+	// copyTarget is the allowed extra allocation per extra payload byte. It covers the more frequent
+	// checkpoints and segments. Copying each payload once would score 1.
 	copyTarget = 0.01
 )
 

@@ -28,7 +28,6 @@ type bareLog struct {
 	err       error // why writing ended; set before finished is closed
 }
 
-// bareGroup is the data for one group commit.
 type bareGroup struct {
 	pieces [][]byte
 	done   chan struct{} // closed when the bytes are on the disk

@@ -72,7 +72,6 @@ func orDefault[T int | int64](n *T, value T) {
 	}
 }
 
-// open opens a store in a directory of this measurement.
 func (c *Config) open(dir string) (*logstore.Store, error) {
 	return logstore.Open(logstore.Options{
 		Dir:          dir,

@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// filesIn returns the paths of the files in a directory.
 func filesIn(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

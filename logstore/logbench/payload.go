@@ -33,7 +33,6 @@ func payloads(writers, records, size int) ([]record.Batch, error) {
 	return batches, nil
 }
 
-// newShard creates the shard for a single-shard measurement.
 func newShard(s *logstore.Store) (logstore.Shard, error) {
 	r, err := s.Commit(context.Background(), logstore.Txn{Do: []logstore.Op{logstore.CreateShard("shard")}})
 	if err != nil {

@@ -32,8 +32,7 @@ func procField(file, name string) (int64, error) {
 	return 0, fmt.Errorf("%s has no %s: %w", file, name, lines.Err())
 }
 
-// readFromDisk returns how many bytes this process has read from the disk, excluding page cache
-// hits.
+// readFromDisk returns how many bytes this process has read from the disk, not the page cache.
 func readFromDisk() int64 {
 	n, err := procField("/proc/self/io", "read_bytes")
 	if err != nil {

@@ -94,7 +94,6 @@ func (q *queue) deleteSome() error {
 	return err
 }
 
-// run runs the writers and the consumer for one round.
 func (q *queue) run(ctx context.Context, round time.Duration) (r rate, err error) {
 	stop := make(chan struct{})
 	var consumer sync.WaitGroup

@@ -116,7 +116,6 @@ func (r Row) target() string {
 	return fmt.Sprintf("≥ %.2f", r.Target)
 }
 
-// compare returns a row that compares two rates.
 func compare(name string, unit Unit, log, other float64, is string, target float64) Row {
 	return Row{Name: name, Measured: Figure{log, unit}, Against: Figure{other, unit}, Is: is, Target: target}
 }

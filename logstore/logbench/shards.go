@@ -62,7 +62,6 @@ func randomAppender(s *logstore.Store, shards []logstore.Shard, batches []record
 	}
 }
 
-// createShards makes a store with n shards, and closes it.
 func createShards(ctx context.Context, c *Config, dir string, n int) (shards []logstore.Shard, err error) {
 	s, err := c.open(dir)
 	if err != nil {

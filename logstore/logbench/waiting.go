@@ -17,8 +17,7 @@ const (
 	waitingSeconds = 5         // startup time limit
 )
 
-// measureWaiting fills a log in a child process, kills that process, and measures recovery in a new
-// one.
+// measureWaiting fills a log in a child process, kills it, and measures recovery in a new one.
 func measureWaiting(ctx context.Context, c *Config) ([]Row, error) {
 	dir := filepath.Join(c.Dir, "log")
 	full, err := c.child(ctx, "fill", dir, strconv.Itoa(c.Scale.Messages), strconv.FormatInt(c.Scale.SegmentBytes, 10))

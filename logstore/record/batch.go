@@ -65,8 +65,7 @@ func (b Batch) Attributes() int16 { return int16(be16(b.raw, posAttributes)) }
 // Codec returns how the records are compressed.
 func (b Batch) Codec() Codec { return Codec(b.Attributes() & codecMask) }
 
-// LogAppendTime tells whether all records have the broker's time, MaxTimestamp, instead of their
-// own.
+// LogAppendTime reports whether all records use the broker's time, MaxTimestamp.
 func (b Batch) LogAppendTime() bool { return b.Attributes()&logAppendTimeBit != 0 }
 
 // Transactional tells whether the batch belongs to a producer's transaction.

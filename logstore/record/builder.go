@@ -52,8 +52,7 @@ func (b *Builder) Rewind(m Mark) { b.buf, b.h, b.err = b.buf[:m.size], m.h, m.er
 // SetBaseOffset sets the offset that the deltas add to. The default is 0.
 func (b *Builder) SetBaseOffset(base int64) { b.h.BaseOffset = base }
 
-// SetProducer sets the idempotent producer and the sequence number at the base offset. All default
-// to -1.
+// SetProducer sets the idempotent producer and the base sequence number. All default to -1.
 func (b *Builder) SetProducer(id int64, epoch int16, sequence int32) {
 	b.h.ProducerID, b.h.ProducerEpoch, b.h.BaseSequence = id, epoch, sequence
 }

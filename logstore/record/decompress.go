@@ -10,8 +10,7 @@ import (
 // errOverLimit is what the decoders return when the records do not fit in the limit.
 var errOverLimit = errors.New("over the limit")
 
-// decompress returns the records of a compressed batch in the buffer of s, or in a new one if s is
-// nil.
+// decompress returns a compressed batch's records in s's buffer, or in a new one if s is nil.
 func (b Batch) decompress(s *Scratch) ([]byte, error) {
 	if s == nil {
 		s = borrowScratch()
@@ -80,8 +79,7 @@ func (s *Scratch) gunzip(src []byte, limit int) ([]byte, error) {
 // minDecodeBuffer is the minimum initial size of the decompression buffer.
 const minDecodeBuffer = 4 << 10
 
-// readAll fills the buffer from r to its end. The buffer grows with what arrives and never past the
-// limit.
+// readAll fills the buffer from r to its end. The buffer grows as needed, up to the limit.
 func (s *Scratch) readAll(r io.Reader, compressed, limit int) ([]byte, error) {
 	buf := s.buf[:0]
 	if capacity := min(max(minDecodeBuffer, 2*compressed), limit+1); cap(buf) < capacity {

@@ -119,8 +119,7 @@ func (b Batch) Iter(s *Scratch) Iter {
 	return it
 }
 
-// Next moves to the next record and tells whether there is one. It allocates nothing unless it
-// fails.
+// Next moves to the next record and reports whether there is one. Only errors allocate.
 func (it *Iter) Next() bool {
 	if it.left == 0 || it.err != nil {
 		if it.err == nil && it.pos != len(it.data) {

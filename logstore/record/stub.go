@@ -35,8 +35,7 @@ func (b Batch) Stub(r Ref) Batch {
 	return h.seal(append(raw, r.Pack...))
 }
 
-// IsStub reports whether the batch is a reference to a batch in a pack. Iterating over a stub
-// fails.
+// IsStub reports whether the batch refers to a batch in a pack. Iterating over a stub fails.
 func (b Batch) IsStub() bool { return b.Codec() == stubCodec }
 
 // Ref returns the payload of a stub.

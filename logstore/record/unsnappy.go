@@ -48,8 +48,7 @@ func unsnappy(dst, src []byte, limit int) ([]byte, error) {
 	return dst, nil
 }
 
-// maxSnappyRatio is an upper bound on the compression ratio. At best, three bytes encode a 64-byte
-// copy.
+// maxSnappyRatio bounds the compression ratio. At best, three bytes encode a 64-byte copy.
 const maxSnappyRatio = 22
 
 func unsnappyBlock(dst, src []byte, limit int) ([]byte, error) {

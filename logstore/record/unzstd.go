@@ -7,8 +7,7 @@ import (
 )
 
 const (
-	// The highest possible compression ratio is that of a 4-byte RLE block, which decodes to 128
-	// KiB.
+	// The highest compression ratio is that of a 4-byte RLE block, which decodes to 128 KiB.
 	zstdBlockMax = 128 << 10
 	zstdRatioMax = zstdBlockMax / 4
 	// zstdSlack is padding after the output that lets the decoder copy by words.

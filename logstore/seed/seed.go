@@ -82,8 +82,7 @@ func Soak(t testing.TB) {
 	}
 }
 
-// Needs skips the test if err is not nil, naming the missing prerequisite. `make test` lists such
-// tests.
+// Needs skips the test if err is not nil, naming what is missing. `make test` lists such tests.
 func Needs(t testing.TB, what string, err error) {
 	t.Helper()
 	if err != nil {

@@ -46,7 +46,6 @@ var ErrBadIndex = errors.New("bad segment index")
 // ErrNotSealed means that the file has no trailer: it was still open when the process ended.
 var ErrNotSealed = errors.New("segment is not sealed")
 
-// block is one directory entry.
 type block struct {
 	shard   uint64
 	base    int64
@@ -240,8 +239,7 @@ type Cursor struct {
 	ahead   Loc
 	isAhead bool
 	buf     []byte
-	// MinTime makes Next skip blocks whose records are all older than this Unix ms time. 0 disables
-	// it.
+	// MinTime makes Next skip blocks that are entirely older than this Unix ms time. 0 is off.
 	MinTime int64
 }
 
@@ -280,8 +278,7 @@ func (s *Sealed) SeekReads(shard uint64, offset int64) (pos, size int64) {
 	return int64(first.pos), int64(last.pos) + int64(last.size) - int64(first.pos)
 }
 
-// NextBlock returns the file position of the next index block, or 0 if the current block is the
-// last.
+// NextBlock returns the file position of the next index block, or 0 after the last.
 func (c *Cursor) NextBlock() int64 {
 	if c.blk+1 >= len(c.s.blocks) {
 		return 0

@@ -181,8 +181,7 @@ type faultLock struct {
 
 func (l *faultLock) Close() error { return l.fault.close(l.name, l.lock) }
 
-// faultFile is an open file of a Fault. Methods that inject no fault are those of the embedded
-// File.
+// faultFile is an open file of a Fault. The embedded File has the methods without faults.
 type faultFile struct {
 	File
 	fault *Fault

@@ -21,7 +21,6 @@ type change struct {
 	off     int64
 }
 
-// memFile is an open file of a Mem.
 type memFile struct {
 	m        *Mem
 	name     string
@@ -230,7 +229,6 @@ func (f *memFile) Close() error {
 	return nil
 }
 
-// memLock is a lock held on a file of a Mem.
 type memLock struct {
 	m    *Mem
 	name string

@@ -15,12 +15,10 @@ import (
 // The fields of a directory are guarded by Mem.mu. Those of a file are guarded either by mu
 // together with Mem.mu held for reading, or by Mem.mu held for writing.
 type inode struct {
-	// entries is a directory's current content, and stable its durable content. Both are nil for a
-	// file.
+	// entries and stable are a directory's current and durable content. Both are nil for a file.
 	entries, stable map[string]*inode
 
-	// These fields hold a file's current and durable content, and the unsynced changes between
-	// them.
+	// These hold a file's current and durable content, and the unsynced changes.
 	mu               sync.RWMutex
 	current, durable *image
 	changes          []change
@@ -107,8 +105,7 @@ func (m *Mem) relink(node *inode, from, to slot) {
 	m.relinks = append(m.relinks, r)
 }
 
-// settle makes the changes selected by due durable, along with the earlier changes that they depend
-// on.
+// settle makes the changes selected by due durable, with the earlier ones that they need.
 func (m *Mem) settle(due func(*relink) bool) {
 	built := map[slot]bool{}
 	builtDirs := map[*inode]bool{}
@@ -167,7 +164,6 @@ func (m *Mem) find(op, name string) (*inode, error) {
 	return n, nil
 }
 
-// findDir is find for a directory.
 func (m *Mem) findDir(op, name string) (*inode, error) {
 	n, err := m.find(op, name)
 	if err == nil && !n.isDir() {
@@ -176,8 +172,7 @@ func (m *Mem) findDir(op, name string) (*inode, error) {
 	return n, err
 }
 
-// place returns the directory entry for a path, and its inode or nil. The parent directory must
-// exist.
+// place returns the directory entry for a path, and its inode or nil. Its parent must exist.
 func (m *Mem) place(op, name string) (slot, *inode, error) {
 	parent, base := path.Split(path.Clean("/" + filepath.ToSlash(name)))
 	dir, err := m.findDir(op, parent)

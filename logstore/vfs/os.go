@@ -123,7 +123,6 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	return nil, &fs.PathError{Op: "lock", Path: name, Err: err}
 }
 
-// osLock is a file that is locked.
 type osLock struct{ f *os.File }
 
 // Close unlocks first. A child process shares the lock between its fork and its exec, and closing
@@ -142,7 +141,6 @@ func (osFS) Free(dir string) (int64, error) {
 	return max(int64(st.Bavail), 0) * availableUnit(&st), nil
 }
 
-// osFile is an open file of the operating system.
 type osFile struct{ f *os.File }
 
 func (o osFile) ReadAt(p []byte, off int64) (int, error) { return o.f.ReadAt(p, off) }
@@ -200,8 +198,7 @@ func (o osFile) Preallocate(size int64) error {
 	return pathError("fallocate", o.f, err)
 }
 
-// control calls f with the file's descriptor, which stays open during the call. It retries on
-// EINTR.
+// control calls f with the file's descriptor, which stays open meanwhile. It retries on EINTR.
 func control(file *os.File, f func(fd int) error) error {
 	conn, err := file.SyscallConn()
 	if err != nil {

@@ -8,14 +8,12 @@ import (
 
 const (
 	// probeName is the Watchdog's file, which is unlinked right after it is created.
-	probeName = "disk-probe"
-	// probesPerLimit is the number of probes per timeout period.
+	probeName      = "disk-probe"
 	probesPerLimit = 8
 )
 
 // Watchdog detects a hung disk by periodically writing and syncing its own file. That also covers
-// other writers on the same disk. An I/O error counts as a response. A nil Watchdog never reports a
-// hang.
+// other writers on the same disk. An I/O error counts as a response. A nil one reports no hang.
 type Watchdog struct {
 	fs         FS
 	name       string

@@ -69,7 +69,6 @@ func newChannel(c *connection, id uint16) *channel {
 // class, weight and body size.
 const propertiesCapacity = wire.FrameOverhead + 12
 
-// take handles one frame.
 func (ch *channel) take(f wire.Frame) error {
 	switch f.Type {
 	case wire.FrameMethod:
@@ -223,7 +222,6 @@ func (ch *channel) release(why queue.Why) {
 	ch.ledger.Holder = nil
 }
 
-// forget frees the channel's number.
 func (ch *channel) forget() {
 	ch.c.show(func() { delete(ch.c.channels, ch.id) })
 	ch.c.s.o.Clients.CloseChannel(&ch.c.Listed)

@@ -5,7 +5,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// openChannel handles channel.open.
 func (c *connection) openChannel(id uint16, args []byte) error {
 	var m wire.ChannelOpen
 	if err := m.Decode(args); err != nil {

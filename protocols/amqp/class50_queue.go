@@ -131,7 +131,6 @@ func (ch *channel) declare(m *wire.QueueDeclare) error {
 	})
 }
 
-// queueInfo returns the response to queueinfo.Argument.
 func (c *connection) queueInfo(name string) (string, error) {
 	q, err := c.s.o.Queues.Find(c.vhost, name, c.owner)
 	if err != nil {

@@ -87,8 +87,7 @@ func originOf(q *queue.Queue) message.Origin {
 func (ch *channel) cancel(m *wire.BasicCancel) error {
 	tag := string(m.ConsumerTag)
 	if to := ch.consumers[tag]; to != nil {
-		// An auto-delete queue is deleted with its consumer, which may delete an auto-delete exchange
-		// too.
+		// An auto-delete queue is deleted with its consumer, which may auto-delete an exchange.
 		if err := ch.c.awaitRouted(); err != nil {
 			return err
 		}
@@ -109,7 +108,6 @@ type got struct {
 	content []byte // header and body frames
 }
 
-// get handles basic.get.
 func (ch *channel) get(m *wire.BasicGet) error {
 	c := ch.c
 	name, err := ch.queueName(m.Queue)

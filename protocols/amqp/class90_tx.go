@@ -52,7 +52,6 @@ func (ch *channel) takeTx() *amqpconn.Transaction {
 	return tx
 }
 
-// publishInTx adds a message to the channel's transaction.
 func (ch *channel) publishInTx(m *publication) error {
 	if err := ch.tx.Publish(&m.Published, m.mandatory, &ch.c.uncommitted); err != nil {
 		return err

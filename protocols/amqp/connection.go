@@ -110,7 +110,6 @@ func (r *socketReader) Read(p []byte) (int, error) {
 // errClosed means that the closing handshake is complete.
 var errClosed = errors.New("the connection was closed cleanly")
 
-// run serves the connection until it ends.
 func (c *connection) run() {
 	defer c.EndWaits()
 	c.out = c.Open(c.Drained)
@@ -327,7 +326,6 @@ func (c *connection) takeUnopened(f wire.Frame) error {
 	return explainIf(raise(wire.ChannelError, "%v on channel %d, which is not open", id, f.Channel), id)
 }
 
-// write appends a method of channel 0.
 func (c *connection) write(m wire.Method) {
 	c.out.End(m.AppendFrame(c.out.Begin(), 0))
 }

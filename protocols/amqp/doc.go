@@ -1,6 +1,5 @@
-// Package amqp implements RabbitMQ's dialect of AMQP 0-9-1. It only translates between frames and
-// calls on the views. Package exchange routes messages, and package queue dispatches and settles
-// them.
+// Package amqp implements RabbitMQ's dialect of AMQP 0-9-1. It only translates frames to calls on
+// the views. Package exchange routes messages, and package queue dispatches and settles them.
 //
 // Guarantees:
 //

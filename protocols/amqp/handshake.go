@@ -118,7 +118,6 @@ func (c *connection) await(m wire.Method) error {
 	}
 }
 
-// login authenticates the client.
 func (c *connection) login(start *wire.ConnectionStartOk) error {
 	properties, _, err := message.ParseTable(start.ClientProperties)
 	if err != nil {
@@ -190,7 +189,6 @@ const (
 	dialectVersion = "3.13.0"
 )
 
-// properties returns the server properties for connection.start.
 func (s *Server) properties() []byte {
 	var b message.TableBuilder
 	b.OpenTable("capabilities")

@@ -24,7 +24,6 @@ type pendingInflow struct {
 	exchanges exchange.Tally
 }
 
-// countPublished counts a message that has been routed.
 func (ch *channel) countPublished(m *publication, to *exchange.Route) {
 	c := ch.c
 	if !ch.hasPublished {

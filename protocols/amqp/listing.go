@@ -38,8 +38,7 @@ func (c *connection) describeChannels() []stream.Channel {
 	return all
 }
 
-// describe describes the channel. It holds only one lock at a time, so it is outside the lock
-// order.
+// describe holds only one lock at a time, so it is outside the lock order.
 func (ch *channel) describe() stream.Channel {
 	c, l := ch.c, &ch.ledger
 	c.mu.Lock()

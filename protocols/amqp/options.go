@@ -51,8 +51,7 @@ type Options struct {
 	Epoch   uint64           // the node's epoch in its cluster, which differs between two starts
 	Version string           // the broker's version, which clients get in the server properties
 	Now     func() time.Time // default time.Now
-	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may be
-	// nil.
+	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.
 	Logger *slog.Logger
 	Logf   func(format string, args ...any)
 	log    logging.Printer // writes to Logger or Logf

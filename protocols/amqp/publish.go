@@ -18,8 +18,7 @@ type publication struct {
 	mandatory bool
 }
 
-// content is the message that a channel is receiving: a method, a header, and then the announced
-// body.
+// content is the message that a channel is receiving: a method, a header and a body.
 type content struct {
 	state      contentState
 	mandatory  bool
@@ -68,7 +67,6 @@ func (ch *channel) forgetContent() {
 	}
 }
 
-// publish handles basic.publish.
 func (ch *channel) publish(args []byte) error {
 	var m wire.BasicPublish
 	if err := m.Decode(args); err != nil {
@@ -83,7 +81,6 @@ func (ch *channel) publish(args []byte) error {
 	return nil
 }
 
-// contentHeader handles a header frame.
 func (ch *channel) contentHeader(payload []byte) error {
 	t := &ch.content
 	if t.state != contentHeader {

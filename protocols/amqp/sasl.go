@@ -19,7 +19,6 @@ func (c *connection) mechanisms() string {
 	return "PLAIN AMQPLAIN"
 }
 
-// credentials parses a client's response to a password-based mechanism.
 func (c *connection) credentials(mechanism string, response []byte) (user, password string, err error) {
 	switch mechanism {
 	case "PLAIN": // RFC 4616: authorization identity, NUL, user, NUL, password

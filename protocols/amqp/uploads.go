@@ -21,8 +21,7 @@ type putOff struct {
 	await func() (ended bool)
 }
 
-// request handles a method other than basic.publish, either now or after the uploads that precede
-// it.
+// request handles a method other than basic.publish, after any uploads that precede it.
 func (ch *channel) request(id wire.MethodID, args []byte) error {
 	c := ch.c
 	var of *amqpconn.Order

@@ -82,5 +82,4 @@ func splitAddress(text string, isTopic bool) (address, bool) {
 	return address{key: text, declares: true}, true
 }
 
-// queueAddress returns the address of a queue.
 func queueAddress(name string) string { return "/queues/" + url.PathEscape(name) }

@@ -83,7 +83,6 @@ func newConnection(s *Server, sock net.Conn, read []byte) *connection {
 // errClosed means that the client has sent close.
 var errClosed = errors.New("the client has closed the connection")
 
-// run serves the connection until it ends.
 func (c *connection) run() {
 	defer c.EndWaits()
 	defer c.sock.Close()

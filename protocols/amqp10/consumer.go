@@ -120,8 +120,7 @@ func (to *consumer) IsClosing() bool {
 // isOver reports whether the link takes no more messages. The session's lock is held.
 func (to *consumer) isOver() bool { return to.broken || to.l.silent || to.s.silent }
 
-// isAllowed reports whether the link may still get messages. The reader may be too busy to detach
-// it.
+// isAllowed reports whether the link may get messages. A busy reader detaches it late.
 func (to *consumer) isAllowed() bool {
 	p, b := to.s.c.Rights(), to.l.binding
 	if p.MayUse(to.needs, to.source.Topic()) && (b == nil || to.s.c.srv.o.Router.MayRead(p, *b)) {

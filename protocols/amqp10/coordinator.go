@@ -86,8 +86,7 @@ func (k *coordinator) perform(payload []byte) (state wire.State, err error) {
 }
 
 // discharge commits a transaction, or rolls it back if the client says so or the commit fails. A
-// rollback counts as a failed delivery, so that a message which always causes one reaches its
-// limit.
+// rollback counts as a failed delivery, so a message that always causes one hits its limit.
 func (k *coordinator) discharge(id []byte, fails bool) error {
 	c := k.l.s.c
 	tx, err := c.transactions.find(id)

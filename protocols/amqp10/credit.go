@@ -2,8 +2,7 @@ package amqp10
 
 import "github.com/polylog-broker/polylog/protocols/amqp10/wire"
 
-// linkCredit is the flow state of a link on which the broker sends. Its count begins at 0, and
-// wraps.
+// linkCredit is the flow state of the broker's sending link. Its count begins at 0, and wraps.
 type linkCredit struct{ count, left uint32 }
 
 // grant applies the credit of a flow, minus the transfers that the client had not seen when it sent

@@ -20,8 +20,7 @@ const (
 	propertyPriority = "rabbitmq:priority"
 )
 
-// These filters have a numeric descriptor. Selectors and no-local are Apache's filters, which JMS
-// uses.
+// These filters have a numeric descriptor. Selectors and no-local are Apache's, used by JMS.
 const (
 	filterSelector = "apache.org:selector-filter:string"
 	filterNoLocal  = "apache.org:no-local-filter:list"
@@ -56,8 +55,7 @@ type sieve struct {
 	selectors  []*selector.Selector
 }
 
-// passes tries the filters on the last message of the session's converter. The session's lock is
-// held.
+// passes tries the filters on the converter's last message. The caller holds the session's lock.
 func (v *sieve) passes(s *session) bool {
 	if len(v.expression)+len(v.selectors) == 0 {
 		return true
@@ -73,7 +71,6 @@ func (v *sieve) passes(s *session) bool {
 		!slices.ContainsFunc(v.selectors, func(each *selector.Selector) bool { return !each.Selects(o.selectable) })
 }
 
-// size returns the approximate memory size of the selectors.
 func (v *sieve) size() (n int) {
 	for _, each := range v.selectors {
 		n += each.Size()

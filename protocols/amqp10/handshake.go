@@ -161,7 +161,6 @@ func (c *connection) admit(open *wire.Open) error {
 	return nil
 }
 
-// describeClient returns what operators see of a client's open.
 func (c *connection) describeClient(open *wire.Open) stream.About {
 	name, _ := open.Properties.Get("connection_name").Text()
 	about := stream.About{

@@ -41,7 +41,6 @@ type inbound struct {
 	partial  []byte
 }
 
-// arrival is a delivery from the client.
 type arrival struct {
 	id      uint32
 	settled bool   // the delivery is pre-settled, so the client wants no outcome

@@ -44,7 +44,6 @@ const returnedMax = 256
 // ledgerKept bounds the entries whose memory an empty ledger keeps.
 const ledgerKept = 4096
 
-// nextID returns the id of a new delivery.
 func (g *ledger) nextID() uint32 {
 	g.sent++
 	return uint32(g.sent - 1)

@@ -135,7 +135,6 @@ func (l *link) detach(err error) {
 	l.s.send(&wire.Detach{Handle: l.handle, Closed: true, Error: c.fitting(e)})
 }
 
-// detach handles the client's detach.
 func (s *session) detach(d *wire.Detach) error {
 	l, err := s.link(d.Handle)
 	if err != nil {

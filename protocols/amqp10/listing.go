@@ -78,7 +78,6 @@ func (s *session) describeLinks(d *stream.Channel) {
 // coordinatorAddress is shown for a coordinator, which has no address.
 const coordinatorAddress = "(transaction coordinator)"
 
-// shownAddress returns the address of the broker's end of a link.
 func shownAddress(reply *wire.Attach) string {
 	switch {
 	case reply.Role == wire.Sender && reply.Source != nil:

@@ -13,8 +13,7 @@ import (
 
 const (
 	// requestMax bounds a request, as the usual frame size bounds a declaration in 0-9-1.
-	requestMax = 128 << 10
-	// repliesWaitingMax bounds the bytes of the replies that wait for credit.
+	requestMax        = 128 << 10
 	repliesWaitingMax = 16 << 10
 )
 
@@ -87,7 +86,6 @@ func (l *link) takeRequest(payload []byte) error {
 	return c.out.Await()
 }
 
-// reply is the answer to a request.
 type reply struct {
 	status string
 	body   []byte // an encoded value; nil is null

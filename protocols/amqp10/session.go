@@ -14,8 +14,7 @@ const (
 	// incomingWindow is the number of transfer frames that a client may send ahead. It is renewed as
 	// frames are read, because link credit and the socket bound the memory.
 	incomingWindow = 1 << 20
-	// handleMax is the highest link handle.
-	handleMax = 4095
+	handleMax      = 4095
 )
 
 // session is an AMQP session. The broker uses the same channel number as the client.
@@ -45,7 +44,6 @@ type session struct {
 	outgoing       outgoing
 }
 
-// begin handles a begin frame.
 func (c *connection) begin(channel uint16, b *wire.Begin) error {
 	switch {
 	case channel > c.channelMax:
@@ -179,7 +177,6 @@ func (s *session) unstored() *wire.Error {
 	return explain(err)
 }
 
-// forget frees the session's channel.
 func (s *session) forget() {
 	c := s.c
 	c.show(func() { delete(c.sessions, s.channel) })

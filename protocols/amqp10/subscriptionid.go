@@ -9,15 +9,13 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 )
 
-// With these source capabilities, JMS asks for a shared subscription, and for one without a client
-// id.
+// JMS uses these source capabilities for shared subscriptions, with or without a client id.
 const capabilityShared, capabilityGlobal = "shared", "global"
 
 // readableMax bounds the readable part of a queue's name, so that it and a digest fit in a Kafka
 // topic name.
 const readableMax = 200
 
-// subscriptionID identifies a subscription within its vhost.
 type subscriptionID struct {
 	client, name string
 	global       bool // the subscription belongs to no client id

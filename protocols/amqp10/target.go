@@ -13,7 +13,6 @@ const knownMax = 256
 
 var knownSeed = maphash.MakeSeed()
 
-// noteFound notes that the target's queue exists.
 func (p *producer) noteFound() {
 	p.target.declares = false
 	if !p.relays {

@@ -111,7 +111,6 @@ func (c *connection) bindFeed(a address) error {
 	return o.Router.Bind(c.Waits, c.feedOf(a))
 }
 
-// declarationOf returns the queue that a plain name asks for.
 func (c *connection) declarationOf(a address, why queue.Purpose) queue.Declaration {
 	if a.feed != "" {
 		why = queue.ForSubscription

@@ -156,7 +156,6 @@ func (c *connection) putQueue(name string, body amqptype.Value) (reply, error) {
 	return answer, err
 }
 
-// declareQueue declares a queue, and describes it.
 func (c *connection) declareQueue(d queue.Declaration) (reply, error) {
 	status, err := c.declare(d)
 	if err != nil {
@@ -229,7 +228,6 @@ func (c *connection) deleteExchange(name string) error {
 	return c.srv.o.Router.Delete(c.Waits, c.vhost, name, false)
 }
 
-// bindingEnds are the parts of a request that name a binding.
 type bindingEnds struct{ source, queue, exchange, key string }
 
 // allowedBinding returns the binding between two ends, if the client may change it.

@@ -29,7 +29,6 @@ import (
 // (KIP-110), v8 error messages (KIP-467), v9 is flexible, v10 names the current leader in errors,
 // v12 has implicit transactions, v13 topic ids (KIP-516).
 
-// produced is one partition of a produce request.
 type produced struct {
 	publish.Produced
 	call *call
@@ -220,7 +219,6 @@ func (c *call) checkProduce(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse
 	return parts
 }
 
-// findWritable returns the topic that a client may append to.
 func (c *call) findWritable(rt *kmsg.ProduceRequestTopic) (*topic.Topic, error) {
 	var t *topic.Topic
 	var err error
@@ -235,7 +233,6 @@ func (c *call) findWritable(rt *kmsg.ProduceRequestTopic) (*topic.Topic, error) 
 	return t, err
 }
 
-// newAppender returns the appender that stores the producers' batches.
 func (s *Server) newAppender() *publish.Appender {
 	// withScratch could deadlock here, because measuring a limited queue takes scratch memory too.
 	reserve := func(bytes int64) func() {

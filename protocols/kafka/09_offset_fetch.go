@@ -133,8 +133,7 @@ func (c *call) refuseUnstable(out *kmsg.OffsetFetchResponseGroup, pending map[gr
 	}
 }
 
-// refusedOffsets adds an error to each requested partition, for a version that has no top-level
-// error.
+// refusedOffsets adds an error to each partition, for versions without a top-level error.
 func refusedOffsets(version int16, asked *kmsg.OffsetFetchRequestGroup) (topics []kmsg.OffsetFetchResponseGroupTopic) {
 	if version >= 2 {
 		return nil

@@ -14,7 +14,6 @@ import (
 // notAsked is the value of AuthorizedOperations if the client has not asked for that field.
 const notAsked = -1 << 31
 
-// describeGroups describes groups and their members.
 func (c *call) describeGroups() {
 	req := c.req.(*kmsg.DescribeGroupsRequest)
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)

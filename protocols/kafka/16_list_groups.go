@@ -28,8 +28,7 @@ func (c *call) listGroups() {
 	c.respond(resp)
 }
 
-// asksFor reports whether a filter matches a name, ignoring case. An empty filter matches every
-// name.
+// asksFor reports whether a filter matches a name, ignoring case. An empty filter matches all.
 func asksFor(filter []string, name string) bool {
 	return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(f, name) })
 }

@@ -16,7 +16,6 @@ var features = []kmsg.ApiVersionsResponseSupportedFeature{
 	{Name: "group.version", MaxVersion: 1}, {Name: "share.version", MaxVersion: 2}, {Name: "streams.version"}, {Name: "transaction.version", MaxVersion: 2},
 }
 
-// finalizedFeatures returns the features that are enabled.
 func (s *Server) finalizedFeatures() (on []kmsg.ApiVersionsResponseFinalizedFeature) {
 	managed := s.opts.Groups.ServesManaged()
 	served := map[string]bool{"group.version": managed, "share.version": managed && s.opts.Queues != nil, "transaction.version": s.servesTransactions()}
@@ -44,7 +43,6 @@ func (s *Server) offeredVersions() []kmsg.ApiVersionsResponseApiKey {
 	})
 }
 
-// apiVersions responds with the supported versions.
 func (c *call) apiVersions() {
 	req := c.req.(*kmsg.ApiVersionsRequest)
 	resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)

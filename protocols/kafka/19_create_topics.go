@@ -21,7 +21,6 @@ import (
 // (KIP-464), v5 is flexible and returns the topic's settings (KIP-525), v6 may be throttled
 // (KIP-599), v7 returns the topic's id (KIP-516).
 
-// topicWish is a client's request for one topic.
 type topicWish struct {
 	name       string // the topic's Kafka name
 	partitions int
@@ -178,7 +177,6 @@ func checkReplicas(partition int32, replicas, brokers []int32) error {
 	return nil
 }
 
-// spec converts the request to the catalog's Spec.
 func (w topicWish) spec(namespace string) (topic.Spec, error) {
 	name, err := topic.FromKafkaName(w.name)
 	return topic.Spec{

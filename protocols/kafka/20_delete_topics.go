@@ -19,8 +19,7 @@ import (
 //
 // v4 is flexible, v5 has error messages, v6 names topics by name or id (KIP-516).
 
-// deleteTopics deletes topics with their records, and the state that consumers and queues keep for
-// them.
+// deleteTopics deletes topics with their records, and their consumers' and queues' state.
 func (c *call) deleteTopics() {
 	req := c.req.(*kmsg.DeleteTopicsRequest)
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
@@ -123,7 +122,6 @@ func (c *call) toDelete(rt *kmsg.DeleteTopicsRequestTopic, n int) (t *topic.Topi
 	return t, nil
 }
 
-// terraformClient is the client ID of Terraform's Kafka provider.
 const terraformClient = "terraform-provider-kafka"
 
 // checkNoReplacement refuses a deletion that an older node may have caused. Such a node reports

@@ -36,8 +36,7 @@ func (c *call) initProducerID() {
 	})
 }
 
-// initSession gives a producer without a transactional id a new producer id each time, as Kafka
-// does.
+// initSession gives a producer without a transactional id a new id each time, as Kafka does.
 func (c *call) initSession(req *kmsg.InitProducerIDRequest) (s transaction.Session, errorCode int16) {
 	var err error
 	if req.TransactionalID == nil {

@@ -13,7 +13,6 @@ import (
 // v4 is flexible. Consumers send it after a leader change, to detect whether records that they have
 // read were truncated.
 
-// offsetForLeaderEpoch responds with the end offset of an epoch.
 func (c *call) offsetForLeaderEpoch() {
 	req := c.req.(*kmsg.OffsetForLeaderEpochRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)

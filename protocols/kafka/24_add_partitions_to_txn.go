@@ -51,8 +51,7 @@ func (c *call) addPartitionsToTxn() {
 }
 
 // addToTransaction adds partitions or a group to a transaction, and responds once that is durable.
-// Otherwise, after a crash, the producer would write to partitions that its transaction does not
-// have.
+// Otherwise, after a crash, the producer would write to partitions outside its transaction.
 func (c *call) addToTransaction(p transaction.Producer, partitions []transaction.Partition, answer func(code int16)) {
 	const fencedSince = 2
 	err := c.withCoordinator(func(ctx context.Context, tc *transaction.Coordinator) error { return tc.Add(ctx, p, partitions) })

@@ -98,7 +98,6 @@ const (
 	resourceGroup  = kmsg.ConfigResourceType(32)
 )
 
-// resource identifies an object that has settings.
 type resource struct {
 	kind kmsg.ConfigResourceType
 	name string

@@ -8,7 +8,6 @@ import (
 
 // DescribeUserScramCredentials (50): v0 (KIP-554).
 
-// scramMechanisms holds the mechanisms by Kafka's numbers.
 var scramMechanisms = map[int8]access.Mechanism{1: access.SCRAMSHA256, 2: access.SCRAMSHA512}
 
 // describeSCRAM responds with the mechanisms and iteration counts of the stored verifiers, for the

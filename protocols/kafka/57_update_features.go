@@ -38,8 +38,7 @@ func (s *Server) checkLevel(name string, level int16) error {
 			current = f.MaxVersionLevel
 		}
 	}
-	// Level 2 of share.version only adds settings, so a script that asks for level 1 gets what it
-	// needs.
+	// Level 2 of share.version only adds settings, so it also satisfies a request for level 1.
 	if level != current && (name != "share.version" || level != 1 || current != 2) {
 		return fmt.Errorf("%s is at level %d, the highest that all nodes support, and cannot be changed", name, current)
 	}

@@ -8,7 +8,6 @@ import (
 
 // ShareGroupDescribe (77): v1 (KIP-932).
 
-// shareGroupDescribe describes share groups and their members.
 func (c *call) shareGroupDescribe() {
 	req := c.req.(*kmsg.ShareGroupDescribeRequest)
 	resp := req.ResponseKind().(*kmsg.ShareGroupDescribeResponse)

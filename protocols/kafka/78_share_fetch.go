@@ -23,7 +23,6 @@ import (
 // shareResponseMax limits the records in a response while memory is not tight.
 const shareResponseMax = 8 << 20
 
-// shareFetch holds the state of a share fetch until it is answered.
 type shareFetch struct {
 	*call
 	req      *kmsg.ShareFetchRequest
@@ -149,8 +148,7 @@ func failAcknowledgement(r *kmsg.ShareFetchResponseTopicPartition, err error) {
 	r.AcknowledgeErrorCode, r.AcknowledgeErrorMessage = leaderRule.code(err), errorMessage(err)
 }
 
-// acquire takes records from the session's partitions. A permission change or a shutdown ends its
-// wait.
+// acquire takes records from the session's partitions. A permission change or shutdown ends it.
 func (f *shareFetch) acquire() {
 	if successors := f.conn.successors(); successors != nil {
 		f.redirect(successors)

@@ -16,8 +16,7 @@ import (
 type ackBatch = kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
 
 // verdicts is indexed by Kafka's acknowledgement type. Type 0 means that an offset has no record.
-// Only offsets with records are acquired here, so type 0 rejects a record that the client could not
-// read.
+// Only offsets with records are acquired here, so type 0 rejects an unreadable record.
 var verdicts = [...]queue.Verdict{queue.Reject, queue.Accept, queue.Release, queue.Reject, queue.Renew}
 
 // shareAcknowledge settles, releases or renews records, and answers once that is durable.

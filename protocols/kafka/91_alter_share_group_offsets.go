@@ -14,7 +14,6 @@ import (
 
 // AlterShareGroupOffsets (91): v0 (KIP-932).
 
-// alterShareGroupOffsets resets the offsets of a share group without members.
 func (c *call) alterShareGroupOffsets() {
 	req := c.req.(*kmsg.AlterShareGroupOffsetsRequest)
 	resp := req.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse)

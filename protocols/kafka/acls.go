@@ -40,7 +40,6 @@ func administrator(c *call) error {
 	return c.conn.principal().AllowTag(access.TagAdministrator)
 }
 
-// binding is an ACL in Kafka's terms.
 type binding = kmsg.DeleteACLsResponseResultMatchingACL
 
 func bindingOf(a access.ACL) binding {
@@ -72,7 +71,6 @@ func keyOf[K, V comparable](m map[K]V, value V) (key K) {
 // anonymousPrincipal is Kafka's name for clients without a login.
 const anonymousPrincipal = userPrefix + "ANONYMOUS"
 
-// principalName returns the table's name for a Kafka principal.
 func principalName(principal string) (name string, ok bool) {
 	if principal == anonymousPrincipal {
 		return access.AnonymousName, true
@@ -89,7 +87,6 @@ func hostName(host string) (name string, ok bool) {
 	return host, host == access.Everyone
 }
 
-// aclOf reads an ACL that is to be created.
 func (c *call) aclOf(in *kmsg.CreateACLsRequestCreation) (access.ACL, error) {
 	if c.version == 0 {
 		in.ResourcePatternType = kmsg.ACLResourcePatternTypeLiteral

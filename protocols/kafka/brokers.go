@@ -77,7 +77,6 @@ func (s *Server) advisedLayout(conn net.Conn) *layout {
 // has reports whether the broker can lead or coordinate.
 func (l *layout) has(id int32) bool { return slices.Contains(l.ids, id) }
 
-// coordinator returns the broker that coordinates a group.
 func (l *layout) coordinator(namespace, key string) Broker {
 	id := group.CoordinatorOf(l.coordinators, namespace, key)
 	return l.brokers[slices.IndexFunc(l.brokers, func(b Broker) bool { return b.ID == id })]

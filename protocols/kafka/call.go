@@ -50,10 +50,8 @@ type call struct {
 	release  func()   // frees the memory of parts; may be nil
 }
 
-// answerBuffers pools the buffers that responses are encoded into.
 var answerBuffers = sync.Pool{New: func() any { b := make([]byte, 0, 512); return &b }}
 
-// keepBuffer is the largest buffer that is returned to the pool.
 const keepBuffer = 256 << 10
 
 // begin returns a buffer that holds the response header, with room for the size.

@@ -18,7 +18,6 @@ type durability struct {
 	round   uint64 // the number of the latest empty transaction
 }
 
-// waiter is a request that waits for durability.
 type waiter struct {
 	seq    uint64 // the transaction that the request waits for
 	round  uint64 // the round in which the request arrived; any later round's empty transaction covers it

@@ -38,7 +38,6 @@ type errorCode struct {
 	code int16
 }
 
-// onType returns the row for an error type.
 func onType[T error](code int16) errorCode {
 	t := reflect.TypeFor[T]()
 	if t.Kind() == reflect.Pointer {

@@ -36,7 +36,6 @@ type watches struct {
 	permissions uint64
 }
 
-// partitionWatch is a connection's state for one partition.
 type partitionWatch struct {
 	shard    logstore.Shard
 	topic    string

@@ -21,7 +21,6 @@ func sparesFor(size int) *sync.Pool { return &spareFrames[bits.Len(uint(min(size
 // which must arrive within the stall timeout.
 const trustedFrame = 1 << 20
 
-// largestSpareFrame is the largest frame that is returned to the pool.
 const largestSpareFrame = 4 << 20
 
 func takeFrame(size int) *frame {
@@ -48,7 +47,6 @@ func (f *frame) grow(size int) int {
 	return n
 }
 
-// giveBack returns the frame to the pool.
 func (f *frame) giveBack() {
 	if cap(f.bytes) >= 4<<10 && cap(f.bytes) <= largestSpareFrame {
 		sparesFor(cap(f.bytes)).Put(f)

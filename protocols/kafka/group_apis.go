@@ -71,5 +71,4 @@ func (c *connection) host() string {
 	return "/" + host
 }
 
-// refuseWith refuses the whole request.
 func (c *call) refuseWith(err error) { c.respondWith(refusal{c.code(err), *errorMessage(err)}) }

@@ -20,7 +20,6 @@ func (c *connection) register(p *access.Principal) error {
 	return err
 }
 
-// setClientID notes the client id of a request.
 func (c *connection) setClientID(id string) {
 	if id != c.clientID {
 		about := c.shown.About()

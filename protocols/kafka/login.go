@@ -17,8 +17,7 @@ import (
 // other request but ApiVersions logs in with it. Any other client is admitted at its first such
 // request: by its certificate, or as anonymous.
 
-// loginBytesMax bounds a request of a client that has not logged in. It is enough for a token of 64
-// KiB.
+// loginBytesMax bounds a request before the login. It is enough for a token of 64 KiB.
 const loginBytesMax = 72 << 10
 
 // account identifies a client's user. It does not change once the client has logged in.
@@ -44,7 +43,6 @@ func isLoginRequest(key int16) bool {
 	return key == int16(kmsg.ApiVersions) || key == int16(kmsg.SASLHandshake) || key == int16(kmsg.SASLAuthenticate)
 }
 
-// principal returns the permissions of a client that has logged in.
 func (c *connection) principal() *access.Principal { return c.login.principal.Load() }
 
 func (c *connection) isAnonymous() bool {
@@ -142,7 +140,6 @@ func (c *connection) become(p *access.Principal) error {
 	return nil
 }
 
-// client describes the connection to Logins.
 func (c *connection) client() access.Client {
 	return access.Client{Protocol: "kafka", Remote: c.net.RemoteAddr(), Present: c.isPresent}
 }

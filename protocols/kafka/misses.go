@@ -69,7 +69,6 @@ func (r *fetchReader) findMiss(t *fetchTarget, end int64, batches []record.Batch
 	res.miss.records += transaction.Removed(store, res.shard, from, end)
 }
 
-// asConsumer describes the client in a problem.
 func (c *connection) asConsumer() string {
 	return "the Kafka consumer at " + strings.TrimPrefix(c.host(), "/")
 }

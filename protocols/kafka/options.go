@@ -97,8 +97,7 @@ type Options struct {
 
 	Limits Limits
 	Now    func() time.Time // default time.Now
-	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may be
-	// nil.
+	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.
 	Logger *slog.Logger
 	Logf   func(format string, args ...any)
 	log    logging.Printer // writes to Logger or Logf

@@ -118,7 +118,6 @@ var outageRules = map[kmsg.Key]outageRule{
 	kmsg.UpdateFeatures:               localRule,
 }
 
-// code returns the error code for err under this rule.
 func (r outageRule) code(err error) int16 {
 	c := code(err)
 	if len(r.codes) > 0 && slices.Contains(outageCodes, c) && !slices.Contains(r.codes, c) {
@@ -127,7 +126,6 @@ func (r outageRule) code(err error) int16 {
 	return c
 }
 
-// code returns the error code for err in this request.
 func (c *call) code(err error) int16 {
 	if err == nil {
 		return codeNone

@@ -72,7 +72,6 @@ func (l *layout) redirectProduce(parts []produced, resp *kmsg.ProduceResponse) {
 	}
 }
 
-// fetchLeader returns a partition's leader for a fetch response.
 func (l *layout) fetchLeader(t topic.ID, partition int32) *wire.Leader {
 	return &wire.Leader{ID: l.leader(t, partition), Epoch: l.epoch}
 }

@@ -12,8 +12,7 @@ import (
 // neither its other partitions nor other clients.
 
 const (
-	// mostWatched bounds the downloads that wake one fetch. The fetch finds any others when it reads
-	// again.
+	// mostWatched bounds the downloads that wake one fetch. Its next read finds any others.
 	mostWatched = 16
 	// mostSearchingRemote bounds the searches by time that may wait for the bucket.
 	mostSearchingRemote = 16

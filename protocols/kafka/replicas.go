@@ -54,7 +54,6 @@ func (s *Server) replicationOf(live []Broker) *replication {
 	return r
 }
 
-// factor returns the number of replicas that a topic reports.
 func (r *replication) factor(t *topic.Topic) int {
 	if requested := t.ReplicationFactor(); requested > 0 {
 		return min(requested, len(r.members))
@@ -108,7 +107,6 @@ func (s *Server) placement(conn net.Conn) *placement {
 	return p
 }
 
-// replicas returns the replicas of a partition.
 func (p *placement) replicas(t *topic.Topic, partition int32) replicaSet {
 	leader := p.leaderOf(t, partition)
 	if isClaims(t) { // other topics can omit a holder, so this one lists exactly the holders

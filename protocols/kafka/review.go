@@ -118,7 +118,6 @@ func (c *connection) allowReading(name string) error {
 	return nil
 }
 
-// noteMember records that a member uses this connection.
 func (c *connection) noteMember(groupName, memberID string) {
 	if c.server.opts.Logins == nil {
 		return

@@ -51,7 +51,6 @@ func onCluster(right access.Right) need {
 	return func(c *call) error { return c.conn.principal().Allow(right, access.Cluster()) }
 }
 
-// field returns a string field of the request.
 func (c *call) field(name string) string {
 	return reflect.ValueOf(c.req).Elem().FieldByName(name).String()
 }
@@ -105,7 +104,6 @@ func (c *connection) asProducer(ctx context.Context) context.Context {
 	return exchange.WithProducer(ctx, c.principal())
 }
 
-// checker returns the check for each record of the batch.
 func (p *produced) checker(now int64) func(index, timestamp int64, rec record.Record) error {
 	opts, rules, from := &p.call.server.opts, p.Checker(now), publish.Producer{Impersonator: true}
 	if opts.Logins != nil {

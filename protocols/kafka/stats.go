@@ -23,7 +23,6 @@ type Figures struct {
 	FetchEvictions   int64 // sessions that were evicted to make room
 }
 
-// stats holds the counters behind Figures.
 type stats struct {
 	connections, connectionsTotal, requests, requestErrors, bytesIn, bytesOut    atomic.Int64
 	producedBatches, producedRecords, producedBytes, fetchedBytes, fetchesWaited atomic.Int64

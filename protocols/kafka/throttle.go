@@ -20,7 +20,6 @@ func pauseOf(m *quota.Meter) time.Duration {
 	return m.Pause(quota.Produce, quota.Fetch, quota.Work, quota.Partitions)
 }
 
-// throttleMillis returns the throttle time for the call's response.
 func (c *call) throttleMillis() int32 { return int32(pauseOf(c.meter).Milliseconds()) }
 
 // meterFor returns the meter of a request. It is called before the connection takes the client id.

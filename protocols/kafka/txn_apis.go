@@ -24,7 +24,6 @@ func transactionAPIs() []api {
 // readCommitted is the isolation level of a consumer that wants only committed records.
 const readCommitted = 1
 
-// servesTransactions reports whether producers may begin transactions.
 func (s *Server) servesTransactions() bool {
 	return s.opts.Transactions != nil && s.opts.Transactions.IsServed()
 }

@@ -16,8 +16,7 @@ import (
 // one. After an error code it would retry on the same connection forever.
 var errLateEnd = errors.New("rejected EndTxn on an old connection: the producer may have moved to a newer one")
 
-// txnSessionsKept is the minimum number of producers that are remembered. The maximum is twice
-// that.
+// txnSessionsKept is the minimum number of remembered producers. The maximum is twice that.
 const txnSessionsKept = 1 << 15
 
 // presence records that a client was on a connection at a time.

@@ -28,7 +28,6 @@ func unservedAPI(key, version int16, size int) (*api, error) {
 	return &api{key, version, version, (*call).refuse, anyLogin}, nil
 }
 
-// refuse responds to an unsupported request.
 func (c *call) refuse() {
 	r := refusal{codeUnsupportedVersion, fmt.Sprintf("%s v%d is not supported", kmsg.NameForKey(c.api.key), c.version)}
 	c.server.complain("kafka: refused a request of %s (client id %q): %s", c.conn.remote, c.conn.clientID, r.message)

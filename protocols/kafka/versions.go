@@ -59,7 +59,6 @@ func apis() []api {
 	}, groupAPIs(), transactionAPIs())
 }
 
-// apiTable finds an api by its key.
 type apiTable struct {
 	list  []api
 	byKey []*api // indexed by key; nil if the request is not supported
@@ -82,7 +81,6 @@ func (t *apiTable) find(key int16) *api {
 	return t.byKey[key]
 }
 
-// versions returns the table in the form of an ApiVersions response.
 func (t *apiTable) versions() []kmsg.ApiVersionsResponseApiKey {
 	keys := make([]kmsg.ApiVersionsResponseApiKey, len(t.list))
 	for i, a := range t.list {

@@ -30,7 +30,6 @@ type pendingWrite interface {
 	absorb(next pendingWrite) bool
 	// commit commits the requests, and sends their responses.
 	commit()
-	// refuse responds to the requests with an error.
 	refuse(err error)
 	// isAnswered reports whether the client waits for responses, and therefore retries requests that
 	// get none.
@@ -94,7 +93,6 @@ func (c *connection) commitTimed(next pendingWrite) {
 	w.overlaps = false
 }
 
-// commitWaiting commits until no request waits.
 func (c *connection) commitWaiting() {
 	w := &c.writes
 	for {

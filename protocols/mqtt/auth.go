@@ -5,8 +5,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// challenge is a SCRAM exchange of enhanced authentication (4.12) that waits for the client's
-// proof.
+// challenge is an enhanced authentication (4.12) by SCRAM that waits for the client's proof.
 type challenge struct {
 	conversation access.Conversation
 	account      account

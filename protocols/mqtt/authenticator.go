@@ -14,8 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// authenticatorLogins admits clients by an Authenticator, and gives them all permissions in their
-// vhost.
+// authenticatorLogins admits clients by an Authenticator, with all permissions in their vhost.
 type authenticatorLogins struct {
 	users  Authenticator
 	secret string // the secret from which SCRAM salts are derived

@@ -61,8 +61,7 @@ func (c *connection) connect() error {
 	return nil
 }
 
-// responseRoot is the first level of the suggested response topics, so all share one topic of the
-// log.
+// responseRoot is the first level of the suggested response topics, so all share a log topic.
 const responseRoot = "mqtt-responses/"
 
 // addResponseInformation suggests a topic for responses, if the client's packet size allows. The

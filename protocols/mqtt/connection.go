@@ -55,8 +55,7 @@ type connection struct {
 	effort    turnstile.Effort // the work done in the current turn
 	noWill    bool
 	usesQoS0  bool // the client has published with QoS 0; see blocked.go
-	// subscribed means that the last packet was a SUBSCRIBE, whose retained messages must be sent
-	// first.
+	// subscribed means that the last packet was a SUBSCRIBE, whose retained messages go first.
 	subscribed bool
 
 	outgoing outgoing      // belongs to the session
@@ -178,7 +177,6 @@ func (c *connection) handle(f wire.Frame) error {
 	return wire.Errorf(wire.ProtocolError, "a client cannot send %v", f.Type)
 }
 
-// next returns the next packet of the handshake.
 func (c *connection) next() (wire.Frame, error) {
 	for {
 		f, size, err := c.decoder.Split(c.in.pending())
@@ -249,7 +247,6 @@ func (c *connection) readFailed(err, ending error) error {
 	return errSilent
 }
 
-// packet is any packet of package wire.
 type packet interface {
 	Append([]byte, wire.Version) []byte
 }

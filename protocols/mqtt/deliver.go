@@ -52,8 +52,7 @@ func (c *connection) Send(d session.Delivery) bool {
 	return true
 }
 
-// abbreviate assigns an alias to each of a connection's first topics, and uses the alias from then
-// on.
+// abbreviate assigns an alias to each of a connection's first topics, and then uses it.
 func (o *outgoing) abbreviate(p *wire.Publish) {
 	alias := o.aliases[string(p.Topic)]
 	switch {

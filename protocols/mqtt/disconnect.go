@@ -15,7 +15,6 @@ const (
 	farewell = 2 * time.Second
 )
 
-// disconnect handles the client's DISCONNECT.
 func (c *connection) disconnect(f wire.Frame) error {
 	var p wire.Disconnect
 	if err := p.Decode(f); err != nil {

@@ -10,8 +10,7 @@ import (
 // while. If a client receives more than its quota, its session falls behind, like that of a slow
 // client.
 
-// awaitQuota stores and acknowledges the published messages, and waits while the client is over its
-// quota.
+// awaitQuota stores and acknowledges the published messages, and waits out the client's quota.
 func (c *connection) awaitQuota() error {
 	if err := c.flush(); err != nil {
 		return err

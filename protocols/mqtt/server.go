@@ -51,8 +51,7 @@ type Options struct {
 	Quotas    *quota.Table     // nil: no client is throttled
 	Clients   *stream.Registry // lists the connections for operators, and may refuse one; may be nil
 	Version   string           // the broker's version
-	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may be
-	// nil.
+	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.
 	Logger *slog.Logger
 	Logf   func(format string, args ...any)
 	log    logging.Printer // writes to Logger or Logf

@@ -22,7 +22,6 @@ const (
 	heartbeatsMissedMax = 3
 )
 
-// connect acts on CONNECT.
 func (c *connection) connect(f *wire.Frame) error {
 	version, err := agreeOnVersion(f)
 	if err != nil {

@@ -97,7 +97,6 @@ func newConnection(s *Server, sock net.Conn) *connection {
 	return c
 }
 
-// drawName generates a unique random name.
 func drawName(prefix string) string {
 	var b [16]byte
 	rand.Read(b[:]) // crypto/rand does not fail
@@ -121,7 +120,6 @@ func (r *socketReader) Read(p []byte) (int, error) {
 	return c.Receive(p)
 }
 
-// run serves the connection until it ends.
 func (c *connection) run() {
 	defer c.EndWaits()
 	c.out = c.Open(c.Drained)
@@ -155,8 +153,7 @@ func (c *connection) serve() error {
 	}
 }
 
-// next reads a frame. After amqpconn.ErrEvents it can be called again, and continues the same
-// frame.
+// next reads a frame. After amqpconn.ErrEvents another call continues the same frame.
 func (c *connection) next() (*wire.Frame, error) {
 	for {
 		b, err := c.in.peek()
@@ -231,7 +228,6 @@ func idOf(f *wire.Frame, name string) (id string, found bool, err error) {
 	return string(value), found, nil
 }
 
-// take handles a frame.
 func (c *connection) take(f *wire.Frame) error {
 	switch isConnect := f.Command == wire.Connect || f.Command == wire.Stomp; {
 	case isConnect && c.holder == nil:

@@ -17,7 +17,6 @@ const (
 	encodedIDPrefix   = "urn:stomp:"
 )
 
-// appendCorrelation appends the correlation id of the message that r holds.
 func (r *renderer) appendCorrelation(b []byte, v wire.Version, id []byte, toCaller bool) []byte {
 	var encodes bool
 	switch {
@@ -42,7 +41,6 @@ func survivesEcho(v wire.Version, id []byte) bool {
 		!bytes.ContainsFunc(id, func(c rune) bool { return c < ' ' || c == '\\' && v == wire.V10 })
 }
 
-// decodeCorrelation undoes appendCorrelation.
 func decodeCorrelation(id []byte) []byte {
 	if encoded, found := bytes.CutPrefix(id, []byte(encodedIDPrefix)); found {
 		decoded, err := base64.RawURLEncoding.Strict().AppendDecode(nil, encoded)

@@ -66,7 +66,6 @@ func redeclarationOf(f *wire.Frame, to destination) queue.Declaration {
 	return d
 }
 
-// isSameDeclaration compares two results of declarationOf.
 func isSameDeclaration(a, b *queue.Declaration) bool {
 	return a.Name == b.Name && a.Durable == b.Durable && a.AutoDelete == b.AutoDelete && a.Exclusive == b.Exclusive &&
 		bytes.Equal(a.Arguments.Bytes(), b.Arguments.Bytes())

@@ -23,7 +23,6 @@ var prefixes = []string{topicPrefix, queuePrefix, exchangePrefix, amqQueuePrefix
 // nameMax bounds an exchange's name and a routing key, which are short strings of AMQP.
 const nameMax = 255
 
-// destination is a parsed "destination" header.
 type destination struct {
 	text     string // as the client wrote it
 	prefix   string
@@ -34,7 +33,6 @@ type destination struct {
 	hasSlashes bool
 }
 
-// prefixOf returns the prefix of a destination, or "".
 func prefixOf(text []byte) string {
 	for _, p := range prefixes {
 		if len(text) >= len(p) && string(text[:len(p)]) == p {
@@ -81,7 +79,6 @@ func destinationOf(f *wire.Frame) (d destination, err error) {
 // unescape decodes only the escape of a slash, as RabbitMQ does.
 func unescape(name string) string { return strings.ReplaceAll(name, "%2F", "/") }
 
-// appendDestination appends the destination of a delivered message.
 func appendDestination(b, exchange, key []byte, withSlashes bool) []byte {
 	switch {
 	case len(exchange) == 0:

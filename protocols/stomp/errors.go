@@ -18,8 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// These are the values of an ERROR's "message" header. They are RabbitMQ's, if it has one for the
-// cause.
+// These are the values of an ERROR's "message" header. They match RabbitMQ's where possible.
 const (
 	badCommand         = "Bad command"
 	badConnect         = "Bad CONNECT"

@@ -16,7 +16,6 @@ import (
 // sync. Each side waits for the other's earlier receipts, which keeps all in the order of their
 // frames.
 
-// receipt is a frame's "receipt" header.
 type receipt struct {
 	id     string
 	wanted bool

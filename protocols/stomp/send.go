@@ -33,7 +33,6 @@ type sending struct {
 // encodedKept bounds the properties whose memory is kept for the next message.
 const encodedKept = 4 << 10
 
-// send acts on SEND.
 func (c *connection) send(f *wire.Frame, r receipt) error {
 	if err := c.AwaitPublishDelay(); err != nil {
 		return err
@@ -90,7 +89,6 @@ func (s *sending) forgetMessage() {
 	}
 }
 
-// compose builds the message of a SEND.
 func (c *connection) compose(f *wire.Frame) (err error) {
 	s, p := c.sending, &c.sending.properties
 	if text, _ := f.Get("destination"); len(text) == 0 || string(text) != s.last.text {

@@ -8,7 +8,6 @@ import (
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
-// ackMode is the "ack" header of a SUBSCRIBE.
 type ackMode uint8
 
 const (

@@ -41,7 +41,6 @@ func keyOf(f *wire.Frame) (subscriptionKey, error) {
 	return subscriptionKey{}, refuse(missingHeader, "%s must include an 'id' or a 'destination' header", f.Command)
 }
 
-// request is what a SUBSCRIBE asks for.
 type request struct {
 	key       subscriptionKey
 	from      destination
@@ -343,7 +342,6 @@ func (c *connection) attach(sub *subscription, arguments message.Table) error {
 	return nil
 }
 
-// remove removes a subscription from the connection.
 func (c *connection) remove(sub *subscription) {
 	sub.ledger.Dismiss(&sub.Consumer)
 	if sub.unwatch != nil {

@@ -10,7 +10,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// transactionsMax bounds the open transactions of a connection.
 const transactionsMax = 256
 
 // transaction is an open transaction. The end of its connection aborts it.
@@ -41,7 +40,6 @@ func errNoTransaction(f *wire.Frame) error {
 	return refuse(missingTransaction, "%s must include a 'transaction' header", f.Command)
 }
 
-// begin acts on BEGIN.
 func (c *connection) begin(f *wire.Frame) error {
 	name, found, err := idOf(f, "transaction")
 	switch {
@@ -60,7 +58,6 @@ func (c *connection) begin(f *wire.Frame) error {
 	return nil
 }
 
-// sendIn adds a message to a transaction.
 func (c *connection) sendIn(tx *transaction, m *message.Published, r receipt) error {
 	if err := tx.Publish(m, false, &c.uncommitted); err != nil {
 		return err
@@ -132,7 +129,6 @@ func (c *connection) abort(f *wire.Frame) error {
 	})
 }
 
-// commit acts on COMMIT.
 func (c *connection) commit(f *wire.Frame) error {
 	return c.finish(f, func(tx *transaction) error {
 		if tx.isIncomplete {

@@ -8,7 +8,6 @@ import (
 // PresenceWait is the timeout of a read that only checks whether the client has disconnected.
 const PresenceWait = time.Millisecond
 
-// authenticator checks passwords.
 type authenticator interface {
 	Login(user, password string, remote net.Addr) error
 }

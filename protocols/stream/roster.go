@@ -5,8 +5,7 @@ import (
 	"sync"
 )
 
-// Roster tracks a server's connections, so that they can all be closed. It is safe for concurrent
-// use.
+// Roster tracks a server's connections, to close them all. It is safe for concurrent use.
 type Roster[C comparable] struct {
 	mu       sync.Mutex
 	members  map[C]struct{}

@@ -32,8 +32,7 @@ func (r *Registry) contest(id soleID) (isKept bool) {
 	return false
 }
 
-// takeID reserves a client's id, or returns false if another client holds it. The caller holds the
-// lock.
+// takeID reserves a client's id, or returns false if it is taken. The caller holds the lock.
 func (r *Registry) takeID(c *Client) bool {
 	if c.SoleID == "" {
 		return true

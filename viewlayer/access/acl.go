@@ -98,7 +98,6 @@ func (a ACL) String() string {
 		verb, quote(a.Principal), quote(a.Host), a.Operation, a.Kind, pattern, quote(a.Name), quote(a.Vhost))
 }
 
-// aclRow is a stored ACL.
 type aclRow struct {
 	ACL
 	// Exact is missing in rows from before revision 4, which keep their paired rights. It is no part

@@ -21,8 +21,7 @@ func (t *Table) WhileAbsent(name string) (_ logstore.Condition, ok bool) {
 }
 
 // OnVhostDeleted has every node call forget when a deletion begins, and again when it frees the
-// name. No caller of the table sees a new vhost of that name earlier. forget must not use the
-// table.
+// name. No caller sees a new vhost of that name earlier. forget must not use the table.
 func (t *Table) OnVhostDeleted(forget func(name string)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -8,8 +8,7 @@ import (
 )
 
 var (
-	// ErrCredentials means that there is no such user, or that its proof is wrong. It does not say
-	// which.
+	// ErrCredentials means that there is no such user, or that its proof is wrong. It hides which.
 	ErrCredentials = errors.New("the user name or the password is wrong")
 	// ErrUndecided means that credentials could not be checked, and that a later login may succeed.
 	ErrUndecided = errors.New("the credentials cannot be checked now")

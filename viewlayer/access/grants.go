@@ -268,7 +268,6 @@ func (p *Principal) judgeACLs(s *state, r Resource) (v aclVerdict) {
 	return v
 }
 
-// mayUseKey applies the key rules.
 func (p *Principal) mayUseKey(q keyQuestion) bool {
 	s := p.current()
 	if s.ended != nil || !s.limitsKeys || len(s.topics)+len(s.scopes) == 0 {

@@ -12,8 +12,7 @@ import (
 // A new password ends no connection, as in RabbitMQ and Kafka. The table remembers when it saw the
 // change, so that the operator can be warned of older connections.
 
-// usersBefore returns the existing users that some events are about to change. The caller holds
-// t.mu.
+// usersBefore returns the existing users that the events will change. The caller holds t.mu.
 func (t *Table) usersBefore(events []logstore.Event) (before []*User) {
 	for _, e := range events {
 		if name, is := strings.CutPrefix(e.Key, userPrefix); is {
@@ -51,8 +50,7 @@ func (u *User) hasLostPasswordOf(old *User) bool {
 	return old.Hash != "" && old.Hash != u.Hash
 }
 
-// PasswordChanges returns when this process saw the last new password of each user that has got
-// one.
+// PasswordChanges returns when this process saw each user's last password change.
 func (t *Table) PasswordChanges() (changes map[string]time.Time) {
 	t.read(func(*rows) { changes = maps.Clone(t.passwordChanges) })
 	return changes

@@ -14,7 +14,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/internal/expression"
 )
 
-// patternMax bounds the bytes of an expression.
 const patternMax = 8192
 
 // matcher reports whether a name belongs to a set. An error means that it could not tell.
@@ -88,8 +87,7 @@ func CheckPatternsAreRead(store *logstore.Store, patterns ...string) error {
 func CompileFilter(text string) (*regexp.Regexp, error) { return expression.Linear(text) }
 
 // compileOnUse checks an expression now, and keeps its compiled form only from its first use. Most
-// users of a large table are not connected, and the collector would scan their programs all the
-// time.
+// users of a large table are not connected, and the collector would keep scanning them.
 func compileOnUse(pattern string) (matcher, error) {
 	if m, err := CompilePattern(pattern); err != nil || pattern == "" || matchesAll(pattern) {
 		return m, err

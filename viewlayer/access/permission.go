@@ -107,7 +107,6 @@ func (p *permissionRow) rights(wanted Right, r Resource) (given Right, err error
 	return given, err
 }
 
-// permission returns the permission of a user in a vhost, or nil.
 func (t *Table) permission(r *rows, user, vhost string) *permissionRow {
 	switch {
 	case t.fixed.users[user] != nil:

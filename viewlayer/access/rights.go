@@ -128,7 +128,6 @@ func TransactionalID(name string) Resource { return Resource{Kind: KindTransacti
 // Cluster returns the resource that represents the broker as a whole.
 func Cluster() Resource { return Resource{Kind: KindCluster, Name: ClusterName} }
 
-// kindName returns the word for the resource in messages.
 func (r Resource) kindName() string {
 	if r.queue {
 		return "queue"

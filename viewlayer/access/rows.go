@@ -40,7 +40,6 @@ func rowKey(prefix string, parts ...string) string {
 
 // grant is an immutable row that allows or denies rights to one principal in one vhost.
 type grant interface {
-	// holder returns the principal and the vhost.
 	holder() holder
 	// prepare checks the row, and compiles its patterns.
 	prepare() error

@@ -95,8 +95,7 @@ func (t *Table) SetTopicPermission(ctx context.Context, by string, p TopicPermis
 	return created, err
 }
 
-// DeleteTopicPermissions deletes a user's key rule for an exchange, or for all if exchange is
-// empty.
+// DeleteTopicPermissions deletes a user's key rule for an exchange, or for all if it is "".
 func (t *Table) DeleteTopicPermissions(ctx context.Context, by, user, vhost, exchange string) error {
 	return t.change(ctx, by, func(e *edit) error {
 		topics := e.rows.of(user, vhost).topics

@@ -68,7 +68,6 @@ func (u *User) Check() error {
 	return nil
 }
 
-// user returns the user who has a name, or nil.
 func (t *Table) user(r *rows, name string) *User {
 	if u := t.fixed.users[name]; u != nil {
 		return u
@@ -80,8 +79,7 @@ func (t *Table) user(r *rows, name string) *User {
 	return u
 }
 
-// isBuiltIn reports whether the name is that of the built-in guest, and the log has not replaced
-// it.
+// isBuiltIn reports whether the name is the built-in guest's, and the log has not replaced it.
 func (t *Table) isBuiltIn(r *rows, name string) bool {
 	return name == GuestName && t.opts.Guest != nil && !r.guestReplaced
 }

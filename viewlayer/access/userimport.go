@@ -5,7 +5,6 @@ import (
 	"slices"
 )
 
-// usersPerChange bounds the users of one transaction.
 const usersPerChange = 1000
 
 // SetUsers is SetUser for many users, with one transaction for each thousand. After an error some

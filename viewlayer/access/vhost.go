@@ -13,7 +13,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
-// descriptionMax bounds the bytes of a vhost's description.
 const descriptionMax = 4096
 
 // Vhost is a namespace of topics, exchanges, groups and sessions.

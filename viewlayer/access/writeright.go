@@ -33,8 +33,7 @@ func (a ACL) writeRight() (w WriteRight, is bool) {
 	return w, w.acl() == a
 }
 
-// WriteRights returns a user's write rights, ordered by user and vhost. An empty name selects all
-// users.
+// WriteRights returns a user's write rights, ordered by user and vhost. "" selects all users.
 func (t *Table) WriteRights(user string) (list []WriteRight) {
 	t.eachACL(user, func(a ACL) {
 		if w, is := a.writeRight(); is {
@@ -57,8 +56,7 @@ func (t *Table) eachACL(user string, f func(ACL)) {
 	})
 }
 
-// AddWriteRight grants the right. The error is a *NotFoundError if its user or vhost does not
-// exist.
+// AddWriteRight grants the right. A missing user or vhost is a *NotFoundError.
 func (t *Table) AddWriteRight(ctx context.Context, by string, w WriteRight) (created bool, err error) {
 	if err := checkName("queue", w.Queue); err != nil {
 		return false, err

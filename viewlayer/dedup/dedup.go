@@ -40,7 +40,6 @@ func Key(queue *topic.Topic, id []byte) string {
 	return idPrefix + string(queue.ID[:]) + string(digest[:digestLength])
 }
 
-// entry is the value of an id's key.
 type entry struct {
 	until  int64          // the end of the window in Unix ms; each use of the ID raises it
 	shard  logstore.Shard // 0 until the message is located
@@ -90,8 +89,7 @@ func (e entry) isQueued(ctx context.Context, s *logstore.Store, queue topic.ID, 
 	return !gone || err != nil, err
 }
 
-// Check checks the IDs of one transaction for duplicates. After a conflict the caller starts a new
-// Check.
+// Check finds duplicate IDs in one transaction. After a conflict the caller starts a new one.
 type Check struct {
 	// If and Do must be added to the transaction that stores the messages.
 	If []logstore.Condition

@@ -15,7 +15,6 @@ const heldPrefix = "delay/held/"
 
 func heldKey(id topic.ID) string { return heldPrefix + string(id[:]) }
 
-// heldShards returns the shards of held records, by their topics.
 func heldShards(s *logstore.Store) iter.Seq2[topic.ID, logstore.Shard] {
 	return func(yield func(topic.ID, logstore.Shard) bool) {
 		for key, value, _ := s.Seek(heldPrefix); strings.HasPrefix(key, heldPrefix); key, value, _ = s.Seek(key + "\x00") {

@@ -129,7 +129,6 @@ func (d *deletion) deleteIn(ctx context.Context, sh logstore.Shard) error {
 	return err
 }
 
-// deleteOf deletes the chosen envelopes of a chunk.
 func (d *deletion) deleteOf(ctx context.Context, sh logstore.Shard, chunk logstore.Chunk) error {
 	var chosen []logstore.Range
 	for _, batch := range chunk.Batches {

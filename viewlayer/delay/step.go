@@ -140,8 +140,7 @@ func (st *step) take(sh logstore.Shard) (logstore.Range, error) {
 	return taken, err
 }
 
-// takeChunk adds the envelopes from an offset on, and returns the first offset that it has not
-// added.
+// takeChunk adds the envelopes from an offset on, and returns the offset after them.
 func (st *step) takeChunk(chunk logstore.Chunk, from int64) (int64, error) {
 	for _, batch := range chunk.Batches {
 		it := batch.Iter(nil)
@@ -158,8 +157,7 @@ func (st *step) takeChunk(chunk logstore.Chunk, from int64) (int64, error) {
 	return chunk.Next, nil
 }
 
-// add copies an envelope to its next destination, and reports false if it does not fit into the
-// step.
+// add copies an envelope to its next destination, and reports false if the step is full.
 func (st *step) add(envelope record.Record, dueMillis int64) bool {
 	st.headers = envelope.AppendHeaders(st.headers[:0])
 	size := len(envelope.Key) + len(envelope.Value)
@@ -218,8 +216,7 @@ func (st *step) appendMoved(ctx context.Context) error {
 	return nil
 }
 
-// openDue adds the due messages to the write batch, soonest first, and returns how many have a
-// queue.
+// openDue batches the due messages, soonest first, and returns how many have a queue.
 func (st *step) openDue(ctx context.Context) (released int, err error) {
 	if st.due.Len() == 0 {
 		return 0, nil

@@ -20,8 +20,7 @@ type Waiting struct {
 
 	// For an AMQP message, these are the delayed exchange and the routing key.
 	Exchange, RoutingKey string
-	// Topic is the destination of a Kafka record, or of an AMQP message that names it. Otherwise it is
-	// nil.
+	// Topic is the destination of a Kafka record, or of an AMQP message that names it, or nil.
 	Topic *topic.Topic
 
 	target   topic.ID // the topic that a Kafka record names, even if it was deleted

@@ -81,8 +81,7 @@ func (h History) encode() []byte {
 	return b
 }
 
-// decodeEnds decodes as much as it can. After a partial result a client rereads records, but misses
-// none.
+// decodeEnds decodes what it can. A partial result makes clients reread, but not miss, records.
 func decodeEnds(key string, value []byte) (ends []end) {
 	r := stored.Read(key, value, valueVersion)
 	for n := r.Uvarint(); n > 0 && r.OK(); n-- {

@@ -6,7 +6,6 @@ import (
 	"github.com/polylog-broker/polylog/internal/audit"
 )
 
-// audit is topic.Topic.Audit for an exchange.
 func (d *Declaration) audit(ctx context.Context, verb string, details audit.Details, err error) {
 	o := audit.Object{Kind: "exchange", Vhost: d.Namespace, Name: d.Name, IsTemporary: !d.Durable || d.AutoDelete}
 	o.Record(ctx, verb, details, err)

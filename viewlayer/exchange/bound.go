@@ -23,7 +23,6 @@ func (r *Router) AfterUnbound(t *topic.Topic, f func()) {
 	})
 }
 
-// bindingWatch is one call of WatchBinding.
 type bindingWatch struct{ lost func() }
 
 // WatchBinding calls lost once when a binding to the topic is removed, even if an equal one follows

@@ -93,15 +93,13 @@ func (c *condition) extend(paths []path) []path {
 	return paths
 }
 
-// selectable is a route's message as selectors see it. It is built when the first selector needs
-// it.
+// selectable is a route's message as selectors see it. It is built on first use.
 type selectable struct {
 	converter message.AMQP10
 	message   selector.Message
 	isCurrent bool
 }
 
-// meets reports whether the route's message meets a binding's condition.
 func (r *Router) meets(c *condition, to *Route) bool {
 	if from, not := to.Message.Sender, &c.excluded; from != nil &&
 		(not.Connection != "" && not.Connection == from.Connection || not.Client != "" && not.Client == from.Client) {

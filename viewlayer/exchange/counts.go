@@ -129,8 +129,7 @@ func (r *Router) CountExchanges(namespace string) int {
 }
 
 // Tally batches the counts of a publisher that routes one message at a time, so that a message
-// costs no lock and no map lookup. It belongs to one goroutine and one namespace. The zero value is
-// empty.
+// costs no lock and no map lookup. It serves one goroutine and namespace. The zero value is empty.
 type Tally struct{ entries []tallyEntry }
 
 type tallyEntry struct {
@@ -139,7 +138,6 @@ type tallyEntry struct {
 	recent  recent.Batch
 }
 
-// tallyMax bounds the exchanges that a Tally searches.
 const tallyMax = 16
 
 // Add counts a message that was routed to the given number of queues.

@@ -217,7 +217,6 @@ func (p keyPattern) narrow(other keyPattern) keyPattern {
 	return other
 }
 
-// overlaps reports whether some key matches both patterns.
 func (p keyPattern) overlaps(other keyPattern) bool {
 	return eventtopic.Overlap(string(p), string(other))
 }

@@ -72,7 +72,6 @@ func (rr *rerouter) reroute(t *topic.Topic, partition int, it *record.Iter) (mes
 	return m, match, nil
 }
 
-// match evaluates rr.route.
 func (rr *rerouter) match() cutover.Match {
 	for _, x := range rr.route.exchanges.list {
 		if x.matches != Random || !rr.leadsToQueue(x.Name) {

@@ -125,7 +125,6 @@ func (r *Router) RouteDelayed(namespace, exchange string, m *message.Published, 
 	return err
 }
 
-// negateDelay sets to.negated to the properties with a negative delay.
 func (to *Route) negateDelay(properties []byte) (err error) {
 	if err := to.properties.Parse(properties); err != nil {
 		return err

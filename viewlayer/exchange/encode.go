@@ -40,7 +40,6 @@ func bindingKey(sourceID, destinationID string, b *Binding) string {
 	return bindingPrefix + sourceID + destinationID + string(digest[:digestLength])
 }
 
-// bindingEnds returns the ids in a binding's key.
 func bindingEnds(key string) (sourceID, destinationID string) {
 	ids := key[len(bindingPrefix):]
 	return ids[:idLength], ids[idLength : 2*idLength]

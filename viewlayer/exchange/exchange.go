@@ -87,7 +87,6 @@ func predeclare(d Declaration) *exchange {
 	return &exchange{Declaration: d, matches: d.matching()}
 }
 
-// newExchange checks a declaration and interprets its arguments.
 func newExchange(d Declaration) (*exchange, error) {
 	if !slices.Contains(types, d.Type) {
 		return nil, &TypeError{d.Type}
@@ -167,7 +166,6 @@ func (d *Declaration) properties() []property {
 
 func (x *exchange) key() string { return exchangeKey(x.Namespace, x.Name) }
 
-// exists is the condition that the exchange was not deleted.
 func (x *exchange) exists() logstore.Condition { return logstore.KeyIs(x.key(), x.raw) }
 
 func idText(id topic.ID) string { return string(id[:]) }

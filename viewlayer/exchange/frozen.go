@@ -6,9 +6,8 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// frozen is an immutable ordered map. The methods with and without return a new map in logarithmic
-// time. Any goroutine may read a map while one goroutine derives others from it. The zero value is
-// empty.
+// frozen is an immutable ordered map. with and without return a new map in logarithmic time. Any
+// goroutine may read a map while one goroutine derives others from it. The zero value is empty.
 type frozen[V any] struct{ tree *btree.Map[string, V] }
 
 // frozenDegree is small because each change copies one node on each level of the tree.

@@ -45,7 +45,6 @@ func headerPaths(arguments message.Table) ([]path, error) {
 	return slices.Collect(slices.Chunk(terms, 1)), nil
 }
 
-// headerTerms is the sorted terms of one message.
 type headerTerms struct {
 	list []string // borrowed from text
 	text []byte

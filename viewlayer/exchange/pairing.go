@@ -134,7 +134,6 @@ func (s *pairingSet) claiming(namespace, name string) (all []*pairing) {
 	return all
 }
 
-// binding returns the binding that a paired topic has.
 func (p *pairing) binding(name string) Binding {
 	b := Binding{Namespace: p.namespace, Source: p.Exchange, Destination: name, Key: cmp.Or(p.Wildcards[name], name)}
 	if p.TopicPer == perExchange {
@@ -216,7 +215,6 @@ func (r *Router) PairedTopics(namespace, exchange string) (all []*topic.Topic) {
 	return all
 }
 
-// deletePairings removes all keys of a namespace's pairings.
 func (r *Router) deletePairings(ctx context.Context, namespace string, only logstore.Condition) error {
 	var ops []logstore.Op
 	for _, prefix := range []string{pairingPrefix, pairedPrefix, unpairedPrefix, deletedPrefix} {

@@ -36,7 +36,6 @@ func (r *Router) findDeleted(namespace, name string) (d deletedTopic, unchanged 
 	return d, logstore.KeyUnchanged(key, raw)
 }
 
-// deletedTopics returns a namespace's deleted topics by exchange and name.
 func (r *Router) deletedTopics(namespace string) map[string]map[string]deletedTopic {
 	all, prefix := map[string]map[string]deletedTopic{}, namespaced(deletedPrefix, namespace)
 	r.store.Scan(prefix, func(key string, raw []byte) bool {

@@ -40,13 +40,11 @@ func (p *pairing) addOrigin(all []access.Origin, t *topic.Topic) []access.Origin
 	return all
 }
 
-// isEntry reports whether a topic is the one through which producers reach all of an exchange's
-// keys.
+// isEntry reports whether a topic lets producers reach all of an exchange's keys.
 func isEntry(t *topic.Topic) bool {
 	return t.IsRouted() && strings.HasPrefix(t.Name, eventtopic.Entry(t.Config[topic.ConfigRouteExchange]))
 }
 
-// pairingOf returns the pairing that a topic belongs to, or nil.
 func (r *Router) pairingOf(t *topic.Topic) *pairing {
 	if name := r.PairedWith(t); name != "" {
 		return r.currentPairings().in[t.Namespace][name]

@@ -17,7 +17,6 @@ import (
 // pairWarningsMax keeps the response readable if a warning applies to every topic.
 const pairWarningsMax = 20
 
-// pairPlan is a checked PairRequest.
 type pairPlan struct {
 	*pairing
 	r        *Router

@@ -192,7 +192,6 @@ func (rr *recordRouter) finish(key []byte, isText bool) {
 	rr.route.Queues = without(rr.route.Queues, rr.topic.ID)
 }
 
-// routingKey returns the routing key that route.key chooses, and whether it is the record's key.
 func (rr *recordRouter) routingKey(rec record.Record) (key []byte, isRecordKey bool) {
 	switch rr.keyFrom {
 	case "topic", "topic-partition":
@@ -219,7 +218,6 @@ func (rr *recordRouter) explain(err error, index int64) error {
 	return err
 }
 
-// without removes a topic from a route's queues.
 func without(queues []*topic.Topic, id topic.ID) []*topic.Topic {
 	return slices.DeleteFunc(queues, func(t *topic.Topic) bool { return t.ID == id })
 }

@@ -16,8 +16,7 @@ import (
 // Callers reports whether an MQTT session waits for replies on a topic.
 type Callers func(namespace string, responseTopic []byte) bool
 
-// AttachCallers lets the default exchange reach MQTT's callers. It is called before the router is
-// used.
+// AttachCallers lets the default exchange reach MQTT's callers. Call it before using the router.
 func (r *Router) AttachCallers(c Callers) { r.callers = c }
 
 // IsReplyAddress reports whether the default exchange treats a principal's key as a reply address

@@ -9,15 +9,13 @@ import (
 )
 
 // routedTopics knows which exchanges the topics name as their route.exchange. It lists a namespace
-// once and then follows the changes, so that deleting many exchanges does not list all topics for
-// each.
+// once and then follows the changes, so that deleting many exchanges does not relist all topics.
 type routedTopics struct {
 	mu          sync.Mutex
 	journal     *topic.Journal // created by the first query, and closed with the store
 	byNamespace map[string]*topicRoutes
 }
 
-// topicRoutes are the routed topics of one namespace.
 type topicRoutes struct {
 	position  uint64            // the position in the journal
 	exchanges map[string]string // by the name of the topic

@@ -30,8 +30,7 @@ type Options struct {
 	Node string
 	// EraseAfter is logstore.Options.EraseAfter. It limits how long routing keys are remembered.
 	EraseAfter time.Duration
-	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may be
-	// nil.
+	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
 }

@@ -62,7 +62,6 @@ func (b Bypass) note(kind topic.IncidentKind, records int64) {
 	})
 }
 
-// producerCheck holds the caches of one round of checks.
 type producerCheck struct {
 	r       *Router
 	search  *bypassSearch

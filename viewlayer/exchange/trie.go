@@ -22,8 +22,7 @@ type target struct {
 	count     int
 }
 
-// newTarget returns the target of the binding with a key. The bindings without a condition share
-// one.
+// newTarget returns the target of the binding with a key. Unconditional bindings share one.
 func newTarget(bindingKey string, d *destination, c *condition) target {
 	if c == nil {
 		return target{destination: d, key: d.id}

@@ -20,7 +20,6 @@ var assignors = map[string]func(*demand) [][]TopicPartition{
 	uniformAssignor: assignUniformly, rangeAssignor: assignRanges, shareAssignor: assignAll,
 }
 
-// demand is the input of an assignor.
 type demand struct {
 	topics   []demandedTopic
 	previous [][]TopicPartition // each member's target until now
@@ -47,7 +46,6 @@ func (g *group) chooseAssignor() string {
 	return uniformAssignor
 }
 
-// subscribers returns the subscribers of each existing topic.
 func (g *group) subscribers() *demand {
 	d, byName := &demand{previous: make([][]TopicPartition, len(g.members))}, map[string][]int{}
 	for _, m := range slices.SortedFunc(slices.Values(g.members), func(a, b *member) int {
@@ -78,8 +76,7 @@ func assignAll(d *demand) [][]TopicPartition {
 }
 
 // assignRanges splits each topic into consecutive ranges. Topics with the same subscribers and the
-// same number of partitions are split in the same way, so that a member can join their records by
-// key.
+// same number of partitions are split alike, so that a member can join their records by key.
 func assignRanges(d *demand) [][]TopicPartition {
 	targets := make([][]TopicPartition, len(d.previous))
 	for _, t := range d.topics {
@@ -135,7 +132,6 @@ func assignUniformly(d *demand) [][]TopicPartition {
 	return b.targets
 }
 
-// balance holds the state of assignUniformly.
 type balance struct {
 	targets [][]TopicPartition
 	topics  map[topic.ID]*demandedTopic

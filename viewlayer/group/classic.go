@@ -184,7 +184,6 @@ func (g *classic) answerSync(m *member, r SyncResult, err error) {
 	}
 }
 
-// check finds the member that a request names.
 func (g *classic) check(memberID, instanceID string) (*member, error) {
 	if instanceID != "" {
 		m := g.byInstance[instanceID]
@@ -224,7 +223,6 @@ func (m *member) expires() (time.Time, bool) {
 	return m.deadline, m.fresh || m.join == nil && m.sync == nil
 }
 
-// enlist adds a member to the list and its indexes.
 func (g *classic) enlist(m *member) {
 	g.members = append(g.members, m)
 	g.said += m.size()
@@ -254,7 +252,6 @@ func (g *classic) remove(m *member) {
 	}
 }
 
-// removeAndRebalance removes the member and starts a rebalance.
 func (g *classic) removeAndRebalance(now time.Time, m *member, why string) {
 	g.remove(m)
 	switch g.state {
@@ -266,7 +263,6 @@ func (g *classic) removeAndRebalance(now time.Time, m *member, why string) {
 	}
 }
 
-// heartbeat records that the member is alive.
 func (g *classic) heartbeat(now time.Time, memberID, instanceID string, generation int32) error {
 	m, err := g.checkGeneration(memberID, instanceID, generation)
 	if err != nil {
@@ -339,7 +335,6 @@ func (g *classic) dissolve(err error) {
 	}
 }
 
-// tick handles the timeouts that are due.
 func (g *classic) tick(now time.Time) {
 	for id, until := range g.pending {
 		if !now.Before(until) {

@@ -14,7 +14,6 @@ import (
 // Commits of other partitions do not wait, so the members of a group still share their round trips
 // through the replicated log. No commit waits for another's sync.
 
-// commitKey identifies a committed offset.
 type commitKey struct {
 	group     groupName
 	partition TopicPartition
@@ -33,8 +32,7 @@ type commitPlace struct {
 	first   chan struct{} // closed when blocked is 0
 }
 
-// enter queues a commit behind the others that write any of the same offsets. The caller must call
-// leave.
+// enter queues a commit behind the others that write the same offsets. The caller must call leave.
 func (o *commitOrder) enter(n groupName, bookmarks []Bookmark) *commitPlace {
 	p := &commitPlace{keys: make([]commitKey, 0, len(bookmarks)), first: make(chan struct{})}
 	o.mu.Lock()

@@ -19,8 +19,7 @@ func (e *InvalidGroupError) Error() string {
 	return fmt.Sprintf("the group's name has %d bytes, at most %d are allowed", len(e.Group), NameMax)
 }
 
-// InvalidSessionTimeoutError means that a member asked for a session timeout outside the allowed
-// range.
+// InvalidSessionTimeoutError means that a member asked for a forbidden session timeout.
 type InvalidSessionTimeoutError struct{ Got, Min, Max time.Duration }
 
 func (e *InvalidSessionTimeoutError) Error() string {
@@ -123,8 +122,7 @@ func (e *MetadataTooLargeError) Error() string {
 }
 
 // NotCoordinatorError means that this node does not coordinate the group, or that another
-// coordinator has changed it. The request has changed nothing. The next request here reloads the
-// group.
+// coordinator has changed it. Nothing was changed. The next request here reloads the group.
 type NotCoordinatorError struct{ Group string }
 
 func (e *NotCoordinatorError) Error() string {

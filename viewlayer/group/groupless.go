@@ -54,8 +54,7 @@ func (c *Coordinator) WithoutMember(namespace, clientID string, topics []*topic.
 	return slices.Collect(maps.Values(left))
 }
 
-// NoteGroupless remembers that a consumer without a group has been reading a topic for the given
-// time.
+// NoteGroupless remembers that a consumer without a group has read a topic for this long.
 func (c *Coordinator) NoteGroupless(t *topic.Topic, name string, reading time.Duration) {
 	now, all := c.opts.Now(), &c.groupless
 	name = strings.Clone(strings.ToValidUTF8(name[:min(len(name), grouplessNameMax)], ""))

@@ -17,7 +17,6 @@ const (
 	bookmarkPrefix = "g/b/"
 )
 
-// groupName is a group in its namespace.
 type groupName struct{ namespace, group string }
 
 func (n groupName) check() error {
@@ -32,7 +31,6 @@ func keyText(s string) string {
 	return string(binary.AppendUvarint(nil, uint64(len(s)))) + s
 }
 
-// cutText decodes a keyText from the beginning of a key.
 func cutText(key string) (s, rest string, ok bool) {
 	n, w := binary.Uvarint([]byte(key[:min(len(key), binary.MaxVarintLen64)]))
 	if w <= 0 || n > uint64(len(key)-w) {
@@ -60,7 +58,6 @@ func parseName(prefix, key string) (n groupName, rest string, err error) {
 
 func (n groupName) headKey() string { return n.key(headPrefix) }
 
-// memberKey is the key of the i-th member.
 func (n groupName) memberKey(i int) string {
 	return string(binary.BigEndian.AppendUint32([]byte(n.key(memberPrefix)), uint32(i)))
 }

@@ -28,7 +28,6 @@ const (
 
 func (t Type) String() string { return [...]string{"Classic", "Consumer", "Share"}[t] }
 
-// shareType is the protocol type of share groups.
 const shareType = "share"
 
 // managed is the part of a managed group that is derived from its members and from the topics.
@@ -86,7 +85,6 @@ func (s partitions) has(p TopicPartition) bool {
 	return ok
 }
 
-// common counts the partitions that are in both sets.
 func (s partitions) common(other partitions) (n int) {
 	for p := range s {
 		if other.has(p) {
@@ -272,7 +270,6 @@ func (g *group) adopt(m *member, epoch int32) {
 	}
 }
 
-// reportedState returns the state that is reported to clients.
 func (g *group) reportedState() State {
 	switch {
 	case g.kind != Consumer || g.state == Empty:

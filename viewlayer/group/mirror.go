@@ -45,7 +45,6 @@ func (c *Coordinator) MirrorOffsets(ctx context.Context, t *topic.Topic, now tim
 	return compared, err
 }
 
-// offsetsMirror is one round of MirrorOffsets.
 type offsetsMirror struct {
 	store    *logstore.Store
 	shard    logstore.Shard

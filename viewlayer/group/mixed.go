@@ -91,8 +91,7 @@ func (g *group) named(name string, numbers []int32) (list []TopicPartition) {
 }
 
 // readSubscription returns the topics and the partitions that a classic member names in its join. A
-// member with an eager assignor names no partitions, because it releases all of them before it
-// joins.
+// member with an eager assignor names no partitions, because it releases them before joining.
 func (g *group) readSubscription(protocols []Protocol) (names []string, owned partitions, err error) {
 	owned = partitions{}
 	for _, protocol := range protocols {
@@ -187,8 +186,7 @@ func (g *group) classicMember(now time.Time, memberID, instanceID string, genera
 	return m, nil
 }
 
-// syncMixed gives a classic member of a managed group the partitions that were assigned during its
-// join.
+// syncMixed gives a classic member of a managed group the partitions from its join.
 func (g *group) syncMixed(now time.Time, r *SyncRequest) (SyncResult, error) {
 	m, err := g.classicMember(now, r.MemberID, r.InstanceID, r.Generation)
 	if err != nil {

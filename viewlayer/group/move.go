@@ -15,7 +15,6 @@ import (
 // transaction. The methods of this file supply the group's part of it. They use the stored state,
 // so they work on every node, whichever node coordinates the group.
 
-// membersNamed bounds the members that an error lists.
 const membersNamed = 5
 
 // Committed returns the group's committed offset in each partition of a topic, or -1 where it has

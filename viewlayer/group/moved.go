@@ -37,8 +37,7 @@ func (c *Coordinator) movedQueue(n groupName, id topic.ID) string {
 	return cutover.QueueOf(c.opts.Store, id, n.group)
 }
 
-// refuseIfMovedTo returns an error that matches *NonEmptyGroupError if a queue is moved to the
-// group.
+// refuseIfMovedTo returns a wrapped *NonEmptyGroupError if a queue is moved to the group.
 func (c *Coordinator) refuseIfMovedTo(n groupName) (err error) {
 	prefix := n.key(bookmarkPrefix)
 	var last topic.ID
@@ -54,8 +53,7 @@ func (c *Coordinator) refuseIfMovedTo(n groupName) (err error) {
 	return err
 }
 
-// HasPending reports whether an open transaction may yet move one of the group's offsets in a
-// topic.
+// HasPending reports whether an open transaction may yet move the group's offsets in a topic.
 func (c *Coordinator) HasPending(group string, t *topic.Topic) bool {
 	return c.opts.Store.Count(groupName{t.Namespace, group}.key(pendingPrefix)+string(t.ID[:])) > 0
 }

@@ -54,7 +54,6 @@ func (c *Coordinator) Pending(namespace, group string) map[TopicPartition]bool {
 	return pending
 }
 
-// anyPending reports whether an open transaction has an offset for the group.
 func (c *Coordinator) anyPending(n groupName) bool {
 	prefix := n.key(pendingPrefix)
 	key, _, _ := c.opts.Store.Seek(prefix)

@@ -81,7 +81,6 @@ func (g *classic) fitsSize(size int, known *member) error {
 	return nil
 }
 
-// size returns the size of the member's metadata.
 func (m *member) size() int {
 	n := 2*len(m.clientID) + 2*len(m.instance) // the id begins with one of them
 	for _, p := range m.protocols {
@@ -111,7 +110,6 @@ func (g *classic) agrees(r *JoinRequest) error {
 	return nil
 }
 
-// allHave reports whether every classic member supports the protocol.
 func (g *classic) allHave(protocol string) bool {
 	for _, m := range g.members {
 		if m.speaksClassic() && !slices.ContainsFunc(m.protocols, func(p Protocol) bool { return p.Name == protocol }) {
@@ -364,7 +362,6 @@ func (g *classic) choose() string {
 	return best
 }
 
-// resultFor returns the join response for a member of the current generation.
 func (g *classic) resultFor(m *member) JoinResult {
 	r := JoinResult{MemberID: m.id, Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leader}
 	if m.id == g.leader {
@@ -376,7 +373,6 @@ func (g *classic) resultFor(m *member) JoinResult {
 	return r
 }
 
-// metadata returns the member's metadata for a protocol.
 func (m *member) metadata(protocol string) []byte {
 	for _, p := range m.protocols {
 		if p.Name == protocol {

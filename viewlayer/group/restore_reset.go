@@ -131,8 +131,7 @@ func (r ExpectedReset) Latest(sh logstore.Shard) (offset int64, isReset bool) {
 	return r.c.opts.Restored.Offset(sh), true
 }
 
-// sweepResets removes the notes only once no more are written, so that it cannot remove a renewed
-// one.
+// sweepResets removes the notes only once no more are written, so it removes no renewed one.
 func (c *Coordinator) sweepResets() error {
 	if c.opts.Restored.Epoch == 0 || c.opts.Restored.IsRecent(c.opts.Now()) {
 		return nil

@@ -11,7 +11,6 @@ type Figures struct {
 	BookmarksForgotten int64 // offsets that sweeps deleted, for deleted topics and unused groups
 }
 
-// counters holds the cumulative fields of Figures.
 type counters struct {
 	generations, membersLost, bookmarksMoved, bookmarksForgotten atomic.Int64
 }

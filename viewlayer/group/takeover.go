@@ -80,7 +80,6 @@ func (c *Coordinator) Reassigned() {
 	}
 }
 
-// loaded returns the groups that are in memory.
 func (c *Coordinator) loaded() []*group {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -213,8 +212,7 @@ func (c *Coordinator) goOn(now time.Time) {
 	}
 }
 
-// turnAway fails the members' waiting requests. They stay members, and have one session timeout to
-// retry.
+// turnAway fails the members' waiting requests. They stay members, and may retry within a session.
 func (g *classic) turnAway(now time.Time, err error) {
 	for _, m := range g.members {
 		if m.join != nil || m.sync != nil {

@@ -30,7 +30,6 @@ func (t *timers) Pop() any {
 	return g
 }
 
-// take removes the group, if it is there.
 func (t *timers) take(g *group) {
 	if g.index >= 0 {
 		heap.Remove(t, g.index)

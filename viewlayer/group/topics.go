@@ -26,7 +26,6 @@ func (s *subscribed) equal(o *subscribed) bool {
 		slices.Equal(s.names, o.names) && slices.Equal(s.matched, o.matched)
 }
 
-// all returns the names of all subscribed topics, sorted.
 func (s *subscribed) all() []string {
 	if len(s.matched) == 0 {
 		return s.names
@@ -67,7 +66,6 @@ func compilePattern(text string) (*regexp.Regexp, error) {
 	return re, nil
 }
 
-// subscribe replaces the member's subscription.
 func (g *group) subscribe(m *member, s subscribed) {
 	if !m.subscribed.equal(&s) {
 		g.said += s.size() - m.subscribed.size()

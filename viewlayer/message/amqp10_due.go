@@ -35,8 +35,7 @@ func (s *Sections) CheckDue() error {
 	return nil
 }
 
-// millisOf returns the value of a number of any type, also in a text, as for HeaderDelay. Null
-// is 0.
+// millisOf returns a number of any type, or in a text, as for HeaderDelay. Null is 0.
 func millisOf(v amqptype.Value) (ms float64, ok bool) {
 	if n, ok := v.Int(); ok || v.IsNull() {
 		return float64(n), true

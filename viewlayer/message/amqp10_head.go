@@ -6,8 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// Head10 holds the sections before the body, as an AMQP 1.0 client gets them. An absent section is
-// null.
+// Head10 holds the sections before the body, as an AMQP 1.0 client gets them. Absent ones are null.
 type Head10 struct {
 	Header, Annotations, Properties, ApplicationProperties amqptype.Value
 	// Mapped means that the sections were made from the headers of another protocol.

@@ -29,8 +29,7 @@ const SectionsHeader = "_amqp1"
 
 const (
 	sectionsVersion = 1
-	// sectionsMax bounds what SectionsHeader keeps, as the usual frame size bounds the properties in
-	// 0-9-1.
+	// sectionsMax bounds what SectionsHeader keeps, as the usual frame size does in 0-9-1.
 	sectionsMax = 128 << 10
 	// encodedType is the type property of a message whose body consists of encoded sections.
 	encodedType = "amqp-1.0"
@@ -141,7 +140,6 @@ func (s *Sections) unframe(layout []byte) (out, body []byte, form bodyForm, usua
 	return slices.Insert(layout, start, binary.AppendUvarint(count[:0], parts)...), body, form, usual
 }
 
-// keptSections is a decoded SectionsHeader.
 type keptSections struct {
 	Sections
 	form  bodyForm

@@ -206,7 +206,6 @@ func appendUnescaped(dst, part []byte) []byte {
 	return dst
 }
 
-// appendEscaped appends a name as a part of an address.
 func appendEscaped(dst, name []byte) []byte {
 	const upperHex = "0123456789ABCDEF"
 	for _, b := range name {

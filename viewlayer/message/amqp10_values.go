@@ -11,8 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message/amqptype"
 )
 
-// TableOf returns a map of AMQP 1.0 as a field table in newly allocated memory. Null is the empty
-// table.
+// TableOf converts an AMQP 1.0 map to a newly allocated field table. Null is the empty table.
 func TableOf(entries amqptype.Value) (Table, error) {
 	if entries.IsNull() {
 		return Table{}, nil

@@ -63,7 +63,6 @@ func annotationsIn(t, replacing Table) (fields []Field) {
 
 func (f Field) size() int { return 1 + len(f.Name) + len(f.Value.raw) }
 
-// appendAnnotations adds entries to the headers table.
 func (c *Converter) appendAnnotations(annotations Table) {
 	for it := annotations.Fields(); it.Next(); {
 		f, mark := it.Field(), len(c.out)

@@ -24,7 +24,6 @@ func (r *reader) blindKeys() BlindKeys {
 	return keys
 }
 
-// writeHeader writes the keys as a BCC header.
 func (k BlindKeys) writeHeader(b *TableBuilder) {
 	b.OpenArray("BCC")
 	for r := (reader{b: k}); len(r.b) > 0 && !r.bad; {

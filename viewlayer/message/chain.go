@@ -53,7 +53,6 @@ func (c Chain) Includes(headers Table, queue string) bool {
 	return false
 }
 
-// WouldCycle reports whether a dead letter with these headers was dead-lettered by the queue since
-// a consumer last rejected it. Unlike Chain.Includes, it also trusts the entries that a client
-// wrote.
+// WouldCycle reports whether the queue has dead-lettered a message with these headers since a
+// consumer last rejected it. Unlike Chain.Includes, it also trusts the entries that a client wrote.
 func WouldCycle(headers Table, queue string) bool { return longChain.Includes(headers, queue) }

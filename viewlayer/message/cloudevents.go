@@ -32,7 +32,6 @@ type event struct {
 	forKafka bool   // the table has the attributes under Kafka's prefix already
 }
 
-// note examines the name of an entry.
 func (e *event) note(name []byte) {
 	switch string(name) {
 	case kafkaEventPrefix + eventVersion:

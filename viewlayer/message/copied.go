@@ -93,8 +93,7 @@ func (s *Screen) Pass(rec *record.Record) (marked, otherUser bool) {
 	return marked, otherUser
 }
 
-// isUnmarkedReserved reports whether a reserved header begins with one of its versions, without the
-// mark.
+// isUnmarkedReserved reports whether a reserved header begins with an unmarked version.
 func isUnmarkedReserved(reserved []byte) bool {
 	if isOwnText(reserved) {
 		return ownByte(reserved, 0)&(copiedBit|0x20) == 0x20

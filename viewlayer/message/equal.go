@@ -21,7 +21,6 @@ func (t Table) Equal(o Table) bool {
 	return true
 }
 
-// firsts returns the first value of each name.
 func (t Table) firsts() map[string]Value {
 	m := map[string]Value{}
 	for it := t.Fields(); it.Next(); {

@@ -64,7 +64,6 @@ func ttlAmong(it record.HeaderIter) (last []byte) {
 	return last
 }
 
-// parseTTL returns the milliseconds of a valid HeaderTTL.
 func parseTTL(h record.RecordHeader) (ms int64, ok bool) {
 	if string(h.Key) != HeaderTTL || len(h.Value) > shortStringMax {
 		return 0, false

@@ -26,7 +26,6 @@ type foreign struct {
 	replyTo     []byte // the property, if a framework's header gives it
 }
 
-// foreignHeader is a header of such a record.
 type foreignHeader struct {
 	name, value []byte
 	next        int32  // index of the next header with the same name, or 0 if there is none
@@ -90,7 +89,6 @@ func (f *foreign) property(flag uint16) []byte {
 	return nil
 }
 
-// lastValue returns the value of the last header with the name of h.
 func (f *foreign) lastValue(h *foreignHeader) []byte {
 	for h.next != 0 {
 		h = &f.headers[h.next]
@@ -98,8 +96,7 @@ func (f *foreign) lastValue(h *foreignHeader) []byte {
 	return h.value
 }
 
-// keepsOnlyLast reports whether a repeated header is delivered with its last value, and not as an
-// array.
+// keepsOnlyLast reports whether a repeated header keeps its last value, rather than an array.
 func keepsOnlyLast(name []byte) bool {
 	switch string(name) {
 	case "traceparent", "tracestate", "baggage", "b3", "uber-trace-id":
@@ -254,7 +251,6 @@ func (c *Converter) foreignEntries() {
 	}
 }
 
-// appendForeignField appends a field of bytes that may be text.
 func appendForeignField(dst, name, value []byte) []byte {
 	return appendForeign(appendShort(dst, name), value)
 }

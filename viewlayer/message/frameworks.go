@@ -13,7 +13,6 @@ import (
 // framework, and the record of its reply gets the header that the caller looks for. The broker
 // keeps no state.
 
-// framework has the headers of a Kafka framework's requests.
 type framework struct {
 	replyTo, id string
 	prefix      string // of the id that a server gets; the header's bytes follow in base64url
@@ -81,7 +80,6 @@ func (m *MQTT) addressFramework(f *foreign, it record.HeaderIter, a *Arena) {
 	}
 }
 
-// frameworkHeader returns the header that an id of frameworkRequest stands for.
 func frameworkHeader(id []byte) (h record.RecordHeader, ok bool) {
 	for i := range frameworks {
 		if encoded, has := bytes.CutPrefix(id, []byte(frameworks[i].prefix)); has {

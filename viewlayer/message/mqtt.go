@@ -119,7 +119,6 @@ type mqttEnvelope struct {
 	copied                         bool
 }
 
-// parseMQTT decodes the value of an MQTTHeader.
 func parseMQTT(value []byte) (e mqttEnvelope, ok bool) {
 	var space [2 + 2*binary.MaxVarintLen64]byte
 	r, version, first, copied := openMarked(value, space[:], mqttOne)

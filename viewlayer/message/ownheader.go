@@ -12,7 +12,6 @@ import (
 
 var ownEncoding = base64.RawURLEncoding
 
-// ownVersion returns the version of the headers that the converter writes.
 func (c *Converter) ownVersion() byte {
 	if c.TextHeaders {
 		return 2

@@ -31,7 +31,6 @@ func ProfileNames() (names []string) {
 	return names
 }
 
-// adapter is a converter's memory for profiles.
 type adapter struct {
 	properties        Properties
 	choosesKey        bool // the topic has record.key

@@ -196,7 +196,6 @@ var propertyNames = [...]string{
 	"type", "user-id", "app-id", "cluster-id",
 }
 
-// propertyName returns the specification's name of a property.
 func propertyName(flag uint16) string { return propertyNames[bits.LeadingZeros16(flag)] }
 
 // propertyKeys are the names as keys of plain headers.

@@ -170,8 +170,7 @@ func openReserved(value, space []byte) (r reader, flags byte) {
 	return r, flags
 }
 
-// appendExact appends a value from its exact bytes in body, and reports whether they are a valid
-// value.
+// appendExact appends a value from its exact bytes in body, and reports whether they are valid.
 func appendExact(dst []byte, letter FieldType, body []byte) (out []byte, ok bool) {
 	start := len(dst)
 	dst = append(dst, byte(letter))

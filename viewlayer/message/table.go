@@ -343,8 +343,7 @@ func (v Value) Bool() (b, ok bool) {
 	return v.raw[1] != 0, true
 }
 
-// Text returns the bytes of a long string ('S'). They share the table's memory and need not be
-// UTF-8.
+// Text returns a long string ('S'). They alias the table, and need not be UTF-8.
 func (v Value) Text() (s []byte, ok bool) {
 	if v.Type() != TypeText {
 		return nil, false

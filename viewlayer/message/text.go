@@ -259,7 +259,6 @@ func appendJSON(dst []byte, v Value) []byte {
 	return dst
 }
 
-// appendQuoted appends a JSON string.
 func appendQuoted(dst, s []byte) []byte {
 	const hex = "0123456789abcdef"
 	dst = append(dst, '"')

@@ -52,7 +52,6 @@ func isUser(reserved []byte, user string) bool {
 	return string(r.short()) == user || r.bad
 }
 
-// appendWithoutUserID appends a reserved header that has a user-id, without it.
 func appendWithoutUserID(dst, reserved []byte) []byte {
 	var space [reservedSpace]byte
 	r, first := openReserved(reserved, space[:])
@@ -73,7 +72,6 @@ func appendWithoutUserID(dst, reserved []byte) []byte {
 	return ownEncoding.AppendEncode(dst, layout)
 }
 
-// skipToUserID skips the properties between the flags and the user-id.
 func (r *reader) skipToUserID(flags uint16) {
 	if flags&FlagHeaders != 0 {
 		r.skipEntries()

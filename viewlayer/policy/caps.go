@@ -19,7 +19,6 @@ func (p *Policy) isCap() bool {
 	return byAge || bySize
 }
 
-// checkCap validates a policy that caps retention.
 func (t *Table) checkCap(p *Policy) error {
 	if !p.Operator || scopes[p.ApplyTo] == Exchange {
 		return invalid("only an operator policy for queues or topics can cap retention")

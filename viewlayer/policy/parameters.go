@@ -10,7 +10,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// parameterMax bounds the bytes of a parameter's value.
 const parameterMax = 256 << 10
 
 // Parameter is a value that the broker keeps for operators and their tools. A global one has

@@ -14,8 +14,7 @@ func (e *OutOfOrderSequenceError) Error() string {
 	return fmt.Sprintf("producer %d, epoch %d: the batch has sequence %d, but %d comes next", e.ProducerID, e.Epoch, e.Got, e.Want)
 }
 
-// InvalidEpochError means that a producer has been replaced by one with the same id and a higher
-// epoch.
+// InvalidEpochError means that a producer was replaced by a higher epoch of the same id.
 type InvalidEpochError struct {
 	ProducerID int64
 	Got, Want  int16

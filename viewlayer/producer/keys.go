@@ -15,14 +15,12 @@ const (
 	valueVersion = 1 // the first byte of every value
 )
 
-// producerKey is the key of what a shard remembers of a producer.
 func producerKey(sh logstore.Shard, id int64) string {
 	b := append(make([]byte, 0, len(producerPrefix)+16), producerPrefix...)
 	b = binary.BigEndian.AppendUint64(b, uint64(sh))
 	return string(binary.BigEndian.AppendUint64(b, uint64(id)))
 }
 
-// parseProducer reads a key that producerKey made.
 func parseProducer(key string) (sh logstore.Shard, id int64, ok bool) {
 	rest, ok := strings.CutPrefix(key, producerPrefix)
 	if !ok || len(rest) != 16 {

@@ -31,8 +31,7 @@ type Options struct {
 // All methods may be called from any goroutine.
 type Producers struct {
 	opts Options
-	// restored is a time in Unix ms, or 0. Only states from before the last restore have an earlier
-	// one.
+	// restored is a time in Unix ms, or 0. Only states from before the last restore are older.
 	restored int64
 
 	idMu    sync.Mutex // guards next and blocked; held while ids are reserved on the disk

@@ -24,7 +24,6 @@ func NoteRestore(ctx context.Context, store *logstore.Store) error {
 	return err
 }
 
-// readRestored returns the value for Producers.restored.
 func readRestored(store *logstore.Store) (int64, error) {
 	value, found := store.Get(restoredKey)
 	if !found {

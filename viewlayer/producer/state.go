@@ -12,7 +12,6 @@ import (
 // flight, and can only resend one of those.
 const batchesKept = 5
 
-// batchRange is a batch as it is remembered.
 type batchRange struct {
 	first, last int32
 	hint        int64 // a lower bound for its base offset, which was not known when the transaction was built
@@ -88,7 +87,6 @@ func (s *producerState) add(id int64, epoch int16, b batchRange) error {
 	return nil
 }
 
-// offsetKey is a batch of a producer in a shard.
 type offsetKey struct {
 	shard logstore.Shard
 	id    int64

@@ -50,7 +50,6 @@ func (l *batches) open(shards []logstore.Shard) *batch {
 	return b
 }
 
-// begin adds an empty batch for the shards.
 func (l *batches) begin(shards []logstore.Shard) *batch {
 	if l.n == len(l.list) {
 		l.list = append(l.list, &batch{records: record.NewBuilder()})
@@ -80,7 +79,6 @@ func (l *batches) builder(shards ...logstore.Shard) *record.Builder {
 	return l.begin(shards).records
 }
 
-// hasAny reports whether one of the shards has a batch.
 func (l *batches) hasAny(shards []logstore.Shard) bool {
 	return slices.ContainsFunc(shards, func(sh logstore.Shard) bool { return l.newest[sh] != nil })
 }

@@ -69,8 +69,7 @@ func (g *Gathering) AddCaptured(queues, captures []*topic.Topic, m *message.Publ
 	return nil
 }
 
-// usesInbox reports whether messages for t go to the delay inbox first, which never rejects
-// them.
+// usesInbox reports whether messages for t go first to the delay inbox, which accepts all.
 func usesInbox(t *topic.Topic) bool { return isDelayedExchange(t) || t.Importing }
 
 // note records that a shard of t has received the message.

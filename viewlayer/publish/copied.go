@@ -20,7 +20,6 @@ type Producer struct {
 	Impersonator bool // may send any user-id
 }
 
-// recordCheck is the type of record.Limits.Each.
 type recordCheck = func(index, timestamp int64, rec record.Record) error
 
 // copiedHeaders records which copied broker headers were found while validating a batch.
@@ -87,7 +86,6 @@ func (p *Produced) checkedBytes() int64 {
 	return int64(p.copiedHeaders.bytes) + framing*int64(p.Batch.Count())
 }
 
-// rewriter holds the memory of a rewritten batch.
 type rewriter struct {
 	scratch record.Scratch
 	records *record.Builder

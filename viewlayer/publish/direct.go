@@ -51,7 +51,6 @@ func countBatch(t *topic.Topic, way direct.Way, bytes int) {
 	t.CountWritten(way, bytes)
 }
 
-// unchanged returns an Unchanged condition for each distinct topic.
 func unchanged(topics []*topic.Topic) (conditions []logstore.Condition) {
 	seen := map[*topic.Topic]bool{}
 	for _, t := range topics {

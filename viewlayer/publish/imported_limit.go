@@ -13,12 +13,10 @@ import (
 // Messages without a publisher are exempt, because rejecting them would lose them
 // (docs/internals/kafka-rollback.md).
 
-// offsetHeaderBytes is the size of the offset header that may be added when a record is copied to
-// Kafka.
+// offsetHeaderBytes is the size of the offset header that a copy to Kafka may add.
 const offsetHeaderBytes = 40
 
-// copyBackSizeError wraps a *message.TooLargeError, which every protocol maps to its own error
-// code.
+// copyBackSizeError wraps a *message.TooLargeError, which every protocol maps to its code.
 type copyBackSizeError struct {
 	message.TooLargeError
 	topic string

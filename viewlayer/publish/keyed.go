@@ -26,7 +26,6 @@ func compareVariants(a, b *topic.Topic) int {
 	return cmp.Or(strings.Compare(a.KeySource(), b.KeySource()), cmp.Compare(a.HeaderProfile(), b.HeaderProfile()))
 }
 
-// keyed holds the reusable buffers of addKeyed.
 type keyed struct {
 	active bool
 	seen   []variant
@@ -42,7 +41,6 @@ type builderMark struct {
 	mark    record.Mark
 }
 
-// variants returns the number of distinct variants among the topics.
 func (k *keyed) variants(to []*topic.Topic) int {
 	k.seen = k.seen[:0]
 	plain := 0
@@ -96,7 +94,6 @@ func (g *Gathering) addKeyed(to []*topic.Topic, m *message.Published, nowMillis 
 	return err
 }
 
-// addVariant adds a message for topics that have the same variant.
 func (g *Gathering) addVariant(to []*topic.Topic, m message.Published, nowMillis int64) error {
 	if source := to[0].KeySource(); source != "" {
 		key, err := g.converter.KeyFrom(source, &m)

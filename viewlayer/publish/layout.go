@@ -44,7 +44,6 @@ type sizeMeter struct {
 	copies   int
 }
 
-// setTargets sets the destination topics of the next record.
 func (s *sizeMeter) setTargets(to []*topic.Topic) {
 	s.alone = len(to) > 1 && slices.ContainsFunc(to, mayReject)
 	for _, t := range to {
@@ -52,7 +51,6 @@ func (s *sizeMeter) setTargets(to []*topic.Topic) {
 	}
 }
 
-// measure counts a record for these shards.
 func (s *sizeMeter) measure(shards []logstore.Shard, size int) {
 	size += recordGrowth
 	s.sharedBytes, s.copiedBytes, s.copies = s.sharedBytes+size, s.copiedBytes+size*len(shards), s.copies+len(shards)

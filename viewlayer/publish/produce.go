@@ -22,8 +22,7 @@ type Produced struct {
 	Batch     record.Batch // valid, and checked by Checker
 	Sequence  Sequence     // nil unless the producer is idempotent
 	// TotalKey is the log key that stores the size of the Kafka transaction's routed messages. The
-	// caller must remove it when the transaction ends. If it is empty, each batch is checked on its
-	// own.
+	// caller must remove it when the transaction ends. If it is empty, batches are checked alone.
 	TotalKey string
 
 	// Append sets Stored, Repeated or Err.
@@ -211,7 +210,6 @@ func overheadOfRouting(b record.Batch) int64 {
 	return min(routedOverhead*int64(b.Count()), GatheringMax)
 }
 
-// copyBytes returns the memory that a batch's records and their copies take.
 func copyBytes(b record.Batch) int64 {
 	if b.Codec() == record.None {
 		return 4 * int64(b.Len())

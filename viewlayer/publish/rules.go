@@ -37,7 +37,6 @@ type recordRules struct {
 // noRules are the rules of a topic that stores every record where its producer has sent it.
 var noRules = recordRules{earliest: math.MinInt64, latest: math.MaxInt64}
 
-// noTimestamp is the timestamp of a record that has none.
 const noTimestamp = -1
 
 // Checker returns a record.Limits.Each callback that validates each record against the settings of

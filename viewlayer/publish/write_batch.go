@@ -124,7 +124,6 @@ func (g *Gathering) readLogSettings() {
 	}
 }
 
-// valueOf returns the value that the record of a message will have.
 func (g *Gathering) valueOf(m *message.Published) []byte {
 	switch {
 	case g.converter.Tombstones && m.IsTombstone():
@@ -135,7 +134,6 @@ func (g *Gathering) valueOf(m *message.Published) []byte {
 	return m.Body
 }
 
-// capacity returns the remaining capacity in bytes.
 func (g *Gathering) capacity() int { return GatheringMax - g.bytes - g.batches.n*record.HeaderSize }
 
 // Add adds a message for the given distinct topics, with nowMillis as its arrival time. On error,

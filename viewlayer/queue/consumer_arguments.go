@@ -10,13 +10,11 @@ import (
 
 const argConsumerPriority = "x-priority"
 
-// terms holds a consumer's parsed arguments.
 type terms struct {
 	priority int64
 	timeout  time.Duration // consumer timeout; 0: none; negative: the queue's
 }
 
-// parseTerms validates and parses a consumer's arguments.
 func (q *Queue) parseTerms(args message.Table) (terms, error) {
 	a, t := arguments{queue: q.t.Name, table: args}, terms{timeout: -1}
 	t.priority, _ = a.number(argConsumerPriority, math.MinInt64, math.MaxInt64)

@@ -56,9 +56,8 @@ func (v *View) Credit(ctx context.Context, id topic.ID) ([]Credit, error) {
 	return q.localCredit(), nil
 }
 
-// localCredit returns one entry with the total credit of the consumers that are not registered for
-// dealing, followed by one entry per registered consumer with credit. The caller holds the taking
-// lock.
+// localCredit returns one entry with the total credit of the consumers not registered for dealing,
+// and then one entry per registered consumer with credit. The caller holds the taking lock.
 func (q *Queue) localCredit() []Credit {
 	all, consumers := make([]Credit, 1), q.localConsumers()
 	for _, c := range consumers[:countAtLeast(consumers, 0)] {

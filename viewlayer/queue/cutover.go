@@ -301,7 +301,6 @@ func (v *View) isPolled(t *topic.Topic) bool {
 	return !v.hasHadConsumer(t) && (countsPolls(t) || v.hasPolledKey(t.ID))
 }
 
-// findTopics sets c.topics and c.added.
 func (c *cutoverRun) findTopics(txn *logstore.Txn) error {
 	q, v, names, partitions := c.q, c.q.v, c.sortedTopics(), 0
 	if len(names) == 0 || len(names) > eventTopicsMax {
@@ -354,7 +353,6 @@ func (m *moves) requireStopped(move Move, topics []*topic.Topic, txn *logstore.T
 	return nil
 }
 
-// planStates adds the state of each queue to txn.
 func (c *cutoverRun) planStates(txn *logstore.Txn) {
 	for i, each := range c.queues {
 		routes := c.q.v.router.RoutesTo(each.topic, c.topics)

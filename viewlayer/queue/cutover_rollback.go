@@ -122,7 +122,6 @@ func (r *rollback) finish(ctx context.Context) error {
 	return nil
 }
 
-// chunk is one transaction of a rollback.
 type chunk struct {
 	*rollback
 	queues cutQueues

@@ -108,7 +108,6 @@ func (c *cutoverRun) verifyUnread(ctx context.Context, limit int) (err error) {
 	return nil
 }
 
-// routeScan routes unread records again.
 type routeScan struct {
 	store     *logstore.Store
 	rerouters []rerouter

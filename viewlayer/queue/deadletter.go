@@ -16,7 +16,6 @@ import (
 // delivery limit. The transaction that removes it also appends its dead letters, so after any crash
 // the message is in its queue or in the targets (docs/internals/decisions/0033-dead-letters.md).
 
-// deadLettering is a queue's dead-letter configuration.
 type deadLettering struct {
 	exchange    []byte // nil: messages that die are dropped
 	routingKey  []byte // nil: keep the original routing key

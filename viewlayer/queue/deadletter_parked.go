@@ -46,7 +46,6 @@ func (d *deadLetterState) parkedShard(t *topic.Topic) (sh logstore.Shard, ok boo
 	return sh, err == nil
 }
 
-// countParked returns how many dead letters a queue has parked.
 func (d *deadLetterState) countParked(t *topic.Topic) (n int64) {
 	if sh, ok := d.parkedShard(t); ok {
 		n, _ = d.v.store.Live(sh) // a deleted topic counts as empty
@@ -63,7 +62,6 @@ func (p *deadLetterWriter) park(q *Queue) (fate, error) {
 	return p.add([]*topic.Topic{{Shards: []logstore.Shard{sh}}}, &p.deadLetter, fateParked)
 }
 
-// purgeParked drops a queue's parked dead letters.
 func (q *Queue) purgeParked(ctx context.Context) error {
 	sh, ok := q.v.deadLetters.parkedShard(q.t)
 	if !ok {

@@ -153,8 +153,7 @@ func (h *Holder) stallCopies(ctx context.Context, claims []*claim, how *settleme
 	return true
 }
 
-// resume retries the stalled settlements, preserving their order within each queue. The sweep calls
-// it.
+// resume retries the stalled settlements, in order within each queue. The sweep calls it.
 func (h *Holder) resume(ctx context.Context) (done bool, err error) {
 	if err := h.acting.lock(ctx, h.v); err != nil {
 		return false, err

@@ -20,7 +20,6 @@ func stalledKey(id topic.ID, o origin) string {
 	return ofTopic(stalledPrefix, id) + string(binary.BigEndian.AppendUint64(nil, o.epoch)) + o.node
 }
 
-// eachStalledKey visits the keys of all nodes.
 func (v *View) eachStalledKey(visit func(key string, id topic.ID, o origin)) {
 	const idSize = len(topic.ID{})
 	v.store.Scan(stalledPrefix, func(key string, _ []byte) bool {

@@ -39,7 +39,6 @@ type deadLetterWriter struct {
 	origins        map[topic.ID]string     // the source queues of kept messages, with their vhosts
 }
 
-// deadLetterState holds a View's state for dead-lettering.
 type deadLetterState struct {
 	v       *View
 	writers sync.Pool // of *deadLetterWriter
@@ -139,8 +138,7 @@ func (p *deadLetterWriter) deliver(ctx context.Context, from *Queue, parks bool)
 	return p.handleFullTargets(ctx, from, full, len(open) > 0)
 }
 
-// isDeleted reports whether a target is gone. A deleted queue's bindings are removed shortly after
-// it.
+// isDeleted reports whether a target is gone. Its bindings are removed a little later.
 func (p *deadLetterWriter) isDeleted(t *topic.Topic) bool { return !t.Internal && !p.v.exists(t) }
 
 // withCapacity splits targets into the queues that have space for p.deadLetter and the full ones.

@@ -34,7 +34,6 @@ const (
 	olderIgnore support = -1 // hidden from the first release, which can safely ignore it
 )
 
-// valueKind is the type that an argument's value must have.
 type valueKind uint8
 
 const (

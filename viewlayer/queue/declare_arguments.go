@@ -165,7 +165,6 @@ func (a *arguments) number(name string, from, to int64) (n int64, ok bool) {
 	return n, true
 }
 
-// flag returns a boolean argument that is present.
 func (a *arguments) flag(name string) bool {
 	v, _ := a.table.Get(name)
 	on, ok := v.Bool()
@@ -175,7 +174,6 @@ func (a *arguments) flag(name string) bool {
 	return on
 }
 
-// valueText formats a value for an error message.
 func valueText(v message.Value) string {
 	if v.IsZero() || v.IsVoid() {
 		return "none"

@@ -91,8 +91,7 @@ func addTopicSettings(ranked map[string][]policy.Choice, t *topic.Topic, implied
 			ranked[key] = slices.Insert(ranked[key], 0, policy.Choice{Value: valueOf(value), Origin: policy.FromSetting})
 		}
 	}
-	// The actual partition count can be higher, because operators can add partitions but not remove
-	// them.
+	// The partition count can be higher, as operators can add partitions but not remove them.
 	if n, _ := first(ranked["partitions"]).Int(); t.Priorities != nil {
 		delete(ranked, "partitions")
 	} else if int(max(n, 1)) != len(t.Shards) {
@@ -121,7 +120,6 @@ func first(ranked []policy.Choice) message.Value {
 	return ranked[0].Value
 }
 
-// defaultsOf returns the default values that apply to a queue.
 func defaultsOf(r *rules) map[string]string {
 	defaults := map[string]string{"ack-policy": r.topic.Unmoved().AckPolicy.String()}
 	if r.limit >= 0 {

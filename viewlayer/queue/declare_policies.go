@@ -123,7 +123,6 @@ func (r *rules) countsFromArrival() bool {
 	return r.ttl != never || r.earlierTTLs.expire() || r.length.overflow() == topic.DropHead
 }
 
-// effectivePolicy is the result of applying policies to a queue.
 type effectivePolicy struct {
 	rules      rules
 	imposed    *topic.Imposed
@@ -160,7 +159,6 @@ func (v *View) resolvePolicies(name string, args message.Table, a policy.Applied
 	return im, err
 }
 
-// settingsOf returns the topic settings that the policies define.
 func settingsOf(name string, a policy.Applied) (map[string]string, error) {
 	args, err := merged(message.Table{}, a)
 	if err != nil {
@@ -171,7 +169,6 @@ func settingsOf(name string, a policy.Applied) (map[string]string, error) {
 	return s.Config, err
 }
 
-// streamOverrides returns the retention that policies give to a stream.
 func streamOverrides(name string, a policy.Applied) (map[string]string, error) {
 	args, err := merged(message.Table{}, a)
 	if err != nil {
@@ -186,8 +183,7 @@ func streamOverrides(name string, a policy.Applied) (map[string]string, error) {
 	return config, err
 }
 
-// CheckPolicy implements policy.Target. The values are checked as the arguments of a declaration
-// are.
+// CheckPolicy implements policy.Target. Values are checked like a declaration's arguments.
 func (v *View) CheckPolicy(definition message.Table) error {
 	var ofQueue, ofStream message.TableBuilder
 	if _, has := definition.Get("dead-letter-exchange"); !has {

@@ -13,7 +13,6 @@ import (
 // that the release refuses. A queue with such arguments therefore stores a table without them,
 // followed by the complete table.
 
-// encodeArguments returns the stored form of a declaration's arguments.
 func encodeArguments(args message.Table) ([]byte, error) {
 	if args.IsEmpty() {
 		return nil, nil
@@ -31,7 +30,6 @@ func encodeArguments(args message.Table) ([]byte, error) {
 	return slices.Concat(first.Bytes(), args.Bytes()), nil
 }
 
-// argumentsOf returns the arguments that a queue was declared with.
 func argumentsOf(t *topic.Topic) (message.Table, error) {
 	if t.Arguments == nil {
 		return message.Table{}, nil

@@ -20,8 +20,7 @@ type attachments struct {
 // still needs.
 type Readers func(topics []*topic.Topic, need func(t *topic.Topic, partition int, offset int64)) error
 
-// AttachReaders makes the ack policy until-read wait for these readers. Call it before using the
-// view.
+// AttachReaders makes until-read wait for these readers. Call it before using the view.
 func (v *View) AttachReaders(r Readers) { v.attached.readers = append(v.attached.readers, r) }
 
 // hasReaders reports whether any Kafka group or MQTT session reads the topic.

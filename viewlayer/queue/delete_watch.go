@@ -9,8 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// deletionWatchers has the functions that wait for the deletion of a queue. The zero value is
-// empty.
+// deletionWatchers has the callbacks for a queue's deletion. The zero value is empty.
 type deletionWatchers struct {
 	mu      sync.Mutex
 	waiting map[topic.ID]map[*func()]struct{}

@@ -64,7 +64,6 @@ type omission func(t *topic.Topic, part int) bool
 
 func omitNone(*topic.Topic, int) bool { return false }
 
-// measurement holds the state of one measurement of a queue.
 type measurement struct {
 	*gauge
 	v         *View
@@ -108,8 +107,7 @@ func (v *View) measureWithout(omits omission, a *localState, limit length, p pre
 			return total, err
 		}
 	}
-	// As in RabbitMQ, parked dead letters count for reject-publish. They must not cause drop-head
-	// drops.
+	// As in RabbitMQ, parked messages count for reject-publish. They must not trigger drop-head.
 	if sh, ok := v.deadLetters.parkedShard(t); ok && t.Overflow == topic.RejectPublish {
 		if err := m.addShard(&total, sh, 0, parts); err != nil {
 			return total, err
@@ -128,7 +126,6 @@ func (m *measurement) count(sh logstore.Shard, from int64, parts outstandingPart
 	return o.ready + o.blocked, err
 }
 
-// addShard adds the messages from a cursor on.
 func (m *measurement) addShard(total *length, sh logstore.Shard, from int64, parts outstandingParts) error {
 	n, err := m.count(sh, from, parts)
 	total.messages += n
@@ -213,8 +210,7 @@ func (w *weights) add(p piece) {
 	*last = piece{w.end, last.plus(l)}
 }
 
-// remeasure measures again the pieces from which messages were removed, which is usually only the
-// first.
+// remeasure updates the pieces from which messages were removed, usually only the first.
 func (m *measurement) remeasure(w *weights, sh logstore.Shard, from int64) error {
 	all, err := m.v.counter.Between(m.v.store, sh, from, w.end, partition.Whole)
 	marked := partition.HasMarkers(m.v.store, sh) // with markers, an equal count does not mean unchanged
@@ -248,7 +244,6 @@ func (m *measurement) between(sh logstore.Shard, from, end int64) (l length, err
 	return l, err
 }
 
-// addRequeued adds the messages that were requeued.
 func (m *measurement) addRequeued(total *length, t *topic.Topic) error {
 	m.v.mu.Lock()
 	q := m.v.queues[t.ID]

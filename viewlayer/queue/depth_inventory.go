@@ -61,7 +61,6 @@ func (v *View) DescribeBy(c *Census, t *topic.Topic) (Description, error) {
 	return d, err
 }
 
-// describeRules returns a description without the counts of messages.
 func (v *View) describeRules(t *topic.Topic) (d Description, err error) {
 	r, err := rulesOf(t, v.requeue)
 	if err != nil {

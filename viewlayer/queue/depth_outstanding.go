@@ -57,8 +57,7 @@ func (v *View) outstandingFrom(sh logstore.Shard, from int64, parts outstandingP
 	return o, err
 }
 
-// AttachDelayed sets the function that counts a topic's delayed records. Call it before using the
-// view.
+// AttachDelayed sets the counter of a topic's delayed records. Call it before using the view.
 func (v *View) AttachDelayed(count func(context.Context, *topic.Topic) (int64, error)) {
 	v.attached.countHeldBack = count
 }

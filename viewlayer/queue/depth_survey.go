@@ -68,7 +68,6 @@ type survey struct {
 	ranges   map[int][]logstore.Range // the offsets in the requeue records, by partition
 }
 
-// surveyedRecord is an index record of requeued messages.
 type surveyedRecord struct {
 	rec   int64
 	part  int

@@ -36,8 +36,7 @@ import (
 //	race         Queue.race           Queue.taking, or the dispatcher  nothing
 //
 // A queue's rules can disable dealing, turns and preclaiming (schedule.Traits). A wrong choice
-// costs latency or fairness but never a message, because transaction conditions decide who holds
-// it.
+// costs latency or fairness but never a message, because conditions decide who holds it.
 //
 // With dealing and preclaiming, a message can be claimed but not yet delivered. An operation that
 // must not miss such messages, such as a purge, first calls quiesce (take_quiesce.go).

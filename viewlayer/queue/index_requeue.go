@@ -22,7 +22,6 @@ type pendingRequeue struct {
 	records []*requeuedRecord // until the commit, their offsets are relative to the batch
 }
 
-// planRequeueRecords adds the records of requeued messages for each list of spans.
 func (w *entryWriter) planRequeueRecords(q *Queue, part int, at int64, lists ...[]claims.Span) *pendingRequeue {
 	p := &pendingRequeue{q: q, part: part}
 	for _, spans := range lists {

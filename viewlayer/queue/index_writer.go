@@ -39,12 +39,10 @@ func (w *entryWriter) appendOps(ops []logstore.Op, index logstore.Shard) ([]logs
 	return append(ops, op), err
 }
 
-// claim adds a claim's record.
 func (w *entryWriter) claim(q *Queue, part int, spans []claims.Span, h *Holder, at int64) {
 	w.records.Add(claims.KindClaim, q.subject, part, spans, h.suffix, at)
 }
 
-// requeued adds a record for requeued messages.
 func (w *entryWriter) requeued(q *Queue, part int, spans []claims.Span, at int64) {
 	w.records.Add(claims.KindReturned, q.subject, part, spans, q.v.stamp, at)
 	if !slices.Contains(w.requeuing, q) {

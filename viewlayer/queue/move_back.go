@@ -97,8 +97,7 @@ func (q *Queue) planMoveBack(t *topic.Topic) (Moved, logstore.Txn, error) {
 }
 
 // followOffsets returns the transaction that sets the cursors to a group's offsets, and the new
-// positions. A cursor is unchanged if the group has no offset, and never passes the partition's
-// end.
+// positions. A cursor stays if the group has no offset, and never passes the partition's end.
 func (m *moves) followOffsets(t *topic.Topic, committed []int64) (offsets []int64, txn logstore.Txn, err error) {
 	cursors, err := m.v.readCursors(t)
 	if err != nil {

@@ -19,8 +19,7 @@ import (
 
 func mayBeRedeclared(t *topic.Topic) bool { return !t.Durable && t.Owner == "" }
 
-// redeclarers returns the nodes that redeclared a queue, and the condition that none has been
-// added.
+// redeclarers returns a queue's redeclaring nodes, and the condition that none is added.
 func (v *View) redeclarers(id topic.ID) (all []origin, unchanged logstore.Condition, err error) {
 	key := ofTopic(redeclaredPrefix, id)
 	raw, _ := v.store.Get(key)

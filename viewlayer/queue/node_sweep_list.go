@@ -13,7 +13,6 @@ import (
 // which finds the consumer timeouts that are getting close.
 const fullSweepEvery = time.Minute
 
-// sweeps holds what the next sweep visits.
 type sweeps struct {
 	holders sweepList[*Holder]
 	queues  sweepList[*Queue]
@@ -42,10 +41,8 @@ func (l *sweepList[T]) take() (items []T) {
 	return items
 }
 
-// sweepNext makes the next sweep visit the holder.
 func (h *Holder) sweepNext() { h.v.sweeps.holders.add(h, &h.isListed) }
 
-// sweepNext makes the next sweep visit the queue.
 func (q *Queue) sweepNext() { q.v.sweeps.queues.add(q, &q.isListed) }
 
 // listAllIfDue makes the current sweep a full one, if that is due.

@@ -10,8 +10,7 @@ import (
 )
 
 // SendReply tries to deliver a direct reply to the consumer of t without storing it. The
-// publisher's earlier messages must be committed. If done is false, the caller stores the reply as
-// usual.
+// publisher's earlier messages must be committed. Unless done, the caller stores the reply.
 //
 // If the consumer's node does not respond, SendReply calls store, and returns its error. That
 // function must commit a write batch, to which add appends a copy that cannot be delivered twice.

@@ -39,8 +39,7 @@ func (v *View) countBefore(t *topic.Topic, offsets []int64) (n int64) {
 }
 
 // CountUnended returns how many of a queue's messages are ready, held, parked or wait for a retry.
-// The catalog calls it before a deletion, which must not fail, so errors only make the count too
-// low.
+// The catalog calls it before a deletion, which must not fail, so errors only lower the count.
 func (v *View) CountUnended(ctx context.Context, t *topic.Topic) (n int64) {
 	backlog := make([]partitionBacklog, len(t.Shards))
 	if t.MayHoldSettled() && !v.hasNoRecords(t) {

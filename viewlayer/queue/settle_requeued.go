@@ -159,7 +159,6 @@ func (s *requeuedSet) drop() []*requeuedRecord {
 	return rs
 }
 
-// requeuedHeap is a heap by the lowest offset.
 type requeuedHeap []*requeuedRecord
 
 func (h requeuedHeap) Len() int           { return len(h) }

@@ -47,7 +47,6 @@ func readRetryType(a *arguments, name string, r *rules) {
 
 func (r *retryRules) enabled() bool { return r.failed || r.requeued }
 
-// delays reports whether a message requeued for this reason is delayed.
 func (r *retryRules) delays(why Why) bool {
 	acquired, failed := why.counters(0, 0)
 	if failed > 0 {
@@ -114,7 +113,6 @@ type retryShard struct {
 
 func (s retryShard) queueID() topic.ID { return topic.ID([]byte(s.key[len(retryPrefix):])) }
 
-// retryShards returns the retry shards whose keys have the prefix.
 func (v *View) retryShards(prefix string) (shards []retryShard) {
 	v.store.Scan(prefix, func(key string, value []byte) bool {
 		if sh, err := logstore.ParseShardValue(value); err == nil { // only CreateShard puts such keys
@@ -214,8 +212,7 @@ func (w *retryWriter) addLive(q *Queue, part int, spans []claims.Span) {
 }
 
 // appendOps appends the operations that store the retries. If the Retrier drops an idle shard
-// before they are committed, the commit fails with a *logstore.UnknownShardError and can be planned
-// again.
+// before they are committed, the commit fails with a *logstore.UnknownShardError and is replanned.
 func (w *retryWriter) appendOps(ops []logstore.Op) ([]logstore.Op, error) {
 	for to, builders := range w.batches {
 		shard, err := to.q.shardForDelay(to.delay)

@@ -172,8 +172,7 @@ func (p *deadLetterWriter) addShareDeadLetter(ctx context.Context, q *Queue, f *
 	return nil
 }
 
-// deadLetterFraming bounds the bytes of a dead letter besides its key, value, topic name and group
-// name.
+// deadLetterFraming bounds a dead letter's bytes besides its key, value, topic and group.
 const deadLetterFraming = 256
 
 // shareDeadLetterHeaders returns the headers of KIP-1191, with the texts that Kafka's clients
@@ -193,9 +192,8 @@ func shareDeadLetterHeaders(source *topic.Topic, group string, r retry) []record
 	}
 }
 
-// sendParked writes the dead letters of a share's first parked records, and returns the time at
-// which to read their shard again. If the group no longer has a dead-letter topic, it discards
-// them.
+// sendParked writes the dead letters of a share's first parked records, and returns when to reread
+// their shard. If the group no longer has a dead-letter topic, it discards them.
 func (q *Queue) sendParked(ctx context.Context, shard logstore.Shard, head retryHead, now int64) (nextDue int64, err error) {
 	var f shareFailures
 	var d deaths

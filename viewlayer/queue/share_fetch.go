@@ -295,8 +295,7 @@ func (e *batchEncoder) encode(ds []Delivery, bytes int, atLeastOne, appendTime b
 }
 
 // narrow limits a take from a partition to the grants that want its messages, and reports whether
-// the take should continue. Only share consumers choose partitions. The caller holds the taking
-// lock.
+// to continue. Only share consumers choose partitions. The caller holds the taking lock.
 func (q *Queue) narrow(d *demand, part int) bool {
 	if d.want == 0 {
 		return true

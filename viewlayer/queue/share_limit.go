@@ -47,8 +47,7 @@ func (f *shareFetch) responseMax(d *Delivery, offered int) int {
 	return math.MaxInt
 }
 
-// admit returns the prefix of ds that may be added to the response, and the response's new record
-// limit.
+// admit returns the prefix of ds that fits the response, and the response's new record limit.
 func (f *shareFetch) admit(ds []Delivery) (admitted []Delivery, most int) {
 	most = f.most
 	for i := range ds {

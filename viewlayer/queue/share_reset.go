@@ -61,7 +61,6 @@ func (s *shares) restarting(ctx context.Context, t *topic.Topic, group string, s
 	return s.planReset(ctx, atTheEnd, t, group, starts, nil)
 }
 
-// shareBeginning is the type of ShareGroups.ShareBeginning.
 type shareBeginning func(ctx context.Context, group string, t *topic.Topic) ([]int64, error)
 
 // planReset returns the transaction that replaces a group's share. If c is nil, each partition
@@ -104,7 +103,6 @@ func (s *shares) planReset(ctx context.Context, beginning shareBeginning, t *top
 	return txn, err
 }
 
-// progressBeforeReset returns a group's progress in t, and the result of beginningOf.
 func (s *shares) progressBeforeReset(ctx context.Context, beginning shareBeginning, t *topic.Topic, group string) (parts []progress, began []int64, err error) {
 	share, err := s.at(shareKey(t.ID, group))
 	if errtype.Is[*topic.UnknownIDError](err) {

@@ -22,8 +22,7 @@ type snapshot struct {
 	places []logstore.Range
 }
 
-// snapshotOf returns a snapshot of the log for the given queues, or for all queues if none is
-// given.
+// snapshotOf returns a snapshot of the log for the given queues, or for all if none is given.
 func (v *View) snapshotOf(queues []topic.ID) (m *snapshot, err error) {
 	if len(queues) == 0 {
 		return &snapshot{Moment: v.store.Moment(), index: v.index, places: []logstore.Range{{To: maxOffset}}}, nil
@@ -54,7 +53,6 @@ func (v *View) atSnapshot(ctx context.Context, read func(*snapshot) error, queue
 	}
 }
 
-// indexRecord is a parsed record of the index topic.
 type indexRecord struct {
 	claims.Entry
 	offset int64

@@ -60,7 +60,6 @@ func (v *View) WouldStream(d Declaration, consumerArguments message.Table) (bool
 	return true, err
 }
 
-// consumeStream is Consume for a consumer of a stream.
 func (q *Queue) consumeStream(ctx context.Context, s Subscription) (*Consumer, error) {
 	if s.NoAck {
 		return nil, &StreamError{q.t.Namespace, q.t.Name, "automatic acknowledgement"}

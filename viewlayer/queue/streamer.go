@@ -31,7 +31,6 @@ type feed interface {
 // gaplessSink is a sink that is cancelled when it would skip records that were removed.
 type gaplessSink interface{ EndsWhenOvertaken() }
 
-// streamFeed is the feed of a stream's consumer.
 type streamFeed struct{ *stream.Reader }
 
 func (f streamFeed) step(st *streamer) (waits, atEnd bool, err error) {

@@ -10,7 +10,6 @@ import (
 // consumer wants only that partition. The messages that were read ahead are then set aside until
 // their partition's next turn, so that they are read only once. The taking lock guards all of this.
 
-// savedReadAheadMax is the maximum number of partitions with saved read-ahead.
 const savedReadAheadMax = 4
 
 // savedReadAhead is the read-ahead of a partition that is not being taken from.

@@ -12,9 +12,8 @@ import (
 // browseMax is the maximum number of messages that a browser reads while it holds the taking lock.
 const browseMax = 256
 
-// Browse sends each ready message to the sink once, including messages that arrive later. It claims
-// nothing, and the deliveries have the zero Lease. The browser does not count as a consumer of the
-// queue.
+// Browse sends each ready message to the sink once, including later ones. It claims nothing, and
+// the deliveries have the zero Lease. The browser does not count as a consumer of the queue.
 func (q *Queue) Browse(ctx context.Context, sink Sink) (*Consumer, error) {
 	if q.rules().stream {
 		return nil, &StreamError{q.t.Namespace, q.t.Name, "browsing"}

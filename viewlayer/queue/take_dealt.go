@@ -108,7 +108,6 @@ func (q *Queue) reserveDealt(c *Consumer, ds []Delivery) int {
 	return n
 }
 
-// dealtHolder returns the holder of the claims that are dealt to the consumer.
 func (c *Consumer) dealtHolder() *Holder {
 	if c.sub.NoAck {
 		return c.q.v.autoAcks.holder

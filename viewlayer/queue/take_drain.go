@@ -44,7 +44,6 @@ func (c *Consumer) takeAll(ctx context.Context) (full bool, err error) {
 	return full, err
 }
 
-// takeAlone runs one take for the consumer.
 func (c *Consumer) takeAlone(ctx context.Context, r *budget.Reservation) (n int, full bool, err error) {
 	q, err := c.q.lock(ctx)
 	if err != nil {

@@ -12,7 +12,6 @@ import (
 // read unsynced records, or the message would seem deleted. Whatever gives the cursor to a reader
 // outside the log must wait for the fsync first.
 
-// takesEarly reports whether takes read unsynced records.
 func (q *Queue) takesEarly() bool {
 	scope := q.v.store.EarlyDelivery()
 	if scope == logstore.EarlyNone || isShare(q.t) {

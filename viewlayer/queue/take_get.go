@@ -9,7 +9,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// getter is the Sink for one Get.
 type getter struct {
 	f      func(*Delivery)
 	event  topic.Event // the metric that counts the delivery

@@ -59,7 +59,6 @@ func (q *Queue) quiesce(ctx context.Context, b barrier, leaving ...*dealRegistra
 	return err
 }
 
-// lockQuiesced is lock followed by quiesce.
 func (q *Queue) lockQuiesced(ctx context.Context, b barrier) (*Queue, error) {
 	q, err := q.lock(ctx)
 	if err != nil {

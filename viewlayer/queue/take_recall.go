@@ -75,7 +75,6 @@ func (q *Queue) recall(ctx context.Context, holders ...Holding) (silent []string
 	return silent, v.awaitLatest(ctx)
 }
 
-// otherConsumingNodes returns the other nodes on which the queue has consumers.
 func (q *Queue) otherConsumingNodes() (nodes []string) {
 	q.eachConsumerEntry(func(s consumerEntry) {
 		if _, o, err := parseConsumerKey(s.key); err == nil && o.node != q.v.node && !slices.Contains(nodes, o.node) {

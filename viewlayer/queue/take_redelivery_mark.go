@@ -105,8 +105,7 @@ func (v *View) appendRedeliveryMarks(ops []logstore.Op, t *topic.Topic, requeued
 	return ops, nil
 }
 
-// readRedeliveryMark returns the offset below which a partition's messages count as redelivered, or
-// 0.
+// readRedeliveryMark returns the offset below which messages count as redelivered, or 0.
 func (v *View) readRedeliveryMark(id topic.ID, partition int) (int64, error) {
 	raw, ok := v.store.Get(redeliveryMarkKey(id, partition))
 	if !ok {

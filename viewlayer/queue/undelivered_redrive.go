@@ -10,8 +10,7 @@ import (
 )
 
 // redriveUndelivered redrives a message from __undelivered if its original destination now accepts
-// it, and returns the counter to increment. Either all destination queues get the message, or none
-// does.
+// it, and returns the counter to increment. All destination queues get it, or none does.
 func (r *redrive) redriveUndelivered(ctx context.Context, q *Queue, p *deadLetterWriter, it *item) (*int64, error) {
 	u := message.UndeliveredOf(it.rec)
 	switch {

@@ -30,7 +30,6 @@ type bucket struct {
 	client uint64 // a hash, because clients choose any number of long ids
 }
 
-// limits are the quotas of one meter.
 type limits struct {
 	rules   *rules
 	rates   Rates

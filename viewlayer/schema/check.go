@@ -86,8 +86,7 @@ type contract struct {
 
 	mu       sync.RWMutex
 	versions map[string]*term // keyed by the markers that records have used; "" is the version for bodies without a marker
-	// missed is the marker for which a catch-up last succeeded, and missedAt is when that catch-up
-	// began.
+	// missed is the marker for which a catch-up last succeeded, and missedAt is when it began.
 	missed   string
 	missedAt time.Time
 }
@@ -112,10 +111,8 @@ type terms struct {
 // bareVersion returns the number of the version for a topic's bodies without a marker, or Latest.
 func bareVersion(rule *topic.SchemaRule) int { return cmp.Or(rule.Version, Latest) }
 
-// contractsMax bounds the contracts that a node keeps.
 const contractsMax = 10_000
 
-// contracts holds the contracts that topics have used.
 type contracts struct {
 	mu  sync.RWMutex
 	all map[terms]*contract
@@ -196,7 +193,6 @@ func (c *contract) read(marker []byte) (s *Schema, x Version, ok bool) {
 	return s, x, err == nil
 }
 
-// fit validates a payload against a version.
 func (c *contract) fit(t *term, payload []byte, indexes []int) error {
 	parsed := t.parsed.Load()
 	if parsed == nil {

@@ -52,7 +52,6 @@ func (v Vhost) DeleteVersion(ctx context.Context, subject string, number int, pe
 	return x, err
 }
 
-// delete deletes versions of one subject.
 func (c *change) delete(versions []Version, permanently bool) error {
 	subject := versions[0].Subject
 	if mode := c.Mode(subject); mode != ReadWrite && mode != Import {

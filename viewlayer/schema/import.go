@@ -38,7 +38,6 @@ func (v Vhost) Foresee(ctx context.Context, x Version, s Schema, assumed []Assum
 	return (&change{Vhost: v}).copyVersion(ctx, x, s)
 }
 
-// referenced returns the version that a reference names, and its schema.
 func (v Vhost) referenced(r Reference) (number int, s *Schema, err error) {
 	x, err := v.Version(r.Subject, r.Version, true)
 	if err == nil {

@@ -41,7 +41,6 @@ func (v Vhost) referrersPrefix(subject string, version int) string {
 	return v.prefix + "r/" + subject + "\x00" + number(version)
 }
 
-// place returns the key suffix that identifies a version.
 func (x Version) place() string { return x.Subject + "\x00" + number(x.Number) }
 
 func (x Version) encode() []byte {

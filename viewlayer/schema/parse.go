@@ -77,8 +77,7 @@ func (v Vhost) checkFlaw(s *Schema, parsed format.Schema, isImport bool) error {
 	return nil
 }
 
-// normalObject sorts the keys of a JSON object and drops those with null. It returns nil if none is
-// left.
+// normalObject sorts the keys of a JSON object and drops those with null. It may return nil.
 func normalObject(name string, text json.RawMessage) (json.RawMessage, error) {
 	if len(text) == 0 || string(text) == "null" {
 		return nil, nil

@@ -46,7 +46,6 @@ const (
 	opRemainder
 )
 
-// node is one operation of a selector.
 type node struct {
 	op    operation
 	field field // for opField

@@ -101,7 +101,6 @@ func (p part) cutThrough(text string) (rest string, ok bool) {
 	return rest, ok
 }
 
-// ends reports whether a text ends with the part.
 func (p part) ends(text string) (ok bool) {
 	for i := len(p) - 1; ; i-- {
 		if text, ok = strings.CutSuffix(text, p[i]); !ok || i == 0 {

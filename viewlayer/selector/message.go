@@ -68,9 +68,8 @@ var (
 // The positions of fields in the header section (3.2.1).
 const headerDurable, headerPriority, headerDeliveryCount = 0, 1, 4
 
-// Message is a selector's view of one message. It decodes each part when a selector first needs it,
-// so additional selectors cost little more than their comparisons. It is not safe for concurrent
-// use.
+// Message is a selector's view of one message. It decodes each part on first use, so more selectors
+// cost little more than their comparisons. It is not safe for concurrent use.
 type Message struct {
 	head message.Head10
 	now  int64

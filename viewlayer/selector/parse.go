@@ -150,7 +150,6 @@ func (p *parser) require(n *node, wanted kind) {
 	}
 }
 
-// nested parses one nesting level deeper.
 func (p *parser) nested(parse func() *node) *node {
 	if p.depth++; p.depth > depthMax {
 		p.fail(p.token.at, "it nests more than %d deep", depthMax)
@@ -236,7 +235,6 @@ func (p *parser) comparison(op operation, left, right *node) *node {
 	return n
 }
 
-// pair prepares two nodes for a comparison.
 func (p *parser) pair(left, right *node) {
 	if left.op == opSubtract && right.yields() == kindText {
 		p.fail(left.at, "a subtraction is compared with a string; a name with a hyphen must be quoted")

@@ -33,7 +33,6 @@ var (
 	symbols = []string{"<>", "!=", "<=", ">=", "<", ">", "=", "+", "-", "*", "/", "%", "(", ")", ",", "."}
 )
 
-// advance reads the next token.
 func (p *parser) advance() {
 	if p.err != nil {
 		return

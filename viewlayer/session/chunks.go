@@ -21,7 +21,6 @@ func chunkOf(sh logstore.Shard) chunk { return chunk(sh / chunkShards) }
 
 func (c chunk) part() string { return chunkPart + sortable(int64(c)) }
 
-// needsChunks reports whether this number of cursors is stored in chunks.
 func (v *View) needsChunks(cursors int) bool {
 	return cursors > chunkShards && v.store.AllHaveRevision(revision.CursorChunks)
 }
@@ -45,7 +44,6 @@ func (p *chunkCursors) fields(c *codec) {
 	list(c, &ls, func(c *codec, l *location) { l.fields(c) })
 }
 
-// chunkSet holds positions grouped by chunk.
 type chunkSet map[chunk]*chunkCursors
 
 func (cs chunkSet) set(sh logstore.Shard, offset int64) {
@@ -125,7 +123,6 @@ func (g *groupCursors) fields(c *codec) {
 	}
 }
 
-// putCursors returns the operations that store all cursors of a group.
 func (v *View) putCursors(id groupID, cursors positions) []logstore.Op {
 	if !v.needsChunks(len(cursors)) {
 		return []logstore.Op{logstore.Put(id.key(progressPart), encode(&groupCursors{cursors: cursors}))}

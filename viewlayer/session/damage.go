@@ -7,8 +7,7 @@ import (
 )
 
 // A read reports damage only after the store has tried to repair it. A client that reaches a
-// damaged record is disconnected with that error, because it would otherwise wait without knowing
-// why.
+// damaged record is disconnected with that error, rather than wait without knowing why.
 
 // damageRetries is how often a group retries, retryPause apart, before it disconnects members with
 // unacknowledged messages. Otherwise those messages would be requeued and resent forever.

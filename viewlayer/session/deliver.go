@@ -51,8 +51,7 @@ func (s *Session) fits(qos uint8) bool {
 	return s.hasCapacity()
 }
 
-// launch assigns a packet identifier to an in-flight message, and sends it or queues it for the
-// pump.
+// launch assigns a packet identifier to an in-flight message, and sends or queues it.
 //
 // A QoS 2 message's identifier is saved first. If the message were sent with another identifier
 // after a crash, the client would get it twice.

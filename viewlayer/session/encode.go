@@ -125,7 +125,6 @@ func (p *positions) fields(c *codec) {
 	})
 }
 
-// packetIDs is a sorted set of packet identifiers.
 type packetIDs []uint16
 
 func (p *packetIDs) fields(c *codec) { list(c, (*[]uint16)(p), number) }

@@ -27,7 +27,6 @@ func (e *endedSubscriptions) add(sub *subscription) {
 	e.byFilter[sub.Filter], e.bytes = sub, e.bytes+len(sub.Filter)
 }
 
-// remove removes a filter, and reports whether it was present.
 func (e *endedSubscriptions) remove(filter string) bool {
 	if e.byFilter[filter] == nil {
 		return false

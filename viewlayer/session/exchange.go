@@ -79,7 +79,6 @@ func (v *View) isSubscribedByName(namespace string, name []byte) bool {
 	return v.anyUnder(key+"\x00") || v.anyUnder(key+"/#")
 }
 
-// hasFilterInLevel reports whether a session's filter begins with a first level.
 func (v *View) hasFilterInLevel(namespace string, level []byte) bool {
 	return v.hasExactFilter(namespace, level) || checkTopic(level) == nil && v.anyUnder(filterPrefix+scoped(namespace, "")+string(level)+"/")
 }

@@ -247,7 +247,6 @@ func (v *View) listWildcardFeeds(namespace string, w *wildcardFeeds) error {
 	return nil
 }
 
-// addWildcardFeeds gives a topic its feeds, if its namespace has wildcardFeeds.
 func (v *View) addWildcardFeeds(t *topic.Topic) {
 	fs := &v.feeds
 	for _, sh := range t.Shards {
@@ -279,7 +278,6 @@ func (v *View) releaseWildcardFeeds(w *wildcardFeeds) {
 	w.unused = now
 }
 
-// feedsOf returns the feeds of a namespace's wildcards.
 func (fs *feeds) feedsOf(w *wildcardFeeds) []*feed {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -309,7 +307,6 @@ func (v *View) dropUnusedFeeds() {
 	}
 }
 
-// closeDeletedFeeds closes the feeds and cursors of topics that were deleted.
 func (v *View) closeDeletedFeeds() {
 	fs := &v.feeds
 	if !fs.deletions.Swap(false) {

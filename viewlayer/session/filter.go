@@ -40,8 +40,7 @@ func (f filter) group(namespace string) groupID {
 // anyHome is the home of a filter that begins with a wildcard.
 const anyHome = ""
 
-// home returns the name of the log topic that stores the filter's messages, which is called its
-// home.
+// home returns the name of the log topic that stores the filter's messages, called its home.
 func (f filter) home() string {
 	if f.pattern[0] == '+' || f.pattern[0] == '#' {
 		return anyHome

@@ -35,7 +35,6 @@ func (f *flight) fields(c *codec) {
 	flag(c, &f.released)
 }
 
-// flights is a session's window of in-flight messages.
 type flights struct {
 	sent   flightList
 	queued flightList // waiting to be sent; only the pump removes entries
@@ -110,7 +109,6 @@ func (l *flightList) lowestSerial(lowest uint64) uint64 {
 	return lowest
 }
 
-// shrink frees the memory of an empty list.
 func (l *flightList) shrink() {
 	if l.len() == 0 {
 		*l = flightList{}

@@ -42,7 +42,6 @@ func (s *Session) addHomes(homes []string) {
 	}
 }
 
-// remove undoes add.
 func (s *Session) remove(sub *subscription) {
 	v, namespace := s.v, s.id.namespace()
 	delete(s.subscriptions, sub.Filter)

@@ -139,7 +139,6 @@ type Place struct {
 	Offsets []int64 // for each shard, the lowest that is still needed
 }
 
-// placesMax bounds the subscriptions that Places examines.
 const placesMax = 1000
 
 // Places returns the positions, in the given shards, of the first visible sessions that subscribe

@@ -41,7 +41,6 @@ func scoped(namespace, name string) string {
 
 func unscoped(s string) (namespace, name string) { return s[1 : 1+int(s[0])], s[1+int(s[0]):] }
 
-// sessionID is a client identifier with its namespace.
 type sessionID string
 
 func (id sessionID) namespace() string {
@@ -74,7 +73,6 @@ type groupID string
 
 func (id groupID) key(part string) string { return groupPrefix + string(id) + part }
 
-// location is the position of a record in the log.
 type location struct {
 	shard  logstore.Shard
 	offset int64
@@ -114,7 +112,6 @@ func (v *View) under(prefix string) iter.Seq2[string, []byte] {
 	}
 }
 
-// anyUnder reports whether any key has a prefix.
 func (v *View) anyUnder(prefix string) bool {
 	key, _, _ := v.store.Seek(prefix)
 	return strings.HasPrefix(key, prefix)

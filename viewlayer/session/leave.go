@@ -12,7 +12,6 @@ import (
 // subscription to an overlapping one therefore stays a member for the messages that were waiting
 // when it unsubscribed. subscription.leaving stores where those messages end.
 
-// groupPositions returns all stored cursors of a group.
 func (v *View) groupPositions(id groupID) (cursors positions, err error) {
 	if raw, ok := v.store.Get(id.key(progressPart)); ok {
 		err = decode(raw, &cursors)

@@ -78,7 +78,6 @@ func (a *appender) bypassQueue(m, stored *message.MQTT) (bypassed bool, err erro
 	return true, err
 }
 
-// isRoutedTo reports whether amq.topic routes a message to a queue.
 func (v *View) isRoutedTo(t *topic.Topic, m *message.MQTT) bool {
 	a := &appender{v: v, namespace: t.Namespace, home: t}
 	a.route.FromMQTT = true

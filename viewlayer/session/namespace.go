@@ -58,8 +58,7 @@ func (v *View) deleteSession(ctx context.Context, id sessionID, only logstore.Co
 	return v.deleteStored(ctx, s, only)
 }
 
-// deleteStored is like deleteSession, on the condition that the session is unchanged since it was
-// read.
+// deleteStored is like deleteSession, if the session is unchanged since it was read.
 func (v *View) deleteStored(ctx context.Context, s *stored, only ...logstore.Condition) error {
 	txn := logstore.Txn{If: append(only, s.unchanged()), Wait: logstore.Relaxed, MakesRoom: true}
 	if s.owner != "" {

@@ -21,7 +21,6 @@ const (
 	entryBytes   = 184       // memory per entry, for the cache's accounting
 )
 
-// source is a shard, with the name of its topic.
 type source struct {
 	shard logstore.Shard
 	topic string
@@ -60,7 +59,6 @@ type page struct {
 	foreign     []int64 // the offsets of records that are not MQTT messages
 }
 
-// since returns the entries from an offset on.
 func (p *page) since(offset int64) []entry {
 	return p.entries[sort.Search(len(p.entries), func(i int) bool { return p.entries[i].offset >= offset }):]
 }
@@ -73,7 +71,6 @@ func (v *View) removedSince(sh logstore.Shard, p *page, offset int64) int64 {
 	return partition.Removed(v.store, sh, offset, p.next)
 }
 
-// decoder holds the buffers for reading a page.
 type decoder struct {
 	reader    partition.Reader
 	converter message.Converter

@@ -57,7 +57,6 @@ func isPersistent(rawHeader []byte) bool {
 	return decode(rawHeader, &h) == nil && h.expiry > 0
 }
 
-// countPersistent counts the persistent sessions of a namespace.
 func (v *View) countPersistent(namespace string) (n int64) {
 	prefix := sessionPrefix + scoped(namespace, "")
 	v.store.Scan(prefix, func(key string, value []byte) bool {
@@ -120,7 +119,6 @@ const (
 	resumedBytes, usualWillBytes = 64 << 10, 4 << 10
 )
 
-// memory returns the approximate size of a connected session's subscription.
 func (sub *subscription) memory(id sessionID) int {
 	bytes := 4*keyBytes + 3*(len(id)+len(sub.Filter)) + levelBytes*(1+strings.Count(sub.pattern, "/"))
 	if sub.share != "" {

@@ -38,7 +38,6 @@ func (p *portion) mayRead(src source, e *entry) bool {
 	return !p.reader.lacksQueue && p.reader.mayRead(p.sub.pattern, src, e)
 }
 
-// storedReader is a member as it is stored in the log.
 type storedReader struct {
 	reader
 	id sessionID

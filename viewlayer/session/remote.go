@@ -29,8 +29,7 @@ func (v *View) awaitRemote(err error, work <-chan struct{}) {
 	}
 }
 
-// remoteReads holds the work that a session has postponed, except flights.aside. Session.mu guards
-// it.
+// remoteReads holds a session's postponed work, except flights.aside. Session.mu guards it.
 type remoteReads struct {
 	cursors []*cursor
 	held    []string      // names of the held log topics
@@ -91,7 +90,6 @@ func (s *Session) holds(topic string) bool {
 	return s.remote != nil && slices.Contains(s.remote.held, topic)
 }
 
-// holdCursors stops a topic's cursors from delivering.
 func (s *Session) holdCursors(remote *remoteTopicError) {
 	s.comeBack(remote)
 	if !s.holds(remote.topic) {
@@ -110,7 +108,6 @@ func (s *Session) hold(remote *remoteTopicError) {
 	}
 }
 
-// isHeld reports whether an in-flight message belongs to a held topic.
 func (s *Session) isHeld(f *flight) bool {
 	switch {
 	case s.remote == nil:

@@ -88,7 +88,6 @@ func (rs *ruleSet) homes(f filter) []string {
 	return homes
 }
 
-// rules returns the rules that the log has now.
 func (v *View) rules() (*ruleSet, error) {
 	raw, ok := v.store.Get(rulesKey)
 	if last := v.lastRules.Load(); !ok || bytes.Equal(raw, last.raw) {

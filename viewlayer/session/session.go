@@ -135,8 +135,7 @@ func (s *Session) wake() {
 	}
 }
 
-// pump does the session's work that needs the disk. Its goroutine runs only while there is such
-// work.
+// pump does the session's work that needs the disk. Its goroutine runs only when needed.
 func (s *Session) pump() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -46,7 +46,6 @@ func (src source) fits(p *page, offset int64) bool {
 	return p.withDeleted == src.withDeleted(offset) && p.next <= src.pageEnd(offset)
 }
 
-// load starts reading a page.
 func (d *decoder) load(store *logstore.Store, src source, p *page, bytes int) error {
 	if p.withDeleted = src.withDeleted(p.from); p.withDeleted {
 		if err := d.reader.LoadWithDeleted(store, src.shard, p.from, bytes); !errors.Is(err, logstore.ErrCleaned) {
@@ -80,7 +79,6 @@ func (s *Session) loseHoles(c *cursor, p *page, from int64) {
 	}
 }
 
-// sourceOf returns the source of a message in flight.
 func (s *Session) sourceOf(f *flight) source {
 	t, _ := s.v.topics.Find(s.id.namespace(), f.name) // without the topic the read fails anyway
 	return source{shard: f.shard, topic: f.name, of: t}

@@ -111,8 +111,7 @@ func (g *group) reads(sh logstore.Shard) bool {
 	return held != nil && (*held)[sh] != nil
 }
 
-// findSources holds the feeds of the shards that the group reads, so that it is notified when they
-// grow.
+// findSources holds the feeds of the group's shards, so that it is notified when they grow.
 func (g *group) findSources() (err error) {
 	g.outdated.Store(false)
 	var all []*feed
@@ -200,8 +199,7 @@ func (g *group) sourceOf(sh logstore.Shard) (source, error) {
 	return source{shard: sh}, err
 }
 
-// sourcesOf returns the shards that a pattern reads, and where it begins in those that only rules
-// add.
+// sourcesOf returns the shards that a pattern reads, and its start in those that rules add.
 func (v *View) sourcesOf(namespace, pattern string) (sources []source, starts positions, err error) {
 	rs, err := v.rules()
 	if err != nil {

@@ -40,7 +40,6 @@ type Outcome struct {
 	Retained bool  // the retained messages must be sent
 }
 
-// subscription is a Subscription of a session.
 type subscription struct {
 	Subscription
 	filter
@@ -135,7 +134,6 @@ func (s *Session) admit(wish Subscription) (*subscription, error) {
 	return sub, err
 }
 
-// hasPlaceFor reports whether the session's limits allow a subscription to a filter.
 func (s *Session) hasPlaceFor(filter string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -23,7 +23,6 @@ const (
 	turnPatience = 500 * time.Millisecond
 )
 
-// turn is a node's entry in the list.
 type turn struct {
 	process        string
 	members, given int64

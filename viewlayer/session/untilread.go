@@ -65,7 +65,6 @@ func (u *untilReadTopics) markAll() {
 	u.allMarked = true
 }
 
-// takeMarked returns the marked topics, and removes their marks.
 func (u *untilReadTopics) takeMarked() []topic.ID {
 	u.mu.Lock()
 	defer u.mu.Unlock()

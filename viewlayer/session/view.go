@@ -24,8 +24,7 @@ import (
 type Options struct {
 	Topics *topic.Catalog
 	Router *exchange.Router
-	// Access provides the permissions of stored sessions. Request.Principal must come from the same
-	// table.
+	// Access has stored sessions' permissions. Request.Principal must come from the same table.
 	Access *access.Table
 	Limits Limits
 	// DeniedFilters are refused in new subscriptions, including shared ones. They are compared as
@@ -53,8 +52,7 @@ type Options struct {
 	Now   func() time.Time
 	After func(time.Duration) <-chan time.Time
 	Go    func(func())
-	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may be
-	// nil.
+	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.
 	Logger *logging.Logger
 	Logf   func(format string, args ...any)
 	log    logging.Printer // writes to Logger or Logf

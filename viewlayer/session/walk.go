@@ -215,8 +215,7 @@ func (s *Session) subscriptionsChanged() {
 }
 
 // leaveToCursor reports whether a cursor will deliver an MQTT topic's newest retained message, and
-// if so ensures that it does. With force, the cursor delivers it even if it would otherwise drop
-// it.
+// if so ensures it. With force, the cursor delivers it even if it would otherwise drop it.
 func (s *Session) leaveToCursor(retained *entry, force bool) bool {
 	key := xxhash.Sum64(retained.Topic)
 	value, found := s.ahead.latest[key]

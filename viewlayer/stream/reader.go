@@ -50,7 +50,6 @@ type Reader struct {
 	kept    *budget.Account     // accounts for readAhead during a pause
 }
 
-// readAhead holds a reader's buffers.
 type readAhead struct {
 	records partition.Reader
 	decoded []Message

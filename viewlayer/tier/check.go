@@ -158,8 +158,7 @@ func (o *Owner) checkPieces(ctx context.Context, r *Report, patiently func(func(
 	return nil
 }
 
-// noteDamagedPieces prevents the next snapshot from reusing damaged pieces, whichever node takes
-// it.
+// noteDamagedPieces stops any node's next snapshot from reusing damaged pieces.
 func (o *Owner) noteDamagedPieces(ctx context.Context, findings []Finding) error {
 	var ops []logstore.Op
 	for _, f := range findings {

@@ -20,9 +20,8 @@ func (o *Owner) noteWrite(err error) {
 	}
 }
 
-// despiteFull ignores the error of confirm or advance if the bucket holds a round of this log, and
-// only lacks space for the newest. The log may then delete objects, and writes that round once it
-// fits.
+// despiteFull ignores the error of confirm or advance if the bucket holds this log's round, but
+// lacks space for the newest. The log may then delete objects, and writes that round once it fits.
 func (o *Owner) despiteFull(r round, err error) (round, error) {
 	if r.Seen && errors.Is(err, bucket.ErrFull) {
 		o.full.Store(true)

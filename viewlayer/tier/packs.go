@@ -25,7 +25,6 @@ const folderOpen, folderClosed = "open", "closed"
 
 func packsOf(cluster string) string { return cluster + "/packs/" }
 
-// packFolder returns the name prefix of a round's packs.
 func (r Round) packFolder() string { return fmt.Sprintf("%s%d/", packsOf(r.cluster), r.sweep) }
 
 // packRound returns the round of a pack or of its folder, or 0 for any other name.
@@ -38,7 +37,6 @@ func packRound(cluster, name string) uint64 {
 	return 0
 }
 
-// writerOf returns the id of the node that has uploaded a pack.
 func writerOf(pack string) int32 {
 	digits, _, _ := strings.Cut(path.Base(pack), "-")
 	id, _ := strconv.ParseInt(digits, 10, 32)

@@ -36,7 +36,6 @@ type unmerged struct {
 	stuckAt time.Time
 }
 
-// merges are the partitions with stubs.
 type merges struct {
 	byShard map[logstore.Shard]*unmerged
 	own     int // how many of the partitions this node merges

@@ -61,7 +61,6 @@ func (o *Owner) foldersBefore(ctx context.Context, round uint64) ([]string, erro
 	return foldersOf(o.opts.Cluster, slices.Values(names)), err
 }
 
-// foldersOf returns the folders of some packs, each once.
 func foldersOf(cluster string, packs iter.Seq[string]) []string {
 	folders := map[string]bool{}
 	for name := range packs {

@@ -35,7 +35,6 @@ const (
 
 var errOvertaken = errors.New("another node has begun a snapshot meanwhile")
 
-// snapshotState is what the log knows of its snapshots.
 type snapshotState struct {
 	// Attempt names the snapshot that is in progress, or that has failed. It began in Round.
 	Attempt string    `json:"attempt"`
@@ -144,8 +143,7 @@ type attempt struct {
 	mended  []logstore.Op    // remove the keys of the damaged pieces, which this attempt replaces or deletes
 }
 
-// begin records the attempt in the log, so that no sweep deletes objects that the snapshot will
-// need.
+// begin records the attempt in the log, so that no sweep deletes the snapshot's objects.
 func (a *attempt) begin(ctx context.Context) error {
 	o := a.o
 	r, err := o.confirmToDelete(ctx) // in a full bucket, the attempt fails later and calls retreat

@@ -48,7 +48,6 @@ func (s *Snapshot) Bytes() (n int64) {
 	return n
 }
 
-// allPieces reports whether ok accepts every piece of the snapshot.
 func (s *Snapshot) allPieces(ok func(sum string, size int64) bool) bool {
 	for _, f := range s.Files {
 		for _, p := range f.split() {
@@ -83,13 +82,11 @@ func snapshotNumber(cluster, name string) (number uint64, ok bool) {
 	return number, err == nil && name == snapshotName(cluster, number)
 }
 
-// listEntry is the bucket's listing entry for a snapshot's list.
 type listEntry struct {
 	bucket.Entry
 	number uint64
 }
 
-// snapshotsIn returns the log's snapshots, the newest first.
 func snapshotsIn(ctx context.Context, b bucket.Bucket, cluster string) (all []listEntry, err error) {
 	sizes, err := list(ctx, b, snapshotsOf(cluster))
 	if err != nil {
@@ -104,7 +101,6 @@ func snapshotsIn(ctx context.Context, b bucket.Bucket, cluster string) (all []li
 	return all, nil
 }
 
-// readSnapshot downloads and verifies the list of a snapshot.
 func readSnapshot(ctx context.Context, b bucket.Bucket, e bucket.Entry) (*Snapshot, error) {
 	p, err := pieces.Get(ctx, b, e.Name, make([]byte, min(max(e.Size, 0), listMax)))
 	if err != nil {

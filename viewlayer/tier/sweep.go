@@ -259,8 +259,7 @@ func (o *Owner) dueObjects(ctx context.Context, sparesKept bool) (due []string, 
 		return nil, err
 	}
 	before := o.opts.Now().Add(-o.opts.Keep)
-	// The former owner, and its snapshots, may have needed objects that this copy stopped needing long
-	// ago.
+	// The former owner and its snapshots may have needed objects that this copy dropped long ago.
 	if r.AdoptedAt.After(before) || r.Adopted > oldest {
 		return nil, nil
 	}

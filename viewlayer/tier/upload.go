@@ -47,8 +47,7 @@ type UploaderOptions struct {
 	Members func() []Member
 	// Nodes returns the id of this node, and those of all live members. It is nil for a single node.
 	Nodes func() (self int32, live []int32)
-	// Pressed reports whether a disk nears its alarm, so that records are offloaded early. It may be
-	// nil.
+	// Pressed reports whether a disk nears its alarm, to offload records early. It may be nil.
 	Pressed func() bool
 	// Spawn runs a function on a goroutine of its own. If it is nil, one upload runs at a time.
 	Spawn func(func())

@@ -14,7 +14,6 @@ import (
 // than uploadTime, and falls after a slower one, so a slow link finishes one object at a time.
 const uploadsMax = 4
 
-// objectUpload is the upload of one object.
 type objectUpload struct {
 	of      *duePartition
 	planned int64

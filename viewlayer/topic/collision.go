@@ -3,8 +3,7 @@ package topic
 import "strings"
 
 // FindColliding returns the name of a topic that differs from name only by '.' and '_', which
-// Kafka's metrics cannot tell apart. It only tries spellings that are a prefix of some topic's
-// name.
+// Kafka's metrics cannot tell apart. It only tries spellings that begin some topic's name.
 func (c *Catalog) FindColliding(namespace, name string) (other string, found bool) {
 	base := namespaced(topicPrefix, namespace, "")
 	for prefixes := []string{""}; len(prefixes) > 0; {

@@ -53,7 +53,6 @@ func (c *Catalog) checkCutovers(t *Topic, config map[string]string, changes []Ch
 	return nil
 }
 
-// endingCutover returns the part of a queue's deletion that ends its cutover.
 func (c *Catalog) endingCutover(t *Topic) logstore.Txn {
 	txn, _ := cutover.Queue{Vhost: t.Namespace, ID: t.ID}.Deleting(c.store) // the sweep reports an unreadable state
 	return txn

@@ -12,9 +12,8 @@ func IsReplyName(name string) bool { return strings.HasPrefix(name, ReplyToName+
 // IsDeclared reports whether queue.declare made or adopted the topic, as a queue or as a stream.
 func (t *Topic) IsDeclared() bool { return !t.IsReadOnly() && (t.IsQueue() || t.Arguments != nil) }
 
-// HasDeclared reports whether a namespace has at least the given number of declared topics. Queues
-// for direct replies do not count: they need no permission, so any user could otherwise use up the
-// limit.
+// HasDeclared reports whether a namespace has at least this many declared topics. Queues for direct
+// replies do not count: they need no permission, so any user could otherwise use up the limit.
 func (c *Catalog) HasDeclared(namespace string, least int64) (bool, error) {
 	// Counting keys is much cheaper than decoding the topics.
 	if int64(c.store.Count(namespaced(topicPrefix, namespace, ""))) < least {

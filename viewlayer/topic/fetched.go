@@ -60,7 +60,6 @@ func (c *Catalog) storeFetched(ctx context.Context, t *Topic) error {
 	})
 }
 
-// storeNotedFetches stores the keys that NoteFetch could not.
 func (c *Catalog) storeNotedFetches(ctx context.Context) error {
 	for id, t := range c.reliances.fetched.Range {
 		if err := c.storeFetched(ctx, t.(*Topic)); err != nil {

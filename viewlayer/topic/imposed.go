@@ -50,7 +50,6 @@ func (im *Imposed) addMarks(marks map[string]string) {
 	}
 }
 
-// readImposed is readMark for the marks of policies.
 func (t *Topic) readImposed(name, value string) bool {
 	imposed := func() *Imposed {
 		if t.imposed == nil {

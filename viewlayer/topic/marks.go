@@ -12,7 +12,6 @@ const (
 	markUndelivered   = ".undelivered" // needs revision 5
 )
 
-// marks returns the topic's marks as they are stored.
 func (t *Topic) marks() map[string]string {
 	marks := map[string]string{}
 	if t.Adopted {

@@ -109,14 +109,12 @@ func KafkaName(name string) string {
 	return b.String()
 }
 
-// IsDigest reports whether a Kafka name is a hash, which only the catalog can resolve to a topic's
-// name.
+// IsDigest reports whether a Kafka name is a hash, which only the catalog can resolve.
 func IsDigest(kafka string) bool {
 	rest, ok := strings.CutPrefix(kafka, digestStart)
 	return ok && len(rest) == 2*sha256.Size && strings.Trim(rest, "0123456789abcdef") == ""
 }
 
-// digestName returns the Kafka name of a name whose Kafka name is a digest.
 func digestName(name string) (kafka string, ok bool) {
 	kafka = KafkaName(name)
 	return kafka, IsDigest(kafka)

@@ -24,7 +24,6 @@ type Defaults struct {
 // StandardDefaults are Kafka's.
 var StandardDefaults = Defaults{Retention: 7 * 24 * time.Hour, RetentionBytes: -1, MaxMessageBytes: 1<<20 + 12, DeleteRetention: 24 * time.Hour}
 
-// retentionMillis returns the default of retention.ms.
 func (d Defaults) retentionMillis() int64 {
 	if d.Retention < 0 {
 		return -1

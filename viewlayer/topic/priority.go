@@ -24,8 +24,7 @@ type Priorities struct {
 	latest atomic.Pointer[Topic]
 }
 
-// Level returns a message's effective priority. A negative priority means that the message has
-// none.
+// Level returns a message's effective priority. A negative priority means none.
 func (p *Priorities) Level(priority int) uint8 {
 	if priority < 0 {
 		return p.Default
@@ -46,7 +45,6 @@ func (t *Topic) PrioritiesInUse() *Priorities {
 	return t.Priorities
 }
 
-// levelOf is Priorities.Level with the topic's settings applied.
 func (t *Topic) levelOf(priority int) uint8 {
 	if priority >= 0 && t.Latest().ignoresPriorities() {
 		return t.Priorities.Default

@@ -203,8 +203,7 @@ type Schemas interface {
 	Note(Misfit)
 }
 
-// AttachSchemas sets the registry that validates the topics' records. Call it before any publisher
-// runs.
+// AttachSchemas sets the registry that validates the topics' records. Call it before publishing.
 func (c *Catalog) AttachSchemas(s Schemas) { c.schemas = s }
 
 // Catalog returns the catalog that has read the topic, or nil.

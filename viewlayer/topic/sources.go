@@ -58,7 +58,6 @@ func (t *Topic) IsExplicit(name string) bool {
 	return !t.recordsSources() || !t.inheritsByRule(name)
 }
 
-// inheritsByRule reports whether a setting without a note is inherited.
 func (t *Topic) inheritsByRule(name string) bool {
 	mayBeImported := t.hasSource && slices.Contains(retentionSettings, name)
 	return t.IsDeclared() || t.IsRouted() || IsOwnSetting(name) || mayBeImported

@@ -17,7 +17,6 @@ const (
 	localDefault   = -2
 )
 
-// writeDirect is the value of remote.write for a direct topic.
 const writeDirect = "direct"
 
 // checkTiering refuses the settings that Kafka refuses together with remote.storage.enable.

@@ -6,8 +6,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/direct"
 )
 
-// writtenTally counts the bytes for direct topics by the path that they took: the bucket or the
-// log.
+// writtenTally counts the bytes for direct topics by their path: the bucket or the log.
 type writtenTally [len(direct.Tally{})]atomic.Int64
 
 func (w *writtenTally) load() (all direct.Tally) {

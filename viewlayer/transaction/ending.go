@@ -35,8 +35,7 @@ type written struct {
 }
 
 func (c *Coordinator) newEnding(e *entry, next state, commit bool) *ending {
-	// An open transaction prevents consumers from freeing space, so it must be able to end on a full
-	// disk.
+	// An open transaction stops consumers from freeing space, so it must end even on a full disk.
 	return &ending{Coordinator: c, e: e, next: next, commit: commit, txn: logstore.Txn{If: e.unchanged(), MakesRoom: true}}
 }
 

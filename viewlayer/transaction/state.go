@@ -153,7 +153,6 @@ func (e *entry) unchanged() []logstore.Condition {
 	return []logstore.Condition{e.sameState(), logstore.KeyUnchanged(writePrefix+e.name, e.lastWrite)}
 }
 
-// put returns the operation that replaces the entry's state.
 func (c *Coordinator) put(e *entry, s state) logstore.Op {
 	s.updated, s.serial = c.now(), e.serial+1
 	return logstore.Put(statePrefix+e.name, s.encode())

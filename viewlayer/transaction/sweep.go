@@ -30,8 +30,7 @@ const (
 )
 
 // AbortOverdue aborts the transactions whose timeout has passed, completes interrupted aborts, and
-// returns the pause before the next round. One node of a cluster calls it; running two at once is
-// safe.
+// returns the next pause. One node of a cluster calls it; running two at once is safe.
 func (c *Coordinator) AbortOverdue(ctx context.Context) (pause time.Duration, failed error) {
 	if c.store.Available() != nil {
 		return timeoutStep, nil

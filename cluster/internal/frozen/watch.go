@@ -47,7 +47,6 @@ type Watch struct {
 	until   time.Time // when the failover times out
 }
 
-// SetServers sets the URLs of all servers that the client knows.
 func (w *Watch) SetServers(urls []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -84,7 +83,6 @@ func (w *Watch) Dial(network, address string) (net.Conn, error) {
 	return c, nil
 }
 
-// Run watches until ctx ends.
 func (w *Watch) Run(ctx context.Context) {
 	tick := time.NewTicker(w.Patience / checks)
 	defer tick.Stop()

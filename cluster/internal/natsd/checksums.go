@@ -22,8 +22,7 @@ type recordHash struct {
 	hashed int
 }
 
-// NewRecordHash derives the hash key from the name of the block's store and the number of the
-// block.
+// NewRecordHash derives the hash key from the block's store name and number.
 func NewRecordHash(block string) *recordHash {
 	store, number := path.Base(path.Dir(path.Dir(block))), strings.TrimSuffix(path.Base(block), ".blk")
 	key := sha256.Sum256([]byte(store + "-" + number))
@@ -42,8 +41,7 @@ func (h *recordHash) matches(record Fields) bool {
 	return h.hash.Sum64() == binary.LittleEndian.Uint64(record[end:])
 }
 
-// RaftRecord returns the length of the valid Raft log record at the start of rest, or 0 if there is
-// none.
+// RaftRecord returns the length of the valid Raft log record at the start of rest, or 0.
 func (h *recordHash) RaftRecord(rest Fields) int {
 	record := rest.take(rest.number(4) - 4)
 	if len(record) < recordHeadBytes+hashBytes {

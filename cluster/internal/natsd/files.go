@@ -55,7 +55,6 @@ func StreamsIn(dir string) iter.Seq2[Store, map[string]string] {
 	}
 }
 
-// Visitor is called with a message and its sequence.
 type Visitor func(sequence uint64, message []byte) error
 
 // EachStored visits the messages of the stream's store, which are all committed.

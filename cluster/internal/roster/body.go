@@ -109,8 +109,7 @@ func (c *Chunk) IsNamed() bool { return c.Named != BodyID{} }
 // LacksBody reports whether the chunk is a reference whose body is not loaded yet.
 func (c *Chunk) LacksBody() bool { return c.IsNamed() && len(c.Body) == 0 }
 
-// noteNamed returns the operation that records this chunk's body as its writer's latest committed
-// one.
+// noteNamed returns the operation that marks this chunk's body as its writer's latest one.
 func (c *Chunk) noteNamed() logstore.Op {
 	return logstore.Put(NamedPrefix+c.Writer, c.Named.Append(nil))
 }

@@ -100,7 +100,6 @@ func BeginChunk(b []byte, k Kind, writer string, epoch, incarnation uint64) []by
 // proposals would later be skipped as duplicates.
 func RaiseVersion(chunk []byte, version int) { chunk[0] = max(chunk[0], byte(version)) }
 
-// FinishChunk sets a chunk's number and checksum.
 func FinishChunk(b []byte, number uint64) {
 	binary.LittleEndian.PutUint64(b[16:], number)
 	binary.LittleEndian.PutUint32(b[4:], chunkSum(b))
@@ -160,8 +159,7 @@ func SplitChunk(b []byte) Chunk {
 	}
 }
 
-// Proposals calls f for each proposal of a data chunk, with its position in the body, until f
-// fails.
+// Proposals calls f for each proposal of a data chunk, with its position, until f fails.
 func (c *Chunk) Proposals(f func(place, at int, proposal []byte) error) error {
 	b := c.Body
 	for place := 1; len(b) > 0; place++ {

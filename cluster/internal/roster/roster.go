@@ -43,8 +43,7 @@ type Writer struct {
 	Epoch, Number uint64
 	Incarnation   uint64 // identifies the process that owns the epoch
 	Live          bool
-	// Parts is the stream sequence of the first piece of an incomplete proposal, or 0 if there is
-	// none.
+	// Parts is the stream sequence of the first piece of an incomplete proposal, or 0.
 	Parts uint64
 }
 
@@ -92,12 +91,10 @@ type pieces struct {
 
 func (p pieces) with(piece []byte) pieces { return pieces{append(p.all, piece), p.bytes + len(piece)} }
 
-// New returns the roster of a log without chunks.
 func New() *Roster {
 	return &Roster{Writers: map[string]*Writer{}, Members: map[string]Member{}, pieces: map[string]pieces{}, reread: map[string]uint64{}}
 }
 
-// Load reads the roster that a log holds.
 func Load(s *logstore.Store) (*Roster, error) {
 	r := New()
 	var err error

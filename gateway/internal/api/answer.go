@@ -20,7 +20,6 @@ type Reply struct {
 
 var NoContent = Reply{Status: http.StatusNoContent}
 
-// Stored returns the response to a PUT.
 func Stored(isNew bool) Reply {
 	if isNew {
 		return Reply{Status: http.StatusCreated}
@@ -42,7 +41,6 @@ func beginJSON(w http.ResponseWriter, status int) *json.Encoder {
 	return e
 }
 
-// send writes the result of a route.
 func (c *Call) send(w http.ResponseWriter, answer any) error {
 	switch a := answer.(type) {
 	case List:

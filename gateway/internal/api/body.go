@@ -55,7 +55,6 @@ func (c *Call) readBody(w http.ResponseWriter) (release func(), err error) {
 // Fields returns the request's JSON object, whatever its content type. An empty body has no fields.
 func (c *Call) Fields() (*Fields, error) { return c.DecodeFields(c.Body) }
 
-// DecodeFields decodes the body or a part of it.
 func (c *Call) DecodeFields(text []byte) (*Fields, error) {
 	if err := c.HoldDecoded(text); err != nil || len(text) == 0 {
 		return &Fields{}, err
@@ -131,8 +130,7 @@ func (f *Fields) Required(name string) string {
 	return f.Text(name)
 }
 
-// Flag returns a boolean field. It also accepts "true" and "false" as strings, which rabbitmqadmin
-// sends.
+// Flag returns a boolean field. It also accepts rabbitmqadmin's strings "true" and "false".
 func (f *Fields) Flag(name string, absent bool) bool {
 	switch f.Values[name] {
 	case nil:
@@ -188,7 +186,6 @@ func (f *Fields) Object(name string) object {
 	return o
 }
 
-// Table returns an object as an AMQP field table.
 func (f *Fields) Table(name string) message.Table {
 	var b message.TableBuilder
 	addFields(&b, f.Object(name))
@@ -241,7 +238,6 @@ func addNumber(b *message.TableBuilder, name string, v json.Number) {
 	}
 }
 
-// DescribeTable returns a field table as an object.
 func DescribeTable(t message.Table) object {
 	o := object{}
 	for name, value := range t.Describe() {

@@ -34,7 +34,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// Prefix is the common prefix of the API's paths.
 const Prefix = "/api/"
 
 // WarningHeader is set in the response to a request that has a side effect.
@@ -50,7 +49,6 @@ const KafkaClosed = "Kafka clients on other machines must log in, because users 
 // longTimeout is the timeout of a route whose work grows with the size of a vhost or a file.
 const longTimeout = 15 * time.Minute
 
-// Options configure the API.
 type Options struct {
 	Logins   access.Logins
 	Topics   *topic.Catalog
@@ -100,10 +98,8 @@ func NewBroker(o Options) *Broker {
 // CountedSince returns when this node's counts of a topic began, in Unix ms.
 func (b *Broker) CountedSince(t *topic.Topic) int64 { return max(b.Started, t.Created) }
 
-// Policies returns the table of policies, limits and parameters.
 func (b *Broker) Policies() *policy.Table { return b.Router.Policies() }
 
-// Call is one request.
 type Call struct {
 	*Broker
 	Ctx        context.Context

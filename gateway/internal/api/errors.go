@@ -24,7 +24,6 @@ import (
 // Tools compare the reason of this error with RabbitMQ's.
 var ErrNotFound = httpcall.Refuse(http.StatusNotFound, "Not Found")
 
-// BadRequest returns an error with the status 400.
 func BadRequest(format string, args ...any) error {
 	return httpcall.Refuse(http.StatusBadRequest, format, args...)
 }
@@ -98,7 +97,6 @@ func WithOwnStatus(err error) error {
 	return httpcall.Refuse(status, "%w", err)
 }
 
-// errorNames holds RabbitMQ's error names.
 var errorNames = map[int]string{
 	http.StatusBadRequest:            "bad_request",
 	http.StatusUnauthorized:          "not_authorised",
@@ -114,7 +112,6 @@ var errorNames = map[int]string{
 // Some of RabbitMQ's monitoring scripts send their password only to RabbitMQ's realm.
 const ownRealm, rabbitMQRealm = "Polylog", "RabbitMQ Management"
 
-// WriteError writes an error response in the API's format.
 func WriteError(w http.ResponseWriter, err error) { writeErrorIn(ownRealm, w, err) }
 
 func writeErrorIn(realm string, w http.ResponseWriter, err error) {

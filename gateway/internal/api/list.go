@@ -188,8 +188,7 @@ func (c *Call) nameFilter(l Indexed, p paging) (func(int) bool, error) {
 	}, nil
 }
 
-// sortKey returns a function that sets a row's sort key, from the field that the parameter "sort"
-// names.
+// sortKey returns a function that sets a row's sort key, from the field that "sort" names.
 func (c *Call) sortKey(l Indexed) func(*Row) error {
 	field := c.Query.Get("sort")
 	switch quick := l.Quick[field]; {
@@ -250,7 +249,6 @@ func (c *Call) Order() func(a, b Row) int {
 	}
 }
 
-// page returns the rows that are sent.
 func (s Selection) page(p paging) []Row {
 	end := p.end()
 	if p.page == 0 {
@@ -259,7 +257,6 @@ func (s Selection) page(p paging) []Row {
 	return s.Rows[min(end-p.size, len(s.Rows)):min(end, len(s.Rows))]
 }
 
-// Value returns the value that is sent for a row.
 func (s Selection) Value(r Row) (any, error) {
 	if r.JSON != nil {
 		return r.JSON, nil
@@ -395,7 +392,6 @@ func withValue(o object, path []string, v any) object {
 	return changed
 }
 
-// ListOfTopics makes a list of queues or topics.
 func ListOfTopics(all []*topic.Topic, describe func(*topic.Topic) (object, error)) Indexed {
 	return Indexed{
 		Count: len(all), Name: func(i int) (string, string) { return all[i].Namespace, all[i].Name },

@@ -83,8 +83,7 @@ func (b *heldBody) Read(p []byte) (n int, err error) {
 // HoldDecoded waits for the memory that a JSON text takes once it is decoded.
 func (c *Call) HoldDecoded(text []byte) error { return c.HoldMore(decodedSize(text)) }
 
-// HoldMore waits for the memory that decoding will take, or refuses a body that would take too
-// much.
+// HoldMore waits for the memory that decoding needs, or refuses a body that needs too much.
 func (c *Call) HoldMore(n int) error {
 	b := c.held
 	if b == nil {

@@ -11,7 +11,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// authorize checks the permissions that the route declares.
 func (c *Call) authorize(rt *Route) (err error) {
 	c.route = rt
 	if c.Caller.Table != nil {
@@ -106,7 +105,6 @@ func (c *Call) QueuesOf(p *access.Principal) ([]*topic.Topic, error) {
 	return slices.DeleteFunc(all, func(t *topic.Topic) bool { return t.Internal || !seesAll && !p.May(access.Describe, access.Topic(t)) }), err
 }
 
-// FindQueue returns the queue that the path names.
 func (c *Call) FindQueue() (*topic.Topic, error) {
 	t, err := c.Topics.Find(c.Vhost, c.Path["queue"])
 	if IsGone(err) || err == nil && t.Internal {

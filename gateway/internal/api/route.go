@@ -34,8 +34,7 @@ type Handler func(*Call) (answer any, err error)
 type Need struct {
 	Right access.Right
 	On    string // the wildcard
-	// Or is a permission on a topic that is accepted instead of Right. The handler checks which one it
-	// needs.
+	// Or is a topic permission that can replace Right. The handler checks which one it needs.
 	Or access.Right
 }
 

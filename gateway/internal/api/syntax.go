@@ -8,7 +8,6 @@ import (
 	"unicode/utf8"
 )
 
-// jsonSpace is the white space of JSON.
 const jsonSpace = " \t\r\n"
 
 // refuseSyntax returns the error for a JSON syntax error at an index. It names common editing

@@ -135,7 +135,6 @@ func (d *directory) Ask(ctx context.Context, s extauth.Subject, _ extauth.Questi
 	return extauth.Answer{Allowed: err == nil, Roles: u.Roles}, err
 }
 
-// lookUp returns the single user that matches a name.
 func (d *directory) lookUp(conn *ldap.Conn, name string) (u extauth.User, dn string, _ error) {
 	request := &ldap.SearchRequest{
 		BaseDN: d.Base, Scope: ldap.ScopeWholeSubtree, Filter: fillFilter(d.UserFilter, name, ""), Attributes: d.attributes(), SizeLimit: 2,

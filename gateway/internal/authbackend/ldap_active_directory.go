@@ -56,8 +56,7 @@ func isInactive(entry *ldap.Entry, now time.Time) bool {
 }
 
 // primaryGroupsOf returns a user's primary group, which does not list the user as a member. If
-// group_filter follows nested groups, the result also includes the groups that contain the primary
-// group.
+// group_filter follows nested groups, the result also includes the groups that contain it.
 func (d *directory) primaryGroupsOf(conn *ldap.Conn, name string, user *ldap.Entry) ([]*ldap.Entry, error) {
 	sid := slices.Clone(user.GetEqualFoldRawAttributeValue("objectSid"))
 	id, err := strconv.ParseUint(user.GetEqualFoldAttributeValue("primaryGroupID"), 10, 32)

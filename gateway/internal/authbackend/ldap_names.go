@@ -35,8 +35,7 @@ func (c comparison) loginName(value string) string {
 	return value[start:end]
 }
 
-// attributes lists the attributes to read from a user's entry. A server ignores the ones that it
-// lacks.
+// attributes lists the attributes to read from a user's entry. Servers ignore unknown ones.
 func (d *directory) attributes() []string {
 	all := []string{"entryUUID", "objectGUID", "objectSid", "primaryGroupID", "userAccountControl", "accountExpires"}
 	for _, c := range d.names {

@@ -14,7 +14,6 @@ import (
 	"time"
 )
 
-// Pair is a certificate and its key, in PEM format.
 type Pair struct{ Cert, Key []byte }
 
 // Save writes the files <stem>.pem and <stem>.key. Only the owner may read the key.
@@ -27,7 +26,6 @@ func (p Pair) Save(stem string) error {
 
 type Authority struct{ own *tls.Certificate }
 
-// NewAuthority returns the certificate and key of a new authority.
 func NewAuthority(until time.Time) (Pair, error) {
 	return issue(nil, &x509.Certificate{
 		// Clients look an authority up by its name, so two authorities must not share one.

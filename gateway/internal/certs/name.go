@@ -79,8 +79,7 @@ var (
 )
 
 // Spellings returns the names that a certificate's user may have, starting with the given one. A
-// subject may also use RabbitMQ's or OpenSSL's keywords, or the numeric form that earlier releases
-// wrote.
+// subject may also use RabbitMQ's or OpenSSL's keywords, or earlier releases' numeric form.
 func Spellings(name string) []string {
 	numbers := attribute.ReplaceAllStringFunc(name, func(a string) string {
 		if keyword, value, found := strings.Cut(a, "="); found && keywords[keyword] != nil {

@@ -123,7 +123,6 @@ type Conn struct {
 // CertificateName returns the name in the client's verified certificate, or "".
 func (c *Conn) CertificateName() string { return c.name }
 
-// IsEncrypted reports true.
 func (c *Conn) IsEncrypted() bool { return true }
 
 // ServerName returns the host name that the client asked for (SNI), or "".

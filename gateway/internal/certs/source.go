@@ -147,7 +147,6 @@ func (f Files) loadCertificates(old *Set, now time.Time) (_ *Set, err error) {
 	return &set, nil
 }
 
-// loadRevocations is like loadCertificates, for the revocation lists.
 func (f Files) loadRevocations(old *Set) (*Set, error) {
 	text, err := f.Revocations.read()
 	set := *old

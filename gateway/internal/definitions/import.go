@@ -24,7 +24,6 @@ import (
 )
 
 const (
-	// FileMax is the maximum size of a definitions file.
 	FileMax     = 32 << 20
 	warningsMax = 200
 )
@@ -37,7 +36,6 @@ type step struct {
 	apply func() error
 }
 
-// named is a queue or exchange in its vhost.
 type named struct{ vhost, name string }
 
 // importing holds the state of an import. The whole file is checked before any of it is applied.
@@ -106,8 +104,7 @@ var sections = []section{
 	{name: "bindings", read: (*importing).readBinding, inVhost: true, parallel: true, finish: (*importing).startLinks},
 }
 
-// preamble lists the keys with which RabbitMQ describes a file, or the vhost that the file came
-// from.
+// preamble lists the keys with which RabbitMQ describes a file, or the file's vhost.
 var preamble = []string{
 	"rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format",
 	"original_cluster_name", "original_vhost_name", "explanation", "description", "metadata", "limits",
@@ -306,7 +303,6 @@ func (im *importing) applyAll(steps [][]step) error {
 // wantsCounts reports whether the caller has asked for counts. RabbitMQ's tools expect no body.
 func (im *importing) wantsCounts() bool { return im.Query.Get("counts") == "true" }
 
-// countIf counts an object of a section if it is new.
 func (im *importing) countIf(isNew bool, section string) {
 	if isNew {
 		im.created[section]++

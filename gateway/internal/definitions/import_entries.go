@@ -179,8 +179,7 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 	}, nil
 }
 
-// uncheckedArguments matches the arguments that Polylog reads, and that RabbitMQ stores with any
-// value.
+// uncheckedArguments matches the arguments that Polylog reads but RabbitMQ does not check.
 var uncheckedArguments = regexp.MustCompile(`^x-(consumer-timeout|delivery-limit|message-deduplication|cache-(ttl|size)|partitions)$`)
 
 // checkQueue checks a declaration. It removes the arguments whose invalid values RabbitMQ ignores.

@@ -27,8 +27,7 @@ func (im *importing) readLink(p policy.Parameter) {
 }
 
 // startLinks runs last, because a link would declare a missing queue without the file's arguments.
-// A stored link that equals the file's is not touched, so neither a restart nor an upgrade starts
-// it.
+// A stored link that equals the file's is not touched, so no restart or upgrade starts it.
 func (im *importing) startLinks() (err error) {
 	for _, p := range im.links {
 		if isStored, _ := links.IsStored(im.Broker, p); isStored {
@@ -46,8 +45,7 @@ func (im *importing) startLinks() (err error) {
 	return nil
 }
 
-// warnOfUpstreams warns about the policies that federate although the file has no upstream for
-// them.
+// warnOfUpstreams warns about federation policies that have no upstream in the file.
 func (im *importing) warnOfUpstreams(vhost string) {
 	if slices.ContainsFunc(im.links, func(p policy.Parameter) bool { return p.Vhost == vhost && p.Component == links.Upstream }) {
 		return

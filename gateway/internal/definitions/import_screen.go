@@ -106,7 +106,6 @@ func (s *Screen) Keep(section string, entry map[string]any) bool {
 	return true
 }
 
-// titleOf names an entry in a warning.
 func titleOf(section string, f *api.Fields) string {
 	kind := strings.NewReplacer("_", " ", "policie", "policy").Replace(strings.TrimSuffix(section, "s"))
 	title := fmt.Sprintf("the %s %.255q", kind, f.Text("name"))

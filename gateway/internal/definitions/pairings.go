@@ -17,8 +17,7 @@ type pairedTopic struct {
 	Settings   map[string]string `json:"settings"`
 }
 
-// exportPairings adds a vhost's pairings, and lists the connections to Kafka topics that the export
-// omits.
+// exportPairings adds a vhost's pairings, and lists the Kafka connections that the export omits.
 func exportPairings(c *api.Call, vhost string, sections map[string][]object) error {
 	leaveOut := func(format string, args ...any) {
 		sections[leftOutSection] = append(sections[leftOutSection], object{"what": fmt.Sprintf(format, args...)})

@@ -79,7 +79,6 @@ func Topologies(text []byte, only string) (all []*plan.Topology, _ error) {
 	return all, nil
 }
 
-// plannedFile collects the vhosts of a file.
 type plannedFile struct {
 	unnamed        string // the vhost of an entry that names none
 	vhosts         map[string]*plannedVhost

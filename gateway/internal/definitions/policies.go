@@ -102,7 +102,6 @@ func ValueFields(f *api.Fields) (*api.Fields, error) {
 	return value, f.Err
 }
 
-// ReadParameter reads a parameter that is stored without interpretation.
 func ReadParameter(vhost, component, name string, f *api.Fields) (p policy.Parameter, err error) {
 	p = policy.Parameter{Vhost: vhost, Component: component, Name: name}
 	if !f.Has("value") {

@@ -82,8 +82,7 @@ func (d *dryRun) search(r *http.Request, body []byte, isData bool) {
 	d.searchText(body, isData || isForm)
 }
 
-// searchQuery checks the parameters of a query, including the malformed ones that package url
-// drops.
+// searchQuery checks a query's parameters, including malformed ones that package url drops.
 func (d *dryRun) searchQuery(query string) {
 	for pair := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' || r == ';' || r == '?' }) {
 		if plain, err := url.QueryUnescape(pair); err == nil {

@@ -87,8 +87,7 @@ func isFromOwnPage(r *http.Request) bool {
 // Audit returns the audit trail of a caller who has logged in.
 func (c Caller) Audit() audit.Trail { return c.Table.Audit(c.Identity) }
 
-// isLocalName reports whether a Host header is an IP address, or a name that cannot exist in public
-// DNS.
+// isLocalName reports whether a Host header is an IP address, or a name outside public DNS.
 func isLocalName(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

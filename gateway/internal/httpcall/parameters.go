@@ -36,7 +36,6 @@ func ParametersOf(r *http.Request, body []byte, isData bool) *Parameters {
 	return p
 }
 
-// Add adds a parameter from the request's path.
 func (p *Parameters) Add(name, value string) {
 	if p.unread.Has(name) {
 		p.Refuse(name, "is already specified in the path")

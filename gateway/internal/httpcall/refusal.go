@@ -8,7 +8,6 @@ import (
 	"slices"
 )
 
-// refusal is an error with its HTTP status.
 type refusal struct {
 	status int
 	error
@@ -19,7 +18,6 @@ func Refuse(status int, format string, args ...any) error {
 	return refusal{status, fmt.Errorf(format, args...)}
 }
 
-// Status returns the status of an error that Refuse has made.
 func Status(err error) (status int, ok bool) {
 	refused, ok := errors.AsType[refusal](err)
 	return refused.status, ok

@@ -17,8 +17,7 @@ import (
 // A binding's arguments are transferred in the form that RabbitMQ's API shows. That form preserves
 // what routing compares: a byte array is a string, and a float has a fraction.
 
-// NotUTF8 is the prefix of the text that RabbitMQ's API shows instead of a value that JSON cannot
-// hold.
+// NotUTF8 begins the text that RabbitMQ's API shows for a value that JSON cannot hold.
 const NotUTF8 = "Not UTF-8, base64 is: "
 
 // SetArguments fills in Arguments, Table and IsInexact. It does not retain t.

@@ -52,7 +52,6 @@ func SharedVhost(vhost string) string {
 		"that they do not manage: set kafka.protect_queues=true on all nodes"
 }
 
-// State is the progress of a topic's import.
 type State struct {
 	Abilities
 	Name     string   `json:"name"`

@@ -59,8 +59,7 @@ type Reopen struct {
 	Name string `json:"name"`
 }
 
-// Reopened says whether the import can continue, or else how many offsets must still be copied
-// back.
+// Reopened says whether the import can continue, or else how many offsets remain to copy back.
 type Reopened struct {
 	Done     bool     `json:"done"`
 	Waiting  int64    `json:"waiting"`

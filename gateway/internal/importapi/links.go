@@ -18,7 +18,6 @@ func SourceItem(clusterName string) string {
 	return sourcePrefix + base64.RawURLEncoding.EncodeToString(sum[:12])
 }
 
-// IsSourceItem reports whether an item is a result of SourceItem.
 func IsSourceItem(item string) bool { return strings.HasPrefix(item, sourcePrefix) }
 
 // MQTTEndpoint identifies the remote of a bridge, because MQTT has no cluster name.
@@ -41,7 +40,6 @@ type LinkPeer struct {
 	IsBlocked bool `json:"blocked,omitempty"`
 }
 
-// IsBridge reports whether the link uses MQTT.
 func (p *LinkPeer) IsBridge() bool { return p.ClientID != "" }
 
 // MayDuplicate reports whether the link can duplicate or loop messages once an importer joins the

@@ -8,14 +8,12 @@ import (
 	"fmt"
 )
 
-// MessagesMax bounds the messages of one request.
 const MessagesMax = 1 << 14
 
 // Messages is a request with messages for one queue or stream. The response is a Stored.
 //
 // The body is one line of JSON, and then each message: a uvarint with its offset, and its four
-// other fields, each with a uvarint length prefix. Base64 in JSON would take most of an import's
-// time.
+// other fields, each with a uvarint length prefix. Base64 in JSON would dominate an import.
 type Messages struct {
 	Queue string `json:"queue"`
 	// Token is 16 random bytes. A queue does not store the messages again if the request is repeated.
@@ -44,7 +42,6 @@ func (m *Message) fields() [4]*[]byte {
 	return [...]*[]byte{&m.Exchange, &m.RoutingKey, &m.Properties, &m.Body}
 }
 
-// Encode returns the body of a request.
 func (in Messages) Encode() []byte {
 	line, _ := json.Marshal(in) // its fields always encode
 	size := len(line) + 1

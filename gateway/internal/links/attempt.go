@@ -303,8 +303,7 @@ func (a *attempt) commit(ctx context.Context, held []*heldMessage, g *publish.Ga
 	return err
 }
 
-// progressAfter returns the link's progress after a batch. raw is nil if there is nothing new to
-// store.
+// progressAfter returns the link's progress after a batch. raw is nil if it is unchanged.
 func (a *attempt) progressAfter(held []*heldMessage) (at progress, raw []byte) {
 	at = a.at
 	if a.kind != Shovel {

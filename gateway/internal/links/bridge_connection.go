@@ -22,8 +22,7 @@ import (
 )
 
 const (
-	// inFlightMax is the in-flight limit of cloud services. An MQTT 3.1.1 server cannot announce its
-	// limit.
+	// inFlightMax is the limit of cloud services. An MQTT 3.1.1 server cannot announce its own.
 	inFlightMax = 100
 	// filtersAtOnce is the number of filters that cloud services allow in one SUBSCRIBE.
 	filtersAtOnce = 8
@@ -69,7 +68,6 @@ type connection struct {
 // remoteClientID returns the client id of the bridge's session at the remote.
 func (a *attempt) remoteClientID() string { return cmp.Or(a.bridge.clientID, "polylog"+a.ID) }
 
-// dialBridge connects to one of the bridge's addresses.
 func (a *attempt) dialBridge(ctx context.Context, index int, p wire.Connect) (*connection, error) {
 	c := &connection{
 		at: a.to.uris[index], index: index, pending: map[uint16]bool{},

@@ -40,8 +40,7 @@ func (s *bridged) goOnline(c *connection) error {
 	}
 	s.notifyLocally(stateUp)
 	if b.resendsRetained {
-		// A remote that has kept its session already has the retained values that came from it, or newer
-		// ones.
+		// A remote that has kept its session already has its own retained values, or newer ones.
 		handling := session.SendAllRetained
 		if c.isResumed && len(s.a.to.uris) == 1 {
 			handling = session.SendRetained

@@ -70,8 +70,7 @@ type capacity struct {
 	mustHold bool
 }
 
-// poll returns the delay before the next measurement, given since when the consumers have been
-// busy.
+// poll returns the delay before the next measurement, given when the consumers became busy.
 func (c capacity) poll(since time.Time) time.Duration {
 	if c.isRemote {
 		return min(max(time.Since(since)/4, time.Millisecond), remotePoll)

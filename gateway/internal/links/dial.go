@@ -17,7 +17,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
 
-// dialTimeout is the timeout for connecting to a remote and logging in.
 const dialTimeout = 15 * time.Second
 
 // errUnadopted keeps a restored test copy of a broker from consuming or resending the primary's

@@ -28,7 +28,6 @@ const (
 	argBoundFrom       = "x-bound-from"
 )
 
-// upstreamQueue returns the name of the queue in a vhost of the upstream.
 func (l *link) upstreamQueue(cluster, vhost string) string {
 	name := federationPrefix + *l.from.exchange + " -> " + cluster
 	if vhost != l.Vhost {

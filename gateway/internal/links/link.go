@@ -48,7 +48,6 @@ type link struct {
 	err error // why the definition cannot run
 }
 
-// plan is a link's parsed definition.
 type plan struct {
 	from, to end
 	prefetch int // 0: the default

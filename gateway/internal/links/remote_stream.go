@@ -80,8 +80,7 @@ func (o *pumped) arguments() message.Table {
 	return withStart(arguments, func(b *message.TableBuilder) { b.Int64(argStreamOffset, offsets[0]) })
 }
 
-// pin stores a partition's start offset, so that the next consumer receives a refused message
-// again.
+// pin stores a partition's start offset, so that a new consumer gets a refused message again.
 func (o *pumped) pin(held []*heldMessage) error {
 	at, isNew := &o.a.at, false
 	for _, p := range held {

@@ -26,7 +26,6 @@ const (
 	memoryParts, shareMin, shareMax = 32, 64 << 10, 8 << 20
 )
 
-// Options configure a Runner.
 type Options struct {
 	Broker  *api.Broker
 	Remotes []config.Remote

@@ -134,8 +134,7 @@ func (l *link) ownBinding() exchange.Binding {
 	return exchange.Binding{Source: *l.from.exchange, Destination: l.ownQueue(), Key: orEmpty(l.from.key)}
 }
 
-// formerBindings returns the bindings that earlier definitions may have given the shovel's own
-// queue.
+// formerBindings returns the bindings that earlier definitions may have given its queue.
 func (a *attempt) formerBindings() (all []exchange.Binding) {
 	for _, made := range a.at.Bound {
 		if b := (exchange.Binding{Source: made[0], Destination: a.ownQueue(), Key: made[1]}); !b.Equals(a.ownBinding()) {
@@ -272,7 +271,6 @@ func (a *attempt) shovelHop(from, to uri) *hop {
 	}}
 }
 
-// describe returns a description of a link's end for display.
 func (e *end) describe() string {
 	if len(e.uris) == 0 || e.uris[0].scheme == "" {
 		return ""

@@ -29,13 +29,11 @@ type side interface {
 	bind(ctx context.Context, b exchange.Binding) error
 	unbind(ctx context.Context, b exchange.Binding) error
 
-	// target returns the attempt's target on this side.
 	target(a *attempt) (target, error)
 	// carry passes a queue's messages to the attempt. It returns nil when ctx has ended.
 	carry(ctx context.Context, a *attempt, queue string) error
 }
 
-// target is the destination of a link's messages.
 type target interface {
 	// store completes the first n messages with attempt.commit or attempt.keep. It returns an error if
 	// it completed none.
@@ -44,7 +42,6 @@ type target interface {
 	obstacle(ctx context.Context) error
 }
 
-// targetAt sets the attempt's target.
 func (a *attempt) targetAt(s side) error {
 	t, err := s.target(a)
 	if err == nil {

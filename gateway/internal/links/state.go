@@ -33,7 +33,6 @@ const (
 
 const statePrefix, progressPrefix = "link/", "link-at/"
 
-// IsComponent reports whether a component's parameters define links.
 func IsComponent(name string) bool {
 	return slices.Contains([]string{Shovel, Upstream, UpstreamSet, Bridge}, name)
 }
@@ -78,8 +77,7 @@ func digest(parts ...[]byte) string {
 	return hex.EncodeToString(sum[:12])
 }
 
-// readState returns a parameter's state and its encoding, or the zero state and nil if there is
-// none.
+// readState returns a parameter's state and its encoding, or the zero state and nil.
 func readState(store *logstore.Store, p policy.Parameter) (s state, raw []byte) {
 	raw, _ = store.Get(keyOf(statePrefix, p))
 	if json.Unmarshal(raw, &s) != nil {
@@ -223,8 +221,7 @@ func Delete(ctx context.Context, b *api.Broker, p policy.Parameter) error {
 	return forget(ctx, b.Store, p, raw)
 }
 
-// forget removes the keys of a deleted parameter, unless a new parameter of that name now owns
-// them.
+// forget removes the keys of a deleted parameter, unless a new one of that name owns them.
 func forget(ctx context.Context, store *logstore.Store, p policy.Parameter, raw []byte) error {
 	key := keyOf(statePrefix, p)
 	_, err := store.Commit(ctx, logstore.Txn{
@@ -237,7 +234,6 @@ func forget(ctx context.Context, store *logstore.Store, p policy.Parameter, raw 
 	return err
 }
 
-// progress is a shovel's stored position.
 type progress struct {
 	// Offsets holds the next offset of each partition of a stream, or -1 for the definition's start
 	// position. In identifies the stream and the requested start, and the offsets are valid only for

@@ -162,7 +162,6 @@ func (r *run) noteTrouble(why error) {
 	}
 }
 
-// noteFailure records that an attempt has failed.
 func (r *run) noteFailure(why error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -176,7 +175,6 @@ func (r *run) noteBusy() {
 	r.busy = time.Now()
 }
 
-// noteStored records the outcome of a batch.
 func (r *run) noteStored(n int, err error) {
 	r.runner.moved.Add(int64(n))
 	r.mu.Lock()

@@ -13,8 +13,7 @@ import (
 
 // Bridge is a "connection" section of mosquitto.conf.
 type Bridge struct {
-	Name string
-	// Value is the definition of the link.
+	Name  string
 	Value map[string]any
 	// Addresses and the files are needed for the bridge's entry in the setting "remotes".
 	Addresses     []string

@@ -305,8 +305,7 @@ func intersections(some, others []string) (all []string) {
 	return all
 }
 
-// intersection returns the filter of the topics that two filters both match, or "" if there are
-// none.
+// intersection returns the filter of the topics that two filters both match, or "".
 func intersection(first, second string) string {
 	if (first[0] == '$') != (second[0] == '$') { // a wildcard does not match a leading $
 		return ""

@@ -9,7 +9,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// ParsePasswords reads a password file, and returns the passwords by user.
 func ParsePasswords(file []byte) (map[string]auth.Password, error) {
 	passwords, lines := map[string]auth.Password{}, map[string]int{}
 	err := eachLine(file, func(number int, line string) error {

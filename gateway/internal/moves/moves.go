@@ -50,8 +50,7 @@ func reportKey(vhost string, r importapi.Report) string {
 	return key
 }
 
-// CheckUpgraded returns an error if a member of the cluster would not delete the keys with their
-// vhost.
+// CheckUpgraded returns an error if a member would not delete the keys with their vhost.
 func CheckUpgraded(s *logstore.Store) error {
 	if obstacle := upgrade.Obstacle(s, revision.Moves); obstacle != "" {
 		return refuse("it can once %s", obstacle)

@@ -26,7 +26,6 @@ const (
 	retryPause = 15 * time.Second
 )
 
-// keyring holds the issuer's public keys.
 type keyring struct {
 	load func() ([]jose.JSONWebKey, error)
 	log  *slog.Logger

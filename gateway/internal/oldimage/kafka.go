@@ -25,21 +25,18 @@ type KafkaLogins struct {
 	// Source is the setting that declares such a listener, or "" if there is none.
 	Source string
 	// Required says, for the port of each declared client listener, whether it requires a login.
-	Required map[string]bool
-	// Passwords has the password of each user.
+	Required  map[string]bool
 	Passwords map[string]string
 	// NeedACLs are the users that had only the access which ACLs gave them.
 	NeedACLs []string
 }
 
-// KafkaFiles returns the mounted properties files.
 func (c Container) KafkaFiles() []string {
 	return c.glob("/etc/kafka/*.properties", "/etc/kafka/kraft/server.properties", "/mnt/shared/config/*.properties",
 		"/opt/kafka/config/server.properties", "/opt/kafka/config/kraft/server.properties",
 		"/bitnami/kafka/config/server.properties", "/opt/bitnami/kafka/config/server.properties")
 }
 
-// KafkaProperties returns the settings in the broker's properties files.
 func (c Container) KafkaProperties() map[string]Setting {
 	settings := map[string]Setting{}
 	for _, f := range c.kafkaBrokerFiles() {

@@ -15,7 +15,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
 
-// fileMax limits the size of a mounted file.
 const fileMax = 32 << 20
 
 // Container is a container's environment and file system.
@@ -36,12 +35,10 @@ func New(environ []string, root string) Container {
 
 // Setup holds the parts of the old broker's configuration that no Polylog setting expresses.
 type Setup struct {
-	Storage Storage
-	Kafka   KafkaLogins
-	Topics  []Topic
-	// Definitions are RabbitMQ's definitions files.
-	Definitions []*File
-	// DefinedUsers are the names of the users in Definitions.
+	Storage      Storage
+	Kafka        KafkaLogins
+	Topics       []Topic
+	Definitions  []*File
 	DefinedUsers []string
 	// RabbitMQLogin is the setting with which RabbitMQ refused guest from other machines, or "".
 	RabbitMQLogin string

@@ -124,10 +124,8 @@ func (r *RabbitMQ) Plugins() (names []string) {
 	return names
 }
 
-// DefinedUsers returns the names of the users in the definitions.
 func (r *RabbitMQ) DefinedUsers() []string { return slices.Sorted(maps.Keys(r.definedUsers())) }
 
-// DefinesAdministrator reports whether the definitions give a user the tag administrator.
 func (r *RabbitMQ) DefinesAdministrator(name string) bool { return r.definedUsers()[name] }
 
 // definedUsers says for each user in the definitions whether it is an administrator.

@@ -36,12 +36,10 @@ func (r *RabbitMQ) Login() (user, password Setting, err error) {
 	return user, password, cmp.Or(userErr, err)
 }
 
-// under returns the keys that begin with a prefix, in order.
 func (r *RabbitMQ) under(prefix string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.settings)), func(key string) bool { return !strings.HasPrefix(key, prefix) })
 }
 
-// Tags returns the default user's tags.
 func (r *RabbitMQ) Tags() []string {
 	keys, tags := r.under("default_user_tags"), []string{}
 	for _, key := range keys {

@@ -42,7 +42,6 @@ var (
 	erlangPlugins = regexp.MustCompile(`(?s)rabbitmq_(mqtt|stomp)\b.*?(\{\s*rabbit\s*,|-rabbit\s|$)`)
 )
 
-// confLine is an assignment with its file and line.
 type confLine struct {
 	value, file string
 	number      int

@@ -37,7 +37,6 @@ func Find(environ []string, root fs.FS) Finding {
 	return rabbitMQ
 }
 
-// setting is a value, with a description of where it is set.
 type setting struct{ value, source string }
 
 // readFiles yields the names and contents of the readable files that match a pattern.

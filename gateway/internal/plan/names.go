@@ -35,8 +35,7 @@ type pattern struct {
 	isEverything bool
 }
 
-// lookaround finds simple assertions, which Go cannot parse. Without them a pattern only matches
-// more.
+// lookaround finds simple assertions, unknown to Go. Without them a pattern matches more.
 var lookaround = regexp.MustCompile(`(^|[^\\])\(\?<?[!=][^()]*\)`)
 
 func (b *budget) compile(text string) *pattern {
@@ -121,7 +120,6 @@ func shortest(texts []string) int {
 	return len(slices.MinFunc(texts, func(a, b string) int { return len(a) - len(b) }))
 }
 
-// nameIndex finds the names that a pattern matches.
 type nameIndex struct {
 	names []string
 	ends  []int // the end offset of each name in the indexed text
@@ -138,7 +136,6 @@ func indexNames(names []string) *nameIndex {
 	return x
 }
 
-// matching returns the matching names, in the index's order.
 func (x *nameIndex) matching(p *pattern) (found []string) {
 	if p.match == nil || p.budget.left < 0 {
 		return nil

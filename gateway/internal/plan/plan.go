@@ -21,7 +21,6 @@ type Plan struct {
 	Vhosts []Vhost `json:"vhosts"`
 }
 
-// Vhost is the plan of one vhost.
 type Vhost struct {
 	Name        string      `json:"name"`
 	Migration   string      `json:"migration,omitempty"` // a warning, while a migration is unfinished
@@ -36,7 +35,6 @@ type Vhost struct {
 	Notes       []string    `json:"notes,omitempty"`
 }
 
-// Command holds arguments for polylog.
 type Command []string
 
 // Service says how the consumers of a queue switch, or why the queue stays.
@@ -197,8 +195,7 @@ func (p *planner) note(format string, args ...any) {
 	p.out.Notes = append(p.out.Notes, fmt.Sprintf(format, args...))
 }
 
-// command builds a command. It puts the flags last, unless an argument would be mistaken for a
-// flag.
+// command builds a command with its flags last, unless an argument would be mistaken for a flag.
 func (p *planner) command(verb string, arguments []string, flags ...string) Command {
 	if p.Vhost != topic.DefaultNamespace {
 		flags = append(flags, "-vhost", p.Vhost)

@@ -45,8 +45,7 @@ func (p *planner) planSetup() {
 	for _, x := range all {
 		p.addEntry(x)
 	}
-	// A pairing warns about the keys that get no topic, unless the other steps have already covered
-	// them.
+	// A pairing warns about the keys that get no topic, unless other steps have covered them.
 	isPairing := func(c Command) int { return strings.Count(c[1], "pair") }
 	slices.SortStableFunc(p.out.Setup, func(a, b Command) int { return isPairing(a) - isPairing(b) })
 	for name, q := range p.Queues {
@@ -152,8 +151,7 @@ func (p *planner) addEvent(a address, name, routeKey string) {
 	p.serve(a, name, routeKey)
 }
 
-// topicsOfKeys returns the binding keys for which a pairing would create topics, keyed by topic
-// name.
+// topicsOfKeys returns the binding keys for which a pairing would create topics, by name.
 func (p *planner) topicsOfKeys(x *Exchange) map[string]string {
 	var keys []string
 	for _, b := range p.from[x.Name] {

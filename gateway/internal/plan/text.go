@@ -36,7 +36,6 @@ func Quote(text string) string {
 	return string(quoted) + "'"
 }
 
-// String returns the line for a shell.
 func (c Command) String() string {
 	words := []string{"polylog"}
 	for _, word := range c {
@@ -53,8 +52,7 @@ func (p *Plan) JoinCommands() {
 	p.rewrite(func(c Command) Command { return Command{c.String()} })
 }
 
-// AddFlags adds flags to each command. In a command with "--", they go first, because "--" ends the
-// flags.
+// AddFlags adds flags to each command. They go first if it has "--", which ends the flags.
 func (p *Plan) AddFlags(flags []string) {
 	p.rewrite(func(c Command) Command {
 		if !slices.Contains(c, "--") {
@@ -80,7 +78,6 @@ func (p *Plan) rewrite(change func(Command) Command) {
 	}
 }
 
-// Print writes the plan for people.
 func (p *Plan) Print(to io.Writer) error {
 	w := bufio.NewWriter(to)
 	if len(p.Vhosts) == 0 {

@@ -30,7 +30,6 @@ type Topology struct {
 	MixedReleases bool
 }
 
-// NewTopology returns an empty vhost.
 func NewTopology(vhost string) *Topology {
 	return &Topology{
 		Vhost: vhost, Exchanges: map[string]*Exchange{}, Queues: map[string]*Queue{}, Topics: map[string]*Topic{}, Reserved: map[string]bool{},
@@ -60,7 +59,6 @@ type Topic struct {
 	NoCutover  bool // move -topics refuses it
 }
 
-// Queue is a queue or stream.
 type Queue struct {
 	Kind                  policy.Kind
 	Arguments             message.Table
@@ -78,7 +76,6 @@ type Queue struct {
 	Cutover               []string // the topics that the group reads instead of the queue
 }
 
-// KindOf returns the kind of the queue with these arguments.
 func KindOf(arguments message.Table) policy.Kind {
 	v, _ := arguments.Get("x-queue-type")
 	switch kind, _ := text(v); kind {

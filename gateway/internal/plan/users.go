@@ -12,7 +12,6 @@ import (
 // This file works out which users consume each queue, and what they may do. It follows the rules of
 // package access, which needs a running broker.
 
-// Users holds the permissions in one vhost.
 type Users struct {
 	Permissions    []access.Permission
 	Topics         []access.TopicPermission
@@ -34,7 +33,6 @@ type keyRule struct {
 	writeText   string
 }
 
-// aclSet holds the ACLs of one principal.
 type aclSet struct {
 	exact map[string][]access.ACL // by name
 	broad []access.ACL

@@ -60,7 +60,6 @@ type Writer struct {
 	rest string // the start of a character that the last Write split
 }
 
-// NewWriter returns a Writer that writes to w.
 func NewWriter(w io.Writer) *Writer { return &Writer{to: w} }
 
 func (w *Writer) Write(p []byte) (int, error) {

@@ -17,7 +17,6 @@ import (
 	"time"
 )
 
-// tlsPrefix is the address prefix of a TLS listener.
 const tlsPrefix = "tls://"
 
 // Broker says how to reach a broker. An address is HOST:PORT or tls://HOST:PORT. A protocol other

@@ -18,7 +18,6 @@ import (
 // GeneralAlert fires for every kind that has no alert of its own.
 const GeneralAlert = "PolylogProblem"
 
-// Kind is a row of the table.
 type Kind struct {
 	Name string
 	// Says is the problem's text. {name}, {vhost} and {detail} are replaced by those Facts. Any other

@@ -42,7 +42,6 @@ const (
 	// askEvery is how often a full target is polled for free capacity.
 	askEvery = 500 * time.Millisecond
 
-	// ConsumerTag is the default of Pump.Tag.
 	ConsumerTag = "polylog-import"
 )
 
@@ -67,7 +66,6 @@ type Target interface {
 // Owner receives a pump's events and makes the decisions that need outside knowledge. Its methods
 // are called on the pump's goroutine.
 type Owner interface {
-	// Channel opens a channel to the source broker.
 	Channel() (*remote.Channel, error)
 	// Prepare may change the messages before each attempt to store them.
 	Prepare(batch []*Delivery) error
@@ -83,7 +81,6 @@ type Owner interface {
 	NoteTrouble(error)
 }
 
-// Queue describes a pump's source queue.
 type Queue struct {
 	Name     string
 	IsQuorum bool

@@ -19,7 +19,6 @@ type budget struct {
 
 func newBudget(bytes int) *budget { return &budget{free: bytes} }
 
-// add changes the free bytes.
 func (b *budget) add(bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

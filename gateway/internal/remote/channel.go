@@ -154,8 +154,7 @@ func (ch *Channel) Sibling() (*Channel, error) { return ch.c.open() }
 // Abort ends the whole connection at once. Any goroutine may call it.
 func (ch *Channel) Abort() { ch.c.fail(errEnded) }
 
-// Ended returns a channel that is closed when the connection has ended. It is safe for concurrent
-// use.
+// Ended returns a channel that is closed with the connection. It is safe for concurrent use.
 func (ch *Channel) Ended() <-chan struct{} { return ch.c.failed }
 
 // Quit closes the whole connection cleanly, but does not wait for a broker that is blocking it.
@@ -172,7 +171,6 @@ func (ch *Channel) PropertiesMax() int {
 	return ch.c.frameMax - wire.FrameOverhead - contentHeader
 }
 
-// AppendPublish appends the frames of a message, for SendFrames.
 func (ch *Channel) AppendPublish(frames []byte, m *wire.BasicPublish, properties, body []byte) []byte {
 	ch.c.hasPublished.Store(true)
 	return wire.AppendContent(m.AppendFrame(frames, ch.id), ch.id, properties, body, ch.c.frameMax)

@@ -74,7 +74,6 @@ type Dialer struct {
 	Heartbeat time.Duration
 }
 
-// Open returns a channel on a new connection.
 func (d Dialer) Open(ctx context.Context, vhost string) (*Channel, error) {
 	c, err := d.dial(ctx, vhost, newBudget(cmp.Or(d.Bytes, ownBytes)))
 	if err != nil {

@@ -16,8 +16,7 @@ import (
 const (
 	// AutoGap is the value of restore.offset_gap that means "auto".
 	AutoGap = -1
-	// GapMax is the largest gap.
-	GapMax = 1 << 30
+	GapMax  = 1 << 30
 
 	gapMin = 1 << 24
 	// gapGrowth multiplies the square root of the age in seconds. Some clients need memory or time

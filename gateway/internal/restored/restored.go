@@ -58,8 +58,7 @@ func MarkRecorded(dir string) error {
 // IsMarked reports whether a directory is marked as restored.
 func IsMarked(dir string) bool { return IsPending(dir) || has(dir, recordedName) }
 
-// IsPending reports whether a directory is marked as restored, and its log still lacks the restore
-// event.
+// IsPending reports whether a directory is marked as restored, but its log lacks the event.
 func IsPending(dir string) bool { return has(dir, markName) }
 
 // WantsResubscribe reports whether MarkResubscribe was called.

@@ -23,14 +23,12 @@ const (
 	exitNotFound = 127
 )
 
-// command is a program with its arguments.
 type command struct {
 	after              string // the operator before the command, or ""
 	words              []string
 	mutesOut, mutesErr bool
 }
 
-// Run runs a line, and returns its exit status.
 func Run(ctx context.Context, line string, stdout, stderr io.Writer) (status int) {
 	commands, err := parse(line)
 	if err != nil {

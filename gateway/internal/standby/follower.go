@@ -17,8 +17,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
 
-// relistsMax is how many times an update restarts after a missing piece before it reports the
-// error.
+// relistsMax is how often an update restarts after a missing piece before it fails.
 const relistsMax = 2
 
 // ErrAmbiguous means that Options.Cluster is needed.
@@ -26,7 +25,6 @@ var ErrAmbiguous = errors.New("the bucket has snapshots of several brokers: list
 
 var errNoSnapshot = errors.New("the bucket has no snapshot of the primary; check tier.url and the cluster ID")
 
-// Options configure a Follower.
 type Options struct {
 	Bucket bucket.Bucket
 	Dir    string
@@ -106,7 +104,6 @@ func (f *Follower) settle() error {
 	return err
 }
 
-// Close releases the directory.
 func (f *Follower) Close() error { return f.lock.Close() }
 
 // Current returns the snapshot in the directory, or nil before the first one is complete.

@@ -12,7 +12,6 @@ import (
 // AgeMetric is the metric that the shipped alert rule watches.
 const AgeMetric = "polylog_standby_snapshot_age_seconds"
 
-// Metrics returns the handler that serves the follower's metrics to Prometheus.
 func (f *Follower) Metrics() http.Handler {
 	began, r := time.Now(), prometheus.NewRegistry()
 	gauge := func(name, help string, read func() float64) {

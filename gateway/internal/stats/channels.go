@@ -8,7 +8,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// channel is an AMQP channel of this node.
 type channel struct {
 	stream.Channel
 	conn *connection
@@ -77,8 +76,7 @@ func describeLinks(links []stream.Link) []object {
 	return all
 }
 
-// consumersHere lists the consumers of every queue that the caller may see, regardless of their
-// user.
+// consumersHere lists the consumers of every queue that the caller may see, of any user.
 func (st *Stats) consumersHere(f ClientFilter) api.Indexed {
 	caller, principals := f.Caller, map[string]*access.Principal{}
 	maySee := func(vhost, queue string) bool {

@@ -24,8 +24,7 @@ import (
 
 type object = map[string]any
 
-// Stats holds a node's samples and its connection to the other nodes. It is safe for concurrent
-// use.
+// Stats holds a node's samples and its link to other nodes. It is safe for concurrent use.
 type Stats struct {
 	*api.Broker
 	Cluster Cluster
@@ -43,7 +42,6 @@ type Reader struct {
 	restarted  int64               // the latest Report.Started among those readings
 }
 
-// Reader returns the Reader of a call.
 func (st *Stats) Reader(c *api.Call) *Reader { return &Reader{Call: c, Stats: st} }
 
 // Cluster describes this node and how to reach the others. A single node leaves the last three
@@ -99,15 +97,13 @@ type Node struct {
 	DirectProblem string `json:",omitempty"`
 }
 
-// Listener is a socket for clients.
 type Listener struct {
 	Protocol string // RabbitMQ's name for the protocol, such as amqp/ssl
 	Host     string
 	Port     int
 }
 
-// Question is a request from one node to all nodes. If none of its pointers is set, it requests the
-// Node.
+// Question is a request from one node to all nodes. With no pointer set, it requests the Node.
 type Question struct {
 	Files             bool // count the open files
 	Problems, History bool
@@ -134,7 +130,6 @@ type Question struct {
 	DescribeGroup *GroupName `json:",omitempty"`
 }
 
-// Report is a node's answer.
 type Report struct {
 	Name string `json:"-"`
 	Err  error  `json:"-"` // set if the node is not running or did not respond
@@ -173,7 +168,6 @@ type Report struct {
 	Group    *coordinated `json:",omitempty"` // nil if the node's release does not report it
 }
 
-// Answer answers the question of another node.
 func (st *Stats) Answer(text []byte) []byte {
 	var q Question
 	if json.Unmarshal(text, &q) != nil {

@@ -13,8 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// ClientFilter selects connections, and within them channels and consumers. An empty field selects
-// all.
+// ClientFilter selects connections, their channels and consumers. An empty field selects all.
 type ClientFilter struct {
 	Connection, User, Vhost string
 	Channel                 int
@@ -24,7 +23,6 @@ type ClientFilter struct {
 	Caller *access.Identity `json:",omitempty"`
 }
 
-// connection is a client of this node.
 type connection struct {
 	*stream.Client
 	name, node string
@@ -125,7 +123,6 @@ func describeStoredTable(raw []byte) object {
 	return api.DescribeTable(t)
 }
 
-// CloseQuestion asks a node to close connections.
 type CloseQuestion struct {
 	Of     ClientFilter
 	Reason string

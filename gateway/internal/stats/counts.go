@@ -23,8 +23,7 @@ type placedReading struct {
 	Reading reading
 }
 
-// FetchReadings asks the other nodes for their readings of the rows, unless this call already has
-// them.
+// FetchReadings asks the other nodes for their readings of the rows, once per call.
 func (c *Reader) FetchReadings(exchanges bool, rows []api.Row) {
 	if c.Stats.Cluster.Others == nil || c.elsewhere != nil || len(rows) == 0 {
 		return
@@ -140,7 +139,6 @@ func (c *Reader) VhostReading(vhost string) reading {
 	return *r
 }
 
-// EventNames are the names of the events in message_stats.
 var EventNames = [topic.Events]string{
 	topic.Delivered: "deliver", topic.DeliveredNoAck: "deliver_no_ack", topic.Got: "get", topic.GotNoAck: "get_no_ack",
 	topic.GotNothing: "get_empty", topic.Acknowledged: "ack", topic.Redelivered: "redeliver", topic.Fetched: "fetch",

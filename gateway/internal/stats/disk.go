@@ -2,8 +2,7 @@ package stats
 
 import "cmp"
 
-// DiskFiles holds the sizes of the files in a node's data directory, in bytes. Nodes exchange it as
-// JSON.
+// DiskFiles holds the bytes of the files in a node's data directory. Nodes exchange it as JSON.
 type DiskFiles struct {
 	Size   int64 // size of the file system; 0 if unknown
 	IsFull bool  // a node without a disk alarm has run out of space
@@ -44,8 +43,7 @@ func (f *DiskFiles) Use(free, topics int64) *DiskUse {
 	}
 }
 
-// CompareRoom orders nodes by how soon their disks will block publishers. Unresponsive nodes come
-// last.
+// CompareRoom orders nodes by how soon their disks block publishers. Unresponsive ones come last.
 func CompareRoom(a, b Report) int {
 	rank := func(r Report) int {
 		switch {

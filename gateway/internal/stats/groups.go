@@ -19,8 +19,7 @@ type coordinated struct {
 	Members []Member
 }
 
-// describeOwnGroup describes a group that this node coordinates, or returns nil if another node
-// does.
+// describeOwnGroup describes a group that this node coordinates, or returns nil.
 func (st *Stats) describeOwnGroup(g *GroupName) *coordinated {
 	d, err := st.Groups.Describe(g.Vhost, g.Name)
 	if err != nil {
@@ -63,7 +62,6 @@ func (st *Stats) deleteOwnGroup(g *GroupName) *outcome {
 	}
 }
 
-// Member is a member of a group.
 type Member struct {
 	ClientID   string             `json:"client_id"`
 	Host       string             `json:"host"`

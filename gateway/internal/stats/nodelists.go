@@ -24,7 +24,6 @@ const (
 // partMax bounds the bytes of the descriptions that one node sends to another.
 const partMax = 32 << 20
 
-// ListQuestion asks a node for its part of a list.
 type ListQuestion struct {
 	Kind  string
 	Of    ClientFilter

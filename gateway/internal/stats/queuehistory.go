@@ -77,8 +77,7 @@ func (h *queueRounds) add(at time.Time, points []queuePoint) {
 }
 
 // of returns a queue's history, back to the first round in which it is unknown. With many queues,
-// the rounds are more than a step apart, and each round then fills the steps since the previous
-// one.
+// the rounds are more than a step apart, and each round then fills the steps since the last.
 func (h *queueRounds) of(id topic.ID) *QueueHistory {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -47,10 +47,8 @@ func pauseAfter(cost time.Duration) time.Duration {
 	return min(max(samplingRest*cost, SampleStep), sampleStepMax)
 }
 
-// Place names a queue or an exchange.
 type Place struct{ Vhost, Name string }
 
-// samples holds the results of sampling.
 type samples struct {
 	queues    meter[topic.ID]
 	exchanges meter[Place]

@@ -12,7 +12,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// tally sums the statistics of queues.
 type tally struct {
 	Queues, Consumers               int64
 	messages, ready, unacknowledged int64

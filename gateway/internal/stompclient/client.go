@@ -57,8 +57,7 @@ func (c *Conn) Write(command string, body []byte, headers ...string) error {
 	return err
 }
 
-// Next returns the next frame, which is valid until the next call. An ERROR frame is returned as an
-// error.
+// Next returns the next frame, which is valid until the next call. An ERROR frame is an error.
 func (c *Conn) Next() (*wire.Frame, error) {
 	c.parser.Forget()
 	for {

@@ -21,7 +21,6 @@ func Read(name string, limit int64) ([]byte, error) {
 	return text, err
 }
 
-// ReadRaw is Read without any conversion.
 func ReadRaw(name string, limit int64) ([]byte, error) {
 	// Opening a pipe could block forever.
 	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {

@@ -13,8 +13,7 @@ import (
 
 const (
 	// jobWait is how long a call waits for a job to end before it responds with the job's progress.
-	jobWait = time.Second
-	// findingsMax bounds the findings that a job lists.
+	jobWait     = time.Second
 	findingsMax = 1000
 	// attempts is how many times a check or a restore tries a failing request.
 	attempts = 5

@@ -48,7 +48,6 @@ func EndRetirement(ctx context.Context, store *logstore.Store) (err error) {
 	return err
 }
 
-// IsRetired reports whether Retire is in effect.
 func IsRetired(store *logstore.Store) bool {
 	_, is := store.Get(retiredKey)
 	return is

@@ -20,8 +20,7 @@ type Node struct {
 	Owner            *tier.Owner
 	Topics           *topic.Catalog
 	Now              func() time.Time
-	// Bucket is the result of Open.
-	Bucket bucket.Bucket
+	Bucket           bucket.Bucket
 
 	mu      sync.Mutex
 	job     *job // the most recently started job
@@ -35,7 +34,6 @@ const (
 	RoleUnknown = "unknown"
 )
 
-// Status is the answer to `polylog tier status`.
 type Status struct {
 	URL       string `json:"url"`
 	ClusterID string `json:"cluster_id"`
@@ -68,7 +66,6 @@ type Adopted struct {
 	Warning string `json:"warning"`
 }
 
-// SnapshotInfo describes the newest snapshot.
 type SnapshotInfo struct {
 	Time      int64 `json:"time"`
 	AgeMillis int64 `json:"age_ms"`

@@ -33,7 +33,6 @@ func Read(ps wire.Properties, m *message.MQTT, user []record.RecordHeader) []rec
 	return user
 }
 
-// Append appends the properties of a delivery.
 func Append(ps wire.Properties, d *session.Delivery) wire.Properties {
 	m := d.Message
 	if m.UTF8 {

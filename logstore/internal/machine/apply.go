@@ -36,7 +36,6 @@ func (o *Outcome) free(id Shard, sh *ShardState, from, to int64) {
 	})
 }
 
-// FreedRange is a range of offsets that the transaction deleted.
 type FreedRange struct {
 	Shard Shard
 	Range
@@ -192,7 +191,6 @@ func (st *State) Delete(id Shard, ranges []Range, out *Outcome) {
 	}
 }
 
-// trim deletes everything before offset.
 func (st *State) trim(id Shard, offset int64, out *Outcome) {
 	sh := st.Shards.Own(id)
 	if offset <= sh.First {

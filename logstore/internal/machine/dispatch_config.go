@@ -55,7 +55,6 @@ func appendField[T string | []byte](b []byte, field T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(field))), field...)
 }
 
-// DeskValue encodes a dispatch config.
 func DeskValue(d *Desk) []byte {
 	b := binary.BigEndian.AppendUint64([]byte{dispatchConfigVersion}, uint64(d.Receipts))
 	b = appendField(appendField(b, d.Cursor), d.ReceiptKey)
@@ -69,13 +68,11 @@ func DeskValue(d *Desk) []byte {
 	return b
 }
 
-// Size returns the length of the dispatch config's value.
 func (d *Desk) Size() int { return len(DeskValue(d)) }
 
 // MarkVersion is the first byte of a marker stored under a Desk's key. A marker disables dispatch.
 const MarkVersion = "\x00"
 
-// cutFields splits two fields off b.
 func cutFields(b []byte) (fields [2][]byte, rest []byte, ok bool) {
 	for i := range fields {
 		n, k := binary.Uvarint(b)
@@ -130,7 +127,6 @@ func (st *State) holds(guard byte, key string, value []byte) bool {
 	return guard == guardKeyAbsent && !has || guard == guardKeyIs && has && bytes.Equal(v, value)
 }
 
-// RequestValue encodes a request.
 func RequestValue(limit int64, template []byte) []byte {
 	return append(append([]byte{requestVersion}, Count(limit)...), template...)
 }

@@ -19,7 +19,6 @@ func (e *ConflictError) Error() string {
 	return "conflict: expected that " + e.What + "; read the state again and retry"
 }
 
-// Is makes errors.Is(err, ErrConflict) true.
 func (e *ConflictError) Is(target error) bool { return target == ErrConflict }
 
 // UnknownShardError means that the shard does not exist or was dropped.

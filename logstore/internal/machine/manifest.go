@@ -36,7 +36,6 @@ const PackMarkPrefix = ManifestPrefix + "p/"
 // MarkKey is the key of the shard's mark for a folder of packs.
 func MarkKey(sh Shard, folder string) string { return PackMarkPrefix + BigEndian(uint64(sh)) + folder }
 
-// MarkValue is the value of a mark that covers the range.
 func MarkValue(r Range) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(r.From)), uint64(r.To))
 }

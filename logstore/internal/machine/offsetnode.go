@@ -41,9 +41,8 @@ func (s span) clip(r Range) Range { return Range{max(r.From, s.base), min(r.To-1
 //   - a bitmap, at denseLevel;
 //   - two halves, above denseLevel.
 //
-// A full span is always a list, so a run of any length is stored in at most two nodes of each
-// level. Methods that take an epoch return the changed node, which is a copy if n has another
-// epoch.
+// A full span is always a list, so any run is stored in at most two nodes of each level. Methods
+// that take an epoch return the changed node, which is a copy if n has another epoch.
 type offsetNode struct {
 	epoch     uint64
 	count     int64

@@ -44,7 +44,6 @@ func (s *OffsetSet) Add(runs ...Range) {
 // removeBelow takes all offsets below o out of the set.
 func (s *OffsetSet) removeBelow(o int64) { s.root = s.root.removeBelow(s.span, o, s.epoch) }
 
-// size returns how many offsets are in the set.
 func (s *OffsetSet) size() int64 {
 	if s == nil {
 		return 0
@@ -52,7 +51,6 @@ func (s *OffsetSet) size() int64 {
 	return s.root.size()
 }
 
-// Contains reports whether the offset is in the set.
 func (s *OffsetSet) Contains(o int64) bool { return s != nil && s.nextPresent(o, o+1) == o }
 
 // count returns how many offsets of from <= o < to are in the set.

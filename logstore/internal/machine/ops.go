@@ -27,10 +27,8 @@ const (
 // exports the type. Use ClauseOf to read it.
 type Condition struct{ clause Clause }
 
-// ClauseOf returns the content of a condition.
 func ClauseOf(c *Condition) *Clause { return &c.clause }
 
-// Condition returns the condition with this content.
 func (c Clause) Condition() Condition { return Condition{c} }
 
 // Clause is the content of a Condition. Its kind says which fields are used.
@@ -42,7 +40,6 @@ type Clause struct {
 	Offset int64
 }
 
-// String names the condition for an error message.
 func (cond Condition) String() string {
 	c := &cond.clause
 	switch c.Kind {
@@ -79,10 +76,8 @@ const (
 // type. Use ChangeOf to read it.
 type Op struct{ change Change }
 
-// ChangeOf returns the content of an operation.
 func ChangeOf(o *Op) *Change { return &o.change }
 
-// Op returns the operation with this content.
 func (c Change) Op() Op { return Op{c} }
 
 // Change is the content of an Op. Its kind says which fields are used.

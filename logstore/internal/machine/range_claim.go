@@ -13,8 +13,7 @@ import (
 
 const (
 	// LotsMax is the most recipients that a range claim can have.
-	LotsMax = 4096
-	// rangeClaimBytesMax is the limit of Slide.Size.
+	LotsMax            = 4096
 	rangeClaimBytesMax = 1 << 20
 )
 

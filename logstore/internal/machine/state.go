@@ -26,7 +26,6 @@ type State struct {
 	dispatchConfigs map[Shard]*cachedDispatchConfig // not hashed, and not part of a snapshot
 }
 
-// NewState returns the state before the first transaction.
 func NewState() State {
 	return State{NextShard: 1}
 }
@@ -106,7 +105,6 @@ func chainDigest(digest uint64, base int64, b record.Batch) uint64 {
 	return digest ^ digest>>32
 }
 
-// HasKeys reports whether a key begins with the prefix.
 func (st *State) HasKeys(prefix string) (has bool) {
 	st.KV.Scan(prefix, func(string, []byte) bool {
 		has = true

@@ -30,8 +30,7 @@ const (
 // other header (4.2.2).
 const Header0091 = "AMQP\x00\x00\x09\x01"
 
-// Header09 is the header of AMQP 0-9. Some clients of 0-9-1 (aioamqp) send it, and RabbitMQ accepts
-// it.
+// Header09 is AMQP 0-9's header. Some clients of 0-9-1 (aioamqp) send it, as RabbitMQ allows.
 const Header09 = "AMQP\x01\x01\x00\x09"
 
 // HeartbeatFrame is a complete heartbeat frame.
@@ -59,8 +58,7 @@ func (e *FrameError) Error() string {
 	return fmt.Sprintf("frame of type %d on channel %d: %s", e.Type, e.Channel, e.What)
 }
 
-// frameLength returns the total length of the frame with the header h. It fails if that exceeds
-// max.
+// frameLength returns the total length of the frame with header h, or an error above max.
 func frameLength(h []byte, max int) (int, error) {
 	n := binary.BigEndian.Uint32(h[3:])
 	if int64(n)+FrameOverhead > int64(max) {
@@ -69,7 +67,6 @@ func frameLength(h []byte, max int) (int, error) {
 	return int(n) + FrameOverhead, nil
 }
 
-// frameOf returns the Frame for the bytes of one complete frame.
 func frameOf(b []byte) (Frame, error) {
 	f := Frame{b[0], binary.BigEndian.Uint16(b[1:]), b[frameHeader : len(b)-1 : len(b)-1]}
 	if end := b[len(b)-1]; end != frameEnd {
@@ -149,7 +146,6 @@ func beginFrame(dst []byte, kind byte, channel uint16) []byte {
 	return append(dst, kind, byte(channel>>8), byte(channel), 0, 0, 0, 0)
 }
 
-// endFrame completes the frame that begins at dst[at].
 func endFrame(dst []byte, at int) []byte {
 	binary.BigEndian.PutUint32(dst[at+3:], uint32(len(dst)-at-frameHeader))
 	return append(dst, frameEnd)

@@ -15,7 +15,6 @@ type arguments struct {
 	failed string
 }
 
-// take returns the next n bytes.
 func (a *arguments) take(n uint64) []byte {
 	if uint64(len(a.rest)) < n {
 		if a.failed == "" {

@@ -60,7 +60,6 @@ var descriptorCodes = map[string]uint64{
 	"amqp:sasl-outcome:list":        codeSASLOutcome,
 }
 
-// typeName returns the name of a composite type, for errors.
 func typeName(code uint64) string {
 	for symbol, c := range descriptorCodes {
 		if c == code {

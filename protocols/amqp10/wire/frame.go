@@ -50,8 +50,7 @@ func BeginFrame(dst []byte, typ uint8, channel uint16) (out []byte, mark int) {
 	return append(dst, 0, 0, 0, 0, FrameHeaderSize/4, typ, byte(channel>>8), byte(channel)), len(dst)
 }
 
-// EndFrame sets a frame's size. The caller may write additional bytes of the frame that are not in
-// dst.
+// EndFrame sets a frame's size. The caller may write further frame bytes outside dst.
 func EndFrame(dst []byte, mark, more int) []byte {
 	binary.BigEndian.PutUint32(dst[mark:], uint32(len(dst)-mark+more))
 	return dst

@@ -35,7 +35,6 @@ import (
 // Dialect provides the protocol-specific behaviour. Unless noted otherwise, its methods are called
 // on the reader goroutine.
 type Dialect interface {
-	// Forced returns the error for a broker-initiated close.
 	Forced(reason string) error
 	// Expired returns the error that closes a connection whose token has expired.
 	Expired() error

@@ -7,8 +7,7 @@ import "time"
 // a waiting list, and the ledger wakes as many consumers as the channel has credit for.
 
 // recheckAfter is how long the channel's credit may stay unused while consumers are waiting. A
-// woken consumer whose queue has become empty never asks for credit, and nothing else would reveal
-// that.
+// woken consumer whose queue has become empty never asks for credit, which nothing else reveals.
 const recheckAfter = time.Millisecond
 
 // space returns how many more deliveries the channel's limits allow. The caller holds the lock.

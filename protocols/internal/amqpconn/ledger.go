@@ -12,8 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// Ledger tracks a channel's unacknowledged deliveries and its credit. It is safe for concurrent
-// use.
+// Ledger tracks a channel's unacked deliveries and credit. It is safe for concurrent use.
 //
 // Delivery tags ascend across all consumers and gets of the channel, so the entries are in a sorted
 // slice and are found by position. Settled entries in the middle leave holes, which are compacted
@@ -53,8 +52,7 @@ type Entry struct {
 	settled  bool
 }
 
-// Init must be called before any other method. Its argument limits the deliveries that the ledger
-// holds.
+// Init must be called before any other method. Its argument limits the ledger's size.
 func (l *Ledger) Init(most int) {
 	l.nextTag, l.most = 1, most
 	l.calm.L = &l.mu

@@ -17,8 +17,7 @@ const (
 	orphanRetryEvery = 500 * time.Millisecond
 )
 
-// Orphans tracks a server's blocked committers whose clients have left. The zero value is ready for
-// use.
+// Orphans tracks a server's blocked committers whose clients have left. The zero value is empty.
 type Orphans struct {
 	mu      sync.Mutex
 	count   int
@@ -108,8 +107,7 @@ func (p *committer[T]) becomeOrphan(cause error) bool {
 	return true
 }
 
-// finishOrphan commits the last batch, unless the blocked one has failed. The caller holds the
-// lock.
+// finishOrphan commits the last batch unless the blocked one failed. The caller holds the lock.
 func (p *committer[T]) finishOrphan(err error) {
 	if err == nil && p.filling.count() > 0 {
 		err = p.commitNext()

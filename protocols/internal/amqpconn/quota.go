@@ -9,8 +9,7 @@ import (
 // AMQP has no throttle time. A connection that publishes more than its user's quota is not read for
 // a while. A connection that consumes more than its quota gets no deliveries for a while.
 
-// Charge counts bytes that the reader has received or sent. The reader pauses before the next
-// frame.
+// Charge counts bytes that the reader has received or sent. It pauses before the next frame.
 func (c *Conn) Charge(kind quota.Kind, bytes int) {
 	if c.Meter.Charge(kind, float64(bytes)) {
 		c.overQuota = append(c.overQuota, kind)

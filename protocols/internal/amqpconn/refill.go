@@ -8,7 +8,6 @@ import "time"
 // window is full again (docs/internals/amqp.md#the-publishers-window).
 
 const (
-	// refillMax bounds the wait.
 	refillMax = 5 * time.Millisecond
 	// RefillBytes is the memory of a batch with about 256 KiB of messages. A larger commit's cost is
 	// dominated by its bytes, and not by its round trip.

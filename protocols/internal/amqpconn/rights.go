@@ -8,7 +8,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
-// rights tracks the principal of a connection.
 type rights struct {
 	principal    atomic.Pointer[access.Principal]
 	stopWatching func()      // belongs to the reader; nil before the vhost is open

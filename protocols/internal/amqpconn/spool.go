@@ -27,7 +27,6 @@ func (s *Spool[T]) Add(m *message.Published, note T) {
 	s.entries = append(s.entries, e)
 }
 
-// Len returns the number of messages.
 func (s *Spool[T]) Len() int { return len(s.entries) }
 
 // All iterates over the messages in order, with their notes. Each message is valid until the next

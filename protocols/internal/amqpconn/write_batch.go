@@ -33,7 +33,6 @@ const (
 	resultBytes = 48
 )
 
-// writeBatch holds the messages that are committed together.
 type writeBatch[T any] struct {
 	messages publish.Gathering
 	results  []PublishResult[T] // one for each message, including those without a queue

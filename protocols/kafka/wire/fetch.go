@@ -60,8 +60,7 @@ type FetchResponse struct {
 //	  v12: tags
 //	v12: tags
 //
-// Strings, arrays and records have lengths of 2, 4 and 4 bytes, from v12 on varints of the length
-// + 1.
+// Strings, arrays and records have 2, 4 and 4 length bytes; from v12, a varint of length + 1.
 func (r *FetchResponse) Encode(version int16, dst []byte, parts [][]byte) ([]byte, [][]byte) {
 	flexible := version >= 12
 	start, records := len(dst), 0

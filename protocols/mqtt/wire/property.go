@@ -90,7 +90,6 @@ func (ps Properties) AddUser(name, value []byte) Properties {
 	return ps.Add(Property{ID: UserProperty, Name: name, Value: value})
 }
 
-// append appends the list with its length to a packet.
 func (ps Properties) append(b []byte, v Version) []byte {
 	if v != V5 {
 		return b

@@ -102,7 +102,6 @@ func (q Queue) Load(s *logstore.Store) (*State, logstore.Condition, error) {
 // Absent returns the condition that the queue is not cut over.
 func (q Queue) Absent() logstore.Condition { return logstore.KeyAbsent(q.key(statePrefix)) }
 
-// Put returns the operation that stores the queue's cutover.
 func (q Queue) Put(state *State) logstore.Op {
 	raw := appendTopics(stored.AppendText([]byte{withRoutes}, state.Group), state.Topics)
 	raw = binary.AppendUvarint(raw, uint64(len(state.Routes)))
@@ -192,7 +191,6 @@ func (q Queue) Starts(s *logstore.Store, topic ID) Starts {
 	return raw
 }
 
-// Exists reports whether the queue is cut over.
 func (q Queue) Exists(s *logstore.Store) bool {
 	_, exists := s.Get(q.key(statePrefix))
 	return exists
@@ -213,7 +211,6 @@ func AnyQueueOf(s *logstore.Store, topic ID) string {
 	return ""
 }
 
-// All returns the queues that are cut over.
 func All(s *logstore.Store) []Queue { return queuesUnder(s, statePrefix) }
 
 func queuesUnder(s *logstore.Store, prefix string) (all []Queue) {

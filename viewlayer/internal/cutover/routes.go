@@ -29,7 +29,6 @@ func (r Route) identity() Route {
 	return Route{strings.Join(quoted.FindAllString(r.Name, -1), ""), r.Digest}
 }
 
-// ChangedRoutes returns the cutover's routes that are not current.
 func (s *State) ChangedRoutes(current []Route) (changed []Route) {
 	exists := map[Route]bool{}
 	for _, r := range current {

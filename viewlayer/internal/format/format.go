@@ -21,8 +21,7 @@ type Schema interface {
 	// Identity returns a text that equal schemas share. The log stores its digest, so it must never
 	// change.
 	Identity() string
-	// Meaning recognizes more spellings of one schema than Identity does, and covers the sources
-	// too.
+	// Meaning recognizes more spellings of a schema than Identity, and covers the sources too.
 	Meaning() Meaning
 	// Flaw returns nil unless the schema had to be corrected beyond what all releases do.
 	Flaw() *Flaw
@@ -113,7 +112,6 @@ func (e *MismatchError) Within(outer string) *MismatchError {
 	return e
 }
 
-// TooDeep returns the error of a payload that is nested beyond DepthMax.
 func TooDeep() *MismatchError { return Mismatch("is nested more than %d levels deep", DepthMax) }
 
 // ErrTooLargeToShow refuses to turn a large payload into JSON.

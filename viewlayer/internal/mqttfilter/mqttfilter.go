@@ -18,7 +18,6 @@ func IsValid(pattern string) bool {
 	return pattern != "" && !strings.Contains(pattern, "#/")
 }
 
-// IsWildcard reports whether a level of a pattern is a wildcard.
 func IsWildcard(level string) bool { return level == "+" || level == "#" }
 
 // hidesFrom reports whether a name begins with '$' and a pattern with a wildcard (MQTT 5, 4.7.2).
@@ -26,7 +25,6 @@ func hidesFrom[S string | []byte](name S, pattern string) bool {
 	return len(name) > 0 && name[0] == '$' && IsWildcard(pattern[:1])
 }
 
-// Matches reports whether a pattern matches an MQTT topic.
 func Matches(pattern string, name []byte) bool {
 	if hidesFrom(name, pattern) {
 		return false

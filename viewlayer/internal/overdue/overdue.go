@@ -40,7 +40,6 @@ func (p Period) Including(timestamp int64) Period {
 	return Period{p.Restored, min(cmp.Or(p.from, timestamp), timestamp), max(p.to, timestamp+1)}
 }
 
-// Put returns the operation that stores the period.
 func (p Period) Put() logstore.Op {
 	var value []byte
 	for _, field := range []int64{p.Restored, p.from, p.to} {

@@ -67,7 +67,6 @@ func Compact(ctx context.Context, s *logstore.Store, sh logstore.Shard, how logs
 	return deleted, forget(ctx, s, keyOf(abortedPrefix, sh), func(_ logstore.Shard, r logstore.Range, _ int64) bool { return r.To <= how.End })
 }
 
-// forget removes the aborted ranges under a prefix that are due.
 func forget(ctx context.Context, s *logstore.Store, prefix string, isDue func(sh logstore.Shard, r logstore.Range, at int64) bool) (err error) {
 	f := forgetting{store: s}
 	s.Scan(prefix, func(key string, value []byte) bool {

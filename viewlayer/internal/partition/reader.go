@@ -209,13 +209,11 @@ func (r *Reader) Next() bool {
 	return false
 }
 
-// Record returns the current message.
 func (r *Reader) Record() record.Record { return r.records.Record() }
 
 // Current returns an iterator positioned at the current message. The caller must not advance it.
 func (r *Reader) Current() *record.Iter { return &r.records }
 
-// Offset returns the offset of the current message.
 func (r *Reader) Offset() int64 { return r.records.Offset() }
 
 // Timestamp returns the time of the current message in Unix milliseconds.
@@ -241,7 +239,6 @@ func (r *Reader) Pending() (bytes, records int64) {
 	return bytes, records
 }
 
-// Size returns the bytes of memory that the reader holds.
 func (r *Reader) Size() int {
 	n := r.buffer.Size()
 	for _, s := range r.scratch {

@@ -7,8 +7,7 @@ import (
 )
 
 // A record is remote while it is in the bucket and not in the cache. A reader that holds a lock, or
-// that also serves other partitions, sets Reader.NoWait, continues with other work and retries
-// later.
+// that also serves other partitions, sets Reader.NoWait, does other work and retries later.
 
 // IsRemote reports whether a read needs remote records that are being downloaded, or cannot be
 // downloaded now. Such a read is retried later, and nothing is skipped.

@@ -12,8 +12,7 @@ import (
 // A missing offset may have been a message or an aborted record. All counts of missed messages use
 // this file, so that none mistakes an abort for a loss.
 
-// Removed counts the messages at from <= offset < to that were deleted. A deleted partition has
-// none.
+// Removed counts the deleted messages at from <= offset < to. A deleted partition has none.
 func Removed(s *logstore.Store, sh logstore.Shard, from, to int64) int64 {
 	if n := holes(s, sh, from, to); n > 0 {
 		return max(n-AbortedHoles(s, sh, from, to), 0)

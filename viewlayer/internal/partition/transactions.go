@@ -136,7 +136,6 @@ func Abort(sh logstore.Shard, producerID int64, r logstore.Range, nowMillis int6
 	return logstore.Put(keyOf(abortedPrefix, sh, producerID, r.To), appendNumbers(nil, r.From, nowMillis))
 }
 
-// AppendMarker appends the operations that store a marker.
 func AppendMarker(s *logstore.Store, ops []logstore.Op, sh logstore.Shard, marker record.Batch) []logstore.Op {
 	if !HasMarkers(s, sh) {
 		ops = append(ops, logstore.Put(keyOf(markersPrefix, sh), nil))

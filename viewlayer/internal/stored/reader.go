@@ -14,7 +14,6 @@ func (e *CorruptValueError) Error() string {
 	return fmt.Sprintf("the value of key %q: %s", e.Key, e.What)
 }
 
-// AppendText appends a text with its length in front.
 func AppendText[T string | []byte](b []byte, s T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
@@ -53,10 +52,8 @@ func (r *Reader) Fail(what string) {
 // OK reports whether nothing has failed so far.
 func (r *Reader) OK() bool { return r.err == nil }
 
-// Uvarint reads an unsigned number.
 func (r *Reader) Uvarint() uint64 { return number(r, binary.Uvarint) }
 
-// Varint reads a signed number.
 func (r *Reader) Varint() int64 { return number(r, binary.Varint) }
 
 func number[T int64 | uint64](r *Reader, decode func([]byte) (T, int)) T {

@@ -11,13 +11,11 @@ import (
 // Lock is a mutex whose waiters can give up. New returns one.
 type Lock chan struct{}
 
-// New returns a lock that is free.
 func New() Lock { return make(Lock, 1) }
 
 // Lock waits until the lock is free, and takes it.
 func (l Lock) Lock() { l <- struct{}{} }
 
-// Unlock frees the lock.
 func (l Lock) Unlock() { <-l }
 
 // TryLock takes the lock if it is free, and reports whether it was.

@@ -20,7 +20,6 @@ func seen(headers ...Header) Record {
 	return Record{Value: []byte("body"), Headers: headers, Time: Time}
 }
 
-// withHeaders is a message with nothing but headers.
 func withHeaders(fields ...Field) AMQP {
 	return toQueue(message.Properties{Flags: message.FlagHeaders, Headers: Table(fields...)})
 }
@@ -92,7 +91,6 @@ func singleProperties() []AMQPCase {
 	}
 }
 
-// fieldTypes returns a case with a header of every type.
 func fieldTypes() []AMQPCase {
 	return []AMQPCase{
 		{Name: "true", In: withHeaders(Field{"k", true}), Kafka: seen(h("k", "true"))},
@@ -198,7 +196,6 @@ func oddHeaders() []AMQPCase {
 	}
 }
 
-// keys returns the cases that determine the record's key.
 func keys() []AMQPCase {
 	keyed := func(key []byte, m AMQP, headers ...Header) AMQPCase {
 		return AMQPCase{In: m, Kafka: Record{Key: key, Value: []byte("body"), Headers: headers, Time: Time}}

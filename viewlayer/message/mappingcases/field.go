@@ -49,7 +49,6 @@ func (f Fields) encode() []byte {
 	return b
 }
 
-// encode returns the type letter and the value.
 func encode(v any) []byte {
 	be := binary.BigEndian
 	switch v := v.(type) {

@@ -42,7 +42,6 @@ const (
 // API serves the schema registry's requests. It is safe for concurrent use.
 type API struct{ *api.Broker }
 
-// call is one request.
 type call struct {
 	*api.Broker
 	ctx       context.Context
@@ -60,7 +59,6 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.serve(w, r, "/", httpcall.Identify, routes)
 }
 
-// ServeManagement answers a request below ManagementPrefix.
 func (a *API) ServeManagement(w http.ResponseWriter, r *http.Request) {
 	a.serve(w, r, ManagementPrefix, httpcall.Login, managementRoutes)
 }
@@ -270,7 +268,6 @@ func encode(value any) []byte {
 	return bytes.TrimSpace(b.Bytes())
 }
 
-// WriteError writes an error response in the registry's format.
 func WriteError(w http.ResponseWriter, err error) {
 	const forbidden, storeError = 40301, 50001
 	status, isKnown := httpcall.Status(err)

@@ -8,7 +8,6 @@ func (d *Document) version() schema.Version {
 	return schema.Version{Subject: d.Subject, Number: d.Version, Deleted: d.Deleted}
 }
 
-// Imported is the response to the import of a version.
 type Imported struct {
 	New    bool   `json:"new"`
 	Opaque string `json:"opaque,omitempty"` // why the schema cannot be parsed

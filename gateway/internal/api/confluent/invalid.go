@@ -20,7 +20,6 @@ type Invalid struct {
 	Since    int64            `json:"counted_since_ms"`
 }
 
-// InvalidMessage is a message that failed a schema check.
 type InvalidMessage struct {
 	Time      int64         `json:"time_ms"`
 	Outcome   topic.Outcome `json:"outcome"`

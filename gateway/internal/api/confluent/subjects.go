@@ -153,8 +153,7 @@ func register(c *call) (any, error) {
 			return nil, err
 		}
 	}
-	// A client that sends descriptors passes the response to its deserializer, which cannot parse
-	// text.
+	// A client that sends descriptors gives the response to a deserializer that cannot parse text.
 	if _, err := base64.StdEncoding.DecodeString(strings.TrimSpace(d.Schema)); err == nil && d.Type == schema.Protobuf {
 		c.query.Set("format", "serialized")
 	}

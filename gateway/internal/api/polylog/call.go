@@ -67,8 +67,7 @@ func plain[A any](act A) func(*httpcall.Parameters) A {
 	return func(*httpcall.Parameters) A { return act }
 }
 
-// onTopic returns an action that rejects unknown parameters, and finds the topic that the path
-// names.
+// onTopic returns an action that rejects unknown parameters, and finds the path's topic.
 func onTopic(read func(*httpcall.Parameters) topicAction) action {
 	return strict(func(p *httpcall.Parameters) action {
 		act := read(p)

@@ -144,7 +144,6 @@ func deleteTopic(p *httpcall.Parameters) topicAction {
 	}
 }
 
-// onBinding reads the parameters that describe a binding to the topic.
 func onBinding(p *httpcall.Parameters, do func(*call, *topic.Topic, exchange.Binding) (warnings []string, err error)) topicAction {
 	b := exchange.Binding{Source: p.Required("exchange"), Key: p.MaybeEmpty("key")}
 	var arguments message.TableBuilder

@@ -70,14 +70,12 @@ func countDeadLetters(p *httpcall.Parameters) topicAction {
 	}
 }
 
-// LetterQueues is the answer to findDeadLetters.
 type LetterQueues struct {
 	Queues []LetterQueue `json:"queues"`
 	Done   bool          `json:"done"`
 	Next   string        `json:"next"` // the value of the parameter "next" for the following call
 }
 
-// LetterQueue is a queue that has dead letters.
 type LetterQueue struct {
 	Name  string `json:"name"`
 	Ready int64  `json:"ready"` // all ready messages, including those that are not dead letters

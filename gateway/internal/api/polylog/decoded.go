@@ -15,8 +15,7 @@ type Decoded struct {
 	Bytes int         `json:"bytes"` // size of the whole JSON text
 }
 
-// decode decodes a key or a body. It returns nil unless the data names a schema that the caller may
-// read.
+// decode decodes a key or body. It returns nil unless that names a schema that the caller may read.
 func (c *call) decode(page *messagePage, t *topic.Topic, rec record.Record) (key, body *Decoded) {
 	contents := topic.Contents{Key: rec.Key, Value: rec.Value}
 	for it := rec.Headers(); it.Next(); {

@@ -14,7 +14,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
-// DelayedList is the answer to listDelayed.
 type DelayedList struct {
 	Messages []Delayed `json:"messages"` // the soonest first
 	More     bool      `json:"more"`     // more messages are waiting, or the call reached its limit
@@ -36,8 +35,7 @@ type Delayed struct {
 	bytes int // the size that the message adds to the response
 }
 
-// delayedList collects the messages that are due soonest. The buckets return them only roughly in
-// order.
+// delayedList collects the messages due soonest. The buckets return them roughly in order.
 type delayedList struct {
 	DelayedList
 	count, bytes int

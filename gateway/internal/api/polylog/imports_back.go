@@ -23,8 +23,7 @@ import (
 )
 
 // backRoutes serve `polylog import kafka -follow -back` and `polylog import reopen`. Like all
-// import routes, they respond only after an fsync, so Kafka gets nothing that a crash could undo
-// here.
+// import routes, they respond only after an fsync, so Kafka gets nothing that a crash could undo.
 func backRoutes(with binder) []api.Route {
 	return []api.Route{
 		importRoute(with, "back-records", despiteDenies((*call).readBack)),
@@ -110,8 +109,7 @@ func (c *call) readBack() (any, error) {
 			if err != nil {
 				piece.Error = err.Error()
 			}
-			// Check this after the read, because records that were imported meanwhile must not be copied
-			// back.
+			// Check this after the read, because records imported meanwhile must not be copied back.
 			if p := publish.BackPositionOf(c.Store, t, r.Partition); p == nil || p.Producer != r.Producer {
 				piece = importapi.BackPiece{IsOver: true}
 			}

@@ -120,8 +120,7 @@ func (c *call) awaitingMembers(m *queue.Move, rollBack func() (queue.Moved, erro
 	}
 }
 
-// findMovable returns the additional queues of a move, and checks the route's permissions on them
-// too.
+// findMovable returns a move's additional queues, and checks the route's permissions on them.
 func (c *call) findMovable(names []string) (queues []*queue.Queue, _ error) {
 	for _, name := range names {
 		if err := c.Queues.Allow(c.Principal, access.Take|access.Alter, name); err != nil {

@@ -30,7 +30,6 @@ type Offsets struct {
 	Holders        []*Holder   `json:"holders"` // over all partitions, largest first
 }
 
-// Partition is one partition in Offsets.
 type Partition struct {
 	Partition int   `json:"partition"`
 	First     int64 `json:"first"`

@@ -39,7 +39,6 @@ func pairExchange(p *httpcall.Parameters) action {
 	}
 }
 
-// Unpaired is the answer to unpairExchange.
 type Unpaired struct {
 	Exchange string   `json:"exchange"`
 	Topics   []string `json:"topics"`

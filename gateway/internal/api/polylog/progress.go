@@ -18,12 +18,10 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
 
-// Groups is the answer to list.
 type Groups struct {
 	Groups []GroupLag `json:"groups"`
 }
 
-// GroupLag is a group in a list.
 type GroupLag struct {
 	Name    string `json:"name"`
 	Members int    `json:"members"`
@@ -33,7 +31,6 @@ type GroupLag struct {
 	Competes bool `json:"competes,omitempty"`
 }
 
-// Group is the answer to show.
 type Group struct {
 	Name    string         `json:"name"`
 	Type    string         `json:"type"`            // classic, consumer or share
@@ -42,7 +39,6 @@ type Group struct {
 	Topics  []Progress     `json:"topics"`
 }
 
-// Lag returns the group's lag in all topics.
 func (g Group) Lag() (lag int64) {
 	for _, p := range g.Topics {
 		lag += p.Lag
@@ -50,7 +46,6 @@ func (g Group) Lag() (lag int64) {
 	return lag
 }
 
-// Missed returns the records that the group has missed in all topics.
 func (g Group) Missed() (missed int64) {
 	for _, p := range g.Topics {
 		missed += p.Missed
@@ -80,7 +75,6 @@ type Position struct {
 	Missed int64 `json:"missed,omitempty"`
 }
 
-// Reset is the answer to reset.
 type Reset struct {
 	Before Progress `json:"before"`
 	After  Progress `json:"after"`
@@ -91,8 +85,7 @@ type Reset struct {
 
 func (c *call) topicsOf(g *group.Summary) []topic.ID { return c.Stats.TopicsOfGroup(c.Vhost, g) }
 
-// progress relies on the order of g.Offsets, so that a group with many topics is not scanned for
-// each.
+// progress relies on the order of g.Offsets, to avoid scanning the group for each topic.
 func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
 	committed := slices.Repeat([]int64{-1}, len(t.Shards))
 	isRolledBack := false
@@ -180,13 +173,11 @@ func (c *call) groupsOf(t *topic.Topic) ([]group.Summary, error) {
 	return slices.DeleteFunc(all, func(g group.Summary) bool { return !slices.Contains(c.topicsOf(&g), t.ID) }), err
 }
 
-// showGroup returns a group as it is stored in the log.
 func (c *call) showGroup() (any, error) {
 	g, err := c.Groups.Summary(c.Vhost, c.Path["group"])
 	return c.describeGroup(&g), err
 }
 
-// resetting holds the parameters of a group reset.
 type resetting struct {
 	group     string
 	to        target

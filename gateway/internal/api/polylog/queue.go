@@ -15,8 +15,7 @@ import (
 // queueAction is an action on the queue that the path names.
 type queueAction = func(*call, *queue.Queue) (answer any, err error)
 
-// onQueue returns an action that rejects unknown parameters, and finds the queue that the path
-// names.
+// onQueue returns an action that rejects unknown parameters, and finds the path's queue.
 func onQueue(read func(*httpcall.Parameters) queueAction) action {
 	return strict(func(p *httpcall.Parameters) action {
 		act := read(p)
@@ -30,7 +29,6 @@ func onQueue(read func(*httpcall.Parameters) queueAction) action {
 	})
 }
 
-// Paused is the answer to pause and resume.
 type Paused struct {
 	Queue     string          `json:"queue"`
 	Paused    bool            `json:"paused"`
@@ -49,7 +47,6 @@ func (c *call) resume(q *queue.Queue) (any, error) {
 	return Paused{Queue: q.Topic().Name}, q.Resume(c.Ctx)
 }
 
-// Purged is the answer to purge.
 type Purged struct {
 	Purged      int64    `json:"purged"`                // ready, or waiting for a retry
 	Parked      int64    `json:"parked,omitempty"`      // dead letters that no target had accepted
@@ -83,7 +80,6 @@ func (c *call) purge(q *queue.Queue, dryRun bool) (any, error) {
 	return p, err
 }
 
-// Peeked is the answer to peek.
 type Peeked struct {
 	Messages []Message `json:"messages"`
 	More     bool      `json:"more"` // further messages are ready

@@ -23,8 +23,7 @@ type ReaderState struct {
 	Kind  string `json:"kind"`           // queue, group, share group or MQTT
 	Name  string `json:"name,omitempty"` // the group's name
 	State string `json:"state"`
-	// Detail describes the fields below in words. It is displayed after the state and the holder's
-	// name.
+	// Detail describes the fields below in words. It follows the state and the holder's name.
 	Detail string `json:"detail"`
 
 	Holder string `json:"holder,omitempty"`

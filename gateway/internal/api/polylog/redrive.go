@@ -12,7 +12,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// onDeadLetters reads the parameters that choose dead letters.
 func onDeadLetters(p *httpcall.Parameters, do func(*call, *queue.Queue, queue.Letters) (any, error)) queueAction {
 	which := queue.Letters{Origin: p.Text("origin"), Reason: p.Text("reason"), Limit: p.Number("count", 1, math.MaxInt64, math.MaxInt64)}
 	if p.Has("offset") || p.Has("partition") {

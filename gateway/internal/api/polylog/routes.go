@@ -16,7 +16,6 @@ const (
 	anyUser, admin = access.TagManagement, access.TagAdministrator
 )
 
-// binder converts an action to a route handler.
 type binder func(action) api.Handler
 
 // Routes returns the routes in matching order.

@@ -13,7 +13,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Searched is the answer to search.
 type Searched struct {
 	Messages []*Found `json:"messages"`
 	Scanned

@@ -21,7 +21,6 @@ type Topic struct {
 	Warnings   []string          `json:"warnings,omitempty"`
 }
 
-// Topics is the answer to list.
 type Topics struct {
 	Topics []Topic `json:"topics"`
 }
@@ -42,7 +41,6 @@ type Shown struct {
 	stats.Account
 }
 
-// Binding is a binding from an exchange to the topic.
 type Binding struct {
 	Exchange  string   `json:"exchange"`
 	Key       string   `json:"key"`

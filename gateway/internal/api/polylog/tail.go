@@ -17,8 +17,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// tailWait is how long a call waits for a message. It is short, because a shutdown waits for the
-// call.
+// tailWait is how long a call waits for a message. It is short, as a shutdown waits too.
 const tailWait = time.Second
 
 // Tailed is the response of tail. The node keeps no state between calls.
@@ -79,7 +78,6 @@ func (c *call) parseOffsets(shards []logstore.Shard, parameter, from string) ([]
 	return offsets, nil
 }
 
-// tailing collects one response of tail.
 type tailing struct {
 	Tailed
 	topic   *topic.Topic

@@ -36,7 +36,6 @@ type Traced struct {
 	Scanned                     // Remaining is an upper bound
 }
 
-// TracedMessage is a message that has the id.
 type TracedMessage struct {
 	Place     string `json:"place"`              // one of the constants below
 	Topic     string `json:"topic,omitempty"`    // absent while an exchange delays the message
@@ -89,7 +88,6 @@ func parseTracePlace(text string) (p tracePlace, ok bool) {
 	return p, p.String() == text && p.offset >= 0
 }
 
-// tracer is one call of a trace.
 type tracer struct {
 	*call
 	*bound
@@ -207,8 +205,7 @@ func (t *tracer) topicsLeft() (all []*topic.Topic, err error) {
 	return all, err
 }
 
-// countLeft returns how many records further calls would read at most, without delayed and parked
-// ones.
+// countLeft bounds the records that further calls would read, without delayed and parked ones.
 func (t *tracer) countLeft(left []*topic.Topic) (n int64) {
 	for _, one := range left {
 		for part, sh := range one.Shards {

@@ -18,8 +18,7 @@ func defaultBinding(t *topic.Topic) exchange.Binding {
 	return exchange.Binding{Namespace: t.Namespace, Destination: t.Name, Key: t.Name}
 }
 
-// candidates returns a vhost's bindings, or only those of the source or destination that the path
-// names.
+// candidates returns a vhost's bindings, or only those of the path's source or destination.
 func (c *call) candidates(p *access.Principal) ([]exchange.Binding, error) {
 	if _, named := c.Path["queue"]; named {
 		t, err := c.FindQueue()
@@ -124,8 +123,7 @@ func (c *call) postBinding(f *api.Fields) (any, error) {
 	return api.Reply{Status: http.StatusCreated, Location: url.PathEscape(b.Destination) + "/" + escapeAgain.Replace(definitions.PropertiesKey(b))}, err
 }
 
-// escapeAgain escapes a properties key so that it decodes the same way in a path and in a form
-// value.
+// escapeAgain escapes a properties key so that it decodes alike in a path and a form value.
 var escapeAgain = strings.NewReplacer("%", "%25", "+", "%2B")
 
 func (c *call) deleteBinding() (any, error) {

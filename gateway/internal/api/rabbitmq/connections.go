@@ -61,7 +61,6 @@ func (c *call) getChannel() (any, error) {
 	return c.GatherOne(stats.ChannelList, f)
 }
 
-// consumersOfQueue describes the consumers of the queue that the path names.
 func (c *call) consumersOfQueue() ([]any, error) {
 	s, err := c.Gather(stats.ListQuestion{Kind: stats.ConsumerList, Of: c.clientFilter(monitor)})
 	if err != nil {

@@ -24,7 +24,6 @@ func (c *call) describeLiveExchange(d exchange.Declaration) object {
 	return o
 }
 
-// findExchange returns the exchange that a wildcard of the path names.
 func (c *call) findExchange(wildcard string) (exchange.Declaration, error) {
 	d, err := c.Router.Exchange(c.Vhost, c.ExchangeName(wildcard))
 	if api.IsGone(err) {

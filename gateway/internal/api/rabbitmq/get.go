@@ -82,8 +82,7 @@ func (c *call) getMessages(f *api.Fields) (any, error) {
 	return api.OrEmpty(g.messages), err
 }
 
-// peek implements a get that requeues. It changes nothing, so it does not count toward a delivery
-// limit.
+// peek implements a get that requeues. It changes nothing, so no delivery limit applies.
 func (c *call) peek(q *queue.Queue, g *getting) error {
 	err := q.Peek(c.Ctx, queue.Position{Partition: queue.AllPartitions}, func(d *queue.Delivery) bool {
 		if !g.isFull() {

@@ -11,7 +11,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
-// policyKind has the routes of policies or of operator policies.
 type policyKind bool
 
 const (

@@ -26,7 +26,6 @@ type call struct {
 	members, online []string // node names, cached by addMembers for all queues in a list
 }
 
-// binder converts a method of call to a route handler.
 type binder func(func(*call) (any, error)) api.Handler
 
 // fields binds a method that takes the request body as a JSON object.

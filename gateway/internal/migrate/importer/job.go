@@ -58,7 +58,6 @@ type Job struct {
 // Summary is a table of counts from both brokers. The first row is the header.
 type Summary [][]any
 
-// StatusError is an HTTP error response.
 type StatusError struct {
 	Status int
 	Err    error
@@ -69,7 +68,6 @@ func (e *StatusError) Error() string { return e.Err.Error() }
 // HTTPStatus exposes the status code to package sidebyside.
 func (e *StatusError) HTTPStatus() int { return e.Status }
 
-// HasStatus reports whether err is an HTTP response with the given status.
 func HasStatus(err error, status int) bool {
 	e, ok := errors.AsType[*StatusError](err)
 	return ok && e.Status == status
@@ -78,7 +76,6 @@ func HasStatus(err error, status int) bool {
 // Pattern filters names. A nil expression is ignored.
 type Pattern struct{ Only, Except *regexp.Regexp }
 
-// Matches reports whether the name passes the filter.
 func (p Pattern) Matches(name string) bool {
 	return (p.Only == nil || p.Only.MatchString(name)) && (p.Except == nil || !p.Except.MatchString(name))
 }
@@ -86,7 +83,6 @@ func (p Pattern) Matches(name string) bool {
 // Sayf formats a line of progress, and passes it to Say.
 func (j *Job) Sayf(format string, args ...any) { j.Say(fmt.Sprintf(format, args...)) }
 
-// WarnOnce reports a warning, suppressing duplicates.
 func (j *Job) WarnOnce(format string, args ...any) {
 	line := fmt.Sprintf(format, args...)
 	if _, reported := j.reported.LoadOrStore(line, true); !reported {
@@ -94,7 +90,6 @@ func (j *Job) WarnOnce(format string, args ...any) {
 	}
 }
 
-// WarnAll calls WarnOnce for each warning.
 func (j *Job) WarnAll(warnings []string) {
 	for _, w := range warnings {
 		j.WarnOnce("%s", w)
@@ -164,10 +159,8 @@ type Lasting struct{ Err error }
 func (e Lasting) Error() string { return e.Err.Error() }
 func (e Lasting) Unwrap() error { return e.Err }
 
-// Lastingf returns a Lasting error.
 func Lastingf(format string, args ...any) error { return Lasting{fmt.Errorf(format, args...)} }
 
-// IsLasting reports whether the error is permanent.
 func IsLasting(err error) bool {
 	e, isAnswer := errors.AsType[*StatusError](err)
 	return errtype.Is[Lasting](err) ||

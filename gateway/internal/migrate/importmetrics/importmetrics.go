@@ -33,7 +33,6 @@ func Handler(fill func(*Page), isReady func() bool) http.Handler {
 // Page is one response in Prometheus's text format.
 type Page struct{ families []*Family }
 
-// Family is a metric with its samples.
 type Family struct {
 	name, kind, help string
 	lines            bytes.Buffer

@@ -80,7 +80,6 @@ func (c *Cluster) readFromVhosts(ctx context.Context) (nodes Nodes, err error) {
 	return nodes, nil
 }
 
-// IsCluster reports whether the source has several nodes.
 func (ns Nodes) IsCluster() bool { return len(ns) > 1 }
 
 // IsDown reports whether a node is known to be stopped or unreachable.

@@ -75,7 +75,6 @@ func (a *agreed) remove(i item) {
 	delete(a.items, i)
 }
 
-// save sends the changes to the node.
 func (a *agreed) save(ctx context.Context) error {
 	for len(a.changes) > 0 || a.isNew {
 		request := importapi.Agreed{Source: a.source}

@@ -32,7 +32,6 @@ import (
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
-// Options configures a Bridge.
 type Options struct {
 	Here, There Broker
 	// Source is the source broker's address without credentials, and Cluster is its name.

@@ -125,8 +125,7 @@ func (c *carrier) NoteConsumer(consumes, isChanging bool) {
 	}
 }
 
-// noteTrouble records why a queue's messages are waiting. nil means that they are being forwarded
-// again.
+// noteTrouble records why a queue's messages are waiting. nil means that they move again.
 func (s *session) noteTrouble(q *queue, err error) {
 	s.mu.Lock()
 	q.trouble = ""

@@ -167,5 +167,4 @@ func (s *session) noteConflicts(views [2]*view) {
 	}
 }
 
-// queueObject returns a queue's key in the map of conflicts.
 func (v *vhost) queueObject(name string) string { return importapi.Object("queue", name, v.name) }

@@ -15,8 +15,7 @@ const (
 	// overdueTime is the time after which an idle queue is counted even beyond idleCounts, so that its
 	// verdict stays fresh.
 	overdueTime = importapi.VerdictLife / 3
-	// youngTime is how long a queue counts as busy after its last consumer left, or after it was first
-	// seen.
+	// youngTime is how long a queue counts as busy after its last consumer left, or its discovery.
 	youngTime = 6 * time.Second
 	// settleTime is how long a broker may still count a consumer that was cancelled.
 	settleTime = 200 * time.Millisecond
@@ -79,8 +78,7 @@ type traits struct {
 	isDelay                                bool // the queue has a TTL and a dead-letter exchange, like a retry queue
 	retains                                bool // acknowledged records stay for Kafka consumers
 	isCutOver                              bool // a Kafka group reads topics instead of the queue
-	// isUnread means that the node has not reported expires, hasTTL, dropsReturned and spillsRefused
-	// yet.
+	// isUnread means that expires, hasTTL, dropsReturned and spillsRefused are not known yet.
 	isUnread bool
 }
 
@@ -256,7 +254,6 @@ func (s *session) noteLostHolds(q *queue) {
 	}
 }
 
-// usageOf returns a queue's usage, for the planner.
 func (s *session) usageOf(w where, name string) usage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -267,8 +264,7 @@ func (s *session) usageOf(w where, name string) usage {
 	}
 }
 
-// noteCreated records a queue that the mirror has just declared, so that it is steered in the same
-// poll.
+// noteCreated records a queue that the mirror just declared, so this poll steers it.
 func (s *session) noteCreated(c change, v *view, hasExpired bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -150,8 +150,7 @@ func (v *vhost) dueRenewals(w where) (due []*queue) {
 	return due
 }
 
-// renewHere renews a local queue with an empty import, which the node does not count as a client's
-// use.
+// renewHere renews a local queue with an empty import, which does not count as a client's use.
 func (v *vhost) renewHere(ctx context.Context, queues []*queue) []bool {
 	ctx, giveUp := context.WithCancel(ctx)
 	defer giveUp()

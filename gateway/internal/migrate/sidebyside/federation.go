@@ -25,8 +25,7 @@ func acceptFederationBindings(bindings []importapi.Binding) {
 }
 
 // checkFederation fails if an exchange of the source federates from its own copy here. A link into
-// another vhost or exchange duplicates nothing, and its queue's name has a suffix after the cluster
-// name.
+// another vhost or exchange duplicates nothing, and its queue has a suffix after the cluster name.
 func (v *vhost) checkFederation(mine *view) error {
 	for name := range mine.queues {
 		isFor := func(cluster string) bool { return strings.HasSuffix(name, " -> "+cluster) }

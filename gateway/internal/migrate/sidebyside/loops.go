@@ -74,8 +74,7 @@ func (b *Bridge) LinksToSource(ctx context.Context, isChosen func(vhost string) 
 }
 
 // isSource reports whether a link's remote is the source. It caches the source's connections by
-// vhost. MQTT has no broker name, so a bridge is recognized by its address, or else by its client
-// ID.
+// vhost. MQTT has no broker name, so a bridge is recognized by its address, or client ID.
 func (b *Bridge) isSource(ctx context.Context, p *importapi.LinkPeer, connections map[string][]connection) (bool, error) {
 	if b.handshakeName.Load() == nil {
 		ch, err := b.There.Dialer.Open(ctx, p.Vhost)

@@ -13,8 +13,7 @@ import (
 // Handler serves /metrics and /readyz.
 func (b *Bridge) Handler() http.Handler { return importmetrics.Handler(b.fillMetrics, b.isReady) }
 
-// isReady reports readiness. A standby importer counts as ready, so that it can replace the active
-// one.
+// isReady is also true for a standby importer, so that it can replace the active one.
 func (b *Bridge) isReady() bool {
 	all := b.allVhosts()
 	return len(all) > 0 && !slices.ContainsFunc(all, func(v *vhost) bool {

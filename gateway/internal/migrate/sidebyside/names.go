@@ -76,7 +76,6 @@ func inletName(queue, exchange string) string {
 	return name
 }
 
-// exchangeOf returns the exchange that an inlet stands for.
 func exchangeOf(inlet string) (exchange string, has bool) {
 	_, exchange, has = strings.Cut(inlet, inletSeparator)
 	return exchange, has && strings.HasPrefix(inlet, inletPrefix)

@@ -161,8 +161,7 @@ func (v *view) isFanout(name string) bool {
 
 var addressField = regexp.MustCompile(`"(?:[rR]eply_?[tT]o|[rR]esponse_?[aA]ddress)"\s*:\s*("[^"]*"|\{[^}]*\})`)
 
-// addressInBody returns the reply address in a JSON request, as Celery and MassTransit write it, or
-// nil.
+// addressInBody returns a JSON request's reply address, as in Celery and MassTransit, or nil.
 func addressInBody(body []byte) []byte {
 	body = body[:min(len(body), envelopeBytes)]
 	if bytes.Contains(body, []byte("eply")) || bytes.Contains(body, []byte("esponse")) {

@@ -93,7 +93,6 @@ func (s *session) report(sourceID string) {
 	}
 }
 
-// connection is an entry in the source's list of connections.
 type connection struct {
 	User, Name, Vhost, Protocol string
 	Host                        any `json:"peer_host"` // a direct connection has no host

@@ -28,7 +28,6 @@ type flow struct {
 	from where
 }
 
-// to returns the flow's name in a report.
 func (f flow) to() string {
 	switch {
 	case !f.isOn:

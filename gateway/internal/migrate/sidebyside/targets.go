@@ -33,8 +33,7 @@ type nodeQueue struct {
 	// isQuorum is the type of the queue at the source.
 	isQuorum bool
 	left     *int64 // the node's last reported capacity; nil if there is no limit
-	// open is a request that got no response. It is retried with the same token, so nothing is stored
-	// twice.
+	// open is a request that got no response. Its retry has the same token, to avoid duplicates.
 	open []byte
 }
 

@@ -16,8 +16,7 @@ import (
 )
 
 // A private queue cannot be declared on the other broker under its own name, so it gets a twin
-// there. The twin has the queue's bindings, replaces it in a reply-to, and is always forwarded to
-// it.
+// there. The twin has the queue's bindings, replaces it in a reply-to, and forwards to it.
 
 const (
 	// twinExpiry is how long a twin outlives the importer.

@@ -63,7 +63,6 @@ func appendEscaped[T string | []byte](b []byte, text T, backslashes, colons bool
 	return append(b, text[from:]...)
 }
 
-// AppendLength appends the header content-length.
 func AppendLength(b []byte, length int) []byte {
 	return append(strconv.AppendInt(append(b, "content-length:"...), int64(length), 10), '\n')
 }
@@ -74,5 +73,4 @@ func (e *Encoder) End(b []byte, start int, body []byte) []byte {
 	return e.mark(append(append(append(b, '\n'), body...), 0, '\n'), start)
 }
 
-// Heartbeat returns a heartbeat.
 func (e *Encoder) Heartbeat() []byte { return e.mark(append(e.capacity(nil), '\n'), 0) }

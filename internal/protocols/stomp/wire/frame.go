@@ -56,7 +56,6 @@ type Frame struct {
 	Body    []byte
 }
 
-// Get returns the value of a header.
 func (f *Frame) Get(name string) (value []byte, found bool) {
 	for i := range f.Headers {
 		if string(f.Headers[i].Name) == name {

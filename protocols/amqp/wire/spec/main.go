@@ -24,7 +24,6 @@ func main() {
 	}
 }
 
-// field is one field of a method in Go.
 type field struct {
 	name     string // "" for a reserved field
 	wireType string

@@ -49,7 +49,6 @@ func namespaceOf(fullName string) string {
 	return fullName[:max(strings.LastIndexByte(fullName, '.'), 0)]
 }
 
-// fullName returns the name of a definition that appears in a namespace.
 func fullName(definition map[string]any, namespace string) string {
 	if own, has := definition["namespace"].(string); has {
 		namespace = own
@@ -97,8 +96,7 @@ func eachObject(of any, namespace string, visit func(object map[string]any, name
 // defaultStepsMax bounds the check of a schema's defaults, in which unions can multiply the work.
 const defaultStepsMax = 200_000
 
-// holds reports whether a default is a value of a type. It returns false when the steps are used
-// up.
+// holds reports whether a default is a value of a type. It is false once the steps run out.
 func (t *tolerance) holds(of any, namespace string, value any, depth int) bool {
 	if t.steps++; t.steps > defaultStepsMax || depth > 2*format.DepthMax {
 		return false

@@ -40,7 +40,6 @@ func (t *tolerance) checkName(name string) error {
 	return avro.JavaNaming(name)
 }
 
-// mend returns the corrected text for the library.
 func (t *tolerance) mend(text string) string {
 	document, _, wrong := format.DecodeJSON([]byte(text))
 	if wrong != nil {

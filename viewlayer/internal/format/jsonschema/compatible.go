@@ -172,7 +172,6 @@ func (c *comparison) answerUnion(q question) []string {
 	return nil
 }
 
-// listed returns the values of a schema's const or enum.
 func listed(s *lib.Schema) (values []any, isListed bool) {
 	if s.Const != nil {
 		return []any{*s.Const}, true

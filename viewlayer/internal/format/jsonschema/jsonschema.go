@@ -165,8 +165,7 @@ func (e *extent) add(value any, path int) {
 // flags are common keywords whose boolean does not become a separate schema.
 var flags = []string{"additionalProperties", "default", "deprecated", "nullable", "readOnly", "uniqueItems"}
 
-// sourceLoader holds the sources by their names. It replaces the library's loader, which reads
-// files.
+// sourceLoader holds the sources by name. It replaces the library's loader, which reads files.
 type sourceLoader map[string]any
 
 // Load returns the source with the longest name that the address ends with. A reference has the

@@ -240,8 +240,7 @@ func (p *pair) property(name string) {
 	}
 }
 
-// patterns compares the properties that patterns match. Only equal patterns are known to match
-// alike.
+// patterns compares the properties that patterns match. Only equal patterns count as alike.
 func (p *pair) patterns() {
 	byText := func(s *lib.Schema) map[string]*lib.Schema {
 		all := map[string]*lib.Schema{}

@@ -17,7 +17,6 @@ const (
 	backtrackingSize = 400
 )
 
-// pattern is a regular expression of a schema.
 type pattern struct {
 	text         string
 	match        expression.Matcher
@@ -26,8 +25,7 @@ type pattern struct {
 
 func (p *pattern) String() string { return p.text }
 
-// MatchString treats a timeout as a mismatch. The meter has already refused values that are always
-// slow.
+// MatchString treats a timeout as a mismatch. The meter refuses values that are always slow.
 func (p *pattern) MatchString(s string) bool {
 	matches, err := p.match(s)
 	if err != nil {

@@ -34,7 +34,6 @@ type property struct {
 	bit uint64 // 0 unless it is required
 }
 
-// bound is a limit of numbers.
 type bound struct {
 	limit    float64 // rounded, which preserves the order of numbers that still differ after rounding
 	isUpper  bool

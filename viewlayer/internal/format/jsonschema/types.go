@@ -35,7 +35,6 @@ func (t types) String() string {
 	return strings.Join(names, " or ")
 }
 
-// libraryTypes maps the library's bits to ours.
 var libraryTypes = func() (table [256]types) {
 	for bits := range table {
 		for _, name := range lib.Types(bits).ToStrings() {
@@ -52,7 +51,6 @@ var libraryTypes = func() (table [256]types) {
 	return table
 }()
 
-// typesOf returns the types that a schema's keyword "type" allows.
 func typesOf(s *lib.Schema) types {
 	switch {
 	case s.Bool != nil && !*s.Bool:
@@ -80,7 +78,6 @@ func typesLike(value any) types {
 	return nulls
 }
 
-// anything and nothing are the schemas true and false.
 var anything, nothing = &lib.Schema{Bool: new(true)}, &lib.Schema{Bool: new(false)}
 
 // asSchema returns the schema for a keyword that may be absent, a boolean or a schema.

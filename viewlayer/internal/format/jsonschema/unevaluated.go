@@ -166,8 +166,7 @@ func (e evaluation) covers(w *lib.Schema, hops int) bool {
 	return true
 }
 
-// coversConditionals looks, for each conditional part of w, for one of the reader that applies as
-// often.
+// coversConditionals finds for each conditional part of w a reader's that applies as often.
 func (e evaluation) coversConditionals(w *lib.Schema, hops int) bool {
 	covered := func(part *lib.Schema, counterparts func(r *lib.Schema) []*lib.Schema) bool {
 		if e.covers(part, hops) {
@@ -218,8 +217,7 @@ func (p *pair) unevaluated(keyword string, of types) {
 	}
 }
 
-// leftOver returns the writer's schemas for what is unevaluated, as far as they surely govern a
-// part.
+// leftOver returns the writer's schemas for what is unevaluated, if they surely govern a part.
 func (p *pair) leftOver(of types, part claim) (all []*lib.Schema) {
 	for _, w := range p.writers() {
 		mayEvaluate := func(s *lib.Schema) bool {

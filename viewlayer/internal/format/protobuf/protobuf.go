@@ -188,7 +188,6 @@ func Serialized(s format.Schema) string {
 	return base64.StdEncoding.EncodeToString(s.(*schema).encoded)
 }
 
-// find returns the message that a list of indexes names.
 func (s *schema) find(indexes []int) (found protoreflect.MessageDescriptor, err *format.MismatchError) {
 	if len(indexes) == 0 {
 		indexes = []int{0}

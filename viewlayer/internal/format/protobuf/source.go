@@ -88,8 +88,7 @@ func importWellKnown(file *descriptorpb.FileDescriptorProto) {
 	file.Dependency = append(file.Dependency, slices.Compact(paths)...)
 }
 
-// dropCustomOptions removes the custom options from a descriptor whose options are not interpreted
-// yet.
+// dropCustomOptions removes a descriptor's custom options before they are interpreted.
 func dropCustomOptions(m protoreflect.Message) {
 	eachMessage(m, func(m protoreflect.Message) {
 		f := m.Descriptor().Fields().ByName("uninterpreted_option")

@@ -1,4 +1,3 @@
 package dealing
 
-// Fetched returns how many of the registration's messages Fetch has returned.
 func (s *Registration[C]) Fetched() int64 { return s.got }

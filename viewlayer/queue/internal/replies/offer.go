@@ -68,7 +68,6 @@ func firstRecord(raw []byte) (record.Record, int64, error) {
 // idHeader is the last header of a reply that was stored because its offer got no response.
 const idHeader = "_reply_offer"
 
-// HeadersWithID returns the headers for the stored copy of an offered record.
 func HeadersWithID(rec record.Record, id ID) []record.RecordHeader {
 	value := binary.BigEndian.AppendUint64(slices.Clone(id.Sender[:]), id.Number)
 	return append(rec.AppendHeaders(nil), record.RecordHeader{Key: []byte(idHeader), Value: value})

@@ -6,8 +6,7 @@ package schedule
 type State uint8
 
 const (
-	// Taking means that the node claims messages in its own transactions, and requests none from the
-	// log.
+	// Taking means that the node claims messages itself, and requests none from the log.
 	Taking State = iota
 	// Registering is like Taking, while the node registers its consumers so that dealing can start.
 	Registering

@@ -12,8 +12,7 @@ import (
 // after later messages. So messages are preclaimed only while jobs are short and predictable.
 
 const (
-	// longJob is the longest job that allows preclaims, and the maximum amount of work that they may
-	// cover.
+	// longJob is the longest job that allows preclaims, and limits the work that they cover.
 	longJob = PreclaimFor * 3 / 5
 	// jobJitter is the variation that scheduling and the network add to equal jobs.
 	jobJitter = 20 * time.Millisecond
@@ -61,7 +60,6 @@ func (j *Jobs) Target() int {
 // Workload tracks whether any of a queue's workers on this node recently ran a long job.
 type Workload struct{ probation int }
 
-// Note records a job.
 func (w *Workload) Note(length time.Duration) {
 	w.probation = max(w.probation-1, 0)
 	if length > longJob {

@@ -37,7 +37,6 @@ func (p *Pace) at(now time.Time) float64 {
 	return p.recent * math.Exp(-max(now.Sub(p.recentAt), 0).Seconds()/within.Seconds())
 }
 
-// NoteGrant records the start of a take.
 func (p *Pace) NoteGrant(now time.Time) { p.granted = now }
 
 // NoteTake records the end of a take, its mean message size, and the acks since the last take.

@@ -15,7 +15,6 @@ const (
 	racePauseMax = 50 * time.Millisecond
 )
 
-// Outcome is the result of a take.
 type Outcome uint8
 
 const (

@@ -28,7 +28,6 @@ type Ring struct {
 	consumers int64 // total number of consumers of Members
 }
 
-// Add adds a node.
 func (r *Ring) Add(m Member, isSelf bool) {
 	r.All += int64(m.Consumers)
 	if isSelf {
@@ -98,7 +97,6 @@ type Turn struct {
 
 const turnVersion = 1
 
-// Value returns the stored form.
 func (t Turn) Value() []byte {
 	b := binary.AppendUvarint([]byte{turnVersion}, uint64(t.Quota))
 	return append(binary.AppendUvarint(b, uint64(t.Left)), t.Node...)

@@ -73,13 +73,11 @@ func isWithin(at time.Time, d time.Duration) bool {
 	return time.Since(at) < d && time.Since(at.Round(0)) < d
 }
 
-// lookKey is the context key for the time of the oldest reading of Kafka's log that a write relies
-// on.
+// lookKey is the context key for the time of a write's oldest reading of Kafka's log.
 type lookKey struct{}
 
-// dial refuses to connect for a write whose reading of Kafka's log is too old. An importer can be
-// frozen after its last check, but Kafka closes idle connections long before it forgets a producer
-// id.
+// dial refuses to connect for a write whose reading of Kafka's log is too old. An importer can
+// freeze after its last check, but Kafka closes idle connections long before a producer id expires.
 func (k *Kafka) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	conn, err := importer.Dial(ctx, address, k.TLS)
 	if seen, isWrite := ctx.Value(lookKey{}).(time.Time); err == nil && isWrite && !isWithin(seen, freshTime) {
@@ -165,7 +163,6 @@ func (k *Kafka) newProducerID(ctx context.Context) (int64, error) {
 	return res.ProducerID, nil
 }
 
-// storePositions sends the changed positions to the node.
 func (k *Kafka) storePositions(ctx context.Context) error {
 	var moved []importapi.BackPosition
 	for _, p := range slices.Concat(k.backByLeader(func(p *kafkaPartition) bool { return p.back.unread == 0 })...) {

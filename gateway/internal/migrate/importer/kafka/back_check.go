@@ -97,8 +97,7 @@ func (k *Kafka) isGroupForbidden(ctx context.Context, name string) bool {
 	return errors.Is(err, kerr.GroupAuthorizationFailed)
 }
 
-// conflict returns the conflict that keeps some of a topic's records from being copied back, or
-// nil.
+// conflict returns what keeps some of a topic's records from being copied back, or nil.
 func (t *kafkaTopic) conflict() error {
 	switch {
 	case !t.flowsBack():

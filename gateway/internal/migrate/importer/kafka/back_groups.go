@@ -20,12 +20,10 @@ import (
 // With Back, a group's offsets are copied to each broker on which the group has no members, and are
 // never lowered. Both brokers' offsets are compared as local offsets.
 
-// groupHere is a consumer group at Polylog.
 type groupHere struct {
 	importapi.Group
 	// settled holds the local offsets that the source is known to have reached. If the source later
-	// has lower ones, an operator has reset or deleted the group there, and the importer does not undo
-	// that.
+	// has lower ones, an operator has reset or deleted the group there, which must stand.
 	settled  map[topicPartition]int64
 	hasRun   bool   // this process has seen the group with members at Polylog
 	isAhead  bool   // some of the group's offsets are not copied to the source yet
@@ -70,8 +68,7 @@ const searchTime = 30 * time.Second
 // returns a lower offset, and exact is false.
 func (g *kafkaGroup) offsetHere(p *kafkaPartition, there int64) (here int64, exact bool) {
 	b := p.back
-	// A group may have passed the first gaps here, while its offset at Kafka is still the last equal
-	// one.
+	// A group may have passed the first gaps here while its Kafka offset is still the last equal one.
 	isBeforeHoles := b != nil && there == b.Equal && b.Here > b.Equal
 	switch {
 	case b == nil || there <= b.Finish && !isBeforeHoles:
@@ -147,8 +144,7 @@ func (k *Kafka) readGroupsHere(ctx context.Context) error {
 	return nil
 }
 
-// settle records offsets that the node received from the source, so that they are never copied
-// back.
+// settle records offsets received from the source, so that they are never copied back.
 func (k *Kafka) settle(in importapi.Offsets) {
 	if !k.Back {
 		return
@@ -292,8 +288,7 @@ func (k *Kafka) offsetThere(ctx context.Context, p *kafkaPartition, here int64, 
 }
 
 // commitThere commits without a member id, which Kafka rejects for a group that has members. It
-// rereads the group's offsets first, because members may have joined and left since the round
-// began.
+// rereads the group's offsets first, because members may have joined and left meanwhile.
 func (k *Kafka) commitThere(ctx context.Context, g *kafkaGroup, name string, offsets kadm.Offsets) error {
 	ctx, cancel := context.WithTimeout(ctx, importer.AnswerTimeout)
 	defer cancel()

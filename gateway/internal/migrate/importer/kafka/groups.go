@@ -18,7 +18,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// kafkaGroup is a consumer group of the source.
 type kafkaGroup struct {
 	active    bool // the group has members at the source
 	isPending bool // an open transaction at the source may still change the group's offsets
@@ -29,8 +28,7 @@ type kafkaGroup struct {
 	refused   map[string][]importapi.Offset // the offsets that the node last refused
 	announced bool                          // the operator was told that the group may move
 	refusal   string                        // the ongoing refusal that the operator was warned about
-	// translated caches the last offsets that needed a search, for the partitions that are copied
-	// back.
+	// translated caches the last offsets that needed a search, for partitions being copied back.
 	translated map[topicPartition]offsetPair
 }
 

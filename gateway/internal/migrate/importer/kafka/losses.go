@@ -26,8 +26,7 @@ type history struct {
 	complete time.Time // the last time at which the node had all of the source's records, or zero
 }
 
-// histories holds the history of each local topic, keyed by name and id. It is safe for concurrent
-// use.
+// histories holds each local topic's history, by name and id. It is safe for concurrent use.
 type histories struct {
 	mu  sync.Mutex
 	all map[[2]string]history

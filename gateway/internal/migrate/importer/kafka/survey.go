@@ -337,7 +337,6 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 	return nil
 }
 
-// sourcePrefix returns the prefix of Topic.Source for the topics of this cluster.
 func (k *Kafka) sourcePrefix() string { return importapi.KafkaSource + k.cluster + ", topic id " }
 
 var errGone = errors.New("is gone at the source; `polylog import end` opens the partial copy")

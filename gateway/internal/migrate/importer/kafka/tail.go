@@ -220,7 +220,6 @@ func (k *Kafka) fetchUncommitted(ctx context.Context, led []*kafkaPartition, max
 	return asked.fetch(ctx, k.backClient, led[0].leader, req)
 }
 
-// batchesOf returns the complete batches in a partition's response.
 func batchesOf(p *kafkaPartition, in *kmsg.FetchResponseTopicPartition) (batches []record.Batch, err error) {
 	if in == nil {
 		return nil, fmt.Errorf("the source's response lacks %v", p)
@@ -286,8 +285,7 @@ func (k *Kafka) searchHere(ctx context.Context, p *kafkaPartition, there int64) 
 
 var errRemovedThere = errors.New("the source has removed the records that the group is to read next")
 
-// searchThere translates a group's local offset, which lies between Equal and Here, to an offset at
-// Kafka.
+// searchThere translates a group's local offset, which lies between Equal and Here, to Kafka's.
 func (k *Kafka) searchThere(ctx context.Context, p *kafkaPartition, here int64) (int64, error) {
 	b := p.back
 	low, high := max(b.Equal, p.start), b.There

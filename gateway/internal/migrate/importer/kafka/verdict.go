@@ -106,8 +106,7 @@ func (k *Kafka) judgeGroup(row *importapi.Row) {
 	}
 }
 
-// migrationObstacle returns why a group must not start at Polylog although its offsets are equal,
-// or "".
+// migrationObstacle returns why a group must not start at Polylog despite equal offsets, or "".
 func (k *Kafka) migrationObstacle(group string) string {
 	return cmp.Or(k.vhostObstacle, k.loginObstacle, k.accessObstacle(group), k.commitObstacle(group))
 }

@@ -102,8 +102,7 @@ func (s *sourceCounts) awaitUpdate(ctx context.Context) bool {
 	return false
 }
 
-// checkComplete returns an error if the source may have dropped messages, given how many it has
-// sent.
+// checkComplete returns an error if the source may have dropped messages, given its sent count.
 func (m *Mosquitto) checkComplete(ctx context.Context, s *sourceCounts, read int64) error {
 	if read < fewRetained {
 		return nil

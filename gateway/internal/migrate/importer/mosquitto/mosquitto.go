@@ -37,8 +37,7 @@ type Mosquitto struct {
 	*importer.Job
 	Vhost          string
 	Passwords, ACL []byte // the files' content; nil if a file is not given
-	// DynamicSecurity is the file of Mosquitto's dynamic security plugin, which replaces the other two
-	// files.
+	// DynamicSecurity is the file of Mosquitto's plugin, which replaces the other two files.
 	DynamicSecurity []byte
 	Config          []byte // mosquitto.conf, for its bridges
 

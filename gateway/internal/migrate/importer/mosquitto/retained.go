@@ -82,8 +82,7 @@ func (c *retainedCopy) run(ctx context.Context) error {
 	return cmp.Or(context.Cause(ctx), err)
 }
 
-// warnOfCleared warns about the node's retained messages that match a filter, but that the source
-// lacks.
+// warnOfCleared warns of local retained messages that match a filter but are not at the source.
 func (c *retainedCopy) warnOfCleared(ctx context.Context) error {
 	var cleared []string
 	for _, filter := range c.Filters {

@@ -31,7 +31,6 @@ type accessFollower struct {
 	effective     effectiveState
 }
 
-// nodeRules holds the node's current and remembered rules.
 type nodeRules struct {
 	rules    map[string]*rule              // keyed by path
 	isExempt map[string]bool               // the caller, and the users of the node's settings

@@ -24,8 +24,7 @@ var (
 	errUndefined  = errors.New("it was not among the source's definitions when the command began")
 )
 
-// leaveUnread lists as skipped the selected queues that have messages, but that the import does not
-// read.
+// leaveUnread lists as skipped the selected, non-empty queues that the import does not read.
 func (r *RabbitMQ) leaveUnread(ctx context.Context) error {
 	counts, err := r.listQueues(ctx, countsQuery)
 	if err != nil {
@@ -161,8 +160,7 @@ var errSkipped = errors.New("that is harmless if stream clients store their offs
 	"To accept that, stop the publishers, repeat this command until it takes nothing from the stream, and open it with `polylog import end`")
 
 // leaveShortStreams reports the streams that have fewer messages here than at the source. It skips
-// a Polylog source, which delivers all its messages over AMQP, and whose length also counts aborted
-// ones.
+// a Polylog source, which delivers everything over AMQP, and whose length also counts aborted ones.
 func (r *RabbitMQ) leaveShortStreams(ctx context.Context, began time.Time) error {
 	streams := slices.DeleteFunc(r.open(), func(q *rabbitQueue) bool { return !q.isStream || q.finished })
 	if r.source.Product == polylog || len(streams) == 0 {

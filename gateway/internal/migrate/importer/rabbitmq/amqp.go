@@ -52,7 +52,6 @@ func (r *RabbitMQ) dialer() remote.Dialer {
 	}
 }
 
-// dial returns a channel on a new connection.
 func (r *RabbitMQ) dial(ctx context.Context, vhost string) (*amqpChannel, error) {
 	return r.openChannel(ctx, vhost, false)
 }
@@ -200,8 +199,7 @@ type deliveries struct {
 
 const (
 	prefetch = 2000 // the most that a quorum queue gives to a consumer
-	// collectTime is how long a message waits for others, and idleTime how long gather waits for the
-	// first.
+	// collectTime is how long a message waits for others, and idleTime the wait for the first.
 	collectTime, idleTime = 20 * time.Millisecond, 500 * time.Millisecond
 )
 

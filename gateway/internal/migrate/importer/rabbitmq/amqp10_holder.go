@@ -15,8 +15,7 @@ import (
 
 const (
 	// linksMax is below RabbitMQ's limit on the links of a session.
-	linksMax = 200
-	// holdingMax bounds the connections of a holder.
+	linksMax   = 200
 	holdingMax = 50
 )
 

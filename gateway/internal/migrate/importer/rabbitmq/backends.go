@@ -33,8 +33,7 @@ func (b loginBackends) grantPermissions() bool {
 	return slices.Contains(slices.Collect(maps.Values(b)), true)
 }
 
-// revise updates the findings, which are keyed by consequence, for the backends that Polylog has
-// too.
+// revise updates the findings, keyed by consequence, for the backends that Polylog has too.
 func (b loginBackends) revise(found map[string][]string) {
 	isShared, isMissing := false, false
 	for name, effect := range needsBackend {

@@ -79,7 +79,6 @@ func (d definitions) without(other definitions) definitions {
 	return rest
 }
 
-// totals holds the object counts in an overview.
 type totals struct{ Queues, Exchanges int }
 
 // checkTotals reports the objects that the overview counts, but no list shows. The totals of a user

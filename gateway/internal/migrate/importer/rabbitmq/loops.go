@@ -42,8 +42,7 @@ func (r *RabbitMQ) checkLinks(ctx context.Context, file definitions) error {
 	return nil
 }
 
-// transferUntilLoop is like transferAll, for a one-way import. It stops if a looping link is added
-// later.
+// transferUntilLoop is transferAll for a one-way import. It stops if a looping link appears.
 func (r *RabbitMQ) transferUntilLoop(ctx context.Context, file definitions, k *keeper) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)

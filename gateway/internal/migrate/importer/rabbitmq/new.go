@@ -98,8 +98,7 @@ func (n *newcomers) look(ctx context.Context, file definitions, start func([]*ra
 }
 
 // choose returns the new queues that can be followed now. A new queue with consumers belongs to a
-// service that has not moved. A queue must appear in two polls, so that its consumers have time to
-// start.
+// service that has not moved. A queue must appear in two polls, so that its consumers can start.
 func (n *newcomers) choose(ctx context.Context, file definitions) ([]*rabbitQueue, error) {
 	var queues []*rabbitQueue
 	seen := map[[2]string]bool{}

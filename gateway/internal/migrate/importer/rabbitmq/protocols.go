@@ -29,8 +29,7 @@ const (
 )
 
 const (
-	// returnsNeeded is how many requeues a message must survive: the import's own, and one for a
-	// crash.
+	// returnsNeeded is how many requeues a message must survive: the import's and a crash's.
 	returnsNeeded = 2
 	// shortLook is how many messages are inspected after the queue's order has changed. Inspecting
 	// more would be wasted by the next high-priority message.
@@ -213,8 +212,7 @@ func (m *bothMove) look(ctx context.Context, length uint32) (err error) {
 	_, q.known, err = m.takeBy10(ctx, window)
 	q.hasTwins = hasTwins(q.known)
 	// RabbitMQ cannot convert some AMQP 0-9-1 headers to AMQP 1.0, such as a decimal. A classic queue
-	// is searched for that message one at a time. In a quorum queue, the search would change the
-	// order.
+	// is searched for that message one at a time. That would reorder a quorum queue.
 	if !errors.Is(err, errSourceFailed) || m.ReadBy != ReadByBoth || q.isQuorum {
 		return err
 	}

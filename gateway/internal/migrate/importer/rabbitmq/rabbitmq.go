@@ -61,7 +61,6 @@ type RabbitMQ struct {
 	lender     *lender
 }
 
-// rabbitQueue is a queue or stream of the source.
 type rabbitQueue struct {
 	vhost, name string
 	isStream    bool
@@ -114,7 +113,6 @@ func (q *rabbitQueue) object() string {
 // isDrained reports whether the queue was empty at the source at the last poll.
 func (q *rabbitQueue) isDrained() bool { return !q.busy && (q.isStream || q.left == 0) }
 
-// path returns the queue's path in a management API.
 func (q *rabbitQueue) path() string {
 	return "/api/queues/" + url.PathEscape(q.vhost) + "/" + url.PathEscape(q.name)
 }

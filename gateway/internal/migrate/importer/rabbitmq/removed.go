@@ -37,7 +37,6 @@ func (d definitions) identities(section string) (all []identity) {
 	return all
 }
 
-// limit is one limit of a user or a vhost.
 type limit struct{ key, user, vhost string }
 
 // limits returns the limits of the users and the vhosts. An import adds limits, and removes none.

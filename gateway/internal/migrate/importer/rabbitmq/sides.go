@@ -26,8 +26,7 @@ func (r *RabbitMQ) warnOfFederation(file definitions) {
 	}
 }
 
-// warnOfLateFederation warns about the upstreams that have appeared since the definitions were last
-// read.
+// warnOfLateFederation warns about upstreams added since the definitions were last read.
 func (r *RabbitMQ) warnOfLateFederation(ctx context.Context) {
 	var parameters json.RawMessage
 	if r.askOnce(ctx, "parameters", &parameters) == nil { // the source may be down, and the next run checks again

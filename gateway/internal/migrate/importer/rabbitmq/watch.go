@@ -165,8 +165,7 @@ func (r *RabbitMQ) foresee(ctx context.Context) error {
 	return nil
 }
 
-// dropsAt returns a key's limit if the queue drops messages at that limit, rather than rejecting
-// them.
+// dropsAt returns a key's limit if the queue drops messages at it, rather than rejecting them.
 func (f queueFacts) dropsAt(key string) (n int64, drops bool) {
 	n, drops = f.limit(key)
 	overflow, ofPolicy := f.values("overflow")

@@ -19,7 +19,6 @@ import (
 	"github.com/polylog-broker/polylog/internal/errtype"
 )
 
-// Schemas imports a schema registry with its ids.
 type Schemas struct {
 	*importer.Job
 	Vhost               string
@@ -240,7 +239,6 @@ func (s *Schemas) ask(ctx context.Context, method, path string, body, answer any
 	})
 }
 
-// fetch reads from the source.
 func (s *Schemas) fetch(ctx context.Context, path string, answer any) error {
 	return s.Persist(ctx, func() error {
 		ctx, cancel := context.WithTimeout(ctx, importer.AnswerTimeout)
