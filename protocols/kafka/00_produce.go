@@ -296,8 +296,8 @@ func (p *produced) joinTransaction(ctx context.Context, txn *logstore.Txn) error
 	}
 	err := transactions.Write(ctx, txn, from, transaction.Partition{Topic: p.Topic, Index: p.Partition}, c.adding(12))
 	if r := p.relocation(); err == nil && len(r.To) > 0 {
-		// The conditions for the named partition still reject a late batch, but that partition's readers
-		// need not wait for records that are stored elsewhere.
+		// The named partition's conditions still reject a late batch. Its readers need not wait, because
+		// the records are stored in other partitions.
 		txn.Do = nil
 		err = transactions.WriteRelocated(ctx, txn, from, r)
 	}
@@ -425,9 +425,9 @@ func (c *call) locate(parts []produced) {
 	}
 }
 
-// checkOriginal refuses a duplicate whose original belongs to a transaction that has ended. When
-// librdkafka aborts while it waits to retry a batch, it uses that batch's sequence again. If the
-// batch was stored, the next transaction would commit without the records that look like it.
+// checkOriginal rejects a duplicate whose original belongs to a finished transaction. librdkafka
+// reuses a batch's sequence if it aborts while waiting to retry that batch. If the batch was
+// stored, the next transaction's records would be dropped as duplicates.
 func (p *produced) checkOriginal(base int64) error {
 	if !p.Batch.Transactional() || p.isInOpenTransaction(base) {
 		return nil

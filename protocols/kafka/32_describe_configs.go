@@ -91,7 +91,7 @@ const (
 	sourceInherited = kmsg.ConfigSourceDynamicDefaultBrokerConfig
 )
 
-// These are the kinds of resources that have settings here.
+// These are the resource types whose settings can be described.
 const (
 	resourceTopic  = kmsg.ConfigResourceType(2)
 	resourceBroker = kmsg.ConfigResourceType(4)

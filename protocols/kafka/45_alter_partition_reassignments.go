@@ -100,8 +100,8 @@ func hashAssignment(parts []reassignment) (sum uint64) {
 	return sum | 1 // 0 means no assignment
 }
 
-// checkReassignment returns the result of one reassignment on its own. That is errPartialFactor for
-// a valid list of another length.
+// checkReassignment validates a single reassignment. It returns errPartialFactor for a valid
+// replica list whose length differs from the current one.
 func (p *placement) checkReassignment(t *topic.Topic, part reassignment, mayResize bool) error {
 	if _, err := partition(t, part.Partition); err != nil {
 		return err

@@ -21,7 +21,8 @@ const (
 // trailing bytes, because librdkafka sends some with Metadata and AlterUserScramCredentials.
 func (c *connection) decode(req kmsg.Request, body []byte) (held int64, err error) {
 	if req.Key() == int16(kmsg.Produce) {
-		// Produce needs no allowance. Its records are not decoded, and its arrays are checked first.
+		// Produce needs no decoding memory in advance: its records are not decoded, and its array lengths
+		// are checked first.
 		arrays, err := wire.CheckProduce(body, req.GetVersion())
 		if err != nil {
 			return 0, err

@@ -133,9 +133,9 @@ func (w *watches) dropAll() {
 	}
 }
 
-// beginWatching selects the targets of a fetch that has got its turn. A fetch that does not wait
-// reads all partitions, because a record may be confirmed a moment before its growth is marked. So
-// does a fetch after a pause, whose client counts as a new reader.
+// beginWatching selects the partitions that a fetch must read. A fetch that does not wait reads all
+// of them, because a record may be confirmed just before its partition is marked as grown. So does
+// a fetch after a pause, whose client counts as a new reader.
 func (f *fetch) beginWatching(mayWait bool) {
 	w := &f.call.conn.watches
 	if w.byKey == nil {

@@ -94,8 +94,8 @@ func (r *fetchReader) noteOvertaken(offset int64, res *fetchResult) {
 	r.conn.server.opts.Topics.NoteIncident(topic.IncidentOvertaken, res.topic.Namespace, res.topic.Name, removed, r.conn.asConsumer)
 }
 
-// noteEarlySeek notes an incident if a search by time has led to the first offset that is left, and
-// deleted messages may match it too. Their timestamps are gone, but they are older than the window.
+// noteEarlySeek reports a search by time that returns the first remaining offset, if deleted
+// messages may have matched too. Their timestamps are gone, but are older than the replay window.
 func (c *call) noteEarlySeek(t *topic.Topic, sh logstore.Shard, millis, first int64) {
 	o := &c.server.opts
 	isBeforeWindow := millis > 0 && millis < o.Now().Add(-o.ReplayWindow).UnixMilli() // 0 means earliest

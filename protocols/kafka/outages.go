@@ -39,9 +39,9 @@ var (
 	metadataRule = outageRule{codes: []int16{codeLeaderNotAvailable}}
 	// Java's consumer throws on COORDINATOR_LOAD_IN_PROGRESS from Heartbeat and SyncGroup.
 	coordinatorRule = outageRule{codes: []int16{codeCoordinatorNotAvailable, codeNotCoordinator}}
-	// librdkafka retries an OffsetFetch only after the first code. After any other code, it keeps its
-	// partitions and reads nothing. Every node therefore responds, and NOT_COORDINATOR is only for a
-	// request that names a member, which librdkafka's does not.
+	// librdkafka retries OffsetFetch only after the first code, and otherwise keeps its partitions but
+	// reads nothing. So every node responds, and NOT_COORDINATOR is sent only to requests that name a
+	// member, which librdkafka's do not.
 	loadingRule = outageRule{codes: []int16{codeCoordinatorLoadInProgress, codeNotCoordinator}}
 	// A change that may have been made gets REQUEST_TIMED_OUT, because a retry could fail on the first
 	// attempt's result. A full disk is no reason to look for another controller.

@@ -158,8 +158,8 @@ func (r *fetchReader) resumesAfterAbortedTail(offset int64, beginsGap bool, res 
 	if c.server.opts.Epochs.Current() == 0 || !isChangelog(res.topic) || !restoresStreamsState(r.clientID) || c.changelogs[res.shard] {
 		return false
 	}
-	// Valid exactly-once state ends before a marker, so any abort is evidence enough. The checks
-	// follow the states of an aborted record: open, aborted, removed.
+	// Valid exactly-once state ends before a marker, so any sign of an abort is enough. The checks
+	// cover an aborted record's three states: open, aborted and removed.
 	if beginsGap && offset > 0 {
 		if transaction.Stable(store, res.shard, res.first, offset) < offset || transaction.HasAborted(store, res.shard) {
 			return true

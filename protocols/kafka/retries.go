@@ -19,7 +19,7 @@ import (
 type retries struct {
 	due  map[retryKey]retry
 	seed maphash.Seed
-	// until is when all retries are forgotten. It is zero until a batch has overtaken the last
+	// until is when all retries expire. It stays zero until a batch has arrived behind the last
 	// failure, because a node may stall for any time before it reads that batch.
 	until time.Time
 	// isIncomplete means that a failure could not be recorded for lack of space, so any producer may

@@ -88,8 +88,8 @@ func (c *connection) reviewMember(m membership) bool {
 	names := groups.SubscribedBy(c.namespace, m.group, m.memberID)
 	unreadable, err := c.allowSubscription(names)
 	if err != nil && groups.AdmitsUnreadable() {
-		// The member is about to be removed, and its group must not remember topics that it may not
-		// read. After a failure the group stays their reader until it expires.
+		// The member is about to be removed, and its group must not stay a reader of topics that it may
+		// not read. If this fails, the group stays one until it expires.
 		_ = groups.SetUnreadable(c.namespace, m.group, m.memberID, names)
 	}
 	return err == nil && (len(names) == 0 || groups.SetUnreadable(c.namespace, m.group, m.memberID, unreadable) == nil)

@@ -40,7 +40,7 @@ func (t *Table) change(ctx context.Context, by string, plan func(*edit) error) e
 			}
 		})
 		if err != nil || len(e.values) == 0 {
-			// No commit checks this outcome, and it may be due to a change that this node lacks.
+			// No commit validates this refusal, and it may rest on stale state, so catch up first.
 			if caughtUp || !t.CatchUp(ctx) {
 				return err
 			}

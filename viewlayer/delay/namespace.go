@@ -21,7 +21,8 @@ const deletedAtOnce = 1024
 // is conditional on the argument "only", and the error is logstore.ErrConflict if that fails. After
 // an error it may be called again.
 func DeleteNamespace(ctx context.Context, topics *topic.Catalog, namespace string, only logstore.Condition) error {
-	// A Kafka record names no namespace, so the records of all deleted topics are removed.
+	// Delayed Kafka records do not store their namespace, so this removes those of every deleted
+	// topic.
 	_, err := deleteAll(ctx, topics, topic.EndDeleted, func(envelope record.Record) bool {
 		if publish.IsRecordEnvelope(envelope) {
 			return isOrphan(topics, envelope)
@@ -60,7 +61,7 @@ func isOrphan(topics *topic.Catalog, envelope record.Record) bool {
 	return errtype.Is[*topic.UnknownIDError](err)
 }
 
-// deleteAll removes the chosen envelopes, to which no publisher may add any more.
+// deleteAll removes the selected envelopes. No publisher may still be adding such envelopes.
 //
 // A scheduler may store the copy of an envelope that it had read before the deletion. So the
 // function reads all delayed messages again until it finds none.
@@ -99,7 +100,7 @@ func fenceSteps(ctx context.Context, s *logstore.Store) error {
 		If: []logstore.Condition{unchanged}, Do: []logstore.Op{c.put()}, Wait: logstore.Relaxed, MakesRoom: true,
 	})
 	if errors.Is(err, logstore.ErrConflict) {
-		return nil // one step has changed the clock, which fences the others
+		return nil // a step has changed the clock key, which makes all earlier steps conflict
 	}
 	return err
 }

@@ -89,8 +89,8 @@ func (st *step) run(ctx context.Context, inbox logstore.Shard) error {
 // takeAll sets the step's clock and takes as many envelopes as fit into the step.
 func (st *step) takeAll(inbox logstore.Shard) error {
 	b, err := nextBucket(st.store, 0)
-	// The clock does not advance until the buckets that have started are empty. Otherwise the end of a
-	// bucket could be released while its beginning waits in a narrower one.
+	// The clock advances only once all started buckets are empty. Otherwise a bucket's later messages
+	// could be released while its earlier ones still wait in a narrower bucket.
 	now := tickAt(st.opts.Now().UnixMilli())
 	if b.start > st.clock.tick || now < st.clock.tick {
 		st.clock.tick = now

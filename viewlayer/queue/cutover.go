@@ -371,8 +371,8 @@ func (c *cutoverRun) planOffsets(txn *logstore.Txn) (err error) {
 		if !slices.Contains(c.added, t) {
 			continue
 		}
-		// A running group may have read uncommitted records. With nil starts, their commit does not route
-		// them to the queue as well.
+		// A running group may have read records of an open transaction. Nil starts keep its commit from
+		// also routing them to the queue.
 		if c.starts[t.ID] != startUntouched {
 			if starts[i], err = c.startOffsets(t); err != nil {
 				return err

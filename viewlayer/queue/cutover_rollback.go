@@ -262,9 +262,9 @@ func (c *chunk) read(ctx context.Context) (err error) {
 	return cmp.Or(c.planOffsets(unread, committed), stopped)
 }
 
-// unreadIn returns the records from the group's offset up to end. If the group has read past the
-// start of an open transaction, the range is empty and isHeld is true, because the queue must not
-// get those records again.
+// unreadIn returns the range from the group's offset up to end. If the group has read past the
+// start of an open transaction, the range is empty and isHeld is true, or the queue would repeat
+// those records.
 func (c *chunk) unreadIn(t *topic.Topic, part int, from, end int64) (_ *unreadPartition, isHeld bool, _ error) {
 	store, sh := c.q.v.store, t.Shards[part]
 	if from < 0 {
@@ -326,8 +326,8 @@ func (c *chunk) add(p *unreadPartition) (err error) {
 	return c.addCopies(&m, best)
 }
 
-// addCopies collects a message for all queues to which it is routed. If there is none, only the
-// first queue with the best match gets it, so that the service handles it once.
+// addCopies collects a message for all queues to which it is routed. If it is routed to none, only
+// the best-matching queue gets it, so that the service handles it once.
 func (c *chunk) addCopies(m *message.Published, best cutover.Match) error {
 	var queues []*topic.Topic
 	for _, t := range c.targets {

@@ -96,7 +96,7 @@ func (c *cutoverRun) reliesOnBacklog() bool {
 // The result is exact only while the fence blocks publishers.
 func (c *cutoverRun) startOffsets(t *topic.Topic) (offsets []int64, _ error) {
 	v, start := c.q.v, c.starts[t.ID]
-	if start == startVerified { // a later record has passed the fence, so it did not go to the queue
+	if start == startVerified { // a later record was published after the fence, so the queue did not get it
 		for _, sh := range t.Shards {
 			offsets = append(offsets, c.verified[sh])
 		}

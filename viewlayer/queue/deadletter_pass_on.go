@@ -16,7 +16,7 @@ import (
 type refusals struct {
 	deaths []deathRun // to be counted when the transaction has succeeded
 
-	// The counts of dead letters and deaths before the current message.
+	// These are the counts of dead letters and deaths before the current message.
 	deadLettersBefore, deathsBefore int
 	// forwarders holds the queues that have already forwarded the current message. Each does so only
 	// once, or full queues that dead-letter to each other would duplicate it on every path.
@@ -28,7 +28,7 @@ func (r *refusals) begin(deadLetters int) {
 	clear(r.forwarders)
 }
 
-// undo forgets the deaths of a message that was not sent after all.
+// undo removes the deaths of a message that could not be dead-lettered.
 func (r *refusals) undo() { r.deaths = r.deaths[:r.deathsBefore] }
 
 // handleFullTargets handles the full target queues of the dead letter in p.route, and returns its

@@ -35,8 +35,8 @@ func (v *View) countStalled(id topic.ID) int64 {
 	return max(v.stalledRejects.of(id), int64(v.store.Count(ofTopic(stalledPrefix, id))))
 }
 
-// storeStalls makes this node's keys agree with its counts. The sweep repeats it, so the keys also
-// become right after a failure or an unknown outcome.
+// storeStalls writes this node's counts to its keys. The sweep repeats it, which repairs the keys
+// after a failure or an unknown outcome.
 func (v *View) storeStalls(ctx context.Context) error {
 	if !v.clustered || !v.store.AllHaveRevision(revision.StalledRejects) {
 		return nil

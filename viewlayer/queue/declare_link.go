@@ -61,9 +61,9 @@ func (v *View) withPurpose(d Declaration) (_ Declaration, err error) {
 	return d, err
 }
 
-// IsTaken reports whether an ambiguous address means this queue rather than a routing key of
-// amq.topic. It does once a client has explicitly declared or consumed from the queue or stream. A
-// Kafka or MQTT topic, or a queue declared ForMessage, is not enough.
+// IsTaken reports whether an address that could be a queue or a routing key of amq.topic means this
+// queue. It does once a client has declared or consumed from the queue or stream. A Kafka or MQTT
+// topic, or a queue declared ForMessage, is not enough.
 func (v *View) IsTaken(t *topic.Topic) bool {
 	return t.IsReadOnly() || t.MovedTo != "" || v.hasHadConsumer(t) || t.IsDeclared() && PurposeOf(t) != ForMessage
 }

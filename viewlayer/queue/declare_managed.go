@@ -61,7 +61,7 @@ func (v *View) DeclareManaged(ctx context.Context, d Declaration) error {
 	})
 }
 
-// repeats returns an *InequivalentError unless the declaration has exactly these arguments.
+// repeats returns an *InequivalentError unless the declaration has exactly the given arguments.
 func (d *Declaration) repeats(t *topic.Topic, first message.Table) error {
 	for _, table := range []message.Table{d.Arguments, first} {
 		for it := table.Fields(); it.Next(); {

@@ -111,8 +111,8 @@ func parseWithPolicies(queue string, args message.Table, a policy.Applied, stand
 	if err != nil {
 		return rules{}, err
 	}
-	// Both sides were checked. The only error left is a dead-letter routing key without an exchange,
-	// which a policy may have, and which has no effect then.
+	// The arguments and the policies are both valid. The only possible error is a policy's dead-letter
+	// routing key without an exchange, which has no effect.
 	r, _ := parseRules(queue, args, standard)
 	return r, nil
 }

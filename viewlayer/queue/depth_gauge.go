@@ -59,7 +59,7 @@ const (
 	exactly precision = true
 )
 
-// omission reports whether a measurement leaves out a partition of the topic's latest version.
+// omission reports whether a measurement should skip a partition.
 type omission func(t *topic.Topic, part int) bool
 
 func omitNone(*topic.Topic, int) bool { return false }

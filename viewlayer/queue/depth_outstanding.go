@@ -85,7 +85,7 @@ func (q *Queue) outstanding(ctx context.Context) (o outstanding, err error) {
 	if err != nil || o.some() || q.v.attached.countHeldBack == nil {
 		return o, err
 	}
-	// A record that becomes due from now on fails o.noArrivals.
+	// A delayed record that becomes due after this count makes o.noArrivals fail.
 	o.heldBack, err = q.v.attached.countHeldBack(ctx, q.latestRules().topic)
 	return o, err
 }

@@ -32,7 +32,7 @@ import (
 //	dealing      Queue.dealer         Queue.taking, dealer.asking      deal/ keys
 //	turns        Queue.rotation       Queue.taking                     rotation/ key
 //	preclaiming  Consumer.preclaimer  preclaimer.mu, after taking      ordinary claims
-//	range claim  Queue.rangeClaimer         Queue.taking                     fence/ key
+//	range claim  Queue.rangeClaimer   Queue.taking                     fence/ key
 //	race         Queue.race           Queue.taking, or the dispatcher  nothing
 //
 // A queue's rules can disable dealing, turns and preclaiming (schedule.Traits). A wrong choice

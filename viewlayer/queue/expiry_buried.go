@@ -42,8 +42,8 @@ type BuriedExpirer struct {
 	passBegan    atomic.Pointer[time.Time] // nil between passes
 }
 
-// scan remembers a range of a partition that has been read, so that a backlog is read again only
-// when one of its messages has expired.
+// scan records which range of a partition has been read, so that a backlog is reread only when one
+// of its messages has expired.
 type scan struct {
 	logstore.Range
 	t   *topic.Topic // the version whose TTLs apply

@@ -16,8 +16,8 @@ import (
 
 func redrivenKey(id topic.ID) string { return ofTopic(usePrefix, id) + "redriven" }
 
-// keepTargets appends the operations that keep the targets of a redrive's step from expiring. They
-// leave no key of a deleted target, because the step's append to that target fails.
+// keepTargets appends the operations that keep a redrive's target queues from expiring. No key is
+// left behind for a deleted target, because the append to it fails the transaction.
 func (r *redrive) keepTargets(v *View, ops []logstore.Op) []logstore.Op {
 	for id, t := range r.targets {
 		target, err := rulesOf(t, v.requeue)

@@ -17,7 +17,7 @@ func (q *Queue) noteShareMiss(sh logstore.Shard, passed logstore.Range, taken in
 	if offsets == int64(taken) || !isShare(q.t) {
 		return
 	}
-	// The live count includes markers, and may lack taken records that were deleted since.
+	// The live count includes markers, and excludes delivered records that have been deleted since.
 	if live, err := q.v.store.LiveBetween(sh, passed.From, passed.To); err == nil {
 		q.reportShareMisses(offsets - partition.AbortedHoles(q.v.store, sh, passed.From, passed.To) - max(live, int64(taken)))
 	}

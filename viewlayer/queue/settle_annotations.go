@@ -67,8 +67,8 @@ func withAnnotations(earlier *message.Table, added message.Table) *message.Table
 	return &all
 }
 
-// Origin returns o, which has a consumer's common fields, with this delivery's fields added: its
-// position, its delivery counts if the queue shows them, and annotations from earlier requeues.
+// Origin adds this delivery's fields to o: its position, its delivery counts if the queue shows
+// them, and the annotations from earlier requeues.
 func (d *Delivery) Origin(o message.Origin) message.Origin {
 	t := d.Queue.Topic()
 	o.Partition, o.Offset, o.Profile, o.ContentType = d.Partition, d.Offset, t.HeaderProfile(), t.ContentType()

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// A take for a no-ack consumer deletes its messages, but dispatch by the log always creates a
-// claim. The node settles such a claim itself, after the delivery. If the node failed in between,
-// the messages would be delivered twice. So only exclusive queues, which are deleted with their
-// node, deal to no-ack consumers. That covers RPC replies.
+// A take for a no-ack consumer deletes its messages, but dealing always creates a claim, which the
+// node settles after the delivery. A node failure in between would deliver the messages twice. So
+// only exclusive queues, which are deleted with their node, deal to no-ack consumers. That covers
+// RPC replies.
 
 // noAckHolder is the holder's name in these claims. They do not count as unacknowledged.
 const noAckHolder = "no-ack consumers"
@@ -66,7 +66,7 @@ func (u *autoAcks) settleSoon() {
 	}
 }
 
-// settle returns when all messages that were delivered before the call are settled.
+// settle waits until the no-ack deliveries so far are settled.
 func (u *autoAcks) settle(ctx context.Context) error {
 	h := u.holder
 	if err := h.acting.lock(ctx, h.v); err != nil {

@@ -79,8 +79,8 @@ func (h *Holder) settleWith(ctx context.Context, leases []Lease, how *settlement
 	return err
 }
 
-// commitClaims adds the settlement of the claims' touched messages to txn, and commits it. It
-// always clears the touched lists.
+// commitClaims adds the pending settlements of the claims to txn, and commits it. It clears the
+// claims' touched lists, even on error.
 func (h *Holder) commitClaims(ctx context.Context, claims []*claim, how *settlement, txn logstore.Txn) error {
 	for _, c := range claims {
 		c.order()
@@ -109,9 +109,9 @@ func (h *Holder) commitClaims(ctx context.Context, claims []*claim, how *settlem
 	return err
 }
 
-// secureUnguarded handles claims that exceed the transaction's limit on conditions. It returns nil
-// if they all exist and no other node can revoke them. Otherwise it converts revocable offers to
-// ordinary claims, and returns errPlanAgain.
+// secureUnguarded handles the claims for which the transaction has no conditions left. It returns
+// nil if they all exist and no other node can revoke them. Otherwise it converts revocable offers
+// to ordinary claims, and returns errPlanAgain.
 func (h *Holder) secureUnguarded(ctx context.Context, claims []*claim) error {
 	live := h.loseRevoked(claims)
 	if len(live) < len(claims) {

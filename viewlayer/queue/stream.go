@@ -68,7 +68,8 @@ func (q *Queue) consumeStream(ctx context.Context, s Subscription) (*Consumer, e
 	if err != nil {
 		return nil, err
 	}
-	// Registering also catches up with the cluster, so the start sees all confirmed messages.
+	// Registering catches up with the cluster, so the start offset accounts for all confirmed
+	// messages.
 	reg, err := q.register(ctx, s.Exclusive, streamerPriority)
 	if err != nil {
 		return nil, err

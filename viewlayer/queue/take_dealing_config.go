@@ -83,8 +83,8 @@ func (q *Queue) markDispatchConfig(ctx context.Context, sh logstore.Shard, mark 
 	return err
 }
 
-// hasDispatchConfigChanged reports whether marking or storing the dispatch config conflicted with
-// another node or with a requeue. In both transactions, condition 1 guards the dispatch config.
+// hasDispatchConfigChanged reports whether a transaction failed because another node or a requeue
+// changed the dispatch config. Condition 1 guards it, both when marking and when storing.
 func hasDispatchConfigChanged(err error) bool {
 	var conflict *logstore.ConflictError
 	return errors.As(err, &conflict) && conflict.Condition == 1

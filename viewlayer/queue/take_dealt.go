@@ -81,9 +81,8 @@ func (q *Queue) wouldOvertake(r dealing.Claim[*Consumer], requeued *requeuedReco
 	return !isLaterRequeue || q.dealtClaimsYield()
 }
 
-// dealtClaimsYield reports whether undelivered dealt claims are requeued so that a later requeue
-// goes first. That cannot restore the order if other nodes have consumers, because those may
-// already have later messages.
+// dealtClaimsYield reports whether undelivered dealt claims are requeued to let a requeued message
+// go first. That is pointless if other nodes have consumers, which may already have later messages.
 func (q *Queue) dealtClaimsYield() bool { return !q.hasConsumersElsewhere() }
 
 func (q *Queue) hasConsumersElsewhere() bool { return len(q.otherConsumingNodes()) > 0 }

@@ -42,8 +42,8 @@ func (q *Queue) preclaimCapacity(byJobs bool) int {
 	return int(min(waiting/(2*consumers), schedule.PreclaimMax))
 }
 
-// hasPreclaimedAll reports whether the last take went beyond a consumer's credit, and left none of
-// the messages that were there when it began. The caller holds the taking lock.
+// hasPreclaimedAll reports whether the last take preclaimed everything that was ready when it
+// began. The caller holds the taking lock.
 func (q *Queue) hasPreclaimedAll() bool {
 	if !q.taker.preclaimed {
 		return false

@@ -47,9 +47,9 @@ func (q *Queue) appendFence(ops []logstore.Op) []logstore.Op {
 	return append(ops, logstore.Put(q.fenceKey(), q.v.uniqueValue()))
 }
 
-// fenceAfter pauses the range claims of all nodes if err is a conflict. Otherwise they would move
-// the cursor in every round trip, and starve an operation that needs the exact cursor. A first
-// conflict without other consumers is only noted. The caller holds the taking lock.
+// fenceAfter pauses the range claims of all nodes if err is a conflict. They would otherwise move
+// the cursor in every round trip, and starve an operation that needs a stable cursor. Without other
+// consumers, it waits for a second conflict. The caller holds the taking lock.
 func (q *Queue) fenceAfter(ctx context.Context, err error) {
 	if !errors.Is(err, logstore.ErrConflict) {
 		return
@@ -70,7 +70,7 @@ func (q *Queue) planRangeClaim(ctx context.Context, part int, d demand) (reach i
 	}
 	r := q.ring(0)
 	competitors := int(r.All) - r.Self.Consumers
-	// If preclaims succeeded in every round trip, more would time out and be delivered out of order.
+	// If every preclaim succeeded, more of them would time out, and be delivered out of order.
 	if competitors == 0 && !s.hasLost || s.losses < lossesMax && slices.ContainsFunc(grants, grant.preclaims) || !q.v.store.CanSlide() {
 		return 0
 	}
@@ -84,8 +84,8 @@ func (q *Queue) planRangeClaim(ctx context.Context, part int, d demand) (reach i
 		s.fence, _ = q.v.store.Get(q.fenceKey())
 	}
 	s.redeliveryMark, _ = q.v.store.Get(redeliveryMarkKey(q.t.ID, part))
-	// Competing consumers may take twice before this take is applied, each as many messages as a local
-	// consumer.
+	// Allow for two takes by each competing consumer before this one is applied, each as large as a
+	// local take.
 	return d.want + 2*max(competitors, 2)*max(d.want/len(grants), 1)
 }
 
@@ -199,8 +199,9 @@ func (q *Queue) assignRange(part int, s *logstore.Slide, res *logstore.Result) {
 	}
 }
 
-// needsNoTurn reports whether this node can use range claims, and its consumers would get no more
-// than their share of the backlog. While dealing is on, messages wait only if no consumer was idle.
+// needsNoTurn reports whether this node may skip taking turns: it can use range claims, and its
+// consumers would get no more than their share of the backlog. With dealing, a backlog means that
+// no consumer is idle.
 func (q *Queue) needsNoTurn(consumers int64) bool {
 	if isShare(q.t) || !q.v.store.CanSlide() {
 		return false

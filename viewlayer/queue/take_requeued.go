@@ -106,9 +106,9 @@ func (q *Queue) takeRequeued(ctx context.Context, part int, d demand) (int, erro
 	}
 }
 
-// readRequeuedForOrder reads the requeue records that another node wrote when it moved the cursor
-// or replaced a record. Their messages may come first. It does nothing for consumers that compete
-// with other nodes, because they have no common order.
+// readRequeuedForOrder reads the requeue records that another node wrote together with a cursor
+// change, because their messages may come first. It skips that for consumers that compete with
+// other nodes, which have no common order.
 func (q *Queue) readRequeuedForOrder(ctx context.Context, d demand) {
 	v := q.v
 	if !v.clustered || d.want == 0 {

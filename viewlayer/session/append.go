@@ -39,7 +39,7 @@ type appender struct {
 	numbers   []int // the index of each new packet's own record in the write batch
 
 	republished message.Published
-	routed      message.MQTT // the stored form of a message whose own topic is bound to amq.topic
+	routed      message.MQTT // the stored form of a message whose log topic is also bound to amq.topic
 	route       exchange.Route
 	records     publish.Gathering // the messages, and their copies for the queues bound to amq.topic
 }
@@ -57,7 +57,7 @@ func (v *View) append(p *access.Principal, from *direct.Producer, namespace stri
 	defer appenders.Put(a)
 	isWill := len(packets) > 0 && packets[0].isWill
 	a.records.Holds, a.records.Splits, a.writer = isWill, !isWill && len(packets) > 1, v.writer
-	a.records.Direct = !isWill // the sweep and a client's next connection wait for a will
+	a.records.Direct = !isWill // a will is never uploaded, because the sweep and the client's next connection wait for it
 	if isWill {
 		a.writer = 0
 	}
@@ -131,8 +131,8 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 	return nil
 }
 
-// judgeRefusal lets subscribers and other queues get the messages if only the copies for queues
-// bound to amq.topic are refused. A will is never refused, because no publisher could retry it.
+// judgeRefusal decides what happens when queues bound to amq.topic refuse their copies: subscribers
+// and other queues still get the messages. A will is never refused, because nobody could retry it.
 func (a *appender) judgeRefusal(packets []Incoming) publish.Choice {
 	for number := range a.records.Refusals() {
 		if _, isOwn := slices.BinarySearch(a.numbers, number); !isOwn || packets[0].isWill {
@@ -201,8 +201,8 @@ func (a *appender) add(in *Incoming, bound bool) (err error) {
 	return a.records.AsOneMessage(a.home, others, func() error { return a.addRecords(in, m, stored, others) })
 }
 
-// addRecords adds a message's stored form for a.home, and a.route's message for the other topics.
-// Without a stored form, a.home gets a.route's message too.
+// addRecords adds a message to its log topic (a.home) in its stored form, and a.route's copy to the
+// other topics. If there is no stored form, a.home gets the copy too.
 func (a *appender) addRecords(in *Incoming, m, stored *message.MQTT, others []*topic.Topic) (err error) {
 	a.records.Diverts, a.records.Keeps = in.Mute, false
 	if stored != nil {
@@ -233,8 +233,8 @@ func (a *appender) replyQueue(name []byte) *topic.Topic {
 	return t
 }
 
-// findHome finds or creates a topic of the log, if the principal may publish to it. With
-// needsBinding, the caller must check that unless amq.topic routes the message there.
+// findHome finds or creates a log topic, if the principal may publish to it. If needsBinding is
+// set, only a binding to amq.topic permits the publish, which the caller must check.
 func (a *appender) findHome(name []byte) (_ *topic.Topic, needsBinding bool, _ error) {
 	t, err := a.v.topics.FindBytes(a.namespace, name)
 	if errtype.Is[*topic.UnknownError](err) {

@@ -222,7 +222,7 @@ func (a *assignment) takeNew() error {
 			delete(g.searches, sh)
 			continue
 		}
-		g.grown.push(sh) // it stays queued until an assignment finds the cursor at the end
+		g.grown.push(sh) // keep the shard queued until an assignment finds the cursor at its end
 		if err != nil {
 			return err
 		}

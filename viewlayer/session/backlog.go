@@ -102,7 +102,7 @@ func (v *View) forgetDeletedHorizons() {
 const (
 	beyondBacklog = "they are beyond the limits mqtt.backlog_*"
 	leftTheLog    = "retention or an AMQP consumer has removed them"
-	// These two are not reported as incidents; see overtaken.go.
+	// These two losses are not reported as incidents; see overtaken.go.
 	leftWhileOffline = leftTheLog + ", whether or not they were for this client"
 	notForIt         = beyondBacklog + ", and none was for this client"
 )

@@ -18,13 +18,13 @@ import (
 type cursor struct {
 	feed    *feed
 	topic   *topic.Topic
-	next    int64 // the first offset that was not offered; see position
+	next    int64 // the first offset that the session has not processed; see position
 	resumed int64 // QoS 0 messages before this offset arrived while the client was offline
 	saved   int64 // the position that this connection last saved
 	live    bool
 	queued  bool // the cursor is in Session.behind
 	hurried bool // the cursor is in Session.hurried
-	busy    bool // the last page had a message for the session, so summaries would not help
+	busy    bool // the last page had a match, so skipping by block summaries would not help
 	remote  bool // the cursor waits for the bucket; see putOff
 	hasRead bool // the pump has offered it a page
 
@@ -44,8 +44,8 @@ func (c *cursor) position() int64 {
 	return c.next
 }
 
-// openCursor gives the session a cursor in a shard, unless it has one. An implicit cursor begins
-// where its feed is. The caller holds s.mu, as for all methods of Session in this file except
+// openCursor gives the session a cursor in a shard, unless it has one. An implicit cursor starts at
+// its feed's position. The caller holds s.mu, as for all methods of Session in this file except
 // offerLive.
 func (s *Session) openCursor(t *topic.Topic, sh logstore.Shard, next, resumed int64) {
 	if s.closed || s.cursors[sh] != nil {
@@ -154,8 +154,8 @@ func (s *Session) nextBehind() (c *cursor, hurried bool) {
 	return c, false
 }
 
-// endTurn queues a cursor again unless it has caught up. Turns are weighted by their messages,
-// because a turn uses all of the client's free capacity, which may be one slot or the whole window.
+// endTurn requeues a cursor unless it has caught up. Turns are weighted by message count, because
+// one turn fills all of the client's free capacity, from one slot to the whole window.
 func (s *Session) endTurn(c *cursor, hurried bool, messages int) {
 	s.schedule(c)
 	if hurried {

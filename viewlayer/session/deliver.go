@@ -18,7 +18,7 @@ func (s *Session) offer(c *cursor, e *entry, now int64) bool {
 	missed := !wanted || f.qos == 0 && e.offset < max(c.resumed, c.passed)
 	needed := s.isNeeded(c, e)
 	if missed && needed {
-		f.retain = true // this message only replaces a retained one that a walk has skipped
+		f.retain = true // this message is sent in place of a retained one that the walk skipped
 		missed = !wanted && !s.applyMatched(e, &f)
 	}
 	switch {
@@ -59,7 +59,7 @@ func (s *Session) launch(f *flight, e *entry, now int64) {
 	s.flights.number(f)
 	f.unsaved = f.qos == 2 && (s.persistent || f.claim != "")
 	if f.qos == 2 {
-		s.settle(f) // no other member may get it from now on (MQTT 5, 4.8.2)
+		s.settle(f) // from now on, no other member of the shared subscription may get it (MQTT 5, 4.8.2)
 	}
 	if f.unsaved || s.paused || s.flights.queued.len() > 0 || f.qos > 0 && s.flights.len() >= s.window || s.isHeld(f) {
 		s.enqueue(f)
@@ -148,7 +148,7 @@ func (s *Session) sendQueued() (err error) {
 	return err
 }
 
-// settle makes the next save remove the in-flight message's claim, if it has one.
+// settle schedules the removal of an in-flight message's claim, if it has one, for the next save.
 func (s *Session) settle(f *flight) {
 	if f.claim != "" {
 		s.settled, f.claim = append(s.settled, f.claim), ""

@@ -36,8 +36,8 @@ func (e *endedSubscriptions) remove(filter string) bool {
 	return true
 }
 
-// keepWalks lets the walks of removed subscriptions continue. A walk may have left some values for
-// a cursor to send. The cursor no longer will, so a second walk sends them.
+// keepWalks lets removed subscriptions finish sending their retained messages. If a walk has left
+// some of them to a cursor, which will no longer send them, a second walk does.
 func (s *Session) keepWalks(removed map[string]*subscription) {
 	walking := map[string]bool{}
 	for _, w := range s.allWalks() {
@@ -59,7 +59,8 @@ func (s *Session) keepWalks(removed map[string]*subscription) {
 	}
 }
 
-// isLeftover reports whether a walk has left a retained message for a cursor that has not sent it.
+// isLeftover reports whether a walk has left a retained message to a cursor that has not sent it
+// yet.
 func (s *Session) isLeftover(retained *entry) bool {
 	return s.ahead.latest[xxhash.Sum64(retained.Topic)].needed
 }
@@ -74,8 +75,8 @@ func (s *Session) endWalk() {
 	s.noteChange()
 }
 
-// formersToSave returns the former subscriptions together with the ended ones. An ended
-// subscription applies to no shard, which distinguishes it and makes earlier releases drop it.
+// formersToSave returns the former subscriptions and the ended ones. An ended subscription lists no
+// shard, which identifies it and makes earlier releases drop it.
 func (s *Session) formersToSave() []formerSubscription {
 	all := slices.Clip(s.formers)
 	for _, filter := range slices.Sorted(maps.Keys(s.ended.byFilter)) {

@@ -99,7 +99,7 @@ func (v *View) holdFeed(t *topic.Topic, sh logstore.Shard) *feed {
 		w.all[sh] = f
 		f.holders++
 		f.forWildcards.Store(true)
-		if isNew && w.complete { // a session checks only active feeds for unread records
+		if isNew && w.complete { // sessions look for unread records only in active feeds
 			v.queueFeed(f)
 		}
 	}
@@ -220,8 +220,8 @@ func (v *View) holdWildcardFeeds(namespace string) (*wildcardFeeds, error) {
 	return w, nil
 }
 
-// listWildcardFeeds scans all topics on the first call, and whenever a shard has grown that
-// topicCreated has not seen yet. Otherwise a new subscription would read that shard from its
+// listWildcardFeeds lists all topics on the first call, and whenever a shard has grown that
+// topicCreated has not seen yet. A new subscription would otherwise read that shard from its
 // beginning.
 func (v *View) listWildcardFeeds(namespace string, w *wildcardFeeds) error {
 	fs := &v.feeds

@@ -37,10 +37,11 @@ func (f filter) group(namespace string) groupID {
 	return groupID(scoped(namespace, f.pattern+"\x00"+f.share+"\x00"))
 }
 
-// anyHome is the home of a filter that begins with a wildcard.
+// anyHome stands for all log topics, which a filter that begins with a wildcard must read.
 const anyHome = ""
 
-// home returns the name of the log topic that stores the filter's messages, called its home.
+// home returns the name of the log topic that stores the filter's messages. This package calls that
+// topic the filter's home.
 func (f filter) home() string {
 	if f.pattern[0] == '+' || f.pattern[0] == '#' {
 		return anyHome

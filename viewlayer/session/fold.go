@@ -14,7 +14,7 @@ import (
 // condition.
 const foldedMax = 1 << 10
 
-// foldedKey is a key of an offline session that is stored in the header.
+// foldedKey is one key of an offline session, packed into the session's header to save memory.
 type foldedKey struct{ part, value string }
 
 func (k *foldedKey) fields(c *codec) {

@@ -64,7 +64,7 @@ func (s *Session) retire(sub *subscription, until positions) {
 	}
 }
 
-// replacedUntil returns the offset before which former subscriptions apply to a pattern.
+// replacedUntil returns the offset below which a pattern is covered by former subscriptions.
 func (s *Session) replacedUntil(pattern string, sh logstore.Shard) (until int64) {
 	for i := range s.formers {
 		if f := &s.formers[i]; f.pattern == pattern {

@@ -40,12 +40,12 @@ type group struct {
 	stored       groupCursors
 	storedRaw    []byte
 	turn         int       // index of the next member
-	live         bool      // the members have had capacity ever since the group caught up
+	live         bool      // the members have had capacity the whole time since the group caught up
 	waitedFor    turn      // the node for which this node is leaving messages
 	waitingSince time.Time // when that node last took a message
 	searches     map[logstore.Shard]passSearch
-	stopped      shardQueue // the shards in which a search waits for the cursor, or for other members
-	takers       []*Session // the members with full windows for which the last search ran
+	stopped      shardQueue // the shards in which the search for QoS 0 messages waits for the cursor or other members
+	takers       []*Session // the members with full windows that the last QoS 0 search considered
 	searching    bool       // the node searches even if other nodes have capacity
 	nextSearch   time.Time
 	damaged      int // assignments that failed on damaged data since the members were notified

@@ -56,8 +56,8 @@ func (a *assignment) mayPass() bool {
 // It reports whether it made progress.
 //
 // A node leaves the messages to other nodes whose members have capacity. It still searches after
-// each turnPatience, because those nodes may be stuck, or may have assigned the message at which a
-// search stopped.
+// each turnPatience, in case those nodes are stuck or have assigned the message that stopped a
+// search.
 func (a *assignment) takePassing() (more bool, err error) {
 	g, now := a.g, a.g.v.opts.Now()
 	if !g.searching && !now.Before(g.nextSearch) {
@@ -173,8 +173,8 @@ func (a *assignment) givePassing(src source, e *entry) bool {
 	return i >= 0
 }
 
-// overtakes reports whether a group's message is sent before the flights that wait for the window.
-// The caller holds s.mu.
+// overtakes reports whether a group's message may be sent ahead of those that wait for a window
+// slot. The caller holds s.mu.
 func (s *Session) overtakes(f *flight, e *entry) bool {
 	return f.qos == 0 && !e.Retain && s.mayOvertake()
 }

@@ -118,8 +118,7 @@ func (s *Session) nearEnds() (ends positions, err error) {
 	return ends, err
 }
 
-// isApproaching reports whether a feed or the pump is moving a cursor towards its end. The caller
-// holds s.mu.
+// isApproaching reports whether a cursor is still advancing towards its end. The caller holds s.mu.
 func (s *Session) isApproaching(ends positions) bool {
 	for sh, end := range ends {
 		if c := s.cursors[sh]; c != nil && c.position() < end && (s.pumping || c.passing && !c.feed.resting.Load() && c.feed.done.Load() < end) {

@@ -20,15 +20,15 @@ import (
 // permission on a log topic, which may be nil.
 func acceptsBinding(p *access.Principal, t *topic.Topic) bool { return isNamesake(p, access.Put, t) }
 
-// readsPastQueue is acceptsBinding for a subscriber.
+// readsPastQueue is like acceptsBinding, for a subscriber's read permission.
 func readsPastQueue(p *access.Principal, t *topic.Topic) bool { return isNamesake(p, access.Read, t) }
 
 func isNamesake(p *access.Principal, right access.Right, t *topic.Topic) bool {
 	return p.IsDelegated() && t != nil && t.IsQueue() && !t.Captures() && !p.Denies(right, access.Topic(t))
 }
 
-// guardOf returns the topic of the log that stores an entry, or nil if the principal needs no
-// permission on it. The messages of a closed queue have a copy in message.BridgeTopic.
+// guardOf returns the log topic on which the principal needs a permission to read an entry, or nil
+// if it needs none. A closed queue's messages have a copy in message.BridgeTopic.
 func guardOf(p *access.Principal, t *topic.Topic, e *entry) *topic.Topic {
 	if t == nil || !p.IsDelegated() {
 		return t
@@ -39,8 +39,8 @@ func guardOf(p *access.Principal, t *topic.Topic, e *entry) *topic.Topic {
 	return t
 }
 
-// missesUnbound reports whether a subscription names an open queue, and misses an entry only for
-// lack of a permission on that queue. The caller holds s.mu.
+// missesUnbound reports whether a subscription misses an entry only for lack of a permission on the
+// open queue that it names. The caller holds s.mu.
 func (s *Session) missesUnbound(t *topic.Topic, e *entry) bool {
 	return t != nil && s.homes[t.Name] > 0 && readsPastQueue(s.principal, t.Latest()) && !t.Latest().IsClosedToMQTT() &&
 		s.principal.MayMQTTRead(e.Topic) && s.mayReadName(s.principal, e.Topic)

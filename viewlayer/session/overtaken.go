@@ -28,7 +28,7 @@ func (e *entry) waitsForOffline(now int64) bool {
 	return e.QoS > 0 && !expired
 }
 
-// sleeper is the offline session that lags the most among those with a pattern.
+// sleeper is the offline session that lags most among those with a given pattern.
 type sleeper struct {
 	id   sessionID
 	from int64
@@ -132,8 +132,8 @@ func (s *Session) backlogLoss(c *cursor, allowed int64) loss {
 	return l
 }
 
-// mayWaitFor reports whether a range has a message for an offline session with these patterns, or
-// has too many records to check, or cannot be read from the local disk.
+// mayWaitFor reports whether a range may hold a message for an offline session with these patterns.
+// It is also true if the range is too long to check, or is not on the local disk.
 func (f *feed) mayWaitFor(patterns []string, within logstore.Range) bool {
 	live, _ := f.v.store.LiveBetween(f.shard, within.From, within.To) // skip reports a deleted topic
 	if live > judgedMax || within.From < f.v.store.Floor(f.shard) {

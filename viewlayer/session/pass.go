@@ -18,7 +18,7 @@ import (
 // mayPass reports whether QoS 0 messages can overtake now.
 func (s *Session) mayPass() bool { return len(s.walks) == 0 && s.mayOvertake() && s.sink.HasRoom() }
 
-// mayOvertake reports whether the window is full, and no QoS 0 message would be overtaken.
+// mayOvertake reports whether the window is full and no earlier QoS 0 message is waiting.
 func (s *Session) mayOvertake() bool {
 	isQoS0 := func(f flight) bool { return f.qos == 0 }
 	return s.flights.len() >= s.window && !s.paused && !slices.ContainsFunc(s.flights.queued.all(), isQoS0)
@@ -86,7 +86,7 @@ func (s *Session) passPage() error {
 	now, entries := s.v.now(), p.since(from)
 	for i := range entries {
 		if !s.pass(c, &entries[i], now) {
-			if !s.mayPass() { // otherwise it waits for the cursor, and catchUp schedules it
+			if !s.mayPass() { // otherwise the search waits for the cursor, and catchUp resumes it
 				s.schedulePassing(c)
 			}
 			return nil

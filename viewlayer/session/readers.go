@@ -72,7 +72,8 @@ func (a *assignment) isAwaited(src source, e *entry) bool {
 	return awaited
 }
 
-// stopsAt reports whether the group's cursor must stay at a message that no open portion accepts.
+// stopsAt reports whether the group's cursor must wait at a message that no member with capacity
+// may read.
 func (a *assignment) stopsAt(src source, e *entry) bool {
 	if slices.ContainsFunc(a.open, func(p *portion) bool { return p.mayRead(src, e) }) {
 		return true // the member is leaving

@@ -127,7 +127,8 @@ func (s *Session) enqueue(f *flight) {
 	}
 }
 
-// putOffWalk lets the first walk continue without a topic, whose retained messages are sent later.
+// putOffWalk postpones one topic's retained messages, so that the first walk can continue with the
+// others.
 func (s *Session) putOffWalk(remote *remoteTopicError) {
 	s.hold(remote)
 	w := s.walks[0]

@@ -90,7 +90,7 @@ type Session struct {
 	behind        []*cursor
 	hurried       []*cursor // lagging cursors with a new message; they may be missing from behind
 	hurriedLead   int       // how many more messages the hurried cursors have had than the others
-	stalled       []*cursor // cursors whose QoS 0 messages the pump sends ahead
+	stalled       []*cursor // cursors that wait for the window, and whose QoS 0 messages the pump sends ahead
 	walks         []walk    // retained messages to send, before anything from the cursors
 	walkWaits     bool      // the next retained message needs a window slot
 	ahead         lookahead
@@ -106,7 +106,7 @@ type Session struct {
 	loaded, paused, pumping, failed, closed bool
 	waitsToPass                             bool // a waiting group could not even send QoS 0
 	isLeaving                               bool // a subscription may have its leaving field set
-	reportsProgress                         bool // it saves its progress for LowestOffset, even if it is not persistent
+	reportsProgress                         bool // save the progress for LowestOffset, even if the session is not persistent
 	changed                                 bool // the session is in View.unsaved
 }
 

@@ -41,7 +41,7 @@ func (src source) connectedSince(offset int64) source {
 	return src
 }
 
-// fits reports whether a page that covers an offset is one that the source's reader would read.
+// fits reports whether a cached page matches what the source's reader would read at an offset.
 func (src source) fits(p *page, offset int64) bool {
 	return p.withDeleted == src.withDeleted(offset) && p.next <= src.pageEnd(offset)
 }

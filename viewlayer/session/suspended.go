@@ -24,7 +24,8 @@ var errSuspended = errors.New("the subscription is suspended")
 // or subscriptions triggers an earlier check.
 const suspendedPause = 10 * time.Second
 
-// suspends reports whether the session keeps a subscription that has lost its permission.
+// suspends reports whether a subscription that loses its permission is suspended rather than
+// removed.
 func (s *Session) suspends() bool {
 	return s.principal.Identity().Kind() == access.ExternalIdentity && !s.keepsBacklog && (s.persistent || !s.isBridge)
 }
@@ -56,8 +57,8 @@ func (s *Session) reviewSuspensions() {
 	s.remote.retrySoon()
 }
 
-// owesSuspended reports whether a message should be kept for a suspended subscription, and whether
-// that would block a permitted one. The caller holds s.mu.
+// owesSuspended reports whether a message must be kept for a suspended subscription, and whether
+// keeping it would block a permitted one. The caller holds s.mu.
 func (s *Session) owesSuspended(t *topic.Topic, f *flight, e *entry) (isOutstanding, blocksOthers bool) {
 	if !s.persistent || f.qos == 0 || t == nil || !s.suspends() {
 		return false, false
@@ -72,9 +73,9 @@ func (s *Session) owesSuspended(t *topic.Topic, f *flight, e *entry) (isOutstand
 	return isOutstanding, blocksOthers
 }
 
-// isSuspended reports whether no member may use the shared subscription, and an external user among
-// them may get its permission back. It uses the results of isAwaited, because a permission that was
-// restored since then must not make the group skip messages.
+// isSuspended reports whether no member may currently use the shared subscription, but an external
+// user among them may regain the permission. It uses isAwaited's results, so that a permission
+// restored since then cannot make the group skip messages.
 func (a *assignment) isSuspended() (suspended bool) {
 	for _, m := range a.members {
 		if m.subscribes {

@@ -168,7 +168,7 @@ func (s *Session) closeUnusedCursors() {
 }
 
 // keepClaimed transfers a group's in-flight messages to the session, because the group may be
-// deleted before their acks. A session that ends with its connection still requeues them.
+// deleted before they are acknowledged. A non-persistent session still requeues them when it ends.
 func (s *Session) keepClaimed(id groupID) {
 	prefix := len(s.id.key(claimPart)) + locationBytes
 	for _, list := range [][]flight{s.flights.sent.all(), s.flights.queued.all(), s.flights.aside.all()} {

@@ -76,8 +76,8 @@ func (u *untilReadTopics) takeMarked() []topic.ID {
 	return slices.Collect(maps.Keys(ids))
 }
 
-// saveReadPositions marks sessions for the next save if their saved cursors prevent the deletion of
-// an until-read topic's records.
+// saveReadPositions schedules a save for the sessions whose saved cursors keep an until-read
+// topic's records from being deleted.
 func (v *View) saveReadPositions() {
 	capacity := idleSavesMax
 	for _, id := range v.untilRead.takeMarked() {
@@ -92,8 +92,8 @@ func (v *View) saveReadPositions() {
 	}
 }
 
-// noteHoldingReaders marks at most room sessions for the next save, among those that prevent the
-// deletion of a topic's records. It reports whether the topic has any such session.
+// noteHoldingReaders schedules a save for at most room sessions whose saved cursors hold back a
+// topic's deletion. It reports whether the topic has any such session.
 func (v *View) noteHoldingReaders(t *topic.Topic, capacity *int) (found bool) {
 	v.eachReader(t.Namespace, t.Name, func(s *Session) {
 		if found && *capacity == 0 || !slices.ContainsFunc(t.Shards, s.holdsBack) {

@@ -25,7 +25,7 @@ type walk struct {
 	only  string   // if set, the walk has only the messages of this topic
 	skips []string // other walks have the messages of these topics
 
-	// leftovers limits the walk to the messages that another walk has left for a cursor (keepWalks).
+	// leftovers limits the walk to the messages that another walk had left to a cursor (keepWalks).
 	// Such a walk is not stored.
 	leftovers bool
 }
@@ -197,8 +197,8 @@ type lookahead struct {
 type waitingValue struct {
 	location
 	time   int64
-	due    bool // the cursor will deliver this message, or an earlier one that was retained
-	needed bool // no walk sends this message, so the cursor must, even if it would otherwise drop or skip it
+	due    bool // the cursor will deliver this message, or an earlier retained one
+	needed bool // no walk sends this message, so the cursor must not drop or skip it
 }
 
 // subscriptionsChanged makes the pump reevaluate everything that depends on the subscriptions.
@@ -230,8 +230,8 @@ func (s *Session) leaveToCursor(retained *entry, force bool) bool {
 	return true
 }
 
-// noteSent is called when a topic's newest retained message was sent. The cursor need not send it,
-// or a later one, for an earlier walk.
+// noteSent records that a topic's newest retained message was sent, so that the cursor need not
+// send it on behalf of an earlier walk.
 func (l *lookahead) noteSent(retained *entry) {
 	if key := xxhash.Sum64(retained.Topic); l.latest[key].needed {
 		value := l.latest[key]
@@ -240,8 +240,8 @@ func (l *lookahead) noteSent(retained *entry) {
 	}
 }
 
-// noteOvertaking is called when an entry is sent ahead of its cursor. If it is a retained message,
-// the cursor must send neither it nor an older value of its topic for a walk.
+// noteOvertaking records that an entry was sent ahead of its cursor. If it is retained, the cursor
+// must not send it again for a walk, nor an older value of its topic.
 func (s *Session) noteOvertaking(c *cursor, e *entry) {
 	if !e.Retain || len(s.ahead.latest) == 0 {
 		return

@@ -22,8 +22,8 @@ import (
 // willSlack is how long a will or a node's heartbeat may be delayed without counting as late.
 const willSlack = time.Second
 
-// ending identifies the retained values that are newer than a connection. A value is newer if a
-// client has published it since the given time, through any process except the dead one.
+// ending describes when a connection ended, to identify newer retained values. A value is newer if
+// a client has published it since then, through any process except the dead one.
 type ending struct {
 	since  int64 // Unix ms
 	writer int64 // writerOf of the dead process; 0 if no process has died

@@ -27,9 +27,8 @@ func (s *sweep) noteArrivals() {
 	s.arrivals = s.arrivals.thinned(s.first, s.now, arrivalsMax)
 }
 
-// thinned returns at most the given number of samples for the offsets from first on. The records of
-// a dropped sample count as those of the next, so it drops the samples whose error is smallest
-// relative to their age.
+// thinned reduces the samples for the offsets from first on to a given number. A dropped sample's
+// records fall to the next sample, so it drops those whose error is smallest relative to their age.
 func (l timeline) thinned(first, now int64, most int) timeline {
 	l = slices.DeleteFunc(l, func(m mark) bool { return m.end <= first })
 	for len(l) > max(most, 1) {

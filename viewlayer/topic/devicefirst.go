@@ -35,8 +35,8 @@ func (c *Catalog) noteAdoptable(ctx context.Context) error {
 	return err
 }
 
-// YieldsToCreation reports whether CreateOrAdopt adopts a topic. An operator keeps a topic for
-// devices by setting mqtt.topic.
+// YieldsToCreation reports whether CreateOrAdopt would adopt the topic. Setting mqtt.topic reserves
+// a topic for devices.
 func (c *Catalog) YieldsToCreation(t *Topic) bool {
 	if _, isSet := t.Config[ConfigMQTT]; isSet || t.Implicit != ImplicitMQTT || t.Name == message.OtherTopic {
 		return false
@@ -46,9 +46,9 @@ func (c *Catalog) YieldsToCreation(t *Topic) bool {
 	return err == nil && t.Created >= since
 }
 
-// CreateOrAdopt is like Create, for a client that treats an *ExistsError as meaning that it has
-// created the topic before. It adopts a topic that only an MQTT publish has created, unless allow
-// returns an error for that topic.
+// CreateOrAdopt is like Create, for clients that take an *ExistsError to mean that they created the
+// topic earlier. It adopts a topic that only an MQTT publish has created, unless allow returns an
+// error.
 func (c *Catalog) CreateOrAdopt(ctx context.Context, s Spec, allow func(*Topic) error) (*Topic, error) {
 	for {
 		t, err := c.Create(ctx, s)

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// listed is a topic in the last result of All. The next scan finds an unchanged topic there by the
-// address of its value, which is several times quicker than a lookup by name in a large catalog.
+// listed is a topic from the last result of All. The next scan recognizes an unchanged topic by the
+// address of its stored value, which is much faster than a lookup by name.
 type listed struct {
 	raw   *byte
 	topic *Topic

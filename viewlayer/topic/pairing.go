@@ -22,7 +22,8 @@ func (t *Topic) WarnsOfRoutes() bool {
 // SilencesRoutes reports whether the topic or queue has route.warn=false.
 func (t *Topic) SilencesRoutes() bool { return t.Config[configRouteWarn] == "false" }
 
-// specHook amends the spec of the topic with an id. Its result is called after the commit.
+// specHook amends the spec of a topic, given its id. The function that it returns runs after the
+// commit.
 type specHook = func(s *Spec, id ID) (finish func(error))
 
 // AttachPairings lets pairings take part in the transactions that create a Pairable topic, or adopt

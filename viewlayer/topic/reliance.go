@@ -29,8 +29,8 @@ const (
 	OnExchanges
 )
 
-// lacksMarkFor reports whether the broker would automatically remove something that a client relies
-// on. A queue that a restart deletes guarantees nothing to clients that read without consuming.
+// lacksMarkFor reports whether the broker could automatically remove something that a client relies
+// on. A transient queue guarantees nothing to clients that read it without consuming.
 func (t *Topic) lacksMarkFor(r Reliance) bool {
 	if t.Implicit == ImplicitMQTT {
 		return !t.isLasting()

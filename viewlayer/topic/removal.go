@@ -29,9 +29,9 @@ func (c *Catalog) RemoveRange(ctx context.Context, t *Topic, sh logstore.Shard, 
 	return n, nil
 }
 
-// AttachOvertaken registers count to examine the records below an offset before retention or
-// Truncate removes them. The catalog calls the function that count returns once they are removed.
-// Call it before using the catalog.
+// AttachOvertaken registers a function that examines the records below an offset before retention
+// or Truncate removes them. The function that it returns runs after the removal. Call it before
+// using the catalog.
 func (c *Catalog) AttachOvertaken(count func(ctx context.Context, t *Topic, sh logstore.Shard, below int64) (report func())) {
 	c.countOvertaken = count
 }

@@ -25,7 +25,7 @@ import (
 type source struct {
 	// Explicit means that a Kafka client has set the value, or that it overrides an imported default.
 	Explicit bool `json:"explicit,omitempty"`
-	// Inherited means that the value stays inherited although no rule makes it so any longer.
+	// Inherited means that the value is still reported as inherited, although no rule requires it now.
 	Inherited bool `json:"inherited,omitempty"`
 	// Fallback is the inherited value, which every Reset restores. It may be nil.
 	Fallback *string `json:"fallback,omitempty"`
@@ -63,7 +63,7 @@ func (t *Topic) inheritsByRule(name string) bool {
 	return t.IsDeclared() || t.IsRouted() || IsOwnSetting(name) || mayBeImported
 }
 
-// keepInherited prevents a change from making the settings that it does not name explicit.
+// keepInherited keeps inherited settings inherited when a change sets other settings.
 func (t *Topic) keepInherited(before *Topic, changes []Change) {
 	for name := range t.OwnConfig() {
 		_, noted := t.notes.Sources[name]

@@ -101,9 +101,9 @@ func (c *Catalog) checkRouting(t *Topic, config map[string]string) error {
 	return nil
 }
 
-// A stub takes effect only while its topic is unchanged, so one can be committed between those
-// checks and the change. The change is therefore conditional on the topic having no new record. On
-// a topic that is written continuously, it fails unwrittenAttempts times and is then refused.
+// An upload's stub can be committed between those checks and the change, because it only requires
+// an unchanged topic. The change therefore requires that the topic has no new record. On a topic
+// with continuous writes, it is refused after unwrittenAttempts attempts.
 const unwrittenAttempts = 3
 
 const stubsUnderWay = "records may still be uploading to the bucket; set remote.write=local first"

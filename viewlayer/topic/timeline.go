@@ -5,9 +5,9 @@ import "encoding/binary"
 // mark records that an event had happened to all offsets below end by a time in Unix milliseconds.
 type mark struct{ end, at int64 }
 
-// timeline reports for which offsets of a partition an event, such as their arrival or first
-// compaction, is at least a given time in the past. It may report an offset late, but never early.
-// Its marks ascend in offset and in time.
+// timeline tracks which offsets of a partition had an event, such as their arrival or first
+// compaction, at least a given time ago. It may report an offset late, but never early. Its marks
+// ascend in offset and in time.
 type timeline []mark
 
 // marksPerWait bounds the marks of a timeline, and how often one is added. As a result, an offset

@@ -119,7 +119,7 @@ func (a *API) step(ctx context.Context, name string) error {
 	return fmt.Errorf("the pod %s is not ready", down[0].name)
 }
 
-// patch changes the StatefulSet, and returns done as the reason to check again.
+// patch changes the StatefulSet. On success it returns done, which makes Halt check again.
 func (a *API) patch(ctx context.Context, name, done, operations string) error {
 	if err := a.call(ctx, http.MethodPatch, "statefulsets", name, operations, nil); err != nil {
 		return err
@@ -139,8 +139,8 @@ func (a *API) canReturn(ctx context.Context, set statefulSet) (bool, error) {
 	return strings.Contains(string(former.Data), `"POLYLOG_CLUSTER_SEEDS"`), err
 }
 
-// podsInTheWay returns the pods that are down while a later one is ready. The highest-numbered pods
-// are no obstacle, because Kubernetes starts with them, and the change may be what repairs them.
+// podsInTheWay returns the pods that are down while a higher-numbered one is ready. Failed pods
+// with the highest numbers do not count: Kubernetes replaces them first, which may repair them.
 func (a *API) podsInTheWay(ctx context.Context, name string, replicas int) (down []pod, err error) {
 	laterIsReady := false
 	for i := replicas - 1; i >= 0; i-- {

@@ -164,9 +164,9 @@ func (s *Registration[C]) Stands() bool {
 	return stands
 }
 
-// Ask appends the operations, if needed, that register the registration and request messages for
-// its credit. An active request is topped up once a third of it is used, or if messages are
-// waiting. The outcome of the previous Ask must be known.
+// Ask appends the operations, if needed, that store the registration and request messages for its
+// credit. An active request is topped up once a third of it is used, or if messages are waiting.
+// The outcome of the previous Ask must be known.
 func (s *Registration[C]) Ask(ops []logstore.Op, credit int, messagesWait bool) []logstore.Op {
 	count, isTaken, stands := s.table.store.LookAt(s.inLog)
 	if !isTaken {

@@ -13,8 +13,8 @@ const sendersMax = 1024
 // queue. It is not safe for concurrent use.
 type History struct {
 	next int64 // the offset after the last stored reply that has reached the consumer
-	// accepted has each sender's last accepted offer. Earlier ones are not needed: if an offer has a
-	// stored copy, the sender's later offers are refused until that copy has passed.
+	// accepted holds each sender's last accepted offer. Earlier ones are not needed: after an offer
+	// with a stored copy, the sender's offers are refused until that copy has been read.
 	accepted map[Sender]uint64
 }
 

@@ -105,8 +105,8 @@ func locksOut(a access.ACL) bool {
 		(a.Operation == access.OperationAlter || a.Operation == access.OperationAll)
 }
 
-// withoutLockout skips the ACLs that lock everybody out. It then also skips the ACLs that allow
-// something on the cluster, because the skipped deny may have overruled them.
+// withoutLockout skips the ACLs that would lock everybody out. It then also skips all allow ACLs on
+// the cluster resource, because a skipped deny may have overridden them.
 func (k *Kafka) withoutLockout(acls []access.ACL) []access.ACL {
 	if !slices.ContainsFunc(acls, locksOut) {
 		return acls

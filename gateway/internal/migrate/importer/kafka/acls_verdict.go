@@ -48,7 +48,8 @@ func governs(a access.ACL, operation access.Operation, kind access.Kind, name st
 		(a.Operation == operation || a.Operation == access.OperationAll || a.Deny && a.Operation == access.OperationDescribe)
 }
 
-// nameOrProbe returns the name of a topic that the ACL applies to.
+// nameOrProbe returns a topic name that the ACL matches. For a prefix or wildcard, that is a
+// made-up name.
 func nameOrProbe(a access.ACL) string {
 	switch {
 	case isWildcard(a):

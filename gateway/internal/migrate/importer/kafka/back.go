@@ -50,7 +50,7 @@ const (
 // flowsBack reports whether the topic's producers use Polylog, or did until `import reopen`.
 func (t *kafkaTopic) flowsBack() bool { return t.state.Finished || t.state.Back != nil }
 
-// adopt takes over the node's stored position, unless the partition is already further.
+// adopt loads the position that the node has stored, unless the partition is already past it.
 func (p *kafkaPartition) adopt(all []*importapi.Position) {
 	if int(p.index) >= len(all) || all[p.index] == nil {
 		p.back = nil

@@ -22,8 +22,8 @@ import (
 
 type groupHere struct {
 	importapi.Group
-	// settled holds the local offsets that the source is known to have reached. If the source later
-	// has lower ones, an operator has reset or deleted the group there, which must stand.
+	// settled holds the local offsets that the source is known to have reached. Lower offsets at the
+	// source mean that an operator has reset or deleted the group there, which must not be undone.
 	settled  map[topicPartition]int64
 	hasRun   bool   // this process has seen the group with members at Polylog
 	isAhead  bool   // some of the group's offsets are not copied to the source yet
@@ -68,7 +68,8 @@ const searchTime = 30 * time.Second
 // returns a lower offset, and exact is false.
 func (g *kafkaGroup) offsetHere(p *kafkaPartition, there int64) (here int64, exact bool) {
 	b := p.back
-	// A group may have passed the first gaps here while its Kafka offset is still the last equal one.
+	// The group may have skipped the first local gaps, and still be at the last offset that is equal
+	// on both brokers.
 	isBeforeHoles := b != nil && there == b.Equal && b.Here > b.Equal
 	switch {
 	case b == nil || there <= b.Finish && !isBeforeHoles:

@@ -21,8 +21,8 @@ const (
 type commitWatch struct {
 	advanced  time.Time // when the offsets were last seen to advance
 	busyUntil time.Time // when the consumer will have missed two commits
-	// unsureUntil is set if the group had no members when the importer started. Until then, the group
-	// has not been watched for long enough to count as idle.
+	// unsureUntil is when a group without members has been watched for long enough to count as idle.
+	// It is set only for groups that had no members when the importer started.
 	unsureUntil time.Time
 }
 

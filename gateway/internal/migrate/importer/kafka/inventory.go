@@ -38,7 +38,7 @@ func (h hiddenNames) has(name string) bool {
 	return found
 }
 
-// followedBy returns the state after a round that has found these names hidden.
+// followedBy returns the next state, given the names that a round has found hidden.
 func (h hiddenNames) followedBy(names []string) hiddenNames {
 	next := hiddenNames{}
 	for name, wasHidden := range h {
@@ -201,8 +201,7 @@ const (
 	grantOnAll   = "give the importer's user Describe on all topics, or accept the risk with -except-topics " + probeTopic
 )
 
-// mayBeChosen reports whether a topic name or probe may match the selection. The probe for all
-// topics also covers those of -topics.
+// mayBeChosen reports whether a topic name, or a probe for a prefix, may match the selected topics.
 func (k *Kafka) mayBeChosen(name string) bool {
 	if name == probeTopic {
 		return importer.Pattern{Except: k.Topics.Except}.Matches(name)

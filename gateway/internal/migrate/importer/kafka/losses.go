@@ -197,15 +197,15 @@ func (k *Kafka) checkDeletions(p *kafkaPartition, in *kmsg.FetchResponseTopicPar
 	}
 }
 
-// noteWritten records the timestamp of a record that the node has or is about to get. Every
-// tombstone that is still to be copied was written after that time.
+// noteWritten records the timestamp of a copied record. Any tombstone that is still to be copied is
+// newer.
 func (p *kafkaPartition) noteWritten(millis int64) {
 	if at := time.UnixMilli(millis); at.Before(time.Now()) {
 		p.sound = later(p.sound, at)
 	}
 }
 
-// hasGap reports whether an offset from this one to the batch's last has no record.
+// hasGap reports whether any offset between the given one and the batch's end has no record.
 func hasGap(b record.Batch, from int64) bool {
 	want := b.LastOffset() + 1 - from
 	if b.BaseOffset() >= from || want <= 0 {

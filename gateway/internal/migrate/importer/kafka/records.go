@@ -108,8 +108,8 @@ func (k *Kafka) postPieces(ctx context.Context, pieces []importapi.Piece, batche
 	return k.Post(ctx, k.Vhost, "records", slices.Concat(parts...), nil)
 }
 
-// findRefused sends the pieces of a refused shipment one by one, and returns the error of the topic
-// that the node refuses. A piece that the node has stored already gets 412.
+// findRefused finds out which topic made the node refuse a request. It resends each topic's records
+// separately, and returns the first error. Records that are already stored get status 412.
 func (k *Kafka) findRefused(ctx context.Context, s *shipment, refusal error) error {
 	for i, name := range s.topics {
 		err := k.postPieces(ctx, s.pieces[i:i+1], s.batches[i:i+1])

@@ -53,7 +53,7 @@ type kafkaPartition struct {
 	back               *wayBack  // nil unless some importer copies the partition back
 	sentBack           int64     // offsets copied back while this process was writing
 	last               lastRecord
-	sound              time.Time // tombstones that are still to be copied matter only if written after this time
+	sound              time.Time // only tombstones that were written after this time can have been missed
 	purgeChecked       int64     // the start offset for which wasPurged was computed
 	wasPurged          bool
 }

@@ -65,7 +65,7 @@ func (b *wayBack) pairs(batch record.Batch) (all []offsetPair, err error) {
 	return all, it.Err()
 }
 
-// pass advances the position past the next batch of Kafka's log.
+// pass advances the position past the next batch in Kafka's log.
 func (b *wayBack) pass(batch record.Batch) error {
 	base, end := batch.BaseOffset(), batch.LastOffset()+1
 	if end <= b.There {
@@ -94,8 +94,8 @@ func (b *wayBack) pass(batch record.Batch) error {
 	return nil
 }
 
-// explainUnread accounts for the offsets that could not be read, given the sequence number that
-// follows them. Each of the importer's records among them used at least one local offset.
+// explainUnread works out how many of the unreadable offsets were the importer's own records, from
+// the sequence number that follows them. Each of those used at least one local offset.
 func (b *wayBack) explainUnread(sequence int64) {
 	own := (sequence - b.Sequence) & sequenceMask
 	if own > b.unread { // the sequence number has decreased, so a duplicate batch follows
@@ -180,9 +180,9 @@ func (k *Kafka) passAnswer(ctx context.Context, p *kafkaPartition, in *kmsg.Fetc
 	return nil
 }
 
-// askForSequence accounts for deleted offsets that no batch of the importer follows. If Kafka has
-// also forgotten the producer, they count as another producer's, so their records may be duplicated
-// but are never skipped.
+// askForSequence asks Kafka for the producer's sequence number, to account for deleted offsets at
+// the end of the log. If Kafka has forgotten the producer, the records are copied again rather than
+// skipped.
 func (k *Kafka) askForSequence(ctx context.Context, p *kafkaPartition) error {
 	ctx, cancel := context.WithTimeout(ctx, importer.AnswerTimeout)
 	defer cancel()

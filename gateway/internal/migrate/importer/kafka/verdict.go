@@ -111,7 +111,7 @@ func (k *Kafka) migrationObstacle(group string) string {
 	return cmp.Or(k.vhostObstacle, k.loginObstacle, k.accessObstacle(group), k.commitObstacle(group))
 }
 
-// judgeOnlyHere sets the verdict of an idle group that reads topics that the source lacks.
+// judgeOnlyHere sets the verdict of an idle group whose topics exist only at Polylog.
 func (h *groupHere) judgeOnlyHere(row *importapi.Row) {
 	row.Verdict, row.Reason = importapi.MayMove, h.onlyHere()
 	row.BlockRollback("it can start " + h.onlyHere())

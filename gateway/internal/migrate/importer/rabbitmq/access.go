@@ -232,7 +232,8 @@ func (a *accessFollower) copyChanges(ctx context.Context, rules []*rule) error {
 	if err != nil {
 		return err
 	}
-	// The caller's password was not copied, so an importer that runs as another user must copy it.
+	// The caller's own password was not copied. An importer that runs as another user must still copy
+	// it.
 	rules = slices.DeleteFunc(slices.Clone(rules), func(r *rule) bool { return r.user != "" && r.user == a.Node.User })
 	isSaved := true
 	for vhost, m := range n.memories {
@@ -246,9 +247,9 @@ func (a *accessFollower) copyChanges(ctx context.Context, rules []*rule) error {
 	return nil
 }
 
-// remember stores the rules that concern a vhost. A rule that the node lacks keeps its earlier
-// entry, and a rule whose copies differ is not recorded as agreed. A user concerns the vhosts of
-// its permissions, or all vhosts if it has none.
+// remember stores a vhost's rules at the node. A rule that the node lacks keeps its earlier entry,
+// and one that differs between the brokers is not marked as agreed. A user belongs to the vhosts in
+// which it has permissions, or to all if it has none.
 func remember(ctx context.Context, m *sidebyside.Memory, vhost string, rules []*rule, here map[string]*rule) (isSaved bool, err error) {
 	isElsewhere := map[string]bool{}
 	for _, r := range rules {

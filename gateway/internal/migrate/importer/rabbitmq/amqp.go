@@ -244,7 +244,7 @@ func (c *amqpChannel) collect(maxBytes int) (d deliveries, err error) {
 // liveness notices a source that has stopped answering.
 type liveness struct{ heard time.Time }
 
-// check is called after each gather. It asks an idle source for the queue's length.
+// check runs after each batch. If the source is idle, it asks for the queue's length.
 func (l *liveness) check(c *amqpChannel, queue string, d *deliveries) error {
 	if l.heard.IsZero() || len(d.messages) > 0 || d.length != nil {
 		l.heard = time.Now()

@@ -31,8 +31,8 @@ var returnCounts = []string{"x-delivery-count", message.HeaderAcquiredCount}
 
 // sighting holds the facts about a message that one delivery reveals.
 type sighting struct {
-	// isPlain means that the message has nothing that AMQP 0-9-1 would lose. It may then have been
-	// published over 0-9-1, and have headers that AMQP 1.0 omits.
+	// isPlain means that the message can be read over AMQP 0-9-1 without loss. It may have been
+	// published that way, with headers that AMQP 1.0 omits.
 	isPlain     bool
 	isGuess     bool // the source failed to deliver the message over AMQP 1.0
 	redelivered bool
@@ -40,7 +40,7 @@ type sighting struct {
 	bodySum     uint32 // checksum of the message's last data section
 }
 
-// repeats reports whether this delivery can be of a message that was seen and requeued.
+// repeats reports whether this delivery may be a redelivery of a message that was inspected.
 func (s sighting) repeats(seen sighting) bool {
 	return s.redelivered && (seen.isGuess || s.bodySum == seen.bodySum)
 }

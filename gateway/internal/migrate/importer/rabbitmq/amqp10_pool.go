@@ -42,8 +42,8 @@ func (l *lender) lend(ctx context.Context, vhost string, use func(*amqp10Conn) e
 	})
 }
 
-// take returns an idle connection to the vhost. If there is none, it returns a connection that the
-// caller must close to make room, or nil.
+// take returns an idle connection to the vhost. Otherwise it returns nil, or a connection to
+// another vhost that the caller must close first.
 func (l *lender) take(vhost string) (c *amqp10Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -74,8 +74,8 @@ func (r *RabbitMQ) warnOfTurns() {
 
 func (r *RabbitMQ) isCrowded() bool { return r.queueTurns.askers.Load() > fewQueues }
 
-// endsTurn reports whether a followed queue should give up its channel. It also clears isSuspect
-// once the queue is past the messages that the closed connection requeued.
+// endsTurn reports whether a queue should release its channel. It also clears isSuspect once the
+// messages that a closed connection had requeued are consumed.
 func (m *queueMove) endsTurn(isEmpty, isIdle bool) bool {
 	if m.q.isSuspect && (isEmpty || m.isFresh) {
 		m.q.isSuspect = false
@@ -93,8 +93,8 @@ func (m *queueMove) isWanted(isIdle bool) bool {
 	return m.queueTurns.isWanted(m.began, isIdle)
 }
 
-// holdsOthersUp reports whether other queues wait for the turn, the memory or the AMQP 1.0
-// connection that this one has.
+// holdsOthersUp reports whether other queues are waiting for this queue's turn, memory or AMQP 1.0
+// connection.
 func (m *queueMove) holdsOthersUp() bool {
 	return m.isWanted(true) || m.c.isShared && m.c.Lags() || m.c10 != nil && m.lender.isWanted(m.began, true)
 }

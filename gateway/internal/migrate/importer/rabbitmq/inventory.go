@@ -45,9 +45,9 @@ func (r *RabbitMQ) omitted() (all []importapi.Omission) {
 	return all
 }
 
-// omissionsFor returns the part of the omissions that a vhost's report carries. A vhost that is not
-// joined has no report, and may not exist here. Every report names such vhosts, but only the
-// carrier's report lists their queues, which can be thousands.
+// omissionsFor returns the omitted objects that a vhost's report lists. Every report names the
+// vhosts that are not migrated, because those have no report of their own. Only one report lists
+// their queues, which can be thousands.
 func omissionsFor(all []importapi.Omission, vhost, carrier string) (some []importapi.Omission) {
 	for _, o := range all {
 		if o.Vhost != vhost && (vhost == carrier || carrier == "" || o.Kind == "vhost" && !o.IsExcluded) {
@@ -57,7 +57,7 @@ func omissionsFor(all []importapi.Omission, vhost, carrier string) (some []impor
 	return some
 }
 
-// carrier returns the first vhost that this importer reports on, or "".
+// carrier returns the vhost whose report lists the omitted queues, or "".
 func (r *RabbitMQ) carrier() string {
 	if i := slices.IndexFunc(r.joins.names, r.bridge.HasReported); i >= 0 {
 		return r.joins.names[i]

@@ -57,7 +57,7 @@ func (r *RabbitMQ) warnOfHandOvers(file definitions) {
 }
 
 // lossyShovels returns the shovels that name no destination, by the vhost that they read from. A
-// host name does not show whether it is the source's own, so in doubt it is assumed to be.
+// host name may be the source's own, so it is assumed to be.
 func lossyShovels(file definitions) map[string][]sidebyside.Shovel {
 	var parameters []fields
 	_ = json.Unmarshal(file["parameters"], &parameters) // an absent section has no entries

@@ -76,8 +76,8 @@ func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 	return joined, nil
 }
 
-// forgetEmpty removes a queue from the skipped objects if it was empty at the source, and one
-// broker has no copy of it. Nothing renews or mirrors the copies once the brokers are separated.
+// forgetEmpty removes a queue from the skipped objects if it was empty at the source and exists on
+// only one broker. After the migration, nothing recreates or renews such a queue.
 func (r *RabbitMQ) forgetEmpty(ctx context.Context, joined []string) {
 	left, isGone := r.LeftObjects(), map[string]bool{}
 	for key := range r.defined {

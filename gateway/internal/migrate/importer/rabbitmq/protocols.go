@@ -166,8 +166,8 @@ func (m *bothMove) round(ctx context.Context, length uint32) (err error) {
 	return withAdvice(err, q)
 }
 
-// forget prepares another inspection of a queue whose order has changed since the last one. It
-// gives up on the queue while a later run can still read its known messages twice.
+// forget discards the inspection results of a queue whose order has changed. It gives up on the
+// queue early enough that a later run can still read those messages twice.
 func (m *bothMove) forget() error {
 	isWorn := slices.ContainsFunc(m.q.known, func(s sighting) bool { return !m.q.survives(s.returns + 2*returnsNeeded) })
 	m.warnOfTwins()
@@ -252,9 +252,8 @@ func (m *bothMove) awaitReturn(ctx context.Context, length uint32) error {
 	return nil
 }
 
-// takeAgainBy10 stores the messages that were requeued only because plain messages preceded them.
-// If the queue's order has changed meanwhile, a plain message may arrive instead, and is requeued
-// as usual.
+// takeAgainBy10 consumes over AMQP 1.0 the messages that were requeued only to keep them behind
+// plain ones. If the order has changed and a plain message arrives, it is requeued as usual.
 func (m *bothMove) takeAgainBy10(ctx context.Context, seen []sighting) (isAsSeen bool, err error) {
 	stored, _, err := m.takeBy10(ctx, len(seen))
 	return slices.EqualFunc(stored, seen, sighting.repeats), err

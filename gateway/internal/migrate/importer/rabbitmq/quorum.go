@@ -30,7 +30,7 @@ func (m *queueMove) window() int {
 		return most
 	case m.capacity != nil && *m.capacity <= 0:
 		return 0
-	// A queue delivers its requeued messages first, so all messages after a fresh one are fresh too.
+	// A queue delivers requeued messages first, so after one new message, all others are new too.
 	case m.q.deliveryLimit == 0 || !m.isFresh:
 		return 1
 	case m.capacity != nil:
@@ -117,9 +117,9 @@ func deliveryLimitOf(value any) int64 {
 	return int64(min(n, math.MaxInt32))
 }
 
-// lowerLimits gives each queue the lowest delivery limit that a policy may give it. It ignores the
-// policies' priorities, because a limit that is too low only makes the move more careful. The
-// management API's effective policy lags behind a new policy.
+// lowerLimits gives each queue the lowest delivery limit of any matching policy. It ignores the
+// policies' priorities, because too low a limit only makes the import more careful. It cannot use
+// the management API's effective policy, which lags.
 func (r *RabbitMQ) lowerLimits(file definitions) {
 	var policies []policy
 	var parameters []struct {
@@ -144,7 +144,7 @@ func (r *RabbitMQ) lowerLimits(file definitions) {
 	}
 }
 
-// mayMatcher returns a matcher for the result of compiling a pattern. The matcher is false only for
+// mayMatcher returns a matcher for a pattern that may have failed to compile. It is false only for
 // names that certainly do not match.
 func mayMatcher(matches func(string) (bool, error), invalid error) func(name string) bool {
 	return func(name string) bool {

@@ -379,7 +379,7 @@ func (r *RabbitMQ) finish(ctx context.Context, transferred time.Time) error {
 	if err := r.leaveUnacknowledged(ctx, transferred); err != nil {
 		return err
 	}
-	// Such a message may also have been requeued to a queue that the import does not read.
+	// A consumer may also have requeued messages to a queue that the import does not read.
 	if err := r.leaveUnread(ctx); err != nil {
 		return err
 	}

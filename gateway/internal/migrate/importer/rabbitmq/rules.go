@@ -160,8 +160,8 @@ func (r *rule) isLike(other *rule) bool {
 // ignorePriorities is the policy key that makes Polylog behave like an older RabbitMQ.
 const ignorePriorities = "ignore-priorities"
 
-// affectedQueues is like matcher, for a policy that only the node has. A policy with only Polylog's
-// own keys matters only where it overrides a policy of the source.
+// affectedQueues is like matcher, for a policy that exists only at Polylog. If it has only
+// Polylog's own keys, it matters only where it overrides a policy of the source.
 func (r *rule) affectedQueues(source []*rule) func(queue string) bool {
 	matches := r.matcher()
 	if len(r.policy().object("definition")) > 0 {
@@ -233,8 +233,8 @@ func (r *rule) matcher() func(queue string) bool {
 	}
 }
 
-// forbidder returns a predicate for the queues whose messages a permission keeps from being
-// forwarded.
+// forbidder returns a predicate for the queues whose messages cannot be forwarded for lack of a
+// permission.
 func (r *rule) forbidder() func(queue string) bool {
 	allower := func(kind string) func(string) bool {
 		matches, err := access.CompilePattern(cmp.Or(r.fields.text(kind), "^$"))

@@ -73,10 +73,11 @@ func (r *RabbitMQ) checkCopied(ctx context.Context, q *rabbitQueue) error {
 }
 
 const (
-	// quietAnswers is how many times an idle source must respond before a stream counts as fully read.
+	// quietAnswers is how many empty responses the source must give before a stream counts as fully
+	// read.
 	quietAnswers = 2
-	// seamAnswers is how many times the source must respond before it counts as lacking the last
-	// copied message.
+	// seamAnswers is how many empty responses show that the source no longer has the last copied
+	// message.
 	seamAnswers = 6
 	// busyTime is how long a stream is read beyond the end that it had at the start.
 	busyTime = 5 * time.Second

@@ -40,8 +40,8 @@ func seamOf(m importapi.Message) seam {
 	return seam{m.Offset + 1, crc32.Update(crc32.ChecksumIEEE(m.Body), crc32.IEEETable, marks), true}
 }
 
-// hasSeam reports whether the reading of a stream begins one message before the end of its copy. A
-// one-way run may read over AMQP 1.0, so it compares only with what it has copied itself.
+// hasSeam reports whether reading starts at the last copied message, in order to verify it. A
+// one-way run may read over AMQP 1.0, so it verifies only messages that it has copied itself.
 func (r *RabbitMQ) hasSeam(q *rabbitQueue, end int64) bool {
 	return !q.finished && end > 0 && (r.Both || q.seam.end == end)
 }

@@ -40,7 +40,7 @@ type turns struct {
 
 func newTurns(places int) *turns { return &turns{places: make(chan struct{}, places)} }
 
-// with runs a step when it gets a turn, or without one when it is overdue.
+// with runs a step once it gets a turn, or without a turn when the step is overdue.
 func (t *turns) with(ctx context.Context, overdue <-chan time.Time, step func() error) error {
 	t.askers.Add(1)
 	defer t.askers.Add(-1)
@@ -54,7 +54,8 @@ func (t *turns) with(ctx context.Context, overdue <-chan time.Time, step func() 
 	return step()
 }
 
-// isWanted reports whether a turn that began at some time should end.
+// isWanted reports whether a turn that began at the given time should end, because others are
+// waiting.
 func (t *turns) isWanted(began time.Time, isIdle bool) bool {
 	return t.askers.Load() > int64(cap(t.places)) && (isIdle || time.Since(began) > turnTime)
 }
@@ -76,9 +77,9 @@ func (r *RabbitMQ) inTurns(ctx context.Context, q *rabbitQueue, step func(contex
 	}
 }
 
-// overdue returns a channel that fires when a queue that only a consumer renews has used up half of
-// its x-expires. The first turn is overdue immediately, because the source does not report when the
-// queue was last used.
+// overdue returns a channel that fires when half of a queue's x-expires has passed, if only a
+// consumer can renew the queue. The first turn is overdue at once, because the source does not
+// report the queue's last use.
 func (q *rabbitQueue) overdue() <-chan time.Time {
 	if !q.isQuorum || q.visitEvery == 0 {
 		return nil
