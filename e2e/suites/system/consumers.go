@@ -127,13 +127,19 @@ func (r *run) restartWithoutRebalance(member, other *driver) error {
 
 // verifyGroup waits until the group has read the topic to its end, and checks what it received.
 func (r *run) verifyGroup(g *group, topic string, acknowledged []string) error {
-	check := func() error { return checkGroup(g.name, acknowledged, g.events()) }
+	deliveries := func() []event {
+		return slices.DeleteFunc(g.events(), func(e event) bool { return e.Name != "record_data" })
+	}
 	finished := r.committedAll(g.name, topic)
 	if g.class != consumerClass {
 		// A share group has no commit to wait for, and redelivers when a record's lock expires.
 		finished = func() error {
-			if err := check(); err != nil {
-				return errors.New(err.Error())
+			received := map[string]bool{}
+			for _, e := range deliveries() {
+				received[e.Value] = true
+			}
+			if checkComplete(g.name, acknowledged, received) != nil {
+				return errors.New("records are still missing")
 			}
 			return nil
 		}
@@ -142,7 +148,6 @@ func (r *run) verifyGroup(g *group, topic string, acknowledged []string) error {
 	for _, d := range g.members {
 		err = errors.Join(err, d.stop())
 	}
-	deliveries := slices.DeleteFunc(g.events(), func(e event) bool { return e.Name != "record_data" })
-	fmt.Printf("  %s got %d deliveries of %d acknowledged records\n", g.name, len(deliveries), len(acknowledged))
-	return errors.Join(check(), err)
+	fmt.Printf("  %s got %d deliveries of %d acknowledged records\n", g.name, len(deliveries()), len(acknowledged))
+	return errors.Join(checkGroup(g.name, acknowledged, g.events()), err)
 }

@@ -3,6 +3,7 @@ package system
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 )
@@ -11,6 +12,9 @@ import (
 // listens on all interfaces and runs any command that it is given, so the test needs its own
 // network namespace.
 var Trogdor = []Test{{Name: "round trip", play: (*run).playRoundTrip}}
+
+// roundTripTime is below patience, because a task that misses records reports only when it is over.
+const roundTripTime = patience - 30*time.Second
 
 func (r *run) playRoundTrip() error {
 	const topic, records = "round-trip", 30000
@@ -30,7 +34,7 @@ func (r *run) playRoundTrip() error {
 	task := fmt.Sprintf(`{"class": "org.apache.kafka.trogdor.workload.RoundTripWorkloadSpec", "durationMs": %d,
 		"clientNode": "client", "bootstrapServers": %q, "targetMessagesPerSec": 500, "maxMessages": %d, "consumerConf": %s,
 		"producerConf": {"max.block.ms": "60000"}, "activeTopics": {%q: {"numPartitions": 3, "replicationFactor": %d}}}`,
-		patience.Milliseconds(), r.servers(), records, consumer, topic, len(r.broker.addresses()))
+		roundTripTime.Milliseconds(), r.servers(), records, consumer, topic, len(r.broker.addresses()))
 	agent, err := r.startDriver(systemJars, "trogdor.agent.Agent", "--agent.config", config, "--node-name", "client", "--exec", task)
 	if err != nil {
 		return err
