@@ -74,7 +74,7 @@ func TestProgramsExist(t *testing.T) {
 	}
 	var soaks string // these tests run programs of their own
 	for _, name := range []string{"e2e/imports/shop_test.go", "e2e/imports/celery_test.go", "e2e/imports/spring_test.go",
-		"e2e/faults/kafka_outage_clients_test.go", "e2e/faults/routine_clients_test.go"} {
+		"e2e/faults/kafka_outage_clients_test.go", "e2e/faults/routine_clients_test.go", "e2e/faults/share_clients_test.go"} {
 		text, err := os.ReadFile(filepath.Join(root, name))
 		if err != nil {
 			t.Fatal(err)

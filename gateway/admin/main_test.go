@@ -6,4 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-func TestMain(m *testing.M) { sim.All(m, nil) }
+func TestMain(m *testing.M) {
+	sim.All(m, sim.RealTime{
+		"TestAClientOfHTTP10NoticesAResponseThatWasCutOff": "only a real TCP socket can be reset",
+	})
+}
