@@ -175,11 +175,9 @@ func TestAFollowerHasWhatItSaysItHas(t *testing.T) {
 				}
 				fresh.Commit(context.Background(), tx) // some are refused
 			}
-			await(t, func() bool {
-				s.follower.mu.Lock()
-				defer s.follower.mu.Unlock()
-				return len(order.numbers) == 0 || s.follower.delivered == order.last && s.follower.ahead == 0
-			})
+			if order.len() > 0 {
+				awaitReadable(t, s, order.last)
+			}
 			_, got := s.Hash()
 			if _, want := fresh.Hash(); got != want {
 				t.Errorf("after %d transactions the hash is %x, want %x", order.len(), got, want)

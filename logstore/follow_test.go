@@ -65,17 +65,27 @@ func (o *sharedOrder) Follow(ctx context.Context, after uint64, deliver func(uin
 	}
 }
 
-// caughtUp waits until the store has applied the whole order.
+// caughtUp waits until the store can read the whole order.
 func (o *sharedOrder) caughtUp(t *testing.T, s *Store) {
 	t.Helper()
 	o.mu.Lock()
 	n := len(o.proposals)
 	o.mu.Unlock()
+	awaitReadable(t, s, o.seq(n-1))
+}
+
+// awaitReadable waits until a follower has applied and written all proposals up to last. Records
+// are applied first, and become readable only when they are written.
+func awaitReadable(t *testing.T, s *Store, last uint64) {
+	t.Helper()
 	await(t, func() bool {
 		s.follower.mu.Lock()
 		defer s.follower.mu.Unlock()
-		return s.follower.delivered == o.seq(n-1) && s.follower.ahead == 0
+		return s.follower.delivered == last && s.follower.ahead == 0
 	})
+	if err := s.Sync(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // TestStoresThatFollowTheSameOrderAreEqual has two stores, one of which is killed in the middle
@@ -123,7 +133,6 @@ func TestStoresThatFollowTheSameOrderAreEqual(t *testing.T) {
 				t.Errorf("the hashes are %x and %x", ha, hb)
 			}
 			for _, s := range []*Store{a, b} {
-				await(t, func() bool { return m.compare(s, r) == nil || t.Failed() })
 				if err := m.compare(s, r); err != nil {
 					t.Error(err)
 				}
