@@ -56,7 +56,7 @@ type partitionWatch struct {
 // scanIfStale starts a scan if the quiet results may be outdated, or if isForced is set.
 func (c *connection) scanIfStale(isForced bool) {
 	w, p := &c.watches, c.principal()
-	changed, topics, isComplete := c.server.journal.Since(w.topics, c.namespace)
+	changed, topics, isComplete := c.server.opts.Topics.Journal().Since(w.topics, c.namespace)
 	permissions := p.Generation()
 	isCurrent := isComplete && !slices.ContainsFunc(changed, w.isWatched) &&
 		p == w.principal && permissions == w.permissions && c.successors() == nil && !c.server.isCutOff()

@@ -11,7 +11,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Server serves Kafka connections that the caller accepts.
@@ -25,7 +24,6 @@ type Server struct {
 	appender  *publish.Appender
 	memory    *budget.Budget
 	sessions  *fetchSessions
-	journal   *topic.Journal // tells fetches which topics have changed
 	shares    shareSessions
 	durable   durability
 	skipped   watermarks[groupShard]
@@ -58,7 +56,6 @@ func New(opts Options) *Server {
 		decode:    newAllowance(int64(opts.Limits.DecodingBytes)),
 		memory:    opts.Store.Memory(),
 		sessions:  newFetchSessions(opts.Limits.FetchSessions, opts.Now),
-		journal:   opts.Topics.NewJournal(),
 		durable:   durability{store: opts.Store},
 		searching: make(chan struct{}, mostSearching),
 		draining:  make(chan struct{}),
@@ -93,7 +90,6 @@ func (s *Server) Handle(nc net.Conn) {
 // first, Drain closes the remaining connections and returns the context's error.
 func (s *Server) Drain(ctx context.Context) error {
 	s.drain.Do(func() { close(s.draining) })
-	defer s.journal.Close()
 	return s.roster.Drain(ctx, (*connection).drain, func(c *connection) { c.cut(context.Cause(ctx)) })
 }
 

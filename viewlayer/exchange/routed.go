@@ -12,7 +12,6 @@ import (
 // once and then follows the changes, so that deleting many exchanges does not relist all topics.
 type routedTopics struct {
 	mu          sync.Mutex
-	journal     *topic.Journal // created by the first query, and closed with the store
 	byNamespace map[string]*topicRoutes
 }
 
@@ -26,15 +25,15 @@ func (r *Router) isRoutedTo(x *exchange) (bool, error) {
 	all := &r.routed
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if all.journal == nil {
-		all.journal, all.byNamespace = r.topics.NewJournal(), map[string]*topicRoutes{}
+	if all.byNamespace == nil {
+		all.byNamespace = map[string]*topicRoutes{}
 	}
 	routes := all.byNamespace[x.Namespace]
 	if routes == nil {
 		routes = &topicRoutes{}
 		all.byNamespace[x.Namespace] = routes
 	}
-	if err := routes.update(r.topics, all.journal, x.Namespace); err != nil {
+	if err := routes.update(r.topics, x.Namespace); err != nil {
 		return false, err
 	}
 	for _, name := range routes.exchanges {
@@ -45,8 +44,8 @@ func (r *Router) isRoutedTo(x *exchange) (bool, error) {
 	return false, nil
 }
 
-func (rs *topicRoutes) update(topics *topic.Catalog, journal *topic.Journal, namespace string) error {
-	changed, position, complete := journal.Since(rs.position, namespace)
+func (rs *topicRoutes) update(topics *topic.Catalog, namespace string) error {
+	changed, position, complete := topics.Journal().Since(rs.position, namespace)
 	if !complete {
 		all, err := topics.List(namespace)
 		if err != nil {

@@ -50,7 +50,7 @@ func (g *group) match(now time.Time, text string) (*pattern, error) {
 
 // update brings a pattern's topics up to date.
 func (g *group) update(now time.Time, p *pattern) error {
-	changed, position, complete := g.c.journal.Since(p.position, g.name.namespace)
+	changed, position, complete := g.c.opts.Topics.Journal().Since(p.position, g.name.namespace)
 	if !complete && now.Before(p.again) {
 		return nil
 	}

@@ -1,30 +1,35 @@
 package topic
 
 import (
-	"errors"
-	"slices"
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
 )
 
-// journalKept is the minimum number of changes that a Journal remembers.
-const journalKept = 4096
+// A journal remembers as many changes as there are topics, but at least journalMin. A reader that
+// is further behind finds it cheaper to list the topics.
+const journalMin = 128
 
 // Journal reports which topics any node has created, changed or deleted since a reader last asked.
 // It starts recording at the first query, needs no goroutine, and never lags behind the catalog.
 type Journal struct {
 	store *logstore.Store
 
-	mu      sync.Mutex
-	watcher *logstore.Watcher
-	recent  []place
-	first   uint64 // the position of recent[0]
-	closed  bool
+	mu     sync.Mutex
+	feed   *prefix.Feed
+	recent []place
+	first  uint64 // the position of recent[0]
 }
 
-// NewJournal returns a journal of the catalog's topics.
-func (c *Catalog) NewJournal() *Journal { return &Journal{store: c.store} }
+// Journal returns the journal of the catalog's topics, which all readers share.
+func (c *Catalog) Journal() *Journal { return c.journal }
+
+// Deprecated: Use Journal.
+func (c *Catalog) NewJournal() *Journal { return c.journal }
+
+// Deprecated: The journal ends with the store, so Close does nothing.
+func (j *Journal) Close() {}
 
 // Since returns the names of the namespace's topics that have changed since a position, and the
 // position for the next call. If complete is false, the journal does not reach back so far, and the
@@ -32,51 +37,34 @@ func (c *Catalog) NewJournal() *Journal { return &Journal{store: c.store} }
 func (j *Journal) Since(position uint64, namespace string) (names []string, next uint64, complete bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.closed || j.update() != nil {
-		return nil, 0, false
-	}
-	next = j.first + uint64(len(j.recent))
-	if position < j.first {
-		return nil, next, false
-	}
-	for _, p := range j.recent[position-j.first:] {
-		if p.namespace == namespace {
-			names = append(names, p.name)
+	j.feed.Poll(j.restart, j.add)
+	next, complete = j.first+uint64(len(j.recent)), position >= j.first
+	if complete {
+		for _, p := range j.recent[position-j.first:] {
+			if p.namespace == namespace {
+				names = append(names, p.name)
+			}
 		}
 	}
-	return names, next, true
+	if len(j.recent) > journalMin && position < next {
+		j.drop(len(j.recent) - max(journalMin, j.store.Count(topicPrefix)))
+	}
+	return names, next, complete
 }
 
-// update reads the changes that the store has made since the last call.
-func (j *Journal) update() error {
-	for {
-		if j.watcher == nil {
-			j.watcher = j.store.Watch(topicPrefix)
-			j.first, j.recent = j.first+uint64(len(j.recent))+1, nil // skip past every earlier position
-		}
-		e, ok, err := j.watcher.Poll()
-		if errors.Is(err, logstore.ErrWatchLagged) {
-			j.watcher = nil
-			continue
-		}
-		if !ok {
-			return err
-		}
-		if p, ok := splitKey(e.Key); ok && e.Seq > 0 {
-			j.recent = append(j.recent, p)
-		}
-		if len(j.recent) == 2*journalKept {
-			j.first, j.recent = j.first+journalKept, slices.Delete(j.recent, 0, journalKept)
-		}
+// restart skips past every earlier position, because changes may have been missed.
+func (j *Journal) restart() { j.first, j.recent = j.first+uint64(len(j.recent))+1, nil }
+
+func (j *Journal) add(e logstore.Event) {
+	if p, ok := splitKey(e.Key); ok && e.Seq > 0 {
+		j.recent = append(j.recent, p)
 	}
 }
 
-// Close stops following the catalog.
-func (j *Journal) Close() {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.closed = true
-	if j.watcher != nil {
-		j.watcher.Stop()
+// drop forgets the n oldest changes.
+func (j *Journal) drop(n int) {
+	if n > 0 {
+		clear(j.recent[:n])
+		j.first, j.recent = j.first+uint64(n), j.recent[n:]
 	}
 }
