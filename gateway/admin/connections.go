@@ -97,13 +97,13 @@ func (cs *connections) serve(next http.Handler) http.HandlerFunc {
 // shows that it was cut off. The server closes the socket as soon as a write fails, so the reset
 // must be prepared first. Errors only mean that the socket is closed already.
 func resetUnlessComplete(conn net.Conn, r *http.Request, respond func()) {
-	tcp, is := socketOf(conn).(*net.TCPConn)
+	tcp, is := socketOf(conn).(interface{ SetLinger(int) error }) // also a proxy's connection
 	if !is || r.ProtoAtLeast(1, 1) {
 		respond()
 		return
 	}
 	_ = tcp.SetLinger(0)
-	end := tcp.Close // after a panic, TLS would announce an orderly end
+	end := socketOf(conn).Close // after a panic, TLS would announce an orderly end
 	defer func() { _ = end() }()
 	respond()
 	end = func() error { return tcp.SetLinger(-1) }

@@ -7,18 +7,23 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"testing"
 	"time"
+
+	"github.com/polylog-broker/polylog/gateway/internal/proxied"
 )
 
 func TestAClientOfHTTP10NoticesAResponseThatWasCutOff(t *testing.T) {
 	for name, c := range map[string]struct {
 		between func(http.ResponseWriter)
 		isWhole bool
+		proxies []netip.Prefix
 	}{
-		"complete":  {func(http.ResponseWriter) {}, true},
-		"aborted":   {func(http.ResponseWriter) { panic(http.ErrAbortHandler) }, false},
-		"timed out": {func(w http.ResponseWriter) { http.NewResponseController(w).SetWriteDeadline(time.Unix(1, 0)) }, false},
+		"complete":               {func(http.ResponseWriter) {}, true, nil},
+		"aborted":                {func(http.ResponseWriter) { panic(http.ErrAbortHandler) }, false, nil},
+		"aborted behind a proxy": {func(http.ResponseWriter) { panic(http.ErrAbortHandler) }, false, []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}},
+		"timed out":              {func(w http.ResponseWriter) { http.NewResponseController(w).SetWriteDeadline(time.Unix(1, 0)) }, false, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			half, conns := make([]byte, 64<<10), newConnections(0)
@@ -28,6 +33,7 @@ func TestAClientOfHTTP10NoticesAResponseThatWasCutOff(t *testing.T) {
 				w.Write(half)
 			})))
 			server.Config.ConnContext = conns.open
+			server.Listener = &proxied.Listener{Listener: server.Listener, Proxies: c.proxies, IsHTTP: true}
 			server.Start()
 			defer server.Close()
 			conn, err := net.Dial("tcp", server.Listener.Addr().String())
