@@ -147,3 +147,42 @@ func BenchmarkProduceDurable(b *testing.B) {
 		}
 	})
 }
+
+// BenchmarkFullFetch measures a record for a consumer without a fetch session, such as librdkafka,
+// whose every request and response names 5,000 quiet partitions. The client decodes nothing.
+func BenchmarkFullFetch(b *testing.B) {
+	for _, topics := range []int{1, 5000} {
+		b.Run(fmt.Sprint("topics=", topics), func(b *testing.B) {
+			br := startBroker(b, nil)
+			req := kmsg.NewPtrFetchRequest()
+			req.Version, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 16, 10_000, 1, 50<<20
+			var last *topic.Topic
+			for i := range topics {
+				last = br.topic(fmt.Sprint("bench", i), func(s *topic.Spec) { s.Partitions = 5000 / topics })
+				t := kmsg.FetchRequestTopic{TopicID: last.ID}
+				for j := range last.Shards {
+					p := kmsg.NewFetchRequestTopicPartition()
+					p.Partition, p.PartitionMaxBytes = int32(j), 1<<20
+					t.Partitions = append(t.Partitions, p)
+				}
+				req.Topics = append(req.Topics, t)
+			}
+			r, w := br.dial(), br.dial()
+			var frame []byte
+			b.ReportAllocs()
+			for b.Loop() {
+				waited := br.server.stats.fetchesWaited.Load()
+				frame = r.f.AppendRequest(frame[:0], req, 1)
+				r.conn.Write(frame)
+				for br.server.stats.fetchesWaited.Load() == waited {
+					time.Sleep(50 * time.Microsecond)
+				}
+				w.mustProduce(last, "x")
+				if _, _, err := r.receiveFrame(); err != nil {
+					b.Fatal(err)
+				}
+				req.Topics[topics-1].Partitions[0].FetchOffset++
+			}
+		})
+	}
+}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/protocols/kafka/wire"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -51,4 +53,21 @@ func TestAWaitingFetchReadsItsRecordsOnce(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestSpareFetchListsAreEmptyAndAboutAsLargeAsRequested(t *testing.T) {
+	for _, n := range []int{5000, 5000, 1, 4100, 8000, 0, 3, 2} {
+		l := takeLists(n)
+		if len(l.targets)+len(l.results)+len(l.topics)+len(l.partitions) > 0 || cap(l.targets) > 2*n {
+			t.Fatalf("the lists for %d partitions have %d results, and room for %d", n, len(l.results), cap(l.targets))
+		}
+		if slices.ContainsFunc(l.results[:cap(l.results)], func(r fetchResult) bool { return r.records != nil }) {
+			t.Fatalf("the lists for %d partitions keep an earlier fetch's records alive", n)
+		}
+		for range n {
+			l.targets, l.results = append(l.targets, fetchTarget{}), append(l.results, fetchResult{records: [][]byte{{1}}})
+			l.topics, l.partitions = append(l.topics, wire.FetchTopic{}), append(l.partitions, wire.FetchPartition{})
+		}
+		l.giveBack()
+	}
 }

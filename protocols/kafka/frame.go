@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// frame is the memory of one request, without its size field. The frames of Produce requests are
-// pooled, because they are large and nothing keeps references into them. Other frames are left to
-// the garbage collector.
+// frame is the memory of one request, without its size field. The frames of Produce and Fetch are
+// pooled, because they can be large and nothing keeps references into them. Other frames are left
+// to the garbage collector.
 type frame struct{ bytes []byte }
 
 // spareFrames has a pool for each power of two. The budget counts the size of a request, so a small

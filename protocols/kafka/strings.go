@@ -4,6 +4,8 @@ import (
 	"math"
 	"reflect"
 	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // Flexible versions can express strings over stringMax bytes, but older versions cannot, and
@@ -42,8 +44,9 @@ func hasLongString(v reflect.Value) bool {
 			}
 		}
 	case reflect.Slice:
-		if kind := v.Type().Elem().Kind(); kind != reflect.String && kind != reflect.Struct {
-			return false // bytes and numbers
+		of := v.Type().Elem()
+		if of.Kind() != reflect.String && of.Kind() != reflect.Struct || of == reflect.TypeFor[kmsg.FetchRequestTopicPartition]() {
+			return false // bytes, numbers, and the many partitions of a fetch, which hold only numbers
 		}
 		for i := range v.Len() {
 			if hasLongString(v.Index(i)) {
