@@ -90,7 +90,7 @@ func (v *View) layoutsAt(ctx context.Context, m *snapshot, t *topic.Topic) ([]La
 	all := make([]Layout, len(parts))
 	for i, p := range parts {
 		all[i].Cursor = p.cursor
-		for _, r := range unite(p.below) {
+		for _, r := range mergeRanges(p.below) {
 			all[i].runs = append(all[i].runs, Run{Range: r, State: StateDelayed})
 		}
 	}

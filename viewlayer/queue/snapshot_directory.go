@@ -45,7 +45,7 @@ func (d *directory) locate(v *View, queues []topic.ID) (*logstore.Moment, []logs
 	}
 	// Take the snapshot last, so that it has none of the records that were skipped or pruned as
 	// deleted. Records from d.known on may belong to any queue.
-	return v.store.Moment(), unite(append(ranges, logstore.Range{From: d.known, To: maxOffset})), nil
+	return v.store.Moment(), mergeRanges(append(ranges, logstore.Range{From: d.known, To: maxOffset})), nil
 }
 
 func (d *directory) readNew(v *View) error {
