@@ -18,9 +18,13 @@ func (r *Router) Publishes() *recent.Memory { return r.publishes }
 // SavePublishes stores this node's recent publishes, and returns when it is due again. It also
 // expires those of each node for which replaces reports true.
 func (r *Router) SavePublishes(ctx context.Context, hasVhost, replaces func(name string) bool) (time.Duration, error) {
+	r.Refresh()
 	return r.publishes.Save(ctx, recent.Surroundings{HasVhost: hasVhost, Replaces: replaces, HasExchange: func(vhost, name string) bool {
 		_, exists := r.appendCountKey(nil, vhost, []byte(name))
 		return exists
+	}, HasTopic: func(vhost, name string) bool {
+		_, err := r.topics.Find(vhost, name)
+		return err == nil
 	}})
 }
 

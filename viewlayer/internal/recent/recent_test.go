@@ -18,6 +18,7 @@ type scene struct {
 	now     time.Time
 	missing string // a vhost or exchange
 	offline string // a node
+	topic   string // the only one
 }
 
 func newScene(t *testing.T, pinned int) *scene {
@@ -48,6 +49,7 @@ func (s *scene) save(m *Memory) bool {
 	_, err := m.Save(s.Context(), Surroundings{
 		HasVhost:    func(name string) bool { return name != s.missing },
 		HasExchange: func(_, name string) bool { return name != s.missing },
+		HasTopic:    func(_, name string) bool { return name == s.topic },
 		Replaces:    func(node string) bool { return node == s.offline },
 	})
 	s.must(err)
@@ -88,7 +90,7 @@ func TestFullMemoryEvictsNothing(t *testing.T) {
 	if omitted != 50 || len(keys) != 40 || keys["x0"] != keysMax || keys["x39"] != totalMax%keysMax {
 		t.Errorf("%d exchanges are incomplete, and the keys are %v", omitted, keys)
 	}
-	s.missing = "x0"
+	s.missing, s.topic = "x0", "x0"
 	s.save(m)
 	if publish(m, "new", "k", ""); m.total.Load() != totalMax-keysMax+1 {
 		t.Errorf("a deleted exchange has made no room: %d keys", m.total.Load())
@@ -135,6 +137,21 @@ func TestKeysObeyTheErasureDeadline(t *testing.T) {
 	s.now = s.now.Add(6 * time.Hour)
 	if s.save(m); len(m.exchanges) > 0 || m.total.Load() != 0 {
 		t.Error("the key is still in memory")
+	}
+}
+
+func TestDeletedExchangeIsRememberedOnlyForATopicOfItsNameOrKey(t *testing.T) {
+	s := newScene(t, 0)
+	m := s.start("a", 0)
+	publish(m, "x", "k", "")
+	s.missing = "x"
+	for _, s.topic = range []string{"x", "k"} {
+		s.save(m)
+		s.expect(m.All(""), "x k ann  0s")
+	}
+	s.topic = "other"
+	if s.save(m); len(m.exchanges) > 0 || s.store.Count(snapshotPrefix) > 0 {
+		t.Errorf("these are left: %v", m.All(""))
 	}
 }
 

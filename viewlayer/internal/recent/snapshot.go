@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -91,6 +92,7 @@ func encode(entries []Publish) []byte {
 type Surroundings struct {
 	HasVhost    func(name string) bool
 	HasExchange func(vhost, name string) bool
+	HasTopic    func(vhost, name string) bool
 	// Replaces reports whether this node expires the snapshot of another node that is offline.
 	Replaces func(node string) bool
 }
@@ -109,10 +111,10 @@ func (m *Memory) Save(ctx context.Context, world Surroundings) (time.Duration, e
 			wanted[s.key()] = since(oldest, slices.Clone(s.entries))
 		}
 	}
-	// A deleted exchange may return, and its keys still tell which exchange a topic has replaced.
+	// A deleted exchange's keys tell which exchange a topic has replaced, if it is named like them.
 	isCrowded := m.total.Load() > totalMax/2
-	m.forgetWhere(func(at place) bool {
-		return !world.HasVhost(at.vhost) || isCrowded && !world.HasExchange(at.vhost, at.exchange)
+	m.forgetWhere(func(x *exchange) bool {
+		return !world.HasVhost(x.vhost) || !world.HasExchange(x.vhost, x.exchange) && (isCrowded || !x.namesTopic(world))
 	})
 	if !m.store.AllHaveRevision(revision.RecentPublishes) {
 		return pause, nil
@@ -136,18 +138,19 @@ func (m *Memory) Save(ctx context.Context, world Surroundings) (time.Duration, e
 	return pause, m.write(ctx, known, wanted)
 }
 
-// forgetWhere calls its predicates without the lock, because they acquire other locks.
-func (m *Memory) forgetWhere(isUnwanted func(place) bool) {
-	unwanted := map[place]bool{}
+// namesTopic reports whether a topic is named like the exchange or one of its keys.
+func (x *exchange) namesTopic(world Surroundings) bool {
+	names := slices.AppendSeq([]string{x.exchange}, maps.Keys(*x.keys.Load()))
+	return slices.ContainsFunc(names, func(name string) bool { return world.HasTopic(x.vhost, name) })
+}
+
+// forgetWhere calls its predicate without the lock, because that acquires other locks.
+func (m *Memory) forgetWhere(isUnwanted func(*exchange) bool) {
 	m.mu.RLock()
-	for at := range m.exchanges {
-		unwanted[at] = false
-	}
+	unwanted := maps.Clone(m.exchanges)
 	m.mu.RUnlock()
-	for at := range unwanted {
-		unwanted[at] = isUnwanted(at)
-	}
-	m.sweep(func(at place) bool { return unwanted[at] })
+	maps.DeleteFunc(unwanted, func(_ place, x *exchange) bool { return !isUnwanted(x) })
+	m.sweep(func(at place) bool { return unwanted[at] != nil })
 }
 
 func (m *Memory) write(ctx context.Context, known map[string]*snapshot, wanted map[string][]Publish) error {
