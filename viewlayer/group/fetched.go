@@ -62,27 +62,31 @@ type activities struct {
 
 func (a *Activity) size() int { return len(a.Fetches) + len(a.Commits) }
 
-// change calls f with a partition's activity, and forgets random partitions if there are too many.
-func (all *activities) change(p TopicPartition, f func(*Activity)) {
+// changeActivity calls f with a partition's activity. It forgets random partitions if there are too
+// many, or if their topics are deleted.
+func (c *Coordinator) changeActivity(p TopicPartition, f func(*Activity)) {
+	all := &c.activities
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	a := all.byPartition[p]
+	a, checks := all.byPartition[p], 0
 	if a == nil {
 		if all.byPartition == nil {
 			all.byPartition = map[TopicPartition]*Activity{}
 		}
-		a = new(Activity)
+		a, checks = new(Activity), 4 // more than are added, so that deleted topics cannot accumulate
 		all.byPartition[p] = a
 	}
 	before := a.size()
 	f(a)
-	if all.entries += a.size() - before; all.entries <= rememberedMax {
+	if all.entries += a.size() - before; all.entries <= rememberedMax && checks == 0 {
 		return
 	}
 	for other, forgotten := range all.byPartition {
-		if other != p {
+		if other != p && (all.entries > rememberedMax || !c.opts.TopicExists(other.Topic)) {
 			all.entries -= forgotten.size()
 			delete(all.byPartition, other)
+		}
+		if checks--; checks <= 0 && all.entries <= rememberedMax {
 			return
 		}
 	}
@@ -101,7 +105,7 @@ func putLast[T any](runs []T, i int, run T) []T {
 // NoteFetched remembers that a connection was sent the offsets from <= o < to. It allocates nothing
 // for a fetch that continues an earlier one.
 func (c *Coordinator) NoteFetched(by Connection, p TopicPartition, from, to int64) {
-	c.activities.change(p, func(a *Activity) {
+	c.changeActivity(p, func(a *Activity) {
 		i := slices.IndexFunc(a.Fetches, func(r fetchRun) bool { return r.Connection == by.Serial && r.From <= from && from <= r.To })
 		var run fetchRun
 		if i >= 0 {
@@ -121,7 +125,7 @@ func (c *Coordinator) noteCommitted(r *CommitRequest, by Connection, now int64) 
 	}
 	group, client := xxhash.Sum64String(r.Group), by.client()
 	for _, b := range r.Bookmarks {
-		c.activities.change(b.TopicPartition, func(a *Activity) {
+		c.changeActivity(b.TopicPartition, func(a *Activity) {
 			mark := commitMark{b.Offset, now}
 			run := commitRun{group, client, by.Serial, by.Opened, r.Generation >= 0, mark, mark}
 			i := slices.IndexFunc(a.Commits, func(r commitRun) bool { return r.Connection == by.Serial && r.Group == group })

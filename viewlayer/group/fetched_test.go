@@ -3,13 +3,15 @@ package group
 import (
 	"testing"
 	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func TestOnlyWhatAGroupsOwnClientFetchedIsRead(t *testing.T) {
 	t.Parallel()
 	var now int64
 	var p TopicPartition
-	c := &Coordinator{opts: Options{Now: func() time.Time { return time.UnixMilli(now) }}}
+	c := &Coordinator{opts: Options{Now: func() time.Time { return time.UnixMilli(now) }, TopicExists: func(topic.ID) bool { return true }}}
 	connect := func(id string) Connection {
 		now++
 		return Connection{ClientID: id, Serial: uint64(now), Opened: now}
@@ -50,5 +52,20 @@ func TestOnlyWhatAGroupsOwnClientFetchedIsRead(t *testing.T) {
 	}
 	if n := len(c.activities.byPartition); n > rememberedMax {
 		t.Errorf("%d partitions are remembered", n)
+	}
+}
+
+func TestActivitiesOfDeletedTopicsDoNotAccumulate(t *testing.T) {
+	t.Parallel()
+	var lasting, passing TopicPartition
+	exists := func(id topic.ID) bool { return id == lasting.Topic || id == passing.Topic }
+	c := &Coordinator{opts: Options{Now: time.Now, TopicExists: exists}}
+	c.NoteFetched(Connection{Serial: 1}, lasting, 0, 1)
+	for i := range byte(100) {
+		passing.Topic[0] = i + 1
+		c.NoteFetched(Connection{Serial: 1}, passing, 0, 1)
+	}
+	if all := &c.activities; len(all.byPartition) != 2 || all.entries != 2 || all.byPartition[lasting] == nil {
+		t.Errorf("%d partitions have %d entries", len(all.byPartition), all.entries)
 	}
 }
