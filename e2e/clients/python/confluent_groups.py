@@ -59,6 +59,22 @@ def _():
     c.close()
 
 
+@check("a consumer of a missing topic joins its group only with the consumer protocol")
+def _():
+    topic, classic, modern = name("topic"), name("group"), name("group")
+    c = member(classic, topic, **{"group.protocol": "classic"})
+    error = until("the error", lambda: [m.error() for m in c.consume(1, 0.1)])[0]
+    equal(error.code(), KafkaError.UNKNOWN_TOPIC_OR_PART, "the error")
+    c.close()
+
+    def groups():
+        return {g.group_id for g in admin.list_consumer_groups().result(30).valid} & {classic, modern}
+
+    c = member(modern, topic)
+    equal(until("a group", lambda: poll([], c) and groups()), {modern}, "the groups")
+    c.close()
+
+
 @check("an unknown assignor is an error")
 def _():
     c = member(name("group"), filled(name("topic"), 1), **{"group.remote.assignor": "none"})
