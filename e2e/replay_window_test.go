@@ -46,17 +46,23 @@ func TestTheReplayWindowYieldsToQuotasAndErasure(t *testing.T) {
 	awaitStored(t, startUntilRead(t, "group.replay_window=1h", "storage.erase_after=10s"), "orders", 0)
 }
 
-func TestGoingBackToDeletedRecordsIsReported(t *testing.T) {
-	t.Parallel()
-	began := time.Now().Add(-time.Second)
+// startWithDeleted is like startUntilRead without a window, and waits until the messages are gone.
+func startWithDeleted(t *testing.T) *harness.Broker {
 	b := startUntilRead(t)
-	// A fetch that meets the deletion would raise the same problem, with another detail.
+	// A fetch that meets the deletion would raise read-too-late, with another detail.
 	await(t, "the records are deleted", func() error {
 		if first, _ := client.Bounds(t, b, "orders"); first[0] != 3 {
 			return fmt.Errorf("the topic starts at %d", first[0])
 		}
 		return nil
 	})
+	return b
+}
+
+func TestGoingBackToDeletedRecordsIsReported(t *testing.T) {
+	t.Parallel()
+	began := time.Now().Add(-time.Second)
+	b := startWithDeleted(t)
 	for to, warns := range map[string]bool{"1": true, began.Format(time.RFC3339): true, "3": false, "latest": false} {
 		out, status := admin.RunCommand(t, harness.Command{Args: []string{"group", "reset", "audit", "orders", "-to", to, "-http", b.HTTP}})
 		if status != 0 || strings.Contains(out, "has deleted its messages before offset 3") != warns {
@@ -66,6 +72,44 @@ func TestGoingBackToDeletedRecordsIsReported(t *testing.T) {
 	_, err := kadm.NewClient(client.Kafka(t, b)).ListOffsetsAfterMilli(t.Context(), began.UnixMilli(), "orders")
 	must(t, err)
 	admin.AwaitAPI(t, b, "overview", `"kind":"read-too-late"`, "searched for a time", "group.replay_window")
+}
+
+func TestAShareGroupThatStartsBeforeTheWindowIsReported(t *testing.T) {
+	t.Parallel()
+	b := startWithDeleted(t)
+	client.PublishConfirmed(t, client.DialAMQP(t, b), "orders", "left")
+	must(t, client.ConfigureGroup(t.Context(), client.Kafka(t, b), "late", "share.auto.offset.reset", "by_duration:PT1H"))
+	member := client.Kafka(t, b, kgo.ShareGroup("late"), kgo.ConsumeTopics("orders"))
+	client.PollUntil(t, member, 1, func(context.Context) error { return nil })
+	admin.AwaitAPI(t, b, "overview", `"kind":"read-too-late"`, `share group \"late\", which searched for a time`)
+}
+
+func TestASearchIsReportedOnlyIfItEndsRightAfterDeletedRecords(t *testing.T) {
+	t.Parallel()
+	b, searched := startWithDeleted(t), time.Now().Add(-time.Hour)
+	producer, ch := client.Kafka(t, b), client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, ch, "stuck", amqp.Table{"x-ack-policy": "until-read"})
+	// The older record follows the deleted ones in "orders", and precedes them in "stuck".
+	for _, queue := range []string{"orders", "stuck"} {
+		client.Produce(t, producer, &kgo.Record{Topic: queue, Timestamp: searched.Add(-time.Minute)})
+	}
+	held, err := ch.Consume("stuck", "", false, false, false, false, nil)
+	must(t, err)
+	client.Next(t, held)
+	client.PublishConfirmed(t, client.DialAMQP(t, b), "stuck", "settled")
+	must(t, client.Next(t, held).Ack(false))
+	var overview string
+	await(t, "a search in stuck is reported", func() error {
+		for _, queue := range []string{"orders", "stuck"} {
+			_, err := kadm.NewClient(producer).ListOffsetsAfterMilli(t.Context(), searched.UnixMilli(), queue)
+			must(t, err)
+		}
+		overview = admin.CallAPI(t, b.HTTP, "GET overview", "")
+		return client.ExpectText(overview, `deleted records of \"stuck\"`, "searched for a time")
+	})
+	if strings.Contains(overview, `deleted records of \"orders\"`) {
+		t.Errorf("a search that has missed nothing is reported: %s", overview)
+	}
 }
 
 func TestAStoppedGroupIsShownAsAReaderBeforeItsFirstCommit(t *testing.T) {

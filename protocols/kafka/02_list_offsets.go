@@ -172,8 +172,11 @@ func (c *call) fillOffset(name string, rp *kmsg.ListOffsetsRequestTopicPartition
 				out.Offset, out.Timestamp, found, err = c.maxTime(sh, b)
 			} else {
 				out.Offset, out.Timestamp, found, err = c.server.opts.Store.OffsetByTime(c.conn.ctx, sh, rp.Timestamp)
-				if err == nil && (!found || out.Offset == b.first) {
-					c.noteEarlySeek(t, sh, rp.Timestamp, b.first)
+				if !found {
+					out.Offset = b.next
+				}
+				if err == nil {
+					c.server.opts.Topics.NoteSearch(t, sh, rp.Timestamp, out.Offset, c.conn.asConsumer)
 				}
 			}
 			finish(err)

@@ -94,18 +94,6 @@ func (r *fetchReader) noteOvertaken(offset int64, res *fetchResult) {
 	r.conn.server.opts.Topics.NoteIncident(topic.IncidentOvertaken, res.topic.Namespace, res.topic.Name, removed, r.conn.asConsumer)
 }
 
-// noteEarlySeek reports a search by time that returns the first remaining offset, if deleted
-// messages may have matched too. Their timestamps are gone, but are older than the replay window.
-func (c *call) noteEarlySeek(t *topic.Topic, sh logstore.Shard, millis, first int64) {
-	o := &c.server.opts
-	isBeforeWindow := millis > 0 && millis < o.Now().Add(-o.ReplayWindow).UnixMilli() // 0 means earliest
-	if t.AckPolicy == topic.UntilRead && isBeforeWindow && transaction.Removed(o.Store, sh, 0, first) > 0 {
-		o.Topics.NoteIncident(topic.IncidentReadTooLate, t.Namespace, t.Name, 1, func() string {
-			return c.conn.asConsumer() + ", which searched for a time before the replay window (the deleted records may all be older)"
-		})
-	}
-}
-
 // groupShard is a partition as one group reads it.
 type groupShard struct {
 	group string

@@ -91,9 +91,6 @@ type Options struct {
 	Partitions int  // partitions of a topic whose creator gives no number; default 1
 
 	ProtectQueues bool // DeleteTopics refuses queues and streams
-	// ReplayWindow is how long until-read topics keep read records. A search for an older time is
-	// reported, because the consumer gets no error.
-	ReplayWindow time.Duration
 
 	Limits Limits
 	Now    func() time.Time // default time.Now

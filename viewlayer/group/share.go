@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -56,6 +57,9 @@ func (c *Coordinator) ShareBeginning(ctx context.Context, group string, t *topic
 		offset, _, found, err := c.opts.Store.OffsetByTime(ctx, t.Shards[i], terms.Since.UnixMilli())
 		if found {
 			starts[i] = min(starts[i], offset)
+		}
+		if err == nil {
+			c.opts.Topics.NoteSearch(t, t.Shards[i], terms.Since.UnixMilli(), starts[i], func() string { return fmt.Sprintf("Kafka share group %.128q", group) })
 		}
 		return err
 	})

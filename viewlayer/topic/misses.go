@@ -3,6 +3,9 @@ package topic
 import (
 	"strings"
 	"sync"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
 // The kinds of readers that can miss records. A name begins with the reader's protocol.
@@ -73,6 +76,22 @@ func (c *Catalog) NoteMiss(t *Topic, kind string, records int64, reader func() s
 	}
 	c.log.Warnf("%s has missed %d messages of '%s' in vhost '%s': %s. Further misses are only counted",
 		reader(), records, t.Name, t.Namespace, cause)
+}
+
+// NoteSearch reports a search for a time before the replay window that has ended at an offset right
+// after deleted messages. They may have matched too: their timestamps are gone, but are older than
+// the window. The time is in Unix milliseconds, and 0 stands for the earliest record that is left.
+func (c *Catalog) NoteSearch(t *Topic, sh logstore.Shard, millis, offset int64, reader func() string) {
+	if t.AckPolicy != UntilRead || millis <= 0 || millis >= c.now().Add(-c.replayWindow).UnixMilli() {
+		return
+	}
+	from := offset - 1
+	if older, err := partition.Count(c.store, sh, 0, offset); older == 0 && err == nil {
+		from = 0 // transaction markers may follow the deleted messages
+	}
+	c.NoteIncident(IncidentReadTooLate, t.Namespace, t.Name, min(partition.Removed(c.store, sh, from, offset), 1), func() string {
+		return reader() + ", which searched for a time before the replay window (the deleted records may all be older)"
+	})
 }
 
 // forgetMisses checks the given number of counts, and drops those of deleted topics. The caller
