@@ -2,6 +2,7 @@ package group
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
@@ -22,6 +23,7 @@ type interest struct {
 // subscriptionIndex holds the stored subscriptions of all consumer groups by topic. Like
 // offsetIndex, it is built by the first query and updated by each later one.
 type subscriptionIndex struct {
+	isBuilt atomic.Bool
 	mu      sync.Mutex
 	feeds   []*prefix.Feed // by subscriptionKeys
 	groups  map[groupName]indexedGroup
@@ -40,7 +42,7 @@ func (c *Coordinator) withSubscriptions(f func(*subscriptionIndex)) {
 	x := &c.subscriptions
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.feeds == nil {
+	if !x.isBuilt.Swap(true) {
 		x.groups, x.byTopic = map[groupName]indexedGroup{}, map[topicName]map[groupName]interest{}
 		for _, p := range subscriptionKeys {
 			x.feeds = append(x.feeds, prefix.NewFeed(c.opts.Store, p))
