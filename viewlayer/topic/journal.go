@@ -47,7 +47,9 @@ func (j *Journal) Since(position uint64, namespace string) (names []string, next
 		}
 	}
 	if len(j.recent) > journalMin && position < next {
-		j.drop(len(j.recent) - max(journalMin, j.store.Count(topicPrefix)))
+		surplus := max(len(j.recent)-max(journalMin, j.store.Count(topicPrefix)), 0)
+		clear(j.recent[:surplus])
+		j.first, j.recent = j.first+uint64(surplus), j.recent[surplus:]
 	}
 	return names, next, complete
 }
@@ -58,13 +60,5 @@ func (j *Journal) restart() { j.first, j.recent = j.first+uint64(len(j.recent))+
 func (j *Journal) add(e logstore.Event) {
 	if p, ok := splitKey(e.Key); ok && e.Seq > 0 {
 		j.recent = append(j.recent, p)
-	}
-}
-
-// drop forgets the n oldest changes.
-func (j *Journal) drop(n int) {
-	if n > 0 {
-		clear(j.recent[:n])
-		j.first, j.recent = j.first+uint64(n), j.recent[n:]
 	}
 }
