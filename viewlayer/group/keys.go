@@ -83,3 +83,7 @@ type TopicPartition struct {
 	Topic     topic.ID
 	Partition int32
 }
+
+func (c *Coordinator) hasKeys(n groupName, prefix string) bool {
+	return c.opts.Store.Count(n.key(prefix)) > 0
+}

@@ -2,7 +2,6 @@ package group
 
 import (
 	"encoding/binary"
-	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -52,12 +51,6 @@ func (c *Coordinator) Pending(namespace, group string) map[TopicPartition]bool {
 		return true
 	})
 	return pending
-}
-
-func (c *Coordinator) anyPending(n groupName) bool {
-	prefix := n.key(pendingPrefix)
-	key, _, _ := c.opts.Store.Seek(prefix)
-	return strings.HasPrefix(key, prefix)
 }
 
 // checkPending is checkCommit for a transaction. Older clients name no member, and a rebalance

@@ -62,7 +62,7 @@ func (g *group) expireRemembered(now time.Time, keep retentions) (expired []stri
 		}
 	}
 	isAbandoned := g.idle() && (hasExpired(g.since.UnixMilli(), now, keep.offsets) ||
-		hasExpired(g.since.UnixMilli(), now, keep.uncommitted) && !g.c.anyBookmark(g.name))
+		hasExpired(g.since.UnixMilli(), now, keep.uncommitted) && !g.c.hasKeys(g.name, bookmarkPrefix))
 	ops := g.changeRemembered(func(r remembered) {
 		maps.DeleteFunc(r, func(name string, dropped int64) bool {
 			isDue := isAbandoned || dropped > 0 && hasExpired(dropped, now, keep.offsets)
