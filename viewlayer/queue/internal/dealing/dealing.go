@@ -127,14 +127,15 @@ func (t *Table[C]) Expects() bool {
 
 // IsOverdue reports whether a claim that existed at the previous call is still not fetched. Another
 // node may have revoked the claim before this node read it. Its credit then stays used up until
-// Withdrawn is called.
-func (t *Table[C]) IsOverdue() (is bool) {
+// Withdrawn is called. hasUnfetched reports whether the next call may find such a claim.
+func (t *Table[C]) IsOverdue() (is, hasUnfetched bool) {
 	for i := 0; t != nil && i < len(t.registrations); i++ {
 		s := t.registrations[i]
 		is = is || s.got < s.checked
 		s.checked, _, _ = t.store.LookAt(s.inLog)
+		hasUnfetched = hasUnfetched || s.got < s.checked
 	}
-	return is
+	return is, hasUnfetched
 }
 
 // Fetch returns and clears the received claims, in offset order.
