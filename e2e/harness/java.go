@@ -8,6 +8,11 @@ import (
 	"strings"
 )
 
+// JavaArgs puts the flags of a small JVM that starts quickly before these arguments.
+func JavaArgs(args ...string) []string {
+	return append([]string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx512m"}, args...)
+}
+
 // LaunchKafkaProgram starts a main class of Apache Kafka's, such as a Connect worker, whose
 // argument is a file with the properties. It does not wait for the program to be ready.
 func LaunchKafkaProgram(class string, properties ...string) (*Peer, error) {
@@ -30,9 +35,8 @@ func LaunchKafkaProgram(class string, properties ...string) (*Peer, error) {
 		os.WriteFile(settings, []byte(strings.Join(properties, "\n")), 0o600), os.WriteFile(logging, []byte(kafkaLogging), 0o600),
 	)
 	if err == nil {
-		p.main, err = startProcess(p.Name, filepath.Join(temp, "out"), nil, []string{
-			java, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx512m", "-Dlog4j2.configurationFile=" + logging, "-cp", classpath, class, settings,
-		})
+		args := JavaArgs("-Dlog4j2.configurationFile="+logging, "-cp", classpath, class, settings)
+		p.main, err = startProcess(p.Name, filepath.Join(temp, "out"), nil, append([]string{java}, args...))
 	}
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(temp))
@@ -46,7 +50,7 @@ func LaunchJava(name string, args ...string) (*Peer, error) {
 	if err != nil {
 		return nil, &NotInstalledError{name, "java"}
 	}
-	return LaunchProgram(name, append([]string{java, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx512m"}, args...)...)
+	return LaunchProgram(name, append([]string{java}, JavaArgs(args...)...)...)
 }
 
 // LaunchProgram starts a command. It does not wait for the program to be ready.

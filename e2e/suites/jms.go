@@ -75,7 +75,7 @@ func (r *result) runJava(ctx context.Context, build func(temp string) ([]string,
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*patience)
 	defer cancel()
-	java := exec.CommandContext(ctx, "java", append([]string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx256m"}, args...)...)
+	java := exec.CommandContext(ctx, "java", harness.JavaArgs(args...)...)
 	java.Dir = temp // Artemis makes its folders there
 	out, err := java.CombinedOutput()
 	r.byName = map[string]*test{}

@@ -23,10 +23,14 @@ func (o options) runSystem(ctx context.Context, s suite) (*report, error) {
 			fmt.Println(t.Name)
 			start := time.Now()
 			broker, err := t.Run(ctx, system.Options{Peer: o.Peers, Plant: o.Plant})
-			fmt.Printf("  it took %v\n", time.Since(start).Round(time.Second))
-			got.Broker, result.State = cmp.Or(broker, got.Broker), passed
+			took := time.Since(start).Round(time.Second)
+			got.Broker = cmp.Or(broker, got.Broker)
 			if err != nil {
 				result.State, result.Output = failed, err.Error()+"\n"
+				fmt.Printf("  FAILED after %v\n", took)
+			} else {
+				result.State = passed
+				fmt.Printf("  passed in %v\n", took)
 			}
 		}
 		got.Tests = append(got.Tests, result)

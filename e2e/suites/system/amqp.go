@@ -162,6 +162,11 @@ func (r *run) playFromAMQP(topic string) error {
 	if err != nil {
 		return err
 	}
+	live, err := r.startReader(copies)
+	if err != nil {
+		return err
+	}
+	defer live.Close()
 	defer t.keepConnected(r.ctx, t.work)()
 	stopPublishing := t.keepConnected(r.ctx, t.publisher())
 	defer stopPublishing()
@@ -183,7 +188,7 @@ func (r *run) playFromAMQP(topic string) error {
 	if err != nil {
 		return err
 	}
-	err = r.verifyCopy(topic, t.confirmed, copier)
+	err = r.verifyCopy(topic, t.confirmed, live, copier)
 	for _, g := range groups {
 		err = errors.Join(err, r.verifyGroup(g, topic, t.confirmed))
 	}

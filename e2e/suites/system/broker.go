@@ -32,6 +32,8 @@ func launch(peer bool) (broker, error) {
 			"group.share.min.session.timeout.ms=10000", "group.share.session.timeout.ms=10000",
 			"log.cleaner.backoff.ms=1000", "log.cleaner.min.cleanable.ratio=0.01",
 			"transaction.state.log.num.partitions=4", "share.coordinator.state.topic.num.partitions=4",
+			// StreamsSmokeTest closes its windows with records from two days ahead. Kafka 4 allows an hour.
+			"log.message.timestamp.after.max.ms=9223372036854775807",
 		)
 		return kafka{p}, err
 	}

@@ -3,7 +3,6 @@ package system
 import (
 	"errors"
 	"fmt"
-	"slices"
 )
 
 // groupKind is a way to consume. Its name is also the group's id.
@@ -53,9 +52,9 @@ func (r *run) startGroup(kind groupKind, topic string, size int) (*group, error)
 	return g, nil
 }
 
-func (g *group) events() (all []event) {
+func (g *group) eventsNamed(names ...string) (all []event) {
 	for _, d := range g.members {
-		all = append(all, d.eventsNamed("record_data", "offsets_committed", "offsets_acknowledged")...)
+		all = append(all, d.eventsNamed(names...)...)
 	}
 	return all
 }
@@ -127,15 +126,12 @@ func (r *run) restartWithoutRebalance(member, other *driver) error {
 
 // verifyGroup waits until the group has read the topic to its end, and checks what it received.
 func (r *run) verifyGroup(g *group, topic string, acknowledged []string) error {
-	deliveries := func() []event {
-		return slices.DeleteFunc(g.events(), func(e event) bool { return e.Name != "record_data" })
-	}
 	finished := r.committedAll(g.name, topic)
 	if g.class != consumerClass {
 		// A share group has no commit to wait for, and redelivers when a record's lock expires.
 		finished = func() error {
 			received := map[string]bool{}
-			for _, e := range deliveries() {
+			for _, e := range g.eventsNamed("record_data") {
 				received[e.Value] = true
 			}
 			if checkComplete(g.name, acknowledged, received) != nil {
@@ -147,7 +143,12 @@ func (r *run) verifyGroup(g *group, topic string, acknowledged []string) error {
 	err := r.await("the end of "+topic, finished)
 	for _, d := range g.members {
 		err = errors.Join(err, d.stop())
+		if g.class == consumerClass {
+			events := d.eventsNamed("startup_complete", "partitions_assigned", "partitions_revoked", "record_data")
+			err = errors.Join(err, checkMember(g.name, events))
+		}
 	}
-	fmt.Printf("  %s got %d deliveries of %d acknowledged records\n", g.name, len(deliveries()), len(acknowledged))
-	return errors.Join(checkGroup(g.name, acknowledged, g.events()), err)
+	fmt.Printf("  %s got %d deliveries of %d acknowledged records\n", g.name, len(g.eventsNamed("record_data")), len(acknowledged))
+	events := g.eventsNamed("record_data", "offsets_committed", "offsets_acknowledged")
+	return errors.Join(checkGroup(g.name, acknowledged, events), err)
 }

@@ -49,23 +49,29 @@ func (r *run) playCopier(partitions int32, mode ...string) error {
 	if err := feed(); err != nil {
 		return err
 	}
+	live, err := r.startReader(copies)
+	if err != nil {
+		return err
+	}
+	defer live.Close()
 	first, err1 := r.startCopier(input, 0, mode...)
 	second, err2 := r.startCopier(input, 1, mode...)
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
-	err := r.disturb(func() error { return inOrder(feed, r.growing(copies)) }, first.crash, second.restart, second.crash)
+	err = r.disturb(func() error { return inOrder(feed, r.growing(copies)) }, first.crash, second.restart, second.crash)
 	if err == nil && r.plant {
 		err = r.plantRepeat(copies)
 	}
 	if err != nil {
 		return err
 	}
-	return r.verifyCopy(input, acknowledged, first, second)
+	return r.verifyCopy(input, acknowledged, live, first, second)
 }
 
-// verifyCopy waits until the copiers have committed the whole input, and checks their output.
-func (r *run) verifyCopy(input string, acknowledged []string, copiers ...*driver) error {
+// verifyCopy waits until the copiers have committed the whole input, and checks their output
+// twice: as it is now, and as the live reader saw it while transactions were open and nodes failed.
+func (r *run) verifyCopy(input string, acknowledged []string, live *reader, copiers ...*driver) error {
 	if err := r.await("the end of the copying", r.committedAll(copierGroup, input)); err != nil {
 		return err
 	}
@@ -83,12 +89,13 @@ func (r *run) verifyCopy(input string, acknowledged []string, copiers ...*driver
 	if err != nil {
 		return err
 	}
-	copied, err := r.readAll(copies)
-	if err != nil {
+	copied, err1 := r.readAll(copies)
+	seen, err2 := r.catchUp(live)
+	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
 	fmt.Printf("  %d records were copied\n", len(copied))
-	return checkCopy(acknowledged, copied)
+	return errors.Join(checkCopy("a later reader", acknowledged, copied), checkCopy("the live reader", acknowledged, seen))
 }
 
 // committedAll returns a condition that holds once a group has committed the end of a topic.

@@ -2,6 +2,8 @@ package system
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 
@@ -10,6 +12,9 @@ import (
 
 // checkComplete fails if a value that the broker had acknowledged is not among those received.
 func checkComplete[T any](who string, acknowledged []string, received map[string]T) error {
+	if len(acknowledged) == 0 {
+		return errors.New("no record was acknowledged")
+	}
 	missing := slices.DeleteFunc(slices.Clone(acknowledged), func(value string) bool {
 		_, found := received[value]
 		return found
@@ -22,22 +27,22 @@ func checkComplete[T any](who string, acknowledged []string, received map[string
 
 // checkCopy requires each acknowledged number exactly once, any other at most once, and ascending
 // numbers in each partition.
-func checkCopy(acknowledged []string, copied []*kgo.Record) error {
+func checkCopy(who string, acknowledged []string, copied []*kgo.Record) error {
 	seen, last := map[string]bool{}, map[int32]int{}
 	for _, record := range copied {
 		value := string(record.Value)
 		n, err := strconv.Atoi(value)
 		switch {
 		case err != nil:
-			return wrong("the copy has the value %q", value)
+			return wrong("%s got the value %q", who, value)
 		case seen[value]:
-			return wrong("the copy has %s twice", value)
+			return wrong("%s got %s twice", who, value)
 		case n < last[record.Partition]:
-			return wrong("the copy has %d after %d", n, last[record.Partition])
+			return wrong("%s got %d after %d", who, n, last[record.Partition])
 		}
 		seen[value], last[record.Partition] = true, n
 	}
-	return checkComplete("the copy", acknowledged, seen)
+	return checkComplete(who, acknowledged, seen)
 }
 
 // checkGroup judges the events of all members of a group. A record may be delivered again, but only
@@ -66,5 +71,37 @@ func checkGroup(group string, acknowledged []string, events []event) error {
 			}
 		}
 	}
+	if len(committed)+len(accepted) == 0 { // then no repeat could have been noticed
+		return fmt.Errorf("%s has reported no commit", group)
+	}
 	return checkComplete(group, acknowledged, stored)
+}
+
+// checkMember requires a consumer to get records only from its assigned partitions, and at
+// consecutive offsets for as long as an assignment lasts.
+func checkMember(group string, events []event) error {
+	const unknown = -1
+	next := map[int32]int64{}
+	for _, e := range events {
+		switch e.Name {
+		case "startup_complete":
+			clear(next)
+		case "partitions_assigned":
+			for _, p := range e.Partitions {
+				next[p.Partition] = unknown
+			}
+		case "partitions_revoked":
+			for _, p := range e.Partitions {
+				delete(next, p.Partition)
+			}
+		case "record_data":
+			if offset, isAssigned := next[e.Partition]; !isAssigned {
+				return wrong("a member of %s got %+v without that partition", group, e.position)
+			} else if offset != unknown && offset != e.Offset {
+				return wrong("a member of %s got %+v instead of offset %d", group, e.position, offset)
+			}
+			next[e.Partition] = e.Offset + 1
+		}
+	}
+	return nil
 }

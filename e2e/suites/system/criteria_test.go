@@ -16,17 +16,18 @@ func TestACopyMustHaveEachRecordOnceAndInOrder(t *testing.T) {
 		for value := range strings.FieldsSeq(values) {
 			copied = append(copied, &kgo.Record{Value: []byte(value)})
 		}
-		if err := checkCopy([]string{"1", "2", "4"}, copied); errors.Is(err, errWrong) == isRight {
+		if err := checkCopy("r", []string{"1", "2", "4"}, copied); errors.Is(err, errWrong) == isRight {
 			t.Errorf("%s: got %v", values, err)
 		}
 	}
 }
 
+func record(value string, offset int) string {
+	return fmt.Sprintf(`{"name":"record_data","value":%q,"partition":1,"offset":%d}`+"\n", value, offset)
+}
+
 func TestAGroupMayRepeatOnlyUncommittedRecords(t *testing.T) {
 	t.Parallel()
-	record := func(value string, offset int) string {
-		return fmt.Sprintf(`{"name":"record_data","value":%q,"partition":1,"offset":%d}`+"\n", value, offset)
-	}
 	const (
 		commit = `{"name":"offsets_committed","success":true,"offsets":[{"partition":1,"offset":1}]}` + "\n"
 		failed = `{"name":"offsets_committed","success":false,"offsets":[{"partition":1,"offset":1}]}` + "\n"
@@ -34,14 +35,46 @@ func TestAGroupMayRepeatOnlyUncommittedRecords(t *testing.T) {
 	)
 	a, b := record("a", 0), record("b", 1)
 	for output, isRight := range map[string]bool{
-		a + commit + b + b: true, a + failed + a + b: true, a + accept + b: true,
-		a + commit + a + b: false, a + accept + a + b: false, a + b + record("a", 2): false, b: false,
+		a + commit + b + b: true, a + failed + a + b + commit: true, a + accept + b: true,
+		a + commit + a + b: false, a + accept + a + b: false, a + b + record("a", 2): false, commit + b: false,
 	} {
 		var d driver
 		for _, part := range []string{output[:7], output[7:]} { // a pipe may split a line
 			fmt.Fprint(&d, part)
 		}
 		if err := checkGroup("g", []string{"a", "b"}, d.events); errors.Is(err, errWrong) == isRight {
+			t.Errorf("got %v for\n%s", err, output)
+		}
+	}
+}
+
+func TestAGroupDoesNotPassWithoutEvidence(t *testing.T) {
+	t.Parallel()
+	delivery := event{Name: "record_data", Value: "a"}
+	commit := event{Name: "offsets_committed", Success: true, Offsets: []position{{Offset: 1}}}
+	if checkGroup("g", nil, []event{delivery, commit}) == nil {
+		t.Error("it passed without an acknowledged record")
+	}
+	if checkGroup("g", []string{"a"}, []event{delivery}) == nil {
+		t.Error("it passed without a commit")
+	}
+}
+
+func TestAMemberReadsItsPartitionsConsecutively(t *testing.T) {
+	t.Parallel()
+	const (
+		start  = `{"name":"startup_complete"}` + "\n"
+		assign = `{"name":"partitions_assigned","partitions":[{"partition":1}]}` + "\n"
+		revoke = `{"name":"partitions_revoked","partitions":[{"partition":1}]}` + "\n"
+	)
+	a, b, c := record("a", 4), record("b", 5), record("c", 6)
+	for output, isRight := range map[string]bool{
+		assign + a + b + c: true, assign + a + b + revoke + assign + a: true, assign + a + start + assign + c: true,
+		assign + a + c: false, assign + a + a: false, a: false, assign + revoke + a: false, assign + start + a: false,
+	} {
+		var d driver
+		fmt.Fprint(&d, output)
+		if err := checkMember("g", d.events); errors.Is(err, errWrong) == isRight {
 			t.Errorf("got %v for\n%s", err, output)
 		}
 	}

@@ -30,7 +30,7 @@ type event struct {
 	Value     string
 	position
 	Offsets    []position // of offsets_committed
-	Partitions []struct { // of offsets_acknowledged
+	Partitions []struct { // of offsets_acknowledged, partitions_assigned and partitions_revoked
 		Partition int32
 		Offsets   []int64
 	}
@@ -46,6 +46,7 @@ type driver struct {
 	name    string
 	argv    []string
 	repeats bool // it is started again whenever it has finished
+	lasts   bool // it must not finish
 
 	process harness.Background
 	running bool
@@ -61,11 +62,11 @@ func (r *run) startDriver(jars, class string, args ...string) (*driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &driver{name: class[strings.LastIndexByte(class, '.')+1:], argv: append([]string{
-		"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx512m", "-Djava.io.tmpdir=" + r.temp,
+	d := &driver{name: class[strings.LastIndexByte(class, '.')+1:], argv: append(harness.JavaArgs(
+		"-Djava.io.tmpdir="+r.temp,
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-Dorg.slf4j.simpleLogger.log.org.apache.kafka.streams.tests=info",
-		"-cp", filepath.Join(root, "bin", "peers", jars, "*"), "org.apache.kafka." + class,
-	}, args...)}
+		"-cp", filepath.Join(root, "bin", "peers", jars, "*"), "org.apache.kafka."+class,
+	), args...)}
 	r.drivers = append(r.drivers, d)
 	return d, d.start()
 }
@@ -113,7 +114,7 @@ func (d *driver) supervise() error {
 		return nil
 	}
 	d.running = false
-	if status := d.process.Wait(); status != 0 {
+	if status := d.process.Wait(); status != 0 || d.lasts {
 		return fmt.Errorf("%s exited with status %d", d.name, status)
 	} else if d.repeats {
 		return d.start()

@@ -12,13 +12,20 @@ var Streams = []Test{{Name: "smoke", play: (*run).playSmoke}, {Name: "relational
 
 const exactlyOnce = "exactly_once_v2"
 
-// disturbStreams kills both instances in turn. The driver's input lasts only about a minute, so a
-// fault does not wait for the application to recover from the previous one.
-func (r *run) disturbStreams(output string, first, second *driver) error {
+// disturbStreams kills one instance and restarts the other. The driver's input lasts only about a
+// minute, so a fault does not wait for the application to recover from the previous one.
+func (r *run) disturbStreams(output string, first, second, verifier *driver) error {
+	first.lasts, second.lasts = true, true // otherwise, one could hide the other's fatal error
 	if err := r.growing(output)(); err != nil {
 		return err
 	}
-	return r.disturb(func() error { return nil }, first.crash, second.restart)
+	inTime := func() error {
+		if verifier.printed("Result Verification", "Smoke test complete")() == nil {
+			return errors.New("the results were complete before both instances had been disturbed")
+		}
+		return nil
+	}
+	return r.disturb(func() error { return nil }, first.crash, func() error { return inOrder(inTime, second.restart) })
 }
 
 func (r *run) playSmoke() error {
@@ -35,7 +42,7 @@ func (r *run) playSmoke() error {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
-	if err = r.disturbStreams("echo", first, second); err == nil && r.plant {
+	if err = r.disturbStreams("echo", first, second, verifier); err == nil && r.plant {
 		err = r.plantRepeat("echo")
 	}
 	if err != nil {
@@ -48,7 +55,8 @@ func (r *run) playSmoke() error {
 		return err
 	}
 	if problem := verifier.line("PROCESSED-") + verifier.line("FAILURE"); problem != "" {
-		return wrong("%s: %s, %s", problem, verifier.line("recordGenerated="), verifier.line("recordProcessed="))
+		why := verifier.line("fail: ") + verifier.line(" is empty")
+		return wrong("%s: %s, %s %.300s", problem, verifier.line("recordGenerated="), verifier.line("recordProcessed="), why)
 	}
 	return nil
 }
@@ -64,7 +72,7 @@ func (r *run) playRelational() error {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
-	if err := r.disturbStreams(output, first, second); err != nil {
+	if err := r.disturbStreams(output, first, second, verifier); err != nil {
 		return err
 	}
 	if r.plant {

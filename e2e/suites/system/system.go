@@ -93,8 +93,7 @@ func (r *run) newClient(options ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(options, kgo.SeedBrokers(r.broker.addresses()...), kgo.MetadataMinAge(time.Second/4))...)
 }
 
-// await waits until the condition returns nil. It gives up at once on a wrong result, and when a
-// driver has crashed.
+// await waits until the condition returns nil. It gives up at once when a driver has crashed.
 func (r *run) await(what string, condition func() error) error {
 	var final error
 	err := harness.Await(patience, what, func() error {
@@ -105,10 +104,7 @@ func (r *run) await(what string, condition func() error) error {
 			return nil
 		}
 		err := condition()
-		if errors.Is(err, errWrong) {
-			final = err
-			return nil
-		} else if err != nil {
+		if err != nil {
 			time.Sleep(time.Second / 4) // leaves the CPU to the JVMs
 		}
 		return err

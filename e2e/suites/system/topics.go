@@ -1,10 +1,9 @@
 package system
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"time"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -48,39 +47,72 @@ func (r *run) growing(topic string) func() error {
 	}
 }
 
-// readAll returns a topic's committed records, up to its current end.
-func (r *run) readAll(topic string) (records []*kgo.Record, err error) {
+// reader collects a topic's committed records in the background, until its client is closed.
+type reader struct {
+	*kgo.Client
+	topic string
+
+	mu      sync.Mutex
+	records []*kgo.Record
+	next    map[int32]int64
+}
+
+func (r *run) startReader(topic string) (*reader, error) {
 	c, err := r.newClient(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
 	if err != nil {
 		return nil, err
 	}
-	defer c.Close()
+	rd := &reader{Client: c, topic: topic, next: map[int32]int64{}}
+	go func() {
+		// The client retries after errors. A reader that does not recover never reaches the end.
+		for fetched := c.PollFetches(r.ctx); !fetched.IsClientClosed() && r.ctx.Err() == nil; fetched = c.PollFetches(r.ctx) {
+			fetched.EachRecord(rd.add)
+		}
+	}()
+	return rd, nil
+}
+
+func (rd *reader) add(record *kgo.Record) {
+	rd.mu.Lock()
+	defer rd.mu.Unlock()
+	rd.next[record.Partition] = record.Offset + 1
+	if !record.Attrs.IsControl() {
+		rd.records = append(rd.records, record)
+	}
+}
+
+// catchUp returns a reader's records once it has reached the topic's current end.
+func (r *run) catchUp(rd *reader) (records []*kgo.Record, err error) {
 	var end kadm.ListedOffsets
-	next := map[int32]int64{}
-	err = r.await("reading "+topic, func() (err error) {
+	err = r.await("reading "+rd.topic, func() (err error) {
 		if end == nil {
-			listed, err := r.admin.ListCommittedOffsets(r.ctx, topic)
+			listed, err := r.admin.ListCommittedOffsets(r.ctx, rd.topic)
 			if _, err := total(listed, err); err != nil {
 				return err
 			}
 			end = listed
 		}
-		poll, cancel := context.WithTimeout(r.ctx, time.Second)
-		defer cancel()
-		for _, record := range c.PollFetches(poll).Records() {
-			next[record.Partition] = record.Offset + 1
-			if !record.Attrs.IsControl() {
-				records = append(records, record)
-			}
-		}
+		rd.mu.Lock()
+		defer rd.mu.Unlock()
+		records = rd.records
 		end.Each(func(o kadm.ListedOffset) {
-			if next[o.Partition] < o.Offset {
-				err = fmt.Errorf("partition %d was read up to %d of %d", o.Partition, next[o.Partition], o.Offset)
+			if next := rd.next[o.Partition]; next < o.Offset {
+				err = fmt.Errorf("partition %d was read up to %d of %d", o.Partition, next, o.Offset)
 			}
 		})
 		return err
 	})
 	return records, err
+}
+
+// readAll returns a topic's committed records, up to its current end.
+func (r *run) readAll(topic string) ([]*kgo.Record, error) {
+	rd, err := r.startReader(topic)
+	if err != nil {
+		return nil, err
+	}
+	defer rd.Close()
+	return r.catchUp(rd)
 }
 
 // plantRepeat writes a topic's first record again.
