@@ -93,7 +93,7 @@ func (o options) judge(s suite, got *report, ref *reference, log io.Writer) row 
 		} else if !listed {
 			r.note(true, "fails on both, but is no known failure: %s", t.Name)
 		}
-		if !listed || o.verbose {
+		if !listed || o.verbose || o.record { // recording has just listed every failure
 			fmt.Fprintf(log, "FAIL  %s\n%s", t.Name, t.Output)
 		}
 	}

@@ -72,6 +72,15 @@ func TestOnlyUnexpectedFailuresPrintTheirOutput(t *testing.T) {
 	}
 }
 
+func TestRecordingPrintsTheOutputOfEachFailure(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	options{Peers: true, record: true}.judge(suite{}, reportOf("-new"), &reference{Failures: map[string]string{"new": ""}}, &log)
+	if want := "FAIL  new\noutput of new\n"; log.String() != want {
+		t.Errorf("it printed %q, want %q", log.String(), want)
+	}
+}
+
 func TestTheTableHasARowForEachSuite(t *testing.T) {
 	t.Parallel()
 	a := suite{name: "a", version: "v1", protocol: amqpZero, excluded: []string{"crash"}, whyExcluded: "it crashes"}
