@@ -369,10 +369,12 @@ func (tm *team) excuseFor(f fact, seen, wanted int, isNamed func() bool) excuse 
 	tm.mu.Lock()
 	first := tm.firstIn[f]
 	tm.mu.Unlock()
+	// A message that has missed its only queue goes to the alternate exchange.
+	isUnrouted := wanted == 0 && f.service == "collector" && strings.HasPrefix(f.what, fmt.Sprintf("m%d.", tm.round))
 	switch {
 	case wanted > 0 && seen > wanted && (slices.Contains(tm.kills, first) || slices.Contains(tm.kills, first+1)):
 		return killRepeats
-	case seen < wanted && tm.isTemporary && slices.Contains(tm.kills, tm.round):
+	case (seen < wanted || isUnrouted) && tm.isTemporary && slices.Contains(tm.kills, tm.round):
 		return killMisses
 	case isNamed():
 		return namedQueue
