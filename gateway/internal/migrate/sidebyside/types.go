@@ -124,7 +124,7 @@ func guessTypes(b importapi.Binding) (_ importapi.Binding, isFinal bool) {
 	for _, t := range integerTypes { // most clients give all integers one type
 		uniform := func(v message.Value) [][]byte {
 			forms := formsOf(v)
-			return forms[max(slices.IndexFunc(forms, func(form []byte) bool { return form[0] == byte(t.deadLetter) }), 0):][:1]
+			return forms[max(slices.IndexFunc(forms, func(form []byte) bool { return form[0] == byte(t.kind) }), 0):][:1]
 		}
 		if guess(nil, whole, uniform, isLast) {
 			return b, true
@@ -164,9 +164,9 @@ func guess(encoded []byte, v message.Value, forms func(message.Value) [][]byte, 
 }
 
 var integerTypes = []struct {
-	deadLetter message.FieldType
-	size       int
-	min, max   int64
+	kind     message.FieldType
+	size     int
+	min, max int64
 }{
 	{message.TypeInt32, 4, math.MinInt32, math.MaxInt32}, {message.TypeInt64, 8, math.MinInt64, math.MaxInt64},
 	{message.TypeInt8, 1, math.MinInt8, math.MaxInt8}, {message.TypeInt16, 2, math.MinInt16, math.MaxInt16},
@@ -176,13 +176,13 @@ var integerTypes = []struct {
 
 // formsOf returns the encodings of the plain values that the API lists like v.
 func formsOf(v message.Value) (forms [][]byte) {
-	add := func(deadLetter message.FieldType, size int, bits uint64, rest ...byte) {
-		forms = append(forms, slices.Concat([]byte{byte(deadLetter)}, binary.BigEndian.AppendUint64(nil, bits)[8-size:], rest))
+	add := func(kind message.FieldType, size int, bits uint64, rest ...byte) {
+		forms = append(forms, slices.Concat([]byte{byte(kind)}, binary.BigEndian.AppendUint64(nil, bits)[8-size:], rest))
 	}
 	if n, isInt := v.Int(); isInt {
 		for _, t := range integerTypes {
 			if t.min <= n && n <= t.max {
-				add(t.deadLetter, t.size, uint64(n))
+				add(t.kind, t.size, uint64(n))
 			}
 		}
 		return forms
