@@ -28,6 +28,9 @@ const (
 type adoption struct {
 	queue   string
 	records [adoptedRecords]adoptedRecord
+	// mayBeUnsorted is set if a disk alarm has overlapped the adoption. The queue then gives up
+	// sorting and raises a problem, because its consumers may be needed to free space.
+	mayBeUnsorted atomic.Bool
 }
 
 type adoptedRecord struct {
@@ -43,6 +46,11 @@ func adopt(w *world, b *harness.Broker, hold time.Duration) {
 	w.adoptions = append(w.adoptions, a)
 	w.mu.Unlock()
 	_ = within(10*time.Second, func(ctx context.Context) error { return a.produce(w.operator(ctx)) }) // it may fail
+	defer func(began time.Time) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		a.mayBeUnsorted.Store(anyOverlaps(w.alarms, began, time.Now()))
+	}(time.Now())
 	args := amqp.Table{"x-max-priority": 3}
 	declare := func(v *visit, before func()) error {
 		ch, err := v.channel()
@@ -109,6 +117,7 @@ func (w *world) checkAdoption(a *adoption) {
 			case r.taken:
 				w.wrong("twice", "%s has record %d twice", a.queue, i)
 			case !r.confirmed.Load(): // it may have come during the adoption
+			case a.mayBeUnsorted.Load():
 			case r.delay == neverDue:
 				w.wrong("early", "%s has ignored the delay of record %d", a.queue, i)
 			case r.delay > 0: // it may come at any time

@@ -60,6 +60,7 @@ func (w *world) prepareAlarms() []string {
 // raiseDiskAlarm sometimes leaves enough space for moving records, such as dead letters.
 func raiseDiskAlarm(s scene, hold time.Duration) {
 	defer s.during(&s.unhealed, resumeLimit+wholeLimit)()
+	defer s.during(&s.alarms, 2*followingTime)() // a node measures its disk each second
 	low := &lowDisk{s.cluster.Nodes[rand.IntN(s.nodes)].Dir, alarmFreeMin / 8 * (4 + rand.Int64N(4))}
 	s.lowDisk.Store(low)
 	time.Sleep(hold)

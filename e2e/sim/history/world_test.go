@@ -82,6 +82,7 @@ type world struct {
 
 	producers map[int64]*client // by producer id, under mu
 	adoptions []*adoption       // under mu
+	alarms    []*period         // of any disk, under mu
 	scenes    int               // that have begun, under mu
 
 	// These are under mu too.
