@@ -140,6 +140,12 @@ func (r routine) killNode(meanwhile func()) {
 	must(r.t, running[r.random.IntN(len(running))].Kill())
 	meanwhile()
 	r.startNodes()
+	if len(running) < len(r.cluster.Nodes) {
+		// Without a majority, the stopped nodes stayed in the metadata, so librdkafka waits up to 10 s
+		// before it connects to them again. If one leaves meanwhile, librdkafka 2.16 fails its queued
+		// OffsetForLeaderEpoch on two threads that take the same locks in opposite order.
+		time.Sleep(12 * time.Second)
+	}
 }
 
 // startNodes starts the stopped nodes after a downtime in which the clients can notice them.
