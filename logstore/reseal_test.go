@@ -41,14 +41,10 @@ func atSeal(t *testing.T, r *rand.Rand, checkpoint bool) (*vfs.Mem, []Shard) {
 	for i := range 20 {
 		shards = append(shards, newShard(t, s, fmt.Sprint(i)))
 	}
-	for isWritten := false; !isWritten; {
+	for s.Stats().Segments < 2 { // no further, because the next roll would wait for this seal
 		mustCommit(t, s, AppendBatch(shards[r.IntN(len(shards))], batchOf(1, strings.Repeat("x", r.IntN(10)))))
-		select {
-		case <-written:
-			isWritten = true
-		default:
-		}
 	}
+	<-written
 	if checkpoint {
 		if err := s.Checkpoint(); err != nil {
 			t.Fatal(err)
