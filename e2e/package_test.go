@@ -92,6 +92,7 @@ func TestAReleaseCandidateSortsBeforeItsRelease(t *testing.T) {
 		{"v1.0.0-rc1", "1.0.0~rc1", "1.0.0-rc1"},
 		{"v1.0.0-rc1-4-gabc", "1.0.0~rc1.4.gabc", "1.0.0-rc1+4.gabc"},
 		{"v1.0.0-rc2", "1.0.0~rc2", "1.0.0-rc2"},
+		{"v1.0.0-rc.3", "1.0.0~rc.3", "1.0.0-rc.3"},
 		{"1.0.0", "1.0.0", "1.0.0"},
 		{"v1.0.0-12-g0ab-dirty", "1.0.0.12.g0ab.dirty", "1.0.0+12.g0ab.dirty"},
 		{"v1.0.1-beta-1", "1.0.1~beta.1", "1.0.1-beta.1"},
@@ -105,4 +106,37 @@ func TestAReleaseCandidateSortsBeforeItsRelease(t *testing.T) {
 		}
 		previous = debian
 	}
+}
+
+func TestABuildWithoutTagsNamesTheReleaseOfTheChangelog(t *testing.T) {
+	t.Parallel()
+	root, err := harness.Root()
+	must(t, err)
+	release := strings.TrimPrefix(execute(t, root, nil, "grep", "-m1", "^## [0-9]", "CHANGELOG.md"), "## ")
+	execute(t, root, nil, "grep", "-F", "**"+release+"**", "README.md")
+
+	clone := t.TempDir()
+	for _, file := range []string{"scripts/describe.sh", "deploy/chart/Chart.yaml"} {
+		must(t, os.MkdirAll(filepath.Join(clone, filepath.Dir(file)), 0o755))
+		execute(t, root, nil, "cp", file, filepath.Join(clone, file))
+	}
+	git := func(args ...string) string {
+		author := []string{"-c", "user.name=Ann", "-c", "user.email=ann@example.org"}
+		return execute(t, clone, nil, "git", append(author, args...)...)
+	}
+	want := func(suffix string) {
+		t.Helper()
+		if got := execute(t, clone, nil, "sh", "scripts/describe.sh"); got != "v"+release+suffix {
+			t.Errorf("the version is %s, want v%s%s", got, release, suffix)
+		}
+	}
+	git("init")
+	want("-unknown")
+	git("add", ".")
+	git("commit", "-m", "Release")
+	want("")
+	execute(t, clone, nil, "sh", "-c", "echo '# later' >>deploy/chart/Chart.yaml")
+	want("-dirty")
+	git("commit", "-am", "Change the chart, but not its version")
+	want("-1-g" + git("rev-parse", "--short", "HEAD"))
 }

@@ -1,12 +1,17 @@
 #!/bin/sh
-# Prints this tree's version as `git describe` does. Without tags, release.txt names the last release and its commit.
+# Prints this tree's version as `git describe` does. Without tags, the Helm chart names the release,
+# and the commit that set the chart's version counts as its tag.
 set -eu
-cd "$(dirname "$0")"
+cd "$(dirname "$0")/.."
 git describe --tags --dirty 2>/dev/null && exit
-read -r release commit <release.txt
-head=$(git describe --always --dirty 2>/dev/null) || { echo "v$release-unknown" && exit; }
-case $(git rev-list --count "$commit..HEAD" 2>/dev/null) in
-0) echo "v$release${head#"${head%-dirty}"}" ;;
-'') echo "v$release-0-g$head" ;; # a shallow clone cannot count
-*) echo "v$release-$(git rev-list --count "$commit..HEAD")-g$head" ;;
+chart=deploy/chart/Chart.yaml
+release=v$(sed -n 's/^version: //p' $chart)
+head=$(git describe --always --dirty 2>/dev/null) || { echo "$release-unknown" && exit; }
+if [ "$(git rev-parse --is-shallow-repository)" = true ]; then # it cannot count the commits
+	echo "$release-0-g$head" && exit
+fi
+later=$(git rev-list --count "$(git log -1 --format=%H -G '^version: ' -- $chart)..HEAD")
+case $later in
+0) echo "$release${head#"${head%-dirty}"}" ;;
+*) echo "$release-$later-g$head" ;;
 esac

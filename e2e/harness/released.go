@@ -22,7 +22,7 @@ const (
 	TenthRelease   = "b93d5c84"
 )
 
-// LastRelease is the newest release. scripts/release.txt and scripts/chaos.sh name it too.
+// LastRelease is the release before this one. scripts/release.txt and scripts/chaos.sh name it too.
 const LastRelease = TenthRelease
 
 // FindRelease returns an error if the checkout lacks the history with a release.
