@@ -48,7 +48,7 @@ func inBatches[Key, Tx any](ctx context.Context, db *DB[Tx], query string, size 
 ) error {
 	for {
 		var keys []Key
-		err := db.own(ctx, func(tx Tx) (err error) {
+		err := db.own(ctx, readOnly, func(tx Tx) (err error) {
 			keys, err = column[Key](ctx, db, tx, query+" LIMIT "+strconv.Itoa(size))
 			return err
 		})
@@ -57,7 +57,7 @@ func inBatches[Key, Tx any](ctx context.Context, db *DB[Tx], query string, size 
 		}
 		var n int64
 		began := time.Now()
-		err = db.own(ctx, func(tx Tx) (err error) {
+		err = db.own(ctx, backgroundWrite, func(tx Tx) (err error) {
 			n, err = change(tx, keys)
 			return err
 		})
@@ -69,7 +69,7 @@ func inBatches[Key, Tx any](ctx context.Context, db *DB[Tx], query string, size 
 			return nil
 		}
 		if db.dialect == SQLite {
-			pause.For(ctx, time.Since(began)) // SQLite has one writer and no queue for the others
+			pause.For(ctx, time.Since(began)) // SQLite has one writer, and this work can wait
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 type DB[Tx any] struct {
 	driver  Driver[Tx]
 	dialect Dialect
+	writers writerQueue // used only with SQLite
 
 	publishes atomic.Uint64 // counts calls of Publish, so that Transact knows when to wake relays
 	relays    sync.Map      // its keys are the wake channels of this process's relays
@@ -19,7 +20,8 @@ type DB[Tx any] struct {
 
 // Driver adapts a database library other than database/sql. Its methods are called concurrently.
 type Driver[Tx any] interface {
-	// Begin starts a transaction. The level is sql.LevelDefault or sql.LevelReadCommitted.
+	// Begin starts a transaction. The level is sql.LevelDefault or sql.LevelReadCommitted. If
+	// several processes write to a SQLite database, Begin should use BEGIN IMMEDIATE.
 	Begin(ctx context.Context, level sql.IsolationLevel) (Tx, error)
 	Commit(ctx context.Context, tx Tx) error
 	Rollback(ctx context.Context, tx Tx) error
@@ -38,16 +40,23 @@ type Row interface {
 
 // NewDB returns the database behind a driver. If the driver is also a [Listener], relays use it.
 func NewDB[Tx any](driver Driver[Tx], dialect Dialect) *DB[Tx] {
-	return &DB[Tx]{driver: driver, dialect: dialect}
+	return &DB[Tx]{driver: driver, dialect: dialect, writers: writerQueue{turn: make(chan struct{}, 1)}}
 }
 
 // Transact runs work in a transaction of the database's default isolation level. It commits if
 // work returns nil, and rolls back otherwise. If work has published, Transact calls [DB.Wake].
 //
 // After an error of the commit itself, the transaction took effect whole or not at all.
+//
+// On SQLite, Transact waits up to a minute for the database's only write lock before it calls
+// work. So work must not call Transact, and long reads belong in transactions of their own.
 func (db *DB[Tx]) Transact(ctx context.Context, work func(Tx) error) error {
+	return db.transactAndWake(ctx, serviceWrite, work)
+}
+
+func (db *DB[Tx]) transactAndWake(ctx context.Context, use purpose, work func(Tx) error) error {
 	before := db.publishes.Load()
-	err := db.transact(ctx, sql.LevelDefault, work)
+	err := db.transact(ctx, use, sql.LevelDefault, work)
 	if err == nil && db.publishes.Load() != before {
 		db.Wake()
 	}
@@ -69,11 +78,30 @@ func signal(c chan struct{}) {
 	}
 }
 
-func (db *DB[Tx]) transact(ctx context.Context, level sql.IsolationLevel, work func(Tx) error) error {
-	tx, err := db.driver.Begin(ctx, level)
+// purpose decides how a transaction waits for SQLite's write lock.
+type purpose int
+
+const (
+	readOnly purpose = iota
+	serviceWrite
+	backgroundWrite // by a relay or an inbox
+)
+
+// begin starts a transaction. The caller must call ended after the commit or the rollback.
+func (db *DB[Tx]) begin(ctx context.Context, use purpose, level sql.IsolationLevel) (tx Tx, ended func(), err error) {
+	if db.dialect == SQLite && use != readOnly {
+		return db.beginSQLite(ctx, use == backgroundWrite)
+	}
+	tx, err = db.driver.Begin(ctx, level)
+	return tx, func() {}, err
+}
+
+func (db *DB[Tx]) transact(ctx context.Context, use purpose, level sql.IsolationLevel, work func(Tx) error) error {
+	tx, ended, err := db.begin(ctx, use, level)
 	if err != nil {
 		return err
 	}
+	defer ended()
 	committed := false
 	defer func() {
 		if !committed {
@@ -91,12 +119,12 @@ func (db *DB[Tx]) transact(ctx context.Context, level sql.IsolationLevel, work f
 
 // own runs a transaction of this package. It reads committed rows whatever the database's default
 // is, so that MySQL takes no gap locks, which would block the service's inserts.
-func (db *DB[Tx]) own(ctx context.Context, work func(Tx) error) error {
+func (db *DB[Tx]) own(ctx context.Context, use purpose, work func(Tx) error) error {
 	level := sql.LevelReadCommitted
 	if db.dialect == SQLite {
 		level = sql.LevelDefault
 	}
-	return db.transact(ctx, level, func(tx Tx) error {
+	return db.transact(ctx, use, level, func(tx Tx) error {
 		if db.dialect == PostgreSQL {
 			if _, err := db.exec(ctx, tx, postgresSettings); err != nil {
 				return err

@@ -33,6 +33,10 @@ func (u untyped[Tx]) Query(ctx context.Context, tx any, each func(Row) error, qu
 	return u.d.Query(ctx, tx.(Tx), each, query, args...)
 }
 
+func (u untyped[Tx]) lockForWriting(ctx context.Context, tx any) error {
+	return u.d.(writeLocker[Tx]).lockForWriting(ctx, tx.(Tx))
+}
+
 func (db *DB[Tx]) Driver() Driver[Tx] { return db.driver }
 
 func (db *DB[Tx]) Exec(ctx context.Context, tx Tx, query string, args ...any) error {

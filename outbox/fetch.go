@@ -34,7 +34,7 @@ const (
 // none, next is the time until a delay or a backoff ends, at most the poll interval.
 func (r *relay[Tx]) fetch(ctx context.Context) (batch []*item, next time.Duration, err error) {
 	var delayed []int64
-	err = r.db.own(ctx, func(tx Tx) error {
+	err = r.db.own(ctx, readOnly, func(tx Tx) error {
 		untilDelayed, untilRetry, err := r.timers(ctx, tx)
 		if err != nil {
 			return err

@@ -142,7 +142,7 @@ func (in *Inbox[Tx]) count(ran bool) {
 func (in *Inbox[Tx]) Handle(ctx context.Context, id string, work func(Tx) error) error {
 	for failures := 1; ctx.Err() == nil; failures++ {
 		ran := true
-		err := in.db.Transact(ctx, func(tx Tx) (err error) {
+		err := in.db.transactAndWake(ctx, backgroundWrite, func(tx Tx) (err error) {
 			if id != "" {
 				if ran, err = in.record(ctx, tx, id); !ran {
 					return err
@@ -182,10 +182,11 @@ func recovered(call func() error) (err error) {
 // count each delivery towards a limit.
 func (in *Inbox[Tx]) AwaitDatabase(ctx context.Context) error {
 	for failures := 1; ctx.Err() == nil; failures++ {
-		tx, err := in.db.driver.Begin(ctx, sql.LevelDefault)
+		tx, ended, err := in.db.begin(ctx, backgroundWrite, sql.LevelDefault)
 		if err == nil {
 			_, err = in.record(ctx, tx, NewID())
 			_ = in.db.driver.Rollback(ctx, tx) // a failed rollback ends the transaction too
+			ended()
 		}
 		if err == nil {
 			return nil

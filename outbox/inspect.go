@@ -59,7 +59,7 @@ func (o *Outbox[Tx]) List(ctx context.Context, state State, limit int) (entries 
 	if state == Sent || state == GivenUp {
 		order = "due_ms DESC, seq DESC"
 	}
-	err = o.db.own(ctx, func(tx Tx) error {
+	err = o.db.own(ctx, readOnly, func(tx Tx) error {
 		entries, err = o.entries(ctx, tx, o.db.dialect.index(o.table+"_due")+" WHERE state = "+strconv.Itoa(code)+
 			" ORDER BY "+order+" LIMIT ?", limit)
 		return err
@@ -127,7 +127,7 @@ func (o *Outbox[Tx]) Backlog(ctx context.Context) (Backlog, error) {
 		"(SELECT count(*) FROM " + o.table + "_relays WHERE id <> '' AND expires_ms >= " + now + ")"
 	var b Backlog
 	var delayed, failing, oldest int64
-	err := o.db.own(ctx, func(tx Tx) error {
+	err := o.db.own(ctx, readOnly, func(tx Tx) error {
 		return o.db.query(ctx, tx, func(row Row) error {
 			return row.Scan(&b.Waiting, &b.Delayed, &b.Failing, &b.Held, &b.GivenUp, &delayed, &failing, &oldest, &b.Relays)
 		}, query)
@@ -148,7 +148,7 @@ var ErrNotFound = errors.New("outbox: no failing, given-up or sent message has t
 // does that in its next round, and calls OnGiveUp. An attempt that is in flight may still succeed.
 // If OnGiveUp fails, the message stays failing.
 func (o *Outbox[Tx]) GiveUp(ctx context.Context, seq int64) error {
-	err := o.db.own(ctx, func(tx Tx) error {
+	err := o.db.own(ctx, backgroundWrite, func(tx Tx) error {
 		n, err := o.update(ctx, tx, []int64{seq}, "due_ms = "+dueToGiveUp, "state = "+stateRetrying)
 		if err != nil || n > 0 {
 			return err
@@ -179,7 +179,7 @@ const startOver = "state = " + stateReady + ", due_ms = 0, attempts = 0"
 // new set of attempts. The message keeps its id, so an inbox that has handled it drops it. Later
 // messages of its key may have been sent before it.
 func (o *Outbox[Tx]) SendAgain(ctx context.Context, seq int64) error {
-	err := o.db.own(ctx, func(tx Tx) error {
+	err := o.db.own(ctx, backgroundWrite, func(tx Tx) error {
 		n, err := o.update(ctx, tx, []int64{seq}, startOver, "state IN ("+stateSent+", "+stateGivenUp+")")
 		if err == nil && n == 0 {
 			n, err = o.update(ctx, tx, []int64{seq}, "due_ms = "+o.db.dialect.now(), "state = "+stateRetrying)
@@ -200,7 +200,7 @@ func (o *Outbox[Tx]) SendAgain(ctx context.Context, seq int64) error {
 // their number, also after an error.
 func (o *Outbox[Tx]) SendGivenUpAgain(ctx context.Context) (count int64, err error) {
 	var now []int64
-	err = o.db.own(ctx, func(tx Tx) error {
+	err = o.db.own(ctx, readOnly, func(tx Tx) error {
 		now, err = column[int64](ctx, o.db, tx, "SELECT "+o.db.dialect.now())
 		return err
 	})

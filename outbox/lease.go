@@ -34,7 +34,7 @@ func (r *relay[Tx]) rebalance(ctx context.Context) error {
 
 	var mine uint32
 	var relays, rank int
-	err := r.db.own(ctx, func(tx Tx) error {
+	err := r.db.own(ctx, backgroundWrite, func(tx Tx) error {
 		for _, id := range []string{"", r.id} {
 			if _, err := r.db.exec(ctx, tx, upsert, id, lease, lease); err != nil {
 				return err
@@ -100,7 +100,7 @@ func adjust(set, free uint32, want int) uint32 {
 // fenced runs a transaction only if the relay still has its lease. The lock on the relay's row
 // keeps others from ending the lease meanwhile, so one relay at a time changes the rows of a key.
 func (r *relay[Tx]) fenced(ctx context.Context, work func(Tx) error) error {
-	return r.db.own(ctx, func(tx Tx) error {
+	return r.db.own(ctx, backgroundWrite, func(tx Tx) error {
 		// MySQL counts only rows that changed, which beats makes sure of.
 		n, err := r.db.exec(ctx, tx, "UPDATE "+r.table+"_relays SET beats = beats + 1, expires_ms = "+
 			r.db.dialect.now()+" + ? WHERE id = ?", millis(r.opts.Lease), r.id)
@@ -120,7 +120,7 @@ func (r *relay[Tx]) resign(ctx context.Context) {
 	r.nextBeat = time.Time{}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	_ = r.db.own(ctx, func(tx Tx) error {
+	_ = r.db.own(ctx, backgroundWrite, func(tx Tx) error {
 		_, err := r.db.exec(ctx, tx, "DELETE FROM "+r.table+"_relays WHERE id = ?", r.id)
 		return err
 	})

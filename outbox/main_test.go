@@ -92,6 +92,18 @@ type fixture struct {
 }
 
 func newFixture(t testing.TB, d database, dsn string) *fixture {
+	f := connect(t, d, dsn)
+	check(t, f.box.CreateTables(f.ctx))
+	check(t, f.inbox.CreateTables(f.ctx))
+	f.exec("CREATE TABLE notes (note VARCHAR(255) NOT NULL)")
+	return f
+}
+
+// otherProcess returns a fixture that shares only the database with f.
+func (f *fixture) otherProcess(d database) *fixture { return connect(f.TB, d, f.dsn) }
+
+// connect returns a fixture without creating tables.
+func connect(t testing.TB, d database, dsn string) *fixture {
 	db, closeDB, err := d.open(dsn)
 	check(t, err)
 	t.Cleanup(closeDB)
@@ -100,9 +112,6 @@ func newFixture(t testing.TB, d database, dsn string) *fixture {
 	check(t, err)
 	f.inbox, err = outbox.NewInbox(db, "test", outbox.InboxOptions{Logger: f.log})
 	check(t, err)
-	check(t, f.box.CreateTables(f.ctx))
-	check(t, f.inbox.CreateTables(f.ctx))
-	f.exec("CREATE TABLE notes (note VARCHAR(255) NOT NULL)")
 	return f
 }
 

@@ -111,7 +111,7 @@ func (d Dialect) expand(table string, statements ...string) []string {
 
 // create runs statements, of which the last creates the index lastIndex.
 func (db *DB[Tx]) create(ctx context.Context, lastIndex string, statements []string) error {
-	err := db.own(ctx, func(tx Tx) error {
+	err := db.own(ctx, backgroundWrite, func(tx Tx) error {
 		if db.dialect == PostgreSQL {
 			// In PostgreSQL, IF NOT EXISTS fails when two run at once, and for an index that
 			// exists it still waits for all open transactions on the table.

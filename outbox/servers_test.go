@@ -155,6 +155,30 @@ func TestPostgreSQLNotifiesAtEachCommitAlsoAfterALostConnection(t *testing.T) {
 	})
 }
 
+// The publisher has a DB of its own, so only a notification or a poll can wake the relay.
+func TestBehindPgBouncerPollingDelivers(t *testing.T) {
+	t.Parallel()
+	server, err := sharedPostgres()
+	check(t, err)
+	bouncer, err := testbed.PgBouncer(server)
+	check(t, err)
+	t.Cleanup(bouncer.Close)
+	dsn, err := bouncer.Create("bounced")
+	check(t, err)
+	f := newFixture(t, pgx, dsn)
+	publisher, s := f.otherProcess(pgx), new(scripted)
+	l := &counting{Listener: f.db.Driver().(outbox.Listener)}
+	f.relay(s, relayOptions{Listener: l})
+	f.await("the relay listens", func() bool { return l.wakes.Load() == 1 })
+	messages, ids := series("t", "k", 5)
+	for i, m := range messages {
+		publisher.publish(m)
+		f.awaitSent(i + 1)
+	}
+	equal(t, s.ids("k"), ids...)
+	equal(t, []int64{l.wakes.Load(), int64(f.box.Counters().Outages)}, 1, 0)
+}
+
 // A node without a majority answers basic.nack, as it does for a full queue.
 func TestALostMajorityIsAnOutage(t *testing.T) {
 	t.Parallel()

@@ -102,7 +102,7 @@ func (r *relay[Tx]) passOn(ctx context.Context, tx Tx, key string) error {
 // Its cost grows with the held rows.
 func (r *relay[Tx]) freeKeys(ctx context.Context) error {
 	var keys []string
-	err := r.db.own(ctx, func(tx Tx) (err error) {
+	err := r.db.own(ctx, readOnly, func(tx Tx) (err error) {
 		keys, err = column[string](ctx, r.db, tx, "SELECT held_key FROM "+r.table+r.db.dialect.index(r.table+"_held")+
 			" WHERE held_key IS NOT NULL AND "+r.db.dialect.slotIn()+" GROUP BY held_key HAVING "+
 			"MAX(CASE WHEN state = "+stateRetrying+" THEN 1 ELSE 0 END) = 0", r.slots.Load())

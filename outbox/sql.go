@@ -7,7 +7,8 @@ import (
 
 // SQL returns a database that is reached through database/sql. The caller still owns db.
 //
-// Open SQLite with a busy timeout, and best in WAL mode, because the relay writes to it too.
+// Open SQLite with a busy timeout of 5 s or more, and best in WAL mode, because the relay writes to
+// it too.
 func SQL(db *sql.DB, dialect Dialect) *DB[*sql.Tx] {
 	return NewDB[*sql.Tx](sqlDriver{db}, dialect)
 }

@@ -4,7 +4,7 @@
 #
 #   lint [PLATFORM]...  go vet and staticcheck; go vet also for platforms such as darwin/arm64
 #   test REPORT         the tests with SQLite and Polylog, with the race detector (see go-test.sh)
-#   install             installs Debian's PostgreSQL, MariaDB and RabbitMQ, and starts no service
+#   install             installs Debian's PostgreSQL, PgBouncer, MariaDB and RabbitMQ, and starts no service
 #   soak [FLAG]...      all tests with those servers too; the flags go to go test
 #   bench               throughput and latency with PostgreSQL; needs an idle machine
 set -euo pipefail
@@ -28,6 +28,7 @@ postgres() { server '/usr/lib/postgresql/*/bin/postgres' postgresql postgresql; 
 
 install() {
 	postgres
+	server /usr/sbin/pgbouncer pgbouncer pgbouncer
 	server /usr/sbin/mariadbd mariadb-server-core ''
 	server /usr/bin/mariadb mariadb-client-core ''
 	../scripts/peers.sh rabbitmq-debian

@@ -3,6 +3,7 @@ package testbed
 import (
 	"database/sql"
 	"fmt"
+	"net/url"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -68,6 +69,32 @@ func MariaDB() (*Database, error) {
 		"--skip-test-db", "--force")
 }
 
+// PgBouncer starts Debian's PgBouncer in transaction mode, in front of a PostgreSQL server.
+func PgBouncer(postgres *Database) (*Database, error) {
+	server, err := installed("/usr/sbin/pgbouncer")
+	if err != nil {
+		return nil, err
+	}
+	behind, err := url.Parse(postgres.DSN(""))
+	if err != nil {
+		return nil, err
+	}
+	d, port, err := newDatabase("pgbouncer", "pgx")
+	if err != nil {
+		return nil, err
+	}
+	// PgBouncer before 1.21 does not support prepared statements in transaction mode.
+	d.dsn = "postgres://postgres@127.0.0.1:" + port + "/%s?sslmode=disable&default_query_exec_mode=exec"
+	d.Args = []string{server, "pgbouncer.ini"}
+	settings := "[databases]\n* = host=127.0.0.1 port=" + behind.Port() + " user=postgres\n[pgbouncer]\n" +
+		"listen_addr = 127.0.0.1\nlisten_port = " + port + "\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\n"
+	if err := os.WriteFile(filepath.Join(d.Dir, "pgbouncer.ini"), []byte(settings), 0o644); err != nil {
+		d.Close()
+		return nil, err
+	}
+	return d, d.launch()
+}
+
 func newDatabase(name, driver string) (d *Database, port string, err error) {
 	ports, err := freePorts(1)
 	if err != nil {
@@ -79,7 +106,7 @@ func newDatabase(name, driver string) (d *Database, port string, err error) {
 	}
 	d = &Database{Process: p, Driver: driver}
 	p.Ready = func() error { return d.exec("SELECT 1") }
-	if os.Geteuid() == 0 { // neither server runs as root
+	if os.Geteuid() == 0 { // none of the servers runs as root
 		const nobody = 65534
 		p.user = &syscall.Credential{Uid: nobody, Gid: nobody}
 		err = os.Chown(p.Dir, nobody, nobody)
