@@ -1,10 +1,6 @@
 package outbox
 
-import (
-	"context"
-	"fmt"
-	"strings"
-)
+import "strings"
 
 // The values of the column state, with the meaning of the column due_ms in each. One index on
 // (state, due_ms, seq) so serves the relay, the timers and the removal of old rows.
@@ -71,18 +67,6 @@ func (in *Inbox[Tx]) Schema() []string {
 		"CREATE INDEX IF NOT EXISTS {index}_expires ON {on} (expires_ms)")
 }
 
-// CreateTables creates the outbox's tables if they do not exist. Every instance may call it at
-// its start.
-func (o *Outbox[Tx]) CreateTables(ctx context.Context) error {
-	return o.db.create(ctx, o.table+"_held", o.Schema())
-}
-
-// CreateTables creates the inbox's table if it does not exist. Every instance may call it at its
-// start.
-func (in *Inbox[Tx]) CreateTables(ctx context.Context) error {
-	return in.db.create(ctx, in.table+"_expires", in.Schema())
-}
-
 // expand fills in the table's name and the dialect's types.
 func (d Dialect) expand(table string, statements ...string) []string {
 	types := map[Dialect][]string{
@@ -107,31 +91,4 @@ func (d Dialect) expand(table string, statements ...string) []string {
 		statements[i] = r.Replace(s)
 	}
 	return statements
-}
-
-// create runs statements, of which the last creates the index lastIndex.
-func (db *DB[Tx]) create(ctx context.Context, lastIndex string, statements []string) error {
-	err := db.own(ctx, backgroundWrite, func(tx Tx) error {
-		if db.dialect == PostgreSQL {
-			// In PostgreSQL, IF NOT EXISTS fails when two run at once, and for an index that
-			// exists it still waits for all open transactions on the table.
-			if _, err := db.exec(ctx, tx, "SELECT pg_advisory_xact_lock(hashtext('outbox schema'))"); err != nil {
-				return err
-			}
-			found, err := column[bool](ctx, db, tx, "SELECT to_regclass('"+lastIndex+"') IS NOT NULL")
-			if err != nil || found[0] {
-				return err
-			}
-		}
-		for _, s := range statements {
-			if _, err := db.exec(ctx, tx, s); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("outbox: creating tables: %w", err)
-	}
-	return nil
 }
