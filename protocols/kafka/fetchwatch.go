@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,12 +22,17 @@ import (
 // of changes that have no notification, such as a new log start.
 const scanInterval = 5 * time.Second
 
-// watches are the partitions that a connection has recently fetched. The running fetch owns them.
+// watches are the partitions that a connection has recently fetched. The holder of
+// connection.fetching owns them.
 type watches struct {
 	byKey    map[fetchKey]*partitionWatch
 	byTopic  map[string]int // the number of watches for each topic name
 	grown    chan struct{}  // capacity 1; wakes the fetch that waits
 	answered time.Time      // when the last fetch was answered
+	session  *fetchSession  // the session of the last fetch, whose partitions point to the watches
+
+	idle     *time.Timer // calls dropIdleWatches
+	dropping sync.Mutex  // keeps that call apart from the end of the connection
 
 	scan    uint64    // counts the scans
 	scanned time.Time // when a fetch last began with a scan
@@ -127,10 +133,46 @@ func (w *watches) drop(key fetchKey) {
 	}
 }
 
+// dropAll cancels the watches, and frees their memory.
 func (w *watches) dropAll() {
+	w.dropping.Lock()
+	defer w.dropping.Unlock()
+	if w.idle != nil {
+		w.idle.Stop()
+	}
 	for key := range w.byKey {
 		w.drop(key)
 	}
+	if w.session != nil {
+		w.session.forgetWatches()
+	}
+	w.byKey, w.byTopic, w.session = nil, nil, nil
+}
+
+// endWatching keeps the watches for readerIdle. A later fetch would read all its partitions anyway.
+func (f *fetch) endWatching(now time.Time) {
+	c, w := f.call.conn, &f.call.conn.watches
+	if w.answered = now; f.session != nil && f.session.owner == c.ctx.Done() {
+		w.session = f.session
+	}
+	if w.idle == nil {
+		w.idle = time.AfterFunc(c.server.opts.readerIdle, c.dropIdleWatches)
+	} else {
+		w.idle.Reset(c.server.opts.readerIdle)
+	}
+}
+
+// dropIdleWatches drops the watches, unless a fetch has begun just as the timer fired.
+func (c *connection) dropIdleWatches() {
+	select {
+	case c.fetching <- struct{}{}:
+	case <-c.ctx.Done():
+		return
+	}
+	if time.Since(c.watches.answered) >= c.server.opts.readerIdle {
+		c.watches.dropAll()
+	}
+	<-c.fetching
 }
 
 // beginWatching selects the partitions that a fetch must read. A fetch that does not wait reads all
@@ -138,6 +180,9 @@ func (w *watches) dropAll() {
 // a fetch after a pause, whose client counts as a new reader.
 func (f *fetch) beginWatching(mayWait bool) {
 	w := &f.call.conn.watches
+	if w.idle != nil {
+		w.idle.Stop()
+	}
 	if w.byKey == nil {
 		w.byKey, w.byTopic, w.grown = map[fetchKey]*partitionWatch{}, map[string]int{}, make(chan struct{}, 1)
 	}

@@ -2,10 +2,12 @@ package kafka
 
 import (
 	"fmt"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -116,6 +118,38 @@ func TestQuietPartitionIsNotReadAndGetsItsNewLogStartWithAScan(t *testing.T) {
 			t.Errorf("after %v, the fetch got %+v", time.Since(began), got)
 		}
 	})
+}
+
+func TestIdleConnectionFreesItsWatchesAndStillGetsRecords(t *testing.T) {
+	t.Parallel()
+	for _, hasSession := range []bool{false, true} {
+		withQuietPoller(t, hasSession, func(p *poller) {
+			var watched []weak.Pointer[partitionWatch]
+			synctest.Wait()
+			p.server.roster.Each(func(c *connection) {
+				c.fetching <- struct{}{}
+				for _, w := range c.watches.byKey {
+					watched = append(watched, weak.Make(w))
+				}
+				<-c.fetching
+			})
+			if len(watched) != 1 {
+				t.Fatalf("a polling consumer has %d watches", len(watched))
+			}
+			time.Sleep(readerIdle)
+			synctest.Wait()
+			runtime.GC()
+			if watched[0].Value() != nil {
+				t.Errorf("session=%v: an idle connection keeps its watch", hasSession)
+			}
+			began, receive := time.Now(), p.send()
+			synctest.Wait()
+			p.as("root").mustProduce(p.topic, "x")
+			if got := receive(); got == nil || len(got.RecordBatches) == 0 || time.Since(began) >= pollWait {
+				t.Errorf("session=%v: after %v, the next fetch got %+v", hasSession, time.Since(began), got)
+			}
+		})
+	}
 }
 
 func withQuietPoller(t *testing.T, hasSession bool, f func(*poller)) {

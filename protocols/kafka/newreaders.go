@@ -75,7 +75,7 @@ func (r *fetchResult) refuseAtEnd() {
 // rememberPositions records where the next fetch continues. An unsure reader remains new.
 func (f *fetch) rememberPositions() {
 	now := time.Now()
-	f.call.conn.watches.answered = now
+	f.endWatching(now)
 	for i := range f.targets {
 		switch t, r := &f.targets[i], &f.results[i]; {
 		case t.watch == nil:
