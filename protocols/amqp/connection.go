@@ -43,7 +43,8 @@ type connection struct {
 	can        capabilities
 	heartbeat  time.Duration // negotiated interval; 0 means no heartbeats
 	opened     bool
-	handedOver []byte // the bytes already read from a client that asks for AMQP 1.0
+	lingerFor  time.Duration // see lingerMax
+	handedOver []byte        // the bytes already read from a client that asks for AMQP 1.0
 
 	channels map[uint16]*channel // changed only through show
 	last     *channel            // the channel of the last frame
@@ -82,7 +83,7 @@ type capabilities struct {
 func newConnection(s *Server, sock net.Conn) *connection {
 	c := &connection{
 		s: s, sock: sock, channels: map[uint16]*channel{},
-		frameMax: frameMaxBeforeTune,
+		frameMax: frameMaxBeforeTune, lingerFor: lingerMax,
 	}
 	c.Init(sock, c, amqpconn.Options{
 		Store: s.o.Store, Log: s.o.log, Counters: &s.counts.Counters, Orphans: &s.orphans, CloseTimeout: s.limits.CloseTimeout,
@@ -187,12 +188,12 @@ func (c *connection) closeSocket(err error) {
 	}
 }
 
-// linger reads until the client closes, for at most lingerMax.
+// linger reads until the client closes, for at most lingerFor.
 func (c *connection) linger() {
 	if c.IsGone() {
 		return
 	}
-	c.sock.SetReadDeadline(time.Now().Add(lingerMax)) // the read fails too
+	c.sock.SetReadDeadline(time.Now().Add(c.lingerFor)) // the read fails too
 	var b [4096]byte
 	for {
 		if _, err := c.sock.Read(b[:]); err != nil {
@@ -202,7 +203,8 @@ func (c *connection) linger() {
 }
 
 // lingerMax is how long the broker waits for a client to close its socket after the closing
-// handshake.
+// handshake. A client that has not answered in that handshake gets less, because it may be
+// publishing.
 const lingerMax = time.Second
 
 // serve reads and handles frames until the connection ends.

@@ -519,6 +519,41 @@ func TestDrainTellsClientsAndConfirmsWhatItHasTaken(t *testing.T) {
 	}
 }
 
+func TestStoppingBrokerStoresLatePublishesUntilItDropsARequest(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		between func(*raw)
+		stored  int64
+	}{
+		"only publishes":         {func(*raw) {}, 2},
+		"a dropped ack":          {func(r *raw) { r.send(1, &wire.BasicAck{Multiple: true}) }, 1},
+		"a publish with confirm": {func(r *raw) { r.publish(2, "orders", "gets no confirm") }, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, b *broker) {
+				r := b.login()
+				r.channel(1)
+				r.send(1, &wire.QueueDeclare{Queue: []byte("orders"), Durable: true})
+				expect[wire.QueueDeclareOk](r, 1)
+				r.channel(2)
+				r.send(2, &wire.ConfirmSelect{})
+				expect[wire.ConfirmSelectOk](r, 2)
+				drained := make(chan error)
+				go func() { drained <- b.server.Drain(t.Context()) }()
+				expect[wire.ConnectionClose](r, 0)
+				r.publish(1, "orders", "first")
+				c.between(r)
+				r.publish(1, "orders", "second")
+				r.send(0, &wire.ConnectionCloseOk{})
+				if err := <-drained; err != nil {
+					t.Fatal(err)
+				}
+				b.ready("orders", c.stored)
+			})
+		})
+	}
+}
+
 func TestServerPropertiesAreATable(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t)

@@ -1,18 +1,16 @@
 package amqp
 
 import (
-	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
-// sayGoodbye closes the connection with an error. It sends connection.close, and drops frames until
-// the client responds.
+// sayGoodbye closes the connection with an error. It sends connection.close, and waits until the
+// client responds.
 func (c *connection) sayGoodbye(e *exception) {
 	if e.code != wire.ConnectionForced {
 		c.s.counts.connectionErrors.Add(1)
@@ -27,28 +25,8 @@ func (c *connection) sayGoodbye(e *exception) {
 		ch.silence()
 	}
 	c.writeClose(e)
-	if e.desynced {
-		return
-	}
-	deadline := time.Now().Add(c.s.limits.CloseTimeout)
-	for {
-		c.IgnoreEvents(deadline)
-		f, err := c.frames.Next()
-		if errors.Is(err, amqpconn.ErrEvents) {
-			continue
-		}
-		if err != nil {
-			return
-		}
-		if f.Type != wire.FrameMethod || f.Channel != 0 {
-			continue
-		}
-		switch id, _, _ := wire.SplitMethod(f.Payload); id {
-		case wire.ConnectionCloseOkID:
-			return
-		case wire.ConnectionCloseID: // the client's close crossed ours
-			c.write(&wire.ConnectionCloseOk{})
-		}
+	if !e.desynced {
+		c.awaitCloseOk(e)
 	}
 }
 

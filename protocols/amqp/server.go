@@ -21,6 +21,8 @@ type Server struct {
 	roster  *stream.Roster[*connection]
 	orphans amqpconn.Orphans
 
+	isStopping atomic.Bool // Drain has begun
+
 	batchAcksFor time.Duration // 0 on a single node
 	// refillPatience returns how long a publisher waits for more messages after a commit of the given
 	// duration. If it is nil, publishers never wait.
@@ -80,5 +82,6 @@ func (s *Server) serve(sock net.Conn) (read []byte) {
 // gone, with the context's error if any had to be closed by force.
 func (s *Server) Drain(ctx context.Context) error {
 	defer s.orphans.Drop()
+	s.isStopping.Store(true)
 	return s.roster.Drain(ctx, func(c *connection) { c.Force("the broker is shutting down") }, (*connection).Cut)
 }

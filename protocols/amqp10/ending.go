@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -18,6 +19,7 @@ const lingerMax = time.Second
 
 // end closes the connection after the error that ended its handshake or its read loop.
 func (c *connection) end(err error) {
+	linger := lingerMax
 	switch {
 	case errors.Is(err, errClosed):
 		var answer wire.Close
@@ -36,7 +38,9 @@ func (c *connection) end(err error) {
 		e := explain(err)
 		c.sayGoodbye(e)
 		c.takeDown(requeueReason(e))
-		c.awaitClose()
+		if c.awaitClose(e) {
+			linger = stream.CutoffGrace // the client has had its time, and may be publishing
+		}
 	default:
 		c.logLoss(err)
 		c.takeDown(queue.ConnectionLost)
@@ -45,7 +49,7 @@ func (c *connection) end(err error) {
 	c.awaiting.Wait() // a late event would end the linger
 	c.SetReceived(0)
 	c.publisher.Release()
-	c.closeSocket(errors.Is(err, errClosed) || errors.Is(err, errRefused) || errtype.Is[*wire.Error](err))
+	c.closeSocket(errors.Is(err, errClosed) || errors.Is(err, errRefused) || errtype.Is[*wire.Error](err), linger)
 }
 
 func (c *connection) logLoss(err error) {
@@ -85,14 +89,21 @@ func (c *connection) sayGoodbye(e *wire.Error) {
 	c.write(&wire.Close{Error: c.fitting(e)})
 }
 
-// awaitClose drops frames until the client answers the broker's close.
-func (c *connection) awaitClose() {
+// awaitClose drops frames until the client answers the broker's close, and reports whether the
+// time was up first. A client that keeps sending pre-settled messages is cut off, unless it has
+// caused the error itself and must learn of its mistake.
+func (c *connection) awaitClose(e *wire.Error) (hasTimedOut bool) {
+	var cutoff stream.Cutoff
+	defer cutoff.Stop()
 	deadline := time.Now().Add(c.srv.limits.CloseTimeout)
 	for {
 		c.IgnoreEvents(deadline)
 		f, err := c.nextFrame(wire.FrameAMQP)
 		if _, closed := f.performative.(*wire.Close); closed || err != nil && !errors.Is(err, amqpconn.ErrEvents) {
-			return
+			return errors.Is(err, os.ErrDeadlineExceeded)
+		}
+		if t, is := f.performative.(*wire.Transfer); is && t.Settled && requeueReason(e) == queue.BrokerClosed {
+			cutoff.Start(c.sock)
 		}
 	}
 }
@@ -130,12 +141,12 @@ func (c *connection) waitsInVain() bool {
 
 // closeSocket flushes the output and closes the socket. A client that was sent close gets a moment
 // to read it, because closing a socket with unread input discards the unsent output.
-func (c *connection) closeSocket(reported bool) {
+func (c *connection) closeSocket(reported bool, linger time.Duration) {
 	if !c.CloseWriter() {
 		return
 	}
 	if half, ok := c.sock.(interface{ CloseWrite() error }); ok && reported && !c.IsGone() && half.CloseWrite() == nil {
-		c.IgnoreEvents(time.Now().Add(lingerMax))
+		c.IgnoreEvents(time.Now().Add(linger))
 		io.Copy(io.Discard, c.sock) // the result does not matter
 	}
 }

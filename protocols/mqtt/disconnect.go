@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 const (
@@ -67,6 +68,8 @@ func (c *connection) cut() { c.conn.Close() } // nothing is left to lose
 func (c *connection) end(cause error) {
 	c.server.opts.Clients.Remove(&c.listed)
 	c.Disconnect(cause)
+	var dropped droppedInput
+	dropped.scan(c.in.pending())
 	c.releaseInput()
 	c.cutoff.Stop() // time spent waiting for the log does not count against the client
 	s := c.session.Load()
@@ -81,7 +84,7 @@ func (c *connection) end(cause error) {
 		c.tell(cause, s != nil)
 	}
 	if c.out.Close() == nil && reported {
-		c.linger()
+		c.linger(dropped)
 	}
 }
 
@@ -115,17 +118,51 @@ func (c *connection) tell(cause error, connected bool) {
 }
 
 // linger reads until the client closes or pauses. Closing a socket with unread input resets the
-// connection, and the client could lose the packet with the reason.
-func (c *connection) linger() {
+// connection, and the client could lose the packet with the reason. A publish with QoS 0 cuts that
+// short.
+func (c *connection) linger(dropped droppedInput) {
 	const pause = 500 * time.Millisecond
 	half, ok := c.conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
-	discard := make([]byte, 4<<10)
-	for err := error(nil); err == nil; {
-		if err = c.conn.SetReadDeadline(time.Now().Add(pause)); err == nil {
-			_, err = c.conn.Read(discard)
+	var cutoff stream.Cutoff
+	defer cutoff.Stop()
+	buf := make([]byte, 4<<10)
+	for c.conn.SetReadDeadline(time.Now().Add(pause)) == nil {
+		n, err := c.conn.Read(buf)
+		if err != nil {
+			return
+		}
+		if dropped.scan(buf[:n]) {
+			cutoff.Start(c.conn)
 		}
 	}
+}
+
+// droppedInput follows the packet boundaries in the input of a closing connection, without
+// buffering it.
+type droppedInput struct {
+	inLength bool // the next byte belongs to a packet's remaining length (2.1.4)
+	shift    int  // of that byte
+	left     uint64
+}
+
+// scan consumes input, and reports whether a PUBLISH with QoS 0 begins in it.
+func (d *droppedInput) scan(b []byte) (hasQoS0 bool) {
+	const qosBits = 0b0110
+	for n := 1; len(b) > 0; b, n = b[n:], 1 {
+		switch {
+		case d.inLength:
+			d.left |= uint64(b[0]&0x7f) << d.shift
+			d.inLength, d.shift = b[0] >= 0x80, d.shift+7
+		case d.left > 0:
+			n = int(min(d.left, uint64(len(b))))
+			d.left -= uint64(n)
+		default:
+			hasQoS0 = hasQoS0 || wire.Type(b[0]>>4) == wire.PUBLISH && b[0]&qosBits == 0
+			d.inLength, d.shift = true, 0
+		}
+	}
+	return hasQoS0
 }

@@ -1,6 +1,7 @@
 package stomp
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -172,10 +174,26 @@ func (c *connection) cancelAll() {
 	c.CancelBeforeClose(consumers, c.beforeLeaving(leaving...))
 }
 
-// linger closes the broker's side, and reads until the client closes its own.
+// linger closes the broker's side, and reads until the client closes its own. A SEND cuts that
+// short. The input may not be parsable any more, so any occurrence of the word counts.
 func (c *connection) linger() {
-	if half, ok := c.sock.(interface{ CloseWrite() error }); ok && !c.IsGone() && half.CloseWrite() == nil {
-		c.IgnoreEvents(time.Now().Add(lingerMax))
-		io.Copy(io.Discard, c.sock) // any error ends the wait
+	half, ok := c.sock.(interface{ CloseWrite() error })
+	if !ok || c.IsGone() || half.CloseWrite() != nil {
+		return
+	}
+	var cutoff stream.Cutoff
+	defer cutoff.Stop()
+	c.IgnoreEvents(time.Now().Add(lingerMax))
+	const word = "SEND"
+	buf, kept := make([]byte, 4<<10), 0
+	for {
+		n, err := c.sock.Read(buf[kept:])
+		if err != nil {
+			return
+		}
+		if n += kept; bytes.Contains(buf[:n], []byte(word)) {
+			cutoff.Start(c.sock)
+		}
+		kept = copy(buf, buf[max(0, n-len(word)+1):n]) // the word may span two reads
 	}
 }

@@ -7,6 +7,7 @@
 //     again, and gives up on a peer that neither reads nor shows other activity.
 //   - Writer charges pending output to the memory budget if it is given an account.
 //   - Roster tracks a server's connections, and can wait for all of them to close.
+//   - Cutoff closes a connection that is ending, if its client keeps publishing.
 //   - An idle connection keeps a small read buffer and no write buffer.
 //
 // Callers are responsible for backpressure. They check Writer.Room before adding deliveries, and
