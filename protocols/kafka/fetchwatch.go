@@ -152,7 +152,8 @@ func (w *watches) dropAll() {
 // endWatching keeps the watches for readerIdle. A later fetch would read all its partitions anyway.
 func (f *fetch) endWatching(now time.Time) {
 	c, w := f.call.conn, &f.call.conn.watches
-	if w.answered = now; f.session != nil && f.session.owner == c.ctx.Done() {
+	w.answered = now
+	if f.session != nil && f.session.owner == c.ctx.Done() {
 		w.session = f.session
 	}
 	if w.idle == nil {
