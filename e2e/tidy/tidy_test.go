@@ -36,7 +36,7 @@ var importRules = []importRule{
 	{"outbox", nil},   // a separate module, which must not depend on the broker
 	{"examples", nil}, // examples must compile without the broker
 	{"gateway", []string{"gateway/internal/s3", "internal", "protocols", "viewlayer", "cluster", "logstore"}},
-	{"gateway/internal/s3", []string{"internal/pieces", "logstore"}},
+	{"gateway/internal/s3", []string{"logstore"}},
 	{"protocols", []string{"viewlayer", "logstore"}},
 	{"protocols/stream", []string{"logstore/budget", "logstore/seed"}},
 	{"internal/protocols", []string{"protocols/stream", "viewlayer", "logstore"}}, // shared with the gateway, but hidden from other modules

@@ -8,12 +8,14 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/gateway/internal/standby"
 	"github.com/polylog-broker/polylog/gateway/internal/tierops"
+	"github.com/polylog-broker/polylog/internal/bucketretry"
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
@@ -95,7 +97,7 @@ func runTierRestore(ctx context.Context, env Env, args []string) int {
 	if err != nil {
 		return env.Failed(err)
 	}
-	b = tierops.Patient(b)
+	b = bucketretry.NewPatient(b, time.After)
 	if follow.isOn {
 		if err := follow.run(ctx, env, standby.Options{Bucket: b, Dir: given[0], Cluster: *id}, &effects); err != nil {
 			return env.Failed(err)

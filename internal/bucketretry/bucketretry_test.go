@@ -16,7 +16,7 @@ func TestTheContractHolds(t *testing.T) {
 }
 
 func TestEachKindOfErrorHasItsAttempts(t *testing.T) {
-	for fault, want := range map[buckettest.Fault]int{buckettest.Throttle: Attempts, buckettest.Fail: attemptsAfterFailures, buckettest.Full: 1} {
+	for fault, want := range map[buckettest.Fault]int{buckettest.Throttle: Attempts, buckettest.Fail: quick.ifFailed, buckettest.Full: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			faulty := buckettest.NewFaulty(buckettest.NewMemory())
 			faulty.Set(fault)
@@ -63,20 +63,42 @@ func TestAPauseEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// cutOff fails each list after its first entry.
+func TestAPatientBucketWaitsOnlyForAStoreThatHasAnswered(t *testing.T) {
+	for _, want := range []int{quick.ifFailed, patient.ifFailed} {
+		synctest.Test(t, func(t *testing.T) {
+			faulty := buckettest.NewFaulty(buckettest.NewMemory())
+			b := NewPatient(faulty, time.After)
+			if want == patient.ifFailed {
+				if err := b.Init(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			faulty.Set(buckettest.Fail)
+			for op := range buckettest.Requests(t.Context(), b, "name") {
+				if got := faulty.Calls(op); got != want {
+					t.Errorf("%s was sent %d times, want %d", op, got, want)
+				}
+			}
+		})
+	}
+}
+
+// cutOff fails each list after its first entry, and ignores where the list should start.
 type cutOff struct{ bucket.Bucket }
 
 func (cutOff) List(_ context.Context, _ string, each func(bucket.Entry) error) error {
 	return errors.Join(each(bucket.Entry{Name: "first"}), buckettest.ErrInjected)
 }
 
-func TestNoEntryIsListedTwice(t *testing.T) {
-	entries := 0
-	err := New(cutOff{}, time.After).List(t.Context(), "", func(bucket.Entry) error {
-		entries++
-		return nil
+func TestAListThatNeverGetsFurtherFailsAndRepeatsNoEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		entries := 0
+		err := New(cutOff{}, time.After).List(t.Context(), "", func(bucket.Entry) error {
+			entries++
+			return nil
+		})
+		if entries != 1 || err == nil {
+			t.Errorf("the list has %d entries, and ends with %v", entries, err)
+		}
 	})
-	if entries != 1 || err == nil {
-		t.Errorf("the list has %d entries, and ends with %v", entries, err)
-	}
 }

@@ -21,16 +21,3 @@ func Reach(ctx context.Context, b bucket.Bucket) error {
 	}
 	return err
 }
-
-type listStartKey struct{}
-
-// WithListStart lets a bucket's List omit the names up to and including this one. A replica that
-// keeps every snapshot can then be polled with one request. A bucket may ignore the hint.
-func WithListStart(ctx context.Context, name string) context.Context {
-	return context.WithValue(ctx, listStartKey{}, name)
-}
-
-func ListStart(ctx context.Context) (name string, isSet bool) {
-	name, isSet = ctx.Value(listStartKey{}).(string)
-	return name, isSet
-}

@@ -29,6 +29,21 @@ type Bucket interface {
 	Delete(ctx context.Context, name string) error
 }
 
+type listStartKey struct{}
+
+// WithListStart lets List omit the entries up to and including the one with this name. A listing
+// can so be continued, or polled with one request. A bucket that does not list in a fixed order
+// ignores the hint.
+func WithListStart(ctx context.Context, name string) context.Context {
+	return context.WithValue(ctx, listStartKey{}, name)
+}
+
+// ListStart returns the name that was given to WithListStart.
+func ListStart(ctx context.Context) (name string, isSet bool) {
+	name, isSet = ctx.Value(listStartKey{}).(string)
+	return name, isSet
+}
+
 // Entry describes an object in a listing.
 type Entry struct {
 	Name string

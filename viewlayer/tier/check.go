@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/bucketretry"
 	"github.com/polylog-broker/polylog/internal/pieces"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
@@ -48,17 +49,14 @@ func isLoss(err error) bool {
 }
 
 // Check downloads and verifies every object and every block of a pack that has live records, and
-// the newest snapshot. It changes nothing in the bucket, so a copy of the log may call it. After a
-// failed request, retry decides whether to repeat it, and may pause first. For packs, several
-// goroutines call retry. With an error, the report has the findings so far.
-func (o *Owner) Check(ctx context.Context, progress Progress, retry func(failures int) bool) (*Report, error) {
-	patiently := func(request func() error) error {
-		for failures := 1; ; failures++ {
-			err := request()
-			if err == nil || errors.Is(err, bucket.ErrDenied) || errors.Is(err, errNewerSnapshot) || !retry(failures) {
-				return err
-			}
+// the newest snapshot. It changes nothing in the bucket, so a copy of the log may call it. With an
+// error, the report has the findings so far.
+func (o *Owner) Check(ctx context.Context, progress Progress) (*Report, error) {
+	patiently := func(step func() error) error {
+		if o.opts.After == nil {
+			return step()
 		}
+		return bucketretry.Persist(ctx, o.opts.After, step)
 	}
 	if err := pieces.Reach(ctx, o.bucket); err != nil {
 		return &Report{}, err

@@ -43,16 +43,16 @@ func TestCheckReadsEachBlockOnceAndNamesALostPackOnce(t *testing.T) {
 	name, commit := u.packInto(shards...)
 	commit(0, len(shards))
 	gets := u.site.bucket.Calls(buckettest.Get)
-	r, err := u.Check(t.Context(), noProgress, noRetry)
+	r, err := u.Check(t.Context(), noProgress)
 	if gets = u.site.bucket.Calls(buckettest.Get) - gets; err != nil || len(r.Findings) > 0 || r.PackedBytes != u.contents("")[name] || gets > 6 {
 		t.Errorf("after %d downloads the check ends with %+v, %v", gets, r, err)
 	}
-	r, err = u.Check(t.Context(), func(int64, int64) { u.site.bucket.Set(buckettest.Fail) }, noRetry)
+	r, err = u.Check(t.Context(), func(int64, int64) { u.site.bucket.Set(buckettest.Fail) })
 	if u.site.bucket.Set(buckettest.None); !errors.Is(err, buckettest.ErrInjected) || len(r.Findings) > 0 {
 		t.Errorf("with a failing bucket the check ends with %+v, %v", r, err)
 	}
 	u.must(u.site.bucket.Delete(t.Context(), name))
-	r, err = u.Check(t.Context(), noProgress, noRetry)
+	r, err = u.Check(t.Context(), noProgress)
 	if u.must(err); len(r.Findings) != 1 || !r.Findings[0].Missing || r.Findings[0].Records.Range != (logstore.Range{To: int64(len(shards))}) {
 		t.Errorf("without the pack the check finds %+v", r.Findings)
 	}

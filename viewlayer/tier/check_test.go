@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
@@ -38,10 +39,12 @@ func TestCheckRepeatsTheRequestsForASnapshotsList(t *testing.T) {
 	c := s.newLogWithSnapshots()
 	c.snapshot()
 	retries := 0
-	r, err := c.copyTo("b", &failingOnce{Bucket: s.bucket}).Check(t.Context(), noProgress, func(failures int) bool {
+	checker := c.copyTo("b", &failingOnce{Bucket: s.bucket})
+	checker.opts.After = func(time.Duration) <-chan time.Time {
 		retries++
-		return failures == 1
-	})
+		return time.After(0)
+	}
+	r, err := checker.Check(t.Context(), noProgress)
 	if err != nil || r.Snapshot == nil || len(r.Findings) > 0 || retries != 2 {
 		t.Errorf("after %d retries the check ends with %+v, %v", retries, r, err)
 	}
@@ -60,7 +63,7 @@ func TestCheckKeepsItsFindingsBesideAnError(t *testing.T) {
 			if step--; step == 0 {
 				mishap()
 			}
-		}, noRetry)
+		})
 	}
 	for i, want := range []struct{ findings, noted int }{{1, 0}, {1, 0}, {2, 1}} {
 		r, err := checkWith(i+1, func() { s.bucket.Set(buckettest.Fail) })

@@ -367,14 +367,13 @@ func TestLostObjectsAreReported(t *testing.T) {
 	if n := c.Status().Missing; n != 1 {
 		t.Errorf("the sweep misses %d objects", n)
 	}
-	never := func(int) bool { return false }
-	r, err := c.Check(t.Context(), noProgress, never)
+	r, err := c.Check(t.Context(), noProgress)
 	s.must(err)
 	if f := r.Findings; r.Objects != 3 || len(f) != 2 || f[0].Name != lost.Name || !f[0].Missing || f[1].Records.Range != damaged.Range || f[1].Missing {
 		t.Errorf("the check finds %+v", r)
 	}
 	s.bucket.Set(buckettest.Throttle)
-	if _, err := c.Check(t.Context(), noProgress, never); !errors.Is(err, bucket.ErrThrottled) {
+	if _, err := c.Check(t.Context(), noProgress); !errors.Is(err, bucket.ErrThrottled) {
 		t.Errorf("the check of a bucket that throttles ends with %v", err)
 	}
 	s.bucket.Set(buckettest.None)

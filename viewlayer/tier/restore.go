@@ -55,7 +55,7 @@ func ListSnapshots(ctx context.Context, b bucket.Bucket, cluster string, above u
 	}
 	// Listing a whole bucket can take longer than a frequent snapshot is kept.
 	for _, id := range slices.Sorted(maps.Keys(clusters)) {
-		lists, err := snapshotsIn(pieces.WithListStart(ctx, snapshotName(id, above)), b, id)
+		lists, err := snapshotsIn(bucket.WithListStart(ctx, snapshotName(id, above)), b, id)
 		if err != nil {
 			return nil, err
 		}

@@ -84,7 +84,7 @@ func TestACheckThatOutlastsItsSnapshotStillHasAPieceReplaced(t *testing.T) {
 	c.write(3)
 	files := c.snapshot().Files
 	s.damage(files[len(files)-1])
-	if r, err := c.Check(t.Context(), func(int64, int64) { c.snapshot() }, noRetry); err != nil || len(r.Findings) != 1 {
+	if r, err := c.Check(t.Context(), func(int64, int64) { c.snapshot() }); err != nil || len(r.Findings) != 1 {
 		t.Fatalf("the check ends with %+v, %v", r, err)
 	}
 	s.restore(c.snapshot())

@@ -20,7 +20,8 @@ const (
 	listMax = 256 << 20
 )
 
-var errNewerSnapshot = errors.New("written by a newer release of Polylog")
+// errNewerSnapshot wraps errors.ErrUnsupported, so that the download is not repeated.
+var errNewerSnapshot = fmt.Errorf("written by a newer release of Polylog: %w", errors.ErrUnsupported)
 
 // Snapshot describes a copy of a node's log in the bucket.
 type Snapshot struct {

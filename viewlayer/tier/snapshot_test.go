@@ -14,8 +14,6 @@ import (
 
 func noProgress(int64, int64) {}
 
-func noRetry(int) bool { return false }
-
 func (s *site) newLogWithSnapshots() *logCopy {
 	c := s.newLog()
 	c.opts.SnapshotInterval = 15 * time.Minute
@@ -96,7 +94,7 @@ func (s *site) damage(f snapshotFile) {
 func (c *logCopy) damageAndCheck(f snapshotFile) {
 	c.t.Helper()
 	c.damage(f)
-	if r, err := c.Check(c.t.Context(), noProgress, noRetry); err != nil || len(r.Findings) != 1 {
+	if r, err := c.Check(c.t.Context(), noProgress); err != nil || len(r.Findings) != 1 {
 		c.t.Fatalf("the check ends with %+v, %v", r, err)
 	}
 }
@@ -177,7 +175,7 @@ func TestSnapshotsUploadWhatIsNewAndTwoAreKept(t *testing.T) {
 	}
 	lost := pieces.Folder("id") + all[0].Snapshot.Files[1].Pieces[0]
 	s.must(s.bucket.Delete(t.Context(), lost))
-	r, err := c.Check(t.Context(), noProgress, noRetry)
+	r, err := c.Check(t.Context(), noProgress)
 	if err != nil || len(r.Findings) != 1 || r.Findings[0].Name != lost {
 		t.Errorf("the check finds %+v and %v", r, err)
 	}

@@ -27,7 +27,6 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/polylog-broker/polylog/internal/pieces"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
@@ -253,7 +252,7 @@ func (b *Bucket) List(ctx context.Context, prefix string, each func(bucket.Entry
 	err := b.request(ctx, "list", prefix, bucket.CheckPrefix(prefix), func() error {
 		o := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true, FetchOwner: new(false)}
 		// The directory buckets of S3 Express are unsorted, and do not support StartAfter.
-		if start, isSet := pieces.ListStart(ctx); isSet && !strings.HasSuffix(b.opts.Bucket, "--x-s3") {
+		if start, isSet := bucket.ListStart(ctx); isSet && !strings.HasSuffix(b.opts.Bucket, "--x-s3") {
 			o.StartAfter = b.prefix + start
 		}
 		for info := range b.core.ListObjectsIter(ctx, b.opts.Bucket, o) {

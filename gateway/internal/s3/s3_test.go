@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/pieces"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 )
@@ -157,7 +156,7 @@ func TestAListBeginsAfterTheNameThatTheCallerHas(t *testing.T) {
 		}
 		io.WriteString(w, `<ListBucketResult></ListBucketResult>`)
 	})
-	if err := b.List(pieces.WithListStart(t.Context(), "snapshots/7"), "snapshots/", func(bucket.Entry) error { return nil }); err != nil {
+	if err := b.List(bucket.WithListStart(t.Context(), "snapshots/7"), "snapshots/", func(bucket.Entry) error { return nil }); err != nil {
 		t.Error(err)
 	}
 }

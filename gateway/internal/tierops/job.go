@@ -15,8 +15,6 @@ const (
 	// jobWait is how long a call waits for a job to end before it responds with the job's progress.
 	jobWait     = time.Second
 	findingsMax = 1000
-	// attempts is how many times a check or a restore tries a failing request.
-	attempts = 5
 )
 
 const (
@@ -100,7 +98,7 @@ func (n *Node) run(ctx context.Context, j *job, kind string) {
 	var err error
 	r := &tier.Report{}
 	if kind == Check {
-		r, err = n.Owner.Check(ctx, progress, func(failures int) bool { return pauseAfter(ctx, failures) })
+		r, err = n.Owner.Check(ctx, progress)
 	} else {
 		r.Snapshot, err = n.Owner.TakeSnapshot(ctx, progress)
 	}
@@ -118,19 +116,6 @@ func (n *Node) run(ctx context.Context, j *job, kind string) {
 	j.Objects, j.Bytes, j.PackedBytes, j.Lost, j.Findings = r.Objects, r.Bytes, r.PackedBytes, len(lost), findings
 	if r.Snapshot != nil {
 		j.Snapshot = n.snapshotInfo(r.Snapshot.Time, r.Snapshot.Bytes())
-	}
-}
-
-// pauseAfter backs off after a failed request, and reports whether to retry it.
-func pauseAfter(ctx context.Context, failures int) bool {
-	if failures >= attempts {
-		return false
-	}
-	select {
-	case <-time.After(time.Second / 2 << failures):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 
