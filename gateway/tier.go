@@ -38,7 +38,7 @@ func (g *Gateway) useBucket() error {
 	if c.URL == "" {
 		return nil
 	}
-	b, err := tierops.Open(c)
+	b, err := tierops.Open(c, partLogger(g.log, "tier"))
 	if err != nil {
 		return err
 	}

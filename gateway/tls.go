@@ -104,45 +104,63 @@ func openCertificates(c *config.Config, log *zap.Logger) (*certificates, error) 
 			}
 		}
 	}
-	cs.follow(outgoingAuthorities(c), partLogger(log, "tls"))
+	cs.follow(outgoingFiles(c), partLogger(log, "tls"))
 	return cs, nil
 }
 
-// outgoingAuthorities lists the CA files of the login backends and the token issuers.
-func outgoingAuthorities(c *config.Config) []certs.File {
-	files := []certs.File{{Setting: "logins.ca", Path: c.Logins.CA}, {Setting: "oauth.ca", Path: c.OAuth.CA}}
+// outgoingFiles returns a function for each CA file and client certificate of the login backends,
+// the token issuers and the remotes. Each function reads its files, and returns why they are
+// unusable.
+func outgoingFiles(c *config.Config) (reloads []func() error) {
+	authorities := []certs.File{{Setting: "logins.ca", Path: c.Logins.CA}, {Setting: "oauth.ca", Path: c.OAuth.CA}}
+	pairs := [][2]certs.File{{{Setting: "logins.cert", Path: c.Logins.Cert}, {Setting: "logins.key", Path: c.Logins.Key}}}
 	for _, issuer := range c.OAuthIssuers {
-		files = append(files, certs.File{Setting: "oauth.issuers", Path: issuer.CA})
+		authorities = append(authorities, certs.File{Setting: "oauth.issuers", Path: issuer.CA})
 	}
-	return slices.DeleteFunc(files, func(f certs.File) bool { return f.Path == "" })
+	for _, r := range c.Remotes {
+		authorities = append(authorities, certs.File{Setting: "remotes", Path: r.CA})
+		pairs = append(pairs, [2]certs.File{{Setting: "remotes", Path: r.Cert}, {Setting: "remotes", Path: r.Key}})
+	}
+	for _, f := range authorities {
+		if f.Path != "" {
+			trust, _ := certs.OpenTrust(f, new(tls.Config))
+			reloads = append(reloads, trust.Reload)
+		}
+	}
+	for _, p := range pairs {
+		if p[0].Path != "" {
+			reloads = append(reloads, (&certs.Identity{Cert: p[0], Key: p[1]}).Reload)
+		}
+	}
+	return reloads
 }
 
-// logIfUnusable logs each new error in a CA file until ctx ends, even while no request needs it.
-func logIfUnusable(ctx context.Context, f certs.File, log *slog.Logger) {
-	trust, last := certs.OpenTrust(f, new(tls.Config))
+// logIfUnusable logs each new error of reload until ctx ends, even while nothing needs the files.
+func logIfUnusable(ctx context.Context, reload func() error, log *slog.Logger) {
+	last := reload()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(reloadEvery):
 		}
-		err := trust.Reload()
+		err := reload()
 		if err != nil && (last == nil || err.Error() != last.Error()) {
-			log.Error("cannot reload a CA file; still using the previous one", "error", err)
+			log.Error("cannot reload a CA file or a client certificate; still using the previous one", "error", err)
 		}
 		last = err
 	}
 }
 
-func (cs *certificates) follow(outgoing []certs.File, log *slog.Logger) {
+func (cs *certificates) follow(outgoing []func() error, log *slog.Logger) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	cs.close = func() {
 		cancel()
 		wg.Wait()
 	}
-	for _, f := range outgoing {
-		wg.Go(func() { logIfUnusable(ctx, f, log) })
+	for _, reload := range outgoing {
+		wg.Go(func() { logIfUnusable(ctx, reload, log) })
 	}
 	for _, s := range cs.sources {
 		wg.Go(func() {

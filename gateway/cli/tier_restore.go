@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -93,7 +94,7 @@ func runTierRestore(ctx context.Context, env Env, args []string) int {
 			return env.Failed(err)
 		}
 	}
-	b, err := tierops.Open(c.Tier)
+	b, err := tierops.Open(c.Tier, slog.New(slog.NewTextHandler(env.Stderr, nil)))
 	if err != nil {
 		return env.Failed(err)
 	}

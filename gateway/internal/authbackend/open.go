@@ -37,11 +37,10 @@ func Open(o *config.Logins, roles map[string][]string) (*extauth.Service, error)
 
 func openTrust(o *config.Logins) (*certs.Trust, error) {
 	c := new(tls.Config)
-	if o.Cert != "" { // each handshake reads the files, so a renewal needs no restart
-		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			return certs.ReadPair(certs.File{Setting: "logins.cert", Path: o.Cert}, certs.File{Setting: "logins.key", Path: o.Key})
-		}
-		if _, err := c.GetClientCertificate(nil); err != nil {
+	if o.Cert != "" {
+		id := &certs.Identity{Cert: certs.File{Setting: "logins.cert", Path: o.Cert}, Key: certs.File{Setting: "logins.key", Path: o.Key}}
+		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return id.Current() }
+		if err := id.Reload(); err != nil {
 			return nil, err
 		}
 	}

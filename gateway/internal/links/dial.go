@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/certs"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
@@ -71,8 +70,7 @@ func (r *Runner) hold() error {
 	return r.o.Hold()
 }
 
-// dial is the only way in which a link reaches the network. It reads the files each time, so that
-// a renewed certificate needs no restart.
+// dial is the only way in which a link reaches the network.
 func (r *Runner) dial(ctx context.Context, u uri) (net.Conn, error) {
 	listed, isListed := r.remoteAt(u.address)
 	if !isListed {
@@ -93,20 +91,9 @@ func (r *Runner) dial(ctx context.Context, u uri) (net.Conn, error) {
 		}
 		return new(net.Dialer).DialContext(ctx, "tcp", listed.Address)
 	}
-	c := &tls.Config{MinVersion: tls.VersionTLS12}
-	if listed.CA != "" {
-		c.ServerName = u.serverName // anybody can get a certificate for their own name from the system's CAs
-		var err error
-		if c.RootCAs, err = certs.ReadAuthorities(certs.File{Setting: "remotes", Path: listed.CA}); err != nil {
-			return nil, err
-		}
-	}
-	if listed.Cert != "" {
-		pair, err := certs.ReadPair(certs.File{Setting: "remotes", Path: listed.Cert}, certs.File{Setting: "remotes", Path: listed.Key})
-		if err != nil {
-			return nil, err
-		}
-		c.Certificates = []tls.Certificate{*pair}
+	c, err := r.tls[listed.Address].config(listed, u)
+	if err != nil {
+		return nil, err
 	}
 	conn, err := (&tls.Dialer{Config: c}).DialContext(ctx, "tcp", listed.Address)
 	return conn, adviseOnCertificate(err)

@@ -46,6 +46,7 @@ type Options struct {
 type Runner struct {
 	o       Options
 	b       *api.Broker
+	tls     map[string]remoteTLS // keyed by the remote's address
 	changed chan struct{}
 	running sync.WaitGroup
 	memory  int64
@@ -65,7 +66,7 @@ type Runner struct {
 func NewRunner(o Options) *Runner {
 	return &Runner{
 		o: o, b: o.Broker, changed: make(chan struct{}, 1), runs: map[string]*run{}, looked: make(chan struct{}),
-		memory: o.Broker.Store.Memory().Figures().Limit / memoryParts,
+		memory: o.Broker.Store.Memory().Figures().Limit / memoryParts, tls: openRemoteTLS(o.Remotes),
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
@@ -30,12 +31,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
-const (
-	// credentialsLimit is the timeout for getting the machine's instance credentials.
-	credentialsLimit = 5 * time.Second
-	// smallUpload is the size up to which a body fits into the buffers of a connection.
-	smallUpload = 64 << 10
-)
+// smallUpload is the size up to which a body fits into the buffers of a connection.
+const smallUpload = 64 << 10
 
 // Options say where the bucket is, and how to sign requests.
 type Options struct {
@@ -51,6 +48,7 @@ type Options struct {
 	AccessKey, SecretKey string
 	// Instance takes the credentials from the machine, container or pod, in place of the keys.
 	Instance bool
+	Logger   *slog.Logger // is told if their refresh fails; required with Instance
 
 	dial func(ctx context.Context, network, address string) (net.Conn, error) // for tests
 }
@@ -78,7 +76,7 @@ func New(o Options) (*Bucket, error) {
 	}
 	keys := credentials.NewStaticV4(o.AccessKey, o.SecretKey, "")
 	if o.Instance {
-		keys = credentials.New(&credentials.IAM{Client: &http.Client{Timeout: credentialsLimit}})
+		keys = credentials.New(newInstanceKeys(o.Logger))
 	}
 	b := &Bucket{opts: o}
 	client, err := minio.New(o.Endpoint.Host, &minio.Options{

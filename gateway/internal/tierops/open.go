@@ -4,6 +4,7 @@ package tierops
 
 import (
 	"fmt"
+	"log/slog"
 	"net/url"
 	"path/filepath"
 
@@ -13,7 +14,7 @@ import (
 )
 
 // Open returns the bucket for settings that config.Load has validated. It makes no request.
-func Open(c config.Tier) (bucket.Bucket, error) {
+func Open(c config.Tier, log *slog.Logger) (bucket.Bucket, error) {
 	name, prefix, isS3 := c.S3()
 	if !isS3 {
 		dir, err := filepath.Abs(c.URL)
@@ -28,7 +29,7 @@ func Open(c config.Tier) (bucket.Bucket, error) {
 	}
 	b, err := s3.New(s3.Options{
 		Endpoint: endpoint, Region: c.Region, Bucket: name, Prefix: prefix, Addressing: c.Addressing,
-		AccessKey: c.AccessKey, SecretKey: c.SecretKey, Instance: c.Credentials == config.InstanceCredentials,
+		AccessKey: c.AccessKey, SecretKey: c.SecretKey, Instance: c.Credentials == config.InstanceCredentials, Logger: log,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("tier.endpoint: %w", err)
