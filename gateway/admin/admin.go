@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/http10"
 	"github.com/polylog-broker/polylog/gateway/internal/page"
 	"github.com/polylog-broker/polylog/gateway/internal/proxied"
 	"github.com/polylog-broker/polylog/logstore/logging"
@@ -60,6 +61,7 @@ type Server struct {
 	http    http.Server
 	log     logging.Printer
 	serving sync.WaitGroup
+	abort   func() // closes the listeners and all connections
 }
 
 const (
@@ -120,6 +122,7 @@ func start(ln net.Listener, handler http.Handler, o Options) *Server {
 	if o.Logger != nil {
 		s.http.ErrorLog = slog.NewLogLogger(withoutProbes{o.Logger.Handler()}, slog.LevelWarn)
 	}
+	s.abort = http10.Guard(&s.http)
 	s.Serve(ln)
 	return s
 }
@@ -200,7 +203,7 @@ func answerHealth(o Options) http.HandlerFunc {
 // Close waits for the requests in progress until ctx ends, and returns once the server has stopped.
 func (s *Server) Close(ctx context.Context) {
 	if err := s.http.Shutdown(ctx); err != nil {
-		s.http.Close() // the grace period is over, so close the remaining connections
+		s.abort() // the grace period is over, so close the remaining connections
 	}
 	s.serving.Wait()
 }

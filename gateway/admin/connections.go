@@ -83,30 +83,12 @@ func (cs *connections) serve(next http.Handler) http.HandlerFunc {
 			return
 		}
 		defer cs.end(conn)
-		resetUnlessComplete(conn, r, func() {
-			if isProbe {
-				next.ServeHTTP(w, r)
-			} else {
-				cs.serveInTurn(next, w, r)
-			}
-		})
+		if isProbe {
+			next.ServeHTTP(w, r)
+		} else {
+			cs.serveInTurn(next, w, r)
+		}
 	}
-}
-
-// resetUnlessComplete runs respond. An HTTP/1.0 response ends with its connection, so only a reset
-// shows that it was cut off. The server closes the socket as soon as a write fails, so the reset
-// must be prepared first. Errors only mean that the socket is closed already.
-func resetUnlessComplete(conn net.Conn, r *http.Request, respond func()) {
-	tcp, is := socketOf(conn).(interface{ SetLinger(int) error }) // also a proxy's connection
-	if !is || r.ProtoAtLeast(1, 1) {
-		respond()
-		return
-	}
-	_ = tcp.SetLinger(0)
-	end := socketOf(conn).Close // after a panic, TLS would announce an orderly end
-	defer func() { _ = end() }()
-	respond()
-	end = func() error { return tcp.SetLinger(-1) }
 }
 
 func (cs *connections) serveInTurn(next http.Handler, w http.ResponseWriter, r *http.Request) {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/http10"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/gateway/internal/standby"
@@ -65,7 +66,7 @@ func (ff *followFlags) run(ctx context.Context, env Env, o standby.Options, effe
 			return fmt.Errorf("-metrics: %w", err)
 		}
 		server := &http.Server{Handler: r.Metrics(), ReadTimeout: standbyHTTPLimit, WriteTimeout: standbyHTTPLimit}
-		defer server.Close()
+		defer http10.Guard(server)()
 		go server.Serve(ln) // Serve returns when the server is closed
 	}
 	if !ff.once {

@@ -3,13 +3,11 @@ package api
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"math"
 	"net/http"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -306,10 +304,7 @@ func (c *Call) sendSelection(w http.ResponseWriter, s Selection) error {
 			panic(http.ErrAbortHandler) // the client must not mistake this for a complete response
 		}
 	}
-	io.WriteString(w, "]\n") // a failure shows in the flush
-	if len(s.Rows) > rowsPerDeadline && errors.Is(http.NewResponseController(w).Flush(), os.ErrDeadlineExceeded) {
-		panic(http.ErrAbortHandler) // the server's own flush would end an HTTP/1.0 response as if complete
-	}
+	io.WriteString(w, "]\n") // the server reports a failure to the client
 	return nil
 }
 

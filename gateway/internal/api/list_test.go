@@ -54,21 +54,3 @@ func TestALargeListOutlastsTheRequestsDeadlineUnlessItStalls(t *testing.T) {
 		})
 	}
 }
-
-// stalledAtEnd is a response whose buffered end cannot be sent in time.
-type stalledAtEnd struct{ http.ResponseWriter }
-
-func (stalledAtEnd) FlushError() error { return os.ErrDeadlineExceeded }
-
-func TestALargeListFailsIfOnlyItsEndStalls(t *testing.T) {
-	l := make(List, 2*rowsPerDeadline)
-	for i := range l {
-		l[i] = Item{Name: strconv.Itoa(i), Describe: func() (object, error) { return object{}, nil }}
-	}
-	defer func() {
-		if cause := recover(); cause != http.ErrAbortHandler {
-			t.Errorf("the response ends with %v", cause)
-		}
-	}()
-	t.Log((&Call{}).sendList(stalledAtEnd{httptest.NewRecorder()}, l.Indexed()))
-}

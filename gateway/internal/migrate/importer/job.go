@@ -24,6 +24,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/internal/http10"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/tick"
@@ -206,8 +207,9 @@ func (j *Job) ServeMetrics(handler http.Handler) (stop func(), err error) {
 		return nil, fmt.Errorf("-metrics: %w", err)
 	}
 	server := &http.Server{Handler: handler, ReadTimeout: AnswerTimeout, WriteTimeout: AnswerTimeout, IdleTimeout: NodeTimeout}
+	stop = http10.Guard(server)
 	go server.Serve(l) // returns when the server is closed
-	return func() { server.Close() }, nil
+	return stop, nil
 }
 
 // Dial connects to a source, with TLS unless secure is nil.
