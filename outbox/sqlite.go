@@ -102,7 +102,8 @@ func (db *DB[Tx]) beginSQLite(ctx context.Context, isBackground bool) (tx Tx, le
 		// Another process has outlasted the busy timeout. Drivers share no error type, but all of them
 		// quote SQLite's text.
 		if strings.Contains(err.Error(), "database is locked") {
-			if pause.For(waiting, 10*time.Millisecond); waiting.Err() == nil {
+			pause.For(waiting, 10*time.Millisecond)
+			if waiting.Err() == nil {
 				continue
 			}
 			err = fmt.Errorf("%w: %w", context.Cause(waiting), err)
