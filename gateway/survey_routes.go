@@ -89,7 +89,7 @@ func (v *views) isResolved(kind topic.IncidentKind, vhost, name string) bool {
 func (v *views) withoutGroups(topics []*topic.Topic) []*topic.Topic {
 	read := map[topic.ID]bool{}
 	if len(topics) > 0 { // Readers fails only while the broker stops
-		_ = v.groups.Readers(topics, func(t *topic.Topic, _ int, _ int64) { read[t.ID] = true })
+		_ = v.groups.Readers(topics, func(t *topic.Topic, _ int, _ int64, _ topic.Reader) { read[t.ID] = true })
 	}
 	return slices.DeleteFunc(topics, func(t *topic.Topic) bool { return read[t.ID] })
 }

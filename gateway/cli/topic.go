@@ -167,6 +167,12 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 		row("bound", strings.TrimSpace(fmt.Sprintf("to %s with key %q %s", word(b.Exchange), b.Key, tableText(b.Arguments))))
 	}
 	row("log", counted(s.Records, "record"))
+	if s.Automatic {
+		row("policy", "automatic: until-read while Kafka or MQTT clients read the queue, otherwise delete")
+	}
+	if r := s.Slowest; r != nil {
+		row("kept", fmt.Sprintf("%s for the slowest reader, %s", counted(r.Records, "acknowledged record"), readerName(r)))
+	}
 	if s.Remote != nil {
 		row("bucket", remoteText(s.Remote))
 	}
@@ -199,10 +205,17 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 		row("", "counted since "+timeInUTC(s.CountedSince))
 	}
 	if len(s.Groupless) > 0 {
-		row("warning", "no acknowledged message is kept for Kafka consumers without a group: "+words(s.Groupless))
+		row("warning", "acknowledged messages wait at most for group.replay_window for Kafka consumers without a group: "+words(s.Groupless))
 		row("", "to keep them until retention ends, set ack.policy=retain")
 	}
 	return printRows(w, rows)
+}
+
+func readerName(r *polylog.Slowest) string {
+	if r.Name == "" {
+		return r.Kind + " (hidden)"
+	}
+	return r.Kind + " " + word(r.Name)
 }
 
 var readerTexts = map[string]string{

@@ -29,7 +29,7 @@ func TestAnUnreadableTopicStopsOnlyItself(t *testing.T) {
 		m.join()()
 		read := func() (names []string) {
 			synctest.Wait()
-			must(t, b.opts.Groups.Readers(topics, func(t *topic.Topic, _ int, _ int64) { names = append(names, t.Name) }))
+			must(t, b.opts.Groups.Readers(topics, func(t *topic.Topic, _ int, _ int64, _ topic.Reader) { names = append(names, t.Name) }))
 			return names
 		}
 		if got := read(); !slices.Equal(got, []string{"orders", "orders"}) {

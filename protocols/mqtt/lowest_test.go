@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -20,7 +21,14 @@ func TestLowestOffsetFollowsTheSlowestSubscriberOnAnyNode(t *testing.T) {
 		expect := func(want string) {
 			t.Helper()
 			time.Sleep(3 * time.Second)
-			offset, subscribed := a.sessions.LowestOffset(queue, queue.Shards[0])
+			var offsets []int64
+			must(t, a.sessions.Readers([]*topic.Topic{queue}, func(_ *topic.Topic, _ int, offset int64, _ topic.Reader) {
+				offsets = append(offsets, offset)
+			}))
+			offset, subscribed := int64(0), len(offsets) > 0
+			if subscribed {
+				offset = slices.Min(offsets)
+			}
 			equal(t, "offset, subscribed, sessions", fmt.Sprint(offset, subscribed, a.sessions.Subscribers(queue)), want)
 		}
 		b.connect("elsewhere").subscribe("tt/#", 1)

@@ -15,6 +15,9 @@ const importsPerTxn = 1024
 // wait for the disk. It lowers no offset, because the group may have read further here. The error
 // is a *NonEmptyGroupError if the group has members, and matches logstore.ErrConflict after a race.
 func (c *Coordinator) Import(ctx context.Context, group string, t *topic.Topic, bookmarks []Bookmark) error {
+	if err := c.opts.Topics.MarkReaders(ctx, group, t); err != nil {
+		return err
+	}
 	n := groupName{t.Namespace, group}
 	for some := range slices.Chunk(bookmarks, importsPerTxn) {
 		memberless, err := c.Memberless(t.Namespace, group)

@@ -288,7 +288,7 @@ func TestPatternsFollowTheTopicsAndHoldQueues(t *testing.T) {
 	s.pass(time.Second)
 	c.beat()
 	var read []string
-	err := s.c.Readers(topics, func(t *topic.Topic, _ int, _ int64) { read = append(read, t.Name) })
+	err := s.c.Readers(topics, func(t *topic.Topic, _ int, _ int64, _ topic.Reader) { read = append(read, t.Name) })
 	if err != nil || !slices.Equal(read, []string{"eu-orders"}) || !c.owns.has(TopicPartition{Topic: topics[0].ID}) {
 		t.Errorf("the group reads %v and owns %v: %v", read, c.owns, err)
 	}

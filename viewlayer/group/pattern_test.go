@@ -122,7 +122,7 @@ func TestAnUnreadableTopicDoesNotWaitForItsMember(t *testing.T) {
 	c.beat()
 	s.restart()
 	var read []string
-	err := s.c.Readers(topics, func(t *topic.Topic, _ int, _ int64) { read = append(read, t.Name) })
+	err := s.c.Readers(topics, func(t *topic.Topic, _ int, _ int64, _ topic.Reader) { read = append(read, t.Name) })
 	if err != nil || !slices.Equal(read, []string{"orders"}) {
 		t.Errorf("the group reads %v: %v", read, err)
 	}

@@ -16,7 +16,7 @@ func TestReadersAreGroupsWithAnOffsetOrAMember(t *testing.T) {
 	expect := func(when, want string) {
 		t.Helper()
 		lowest := map[int]int64{}
-		err := s.c.Readers([]*topic.Topic{orders}, func(_ *topic.Topic, part int, offset int64) {
+		err := s.c.Readers([]*topic.Topic{orders}, func(_ *topic.Topic, part int, offset int64, _ topic.Reader) {
 			if known, ok := lowest[part]; !ok || offset < known {
 				lowest[part] = offset
 			}

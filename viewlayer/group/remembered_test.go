@@ -87,7 +87,7 @@ func (s *service) sweepAfter(d time.Duration) {
 func (s *service) expectReader(t *topic.Topic, want bool) {
 	s.t.Helper()
 	is := false
-	s.check(s.c.Readers([]*topic.Topic{t}, func(*topic.Topic, int, int64) { is = true }))
+	s.check(s.c.Readers([]*topic.Topic{t}, func(*topic.Topic, int, int64, topic.Reader) { is = true }))
 	if is != want {
 		s.t.Fatalf("the group is a reader of %s: %v, want %v", t.Name, is, want)
 	}

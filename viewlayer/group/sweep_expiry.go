@@ -94,7 +94,8 @@ func (c *Coordinator) reportUnread(n groupName, names []string, offsets map[Topi
 		}
 	}
 	for _, t := range topics {
-		if t.Unmoved().AckPolicy != topic.UntilRead || c.opts.Store.Count(n.key(bookmarkPrefix)+string(t.ID[:])) > 0 {
+		retired := t.HasRetired(topic.Reader{Kind: topic.ConsumerGroup, Name: n.group})
+		if t.Unmoved().AckPolicy != topic.UntilRead || retired || c.opts.Store.Count(n.key(bookmarkPrefix)+string(t.ID[:])) > 0 {
 			continue
 		}
 		var unread int64

@@ -160,7 +160,7 @@ func (c *cutoverRun) cut(ctx context.Context) (err error) {
 		return err
 	}
 	t, state := c.queues[0].topic, c.queues[0].state
-	c.done, c.topics, c.added = Moved{Partitions: []MovedPartition{}, Policy: t.AckPolicy.String()}, nil, nil
+	c.done, c.topics, c.added = Moved{Partitions: []MovedPartition{}, Policy: t.ChosenPolicy().String()}, nil, nil
 	if state != nil && c.Group == state.Group && containsAll(topicNames(state), c.Topics) {
 		return c.describeExisting(state)
 	}

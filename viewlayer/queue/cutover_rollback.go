@@ -178,7 +178,7 @@ func (r *rollback) newChunk(ctx context.Context) (c *chunk, err error) {
 		}
 	}
 	if r.done.Partitions == nil {
-		r.done = Moved{Partitions: []MovedPartition{}, Policy: c.queues[0].topic.AckPolicy.String()}
+		r.done = Moved{Partitions: []MovedPartition{}, Policy: c.queues[0].topic.ChosenPolicy().String()}
 		if r.done.Topics, err = v.moves.describeTopics(r.Group, c.topics, nil); err != nil {
 			return nil, err
 		}

@@ -25,9 +25,9 @@ func TestADelayQueueIsKnownByItsNameAfterAnEmptyGet(t *testing.T) {
 func TestAnExpiryIsAFailureOnlyOnEvidence(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
-	s.v.AttachReaders(func(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
+	s.v.AttachReaders(func(topics []*topic.Topic, need topic.Need) error {
 		if topics[0].Name == "errors-of-a-group" {
-			need(topics[0], 0, 0)
+			need(topics[0], 0, 0, topic.Reader{})
 		}
 		return nil
 	})

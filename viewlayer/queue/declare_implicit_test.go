@@ -167,8 +167,8 @@ func TestOnlyAbandonedTopicsOfMQTTAreRemoved(t *testing.T) {
 	s.publish("recent", "again")
 	s.createAs(topic.ImplicitMQTT, "new", 1)
 	s.check(s.topics.SweepRetention(t.Context(), d))
-	s.check(s.v.RemoveAbandoned(t.Context(), d, func(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
-		need(s.find("read").Topic(), 0, 0)
+	s.check(s.v.RemoveAbandoned(t.Context(), d, func(topics []*topic.Topic, need topic.Need) error {
+		need(s.find("read").Topic(), 0, 0, topic.Reader{})
 		return nil
 	}))
 	for _, name := range append(stay, "kafka", "created", "new", "abandoned") {

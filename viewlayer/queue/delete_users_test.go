@@ -22,9 +22,9 @@ func (s *stand) hasQueue(name string) bool {
 var otherUsers = map[string]func(s *stand) (leave func()){
 	"Kafka groups or MQTT sessions": func(s *stand) func() {
 		reading := true
-		s.v.AttachReaders(func(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
+		s.v.AttachReaders(func(topics []*topic.Topic, need topic.Need) error {
 			if reading {
-				need(topics[0], 0, 0)
+				need(topics[0], 0, 0, topic.Reader{})
 			}
 			return nil
 		})

@@ -66,9 +66,9 @@ func TestWhatComesDuringADeletionIsAnIncident(t *testing.T) {
 		}
 	}
 	hasReader := false
-	s.v.AttachReaders(func(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
+	s.v.AttachReaders(func(topics []*topic.Topic, need topic.Need) error {
 		if hasReader {
-			need(topics[0], 0, 0)
+			need(topics[0], 0, 0, topic.Reader{})
 		}
 		looked()
 		return nil

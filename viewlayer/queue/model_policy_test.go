@@ -38,9 +38,9 @@ func (m *model) changeKeeping(s *stand, r *rand.Rand) string {
 		m.isReader, m.reader = r.IntN(4) > 0, m.reader+r.Int64N(m.next-m.reader+1)
 		return fmt.Sprint("reader ", m.isReader, m.reader)
 	}
-	s.v.attached.readers = []Readers{func(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
+	s.v.attached.readers = []Readers{func(topics []*topic.Topic, need topic.Need) error {
 		if m.isReader {
-			need(topics[0], 0, m.reader)
+			need(topics[0], 0, m.reader, topic.Reader{})
 		}
 		return nil
 	}}

@@ -19,7 +19,7 @@ func PriorityWarnings(topics []*topic.Topic, groups Readers) (map[*topic.Topic]s
 		return nil, nil
 	}
 	warnings := map[*topic.Topic]string{}
-	err := groups(growing, func(t *topic.Topic, _ int, _ int64) {
+	err := groups(growing, func(t *topic.Topic, _ int, _ int64, _ topic.Reader) {
 		if warnings[t] == "" {
 			warnings[t] = fmt.Sprintf("a Kafka group reads queue %q, and a message with a new priority would add a partition, "+
 				"after which Kafka Streams cannot restart; set the policy key ignore-priorities to prevent that", t.Name)

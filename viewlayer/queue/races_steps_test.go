@@ -15,6 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -32,7 +33,10 @@ type racer struct {
 func newRacer(t *testing.T, store *logstore.Store, name string) *racer {
 	r := &racer{stand: &stand{t: t, store: store}, ctx: t.Context()}
 	r.clock.Store(time.Now().UnixMilli())
-	r.topics = topic.Open(topic.Options{Store: store, Now: time.Now, NewID: func() topic.ID { return topic.ID([]byte(rand.Text())) }})
+	r.topics = topic.Open(topic.Options{
+		Store: store, Now: time.Now, NewID: func() topic.ID { return topic.ID([]byte(rand.Text())) },
+		Automatic: true, DiscoveryTime: time.Minute,
+	})
 	after := func(d time.Duration) <-chan time.Time {
 		if d == dealingCooldown {
 			return nil // or a slow run would have transactions that no step has made
@@ -118,13 +122,16 @@ func (r *racer) messageSteps() racetest.Steps {
 		"get":          r.on(func(q *Queue, _ []string) any { return r.takeOne(q, false) }),
 		"take":         r.on(func(q *Queue, _ []string) any { return r.takeOne(q, true) }),
 		"ack":          r.answer(r.worker.Settle),
-		"reject":       r.answer(r.worker.Discard),
-		"nack":         r.answer(func(ctx context.Context, ls []Lease) error { return r.worker.Requeue(ctx, ls, Nacked) }),
-		"drop":         r.on(func(q *Queue, _ []string) any { return q.Drop(r.ctx, Position{}) }),
-		"replay":       r.on(func(q *Queue, _ []string) any { return q.Replay(r.ctx, Position{}) }),
-		"merge":        r.on(func(q *Queue, _ []string) any { return q.mergeRequeued(r.ctx) }),
-		"ready":        r.on(func(q *Queue, _ []string) any { return racetest.Or(q.Ready()) }),
-		"purge":        func([]string) any { return racetest.Or(r.v.Purge(r.ctx, "/", "q", "")) },
+		"commit-ack": r.answer(func(ctx context.Context, ls []Lease) error {
+			return r.worker.Commit(ctx, ls, nil, new(publish.Gathering))
+		}),
+		"reject": r.answer(r.worker.Discard),
+		"nack":   r.answer(func(ctx context.Context, ls []Lease) error { return r.worker.Requeue(ctx, ls, Nacked) }),
+		"drop":   r.on(func(q *Queue, _ []string) any { return q.Drop(r.ctx, Position{}) }),
+		"replay": r.on(func(q *Queue, _ []string) any { return q.Replay(r.ctx, Position{}) }),
+		"merge":  r.on(func(q *Queue, _ []string) any { return q.mergeRequeued(r.ctx) }),
+		"ready":  r.on(func(q *Queue, _ []string) any { return racetest.Or(q.Ready()) }),
+		"purge":  func([]string) any { return racetest.Or(r.v.Purge(r.ctx, "/", "q", "")) },
 		"truncate": r.on(func(q *Queue, words []string) any { // as retention does
 			return racetest.ErrorOf(r.store.Commit(r.ctx, logstore.Txn{Do: []logstore.Op{logstore.TrimBefore(q.t.Shards[0], offsetIn(words))}}))
 		}),
@@ -186,6 +193,10 @@ func (r *racer) queueSteps() racetest.Steps {
 		"policy":  func(words []string) any { r.setPolicy(words[0], 1); return nil },
 		"applied": r.on(func(q *Queue, _ []string) any { return AppliedTo(q.latestRules().topic).Policy }),
 		"fetch":   r.on(func(q *Queue, _ []string) any { r.topics.NoteFetch(r.ctx, q.t); return nil }),
+		"mark":    r.on(func(q *Queue, _ []string) any { return r.topics.MarkReaders(r.ctx, "", q.Topic()) }),
+		"search":  func([]string) any { r.topics.NoteTopicSearch(r.ctx, "/"); return nil },
+		"marked":  r.on(func(q *Queue, _ []string) any { return q.latestRules().topic.HasReaderMark() }),
+		"stored":  func([]string) any { return r.stored("q") },
 		"pause":   r.on(func(q *Queue, _ []string) any { return q.Pause(r.ctx) }),
 		"resume":  r.on(func(q *Queue, _ []string) any { return q.Resume(r.ctx) }),
 		"limit":   func([]string) any { return r.policies().SetLimit(r.ctx, policy.Holder{Name: "/"}, policy.MaxQueues, 1) },

@@ -53,6 +53,23 @@ func TestOvertakenTakesAndSettlementsAreSerial(t *testing.T) {
 	)
 }
 
+// A reader is answered once its mark is stored, so no later transaction may delete a settled record.
+func TestASettlementThatAReaderOvertakesKeepsTheRecord(t *testing.T) {
+	t.Parallel()
+	var races []overtaking
+	for before, slow := range map[string]string{
+		withTwoReady:           "take | drop | purge",
+		withTwoReady + "; get": "ack | reject | commit-ack",
+		withTwoRequeued:        "take | purge",
+		withRetryDue:           "purge",
+		"declare x-queue-type=quorum x-delivery-limit=0; publish a b; get": "nack",
+		"declare x-message-ttl=1000; publish a b; wait 2s":                 "get",
+	} {
+		races = append(races, overtaking{Before: before, Slow: slow, Quick: "mark | set ack.policy until-read", After: "stored", OnlyFirst: true})
+	}
+	racetest.Run(t, openRacer, append(races, overtaking{Slow: "declare", Quick: "search", After: "marked", Ends: "true", OnlyFirst: true})...)
+}
+
 func TestOvertakenConsumersAreSerial(t *testing.T) {
 	t.Parallel()
 	racetest.Run(t, openRacer,

@@ -25,10 +25,10 @@ func (s *stand) expectOffsets(queue string, want ...int64) {
 
 // readerAt attaches a reader that needs all partitions of all topics from an offset on.
 func (s *stand) readerAt(offset int64) {
-	s.v.AttachReaders(func(topics []*topic.Topic, need func(*topic.Topic, int, int64)) error {
+	s.v.AttachReaders(func(topics []*topic.Topic, need topic.Need) error {
 		for _, t := range topics {
 			for part := range t.Shards {
-				need(t, part, offset)
+				need(t, part, offset, topic.Reader{})
 			}
 		}
 		return nil

@@ -58,7 +58,7 @@ func (h *Holder) settleWith(ctx context.Context, leases []Lease, how *settlement
 	defer h.acting.unlock()
 	defer h.deaths.reset()
 	for _, l := range leases {
-		if c := l.c; (c.gone || c.held[l.i].done) && !c.isOfDeletedQueue() {
+		if c := l.c; (c.gone || c.held[l.i].done) && !c.q.isDeletedFromLog() {
 			return fmt.Errorf("a message has already gone back to queue '%s': %w", c.q.t.Name, logstore.ErrConflict)
 		}
 	}
@@ -72,7 +72,7 @@ func (h *Holder) settleWith(ctx context.Context, leases []Lease, how *settlement
 		return errPlanAgain
 	}
 	for _, c := range claims {
-		if err != nil && c.isOfDeletedQueue() {
+		if err != nil && c.q.isDeletedFromLog() {
 			c.q.stop()
 		}
 	}
@@ -90,20 +90,23 @@ func (h *Holder) commitClaims(ctx context.Context, claims []*claim, how *settlem
 	if err != nil {
 		return err
 	}
-	ofDeadLetters := e.txn.If[len(claims):]
-	capacity := max(logstore.MaxConditions-max(len(txn.If), dedup.IDsMax)-len(ofDeadLetters), 0)
+	ofTopics := e.txn.If[len(claims):]
+	// A transaction over thousands of queues has no conditions left for the policies of all.
+	excess := len(txn.If) + len(ofTopics) - logstore.MaxConditions
+	ofTopics = ofTopics[:len(ofTopics)-min(max(excess, 0), len(e.policies))]
+	capacity := max(logstore.MaxConditions-max(len(txn.If), dedup.IDsMax)-len(ofTopics), 0)
 	guarded := min(len(claims), capacity)
 	if err := h.secureUnguarded(ctx, claims[guarded:]); err != nil {
 		return err
 	}
-	txn.If = slices.Concat(txn.If, e.txn.If[:guarded], ofDeadLetters)
+	txn.If = slices.Concat(txn.If, e.txn.If[:guarded], ofTopics)
 	txn.Do, txn.Wait = append(e.txn.Do, txn.Do...), logstore.Durable // e.done expects its append first
 	txn.Bookkeeping = txn.MakesRoom && e.txn.Bookkeeping             // MakesRoom means that nothing is published
 	res, err := h.v.commit(ctx, txn)
 	if err == nil {
 		e.done(&res)
 	}
-	if conflict, ok := errors.AsType[*logstore.ConflictError](err); ok && conflict.Condition >= len(txn.If)-len(ofDeadLetters) {
+	if conflict, ok := errors.AsType[*logstore.ConflictError](err); ok && conflict.Condition >= len(txn.If)-len(ofTopics) {
 		return errPlanAgain
 	}
 	return err
@@ -133,9 +136,4 @@ func (h *Holder) secureUnguarded(ctx context.Context, claims []*claim) error {
 		}
 	}
 	return errPlanAgain
-}
-
-func (c *claim) isOfDeletedQueue() bool {
-	_, err := c.q.v.store.Live(c.shard)
-	return err != nil
 }

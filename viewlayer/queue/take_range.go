@@ -133,7 +133,7 @@ func (q *Queue) newRangeClaim(part, n int) *logstore.Slide {
 	}
 	for _, g := range q.taker.grants {
 		if n := int64(len(g.items)); n > 0 && g.noAck {
-			s.Lots = append(s.Lots, logstore.Lot{Count: n, Deletes: !q.retains()})
+			s.Lots = append(s.Lots, logstore.Lot{Count: n}) // rangeClaim sets Deletes
 		} else if n > 0 {
 			s.Lots = append(s.Lots, logstore.Lot{Count: n, Template: claims.TakeTemplate(q.subject, part, g.h.suffix)})
 		}
@@ -148,14 +148,20 @@ func (q *Queue) newRangeClaim(part, n int) *logstore.Slide {
 // 0 after a conflict.
 func (q *Queue) rangeClaim(ctx context.Context, part int, s *logstore.Slide, unpaused logstore.Condition) (int, error) {
 	p, t, began := &q.parts[part], &q.taker, q.v.now()
-	res, err := q.v.commit(ctx, logstore.Txn{
+	txn := logstore.Txn{
 		If: []logstore.Condition{
 			unpaused, logstore.KeyUnchanged(q.fenceKey(), q.rangeClaimer.fence),
 			// A cutover and its rollback can set this mark, and leave the cursor within the window.
 			logstore.KeyUnchanged(redeliveryMarkKey(q.t.ID, part), q.rangeClaimer.redeliveryMark),
 		},
 		Do: q.rotation.appendPass(nil, t.grants), Slide: s, Wait: logstore.Relaxed, Bookkeeping: true,
-	})
+	}
+	if slices.ContainsFunc(t.grants, func(g grant) bool { return g.noAck }) && q.deletesSettled(&txn.If) {
+		for i := range s.Lots {
+			s.Lots[i].Deletes = s.Lots[i].Template == nil
+		}
+	}
+	res, err := q.v.commit(ctx, txn)
 	q.rangeClaimer.trip = q.v.now().Sub(began)
 	if errors.Is(err, logstore.ErrConflict) {
 		q.v.counts.conflicts.Add(1)

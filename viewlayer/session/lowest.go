@@ -12,39 +12,59 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// LowestOffset returns the lowest offset in a shard of a topic that a session or a shared
-// subscription still needs, and whether any subscribes to the topic. It covers offline sessions and
-// those of all nodes, because it reads what they have saved. If the topic's policy is until-read,
-// connected sessions save their position about once a second.
+// Readers calls need with the lowest offset in each partition that a session, or its shared
+// subscription, still needs. It covers offline sessions and those of all nodes, because it reads
+// what they have saved. If the topic's policy is until-read, connected sessions save their position
+// about once a second. Readers implements queue.Readers.
 //
-// The result is 0 where a position is not saved yet or cannot be read. The cost grows with the
-// number of subscriptions to the topic.
-func (v *View) LowestOffset(t *topic.Topic, sh logstore.Shard) (offset int64, subscribed bool) {
+// The offset is 0 where a position is not saved yet or cannot be read. The cost grows with the
+// number of subscriptions to the topics.
+func (v *View) Readers(topics []*topic.Topic, need topic.Need) error {
 	rs, err := v.rules()
 	if err != nil {
-		return 0, true
+		return err
 	}
-	offset = math.MaxInt64
-	var lastGroup groupID
-	for id, f := range v.subscriptionsTo(t, rs) {
-		start := rs.startOf(f, t, sh)
-		subscribed = true
-		if f.share == "" {
-			offset = min(offset, v.lowestOfSession(id, sh, start))
-			continue
+	for _, t := range topics {
+		for part, sh := range t.Shards {
+			var lastGroup groupID
+			var ofGroup int64
+			for id, f := range v.subscriptionsTo(t, rs) {
+				start := rs.startOf(f, t, sh)
+				if f.share == "" {
+					need(t, part, v.lowestOfSession(id, sh, start), v.asReader(id))
+					continue
+				}
+				// A message can move between the group and a member, so read the group twice.
+				g := f.group(t.Namespace)
+				if g != lastGroup {
+					lastGroup, ofGroup = g, v.lowestOfGroup(g, sh, start)
+				}
+				need(t, part, min(ofGroup, v.firstLocated(id.key(claimPart), sh), v.firstLocated(g.key(requeuedPart), sh),
+					v.lowestOfSession(id, sh, math.MaxInt64)), v.asReader(id))
+			}
 		}
-		// A message can move between the group and a member, so read the group twice.
-		g := f.group(t.Namespace)
-		if g != lastGroup {
-			lastGroup, offset = g, min(offset, v.lowestOfGroup(g, sh, start))
+	}
+	return nil
+}
+
+func (v *View) asReader(id sessionID) topic.Reader {
+	s, _ := v.stored(id) // an unreadable session keeps its records
+	return topic.Reader{Kind: topic.MQTTSession, Name: id.client(), GivesWay: s != nil && s.owner == ""}
+}
+
+// markSubscribed marks the queues that subscriptions read (topic/readermark.go). They must be saved
+// already, so that a concurrent declaration either sees them or is seen here.
+func (s *Session) markSubscribed(subs map[string]*subscription) error {
+	for _, sub := range subs {
+		topics, err := s.v.reached(s.id.namespace(), s.v.lastRules.Load().homes(sub.filter))
+		if err == nil {
+			err = s.v.topics.MarkReaders(s.v.ctx, "", topics...)
 		}
-		offset = min(offset, v.firstLocated(id.key(claimPart), sh), v.firstLocated(g.key(requeuedPart), sh),
-			v.lowestOfSession(id, sh, math.MaxInt64))
+		if err != nil {
+			return err
+		}
 	}
-	if !subscribed {
-		return 0, false
-	}
-	return offset, true
+	return nil
 }
 
 // unreadLooks bounds the subscriptions that CountUnread examines, because retention waits for it.

@@ -106,7 +106,7 @@ type Session struct {
 	loaded, paused, pumping, failed, closed bool
 	waitsToPass                             bool // a waiting group could not even send QoS 0
 	isLeaving                               bool // a subscription may have its leaving field set
-	reportsProgress                         bool // save the progress for LowestOffset, even if the session is not persistent
+	reportsProgress                         bool // save the progress for Readers, even if the session is not persistent
 	changed                                 bool // the session is in View.unsaved
 }
 

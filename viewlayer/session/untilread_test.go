@@ -1,6 +1,7 @@
 package session
 
 import (
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,7 +21,9 @@ func TestUntilReadTopicsAreLookedAtOnlyAfterAChange(t *testing.T) {
 		expectRestAt := func(want int64) {
 			t.Helper()
 			time.Sleep(3500 * time.Millisecond)
-			if offset, _ := n.LowestOffset(kept, kept.Shards[0]); offset != want {
+			offset := int64(math.MaxInt64)
+			must(t, n.Readers([]*topic.Topic{kept}, func(_ *topic.Topic, _ int, at int64, _ topic.Reader) { offset = min(offset, at) }))
+			if offset != want {
 				t.Errorf("the sessions hold the topic at %d, want %d", offset, want)
 			}
 			if marked := n.untilRead.takeMarked(); len(marked) > 0 {

@@ -57,6 +57,7 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 		return nil, err
 	}
 	c.omitNotes(&s)
+	s.ExpectsReaders = c.MarksReaders() // a consumer without a group may be waiting for the first record
 	adopted := s.topic()
 	adopted.keepNotes(t, overridden)
 	adopted.ID, adopted.Created, adopted.Adopted = t.ID, t.Created, true

@@ -66,7 +66,10 @@ func (c *Catalog) NoteMiss(t *Topic, kind string, records int64, reader func() s
 		return
 	}
 	cause := "ack.policy=delete removed them when they were acknowledged; ack.policy=until-read keeps them for readers"
-	if t.AckPolicy == Retain && !t.MayHaveHoles() {
+	if c.IsAutomatic(t) {
+		cause = "they were acknowledged before the queue had a reader, or removed after group.replay_window or by retention; " +
+			"ack.policy=retain keeps them for readers that start late or go back"
+	} else if t.AckPolicy == Retain && !t.MayHaveHoles() {
 		cause = "retention.ms, retention.bytes or a client's deletion removed them"
 	} else if t.AckPolicy == Retain {
 		cause = "they were removed before ack.policy became retain, or by retention.ms or retention.bytes"

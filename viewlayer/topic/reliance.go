@@ -43,7 +43,8 @@ type reliances struct {
 	mu    sync.Mutex
 	noted map[ID]*Topic
 
-	fetched sync.Map // the topics whose key NoteFetch could not store, by ID
+	fetched  sync.Map // the topics whose key NoteFetch could not store, by ID
+	searched sync.Map // the namespaces whose key NoteTopicSearch could not store
 }
 
 // NoteReliance makes the next StoreReliances mark the topic, if that changes anything. It does not
@@ -89,7 +90,7 @@ func (c *Catalog) StoreReliances(ctx context.Context) error {
 		}
 		all.mu.Unlock()
 	}
-	return c.storeNotedFetches(ctx)
+	return errors.Join(c.storeNotedFetches(ctx), c.storeNotedSearches(ctx))
 }
 
 // storeMarks marks topics as lasting, and skips deleted topics. It does nothing until every member

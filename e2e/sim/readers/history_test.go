@@ -25,8 +25,8 @@ const (
 	steps  = 50
 )
 
-// policies are those of the twin queues. The first is the reference.
-var policies = [2]string{"retain", "until-read"}
+// automatic stands for a queue without an ack policy.
+const automatic = "auto"
 
 // message is published to both twins of a queue.
 type message struct {
@@ -43,10 +43,13 @@ type reader struct {
 	since map[int]time.Time
 	// passed says for each message when the reader first committed it.
 	passed map[string]time.Time
+	// fetched says for each queue when the reader last began to fetch from it.
+	fetched map[int]time.Time
 }
 
 type history struct {
 	*testing.T
+	policies [2]string // of the twin queues; the first is the reference
 	random   *rand.Rand
 	cluster  *harness.Cluster
 	readers  []*reader
@@ -54,31 +57,38 @@ type history struct {
 	compared int
 }
 
-func TestUntilReadGivesReadersWhatRetainDoes(t *testing.T) {
+func TestUntilReadGivesReadersWhatRetainDoes(t *testing.T) { compareWithRetain(t, "until-read") }
+
+func TestTheDefaultPolicyGivesReadersWhatRetainDoes(t *testing.T) { compareWithRetain(t, automatic) }
+
+func compareWithRetain(t *testing.T, policy string) {
 	t.Parallel()
 	for nodes, histories := range map[int]int{1: 4, 3: 1} {
 		for _, s := range seed.Draw(histories) {
 			t.Run(fmt.Sprintf("%d/%d", nodes, s), func(t *testing.T) {
 				t.Parallel()
 				sim.Only(t, s)
-				startHistory(t, nodes, s).play()
+				startHistory(t, policy, nodes, s).play()
 			})
 		}
 	}
 }
 
-func startHistory(t *testing.T, nodes int, s uint64) *history {
+func startHistory(t *testing.T, policy string, nodes int, s uint64) *history {
 	c := harness.StartCluster(t, harness.ClusterOptions{Nodes: nodes, Idle: true, Env: []string{admin.SecretEnv}, Args: []string{
 		"--set", "group.initial_delay=0s", "--set", "group.discovery_time=0s", "--set", "group.replay_window=" + window.String(),
 	}})
 	c.Nodes[0].Single(nodes == 1)
 	h := &history{T: t, random: rand.New(rand.NewPCG(s, 0)), cluster: c, messages: map[string]message{}}
+	h.policies = [2]string{"retain", policy}
 	h.startNodes()
 	for queue := range 2 {
 		h.declare(queue)
 	}
 	for _, i := range h.random.Perm(len(kinds))[:3] { // with more, one would always hold the records
-		h.readers = append(h.readers, &reader{kind: kinds[i], since: map[int]time.Time{}, passed: map[string]time.Time{}})
+		h.readers = append(h.readers, &reader{
+			kind: kinds[i], since: map[int]time.Time{}, passed: map[string]time.Time{}, fetched: map[int]time.Time{},
+		})
 	}
 	return h
 }
@@ -116,7 +126,7 @@ func (h *history) play() {
 	}
 	h.stopAll()
 	h.wait(window * 5 / 4)
-	for _, queue := range queuesOf(policies[1]) {
+	for _, queue := range queuesOf(h.policies[1]) {
 		if left := client.FetchAll(h, h.node(), queue); len(left) > 0 {
 			h.Errorf("%s still has %d records that every reader has passed", queue, len(left))
 		}
@@ -158,13 +168,18 @@ func (h *history) declare(queue int) {
 	h.Logf("queue %d is declared", queue)
 	conn := client.DialAMQP(h, h.node())
 	ch := client.OpenChannel(h, conn)
-	for _, policy := range policies {
+	for _, policy := range h.policies {
 		_, err := ch.QueueDelete(queuesOf(policy)[queue], false, false, false)
 		client.Must(h, err)
-		client.Declare(h, ch, queuesOf(policy)[queue], amqp.Table{"x-ack-policy": policy})
+		arguments := amqp.Table{"x-ack-policy": policy}
+		if policy == automatic {
+			arguments = nil
+		}
+		client.Declare(h, ch, queuesOf(policy)[queue], arguments)
 	}
 	client.Must(h, conn.Close())
 	for _, r := range h.readers {
+		delete(r.fetched, queue)
 		if !r.keepsNames {
 			delete(r.since, queue)
 		}
@@ -179,7 +194,7 @@ func (h *history) publish(queue int) {
 	h.messages[body] = message{queue, time.Now()}
 	conn := client.DialAMQP(h, h.node())
 	ch := client.OpenChannel(h, conn)
-	for _, policy := range policies {
+	for _, policy := range h.policies {
 		client.PublishConfirmed(h, conn, queuesOf(policy)[queue], body)
 		client.Must(h, client.Get(h, ch, queuesOf(policy)[queue]).Ack(false))
 	}
@@ -191,7 +206,7 @@ func (h *history) publish(queue int) {
 func (h *history) read(r *reader) (hasMissed bool) {
 	if r.running == nil {
 		node := h.node()
-		for _, policy := range policies {
+		for _, policy := range h.policies {
 			r.running = append(r.running, r.connect(h.T, node, policy, r.name+"-"+policy))
 		}
 	}
@@ -204,17 +219,18 @@ func (h *history) read(r *reader) (hasMissed bool) {
 	h.Logf("%s has received %v", r.name, r.received)
 	for _, body := range r.received[1] {
 		if !slices.Contains(r.received[0], body) {
-			h.Fatalf("%s got %s only with until-read", r.name, body)
+			h.Fatalf("%s got %s only with %s", r.name, body, h.policies[1])
 		}
 	}
 	for _, body := range r.received[0] {
 		if h.compared++; slices.Contains(r.received[1], body) {
 			continue
 		}
-		if hasMissed = true; r.isPromised(body, h.messages[body]) {
+		if hasMissed = true; r.isPromised(body, h.messages[body]) && h.wasKept(r, h.messages[body]) {
 			h.Fatalf("%s has missed %s", r.name, body)
 		}
 	}
+	r.fetched[0], r.fetched[1] = began, began
 	if !r.isReaderAtCommit {
 		r.becomeReader(0)
 		r.becomeReader(1)
@@ -238,6 +254,16 @@ func (r *reader) isPromised(body string, m message) bool {
 		return time.Since(passed) < window && r.hasHeld(m)
 	}
 	return time.Since(m.published) < window || r.hasHeld(m)
+}
+
+// wasKept reports whether the queue had to keep a message for the reader when it was acknowledged.
+// Without an ack policy it need not, unless the reader had a stored position or a recent fetch.
+func (h *history) wasKept(r *reader, m message) bool {
+	if since, isReader := r.since[m.queue]; h.policies[1] != automatic || isReader && since.Before(m.published) {
+		return true
+	}
+	fetched := r.fetched[m.queue]
+	return fetched.Before(m.published) && time.Since(fetched) < window
 }
 
 // hasHeld reports whether the reader became one while the message was certain to exist.
@@ -289,7 +315,7 @@ func (h *history) rewind(r *reader) {
 
 func (h *history) stop(r *reader) {
 	for i, c := range r.running {
-		h.Logf("%s stops with %s", r.name, policies[i])
+		h.Logf("%s stops with %s", r.name, h.policies[i])
 		c.close()
 	}
 	r.running, r.received = nil, [2][]string{}

@@ -123,6 +123,7 @@ declare namespace Api {
     kind: string
     partitions: number
     ack_policy: string
+    ack_policy_automatic?: boolean
     records: number
     settings: Record<string, string | undefined>
   }
@@ -159,6 +160,7 @@ declare namespace Api {
     queue: Depths | null
     groups: GroupLag[]
     sessions: number
+    slowest_reader?: { kind: string; name?: string; records: number; bytes: number }
     importing?: boolean
     has_schema?: boolean
     priorities?: number[]

@@ -1164,7 +1164,8 @@ components:
         name: {type: string}
         kind: {type: string, enum: [queue, exclusive queue, stream, topic, implicit topic, internal topic]}
         partitions: {type: integer, format: int64}
-        ack_policy: {type: string, enum: [delete, until-read, retain]}
+        ack_policy: {type: string, enum: [delete, until-read, retain], description: The effective policy.}
+        ack_policy_automatic: {type: boolean, description: "The queue has no policy of its own, and uses until-read only while it has readers."}
         records: {type: integer, format: int64, description: "In the log, settled or not."}
         settings: {type: object, additionalProperties: {type: string}, description: Those that the topic sets.}
         warnings: {type: array, items: {type: string}, description: Not in lists.}
@@ -1219,6 +1220,15 @@ components:
         has_schema: {type: boolean, description: Its records are held to a schema.}
         priorities: {type: array, items: {type: integer, format: int64}, description: "The priority of each partition, in a queue with priorities."}
         remote: {$ref: "#/components/schemas/Remote"}
+        slowest_reader:
+          description: The reader for which until-read keeps the most acknowledged records.
+          type: object
+          required: [kind, records, bytes]
+          properties:
+            kind: {type: string, enum: [group, share group, MQTT session]}
+            name: {type: string, description: Absent if the caller may not see it.}
+            records: {type: integer, format: int64}
+            bytes: {type: integer, format: int64, description: An estimate.}
         ends: {type: array, items: {$ref: "#/components/schemas/End"}, description: Summed over the running nodes since each started.}
         misses: {type: array, items: {$ref: "#/components/schemas/Miss"}, description: Summed as the ends are.}
         returns:
@@ -1231,7 +1241,7 @@ components:
           description: The bytes that clients have sent to a direct topic, by the ways of docs/operate/direct-topics.md. Summed as the ends are.
         upload_ms: {type: integer, format: int64, description: "How long the last uploads took, on the slowest node that has written the direct topic."}
         counted_since_ms: {type: integer, format: int64, description: "From when on all running nodes have counted ends, misses, returns and written bytes."}
-        groupless: {type: array, items: {type: string}, description: "The client ids of recent Kafka consumers without a group, for which the queue keeps no acknowledged message."}
+        groupless: {type: array, items: {type: string}, description: "The client ids of recent Kafka consumers without a group, for which the queue keeps acknowledged messages no longer than the replay window."}
     End:
       description: The messages that have ended in one way. docs/reference/metrics.md lists the reasons and outcomes.
       type: object

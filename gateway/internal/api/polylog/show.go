@@ -19,6 +19,8 @@ type Topic struct {
 	Records    int64             `json:"records"`  // records in the log, whether settled or not
 	Settings   map[string]string `json:"settings"` // only the settings that are set on the topic itself
 	Warnings   []string          `json:"warnings,omitempty"`
+	// Automatic means that nobody has chosen the ack policy, and that it follows the queue's readers.
+	Automatic bool `json:"ack_policy_automatic,omitempty"`
 }
 
 type Topics struct {
@@ -38,7 +40,33 @@ type Shown struct {
 	HasSchema  bool       `json:"has_schema,omitempty"`
 	Priorities []int      `json:"priorities,omitempty"` // each partition's priority, if the topic has priorities
 	Remote     *Remote    `json:"remote,omitempty"`
+	Slowest    *Slowest   `json:"slowest_reader,omitempty"`
 	stats.Account
+}
+
+// Slowest is the reader for which an until-read topic keeps the most settled records.
+type Slowest struct {
+	Kind    string `json:"kind"`
+	Name    string `json:"name,omitempty"` // empty if the caller may not see it
+	Records int64  `json:"records"`
+	Bytes   int64  `json:"bytes"`
+}
+
+func (c *call) slowestOf(t *topic.Topic) (*Slowest, error) {
+	all, err := c.Queues.KeptFor(c.Ctx, t)
+	if len(all) == 0 {
+		return nil, err
+	}
+	reader := all[0].Reader
+	s := &Slowest{Kind: string(reader.Kind), Records: all[0].Records, Bytes: all[0].Bytes}
+	maySee := c.Principal.May(access.Describe, access.Group(reader.Name))
+	if reader.Kind == topic.MQTTSession {
+		maySee = c.SeesAll() || c.Sessions.UserOf(t.Namespace, reader.Name) == c.By()
+	}
+	if maySee {
+		s.Name = reader.Name
+	}
+	return s, nil
 }
 
 type Binding struct {
@@ -103,7 +131,7 @@ func kindOf(t *topic.Topic) string {
 
 // summarize describes a topic for a list. A topic that has just been deleted has no records.
 func (c *call) summarize(t *topic.Topic) Topic {
-	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), c.records(t), map[string]string{}, nil}
+	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), c.records(t), map[string]string{}, nil, c.Topics.IsAutomatic(t)}
 	if c.Principal.May(access.DescribeConfigs, access.Topic(t)) {
 		maps.Copy(s.Settings, t.Config)
 	}
@@ -151,6 +179,9 @@ func (c *call) showTopic(t *topic.Topic) (any, error) {
 	s.Arguments, s.Sessions = arguments.Describe(), c.Sessions.Subscribers(t)
 	s.Importing, s.Account = t.Importing, c.AccountOf(t)
 	if s.Remote, err = c.remoteOf(t); err != nil {
+		return nil, err
+	}
+	if s.Slowest, err = c.slowestOf(t); err != nil {
 		return nil, err
 	}
 	if t.Priorities != nil {

@@ -94,7 +94,7 @@ func (c *call) describeTopic(t *topic.Topic, queueStats *queue.Census, s Topic, 
 		"type": d.Type, "policy": queue.AppliedTo(t).Policy, "importing": t.Importing,
 		"bytes": size, "in_rate": stats.RoundRate(r.Rate(stats.FigureAppended)), "durable": t.Durable, "auto_delete": t.AutoDelete,
 		"vhost": t.Namespace, "name": s.Name, "kind": s.Kind, "partitions": s.Partitions, "ack_policy": s.AckPolicy,
-		"records": s.Records, "settings": s.Settings,
+		"ack_policy_automatic": s.Automatic, "records": s.Records, "settings": s.Settings,
 		"ready": d.Ready, "unacknowledged": queueStats.Of(t).Unacknowledged, "delayed": d.Delayed, "consumers": d.Consumers,
 		"paused": c.Queues.IsPaused(t), "moved_to": t.MovedTo, "groups": len(lags), "lag": largest(lags),
 	}, t, r), err

@@ -5,6 +5,9 @@ import { h } from '../app/dom.js'
 import { badge, groupLink, none } from './blocks.js'
 import { table } from './table.js'
 
+/** @param {Api.Summary} t */
+export const ackPolicy = t => t.ack_policy + (t.ack_policy_automatic ? ' (automatic)' : '')
+
 /** The colours of theme.css. @type {Record<string, string | undefined>} */
 const tones = {
   ready: 'ready',

@@ -19,7 +19,7 @@ import {
 } from '../parts/blocks.js'
 import { byProtocol, featureMarks, hasBacklog, readRate, stuckBadge } from '../parts/health.js'
 import { offsetPrefix, offsetsPicture } from '../parts/offsets.js'
-import { holderLink } from '../parts/readers.js'
+import { ackPolicy, holderLink } from '../parts/readers.js'
 import { table } from '../parts/table.js'
 import { bind, unbind } from './bindings.js'
 import { resetGroup } from './group-reset.js'
@@ -70,7 +70,14 @@ export async function topicView({ parts: [, vhost, name], query }) {
             byAMQP.delayed > 0 ? `${number(byAMQP.delayed)} more waiting for a retry` : 'not yet acknowledged',
           ]
         : false,
-      ['Records', number(t.records), `ack policy ${t.ack_policy}${movedTo ? ' until rollback' : ''}`],
+      ['Records', number(t.records), `ack policy ${ackPolicy(t)}${movedTo ? ' until rollback' : ''}`],
+      t.slowest_reader
+        ? [
+            'Kept',
+            number(t.slowest_reader.records),
+            `acknowledged, but not read by the ${t.slowest_reader.kind} ${t.slowest_reader.name ?? ''}`,
+          ]
+        : false,
       t.remote ? ['In the bucket', bytes(t.remote.bytes), `${bytes(t.remote.local_bytes)} local`] : false,
       ['In', rate(rates.in), 'by all protocols'],
       ...outFigures(t, queue?.polylog),
@@ -153,7 +160,8 @@ const notices = t => [
     ]),
   t.groupless &&
     notice('warn', 'Kafka consumers read this queue without a group', [
-      `No acknowledged message is kept for ${t.groupless.join(', ')}. To keep them until retention ends, set `,
+      `Acknowledged messages wait for ${t.groupless.join(', ')} no longer than the replay window. `,
+      'To keep them until retention ends, set ',
       h('code', 'ack.policy=retain'),
       '.',
     ]),

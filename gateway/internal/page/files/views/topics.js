@@ -8,6 +8,7 @@ import { badge, button, empty, heading, topicLink } from '../parts/blocks.js'
 import { ask } from '../parts/dialog.js'
 import { input, pairsField, parsePairs, parseSettings, select, vhostField } from '../parts/fields.js'
 import { featureMarks, hasBacklog, readRate, stuckBadge } from '../parts/health.js'
+import { ackPolicy } from '../parts/readers.js'
 import { list, loadPage } from '../parts/table.js'
 import { inVhost, vhostChoice, vhostColumn } from '../parts/vhost.js'
 
@@ -68,7 +69,7 @@ export async function queuesView() {
         vhostColumn(),
         { title: 'Type', look: 'wide.muted', cell: t => [t.type, t.policy && h('small', `policy ${t.policy}`)] },
         { title: 'Features', look: 'wide', cell: t => featureMarks(t, t.features) },
-        { title: 'Ack policy', look: 'wide.muted', cell: t => t.ack_policy },
+        { title: 'Ack policy', look: 'wide.muted', cell: ackPolicy },
         { title: 'Ready', sort: 'ready', look: 'number', cell: t => number(t.kind === 'stream' ? t.records : t.ready) },
         { title: 'Unacked', sort: 'unacknowledged', look: 'number.wide', cell: t => ofQueue(t, t.unacknowledged) },
         { title: 'Consumers', sort: 'consumers', look: 'number', cell: t => number(t.consumers) },
@@ -118,7 +119,7 @@ const forms = {
     fields: () => [
       select('Type', 'type', [['', 'the vhost’s default'], 'classic', 'quorum', 'stream']),
       select('Ack policy', 'ack', [
-        ['', 'the broker’s default'],
+        ['', 'the broker’s default: normally automatic'],
         ['delete', 'delete: when acknowledged'],
         ['until-read', 'until-read: keep until groups and sessions have read it'],
         ['retain', 'retain: keep until retention deletes it'],

@@ -1,0 +1,26 @@
+package topic
+
+import "fmt"
+
+// ReaderKind is the type of a Reader, as operators see it.
+type ReaderKind string
+
+const (
+	ConsumerGroup ReaderKind = "group"
+	ShareGroup    ReaderKind = "share group"
+	MQTTSession   ReaderKind = "MQTT session"
+)
+
+// Reader is a group or an MQTT session for which a topic can keep settled records.
+type Reader struct {
+	Kind ReaderKind
+	Name string
+	// GivesWay is true for a group without any committed offset, and for an offline session. A queue
+	// with a reader mark deletes their records instead of blocking its publishers.
+	GivesWay bool
+}
+
+func (r Reader) String() string { return fmt.Sprintf("%s %.128q", r.Kind, r.Name) }
+
+// Need reports that a reader still needs the records of a partition from an offset on.
+type Need = func(t *Topic, partition int, offset int64, by Reader)
