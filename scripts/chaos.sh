@@ -13,4 +13,4 @@ report=$(mktemp)
 trap 'cat "$report"; rm -rf "$TMPDIR"' EXIT
 export POLYLOG_SOAK=1 POLYLOG_SEED=1
 export POLYLOG_CHAOS_SCRIPT='1s+2s kill leader; 6s+2s pause order; 10s+4s isolate other'
-scripts/go-test.sh "$report" './e2e ./e2e/faults' -timeout 30m -p 1 -parallel 1 -run 'TestRollingUpgradeFromTheTenthRelease|TestNothingIsLostInChaos|TestRoutineOperationsLoseNothing'
+scripts/go-test.sh "$report" './e2e ./e2e/faults' -timeout 30m -p 1 -parallel 1 -run 'TestRollingUpgradeFromTheLastRelease|TestNothingIsLostInChaos|TestRoutineOperationsLoseNothing'

@@ -20,10 +20,11 @@ const (
 	EighthRelease  = "b22330ad"
 	NinthRelease   = "f12ec818"
 	TenthRelease   = "b93d5c84"
+	FirstCandidate = "95193934" // 1.0.0-rc.1
 )
 
-// LastRelease is the release before this one. scripts/release.txt and scripts/chaos.sh name it too.
-const LastRelease = TenthRelease
+// LastRelease is the release before this one. scripts/release.txt names it too.
+const LastRelease = FirstCandidate
 
 // FindRelease returns an error if the checkout lacks the history with a release.
 func FindRelease(commit string) error {
