@@ -25,6 +25,8 @@ x-node: &node
     POLYLOG_KAFKA_LISTEN: external://:9192,internal://:9092
     # guest may log in from other machines here, which the nodes of this network are to each other. Give it a password of your own.
     POLYLOG_USERS: '[{name: guest, password: guest, loopback_only: false}]'
+    # Remove this line once your Kafka clients log in.
+    POLYLOG_KAFKA_ANONYMOUS: all
 
 services:
   n1:

@@ -64,6 +64,7 @@ services:
       POLYLOG_RESTORE_PUBLISH_DELAY: 8s
       POLYLOG_KAFKA_ADVERTISE: localhost:9092
       POLYLOG_USERS: '[{name: guest, password: guest, loopback_only: false}]'
+      POLYLOG_KAFKA_ANONYMOUS: all # remove this line once your Kafka clients log in
     ports: &ports ["127.0.0.1:5672:5672", "127.0.0.1:9092:9092", "127.0.0.1:1883:1883", "127.0.0.1:15672:15672"]
     volumes: ["primary:/data"]
     depends_on: {bucket: {condition: service_completed_successfully}}

@@ -63,6 +63,7 @@ services:
       POLYLOG_KAFKA_LISTEN: external://:9192,internal://:9092
       POLYLOG_KAFKA_ADVERTISE: external://localhost:9092,internal://polylog:9092
       POLYLOG_USERS: '[{name: guest, password: guest, loopback_only: false}]'
+      POLYLOG_KAFKA_ANONYMOUS: all # remove this line once your Kafka clients log in
     ports: ["127.0.0.1:5672:5672", "127.0.0.1:9092:9192", "127.0.0.1:1883:1883", "127.0.0.1:15672:15672"]
     volumes: ["polylog:/data"]
     depends_on: {bucket: {condition: service_completed_successfully}}

@@ -75,7 +75,7 @@ spec:
       annotations:
         polylog/config: |
           kafka:
-            anonymous: auto
+            anonymous: none
           mqtt:
             anonymous: none
     spec:

@@ -25,7 +25,7 @@ func planGuess(c *config.Config) guessPlan {
 	guest := c.Container.Guess && set["users"] == "" && len(c.Proxy.From) == 0 && oldLoginSource(c) == "" && !c.OldImage.IsRestricted
 	// Mosquitto's files also apply to the name guest, even where they admit anonymous clients.
 	hasFiles := c.OldImage.Mosquitto.Passwords != nil || c.OldImage.Mosquitto.ACL != nil
-	return guessPlan{enabled: c.Container.Guess, guest: guest && !hasFiles, anonymous: guest && set["mqtt.anonymous"] == ""}
+	return guessPlan{enabled: c.Container.Guess, guest: guest && !hasFiles, anonymous: guest && c.MQTT.Anonymous == "auto"}
 }
 
 // discoverBridges inspects the container's network, if that is enabled, and logs which clients

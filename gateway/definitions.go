@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/textfile"
 )
@@ -19,6 +22,30 @@ const (
 	// definitionsRetry is the delay before a cluster node retries the import.
 	definitionsRetry = time.Second
 )
+
+// readDefinedUsers notes whether the file in the setting "definitions" has users, but no guest. As
+// in RabbitMQ, a new log then gets no guest. A file that cannot be read stops the start before a log
+// is created, because the corrected file would find a log with guest.
+func (g *Gateway) readDefinedUsers() error {
+	file := g.opts.Config.Definitions
+	if file == "" {
+		return nil
+	}
+	text, err := textfile.Read(file, definitions.FileMax)
+	var fields *api.Fields
+	if err == nil {
+		fields, err = api.ParseFields(text)
+	}
+	if err != nil {
+		return fmt.Errorf("importing the definitions in %s: %w", file, err)
+	}
+	users, _ := fields.Values["users"].([]any)
+	g.omitsGuest = len(users) > 0 && !slices.ContainsFunc(users, func(entry any) bool {
+		user, _ := entry.(map[string]any)
+		return user["name"] == config.GuestUser
+	})
+	return nil
+}
 
 // loadDefinitions imports the file in the setting "definitions" before clients are served. If a
 // cluster node cannot finish now, it continues in the background: the import needs all members to

@@ -113,6 +113,7 @@ type Gateway struct {
 	logged         loggedProblems
 
 	localLoginLogged atomic.Bool             // see findLocalLogins
+	omitsGuest       bool                    // see readDefinedUsers
 	importFailures   atomic.Pointer[[]error] // see importOldImage
 	lacksOldFiles    atomic.Bool             // a discovered file has not been imported
 
@@ -146,6 +147,9 @@ func New(ctx context.Context, o Options) (_ *Gateway, err error) {
 		}
 	}()
 	if err := g.useCertificates(); err != nil {
+		return nil, err
+	}
+	if err := g.readDefinedUsers(); err != nil {
 		return nil, err
 	}
 	if err := g.useBucket(); err != nil {

@@ -45,7 +45,7 @@ type recentIncident struct {
 
 func (g *Gateway) collectIncidents(context.Context) (time.Duration, error) {
 	taken := slices.DeleteFunc(g.views.topics.TakeIncidents(), g.views.isHarmlessUnbinding)
-	if !g.hasLogins() {
+	if !g.views.logins.Table().HasLogins() {
 		taken = slices.DeleteFunc(taken, func(in topic.Incident) bool { return in.Kind == topic.IncidentDeviceMessages })
 	}
 	if g.plan.queues.Undelivered.Time > 0 { // otherwise the operator has chosen to drop undelivered messages

@@ -1,13 +1,10 @@
 package gateway
 
 import (
-	"context"
 	"net"
-	"time"
+	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/api"
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
@@ -18,23 +15,14 @@ type kafkaAuthPlan struct {
 	vhosts    config.KafkaVhosts
 }
 
-// kafkaClosedKey exists once the log has held a user or a grant. It keeps the deletion of the last
-// one from opening Kafka to everybody again.
-const kafkaClosedKey = "kafka/needs-login"
-
-// kafkaClosedStep is how soon anonymous connections end after the first user or grant.
-const kafkaClosedStep = time.Second
-
-// isKafkaClosed reports whether kafka.anonymous=auto now admits only local clients.
-func (g *Gateway) isKafkaClosed() bool {
-	_, marked := g.store.Get(kafkaClosedKey)
-	return marked || g.views.logins.Table().IsUsed()
-}
-
-// isKafkaOpen reports whether clients from other machines need no login on a Kafka listener.
+// isKafkaOpen reports whether clients from other machines need no login on a Kafka listener. A
+// replaced Kafka's PLAINTEXT listener stays open next to the configured logins, until one is stored.
 func (g *Gateway) isKafkaOpen(encrypted bool) bool {
-	mode := g.plan.kafkaAuth.anonymous
-	return mode == "all" || mode == "auto" && !encrypted && !g.isKafkaClosed() && !g.isRestricted()
+	mode, table := g.plan.kafkaAuth.anonymous, g.views.logins.Table()
+	if mode != "auto" || encrypted || g.isRestricted() {
+		return mode == "all"
+	}
+	return !table.HasLogins() || slices.Contains(g.opts.Config.OldImage.Anonymous, "kafka") && !table.HasStoredLogins()
 }
 
 func (g *Gateway) kafkaVhosts() (vhosts []string) {
@@ -45,31 +33,12 @@ func (g *Gateway) kafkaVhosts() (vhosts []string) {
 	return vhosts
 }
 
-// admitsAnonymousKafka reports whether the client on conn may skip authentication.
+// admitsAnonymousKafka reports whether the address of conn lets its client skip authentication. The
+// access table then decides on the client.
 func (g *Gateway) admitsAnonymousKafka(conn net.Conn) bool {
 	if g.opts.Config.OldImage.Kafka.Source != "" && g.requiresKafkaLogin(conn.LocalAddr()) {
 		return false
 	}
 	isLocal := stream.IsLocal(conn.RemoteAddr(), g.nearAnonymousIf(g.plan.guess.guest))
 	return g.plan.kafkaAuth.anonymous != "none" && (isLocal || g.isKafkaOpen(access.IsEncrypted(conn)))
-}
-
-// closeKafkaWhenUsed returns the periodic task that ends open access under kafka.anonymous=auto.
-func (g *Gateway) closeKafkaWhenUsed() func(context.Context) (time.Duration, error) {
-	reported := false
-	return func(ctx context.Context) (time.Duration, error) {
-		if !g.isKafkaClosed() {
-			return kafkaClosedStep, nil
-		}
-		if !reported && g.plan.kafkaAuth.anonymous == "auto" {
-			g.log.Warn(api.KafkaClosed)
-			g.kafka.ReviewAnonymous()
-		}
-		reported = true
-		if _, marked := g.store.Get(kafkaClosedKey); marked {
-			return never, nil
-		}
-		_, err := g.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(kafkaClosedKey, []byte{1})}, MakesRoom: true})
-		return kafkaClosedStep, err
-	}
 }

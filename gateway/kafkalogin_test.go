@@ -9,8 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
-
-	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 func (b *broker) kafkaClient(listener string, options ...kgo.Opt) *kgo.Client {
@@ -38,20 +36,15 @@ func TestTheFirstUserEndsAnonymousKafkaFromOtherMachines(t *testing.T) {
 	if _, err := admin.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "ann", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "pw"}}); err != nil {
 		t.Fatal(err)
 	}
-	b.awaitLogged("Kafka clients on other machines must log in")
-	seed.Await(t, "the log remembers it", func() bool { _, marked := b.store.Get(kafkaClosedKey); return marked })
 	if err := table.DeleteUser(t.Context(), "test", "ann"); err != nil || b.admitsAnonymousKafka(fromAfar{}) {
 		t.Errorf("they are admitted once the user is gone: %v", err)
-	}
-	if err := b.kafkaClient("kafka").Ping(t.Context()); err != nil {
-		t.Errorf("a local client: %v", err)
 	}
 }
 
 // librdkafka crashes if the whole request is refused.
 func TestAnybodyMayListSCRAMUsersUntilThereIsOne(t *testing.T) {
 	t.Parallel()
-	b := launch(t, Options{Config: configure(t, nil)})
+	b := launch(t, Options{Config: configure(t, settings{"kafka.anonymous": "local"})})
 	anonymous := kadm.NewClient(b.kafkaClient("kafka"))
 	if users, err := anonymous.DescribeUserSCRAMs(t.Context()); err != nil || len(users) > 0 {
 		t.Errorf("a new broker lists %v: %v", users, err)

@@ -20,7 +20,7 @@ func (g *Gateway) openLogins() (*auth.Logins, error) {
 	}
 	logins, err := auth.Open(auth.Options{
 		Store: g.store, Config: g.withOldUsers(), Near: g.nearIf(g.plan.guess.guest), Now: g.now, Logger: partLogger(g.log, "access"), Audit: g.audit,
-		Backends: backends,
+		Backends: backends, HasTokens: g.tokens != nil, AnonymousAllowed: g.anonymousAllowed(), AnonymousAsGuest: g.anonymousAsGuest(),
 	})
 	if err == nil && g.tokens != nil {
 		logins.Tokens = g.tokens

@@ -15,7 +15,7 @@ import (
 func mqttOptions(c *config.Config) mqtt.Options {
 	m := &c.MQTT
 	return mqtt.Options{
-		Anonymous: mqtt.Anonymous(m.Anonymous),
+		Anonymous: mqtt.Anonymous(localIfAuto(m.Anonymous)),
 		Limits: mqtt.Limits{
 			PacketMax: int(m.PacketMax), ReceiveMax: m.ReceiveMax,
 			KeepAliveMax: orElse(m.KeepAliveMax, -1), SessionExpiryMax: orElse(m.SessionExpiryMax, -1),

@@ -11,6 +11,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -28,10 +29,14 @@ func (g *Gateway) importsOldFiles() bool {
 
 // firstStartOps returns the operations that are committed with a new log's cluster ID.
 func (g *Gateway) firstStartOps() []logstore.Op {
-	if !g.isImage() {
-		return nil
+	var ops []logstore.Op
+	if g.omitsGuest {
+		ops = append(ops, access.WithoutGuest())
 	}
-	ops := []logstore.Op{logstore.Put(importsOldFilesKey, []byte{1})}
+	if !g.isImage() {
+		return ops
+	}
+	ops = append(ops, logstore.Put(importsOldFilesKey, []byte{1}))
 	if g.definesOnlyOtherUsers() {
 		ops = append(ops, logstore.Put(guestReplacedKey, []byte{1}))
 	}
@@ -112,7 +117,7 @@ func (g *Gateway) findOldImageProblems(l *problemList) {
 	if len(old.Kafka.Passwords) > 0 && !g.importsOldFiles() {
 		report("image-setting", "Kafka's users were not imported: "+errOlderData.Error())
 	}
-	if source := oldLoginSource(g.opts.Config); source != "" && !g.hasRemoteLogin() {
+	if source := oldLoginSource(g.opts.Config); source != "" && !g.views.logins.Table().HasLogins() {
 		report("image-setting", source+" requires a login, but there are no users; add them with 'polylog user'")
 	}
 }

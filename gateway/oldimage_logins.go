@@ -100,10 +100,3 @@ func (g *Gateway) confineGuestForDefinitions() {
 		g.plan.guess.guest, g.plan.guess.anonymous, g.plan.stomp.guesses = false, false, false
 	}
 }
-
-// hasRemoteLogin reports whether any login is configured besides the built-in guest.
-func (g *Gateway) hasRemoteLogin() bool {
-	table := g.views.logins.Table()
-	return g.tokens != nil || table.IsUsed() || g.opts.Config.Set()["users"] != "" ||
-		slices.ContainsFunc(table.Users(), func(u access.User) bool { return u.Name != config.GuestUser })
-}

@@ -41,7 +41,9 @@ type traffic struct {
 }
 
 func protocolTable() []protocol {
-	mqtt, stomp := anonymousAccess{"MQTT", "mqtt.anonymous"}, anonymousAccess{"STOMP", "stomp.anonymous"}
+	kafka := anonymousAccess{"Kafka", "kafka.anonymous", func(c *config.Config) string { return c.Kafka.Anonymous }}
+	mqtt := anonymousAccess{"MQTT", "mqtt.anonymous", func(c *config.Config) string { return c.MQTT.Anonymous }}
+	stomp := anonymousAccess{"STOMP", "stomp.anonymous", func(c *config.Config) string { return c.STOMP.Anonymous }}
 	return []protocol{{
 		name: "amqp", key: "amqp.listen", hasFlag: true, limitKey: "amqp.connections", shownAs: [2]string{"amqp", "amqp/ssl"},
 		listeners: func(p protocol, c *config.Config) []listenerPlan {
@@ -51,7 +53,7 @@ func protocolTable() []protocol {
 	}, {
 		name: "kafka", key: "kafka.listen", hasFlag: true, limitKey: "kafka.connections", shownAs: [2]string{"kafka", "kafka_tls"},
 		listeners: func(_ protocol, c *config.Config) []listenerPlan { return planKafkaListeners(c) },
-		open:      (*Gateway).openKafka, traffic: (*Gateway).kafkaTraffic, anonymous: anonymousAccess{"Kafka", "kafka.anonymous"},
+		open:      (*Gateway).openKafka, traffic: (*Gateway).kafkaTraffic, anonymous: kafka,
 	}, {
 		name: "mqtt", key: "mqtt.listen", hasFlag: true, limitKey: "mqtt.connections", shownAs: [2]string{"mqtt", "mqtt/ssl"},
 		listeners: func(p protocol, c *config.Config) []listenerPlan {

@@ -18,7 +18,7 @@ type stompPlan struct {
 
 func planSTOMP(c *config.Config) stompPlan {
 	a := &c.AMQP
-	return stompPlan{anonymous: c.STOMP.Anonymous, guesses: planGuess(c).guest && c.Set()["stomp.anonymous"] == "", limits: stomp.Limits{
+	return stompPlan{anonymous: localIfAuto(c.STOMP.Anonymous), guesses: planGuess(c).guest && c.STOMP.Anonymous == "auto", limits: stomp.Limits{
 		MessageMax: int(a.MessageMax), PublishBytes: int(a.PublishBuffer), WriteBytes: int(a.DeliveryBuffer), UnackedMax: a.UnackedMax,
 		HandshakeTimeout: a.HandshakeTimeout, WriteTimeout: a.WriteTimeout, CloseTimeout: a.CloseTimeout,
 	}}

@@ -72,7 +72,7 @@ func (g *Gateway) findParkedShares(l *problemList) {
 func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {
 	all, _ := g.views.topics.All() // every request that lists topics reports the error
 	g.warnOfPriorities(all)
-	hasLogins := g.hasLogins()
+	hasLogins := g.views.logins.Table().HasLogins()
 	skipped := map[*policy.Policy]problem.Facts{}
 	for _, t := range all {
 		if t.Internal || ctx.Err() != nil {

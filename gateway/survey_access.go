@@ -8,15 +8,10 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // These checks find clients that have more access than the operator expects.
-
-// hasLogins reports whether the operator has configured any users. Until then, every client has all
-// permissions by design.
-func (g *Gateway) hasLogins() bool {
-	return g.opts.Config.Set()["users"] != "" || g.views.logins.Tokens != nil || g.views.logins.Table().IsUsed()
-}
 
 // findOldPasswords reports the connections that were opened before their user's password changed.
 func (g *Gateway) findOldPasswords(l *problemList) {
@@ -88,7 +83,10 @@ func (g *Gateway) defaultLocalLogins() (ways []string) {
 	for _, p := range protocolTable() {
 		isServed := slices.ContainsFunc(g.listeners, func(ln *listener) bool { return ln.plan.protocol == p.name })
 		way := "use " + p.anonymous.title + " without authentication"
-		if isServed && p.anonymous.key != "" && p.anonymous.isDefault(g.opts.Config) && !slices.Contains(ways, way) {
+		if !isServed || p.anonymous.key == "" || !p.anonymous.isDefault(g.opts.Config) || slices.Contains(ways, way) {
+			continue
+		}
+		if g.admitsLocalAnonymous(p.anonymous.protocol(), topic.DefaultNamespace) {
 			ways = append(ways, way)
 		}
 	}

@@ -82,9 +82,7 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 		all = append(all, task{"expiring messages for erasure", everyNode, g.ifLeading(v.buried.Round, v.buried.Reset)})
 	}
 	if g.kafka != nil {
-		all = append(all,
-			task{"copying committed offsets to __consumer_offsets", theLeader, g.kafka.MirrorOffsets},
-			task{"ending anonymous access to Kafka", everyNode, g.closeKafkaWhenUsed()})
+		all = append(all, task{"copying committed offsets to __consumer_offsets", theLeader, g.kafka.MirrorOffsets})
 	}
 	if g.tokens != nil {
 		all = append(all, task{"loading the keys for tokens", everyNode, g.refreshSigningKeys})

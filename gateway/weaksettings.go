@@ -46,14 +46,10 @@ func (g *Gateway) findOpenKafka(l *problemList) {
 		}
 		isLocal, advertised := stream.IsLocal(ln.ln.Addr(), nil), ln.plan.kafka.Advertise
 		if !isLocal && g.isKafkaOpen(ln.plan.tls) {
-			where := ln.ln.Addr().String()
-			if c.Set()["users"] != "" {
-				where += ", although users is set"
-			}
-			l.report("kafka-open", problem.Facts{Detail: where})
+			l.report("kafka-open", problem.Facts{Detail: ln.ln.Addr().String()})
 		}
 		// Clients can reach a loopback listener through another host's address only by way of a proxy.
-		if isLocal && advertised != "" && len(c.Proxy.From) == 0 {
+		if isLocal && advertised != "" && len(c.Proxy.From) == 0 && g.admitsLocalAnonymous("kafka", g.plan.kafkaAuth.vhosts.Of(ln.plan.kafka.Name)) {
 			if host, _ := split(advertised); !stream.IsLocalHost(host) {
 				l.report("proxy", problem.Facts{Detail: "Kafka clients connect through " + advertised + " without authentication"})
 			}

@@ -126,6 +126,7 @@ func (c *Cluster) node(name string, p place, address string) (*Broker, error) {
 	if p.space != "" {
 		b.prefix = []string{"ip", "netns", "exec", p.space}
 		b.env = append(b.env, "POLYLOG_USERS=[{name: guest, password: guest, loopback_only: false}]") // the test comes from elsewhere
+		b.env = slices.Insert(b.env, 0, "POLYLOG_KAFKA_ANONYMOUS=all")
 	}
 	for _, a := range []*string{&b.AMQP, &b.Kafka, &b.MQTT, &b.HTTP} {
 		if *a, _, err = freeAddressOf(p.client); err != nil {

@@ -26,6 +26,10 @@ type Options struct {
 	Audit  *audit.Log // may be nil
 	// Backends checks the passwords of users who have no local one. It may be nil.
 	Backends *extauth.Service
+	// HasTokens is set if the caller will set Logins.Tokens.
+	HasTokens bool
+	// AnonymousAllowed and AnonymousAsGuest are those of access.AnonymousOptions.
+	AnonymousAllowed, AnonymousAsGuest []string
 }
 
 // guestHash is that of the built-in guest. Its salt is fixed so that all nodes list the same user.
@@ -36,6 +40,8 @@ func Open(o Options) (*Logins, error) {
 	c := o.Config
 	table := access.Options{Store: o.Store, File: settingsFile(c), Vhosts: c.Vhosts, Now: o.Now, AfterFunc: time.AfterFunc, Logger: o.Logger, Audit: o.Audit}
 	table.Backends, table.RoleGrants = o.Backends, oauth.RoleGrants(c.Roles)
+	table.HasTokens = o.HasTokens
+	table.Anonymous = access.AnonymousOptions{Allowed: o.AnonymousAllowed, AsGuest: o.AnonymousAsGuest, IsGuestPassword: hasGuestPassword}
 	if table.Now == nil {
 		table.Now = time.Now
 	}
@@ -85,6 +91,10 @@ func permissionsOf(u config.User) (list []access.Permission) {
 // HasDefaultGuest reports whether guest is built in, or is stored with its well-known password.
 func (l *Logins) HasDefaultGuest() bool {
 	guest, _ := l.Table().User(config.GuestUser)
-	s := secretOf(guest)
+	return hasGuestPassword(guest)
+}
+
+func hasGuestPassword(u access.User) bool {
+	s := secretOf(u)
 	return !s.slow && s.matches(config.GuestUser)
 }

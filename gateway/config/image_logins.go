@@ -121,7 +121,7 @@ func (e imageEnv) findLocalUsers(rabbitMQ *oldimage.RabbitMQ) {
 
 func (e imageEnv) readMQTTLogins(rabbitMQ *oldimage.RabbitMQ) {
 	m := e.container.ReadMosquitto()
-	login, isOwn := m.LoginSource, e.c.sources["mqtt.anonymous"] != ""
+	login, isOwn := m.LoginSource, e.c.MQTT.Anonymous != "auto"
 	if s := rabbitMQ.Get("mqtt.allow_anonymous"); s.Value == "false" {
 		login = cmp.Or(login, s.Source)
 	}
@@ -134,6 +134,7 @@ func (e imageEnv) readMQTTLogins(rabbitMQ *oldimage.RabbitMQ) {
 		m.LoginSource = ""
 	}
 	if m.AnonymousSource != "" && !isOwn {
+		e.c.OldImage.Anonymous = append(e.c.OldImage.Anonymous, "mqtt")
 		e.report(m.AnonymousSource + " does not admit clients from other machines; set mqtt.anonymous")
 	}
 	e.report(m.Ignored()...)
@@ -202,7 +203,11 @@ func (e imageEnv) findKafkaLogins() (isDeclared bool, tls map[string]string) {
 	if k.Source != "" {
 		e.c.OldImage.Kafka = k
 	}
-	if unsupported && !slices.Contains(slices.Collect(maps.Values(k.Required)), false) {
+	hasPlaintext := slices.Contains(slices.Collect(maps.Values(k.Required)), false)
+	if hasPlaintext && isDeclared {
+		e.c.OldImage.Anonymous = append(e.c.OldImage.Anonymous, "kafka")
+	}
+	if unsupported && !hasPlaintext {
 		e.restrict(declared.Source + ", which has no PLAINTEXT listener for clients,")
 	}
 	return isDeclared, tls

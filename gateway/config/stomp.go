@@ -4,7 +4,7 @@ package config
 type STOMP struct {
 	Listen, ListenTLS       string // empty means disabled
 	WebSocket, WebSocketTLS string // empty means disabled
-	Anonymous               string // none, local, all
+	Anonymous               string // auto, none, local, all
 }
 
 func (s *STOMP) isServed() bool { return s.Listen+s.ListenTLS+s.WebSocket+s.WebSocketTLS != "" }

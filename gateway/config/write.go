@@ -65,8 +65,12 @@ func (w *writer) lostLogins(c *Config) {
 	if len(hashed) > 0 {
 		w.line(0, "# These users need their password instead of its hash to log in to MQTT with SCRAM: %s", flow(hashed))
 	}
-	if c.Container.Guess && c.sources["users"] == "" {
-		w.line(0, "# Remove users and mqtt.anonymous to admit guest and anonymous clients from the container's host.")
+	switch {
+	case c.sources["users"] != "":
+	case c.Container.Guess:
+		w.line(0, "# Remove users to admit guest and anonymous clients from the container's host.")
+	default:
+		w.line(0, "# Remove users to admit anonymous clients.")
 	}
 }
 

@@ -14,10 +14,10 @@ import (
 
 // AlterClientQuotas (49): v0 to v1 (KIP-546). v1 is flexible.
 
-// isOpenBroker reports whether the client is anonymous on a broker without stored users or grants.
+// isOpenBroker reports whether the client is anonymous on a broker without logins.
 func (c *connection) isOpenBroker() bool {
 	logins := c.server.opts.Logins
-	return logins == nil || c.isAnonymous() && !logins.Table().IsUsed()
+	return logins == nil || c.isAnonymous() && !logins.Table().HasLogins()
 }
 
 // operator requires the administrator tag, unless the broker is open to everyone. It guards

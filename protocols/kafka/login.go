@@ -53,7 +53,10 @@ func (c *connection) isAnonymous() bool {
 // may stay idle, as they could before there were logins.
 func (c *connection) expectLogin() {
 	o := &c.server.opts
-	if o.Logins != nil && access.CertificateName(c.net) == "" && !o.Anonymous(c.net) {
+	if o.Logins == nil || access.CertificateName(c.net) != "" {
+		return
+	}
+	if !o.Anonymous(c.net) || !o.Logins.Table().MayEnter(o.Logins.Anonymous(c.client()), o.Vhost(c.net)) {
 		c.startDeadline()
 	}
 }

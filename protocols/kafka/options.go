@@ -52,7 +52,7 @@ type Options struct {
 	// Clients lists the connections for operators, and may refuse a connection. It may be nil.
 	Clients *stream.Registry
 	// Anonymous reports whether the client on conn may skip authentication. By default no client may,
-	// if Logins is set. Call Server.ReviewAnonymous when its results change.
+	// if Logins is set. It is asked again whenever the rights of anonymous clients may have changed.
 	Anonymous func(conn net.Conn) bool
 	// Vhost returns the vhost of a client whose login names none. Default: "/".
 	Vhost func(conn net.Conn) string

@@ -30,16 +30,6 @@ type reviews struct {
 	members map[membership]struct{}
 }
 
-// ReviewAnonymous closes the connections of the clients without a login that Options.Anonymous no
-// longer admits.
-func (s *Server) ReviewAnonymous() {
-	s.roster.Each(func(c *connection) {
-		if p := c.principal(); p != nil && p.Identity().Anonymous {
-			c.reviewSoon()
-		}
-	})
-}
-
 // reviewSoon starts a review. It does not block, and may be called from any goroutine.
 func (c *connection) reviewSoon() {
 	c.mu.Lock()

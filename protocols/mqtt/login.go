@@ -11,6 +11,8 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
+var errNeedsLogin = wire.Errorf(wire.NotAuthorized, "a user name is needed (see the broker's setting mqtt.anonymous)")
+
 // account is the vhost and the user that a client names. The user of an anonymous client is empty.
 type account struct{ vhost, user string }
 
@@ -65,7 +67,7 @@ func (c *connection) login(p *wire.Connect, ack *wire.Connack) (id access.Identi
 	case admitted == AnonymousAll || admitted == AnonymousLocal && stream.IsLocalClient(c.conn, c.server.opts.Near):
 		return l.anonymous(c.asClient()), nil
 	default:
-		return id, wire.Errorf(wire.NotAuthorized, "a user name is needed (see the broker's setting mqtt.anonymous)")
+		return id, errNeedsLogin
 	}
 	if err != nil {
 		return id, l.refusal(err)
@@ -116,6 +118,9 @@ func (l tableLogins) enter(id access.Identity, vhost, clientID string) (*access.
 	p, err := l.logins.Table().Enter(id, vhost, clientID)
 	if errors.Is(err, access.ErrUndecided) {
 		return nil, l.refusal(err)
+	}
+	if errors.Is(err, access.ErrNeedsLogin) {
+		return nil, loggedError{errNeedsLogin}
 	}
 	if err != nil { // the response is the same for a vhost that does not exist
 		return nil, loggedError{wire.Errorf(wire.NotAuthorized, "user %q has no access to vhost %.255q", id.Name, vhost)}

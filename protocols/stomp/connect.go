@@ -114,6 +114,8 @@ func (c *connection) enter(login, passcode string, heartbeat time.Duration) erro
 	p, err := o.Logins.Table().Enter(id, c.vhost, "")
 	if errors.Is(err, access.ErrUndecided) {
 		return undecided()
+	} else if errors.Is(err, access.ErrNeedsLogin) {
+		return needsLogin()
 	} else if err != nil {
 		return refuse(badConnect, "Virtual host '%.255s' access denied; the 'host' header selects the vhost (default '/')", c.vhost)
 	}
@@ -134,6 +136,10 @@ func (c *connection) enter(login, passcode string, heartbeat time.Duration) erro
 		return refuse(badConnect, "%v", err)
 	}
 	return nil
+}
+
+func needsLogin() error {
+	return refuse(badConnect, "login and passcode are needed (see the broker's setting stomp.anonymous)")
 }
 
 func (c *connection) authenticate(login, passcode string) (id access.Identity, err error) {
@@ -158,7 +164,7 @@ func (c *connection) authenticate(login, passcode string) (id access.Identity, e
 	case o.Anonymous(c.sock):
 		return o.Logins.Anonymous(client), nil
 	default:
-		return id, refuse(badConnect, "login and passcode are needed (see the broker's setting stomp.anonymous)")
+		return id, needsLogin()
 	}
 	if errors.Is(err, access.ErrUndecided) {
 		return id, undecided()

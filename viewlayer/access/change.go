@@ -22,6 +22,8 @@ type edit struct {
 	rows   *rows
 	values map[string][]byte // by key; nil removes the key
 	events []audit.Event
+
+	hadLogins bool // the table has held a user or a grant before this change
 }
 
 // change commits what plan has collected, on the condition that the table has not changed since.
@@ -33,7 +35,7 @@ func (t *Table) change(ctx context.Context, by string, plan func(*edit) error) e
 		var version []byte
 		var err error
 		t.read(func(r *rows) {
-			e.rows, version = r, r.version
+			e.rows, e.hadLogins, version = r, t.facts.stored, r.version
 			err = plan(e)
 			if len(e.values) > 0 {
 				e.keepAnonymousReplaced()
@@ -81,6 +83,7 @@ func (e *edit) txn(version []byte) logstore.Txn {
 		// An operator must be able to take a right away from the client that fills the disk.
 		MakesRoom: true,
 	}
+	txn.Do = append(txn.Do, e.keepHadLogins()...)
 	for _, key := range slices.Sorted(maps.Keys(e.values)) {
 		if value := e.values[key]; value != nil {
 			txn.Do = append(txn.Do, logstore.Put(key, value))

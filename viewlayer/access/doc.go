@@ -12,6 +12,8 @@
 //     Run has read them. A change waits until every responsive node has read it, and a node catches
 //     up before it denies an operation.
 //   - Removing an allow rule never grants more access.
+//   - The first user, grant or login service ends anonymous access, unless the operator has allowed
+//     it (anonymous.go).
 //   - Each change is one durable transaction, and is logged with its author.
 //   - If a row cannot be decoded, only users from the configuration file have access.
 //

@@ -72,9 +72,13 @@ func (p *Principal) resolve(r *rows) *state {
 	if s.tags, s.ended = t.tags(r, id, granted); s.ended != nil {
 		return s
 	}
+	if id.Anonymous && !t.admitsAnonymous(r, id, vhost) {
+		s.ended = ErrNeedsLogin
+		return s
+	}
 	own, everyone := s.collect(r, vhost, id.Host), r.of(Everyone, vhost)
 	switch {
-	case id.Anonymous && vhost == topic.DefaultNamespace && r.hasAnonymousDefault():
+	case vhost == topic.DefaultNamespace && t.hasAnonymousDefault(r, id):
 		own.permissions = []*permissionRow{allPermission}
 	case !t.hasVhost(r, vhost):
 		s.ended = &NotFoundError{"vhost", vhost}
@@ -149,7 +153,7 @@ func (t *Table) tags(r *rows, id *Identity, granted *Token) ([]string, error) {
 	switch u := t.user(r, id.Name); {
 	case len(r.unreadable) > 0 && !(id.Kind() == LocalIdentity && u != nil && u.Fixed):
 		return nil, errUnreadable
-	case id.Anonymous && r.hasAnonymousDefault():
+	case t.hasAnonymousDefault(r, id):
 		return []string{TagMonitoring}, nil
 	case id.Anonymous:
 		return nil, nil

@@ -33,8 +33,9 @@ func (p *Principal) clone() *Principal {
 }
 
 // Enter returns the principal of an identity in a vhost. The client id is MQTT's, and else empty.
-// The error is a *NotFoundError for the vhost or the user, a *VhostRefusedError, ErrExpired or
-// ErrUndecided. A refusal is logged, and in a cluster waits for a round trip through the log.
+// The error is a *NotFoundError for the vhost or the user, a *VhostRefusedError, ErrNeedsLogin,
+// ErrExpired or ErrUndecided. A refusal is logged, and in a cluster waits for a round trip through
+// the log.
 func (t *Table) Enter(id Identity, vhost, clientID string) (*Principal, error) {
 	p := t.Resume(t.withSerial(id), vhost, clientID).Confirm()
 	err := p.Err()

@@ -27,6 +27,9 @@ type Options struct {
 	Permissions []Permission
 	// Guest, unless nil, is a user with all rights until the log replaces or deletes it.
 	Guest *User
+	// HasTokens is set if clients can log in with an issuer's tokens.
+	HasTokens bool
+	Anonymous AnonymousOptions
 	// Backends may be nil. RoleGrants returns the scopes and tags that roles give to one of its users.
 	Backends   *extauth.Service
 	RoleGrants func(user string, roles []string) (*Token, error)
@@ -57,8 +60,9 @@ type Table struct {
 	refreshing sync.Mutex // held while changes are read from watcher
 	watcher    *logstore.Watcher
 
-	mu   sync.RWMutex
-	rows *rows
+	mu    sync.RWMutex
+	rows  *rows
+	facts loginFacts
 	// passwordChanges has an entry for each user at most; see passwords.go.
 	passwordChanges map[string]time.Time
 	forgetVhost     func(name string) // see OnVhostDeleted
@@ -79,6 +83,8 @@ func Open(o Options) (*Table, error) {
 	}
 	t.rows, t.watcher = newRows(), o.Store.Watch(prefix)
 	t.Refresh()
+	_, hadLogins := o.Store.Get(hadLoginsKey)
+	t.updateLoginFacts(hadLogins)
 	return t, nil
 }
 
@@ -128,6 +134,7 @@ func (t *Table) readChanges() map[int]bool {
 		return nil
 	}
 	changed := map[int]bool{}
+	_, hadLogins := t.opts.Store.Get(hadLoginsKey)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	defer t.notePasswords(t.usersBefore(events))
@@ -145,6 +152,9 @@ func (t *Table) readChanges() map[int]bool {
 		} else if principal != "" {
 			changed[stripeOf(principal)], changed[everyChange] = true, true
 		}
+	}
+	if t.updateLoginFacts(hadLogins) {
+		changed[stripeOf(AnonymousName)] = true
 	}
 	return changed
 }
@@ -164,10 +174,4 @@ func (t *Table) read(f func(*rows)) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	f(t.rows)
-}
-
-// IsUsed reports whether the log holds a user or a grant, or users can come from a backend.
-func (t *Table) IsUsed() (used bool) {
-	t.read(func(r *rows) { used = r.users.Len() > 0 || len(r.byKey) > 0 })
-	return used || t.opts.Backends != nil
 }

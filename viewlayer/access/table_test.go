@@ -47,7 +47,7 @@ func TestTheSettingsFileCannotBeChanged(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	}
-	if must(f.SetPermission(ctx, "admin", everything("filed", "/"))) || f.IsUsed() {
+	if must(f.SetPermission(ctx, "admin", everything("filed", "/"))) || f.HasLogins() {
 		t.Error("a change without effect has written something")
 	}
 }
@@ -65,7 +65,7 @@ func TestBadRowsAreRefused(t *testing.T) {
 			t.Errorf("the pattern %.9q: %v", pattern, err)
 		}
 	}
-	if _, err := f.SetPermission(ctx, "admin", everything("nobody", "/")); !is[*NotFoundError](err) || f.IsUsed() {
+	if _, err := f.SetPermission(ctx, "admin", everything("nobody", "/")); !is[*NotFoundError](err) || f.HasLogins() {
 		t.Errorf("a permission without a user: %v", err)
 	}
 }
@@ -109,10 +109,10 @@ func TestAVhostWithMoreGrantsThanOneTransactionHoldsIsDeleted(t *testing.T) {
 		f.ok(f.AddACLs(t.Context(), "admin", acls))
 	}
 	f.ok(f.DeleteVhost(t.Context(), "admin", "large"))
-	if !f.IsUsed() {
+	if !f.rows.hasUserOrGrant() {
 		t.Fatal("one transaction removed all grants")
 	}
-	if f.ok(f.ForgetVhost(t.Context(), "large")); f.IsUsed() || len(f.DeletingVhosts()) > 0 {
+	if f.ok(f.ForgetVhost(t.Context(), "large")); f.rows.hasUserOrGrant() || len(f.DeletingVhosts()) > 0 {
 		t.Errorf("grants or the vhost are left; being deleted: %q", f.DeletingVhosts())
 	}
 }

@@ -84,6 +84,9 @@ func (t *Table) isBuiltIn(r *rows, name string) bool {
 	return name == GuestName && t.opts.Guest != nil && !r.guestReplaced
 }
 
+// WithoutGuest returns the operation that keeps a new log from having the built-in guest.
+func WithoutGuest() logstore.Op { return logstore.Put(guestKey, encode(true)) }
+
 // User returns a user of the settings file or of the log.
 func (t *Table) User(name string) (u User, found bool) {
 	t.read(func(r *rows) {

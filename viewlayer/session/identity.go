@@ -35,6 +35,7 @@ func (v *View) principalOf(id sessionID) *access.Principal {
 	if json.Unmarshal(raw, &identity) != nil {
 		identity = access.Identity{} // no user has an empty name, so this identity has no permissions
 	}
+	identity.Protocol = "mqtt" // anonymous access depends on the protocol, which is not stored
 	return v.opts.Access.Resume(identity, id.namespace(), id.client()).Assuming()
 }
 

@@ -43,8 +43,9 @@ const WarningHeader = "Polylog-Warning"
 // of a response, which would make the browser prompt for a password.
 const loginHeader = "Polylog-Login"
 
-// KafkaClosed warns that kafka.anonymous=auto now demands a login.
-const KafkaClosed = "Kafka clients on other machines must log in, because users or grants were stored; kafka.anonymous=all allows anonymous access"
+// AnonymousClosed warns that a request has stored the broker's first user or grant.
+const AnonymousClosed = "Kafka, MQTT and STOMP clients must now log in, because the broker has a user or a grant; " +
+	"kafka.anonymous, mqtt.anonymous and stomp.anonymous admit clients without a login"
 
 // longTimeout is the timeout of a route whose work grows with the size of a vhost or a file.
 const longTimeout = 15 * time.Minute
@@ -66,8 +67,9 @@ type Options struct {
 	ProtectsQueues bool
 	// TimeoutAction is the setting queue.consumer_timeout_action.
 	TimeoutAction string
-	// IsKafkaAuto is set if kafka.anonymous is auto.
-	IsKafkaAuto bool
+	// ClosesWithLogins reports whether storing a user or grant would end anonymous access. It may be
+	// nil.
+	ClosesWithLogins func() bool
 	// KafkaVhosts has the default vhost of each Kafka listener.
 	KafkaVhosts []string
 	// NodesNaming returns the live members that list a vhost in their settings. It may be nil.
@@ -177,11 +179,11 @@ func (c *Call) serve(w http.ResponseWriter, routes []Route) (err error) {
 			return err
 		}
 	}
-	wasOpen := rt.Method != http.MethodGet && c.IsKafkaOpen != nil && c.IsKafkaOpen()
+	wasOpen := rt.Method != http.MethodGet && c.ClosesWithLogins != nil && c.ClosesWithLogins()
 	answer, err := c.run(rt)
 	record() // a slow or failed response must not delay or change the event
-	if wasOpen && !c.IsKafkaOpen() {
-		w.Header().Set(WarningHeader, KafkaClosed)
+	if wasOpen && !c.ClosesWithLogins() {
+		w.Header().Set(WarningHeader, AnonymousClosed)
 	}
 	if err != nil {
 		return err

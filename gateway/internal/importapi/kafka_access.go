@@ -2,7 +2,7 @@ package importapi
 
 // KafkaAccess describes how Kafka clients can reach a vhost. The zero value means no obstacle.
 type KafkaAccess struct {
-	// ClosesWithUsers means that storing a user or grant would end anonymous access from other hosts.
+	// ClosesWithUsers means that storing a user or grant would end anonymous access.
 	ClosesWithUsers bool `json:"closes_with_users,omitempty"`
 	// NeedsLogin means that clients on other hosts must log in.
 	NeedsLogin bool `json:"needs_login,omitempty"`

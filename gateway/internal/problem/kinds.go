@@ -114,7 +114,7 @@ var kinds = []Kind{
 	{
 		Name: "kafka-open", Acceptable: true, Manual: "develop/kafka.md#sasl-and-certificate-authentication",
 		Says: "Kafka clients can connect without authentication at {detail}. By default, anyone who reaches that address can read and write the vhost /.",
-		Step: "Create a user for the Kafka clients, and set kafka.anonymous to local or none. To keep the listener open, set it to all.",
+		Step: "Create a user for the Kafka clients. To keep the listener open, set kafka.anonymous to all.",
 	},
 	{
 		Name: "image-volume", Acceptable: true, Manual: "operate/containers.md#persist-data-in-a-volume",

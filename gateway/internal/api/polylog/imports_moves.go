@@ -112,7 +112,7 @@ func (c *call) closedTopicWarnings(t *topic.Topic) []string {
 
 func (c *call) showKafkaAccess() (any, error) {
 	vhost, isOpen := c.Query.Get("vhost"), c.IsKafkaOpen != nil && c.IsKafkaOpen()
-	a := importapi.KafkaAccess{ClosesWithUsers: isOpen && c.IsKafkaAuto, NeedsLogin: !isOpen}
+	a := importapi.KafkaAccess{ClosesWithUsers: c.ClosesWithLogins != nil && c.ClosesWithLogins(), NeedsLogin: !isOpen}
 	a.LacksListener = vhost != "" && !slices.Contains(c.KafkaVhosts, vhost)
 	a.LacksUsers = a.LacksListener && !slices.ContainsFunc(c.Table.Users(), func(u access.User) bool {
 		id := access.Identity{Name: u.Name, Serial: u.Serial}

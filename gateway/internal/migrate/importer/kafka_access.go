@@ -14,7 +14,7 @@ func (j *Job) KafkaAccess(ctx context.Context, vhost string) (a importapi.KafkaA
 	return a, IgnoreNotFound(err)
 }
 
-// WarnOfAnonymousKafka warns, in a dry run, that storing users or grants would end anonymous Kafka
+// WarnOfAnonymousKafka warns, in a dry run, that storing users or grants would end anonymous
 // access. In a real run, the node sends that warning.
 func (j *Job) WarnOfAnonymousKafka(ctx context.Context) error {
 	if !j.DryRun {
@@ -22,8 +22,8 @@ func (j *Job) WarnOfAnonymousKafka(ctx context.Context) error {
 	}
 	a, err := j.KafkaAccess(ctx, "")
 	if a.ClosesWithUsers {
-		j.WarnOnce("the import ends anonymous access for Polylog's Kafka clients on other machines, because it stores users or grants; " +
-			"first give them logins, or set kafka.anonymous=all")
+		j.WarnOnce("the import ends anonymous access and disconnects Polylog's Kafka, MQTT and STOMP clients without a login, also on its " +
+			"own machine, because it stores users or grants; first give them logins, or set kafka.anonymous, mqtt.anonymous or stomp.anonymous")
 	}
 	return err
 }
