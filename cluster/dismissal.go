@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,12 +19,12 @@ import (
 // live node. After an error nothing was changed, unless the error says otherwise.
 func (n *Node) Remove(ctx context.Context, name string) error {
 	if tie := n.tieWarnings(); tie != nil {
-		return fmt.Errorf("node '%s' was not removed: %s", name, tie[0])
+		return fmt.Errorf("node '%s' was not removed: %s", name, cmp.Or(n.p.Mismatch(), tie[0]))
 	}
 	// The sender retries a chunk forever, so confirm the quorum before submitting the removal.
 	if err := n.proveMajority(ctx); err != nil {
-		return fmt.Errorf("node '%s' was not removed, because that needs a majority of the nodes "+
-			"(%w): start the stopped ones; if they are permanently lost, %s", name, err, recoverAdvice)
+		remedy := cmp.Or(n.p.Mismatch(), "start the stopped ones; if they are permanently lost, "+recoverAdvice)
+		return fmt.Errorf("node '%s' was not removed, because that needs a majority of the nodes (%w): %s", name, err, remedy)
 	}
 	m, is, err := n.storedMember(name)
 	switch {

@@ -24,6 +24,8 @@ type natsLog struct {
 	hangUps chan<- natsd.HangUp    // receives remotely closed routes; never blocks
 	awaited sync.Map               // the addresses that were logged as not listening yet
 	fatal   atomic.Pointer[string] // the first fatal error
+
+	mismatches *mismatches // may be nil
 }
 
 func (*natsLog) Debugf(string, ...any) {}
@@ -52,6 +54,12 @@ func (l *natsLog) Errorf(format string, args ...any) {
 	line := fmt.Sprintf(format, args...)
 	if l.noteFailure(line) || strings.HasSuffix(line, natsd.AbortedHandshake) {
 		return
+	}
+	if l.mismatches != nil && natsd.Incompatible.MatchString(line) {
+		if address, is := natsd.ParseRefusedSecret(line); is {
+			l.mismatches.noteRefusal(address)
+		}
+		l.mismatches.suspect()
 	}
 	addr, expected := natsd.FirstRefusal(format, args)
 	if !expected {

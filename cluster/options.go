@@ -55,7 +55,8 @@ type Options struct {
 	waiting    *atomic.Value // the text that Peer.Waiting returns
 	watched    vfs.FS        // the file system that the watchdog probes; replaced in tests
 
-	disks *slowDisks
+	disks      *slowDisks
+	mismatches *mismatches
 	// The Peer sets these callbacks once its server is running.
 	lacksMajority, hasWritablePeer func(context.Context) bool
 	isTied, isDeadlocked           func() bool
@@ -104,6 +105,7 @@ func (o Options) withDefaults() (Options, error) {
 		o.Errorf = o.log.Errorf
 	}
 	o.waiting, o.disks = new(atomic.Value), &slowDisks{hangsAfter: o.DiskTimeout}
+	o.mismatches = newMismatches()
 	return o, nil
 }
 

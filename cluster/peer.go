@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -101,6 +102,7 @@ func Start(o Options) (*Peer, error) {
 	if p.b.srv != nil {
 		go p.b.supervise(o.DiskTimeout)
 		go p.watchReplica()
+		go p.watchMismatches(p.b.life)
 	}
 	if p.js, err = jetstream.New(p.b.nc); err != nil {
 		return nil, errors.Join(err, p.Close())
@@ -216,5 +218,5 @@ func (p *Peer) checkNodeName(ctx context.Context) error {
 // Waiting describes what the starting node is waiting for, or returns "".
 func (p *Peer) Waiting() string {
 	text, _ := p.o.waiting.Load().(string)
-	return text
+	return cmp.Or(p.Mismatch(), text)
 }

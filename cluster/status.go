@@ -22,6 +22,8 @@ type Status struct {
 	Order       OrderStatus    `json:"order"`
 	Tolerates   Tolerance      `json:"tolerates"`
 	Warnings    []string       `json:"warnings,omitempty"`
+	// Mismatch is that of the Warnings which names a node with another TLS setting or secret.
+	Mismatch string `json:"mismatch,omitempty"`
 	// SharesBatches is false while a node may be too old to read shared batches.
 	SharesBatches bool `json:"shares_batches"`
 	// Revision is the cluster's revision: the lowest that any member supports or is pinned to.
@@ -71,6 +73,7 @@ const statusWait = 3 * apiRetryInterval
 func (n *Node) Status(ctx context.Context) Status {
 	st, _ := n.health(ctx)
 	st.Order.BodyBytes = n.bodyBytes()
+	st.Mismatch = n.p.Mismatch()
 	st.Warnings = slices.Concat(n.Warnings(), n.tieWarnings(), n.o.disks.warnings(n.Members()))
 	return st
 }

@@ -146,7 +146,9 @@ func retry(ctx context.Context, o *Options, what string, try func(ctx context.Co
 		if time.Since(reported) > progressLogEvery {
 			reported = time.Now()
 			why := err.Error()
-			if o.isDeadlocked != nil && o.isDeadlocked() {
+			if mismatch := o.mismatches.text(); mismatch != "" {
+				why = mismatch
+			} else if o.isDeadlocked != nil && o.isDeadlocked() {
 				why = deadlockWarning
 			} else if unanswered(err) {
 				why = o.timeoutCause(ctx)

@@ -13,7 +13,8 @@ import (
 const handshakeSeconds = 10
 
 // Credentials returns this node's certificate and the CAs for verifying other nodes. It is called
-// for each handshake, so certificates can be rotated.
+// for each handshake, so certificates can be rotated. Without CAs, the certificate is derived from
+// the secret, and only its own key is accepted.
 type Credentials func() (*tls.Certificate, *x509.CertPool)
 
 // CheckCertificate returns an error if nodes that trust these CAs would reject the certificate.
@@ -27,6 +28,18 @@ func CheckCertificate(own *tls.Certificate, authorities *x509.CertPool) error {
 		chain = append(chain, c)
 	}
 	return verifyNode(chain, authorities)
+}
+
+// verify checks the certificates of another node.
+func (get Credentials) verify(chain []*x509.Certificate) error {
+	own, authorities := get()
+	if authorities != nil {
+		return verifyNode(chain, authorities)
+	}
+	if len(chain) == 0 || !hasOwnKey(own, chain[0]) {
+		return errors.New("the certificate is not derived from this node's cluster.secret and cluster.name")
+	}
+	return nil
 }
 
 // verifyNode requires a server certificate from one of the CAs, whichever side dialed. A client
@@ -63,8 +76,7 @@ func (get Credentials) secureRoutes(routes *server.ClusterOpts) {
 		// in both directions.
 		InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert,
 		VerifyConnection: func(state tls.ConnectionState) error {
-			_, authorities := get()
-			return verifyNode(state.PeerCertificates, authorities)
+			return get.verify(state.PeerCertificates)
 		},
 	}
 }

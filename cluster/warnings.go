@@ -77,7 +77,9 @@ func (n *Node) setupWarnings(s situation) []string {
 	for _, node := range n.p.clock.wrong() {
 		warnings = append(warnings, n.p.clockWarning(node))
 	}
-	if n.p.deadlocked.Load() {
+	if mismatch := n.p.Mismatch(); mismatch != "" {
+		warnings = append(warnings, mismatch)
+	} else if n.p.deadlocked.Load() {
 		warnings = append(warnings, deadlockWarning)
 	}
 	if s.mayBeDeadlocked(n.writing(s.now)) {

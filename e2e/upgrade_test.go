@@ -68,6 +68,7 @@ func launchUpgrade(t *testing.T, release string, queues ...string) *upgrade {
 	if release != harness.FirstRelease { // the first release refuses this setting
 		o.Env = []string{admin.SecretEnv}
 	}
+	o.Env = append(o.Env, harness.PlaintextNodes)
 	bucket := ""
 	if !slices.Contains([]string{harness.FirstRelease, harness.SecondRelease, harness.ThirdRelease}, release) { // these have no tiers
 		bucket = t.TempDir()

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -229,12 +230,13 @@ func (g *Gateway) suspendSilent(ctx context.Context) error {
 }
 
 // clusterHandler serves the cluster's status, and removes nodes for callers with the cluster's
-// secret. It returns nil on a single node.
+// secret, or the token that is derived from it. It returns nil on a single node.
 func (g *Gateway) clusterHandler() http.Handler {
 	if g.opts.peer == nil {
 		return nil
 	}
-	mux := http.NewServeMux()
+	mux, c := http.NewServeMux(), &g.opts.Config.Cluster
+	token := sync.OnceValue(func() string { return cluster.RemovalToken(c.Name, c.Secret) })
 	mux.HandleFunc("GET /cluster", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		e := json.NewEncoder(w)
@@ -250,7 +252,7 @@ func (g *Gateway) clusterHandler() http.Handler {
 	})
 	mux.HandleFunc("DELETE /cluster/{node}", func(w http.ResponseWriter, r *http.Request) {
 		trail := g.trailOf(r, "cluster.secret")
-		if !hasSecret(r, g.opts.Config.Cluster.Secret) {
+		if c.Secret == "" || !hasSecret(r, c.Secret) && !hasSecret(r, token()) {
 			trail.Add(audit.Event{Action: "login", Outcome: audit.Refused})
 			http.Error(w, "this request requires cluster.secret as a bearer token", http.StatusUnauthorized)
 			return

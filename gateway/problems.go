@@ -129,7 +129,11 @@ func (g *Gateway) problems() []stats.Problem {
 		return l.all
 	}
 	if err := g.store.Available(); err != nil {
-		l.add("majority", true, fmt.Sprintf("This node rejects writes: %v.", err), problem.Find("majority").Step)
+		step := problem.Find("majority").Step
+		if mismatch := g.opts.peer.Mismatch(); mismatch != "" {
+			step = "Correct the settings: " + mismatch + "."
+		}
+		l.add("majority", true, fmt.Sprintf("This node rejects writes: %v.", err), step)
 	}
 	l.node = ""
 	for _, warning := range g.node.SetupWarnings() {

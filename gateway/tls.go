@@ -70,8 +70,8 @@ func (p *tlsPlan) clientAuth() tls.ClientAuthType {
 // certificates are a process's certificates. They outlive a Gateway, so that a node that rejoins
 // its cluster is not stopped by files that have become unusable meanwhile.
 type certificates struct {
-	clients, http *certs.Server // nil without a TLS listener
-	nodes         *certs.Source // nil without cluster.tls
+	clients, http *certs.Server       // nil without a TLS listener
+	nodes         cluster.Credentials // nil without cluster.tls
 	sources       []*certs.Source
 	close         func() // stops watching the files
 }
@@ -93,13 +93,24 @@ func openCertificates(c *config.Config, log *zap.Logger) (*certificates, error) 
 		cs.clients = &certs.Server{Source: s, ClientAuth: p.tls.clientAuth(), NameFrom: p.tls.NameFrom, Timeout: p.tls.HandshakeTimeout}
 		cs.http = &certs.Server{Source: s}
 	}
-	if p.tls.nodes.Enabled && c.Clustered() {
+	switch {
+	case !p.tls.nodes.Enabled || !c.Clustered():
+	case p.tls.nodes.CA == "":
 		var err error
-		if cs.nodes, err = open(p.tls.nodeFiles()); err != nil {
+		if cs.nodes, err = cluster.DeriveCredentials(c.Cluster.Name, c.Cluster.Secret); err != nil {
 			return nil, err
 		}
+	default:
+		s, err := open(p.tls.nodeFiles())
+		if err != nil {
+			return nil, err
+		}
+		cs.nodes = func() (*tls.Certificate, *x509.CertPool) {
+			set := s.Current()
+			return set.Certificate, set.Authorities
+		}
 		if c.Cluster.Listen != "" {
-			if err := cluster.CheckCertificate(cs.ofNode()()); err != nil {
+			if err := cluster.CheckCertificate(cs.nodes()); err != nil {
 				return nil, fmt.Errorf("the other nodes would refuse %s, which must be a server certificate from cluster.tls_ca: %w", p.tls.nodeFiles().Cert.Path, err)
 			}
 		}
@@ -181,13 +192,10 @@ func (cs *certificates) follow(outgoing []func() error, log *slog.Logger) {
 
 // ofNode returns cluster.Options.TLS.
 func (cs *certificates) ofNode() cluster.Credentials {
-	if cs == nil || cs.nodes == nil {
+	if cs == nil {
 		return nil
 	}
-	return func() (*tls.Certificate, *x509.CertPool) {
-		set := cs.nodes.Current()
-		return set.Certificate, set.Authorities
-	}
+	return cs.nodes
 }
 
 // useCertificates uses the certificates that Serve has loaded. Without them it loads its own, which

@@ -25,7 +25,7 @@ func findWeakSettings(l *problemList, c *config.Config) {
 	if len(c.Cluster.NATS) > 0 {
 		l.report("nats-sync", problem.Facts{})
 	}
-	if c.Cluster.TLS.Enabled && c.Cluster.Listen != "" {
+	if c.Cluster.TLS.Enabled && c.Cluster.TLS.CA != "" && c.Cluster.Listen != "" {
 		l.report("node-ca", problem.Facts{})
 	}
 	if c.Kafka.Producers < producerRetries {

@@ -221,7 +221,7 @@ func TestWhoDoesNotBelongIsRefused(t *testing.T) {
 		b, err := c.Aside("n5", "POLYLOG_CLUSTER_SECRET=another")
 		must(t, err)
 		defer b.Close() // it was killed
-		refused(t, b, "Authorization Violation")
+		refused(t, b, "has another cluster.secret")
 	})
 	t.Run("OtherCluster", func(t *testing.T) {
 		other := harness.StartCluster(t, harness.ClusterOptions{Nodes: 2, Args: []string{"--set", "cluster.replicas=2"}})

@@ -132,7 +132,7 @@ func (b *Broker) Begin() error {
 	if sim.Running() {
 		p, err = b.startSimulated()
 	} else {
-		p, err = startProcess(b.Name, b.logFile, b.env, append(slices.Clip(b.prefix), b.args...))
+		p, err = startProcess(b.Name, b.logFile, b.environment(), append(slices.Clip(b.prefix), b.args...))
 	}
 	if err != nil {
 		return err
@@ -141,6 +141,18 @@ func (b *Broker) Begin() error {
 	b.running = p
 	b.mu.Unlock()
 	return nil
+}
+
+// environment returns the variables of the next start. Earlier releases get no PlaintextNodes, which
+// is their default, and which the first ones refuse.
+func (b *Broker) environment() []string {
+	if !slices.Contains(b.env, PlaintextNodes) {
+		return b.env
+	}
+	if current, err := Binary(); err != nil || b.args[0] == current {
+		return b.env
+	}
+	return slices.DeleteFunc(slices.Clone(b.env), func(entry string) bool { return entry == PlaintextNodes })
 }
 
 // AwaitReady waits until the broker that was begun serves. One that does not is ended.

@@ -43,6 +43,10 @@ type Cluster struct {
 // ClusterSecret is what all nodes of a cluster share (cluster.secret).
 const ClusterSecret = "only-for-this-test"
 
+// PlaintextNodes is the variable with which nodes can join those of a release that did not encrypt
+// by default.
+const PlaintextNodes = "POLYLOG_CLUSTER_TLS=false"
+
 // logsVar, in the environment, names a folder to which all that the nodes of clusters print is
 // copied, with what their goroutines did if the test failed.
 const logsVar = "E2E_LOGS"

@@ -20,7 +20,8 @@ const simulatedBinary = "polylog"
 // simulatedDefaults keep a simulated broker from asking the real machine. Its segments are small,
 // because the simulated disk copies the reserved room of each segment that is cut off.
 // With any value of container.guess, a broker would look for other brokers' files on the machine.
-var simulatedDefaults = []string{"POLYLOG_LIMITS_MEMORY=8GiB", "POLYLOG_STORAGE_SEGMENT_BYTES=4MiB"}
+// Deriving the nodes' certificate would take most of the real time of each simulated start.
+var simulatedDefaults = []string{"POLYLOG_LIMITS_MEMORY=8GiB", "POLYLOG_STORAGE_SEGMENT_BYTES=4MiB", PlaintextNodes}
 
 // Program is polylog's main function.
 type Program func(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) (status int)

@@ -89,7 +89,7 @@ func testDayTwo(n *namespace) {
 	n.settle(3)
 	n.startClients()
 	n.plannedStep("the upgrade from the last release", func() {
-		n.run(upgrade + "--set image.tag=latest")
+		n.run(upgrade + "--set image.tag=latest --set config.cluster.tls=false")
 		n.settle(3)
 		n.shows("helm test polylog --logs", crossed)
 	})
@@ -255,16 +255,13 @@ func testManifest(n *namespace) {
 		n.run(source + " | sed -e 's|registry.example.org/polylog:VERSION|polylog:" + tag + "|' -e 's/minReadySeconds: 60/minReadySeconds: 5/' | kubectl apply -f -")
 		n.settle(3)
 	}
-	const anonymous = "kubectl exec polylog-0 -- /polylog bench kafka -messages 10 -broker polylog:9092"
 	n.run(`kubectl create secret generic polylog --from-literal cluster-secret=between-nodes --from-literal users='[{name: app, password: secret}]' \
 		--from-literal username=app --from-literal password=secret`)
 	apply("git show "+harness.LastRelease+":deploy/kubernetes.yaml", "released")
-	n.run(anonymous)
 	n.startClients()
-	n.plannedStep("applying the new manifest", func() { apply("cat deploy/kubernetes.yaml", "latest") })
-	n.run(anonymous)
+	n.plannedStep("applying the new manifest", func() { apply(`sed 's/^          kafka:$/          cluster: {tls: false}\n&/' deploy/kubernetes.yaml`, "latest") })
 	n.plannedStep("moving to Helm", func() {
-		n.run(install + "--take-ownership --force-conflicts --set existingSecret=polylog")
+		n.run(install + "--take-ownership --force-conflicts --set existingSecret=polylog --set config.cluster.tls=false")
 		n.settle(3)
 	})
 	n.shows("helm test polylog --logs", crossed)

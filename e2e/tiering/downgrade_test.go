@@ -26,7 +26,7 @@ func TestTieredLogOpensInTheThirdReleaseOnlyWithoutObjects(t *testing.T) {
 		leaveTheBucket(t, released, []*harness.Broker{b}, b.Start)
 	})
 	t.Run("three nodes", func(t *testing.T) {
-		c := harness.StartCluster(t, harness.ClusterOptions{Env: restorable(t.TempDir())})
+		c := harness.StartCluster(t, harness.ClusterOptions{Env: append(restorable(t.TempDir()), harness.PlaintextNodes)})
 		leaveTheBucket(t, released, c.Nodes, func() error {
 			if err := c.Start(); err != nil {
 				return err

@@ -116,7 +116,9 @@ func printStatus(out io.Writer, st *cluster.Status) error {
 	fmt.Fprintf(out, "cluster %s, as node %s sees it\n", st.Cluster, st.Node) // the final flush reports errors
 	if st.Unavailable != "" {
 		fmt.Fprintf(out, "WRITES ARE REFUSED: %s\n", st.Unavailable)
-		fmt.Fprintln(out, problem.Find("majority").Step)
+		if st.Mismatch == "" { // otherwise the other nodes are not lost, and a warning has the remedy
+			fmt.Fprintln(out, problem.Find("majority").Step)
+		}
 	}
 	if t := st.Tolerates; len(t.Reasons) > 0 { // nodes of the first release do not report this
 		fmt.Fprintf(out, "node failures it can bear now: %d\n  %s\n", t.Failures, strings.Join(t.Reasons, "\n  "))
@@ -251,6 +253,20 @@ func runClusterAdd(ctx context.Context, env Env, args []string) int {
 	}
 }
 
+// useRemovalToken replaces the cluster's secret with a token that is derived from it, so that the
+// secret is not sent.
+func (c *nodeClient) useRemovalToken(ctx context.Context) error {
+	secret := c.secret
+	if c.secret = ""; secret == "" {
+		return nil
+	}
+	st, err := c.status(ctx)
+	if err == nil {
+		c.secret = cluster.RemovalToken(st.Cluster, secret)
+	}
+	return err
+}
+
 func runClusterRemove(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
 	var c nodeClient
@@ -262,6 +278,9 @@ func runClusterRemove(ctx context.Context, env Env, args []string) int {
 	}
 	if len(given) != 1 {
 		return env.Misused("takes the node's NAME")
+	}
+	if err := c.useRemovalToken(ctx); err != nil {
+		return env.Failed(err)
 	}
 	if _, err := c.askCluster(ctx, http.MethodDelete, "/cluster/"+url.PathEscape(given[0])); err != nil {
 		return env.Failed(err)

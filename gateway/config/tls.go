@@ -18,7 +18,7 @@ type TLS struct {
 // ClusterTLS configures TLS between nodes.
 type ClusterTLS struct {
 	Enabled   bool
-	CA        string // path of a CA file
+	CA        string // path of a CA file; if empty, the certificate is derived from the secret
 	Cert, Key string // file paths; if empty, those of TLS are used
 }
 
@@ -43,15 +43,24 @@ func (l *loader) checkTLS() {
 	}
 	needs("tls.require_client_cert", c.TLS.RequireClient, "tls.client_ca")
 	needs("tls.crl", c.TLS.CRL != "", "tls.client_ca")
+	isExternal := len(c.Cluster.NATS) > 0
+	if isExternal && c.sources["cluster.tls"] == "" { // those servers cannot derive a certificate
+		c.Cluster.TLS.Enabled = false
+	}
 	nodes := c.Cluster.TLS
+	usesFiles := nodes.Enabled && nodes.CA != ""
 	needs("cluster.tls_cert", nodes.Cert != "", "cluster.tls_key")
 	needs("cluster.tls_key", nodes.Key != "", "cluster.tls_cert")
-	needs("cluster.tls", nodes.Enabled, "cluster.tls_ca")
-	needs("cluster.tls", nodes.Enabled && nodes.Cert == "", "tls.cert", "tls.key")
-	if c.TLS.Cert != "" && !listens && !nodes.Enabled {
-		c.Warnings = append(c.Warnings, "tls.cert is set, but no listen_tls is: nothing is encrypted")
+	needs("cluster.tls", nodes.Enabled && isExternal, "cluster.tls_ca")
+	needs("cluster.tls_cert", nodes.Enabled && nodes.Cert != "", "cluster.tls_ca")
+	needs("cluster.tls_ca", usesFiles && nodes.Cert == "", "tls.cert", "tls.key")
+	if c.TLS.Cert != "" && !listens && !usesFiles {
+		c.Warnings = append(c.Warnings, "tls.cert is set, but no listen_tls is: no client's connection is encrypted")
 	}
 	if (nodes.CA != "" || nodes.Cert != "") && !nodes.Enabled {
 		c.Warnings = append(c.Warnings, "cluster.tls is false, so cluster.tls_ca and cluster.tls_cert are ignored: nodes do not encrypt")
+	} else if c.Cluster.Listen != "" && !nodes.Enabled {
+		c.Warnings = append(c.Warnings, "cluster.tls is false, so nodes send the secret and all messages unencrypted; "+
+			"once all nodes are upgraded, restart them without that setting and with a new secret")
 	}
 }

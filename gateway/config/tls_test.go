@@ -27,7 +27,9 @@ func TestIncompleteSecuritySettingsAreRefused(t *testing.T) {
 		"logins.ldap.urls=ldap://dir.invalid":             "logins.allow_plaintext",
 		"logins.ldap.urls=ldaps://dir.invalid":            "set either",
 		"tls.require_client_cert=true":                    "needs tls.client_ca",
-		"cluster.tls=true tls.cert=a tls.key=b":           "needs cluster.tls_ca",
+		"cluster.tls=true cluster.nats=nats://a:1":        "needs cluster.tls_ca",
+		"cluster.tls_cert=a cluster.tls_key=b":            "needs cluster.tls_ca",
+		"cluster.tls_ca=a":                                "needs tls.cert",
 		"cluster.tls_cert=a":                              "needs cluster.tls_key",
 		"kafka.listen_tls=a://:1 kafka.advertise_tls=h:1": "use the same names",
 	} {
@@ -39,5 +41,14 @@ func TestIncompleteSecuritySettingsAreRefused(t *testing.T) {
 		if _, err := Load("", nil, flags); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %s", set, err, want)
 		}
+	}
+}
+
+func TestNodesEncryptByDefaultExceptToExternalNATS(t *testing.T) {
+	t.Parallel()
+	embedded := load(t, "", []string{"POLYLOG_NODE=n1", "POLYLOG_CLUSTER_LISTEN=:7000", "POLYLOG_CLUSTER_SEEDS=a:1,b:1", "POLYLOG_CLUSTER_SECRET=s"})
+	external := load(t, "", []string{"POLYLOG_NODE=n1", "POLYLOG_CLUSTER_NATS=nats://a:1"})
+	if !embedded.Cluster.TLS.Enabled || external.Cluster.TLS.Enabled || len(embedded.Warnings)+len(external.Warnings) > 0 {
+		t.Errorf("embedded: %+v, %q; external: %+v, %q", embedded.Cluster.TLS, embedded.Warnings, external.Cluster.TLS, external.Warnings)
 	}
 }

@@ -36,6 +36,19 @@ var BeyondRepair = regexp.MustCompile(`(?i)snapshot corrupt|corrupt peer state`)
 // anything, such as another node's port check.
 const AbortedHandshake = "TLS route handshake error: EOF"
 
+// Incompatible matches the errors that a node with another TLS setting or secret causes.
+var Incompatible = regexp.MustCompile(`TLS route handshake error|parser ERROR|authentication error|Authorization Violation`)
+
+var refusedSecret = regexp.MustCompile(`^(\S+) - .*Route Error '?Authorization Violation`)
+
+// ParseRefusedSecret returns the address of the node that has refused this server's password.
+func ParseRefusedSecret(line string) (address string, is bool) {
+	if m := refusedSecret.FindStringSubmatch(line); m != nil {
+		return m[1], true
+	}
+	return "", false
+}
+
 // hangUpNotice matches the log line for a remotely closed route, which NATS reports in no other
 // way. It does not match routes closed after a ping timeout.
 var hangUpNotice = regexp.MustCompile(

@@ -53,8 +53,8 @@ func ProblemsOf(reports []Report, t *Tolerance) []Problem {
 	all := []Problem{}
 	// Without a majority no node can be removed or added, so only that problem's step works.
 	step := func(withMajority string) string {
-		if slices.ContainsFunc(reports[0].Problems, func(p Problem) bool { return p.Kind == "majority" }) {
-			return problem.Find("majority").Step
+		if i := slices.IndexFunc(reports[0].Problems, func(p Problem) bool { return p.Kind == "majority" }); i >= 0 {
+			return cmp.Or(reports[0].Problems[i].NextStep, problem.Find("majority").Step)
 		}
 		return withMajority
 	}
