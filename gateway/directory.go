@@ -48,7 +48,8 @@ func lockedError(dir string) error {
 
 // detach disconnects a node's log from its replicated log, before a single node writes to it.
 func (g *Gateway) detach(ctx context.Context, dir string) error {
-	if !g.opts.Config.Cluster.ServeAlone && cluster.IsAttached(g.store) {
+	wasSetAside := strings.HasPrefix(filepath.Base(dir), datadir.AsidePrefix) // no node will use it again
+	if !g.opts.Config.Cluster.ServeAlone && !wasSetAside && cluster.IsAttached(g.store) {
 		return fmt.Errorf("the log in %s belongs to a cluster, and a standalone broker would not replicate its "+
 			"writes: start with the cluster.* settings. If the cluster is permanently lost, run "+
 			"'polylog cluster recover -apply' on the directory, or set cluster.serve_alone", dir)

@@ -3,6 +3,3 @@
 # The log is in /var/lib/polylog, unless `data` names another directory that the user polylog owns.
 log:
   level: info
-cluster:
-  # A node that has lost its cluster's settings then refuses to start, instead of splitting the broker.
-  serve_alone: false

@@ -63,17 +63,19 @@ func exchangeDirs(t *testing.T, a, b string) {
 	must(t, errors.Join(os.Rename(a, a+".x"), os.Rename(b, a), os.Rename(a+".x", b)))
 }
 
+const serveAlone = "POLYLOG_CLUSTER_SERVE_ALONE=true"
+
 func TestMistakeOfServingADirectoryAlone(t *testing.T) {
 	t.Parallel()
 	sim.OrSoak(t)
 	c, load := busyCluster(t)
 	b := c.Nodes[2]
 	must(t, b.Stop())
-	line := []string{"serve", "--data", b.Dir, "--set", "cluster.serve_alone=false", "--amqp", "127.0.0.1:0", "--kafka", "", "--mqtt", "", "--http", ""}
+	line := []string{"serve", "--data", b.Dir, "--amqp", "127.0.0.1:0", "--kafka", "", "--mqtt", "", "--http", ""}
 	if out, status := admin.RunCommand(t, harness.Command{Args: line}); status != 1 || !strings.Contains(out, "belongs to a cluster") {
-		t.Fatalf("with cluster.serve_alone off, the start ends with %d:\n%s", status, out)
+		t.Fatalf("by default, the start ends with %d:\n%s", status, out)
 	}
-	alone := harness.Start(t, harness.Options{Alone: true, Dir: b.Dir})
+	alone := harness.Start(t, harness.Options{Alone: true, Dir: b.Dir, Env: []string{serveAlone}})
 	bodies := traffic.PublishAndHold(t, alone)
 	if !strings.Contains(alone.Log(), "log as a standalone broker") {
 		t.Errorf("there is no warning:\n%s", alone.Log())
@@ -95,7 +97,7 @@ func TestMistakeOfServingAllDirectoriesAlone(t *testing.T) {
 	c, load := busyCluster(t)
 	for _, b := range c.Nodes {
 		must(t, b.Stop())
-		must(t, harness.Start(t, harness.Options{Alone: true, Dir: b.Dir}).Stop())
+		must(t, harness.Start(t, harness.Options{Alone: true, Dir: b.Dir, Env: []string{serveAlone}}).Stop())
 	}
 	for _, b := range c.Nodes {
 		must(t, b.Begin())
