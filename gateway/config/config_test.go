@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -430,7 +431,14 @@ func TestExampleIsTheDefaults(t *testing.T) {
 	if b.String() != string(text) {
 		t.Errorf("example.yaml is not what is printed; run: go run . config -example > gateway/config/example.yaml")
 	}
-	c, d := load(t, "example.yaml", nil), Default()
+	if set := load(t, "example.yaml", nil).Set(); len(set) > 0 {
+		t.Errorf("example.yaml sets %v", set)
+	}
+	uncommented := regexp.MustCompile(`(?m)^( *)#([a-z]|  )`).ReplaceAllString(string(text), "$1$2")
+	c, d := load(t, writeFile(t, uncommented), nil), Default()
+	if len(c.sources) != len(Table()) {
+		t.Errorf("example.yaml has %d of %d keys", len(c.sources), len(Table()))
+	}
 	c.sources = d.sources
 	if !reflect.DeepEqual(c, d) {
 		t.Errorf("example.yaml gives\n%+v\nthe defaults are\n%+v", c, d)

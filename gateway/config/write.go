@@ -24,7 +24,8 @@ func (c *Config) Write(out io.Writer) error {
 	return err
 }
 
-// WriteExample prints the defaults as YAML with a comment above each key.
+// WriteExample prints the defaults as YAML with a comment above each key. The keys are commented out
+// too, so that a saved copy follows later defaults.
 func WriteExample(out io.Writer) error {
 	w := &writer{comments: true}
 	w.b.WriteString(exampleHead)
@@ -33,8 +34,9 @@ func WriteExample(out io.Writer) error {
 	return err
 }
 
-const exampleHead = `# The configuration of Polylog: every key there is, with its default. A broker needs no configuration file; write into yours only
-# what is to be different. An environment variable overrides a key (POLYLOG_AMQP_LISTEN overrides amqp.listen), a flag overrides both.
+const exampleHead = `# The configuration of Polylog: every key, commented out, with its default. A broker needs no configuration file.
+# To change a key, remove the # before it. The other keys then follow the defaults of later releases.
+# An environment variable overrides a key (POLYLOG_AMQP_LISTEN overrides amqp.listen), and a flag overrides both.
 #
 # Sizes are whole numbers of B, KiB, MiB, GiB, TiB, kB, MB, GB or TB. Durations are numbers of ms, s, m, h or d.
 #
@@ -95,13 +97,26 @@ func (w *writer) config(c *Config) {
 		if w.comments {
 			w.comment(indent, s)
 		}
-		v, structured := s.to.(nodeValue)
-		if !structured {
+		start := w.b.Len()
+		if v, structured := s.to.(nodeValue); structured {
+			fmt.Fprintf(&w.b, "%*s%s:", indent, "", name)
+			v.write(w, indent+2)
+		} else {
 			w.line(indent, "%s: %s", name, scalar(s.to.text()))
-			continue
 		}
-		fmt.Fprintf(&w.b, "%*s%s:", indent, "", name)
-		v.write(w, indent+2)
+		if w.comments {
+			w.commentOut(start, indent)
+		}
+	}
+}
+
+// commentOut puts a # before the lines that follow an offset. A section's own line is never among
+// them, so a key works as soon as it is uncommented.
+func (w *writer) commentOut(start, indent int) {
+	text := string(w.b.Bytes()[start:])
+	w.b.Truncate(start)
+	for line := range strings.Lines(text) {
+		w.b.WriteString(line[:indent] + "#" + line[indent:])
 	}
 }
 
