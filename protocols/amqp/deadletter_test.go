@@ -227,6 +227,12 @@ func TestBCCKeysRouteDeadLettersAndAreNeverShown(t *testing.T) {
 			if q.check(err); !ok || d.RoutingKey != "q" || strings.Contains(fmt.Sprint(d.Headers), "secret") {
 				q.t.Fatalf("queue %s delivered %+v", queue, d)
 			}
+			stored, err := q.b.topics.Find("/", queue)
+			q.check(err)
+			chunk, err := q.b.store.Read(stored.Shards[0], 0, 1<<20, nil)
+			if q.check(err); strings.Contains(string(chunk.Batches[0].Bytes()), "secret") {
+				q.t.Errorf("Kafka's consumers of %s can read the key", queue)
+			}
 			return d
 		}
 		q.check(get("q").Reject(true))
@@ -237,12 +243,5 @@ func TestBCCKeysRouteDeadLettersAndAreNeverShown(t *testing.T) {
 		_, err := q.b.queues.NewExpirer().Round(q.t.Context())
 		q.check(err)
 		get("third")
-
-		third, err := q.b.topics.Find("/", "third")
-		q.check(err)
-		chunk, err := q.b.store.Read(third.Shards[0], 0, 1<<20, nil)
-		if q.check(err); strings.Contains(string(chunk.Batches[0].Bytes()), "secret") {
-			q.t.Error("the key is stored for a queue that makes no dead letters")
-		}
 	})
 }

@@ -2,7 +2,6 @@ package exchange
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -81,12 +80,4 @@ func (a *address) hideBCC(m *message.Published) (err error) {
 	a.encoded, err = a.properties.AppendTo(a.encoded[:0])
 	m.WithBCC, m.Properties, m.Addressed = m.Properties, a.encoded, true
 	return err
-}
-
-// keepBCC stores a routed message's BCC keys if a dead letter may need them. Otherwise they are
-// kept out of the log, where a Kafka consumer could read them.
-func (r *Router) keepBCC(to *Route) {
-	if to.Message.WithBCC != nil && r.gate != nil && slices.ContainsFunc(to.Queues, r.gate.ReusesKeys) {
-		to.Message.Blind = to.blind
-	}
 }

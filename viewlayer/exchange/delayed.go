@@ -84,7 +84,7 @@ func (r *Router) holdBack(namespace string, to *Route) error {
 	}
 	standIn := &topic.Topic{Namespace: namespace, Name: string(to.Message.Exchange), Internal: true, Shards: []logstore.Shard{inbox}}
 	to.Queues = append(to.Queues[:0], standIn)
-	return nil
+	return r.keepBCC(to)
 }
 
 // RouteDue routes the message of an envelope onward from its delayed exchange, using the current
@@ -108,13 +108,14 @@ func (r *Router) RouteDue(envelope record.Record, to *Route) error {
 // RouteDelayed routes a message whose delay is over onward from an exchange, to all queues but
 // source.
 func (r *Router) RouteDelayed(namespace, exchange string, m *message.Published, source topic.ID, to *Route) (err error) {
-	if err := to.begin(m); err != nil {
+	if err := r.beginAgain(m, to); err != nil {
 		return err
 	}
 	t := r.table.Load()
 	if exchange == "" {
-		err = r.routeByName(strings.Clone(namespace), nil, to)
-		r.keepBCC(to)
+		if err = r.routeByName(strings.Clone(namespace), nil, to); err == nil {
+			err = r.keepBCC(to)
+		}
 	} else if x := to.lookUp(t, namespace, []byte(exchange)); x != nil {
 		if err = r.routeFrom(t, x, to); err == nil && exchange == message.TopicExchange {
 			namespace := strings.Clone(namespace)
