@@ -15,6 +15,8 @@ type mqttRules struct {
 	rights Right // that any rule gives
 	// byStem has the rules by their levels before the first wildcard. It is nil if they are few.
 	byStem map[string][]MQTTRule
+	// patterns has the rules before their variables were filled in. It is nil for a user's own rules.
+	patterns []MQTTRule
 }
 
 // fewRules is the number of rules that are faster to compare one by one than to look up.
@@ -85,6 +87,7 @@ func mqttLimitsOf(own, patterns *mqttRow, id *Identity, clientID string, exempt 
 	// A name with a wildcard would widen a pattern. Dropping only some patterns could drop a deny.
 	if patterns != nil && !strings.ContainsAny(user+clientID, "+#") {
 		l[1] = indexMQTTRules(fillIn(patterns.Rules, user, clientID))
+		l[1].patterns = patterns.Rules
 	}
 	return l
 }

@@ -10,7 +10,8 @@ import (
 const (
 	// TopicExchange is the exchange that joins AMQP and MQTT.
 	TopicExchange = "amq.topic"
-	// OtherTopic stores the MQTT topics whose first level cannot name a topic of the log.
+	// OtherTopic stores the MQTT topics whose first level cannot name a topic of the log, or names
+	// one that does not exist and that the publisher may not create.
 	OtherTopic = "mqtt.other"
 	// BridgeTopic stores the messages to TopicExchange that MQTT sessions subscribe to. In the topic
 	// of their first level they would also reach the consumers of a queue that is not bound.
@@ -18,6 +19,10 @@ const (
 )
 
 var otherTopicName = []byte(OtherTopic)
+
+// HoldsAnyLevel reports whether a topic of the log can hold messages of every MQTT topic, so that
+// all filters must read it.
+func HoldsAnyLevel(topic string) bool { return topic == BridgeTopic || topic == OtherTopic }
 
 // HomeOf returns the name of the log's topic that stores an MQTT topic: its first level, or
 // OtherTopic if that level is empty, too long, or begins like a name that the broker reserves.

@@ -73,6 +73,9 @@ func (c *Converter) ToMQTT(rec record.Record, topic string, a *Arena, m *MQTT) b
 			key = nil // the routing key of another exchange is not part of an MQTT topic
 		}
 	}
+	if topic == OtherTopic && e.source == fromMQTT && !e.copied && IsMQTTTopic(key) {
+		m.Topic = key
+	}
 	if m.Topic == nil {
 		m.Topic = c.mqttTopic(topic, key)
 	}

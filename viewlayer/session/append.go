@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -33,10 +34,12 @@ type appender struct {
 
 	converter message.Converter
 	placer    placer
-	home      *topic.Topic             // the previous message's log topic
-	retained  map[string]*message.MQTT // the last retained message of each topic
-	txn       logstore.Txn
-	numbers   []int // the index of each new packet's own record in the write batch
+	home      *topic.Topic // the previous message's log topic
+	// diverted is the first level of the previous message, if home stands in for its topic.
+	diverted []byte
+	retained map[string]*message.MQTT // the last retained message of each topic
+	txn      logstore.Txn
+	numbers  []int // the index of each new packet's own record in the write batch
 
 	republished message.Published
 	routed      message.MQTT // the stored form of a message whose log topic is also bound to amq.topic
@@ -179,7 +182,7 @@ func (a *appender) add(in *Incoming, bound bool) (err error) {
 			return err
 		}
 		a.home, stored = t, m
-	} else if a.home == nil || a.home.Name != string(name) || acceptsBinding(a.principal, a.home) {
+	} else if !a.hasHomeFor(name) {
 		if a.home, needsBinding, err = a.findHome(name); err != nil {
 			return err
 		}
@@ -233,12 +236,39 @@ func (a *appender) replyQueue(name []byte) *topic.Topic {
 	return t
 }
 
-// findHome finds or creates a log topic, if the principal may publish to it. If needsBinding is
-// set, only a binding to amq.topic permits the publish, which the caller must check.
+// hasHomeFor reports whether the previous message's log topic and checks apply to another message.
+func (a *appender) hasHomeFor(name []byte) bool {
+	if a.home == nil || acceptsBinding(a.principal, a.home) {
+		return false
+	}
+	return a.home.Name == string(name) || a.home.Name == message.OtherTopic && bytes.Equal(a.diverted, name)
+}
+
+// mayCreate reports whether the publish may create a missing log topic. Older nodes would not find
+// the message elsewhere, so until all are upgraded, every publish may.
+func (a *appender) mayCreate(name []byte) (bool, error) {
+	if message.HoldsAnyLevel(string(name)) || a.placer.rules.names(string(name)) || !a.v.store.AllHaveRevision(revision.UnnamedLevels) {
+		return true, nil
+	}
+	return a.principal.MayCreateByMQTT(string(name))
+}
+
+// findHome finds or creates a log topic, if the principal may publish to it. If it may not create
+// the topic, the result is message.OtherTopic. If needsBinding is set, only a binding to amq.topic
+// permits the publish, which the caller must check.
 func (a *appender) findHome(name []byte) (_ *topic.Topic, needsBinding bool, _ error) {
 	t, err := a.v.topics.FindBytes(a.namespace, name)
-	if errtype.Is[*topic.UnknownError](err) {
+	if a.diverted = a.diverted[:0]; errtype.Is[*topic.UnknownError](err) {
+		creates := false
 		if err = allowPut(a.principal, nil, name); err == nil {
+			creates, err = a.mayCreate(name)
+		}
+		if err == nil && !creates {
+			t, needsBinding, err = a.findHome([]byte(message.OtherTopic))
+			a.diverted = append(a.diverted, name...)
+			return t, needsBinding, err
+		}
+		if err == nil {
 			t, err = a.v.findOrCreateWithin(a.principal.Audit().Attach(a.v.ctx), a.namespace, name) // another client may create it first
 		}
 	}

@@ -88,7 +88,7 @@ func (s *Session) filtersFor(t *topic.Topic) (n int) {
 	switch {
 	case !reaches(t.Name, t):
 		return 0
-	case t.Name == message.BridgeTopic:
+	case message.HoldsAnyLevel(t.Name):
 		return s.unshared
 	case t.Hidden:
 		return s.homes[t.Name]
@@ -256,7 +256,7 @@ func (v *View) eachReader(namespace, name string, f func(*Session)) {
 	readers := slices.Collect(maps.Keys(v.readers[place{namespace, name}]))
 	readers = slices.AppendSeq(readers, maps.Keys(v.readers[place{namespace, anyHome}]))
 	v.mu.RUnlock()
-	if name == message.BridgeTopic {
+	if message.HoldsAnyLevel(name) {
 		readers = slices.DeleteFunc(v.sessions(), func(s *Session) bool { return s.id.namespace() != namespace })
 	}
 	for _, s := range readers {

@@ -73,7 +73,7 @@ func (f *feed) skipUnread(end int64) bool {
 	v := f.v
 	v.mu.RLock()
 	defer v.mu.RUnlock()
-	if f.topic == message.BridgeTopic ||
+	if message.HoldsAnyLevel(f.topic) ||
 		len(v.readers[place{f.namespace, f.topic}])+len(v.readers[place{f.namespace, anyHome}]) > 0 {
 		return false
 	}

@@ -50,9 +50,9 @@ func (f filter) home() string {
 }
 
 // reaches reports whether the filters with this home read a topic of the log. All filters read
-// message.BridgeTopic.
+// message.BridgeTopic and message.OtherTopic.
 func reaches(home string, t *topic.Topic) bool {
-	named := t.Name == home || t.Name == message.BridgeTopic
+	named := t.Name == home || message.HoldsAnyLevel(t.Name)
 	if t.Internal || t.Owner != "" || !named && (home != anyHome || t.Hidden) {
 		return false
 	}
@@ -72,8 +72,11 @@ func (v *View) reached(namespace string, homes []string) (ts []*topic.Topic, err
 	case slices.Contains(homes, anyHome):
 		ts, err = v.topics.List(namespace)
 		return slices.DeleteFunc(ts, func(t *topic.Topic) bool { return !reachesAny(homes, t) }), err
-	case !slices.Contains(homes, message.BridgeTopic):
-		homes = append(slices.Clip(homes), message.BridgeTopic)
+	}
+	for _, name := range [...]string{message.BridgeTopic, message.OtherTopic} {
+		if !slices.Contains(homes, name) {
+			homes = append(slices.Clip(homes), name)
+		}
 	}
 	for _, name := range homes {
 		switch t, err := v.topics.Find(namespace, name); {

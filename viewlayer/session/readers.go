@@ -27,7 +27,7 @@ func (r *reader) mayRead(pattern string, src source, e *entry) bool {
 		r.subscribes, r.all = r.principal.MayMQTTSubscribe(pattern)
 		r.some = r.subscribes && (src.of == nil || mayReadTopic(r.principal, src.of.Latest()))
 	}
-	return r.some && (r.all || r.principal.MayMQTTRead(e.Topic))
+	return r.some && (r.all || r.principal.MayMQTTRead(e.Topic)) && !deniesLevel(r.principal, src.of, e.Topic)
 }
 
 // mayRead reports whether the portion's member may read a message of the group.

@@ -68,7 +68,7 @@ func (v *View) eachGroup(namespace, name string, f func(*group)) {
 	if len(v.groups) == 0 {
 		return
 	}
-	if rs := v.lastRules.Load(); name == message.BridgeTopic || rs.names(name) {
+	if rs := v.lastRules.Load(); message.HoldsAnyLevel(name) || rs.names(name) {
 		for _, g := range v.groups {
 			if g.namespace == namespace {
 				f(g)

@@ -61,7 +61,7 @@ func (s summary) hasAll(needed hashes) bool {
 // log. The caller holds s.mu.
 func (s *Session) patternsIn(topic string) (patterns []string) {
 	rs, err := s.v.rules() // s.rules may be older than the records
-	anyFilter := err != nil || topic == message.BridgeTopic || rs.names(topic)
+	anyFilter := err != nil || message.HoldsAnyLevel(topic) || rs.names(topic)
 	for _, sub := range s.subscriptions {
 		if sub.share == "" && (sub.home == topic || sub.home == anyHome || anyFilter) {
 			patterns = append(patterns, sub.pattern)

@@ -66,7 +66,7 @@ func (s *Session) owesSuspended(t *topic.Topic, f *flight, e *entry) (isOutstand
 	for _, sub := range s.subscriptions {
 		if s.isSuspended(sub) {
 			isOutstanding = isOutstanding || matchesTopic(sub.pattern, e.Topic)
-		} else if t.Name == message.BridgeTopic || sub.home == anyHome || slices.Contains(s.v.lastRules.Load().homes(sub.filter), t.Name) {
+		} else if message.HoldsAnyLevel(t.Name) || sub.home == anyHome || slices.Contains(s.v.lastRules.Load().homes(sub.filter), t.Name) {
 			blocksOthers = true
 		}
 	}

@@ -69,7 +69,7 @@ func (v *View) awaitDelayedWill(s *stored, mqttTopic []byte) {
 // message. The caller holds s.mu, as for the other methods below.
 func (s *Session) isUndecided(t *topic.Topic, name []byte) bool {
 	p := s.principal.Assuming()
-	return p != s.principal && (t == nil || mayReadTopic(p, t.Latest())) && p.MayMQTTRead(name) && s.mayReadName(p, name)
+	return p != s.principal && (t == nil || mayReadTopic(p, t.Latest())) && !deniesLevel(p, t, name) && p.MayMQTTRead(name) && s.mayReadName(p, name)
 }
 
 // whyHeld returns why a message that the client may not read now must wait, or nil to skip it.

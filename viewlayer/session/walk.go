@@ -280,7 +280,7 @@ func (s *Session) homesOf(mqttTopic []byte) []string {
 			homes = append(homes, r.Topic)
 		}
 	}
-	return homes
+	return append(homes, message.OtherTopic)
 }
 
 // lookAhead scans the shards that may hold the topics of a walk's retained messages, up to their

@@ -129,5 +129,5 @@ func (s *Session) closeImpliedCursors() {
 
 // isNamed reports whether a filter that does not begin with a wildcard may read a topic.
 func (s *Session) isNamed(t *topic.Topic) bool {
-	return s.homes[t.Name] > 0 || t.Name == message.BridgeTopic
+	return s.homes[t.Name] > 0 || message.HoldsAnyLevel(t.Name)
 }
