@@ -37,7 +37,7 @@ func TestRunningClientsSurviveThePromotionOfAStandby(t *testing.T) {
 	t.Parallel()
 	sim.OrSoak(t)
 	env := []string{"POLYLOG_TIER_URL=" + t.TempDir(), "POLYLOG_TIER_SNAPSHOT_INTERVAL=1s"}
-	restoreUnderClients(t, admin.StartStandby(t, env, "-mqtt-resubscribe"), harness.StartCluster(t, harness.ClusterOptions{Env: env}).Nodes...)
+	restoreUnderClients(t, admin.StartStandby(t, env), harness.StartCluster(t, harness.ClusterOptions{Env: env}).Nodes...)
 }
 
 // restoreUnderClients restores the standby, or a backup if it is nil, on the node with the highest
@@ -79,7 +79,7 @@ func restoreUnderClients(t *testing.T, standby *admin.Standby, nodes ...*harness
 		must(t, errors.Join(n.Kill(), os.RemoveAll(n.Dir)))
 	}
 	if standby == nil {
-		o.Run(last, "polylog restore -mqtt-resubscribe -data /var/lib/polylog /backup/polylog")
+		o.Run(last, "polylog restore -data /var/lib/polylog /backup/polylog")
 	} else {
 		must(t, os.Rename(standby.Dir, last.Dir))
 	}

@@ -19,7 +19,7 @@ import (
 func recoverCommand() Command {
 	return Command{
 		Name: "recover", Summary: "recover a cluster that has permanently lost its majority",
-		Usage: `polylog cluster recover [-apply] [-accept-loss] [-mqtt-resubscribe] DIR...
+		Usage: `polylog cluster recover [-apply] [-accept-loss] [-mqtt-resubscribe=false] DIR...
 
 Disaster recovery for a cluster that has permanently lost a majority of its disks. Each DIR is a
 stopped node's data directory or a backup.

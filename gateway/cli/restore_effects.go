@@ -28,7 +28,7 @@ type restoreEffects struct {
 }
 
 func (r *restoreEffects) addTo(fs *flag.FlagSet) {
-	fs.BoolVar(&r.resubscribe, "mqtt-resubscribe", false, "report no session in each MQTT client's first CONNACK, so that it subscribes again")
+	fs.BoolVar(&r.resubscribe, "mqtt-resubscribe", true, "report no session in each MQTT client's first CONNACK, so that it subscribes again")
 }
 
 // mark makes the broker's next start record the restore. A standby passes the zero time, because
@@ -38,8 +38,8 @@ func (r *restoreEffects) mark(dir string, taken time.Time) error {
 	if err == nil && !taken.IsZero() {
 		err = restored.Date(dir, taken)
 	}
-	if err == nil && r.resubscribe {
-		err = restored.MarkResubscribe(dir)
+	if err == nil && !r.resubscribe {
+		err = restored.MarkSessionsPresent(dir)
 	}
 	return err
 }

@@ -5,13 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A backend can revoke a permission by mistake, and MQTT cannot tell a client to subscribe again.
-// An external user's subscription is therefore kept, and suspended while the permission is missing.
+// A permission can be revoked by mistake, and MQTT cannot tell a client to subscribe again. A
+// subscription is therefore kept, and suspended while the permission is missing.
 // The suspension is not stored.
 //
 // A persistent session holds the log topic meanwhile, and so keeps its QoS 1 and 2 messages. It has
@@ -25,9 +24,9 @@ var errSuspended = errors.New("the subscription is suspended")
 const suspendedPause = 10 * time.Second
 
 // suspends reports whether a subscription that loses its permission is suspended rather than
-// removed.
+// removed. A bridge without a session is disconnected instead, and subscribes again.
 func (s *Session) suspends() bool {
-	return s.principal.Identity().Kind() == access.ExternalIdentity && !s.keepsBacklog && (s.persistent || !s.isBridge)
+	return !s.keepsBacklog && (s.persistent || !s.isBridge)
 }
 
 func (s *Session) isSuspended(sub *subscription) bool {
@@ -73,15 +72,15 @@ func (s *Session) owesSuspended(t *topic.Topic, f *flight, e *entry) (isOutstand
 	return isOutstanding, blocksOthers
 }
 
-// isSuspended reports whether no member may currently use the shared subscription, but an external
-// user among them may regain the permission. It uses isAwaited's results, so that a permission
+// isSuspended reports whether no member may currently use the shared subscription, but one of
+// them may regain the permission. It uses isAwaited's results, so that a permission
 // restored since then cannot make the group skip messages.
 func (a *assignment) isSuspended() (suspended bool) {
 	for _, m := range a.members {
 		if m.subscribes {
 			return false
 		}
-		suspended = suspended || m.principal.Identity().Kind() == access.ExternalIdentity
+		suspended = suspended || !m.principal.IsDeleted()
 	}
 	return suspended
 }

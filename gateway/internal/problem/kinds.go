@@ -342,12 +342,12 @@ var kinds = []Kind{
 	},
 	{
 		Name: "unsubscribed", Acceptable: true, IsLogged: true, Manual: "reference/mqtt.md#required-permissions",
-		Says: "The MQTT client {name} in vhost {vhost} has lost {subscriptions} because its permissions were revoked. MQTT cannot notify the client.",
-		Step: "If this was a mistake, restore the permissions and have the client subscribe again.",
+		Says: "The MQTT bridge {name} in vhost {vhost} has lost {subscriptions} because its permissions were revoked.",
+		Step: "If this was a mistake, restore the permissions, and let the bridge reconnect.",
 	},
 	{
-		Name: "suspended", Acceptable: true, IsLogged: true, Manual: "operate/external-users.md#outages-and-rechecks",
-		Says: "The MQTT client {name} in vhost {vhost} had {subscriptions} suspended, because its external user lost a permission.",
+		Name: "suspended", Acceptable: true, IsLogged: true, Manual: "reference/mqtt.md#required-permissions",
+		Says: "The MQTT client {name} in vhost {vhost} had {subscriptions} suspended, because its user lost a permission.",
 		Step: "If this was a mistake, restore the permission. Delivery then resumes by itself.",
 	},
 	{

@@ -16,7 +16,9 @@ import (
 // The markers are files, so a copy of the directory has them too.
 const (
 	markName = "restored"
-	// resubscribeName is the marker that makes MQTT clients subscribe again.
+	// sessionsName is the marker with which MQTT clients are not made to subscribe again.
+	sessionsName = "restored-sessions"
+	// resubscribeName is the opposite marker of earlier releases. It is only removed.
 	resubscribeName = "restored-resubscribe"
 	// recordedName replaces markName once the restore is handled. A cluster may have been created from
 	// the log since, and would not recognize it after a second event.
@@ -25,7 +27,7 @@ const (
 
 // Mark durably marks a directory as restored.
 func Mark(dir string) error {
-	if err := errors.Join(remove(dir, recordedName, resubscribeName), create(dir, markName)); err != nil {
+	if err := errors.Join(remove(dir, recordedName, resubscribeName, sessionsName), create(dir, markName)); err != nil {
 		return fmt.Errorf("marking %s as restored: %w", dir, err)
 	}
 	return nil
@@ -43,8 +45,8 @@ func create(dir, name string) error {
 	return err
 }
 
-// MarkResubscribe adds the marker that makes MQTT clients subscribe again.
-func MarkResubscribe(dir string) error { return create(dir, resubscribeName) }
+// MarkSessionsPresent adds the marker with which MQTT clients are not made to subscribe again.
+func MarkSessionsPresent(dir string) error { return create(dir, sessionsName) }
 
 // MarkRecorded records that the restore is handled. It renames the marker, because a full disk may
 // have no room for another file.
@@ -61,8 +63,8 @@ func IsMarked(dir string) bool { return IsPending(dir) || has(dir, recordedName)
 // IsPending reports whether a directory is marked as restored, but its log lacks the event.
 func IsPending(dir string) bool { return has(dir, markName) }
 
-// WantsResubscribe reports whether MarkResubscribe was called.
-func WantsResubscribe(dir string) bool { return has(dir, resubscribeName) }
+// WantsResubscribe reports whether MarkSessionsPresent was not called.
+func WantsResubscribe(dir string) bool { return !has(dir, sessionsName) }
 
 func has(dir, name string) bool {
 	_, err := os.Stat(filepath.Join(dir, name))
@@ -71,7 +73,7 @@ func has(dir, name string) bool {
 
 // Clear durably removes the markers and the record of a downtime.
 func Clear(dir string) error {
-	if err := remove(dir, absentName, recordedName, resubscribeName, markName); err != nil {
+	if err := remove(dir, absentName, recordedName, resubscribeName, sessionsName, markName); err != nil {
 		return err
 	}
 	return vfs.OS.SyncDir(dir)
