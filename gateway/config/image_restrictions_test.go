@@ -126,6 +126,8 @@ func TestImageCreatesTheDefaultUserAsRabbitMQDoes(t *testing.T) {
 		{"", mounted{rabbitMQConf: "include d/*.inc\n" + app}, "app:pw "},
 		{"", mounted{rabbitMQConf: "\ninclude users.inc"}, "line 2 of " + rabbitMQConf + " includes a file that cannot be read"},
 		{"", mounted{rabbitMQConf: "default_pass = $(<pw) # secret", "/etc/rabbitmq/pw": "a#b\n"}, "guest:a#b "},
+		{"", mounted{rabbitMQConf: "default_pass = $(< /run/pw)", "/run/pw": "first\n"}, "guest:first "},
+		{"", mounted{rabbitMQConf: "default_pass = '$(<  pw)'", "/etc/rabbitmq/pw": "first"}, "guest:first "},
 		{"", mounted{rabbitMQConf: "default_pass = $(</pw)"}, "line 1 of " + rabbitMQConf + " refers to a file that cannot be read"},
 		{"", mounted{rabbitMQConf: "default_pass = x$(UNSET)"}, "not set (line 1)"},
 		{"", mounted{rabbitMQConf: "default_user = app\ndefault_pass = $(default_user)1"}, "app:app1 "},

@@ -14,7 +14,7 @@ import (
 var (
 	confAssignment = regexp.MustCompile(`^([^\s=#]+)\s*=\s*(?:'([^']*)'\s*(?:#.*)?$|([^#]*))`)
 	confInclude    = regexp.MustCompile(`^include\s+([^\s=#]+)\s*(#.*)?$`)
-	fileReference  = regexp.MustCompile(`^\$\(<(.+)\)$`)
+	fileReference  = regexp.MustCompile(`^\$\(<\s*(.+)\)$`)
 	reference      = regexp.MustCompile(`\$\([\w.-]+\)`)
 
 	erlangStringOrComment = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|%.*`)
