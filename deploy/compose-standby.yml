@@ -27,7 +27,17 @@ services:
   s3:
     image: &seaweedfs chrislusf/seaweedfs:4.18
     restart: unless-stopped
-    entrypoint: [weed]
+    user: "0"
+    # The first start writes a random secret key, which the brokers read. S3_SECRET_KEY overrides it.
+    entrypoint:
+      - sh
+      - -ec
+      - |
+        umask 077
+        [ -s /secret/s3 ] || od -An -N24 -tx1 /dev/urandom | tr -d ' \n' > /secret/s3
+        export AWS_SECRET_ACCESS_KEY="$${S3_SECRET_KEY:-$$(cat /secret/s3)}"
+        exec weed "$$@"
+      - weed
     command:
       - server
       - -dir=/data
@@ -39,8 +49,8 @@ services:
       - -s3
     environment:
       AWS_ACCESS_KEY_ID: &access_key ${S3_ACCESS_KEY:-polylog}
-      AWS_SECRET_ACCESS_KEY: &secret_key ${S3_SECRET_KEY:-change-me}
-    volumes: ["s3:/data"]
+      S3_SECRET_KEY: &secret_key ${S3_SECRET_KEY:-}
+    volumes: ["s3:/data", "secret:/secret"]
     healthcheck:
       test: [CMD, wget, -q, -O, /dev/null, "http://127.0.0.1:8333/healthz"]
       interval: 2s
@@ -60,13 +70,14 @@ services:
       POLYLOG_TIER_ENDPOINT: http://s3:8333
       POLYLOG_TIER_ACCESS_KEY: *access_key
       POLYLOG_TIER_SECRET_KEY: *secret_key
+      POLYLOG_TIER_SECRET_KEY_FILE: /secret/s3
       POLYLOG_TIER_SNAPSHOT_INTERVAL: 10s
       POLYLOG_RESTORE_PUBLISH_DELAY: 8s
       POLYLOG_KAFKA_ADVERTISE: localhost:9092
       POLYLOG_USERS: '[{name: guest, password: guest, loopback_only: false}]'
       POLYLOG_KAFKA_ANONYMOUS: all # remove this line once your Kafka clients log in
     ports: &ports ["127.0.0.1:5672:5672", "127.0.0.1:9092:9092", "127.0.0.1:1883:1883", "127.0.0.1:15672:15672"]
-    volumes: ["primary:/data"]
+    volumes: ["primary:/data", "secret:/secret:ro"]
     depends_on: {bucket: {condition: service_completed_successfully}}
 
   standby:
@@ -75,7 +86,7 @@ services:
     environment: *settings
     healthcheck: {disable: true} # the image's check asks a broker
     ports: ["127.0.0.1:15692:15692"]
-    volumes: ["standby:/data"]
+    volumes: ["standby:/data", "secret:/secret:ro"]
     depends_on: {bucket: {condition: service_completed_successfully}}
 
   # It starts only when you name it.
@@ -84,9 +95,10 @@ services:
     profiles: [failover]
     environment: *settings
     ports: *ports
-    volumes: ["standby:/data"]
+    volumes: ["standby:/data", "secret:/secret:ro"]
 
 volumes:
   s3:
+  secret:
   primary:
   standby:

@@ -20,7 +20,17 @@ services:
   s3:
     image: &seaweedfs chrislusf/seaweedfs:4.18
     restart: unless-stopped
-    entrypoint: [weed]
+    user: "0"
+    # The first start writes a random secret key, which the brokers read. S3_SECRET_KEY overrides it.
+    entrypoint:
+      - sh
+      - -ec
+      - |
+        umask 077
+        [ -s /secret/s3 ] || od -An -N24 -tx1 /dev/urandom | tr -d ' \n' > /secret/s3
+        export AWS_SECRET_ACCESS_KEY="$${S3_SECRET_KEY:-$$(cat /secret/s3)}"
+        exec weed "$$@"
+      - weed
     command:
       - server
       - -dir=/data
@@ -32,8 +42,8 @@ services:
       - -s3
     environment:
       AWS_ACCESS_KEY_ID: &access_key ${S3_ACCESS_KEY:-polylog}
-      AWS_SECRET_ACCESS_KEY: &secret_key ${S3_SECRET_KEY:-change-me}
-    volumes: ["s3:/data"]
+      S3_SECRET_KEY: &secret_key ${S3_SECRET_KEY:-}
+    volumes: ["s3:/data", "secret:/secret"]
     healthcheck:
       test: [CMD, wget, -q, -O, /dev/null, "http://127.0.0.1:8333/healthz"]
       interval: 2s
@@ -58,6 +68,7 @@ services:
       POLYLOG_TIER_ENDPOINT: http://s3:8333
       POLYLOG_TIER_ACCESS_KEY: *access_key
       POLYLOG_TIER_SECRET_KEY: *secret_key
+      POLYLOG_TIER_SECRET_KEY_FILE: /secret/s3
       POLYLOG_TIER_DEFAULT: "true"
       POLYLOG_TIER_LOCAL_TIME: 1m
       POLYLOG_KAFKA_LISTEN: external://:9192,internal://:9092
@@ -65,9 +76,10 @@ services:
       POLYLOG_USERS: '[{name: guest, password: guest, loopback_only: false}]'
       POLYLOG_KAFKA_ANONYMOUS: all # remove this line once your Kafka clients log in
     ports: ["127.0.0.1:5672:5672", "127.0.0.1:9092:9192", "127.0.0.1:1883:1883", "127.0.0.1:15672:15672"]
-    volumes: ["polylog:/data"]
+    volumes: ["polylog:/data", "secret:/secret:ro"]
     depends_on: {bucket: {condition: service_completed_successfully}}
 
 volumes:
   s3:
+  secret:
   polylog:

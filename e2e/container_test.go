@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -208,12 +209,13 @@ func composeUp(t *testing.T, e *harness.Engine, image *harness.Image) {
 	}
 	text, err := os.ReadFile("../docker-compose.yml")
 	must(t, errors.Join(err, yaml.Unmarshal(text, &file)))
-	app := e.Attach("app")
+	app, volume := e.Attach("app"), t.TempDir() // this engine has one volume, so it holds the shared secret too
 	var nodes []*harness.Container
 	for name, service := range file.Services {
-		c := &harness.Container{Image: image, Network: e.Attach(name), Env: []string{quickGroups}}
+		c := &harness.Container{Image: image, Network: e.Attach(name), Volume: volume, Env: []string{quickGroups, "POLYLOG_DATA=/data/" + name}}
 		for key, value := range service.Environment {
-			c.Env = append(c.Env, key+"="+value)
+			value = regexp.MustCompile(`\$\{\w+:-(.*)\}`).ReplaceAllString(value, "$1")
+			c.Env = append(c.Env, key+"="+strings.Replace(value, "/secret/", "/data/", 1))
 		}
 		for _, mapping := range service.Ports {
 			ports, local := strings.CutPrefix(mapping, "127.0.0.1:")

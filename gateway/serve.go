@@ -47,6 +47,9 @@ func Serve(ctx context.Context, o Options) error {
 	if err := promoteStandby(ctx, o); err != nil {
 		return startError(err)
 	}
+	if o.Config, err = withClusterSecret(o.Config); err != nil {
+		return startError(err)
+	}
 	if o.certs, err = openCertificates(o.Config, o.Log); err != nil {
 		return startError(err)
 	}

@@ -8,11 +8,13 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 	"text/tabwriter"
 	"time"
 
 	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 )
 
@@ -53,8 +55,9 @@ Prints the command that starts a node called NAME with ADDR as its cluster.liste
 			Usage: `polylog cluster remove [flags] NAME
 
 Permanently removes a node: it no longer votes, and the cluster stops retaining data for it. Stop the node
-first. The remaining nodes must form a majority. Pass the cluster secret with -secret or
-$POLYLOG_CLUSTER_SECRET. A failed removal changes nothing, unless the error says that it may still take effect.`,
+first. The remaining nodes must form a majority. Pass the cluster secret with -secret,
+$POLYLOG_CLUSTER_SECRET or $POLYLOG_CLUSTER_SECRET_FILE. Only a token that is derived from it is sent.
+A failed removal changes nothing, unless the error says that it may still take effect.`,
 			Run: runClusterRemove,
 		},
 		recoverCommand(),
@@ -255,8 +258,13 @@ func runClusterAdd(ctx context.Context, env Env, args []string) int {
 
 // useRemovalToken replaces the cluster's secret with a token that is derived from it, so that the
 // secret is not sent.
-func (c *nodeClient) useRemovalToken(ctx context.Context) error {
+func (c *nodeClient) useRemovalToken(ctx context.Context) (err error) {
 	secret := c.secret
+	if file := os.Getenv(config.EnvPrefix + "CLUSTER_SECRET_FILE"); secret == "" && file != "" {
+		if secret, err = config.ReadSecret(file); err != nil {
+			return err
+		}
+	}
 	if c.secret = ""; secret == "" {
 		return nil
 	}

@@ -2,6 +2,9 @@ package config
 
 import (
 	"os"
+	"os/exec"
+	"slices"
+	"strings"
 	"testing"
 
 	"go.yaml.in/yaml/v4"
@@ -21,7 +24,10 @@ func TestTheShippedStandbyIsConfiguredRightly(t *testing.T) {
 
 func checkComposeFile(t *testing.T, name, service string) {
 	var file struct {
-		Services map[string]struct{ Environment map[string]string }
+		Services map[string]struct {
+			Environment         map[string]string
+			Entrypoint, Volumes []string
+		}
 	}
 	text, err := os.ReadFile("../../deploy/" + name)
 	if err == nil {
@@ -30,15 +36,29 @@ func checkComposeFile(t *testing.T, name, service string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// The server's script runs with a directory as the shared volume, and a program that prints its key.
+	volume, server := t.TempDir(), file.Services["s3"]
+	interpolate := strings.NewReplacer("$$", "$", "${S3_SECRET_KEY:-}", "", "/secret", volume, "exec weed", "exec printenv AWS_SECRET_ACCESS_KEY #").Replace
+	start := func() string {
+		key, err := exec.Command("sh", "-ec", interpolate(server.Entrypoint[2])).Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return strings.TrimSpace(string(key))
+	}
+	key := start()
 	var env []string
 	for name, value := range file.Services[service].Environment {
-		env = append(env, name+"="+value)
+		env = append(env, name+"="+interpolate(value))
 	}
-	c, server := load(t, "", env), file.Services["s3"].Environment
+	c := load(t, "", env)
+	if len(key) < 32 || start() != key || !slices.Contains(file.Services[service].Volumes, "secret:/secret:ro") {
+		t.Errorf("the key %q is short, changes at a restart, or is not shared", key)
+	}
 	if _, _, isS3 := c.Tier.S3(); !isS3 || len(c.Warnings) > 0 {
 		t.Errorf("tier.url is %s; warnings: %v", c.Tier.URL, c.Warnings)
 	}
-	if c.Tier.AccessKey != server["AWS_ACCESS_KEY_ID"] || c.Tier.SecretKey != server["AWS_SECRET_ACCESS_KEY"] {
+	if c.Tier.AccessKey != server.Environment["AWS_ACCESS_KEY_ID"] || c.Tier.SecretKey != key {
 		t.Error("the broker has other keys than the S3 server")
 	}
 }

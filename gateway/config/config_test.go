@@ -564,14 +564,14 @@ func TestTheShippedClusterIsConfiguredRightly(t *testing.T) {
 		}
 		env := []string{"POLYLOG_DATA=/data"}
 		for k, v := range s.Environment {
-			env = append(env, k+"="+v)
+			env = append(env, k+"="+regexp.MustCompile(`\$\{\w+:-(.*)\}`).ReplaceAllString(v, "$1"))
 		}
 		c, err := Load("", env, nil)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		if c.Node != name || len(c.Warnings) > 0 || len(c.Cluster.Seeds) != 3 {
+		if c.Node != name || len(c.Warnings) > 0 || len(c.Cluster.Seeds) != 3 || c.Cluster.Secret != "" {
 			t.Errorf("%s is node %q with the seeds %v; warnings: %v", name, c.Node, c.Cluster.Seeds, c.Warnings)
 		}
 	}

@@ -87,6 +87,7 @@ func (l *loader) readImageEnv(environ []string, root string) {
 	rabbitMQ := e.container.ReadRabbitMQ()
 	hasKafkaListeners, kafkaTLS := e.findKafkaLogins()
 	e.readLogins(rabbitMQ)
+	e.readHTTPMethod(rabbitMQ)
 	e.readData(rabbitMQ)
 	e.readListeners()
 	e.restrict(slices.Concat(rabbitMQ.Restrictions(), e.c.OldImage.Mosquitto.Restrictions(), e.container.KafkaRestrictions())...)

@@ -44,6 +44,16 @@ func (e imageEnv) readLogins(rabbitMQ *oldimage.RabbitMQ) {
 	}
 }
 
+// readHTTPMethod keeps the method with which RabbitMQ asked an HTTP service, which may serve no other.
+func (e imageEnv) readHTTPMethod(rabbitMQ *oldimage.RabbitMQ) {
+	const key = "logins.http.method"
+	method := rabbitMQ.Get("auth_http.http_method")
+	source := cmp.Or(method.Source, rabbitMQ.Get("auth_http.user_path").Source)
+	if source != "" && e.c.sources[key] == "" && !strings.EqualFold(method.Value, "post") {
+		e.c.Logins.HTTP.Method, e.c.sources[key] = "get", source
+	}
+}
+
 // readDefaultUser applies the default user that RabbitMQ creates in a vhost when it first starts.
 func (e imageEnv) readDefaultUser(rabbitMQ *oldimage.RabbitMQ, vhost string) {
 	user, secret, err := rabbitMQ.Login()

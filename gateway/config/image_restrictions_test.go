@@ -196,3 +196,31 @@ func TestImageGivesFullAccessOnlyToKafkasSuperUsers(t *testing.T) {
 		}
 	}
 }
+
+func TestImageKeepsRabbitMQsMethodForHTTPLogins(t *testing.T) {
+	t.Parallel()
+	const service = "auth_http.user_path = https://auth.invalid/user\n"
+	for conf, want := range map[string]string{"": "post", service: "get", service + "auth_http.http_method = post": "post"} {
+		if c, err := loadMounted(t, "", mounted{rabbitMQConf: conf}); err != nil || c.Logins.HTTP.Method != want {
+			t.Errorf("%q gives %q (%v), want %s", conf, c.Logins.HTTP.Method, err, want)
+		}
+	}
+}
+
+func TestImageKeepsTheAnonymousAccessThatTheOldBrokerChose(t *testing.T) {
+	t.Parallel()
+	for _, row := range []struct{ variables, conf, want string }{
+		{"KAFKA_NUM_PARTITIONS=2", "", ""},
+		{"KAFKA_LISTENERS=PLAINTEXT://:9092", "", "kafka"},
+		{"KAFKA_LISTENERS=SASL_PLAINTEXT://:9092,CONTROLLER://:9093 KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER", "", ""},
+		{"", "listener 1883\nallow_anonymous true", "mqtt"},
+	} {
+		files := mounted{}
+		if row.conf != "" {
+			files[mosquittoConf] = row.conf
+		}
+		if c, err := loadMounted(t, row.variables, files); err != nil || strings.Join(c.OldImage.Anonymous, " ") != row.want {
+			t.Errorf("%+v gives %q (%v)", row, c.OldImage.Anonymous, err)
+		}
+	}
+}

@@ -226,7 +226,7 @@ func (l *loader) checkCluster() {
 	if c.Cluster.Listen == "" {
 		return
 	}
-	if c.Cluster.Secret == "" {
+	if c.Cluster.Secret+c.Cluster.SecretFile == "" {
 		l.wrong("cluster.secret is not set: give all nodes the same secret (cluster.secret, POLYLOG_CLUSTER_SECRET)")
 	}
 	if len(c.Cluster.Seeds) < 2 {

@@ -22,6 +22,7 @@ type Tier struct {
 	// These fields apply to a URL that begins with s3://.
 	Endpoint, Region     string
 	AccessKey, SecretKey string
+	SecretKeyFile        string
 	Credentials          string
 	Addressing           string
 }
@@ -31,6 +32,7 @@ func (l *loader) checkTier() {
 	if _, _, isS3 := l.c.Tier.S3(); !isS3 && l.c.Tier.URL != "" && liesIn(l.c.Tier.URL, l.c.Data) {
 		l.wrong("%s: tier.url lies in the data directory, and would be moved or erased with it; name another directory", l.c.Source("tier.url"))
 	}
+	l.readTierSecret()
 	l.checkS3()
 	if c := l.c; c.Tier.URL == "" && c.Tier.Default {
 		c.Warnings = append(c.Warnings, "tier.default has no effect, because tier.url is not set")

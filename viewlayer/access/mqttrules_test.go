@@ -21,6 +21,7 @@ func tableWithMQTTRules(t *testing.T, acl MQTTACL) *Table {
 	table, err := Open(Options{
 		Store: store, Vhosts: []string{"/"}, Users: []User{{Name: "ann"}, {Name: "app"}},
 		Permissions: []Permission{everything("app", "/")}, Now: time.Now, AfterFunc: time.AfterFunc,
+		Anonymous: AnonymousOptions{Allowed: []string{"mqtt"}},
 	})
 	if err == nil {
 		err = table.SetMQTTACL(t.Context(), "test", "/", acl)
