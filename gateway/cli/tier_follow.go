@@ -56,7 +56,7 @@ func (ff *followFlags) run(ctx context.Context, env Env, o standby.Options, effe
 			effects.print(ctx, env.Stdout, o.Dir, r.Current().Time)
 		}
 	}()
-	effects.resubscribe = effects.resubscribe || restored.WantsResubscribe(o.Dir)
+	effects.resubscribe = effects.resubscribe && restored.WantsResubscribe(o.Dir)
 	if err := effects.mark(o.Dir, time.Time{}); err != nil {
 		return err
 	}

@@ -41,7 +41,8 @@ func (l *testLogins) Token(token string, _ access.Client) (access.Identity, erro
 // withLogins gives a broker the vhosts / and other, and the administrator root with all rights.
 func withLogins(o *Options) {
 	table, err := access.Open(access.Options{
-		Store: o.Store, Vhosts: []string{"/", "other"}, Now: time.Now, AfterFunc: time.AfterFunc,
+		Anonymous: access.AnonymousOptions{Allowed: []string{"kafka"}},
+		Store:     o.Store, Vhosts: []string{"/", "other"}, Now: time.Now, AfterFunc: time.AfterFunc,
 		Users:       []access.User{{Name: "root", Tags: []string{access.TagAdministrator}}},
 		Permissions: []access.Permission{{User: "root", Vhost: "*", Configure: ".*", Write: ".*", Read: ".*"}},
 	})

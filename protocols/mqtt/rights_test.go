@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -10,15 +11,19 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func withRights(s *setup) { s.rights = true }
 
-// openTable returns a table in which anonymous clients have all rights, as by default.
+// openTable returns a table in which anonymous clients have all rights.
 func openTable(t *testing.T, store *logstore.Store) *access.Table {
-	table, err := access.Open(access.Options{Store: store, Vhosts: []string{"/"}, Now: time.Now, AfterFunc: time.AfterFunc})
+	table, err := access.Open(access.Options{
+		Store: store, Vhosts: []string{"/"}, Now: time.Now, AfterFunc: time.AfterFunc,
+		Anonymous: access.AnonymousOptions{Allowed: []string{"mqtt"}},
+	})
 	must(t, err)
 	go table.Run(t.Context())
 	return table
@@ -200,7 +205,7 @@ func TestLostRightsEndWhatReliedOnThemOnAnyNode(t *testing.T) {
 		a.rules("ann readwrite a/#", "bob readwrite a/#")
 		a.publish(msg("b/1=x", 1), msg("a/1=y", 1))
 		ann.expect("a/1=y")
-		ann.send(unsubscription("b/1")).expect("UNSUBACK 11")
+		ann.send(unsubscription("b/1")).expect("UNSUBACK 00")
 		ann.drop()
 		must(t, a.table.DeleteUser(t.Context(), "test", "bob"))
 		time.Sleep(time.Second)
@@ -225,7 +230,7 @@ func TestALateWillNeedsItsTokenOnlyAtItsDueTime(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		b.start()
 		time.Sleep(time.Second)
-		wills, err := b.store.Live(b.shard("t"))
+		wills, err := b.store.Live(b.shard(message.OtherTopic))
 		must(t, err)
 		equal(t, "wills", wills, 1)
 	}, withRights)
@@ -290,4 +295,53 @@ func TestSharedMembersClaimOnlyWhatTheyMayRead(t *testing.T) {
 		expect(ann, "7")
 		expect(a.connect("bob", as("bob"), persistent), "1", "3", "5", "8")
 	})
+}
+
+func TestASubscriptionResumesWhenItsPermissionReturns(t *testing.T) {
+	for _, filter := range []string{"a/1", "$share/g/a/1"} {
+		for _, reconnects := range []bool{false, true} {
+			t.Run(fmt.Sprint(filter, reconnects), func(t *testing.T) {
+				scene(t, func(t *testing.T, b *broker) {
+					b.rules("ann read a/#", "ann read b/#")
+					c := b.connect("c", as("ann"), persistent).subscribe(filter, 1)
+					if b.rules("ann read b/#"); reconnects {
+						c.drop()
+						c = b.connect("c", as("ann"), persistent)
+					}
+					b.publish(msg("a/1=meanwhile", 1))
+					c.expect()
+					b.rules("ann read a/#", "ann read b/#")
+					b.publish(msg("a/1=later", 1))
+					time.Sleep(15 * time.Second)
+					equal(t, "payloads", strings.Join(c.drain(), " "), "meanwhile later")
+				}, withRights)
+			})
+		}
+	}
+}
+
+func TestPublishesThatMayCreateNoTopicReachTheirSubscribers(t *testing.T) {
+	scene(t, func(t *testing.T, b *broker) {
+		for _, name := range []string{"device", "denied"} {
+			b.permit(name, "", "^amq.topic$", "^amq.topic$")
+		}
+		must(t, b.table.AddACLs(t.Context(), "test", []access.ACL{
+			{Principal: "denied", Vhost: "/", Host: "*", Kind: access.KindTopic, Name: "chat", Operation: access.OperationRead, Deny: true},
+		}))
+		online := b.connect("online", as("device")).subscribe("chat/+", 1)
+		shared := b.connect("shared", as("device")).subscribe("$share/g/chat/#", 1)
+		denied := b.connect("denied", as("denied")).subscribe("#", 1)
+		b.connect("offline", as("device"), persistent).subscribe("chat/x", 1).drop()
+		b.connect("sender", as("device")).send(retained(msg("chat/x=1", 1)), msg("news=2", 1), msg("chat/x=3", 1)).expect("PUBACK #1", "PUBACK #1", "PUBACK #1")
+		if _, err := b.topics.Find("/", "chat"); err == nil {
+			t.Error("the device has created a topic")
+		}
+		time.Sleep(time.Second)
+		for _, c := range []*client{online, shared, b.connect("offline", as("device"), persistent)} {
+			equal(t, "payloads", strings.Join(c.drain(), " "), "1 3")
+		}
+		equal(t, "payloads despite a deny", strings.Join(denied.drain(), " "), "2")
+		b.connect("late", as("device")).subscribe("chat/#", 0).expect("chat/x=1 retain")
+		b.connect("late and denied", as("denied")).subscribe("#", 0).expect()
+	}, withRights)
 }

@@ -77,7 +77,9 @@ func startNode(t *testing.T, name string, order *logtest.Order) *node {
 		Now: time.Now, After: time.After, Go: func(f func()) { go f() },
 	})
 	must(t, err)
-	table, err := access.Open(access.Options{Store: store, Now: time.Now, AfterFunc: time.AfterFunc})
+	table, err := access.Open(access.Options{
+		Store: store, Now: time.Now, AfterFunc: time.AfterFunc, Anonymous: access.AnonymousOptions{Allowed: []string{"stomp"}},
+	})
 	must(t, err)
 	n := &node{t: t, order: order, disk: disk, Server: New(Options{
 		Store: store, Router: router, Queues: queues, Logins: anybody{table: table}, Clients: new(stream.Registry), Node: name, Now: time.Now,

@@ -2,6 +2,7 @@ package session
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/polylog-broker/polylog/internal/audit"
@@ -80,6 +81,8 @@ func (s *Session) allowTakeover(old *stored) (discard bool, _ error) {
 		return false, nil
 	case owner.IsDeleted():
 		return true, nil
+	case errors.Is(owner.Err(), access.ErrNeedsLogin): // the device has been given a login
+		return false, nil
 	case isSameUser(owner, s.principal):
 		return owner.HasLeftDirectory(s.principal)
 	}
