@@ -24,10 +24,10 @@ func derived(t *testing.T, name, secret string) Credentials {
 func TestTheDerivationNeverChanges(t *testing.T) {
 	t.Parallel()
 	own, _ := derived(t, "polylog", "secret")()
-	if key := hex.EncodeToString(own.PrivateKey.(ed25519.PrivateKey).Public().(ed25519.PublicKey)); key != "@KEY@" {
+	if key := hex.EncodeToString(own.PrivateKey.(ed25519.PrivateKey).Public().(ed25519.PublicKey)); key != "ad31aa3bd6d8ebb548a412c9dd582465035505f56bb98c6f64beede156081ff8" {
 		t.Errorf("the public key is %s", key)
 	}
-	if token := RemovalToken("polylog", "secret"); token != "@TOKEN@" {
+	if token := RemovalToken("polylog", "secret"); token != "6ad38fdddcdd0db42cc5a9908debf7e7a2893cafb1d9159dec0fd2e31c860463" {
 		t.Errorf("the token is %s", token)
 	}
 }

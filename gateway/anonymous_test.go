@@ -63,7 +63,7 @@ func TestForwardedWebSocketClientsAreNotLocal(t *testing.T) {
 
 // connectAnonymously sends a request without a login, and returns the connection if the response
 // begins as expected.
-func (b *broker) connectAnonymously(listener, request, accepted string) net.Conn {
+func (b registryBroker) connectAnonymously(listener, request, accepted string) net.Conn {
 	conn, err := net.Dial("tcp", b.Addresses()[listener])
 	b.must(err)
 	b.t.Cleanup(func() { conn.Close() })
@@ -78,7 +78,7 @@ func (b *broker) connectAnonymously(listener, request, accepted string) net.Conn
 }
 
 // anonymousConnections returns a connection for each protocol that admits a client without a login.
-func (b *broker) anonymousConnections() map[string]net.Conn {
+func (b registryBroker) anonymousConnections() map[string]net.Conn {
 	all := map[string]net.Conn{
 		"kafka": b.connectAnonymously("kafka", "\x00\x00\x00\x0a\x00\x10\x00\x00\x00\x00\x00\x07\xff\xff", "\x00\x00\x00\x0a\x00\x00\x00\x07"), // ListGroups
 		"mqtt":  b.connectAnonymously("mqtt", "\x10\x0c\x00\x04MQTT\x04\x02\x00\x00\x00\x00", "\x20\x02\x00\x00"),
@@ -90,11 +90,11 @@ func (b *broker) anonymousConnections() map[string]net.Conn {
 
 func TestTheFirstLoginEndsAnonymousAccessUnlessItIsAllowed(t *testing.T) {
 	t.Parallel()
-	start := func(s settings) *broker {
+	start := func(s settings) registryBroker {
 		s["stomp.listen"] = "127.0.0.1:0"
-		return launch(t, Options{Config: configure(t, s)})
+		return registryBroker{launch(t, Options{Config: configure(t, s)})}
 	}
-	expect := func(b *broker, when string, protocols ...string) map[string]net.Conn {
+	expect := func(b registryBroker, when string, protocols ...string) map[string]net.Conn {
 		t.Helper()
 		open := b.anonymousConnections()
 		if got := slices.Sorted(maps.Keys(open)); !slices.Equal(got, protocols) {

@@ -91,6 +91,9 @@ func TestAPlainNameReachesEachProtocolOnce(t *testing.T) {
 	}
 }
 
+// localMQTT keeps admitting the anonymous publishers of tests that also have users.
+var localMQTT = settings{"mqtt.anonymous": "local"}
+
 // permitDevice returns the login of a user who has rights on amq.topic only.
 func (b *strictBroker) permitDevice() *paho.Connect {
 	b.manage("PUT", "users/device", `{"password":"secret","tags":""}`)
@@ -99,7 +102,7 @@ func (b *strictBroker) permitDevice() *paho.Connect {
 }
 
 func TestAPlainNameOfDevicesDeclaresNoQueue(t *testing.T) {
-	b := launchConnected(t, nil)
+	b := launchConnected(t, localMQTT)
 	for _, c := range [][3]string{{"alerts", "alerts", "alerts"}, {"news", "news/#", "news/eu"}, {"dev.cmd", "dev/cmd", "dev/cmd"}, {"__cmd", "__cmd", "__cmd"}} {
 		name, filter, published := c[0], c[1], c[2]
 		expect := b.listen(b.permitDevice(), filter)
@@ -114,7 +117,7 @@ func TestAPlainNameOfDevicesDeclaresNoQueue(t *testing.T) {
 }
 
 func TestAPlainNameReachesADeviceWhoseFilterBeginsWithAWildcard(t *testing.T) {
-	b := launchConnected(t, nil)
+	b := launchConnected(t, localMQTT)
 	expect := b.listen(&paho.Connect{}, "+/alarm")
 	b.sendPlain("hall.alarm", "fire", nil)
 	expect("fire")
@@ -122,7 +125,7 @@ func TestAPlainNameReachesADeviceWhoseFilterBeginsWithAWildcard(t *testing.T) {
 }
 
 func TestAPlainReceiverTakesNothingFromDevices(t *testing.T) {
-	b := launchConnected(t, nil)
+	b := launchConnected(t, localMQTT)
 	for _, filter := range []string{"site/#", "hall/7", "yard/+/temp"} {
 		name := filter[:4]
 		b.listen(&paho.Connect{}, filter)
@@ -140,7 +143,7 @@ func TestAPlainReceiverTakesNothingFromDevices(t *testing.T) {
 }
 
 func TestAPlainSenderLocksNoDeviceOutOfItsLevel(t *testing.T) {
-	b := launchConnected(t, nil)
+	b := launchConnected(t, localMQTT)
 	pump := b.listen(b.permitDevice(), "commands/pump-2/#")
 	b.sendPlain("commands", "stop", amqp10.Annotations{"x-record-key": "pump-2"})
 	b.publishMQTT("commands/pump-2/valve", "open")
@@ -148,7 +151,7 @@ func TestAPlainSenderLocksNoDeviceOutOfItsLevel(t *testing.T) {
 }
 
 func TestAGroupKeepsNoMessageFromTheDevicesOfAPlainName(t *testing.T) {
-	b := launchConnected(t, nil)
+	b := launchConnected(t, localMQTT)
 	exact, below := b.listen(b.permitDevice(), "cmd"), b.listen(b.permitDevice(), "cmd/#")
 	for _, address := range []string{"", "cmd"} {
 		m := amqp10.NewMessage([]byte("by " + address))
@@ -163,7 +166,7 @@ func TestAGroupKeepsNoMessageFromTheDevicesOfAPlainName(t *testing.T) {
 }
 
 func TestAReceiverWithKeyRulesSubscribesBesideDevices(t *testing.T) {
-	b := launchConnected(t, nil)
+	b := launchConnected(t, localMQTT)
 	b.manage("PUT", "users/app", `{"password":"secret","tags":""}`)
 	b.manage("PUT", "permissions/%2F/app", `{"configure":".*","write":".*","read":".*"}`)
 	b.manage("PUT", "topic-permissions/%2F/app", `{"exchange":"amq.topic","write":"^site","read":"^site"}`)
@@ -178,7 +181,7 @@ func TestAReceiverWithKeyRulesSubscribesBesideDevices(t *testing.T) {
 }
 
 func TestASenderWithoutTheKeyLocksNoDeviceOut(t *testing.T) {
-	b := launchConnected(t, nil)
+	b := launchConnected(t, localMQTT)
 	b.manage("PUT", "users/app", `{"password":"secret","tags":""}`)
 	b.manage("PUT", "permissions/%2F/app", `{"configure":".*","write":".*","read":".*"}`)
 	b.manage("PUT", "topic-permissions/%2F/app", `{"exchange":"amq.topic","write":"^other","read":"^other"}`)
@@ -190,7 +193,7 @@ func TestASenderWithoutTheKeyLocksNoDeviceOut(t *testing.T) {
 }
 
 func TestAPlainNameReachesADeviceWithoutARightOnALaterKafkaTopic(t *testing.T) {
-	b := launchConnected(t, nil)
+	b := launchConnected(t, localMQTT)
 	device := b.listen(b.permitDevice(), "cmd")
 	b.createKafkaTopic("cmd")
 	lamp := b.listen(&paho.Connect{}, "cmd/lamp")

@@ -20,6 +20,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -129,7 +130,9 @@ func TestSettingsThatWeakenAGuaranteeAreProblems(t *testing.T) {
 	}{
 		{settings{"sync.policy": "interval"}, "sync", "sync.policy is interval"},
 		{settings{"kafka.producer_retention": "1m"}, "producer-retention", "is 1m"},
-		{settings{"kafka.listen": everywhere, "users": users}, "kafka-open", "although users is set"},
+		{settings{"kafka.listen": everywhere}, "kafka-open", "without authentication"},
+		{settings{"kafka.listen": everywhere, "users": users}, "", ""},
+		{settings{"kafka.advertise": elsewhere, "users": users}, "", ""},
 		{settings{"kafka.listen": everywhere, "users": users, "kafka.anonymous": "all"}, "", ""},
 		{settings{"kafka.listen": everywhere, "users": users, "kafka.anonymous": "local"}, "", ""},
 		{settings{"kafka.advertise": elsewhere}, "proxy", "connect through " + elsewhere},
@@ -171,8 +174,10 @@ func TestExternalNATSAndMixedReleasesAreProblems(t *testing.T) {
 func TestTheCAOfTheNodesIsAProblemUntilItIsAccepted(t *testing.T) {
 	t.Parallel()
 	c := configure(t, nil)
-	c.Cluster.Listen, c.Cluster.TLS.Enabled = "127.0.0.1:0", true
+	c.Cluster.Listen = "127.0.0.1:0"
 	shown, accepted := &problemList{}, &problemList{accepted: []string{"node-ca"}}
+	findWeakSettings(shown, c) // a derived certificate is no problem
+	c.Cluster.TLS.CA = "ca.pem"
 	findWeakSettings(shown, c)
 	findWeakSettings(accepted, c)
 	if len(shown.all) != 1 || shown.all[0].Kind != "node-ca" || len(accepted.all) > 0 {
@@ -222,7 +227,8 @@ func TestLocalLoginBesideOpenDefaultsIsToldOf(t *testing.T) {
 		set  settings
 		ways string // empty: the operator has chosen
 	}{
-		{nil, "can log in as guest, or use Kafka without authentication, or use MQTT without authentication."},
+		{nil, "can log in as guest."},
+		{settings{"users": ann}, ""},
 		{settings{"mqtt.anonymous": "local", "kafka.anonymous": "none"}, "can log in as guest."},
 		{settings{"users": ann, "mqtt.anonymous": "none"}, "can use Kafka without authentication."},
 		{settings{"users": ann, "mqtt.anonymous": "local", "kafka.anonymous": "local"}, ""},
@@ -235,10 +241,9 @@ func TestLocalLoginBesideOpenDefaultsIsToldOf(t *testing.T) {
 				b.manage("PUT", "users/ann", `{"password":"ann","tags":""}`)
 				b.manage("PUT", "permissions/%2F/ann", `{"configure":".*","write":".*","read":".*"}`)
 				b.dial("guest:guest")
-				b.connectMQTT(&paho.Connect{CleanStart: true}, "")
-			}
-			if c.set == nil {
-				b.must(b.kafka().Ping(t.Context()))
+			} else if c.ways != "" {
+				_, err := b.views.logins.Table().SetPermission(t.Context(), "test", access.Permission{User: "anonymous", Vhost: "/", Read: ".*"})
+				b.must(err)
 			}
 			b.awaitNoProblems()
 			b.dial("ann:ann")
@@ -259,7 +264,7 @@ func TestLocalLoginBesideOpenDefaultsIsToldOf(t *testing.T) {
 }
 
 func TestNamesThatDevicesTookFirstAreProblemsOnceThereAreUsers(t *testing.T) {
-	b := launchConnected(t, nil)
+	b := launchConnected(t, settings{"kafka.anonymous": "local"})
 	for _, name := range []string{"early", "orders", "commands"} {
 		b.publishMQTT(name+"/x", "1", "2")
 	}
@@ -484,7 +489,7 @@ func TestSubscriptionThatLosesItsRightIsAProblem(t *testing.T) {
 	b.manage("PUT", "permissions/%2F/ann", `{"configure":".*","write":".*","read":".*"}`)
 	b.connectMQTT(&paho.Connect{ClientID: "device", Username: "ann", UsernameFlag: true, Password: []byte("ann"), PasswordFlag: true}, "sensors/#")
 	b.manage("PUT", "topic-permissions/%2F/ann", `{"exchange":"amq.topic","write":".*","read":"^other"}`)
-	b.awaitProblem("unsubscribed", `"device" in vhost "/" has lost 1 subscription because`)
+	b.awaitProblem("suspended", `"device" in vhost "/" had 1 subscription suspended`)
 }
 
 func TestShareGroupThatGivesUpIsAProblem(t *testing.T) {
