@@ -44,6 +44,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 	// Each side binds a queue by each kind of value, and gets the messages of the other.
 	values := amqp.Table{"void": nil, "bytes": []byte("text"), "binary": []byte{0xff}, "whole": 5.0, "single": float32(0.1),
 		"small": int8(5), "array": []any{"a", int64(1)}, "table": amqp.Table{"a": true},
+		"narrow": []any{"a", int32(1)}, "inner": amqp.Table{"a": []any{int16(1), []byte("b")}},
 		"decimal": amqp.Decimal{Scale: 2, Value: 310}, "debt": amqp.Decimal{Scale: 1, Value: -15}, "undefined": "undefined"}
 	ways := map[string][2]side{"old.": {there, here}, "new.": {here, there}}
 	bind := func(s side, queue string, value any) {
@@ -58,9 +59,7 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 		}
 	}
 	bind(there, "theirs.time", time.Unix(1_700_000_000, 0))
-	bind(there, "theirs.narrow", []any{int32(1)})
-	bind(here, "narrow", []any{int32(1)})
-	if output, _ := here.run("import", "rabbitmq", there.http, "-both", "-dry-run"); !strings.Contains(output, "to 'theirs.narrow'") {
+	if output, _ := here.run("import", "rabbitmq", there.http, "-both", "-dry-run"); !strings.Contains(output, "to 'theirs.time'") {
 		t.Errorf("a binding whose types cannot cross is not named: %s", output)
 	}
 	j := startJoiner(here, there).says(joined)
@@ -74,8 +73,6 @@ func TestRealRabbitMQsOddObjectsAreKeptOrNamed(t *testing.T) {
 			next(t, worker, way+kind)
 		}
 	}
-	here.awaitStatus("queue narrow must wait: the brokers may route different messages to it")
-	here.awaitStatus("queue theirs.narrow must wait")
 	here.awaitStatus("queue theirs.time must wait")
 	if output, status := here.run("import", "status", "-may-move", "-only", "(old|new).*"); status != 0 {
 		t.Fatal(output)

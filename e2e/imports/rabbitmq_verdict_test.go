@@ -176,12 +176,14 @@ func TestABindingCrossesWithItsTypesOrIsNamed(t *testing.T) {
 		must(t, ch.QueueBind(queue, "", "amq.headers", false, amqp.Table{"x-match": "any", "a": values[queue]}))
 	}
 	defer j.join("")()
-	j.statusShows("queue narrow must wait", "an argument at the source has a type", "queue decimal may move", "queue time must wait")
-	for _, queue := range []string{"narrow", "time"} {
-		must(t, ch.QueueUnbind(queue, "", "amq.headers", amqp.Table{"x-match": "any", "a": values[queue]}))
-	}
-	j.statusShows("queue narrow may move", "queue time may move")
+	j.statusShows("queue narrow may move", "an argument at the source has a type", "queue decimal may move", "queue time must wait")
+	must(t, ch.QueueUnbind("time", "", "amq.headers", amqp.Table{"x-match": "any", "a": values["time"]}))
+	j.statusShows("queue time may move")
 	mine := j.here.channel()
+	must(t, mine.QueueBind("narrow", "", "amq.headers", false, amqp.Table{"x-match": "any", "a": []any{int64(1)}}))
+	j.statusShows("queue narrow must wait", "has other types here than at the source")
+	must(t, mine.QueueBind("narrow", "", "amq.headers", false, amqp.Table{"x-match": "any", "a": values["narrow"]}))
+	j.statusShows("queue narrow may move")
 	for _, queue := range []string{"decimal", "float"} {
 		must(t, mine.Publish("amq.headers", "", false, false, amqp.Publishing{Headers: amqp.Table{"a": values[queue]}}))
 		j.statusShows("queue " + queue + " may move: 1 message is stranded here")
@@ -191,7 +193,7 @@ func TestABindingCrossesWithItsTypesOrIsNamed(t *testing.T) {
 		ch := s.channel()
 		q, err := ch.QueueDeclare("", false, false, true, false, nil)
 		must(t, err)
-		must(t, ch.QueueBind(q.Name, "", "amq.headers", false, amqp.Table{"a": amqp.Table{"inner": int32(1)}}))
+		must(t, ch.QueueBind(q.Name, "", "amq.headers", false, amqp.Table{"a": values["time"]}))
 		j.statusShows("amq.headers: an exclusive queue is bound to this exchange")
 		j.mayMove("-only float|amq.headers", 1)
 		_, err = ch.QueueDelete(q.Name, false, false, false)

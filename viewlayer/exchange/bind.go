@@ -51,8 +51,10 @@ func (r *Router) Bind(ctx context.Context, b Binding) (err error) {
 					"created before selectors were supported; remove it and bind again",
 					b.Source, b.Destination, b.Namespace)
 			}
-			_, err := source.matches.paths(&b)
-			return err
+			if _, err := source.matches.paths(&b); err != nil || source.matches != Headers {
+				return err
+			}
+			return r.retype(ctx, key, raw, &b)
 		}
 		raw, err := r.admitBinding(source.matches, &b)
 		if err != nil {
@@ -64,6 +66,20 @@ func (r *Router) Bind(ctx context.Context, b Binding) (err error) {
 		})
 		return r.auditBinding(ctx, "bind", &b, err)
 	})
+}
+
+// retype stores the latest spelling of a headers binding's arrays and tables. Routing here ignores
+// their integer widths and order, but a migration copies them to RabbitMQ, which does not. The
+// stored spelling may be a migration's guess, and a client's own is always right.
+func (r *Router) retype(ctx context.Context, key string, stored []byte, b *Binding) error {
+	if _, old, err := decodeBinding(stored); err != nil || old.Arguments.HasNestedValuesOf(b.Arguments) {
+		return err
+	}
+	raw, err := encodeBinding(Headers, b, isConditional(stored))
+	if err != nil {
+		return err
+	}
+	return r.commit(ctx, logstore.Txn{If: []logstore.Condition{logstore.KeyIs(key, stored)}, Do: []logstore.Op{logstore.Put(key, raw)}})
 }
 
 // CheckBinding returns the error with which Bind would refuse a new binding whose destination

@@ -21,6 +21,19 @@ func (t Table) Equal(o Table) bool {
 	return true
 }
 
+// HasNestedValuesOf reports whether each array and table in o is also in t, under the same name and
+// with the same types and order. A headers exchange of RabbitMQ compares them that strictly.
+func (t Table) HasNestedValuesOf(o Table) bool {
+	for it := o.Fields(); it.Next(); {
+		if f := it.Field(); f.Value.Type() == TypeArray || f.Value.Type() == TypeTable {
+			if v, _ := t.Get(string(f.Name)); !bytes.Equal(v.raw, f.Value.raw) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
 func (t Table) firsts() map[string]Value {
 	m := map[string]Value{}
 	for it := t.Fields(); it.Next(); {

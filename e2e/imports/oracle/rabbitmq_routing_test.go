@@ -19,8 +19,7 @@ func (b binding) String() string { return "'" + b.key + "' " + spell(b.arguments
 // isOdd reports whether a binding has a type that the status names as a conflict.
 func (b binding) isOdd() bool {
 	for _, value := range b.arguments {
-		switch value.(type) {
-		case time.Time, []any, amqp.Table:
+		if _, is := value.(time.Time); is {
 			return true
 		}
 	}

@@ -15,51 +15,58 @@ import (
 )
 
 // A binding's arguments are transferred in the form that RabbitMQ's API shows. That form preserves
-// what routing compares: a byte array is a string, and a float has a fraction.
+// what Polylog's routing compares: a byte array is a string, and a float has a fraction. RabbitMQ
+// also compares the types inside an array or a table, so a copy is made from Binding.Table.
 
 // NotUTF8 begins the text that RabbitMQ's API shows for a value that JSON cannot hold.
 const NotUTF8 = "Not UTF-8, base64 is: "
 
 // SetArguments fills in Arguments, Table and IsInexact. It does not retain t.
 func (b *Binding) SetArguments(t message.Table) {
-	arguments, isExact := describeArguments(t)
-	b.Arguments, b.Table, b.IsInexact = arguments, nil, !isExact
-	if t.IsEmpty() || !isExact {
+	arguments, isPortable := describeArguments(t)
+	b.Arguments, b.Table, b.IsInexact = arguments, nil, !isPortable
+	if t.IsEmpty() || !isPortable {
 		return
 	}
 	t = t.Clone()
 	for it := t.Fields(); it.Next(); {
-		switch v := it.Field().Value; v.Type() {
-		case message.TypeInt16Spec: // RabbitMQ would close the connection
-			v.Encoded()[0] = byte(message.TypeInt16)
-		case message.TypeTimestamp: // RabbitMQ 4 does not match it with a timestamp in a header
+		v := it.Field().Value
+		useRabbitMQsTypes(v)
+		if v.Type() == message.TypeTimestamp { // RabbitMQ 4 does not match it with a timestamp in a header
 			b.IsInexact = true
 		}
 	}
 	b.Table = t.Bytes()
 }
 
-// describeArguments returns a binding's arguments as JSON, or nil if there are none. isExact is
-// false if the JSON loses a type that RabbitMQ compares, or if RabbitMQ cannot read the table.
-func describeArguments(t message.Table) (arguments json.RawMessage, isExact bool) {
+// useRabbitMQsTypes replaces, in place and at any depth, the type of short integers on which
+// RabbitMQ would close the connection.
+func useRabbitMQsTypes(v message.Value) {
+	if t, is := v.Table(); is {
+		for it := t.Fields(); it.Next(); {
+			useRabbitMQsTypes(it.Field().Value)
+		}
+	} else if a, is := v.Array(); is {
+		for it := a.Values(); it.Next(); {
+			useRabbitMQsTypes(it.Value())
+		}
+	} else if v.Type() == message.TypeInt16Spec {
+		v.Encoded()[0] = byte(message.TypeInt16)
+	}
+}
+
+// describeArguments returns a binding's arguments as JSON, or nil if there are none. isPortable is
+// false if RabbitMQ cannot read the table.
+func describeArguments(t message.Table) (arguments json.RawMessage, isPortable bool) {
 	if t.IsEmpty() {
 		return nil, true
 	}
-	d := describer{isExact: true}
+	d := describer{isPortable: true}
 	arguments, _ = json.Marshal(d.table(t)) // all values can be encoded as JSON
-	for it := t.Fields(); it.Next(); {      // RabbitMQ compares the types inside an array or a table
-		if f := it.Field(); f.Value.Type() == message.TypeArray || f.Value.Type() == message.TypeTable {
-			copied, _ := ParseArguments(arguments) // after an error, copied is empty
-			v, _ := copied.Get(string(f.Name))
-			if !bytes.Equal(v.Encoded(), f.Value.Encoded()) {
-				return arguments, false
-			}
-		}
-	}
-	return arguments, d.isExact
+	return arguments, d.isPortable
 }
 
-type describer struct{ isExact bool }
+type describer struct{ isPortable bool }
 
 func (d *describer) table(t message.Table) map[string]any {
 	fields := map[string]any{}
@@ -97,7 +104,7 @@ func (d *describer) value(v message.Value) any {
 	if v.IsVoid() {
 		return nil
 	}
-	d.isExact = d.isExact && (v.Type() == message.TypeDecimal || v.Type() == message.TypeTimestamp) // otherwise the float is not a valid JSON number
+	d.isPortable = d.isPortable && (v.Type() == message.TypeDecimal || v.Type() == message.TypeTimestamp) // otherwise the float is not a valid JSON number
 	return base64.StdEncoding.EncodeToString(v.Encoded())
 }
 

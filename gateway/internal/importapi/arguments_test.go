@@ -22,10 +22,11 @@ func TestABindingsArgumentsKeepWhatRoutingCompares(t *testing.T) {
 func TestABindingHasATableOnlyIfRabbitMQCanTakeIt(t *testing.T) {
 	t.Parallel()
 	for value, want := range map[string]string{
-		"T\x00\x00\x00\x00\x00\x00\x00\x05": "T\x00\x00\x00\x00\x00\x00\x00\x05",
-		"U\x00\x05":                         "s\x00\x05",
-		"f\x7f\xc0\x00\x00":                 "", // no number
-		"A\x00\x00\x00\x02b\x01":            "",
+		"T\x00\x00\x00\x00\x00\x00\x00\x05":                "T\x00\x00\x00\x00\x00\x00\x00\x05",
+		"U\x00\x05":                                        "s\x00\x05",
+		"f\x7f\xc0\x00\x00":                                "", // no number
+		"A\x00\x00\x00\x02b\x01":                           "A\x00\x00\x00\x02b\x01",
+		"A\x00\x00\x00\x0aF\x00\x00\x00\x05\x01nU\x00\x05": "A\x00\x00\x00\x0aF\x00\x00\x00\x05\x01ns\x00\x05",
 	} {
 		encode := func(value string) string { return string([]byte{0, 0, 0, byte(2 + len(value)), 1, 'h'}) + value }
 		table, _, err := message.ParseTable([]byte(encode(value)))

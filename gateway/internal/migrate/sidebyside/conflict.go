@@ -21,6 +21,9 @@ const inexactReason = "an argument here has a type that cannot be copied, such a
 const hiddenReason = "an argument at the source has a type that cannot be copied, such as a timestamp; " +
 	"use strings, or a few plain numbers"
 
+const nestedReason = "an array or a table in its arguments has other types here than at the source, which compares them; " +
+	"bind with the same types on both brokers"
+
 const twinReason = "an exclusive queue is bound to this exchange with an argument that cannot be copied, such as a timestamp, so it may miss " +
 	"the other broker's messages; use a string or a plain number"
 
@@ -40,9 +43,13 @@ func differences(views [2]*view) (all []conflict) {
 			all = append(all, conflict{o, inexactReason})
 		}
 	}
-	for _, o := range views[there].objects {
-		if o.binding != nil && (o.binding.IsInexact || views[here].mislists(o.binding)) {
+	for i, o := range views[there].objects {
+		switch mine := views[here].objects[i]; {
+		case o.binding == nil:
+		case o.binding.IsInexact || views[here].mislists(o.binding):
 			all = append(all, conflict{o, hiddenReason})
+		case mine.binding != nil && differInNestedTypes(mine.binding, o.binding):
+			all = append(all, conflict{o, nestedReason})
 		}
 	}
 	for _, w := range bothSides {

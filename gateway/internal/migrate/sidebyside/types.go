@@ -1,6 +1,7 @@
 package sidebyside
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"math"
@@ -211,6 +212,17 @@ func formsOf(v message.Value) (forms [][]byte) {
 		}
 	}
 	return forms
+}
+
+// differInNestedTypes reports whether RabbitMQ would match different messages with two bindings
+// that are listed alike.
+func differInNestedTypes(a, b *importapi.Binding) bool {
+	if a.Table == nil || b.Table == nil || bytes.Contains(a.Arguments, []byte(boundFrom)) {
+		return false
+	}
+	first, _, _ := message.ParseTable(a.Table) // a malformed table has no fields
+	second, _, _ := message.ParseTable(b.Table)
+	return !first.HasNestedValuesOf(second)
 }
 
 // mislists reports whether a node of version 0.6.0 would list a binding's copy as a different

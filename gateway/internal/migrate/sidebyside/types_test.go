@@ -31,7 +31,7 @@ func TestABindingsTypesAreFoundByItsChecksum(t *testing.T) {
 		{`"undefined"`, "3OWXwQ", "S\x00\x00\x00\x09undefined"},
 		{`["a",1]`, "ErA87w", "A\x00\x00\x00\x0fS\x00\x00\x00\x01al\x00\x00\x00\x00\x00\x00\x00\x01"},
 		{`{"a":false}`, "v6XGbw", "F\x00\x00\x00\x04\x01at\x00"},
-		{`[1]`, "uj-OBw", ""}, // it has 32 bits, and so cannot cross
+		{`[1]`, "uj-OBw", "A\x00\x00\x00\x05I\x00\x00\x00\x01"},
 		{`1`, "no-fit", ""},
 		{`[` + strings.Repeat("1,", 50) + `1]`, "no-fit", ""},
 	} {
