@@ -76,12 +76,13 @@ type reader struct {
 }
 
 type receipt struct {
-	handled  bool
-	rejected bool
-	missedBy *visit    // has waited too long while it was ready
-	fresh    int       // deliveries that were marked as the first
-	settled  time.Time // when the broker confirmed its acknowledgement
-	noAck    moment    // its last delivery to a no-ack consumer
+	handled   bool
+	rejected  bool
+	missedBy  *visit    // has waited too long while it was ready
+	fresh     int       // deliveries that were marked as the first
+	settled   time.Time // when the broker confirmed its acknowledgement
+	settledBy *visit    // the connection that got that confirmation
+	noAck     moment    // its last delivery to a no-ack consumer
 
 	// These say when a worker last got it from the queue and from the dead-letter queue.
 	taken, lettered time.Time
@@ -250,7 +251,7 @@ func (v *visit) settle(ms ...*message) {
 			v.wrong("twice", "%s has settled %d, which is a dead letter", v.name, m.number)
 		}
 		v.checkSynced(m, "a confirmed acknowledgement")
-		r.settled = time.Now()
+		r.settled, r.settledBy = time.Now(), v
 	}
 }
 

@@ -24,9 +24,7 @@ func (v *visit) take(body []byte, isFirst bool) *message {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	r := v.reader.receipt(m)
-	if !r.settled.IsZero() && r.settled.Before(v.began) {
-		v.wrong("twice", "%s got %d, whose acknowledgement was confirmed before it connected", v.name, m.number)
-	}
+	v.checkUnsettled(m, r)
 	// A dead letter that has found no place waits for a redrive.
 	if r.missedBy != nil && (v.from == v.flow.name || !v.flow.has(obstacles...)) {
 		v.wrong("late", "%s got %d, which was ready while %s waited %v and no worker got anything", v.name, m.number, r.missedBy.name, promptLimit)
@@ -55,6 +53,19 @@ func (v *visit) take(body []byte, isFirst bool) *message {
 		}
 	}
 	return m
+}
+
+// checkUnsettled judges a delivery by the broker's confirmation of an earlier ack. The only excuse
+// is for a stale delivery: another connection had the message in flight or in its buffer when its
+// node stalled or its lock expired. The caller holds mu.
+func (v *visit) checkUnsettled(m *message, r *receipt) {
+	isSettled := !r.settled.IsZero()
+	mayBeStale := r.settledBy != v && !(isSettled && r.settled.Before(v.began)) && (v.kind.hasLocks || v.mayBeDropped(m.sent))
+	if v.judges(checkConfirmed, mayBeStale) && isSettled {
+		v.wrong("twice", "%s got %d, whose acknowledgement was confirmed %v ago", v.name, m.number, time.Since(r.settled))
+	} else if isSettled {
+		v.note("stale deliveries", "%s: %d was settled elsewhere %v ago", v.name, m.number, time.Since(r.settled))
+	}
 }
 
 // answer is what a worker has done with a delivery.

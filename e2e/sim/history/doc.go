@@ -22,11 +22,12 @@
 //	         publishes a result without confirms and then acks, the job stays or has its result.
 //	ends     The nodes count exactly one outcome for each message that entered a queue, and lose
 //	         none. ends_test.go defines the tolerance after a crash.
-//	twice    No message is stored twice. No queue delivers a message after confirming its ack, or
-//	         redelivers without the redelivered flag. No producer ID is issued twice. QoS 2 delivers
-//	         no duplicates. Workers that take over from a Kafka group receive nothing that the group
-//	         has committed. No record is copied back to a source broker twice, and a side-by-side
-//	         queue duplicates messages only after a fault. A message sent to a no-ack consumer is
+//	twice    No message is stored twice. No queue delivers a message after confirming its ack,
+//	         unless it was in flight from a node with a fault, or redelivers without the
+//	         redelivered flag. No producer ID is issued twice. QoS 2 delivers no duplicates.
+//	         Workers that take over from a Kafka group receive nothing that the group has
+//	         committed. No record is copied back to a source broker twice, and a side-by-side queue
+//	         duplicates messages only after a fault. A message sent to a no-ack consumer is
 //	         redelivered only after a single node crashes, and never in a cluster. A share group
 //	         with a dead-letter topic either accepts a record or writes one dead letter for it.
 //	forged   No client sees a message that was not sent to that topic, was modified, has changed its

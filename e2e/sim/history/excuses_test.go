@@ -26,6 +26,7 @@ const (
 	checkCounted   check = "ends/counted"
 	checkFirst     check = "twice/first"
 	checkAcked     check = "twice/acked"
+	checkConfirmed check = "twice/confirmed"
 	checkSettled   check = "twice/settled"
 	checkNoAck     check = "twice/no-ack"
 	checkStored    check = "twice/stored"
@@ -64,7 +65,7 @@ var checks = []check{
 	checkCommit, checkProducer, checkDelay, checkRetry, checkDeath, checkClosed, checkEpoch, checkRival, checkGranted, checkWaiting,
 	checkWoken, checkResumed, checkGone, checkSound, checkRouted, checkRequeued, checkNamed, checkPaused, checkPassed,
 	checkCrossed, checkSkipped, checkCarried, checkBack, checkPacking, checkCollected, checkLeft, checkHeap, checkRetained, checkPipelined,
-	checkGoneOn, checkNoAck, checkCalled, checkFsync, checkResult,
+	checkGoneOn, checkNoAck, checkCalled, checkFsync, checkResult, checkConfirmed,
 }
 
 // tally says how often each check has judged, and how often it was excused, so that a check that
