@@ -45,7 +45,6 @@ func (g *Gateway) tasks(failed chan<- error) []task {
 		{"looking for problems", everyNode, g.survey},
 		{"checking the routes of Kafka producers", everyNode, g.checkProducers()},
 		{"storing recent routing keys", everyNode, g.savePublishes},
-		{"updating the groups' indexes", everyNode, withoutContext(v.groups.UpdateIndexes)},
 		{"measuring vhosts", everyNode, g.measureVhosts()},
 		{"sampling queues", everyNode, g.stats.SampleQueues},
 		{"sampling groups", everyNode, g.stats.SampleGroups},

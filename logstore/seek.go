@@ -19,6 +19,11 @@ func (s *Store) Seek(from string) (key string, value []byte, found bool) {
 func (s *Store) Count(prefix string) int {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+	return countKeys(s, prefix)
+}
+
+// countKeys is like Store.Count, for a caller that holds the lock.
+func countKeys(s *Store, prefix string) int {
 	m := &s.st.KV.Map
 	head := func(i int) string {
 		key, _, _ := m.GetAt(i)

@@ -11,6 +11,9 @@ import (
 // watchBacklog is how many changes a watcher may be behind before it is told to start over.
 const watchBacklog = 1 << 14
 
+// lazyBacklog is how many changes a lazy watcher may be behind, however few keys it watches.
+const lazyBacklog = 256
+
 // Event is one change of the key-value map.
 type Event struct {
 	Key     string
@@ -30,6 +33,7 @@ type Watcher struct {
 	mu     sync.Mutex
 	events []Event
 	err    error
+	isLazy bool
 }
 
 // Watch returns a Watcher that yields the existing keys with the prefix in sorted order, and then
@@ -49,6 +53,15 @@ func (s *Store) Watch(prefix string) *Watcher {
 		w.end(ErrClosed)
 	default:
 	}
+	return w
+}
+
+// Lazy returns w, for a reader that may not poll for a long time. The watcher then drops its
+// changes and reports a lag as soon as it is cheaper to read all keys again.
+func (w *Watcher) Lazy() *Watcher {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.isLazy = true
 	return w
 }
 
@@ -110,10 +123,14 @@ func (w *Watcher) wake() {
 	}
 }
 
-// add queues an event and reports false when the watcher is too far behind.
+// add queues an event and reports false when the watcher is too far behind. The caller holds the
+// store's lock.
 func (w *Watcher) add(e Event) bool {
 	w.mu.Lock()
 	ok := len(w.events) < watchBacklog
+	if n := len(w.events); ok && w.isLazy && n > 0 && n%lazyBacklog == 0 {
+		ok = n <= countKeys(w.s, w.prefix)
+	}
 	if ok {
 		w.events = append(w.events, e)
 	} else {

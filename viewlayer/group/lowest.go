@@ -38,7 +38,7 @@ type offsetIndex struct {
 func (x *offsetIndex) update(store *logstore.Store) error {
 	for {
 		if x.changes == nil {
-			x.changes, x.offsets = store.Watch(bookmarkPrefix), map[TopicPartition]map[groupName]int64{}
+			x.changes, x.offsets = store.Watch(bookmarkPrefix).Lazy(), map[TopicPartition]map[groupName]int64{}
 		}
 		change, ok, err := x.changes.Poll()
 		switch {

@@ -36,23 +36,3 @@ func TestLowestFollowsCommitsAndRemovals(t *testing.T) {
 	}
 	expect("after a removal", 8)
 }
-
-func TestIndexesKeepNoChangesBetweenQueries(t *testing.T) {
-	t.Parallel()
-	s := newStage(t, Options{})
-	if _, err := s.c.UpdateIndexes(); err != nil || s.c.committed.changes != nil || s.c.subscriptions.feeds != nil {
-		t.Fatalf("an index was built without a query: %v", err)
-	}
-	if err := s.c.Readers(nil, nil); err != nil {
-		t.Fatal(err)
-	}
-	orders := s.createTopic("orders", 1)
-	s.consumer("a", "orders").beat()
-	r := &CommitRequest{Group: "g", Generation: -1, Retention: -1, Bookmarks: []Bookmark{{TopicPartition: TopicPartition{Topic: orders.ID}}}}
-	if _, err := s.c.Commit(t.Context(), r); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.c.UpdateIndexes(); err != nil || len(s.c.committed.offsets) != 1 || len(s.c.subscriptions.byTopic) != 1 {
-		t.Errorf("the indexes have %v and %v: %v", s.c.committed.offsets, s.c.subscriptions.byTopic, err)
-	}
-}

@@ -2,7 +2,6 @@ package group
 
 import (
 	"sync"
-	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
@@ -23,7 +22,6 @@ type interest struct {
 // subscriptionIndex holds the stored subscriptions of all consumer groups by topic. Like
 // offsetIndex, it is built by the first query and updated by each later one.
 type subscriptionIndex struct {
-	isBuilt atomic.Bool
 	mu      sync.Mutex
 	feeds   []*prefix.Feed // by subscriptionKeys
 	groups  map[groupName]indexedGroup
@@ -42,10 +40,10 @@ func (c *Coordinator) withSubscriptions(f func(*subscriptionIndex)) {
 	x := &c.subscriptions
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if !x.isBuilt.Swap(true) {
+	if x.feeds == nil {
 		x.groups, x.byTopic = map[groupName]indexedGroup{}, map[topicName]map[groupName]interest{}
 		for _, p := range subscriptionKeys {
-			x.feeds = append(x.feeds, prefix.NewFeed(c.opts.Store, p))
+			x.feeds = append(x.feeds, prefix.NewLazyFeed(c.opts.Store, p))
 		}
 	}
 	var changed groupSet

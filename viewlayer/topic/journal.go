@@ -25,12 +25,6 @@ type Journal struct {
 // Journal returns the journal of the catalog's topics, which all readers share.
 func (c *Catalog) Journal() *Journal { return c.journal }
 
-// Deprecated: Use Journal.
-func (c *Catalog) NewJournal() *Journal { return c.journal }
-
-// Deprecated: The journal ends with the store, so Close does nothing.
-func (j *Journal) Close() {}
-
 // Since returns the names of the namespace's topics that have changed since a position, and the
 // position for the next call. If complete is false, the journal does not reach back so far, and the
 // caller has to list the topics. It never reaches back to position 0.
@@ -46,11 +40,6 @@ func (j *Journal) Since(position uint64, namespace string) (names []string, next
 			}
 		}
 	}
-	if len(j.recent) > journalMin && position < next {
-		surplus := max(len(j.recent)-max(journalMin, j.store.Count(topicPrefix)), 0)
-		clear(j.recent[:surplus])
-		j.first, j.recent = j.first+uint64(surplus), j.recent[surplus:]
-	}
 	return names, next, complete
 }
 
@@ -58,7 +47,14 @@ func (j *Journal) Since(position uint64, namespace string) (names []string, next
 func (j *Journal) restart() { j.first, j.recent = j.first+uint64(len(j.recent))+1, nil }
 
 func (j *Journal) add(e logstore.Event) {
-	if p, ok := splitKey(e.Key); ok && e.Seq > 0 {
-		j.recent = append(j.recent, p)
+	p, ok := splitKey(e.Key)
+	if !ok || e.Seq == 0 {
+		return
+	}
+	j.recent = append(j.recent, p)
+	if len(j.recent) > journalMin {
+		surplus := max(len(j.recent)-max(journalMin, j.store.Count(topicPrefix)), 0)
+		clear(j.recent[:surplus])
+		j.first, j.recent = j.first+uint64(surplus), j.recent[surplus:]
 	}
 }

@@ -37,9 +37,9 @@ func TestJournalReachesBackAsFarAsThereAreTopics(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	changed, end, _ := here.Journal().Since(middle, "v")
-	if !slices.Equal(changed, names) {
-		t.Errorf("the deletions are %q", changed)
+	changed, end, complete := here.Journal().Since(middle, "v")
+	if complete {
+		t.Errorf("without topics, the journal keeps the deletions %q", changed)
 	}
 	if _, next, complete := here.Journal().Since(end-journalMin-1, "v"); complete || next != end {
 		t.Errorf("without topics, the journal keeps %d changes and ends at %d", len(here.journal.recent), next)
