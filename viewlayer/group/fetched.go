@@ -5,6 +5,8 @@ import (
 	"sync"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // A committed offset does not prove that the group has received the records before it: the group
@@ -62,31 +64,36 @@ type activities struct {
 
 func (a *Activity) size() int { return len(a.Fetches) + len(a.Commits) }
 
+func (all *activities) forget(p TopicPartition) {
+	all.entries -= all.byPartition[p].size()
+	delete(all.byPartition, p)
+}
+
 // changeActivity calls f with a partition's activity. It forgets random partitions if there are too
-// many, or if their topics are deleted.
+// many.
 func (c *Coordinator) changeActivity(p TopicPartition, f func(*Activity)) {
 	all := &c.activities
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	a, checks := all.byPartition[p], 0
+	a := all.byPartition[p]
 	if a == nil {
 		if all.byPartition == nil {
 			all.byPartition = map[TopicPartition]*Activity{}
 		}
-		a, checks = new(Activity), 4 // more than are added, so that deleted topics cannot accumulate
+		topic.ForgetDeleted(all.byPartition, func(other TopicPartition) bool { return c.opts.TopicExists(other.Topic) }, all.forget)
+		a = new(Activity)
 		all.byPartition[p] = a
 	}
 	before := a.size()
 	f(a)
-	if all.entries += a.size() - before; all.entries <= rememberedMax && checks == 0 {
+	if all.entries += a.size() - before; all.entries <= rememberedMax {
 		return
 	}
-	for other, forgotten := range all.byPartition {
-		if other != p && (all.entries > rememberedMax || !c.opts.TopicExists(other.Topic)) {
-			all.entries -= forgotten.size()
-			delete(all.byPartition, other)
+	for other := range all.byPartition {
+		if other != p {
+			all.forget(other)
 		}
-		if checks--; checks <= 0 && all.entries <= rememberedMax {
+		if all.entries <= rememberedMax {
 			return
 		}
 	}

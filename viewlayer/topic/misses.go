@@ -53,7 +53,7 @@ func (c *Catalog) NoteMiss(t *Topic, kind string, records int64, reader func() s
 	m.mu.Lock()
 	tally := m.tallies[key]
 	if tally == nil {
-		c.forgetMisses(2) // check more entries than are added, so that deleted topics cannot accumulate
+		ForgetDeleted(m.tallies, c.hasTopicOf, func(deleted missKey) { delete(m.tallies, deleted) })
 		protocol, _, _ := strings.Cut(kind, "_")
 		tally = &missTally{MissCount: MissCount{Namespace: t.Namespace, Topic: t.Name, Protocol: protocol, Reader: kind}}
 		m.tallies[key] = tally
@@ -97,26 +97,19 @@ func (c *Catalog) NoteSearch(t *Topic, sh logstore.Shard, millis, offset int64, 
 	})
 }
 
-// forgetMisses checks the given number of counts, and drops those of deleted topics. The caller
-// holds misses.mu.
-func (c *Catalog) forgetMisses(most int) {
-	for key := range c.misses.tallies {
-		if most--; most < 0 {
-			return
-		}
-		if _, exists := c.store.Get(idPrefix + string(key.topic[:])); !exists {
-			delete(c.misses.tallies, key)
-		}
-	}
+func (c *Catalog) hasTopicOf(key missKey) bool {
+	_, exists := c.store.Get(idPrefix + string(key.topic[:]))
+	return exists
 }
 
 // Misses returns the counts of all existing topics in which readers have missed records.
 func (c *Catalog) Misses() (all []MissCount) {
 	c.misses.mu.Lock()
 	defer c.misses.mu.Unlock()
-	c.forgetMisses(len(c.misses.tallies))
-	for _, tally := range c.misses.tallies {
-		all = append(all, tally.MissCount)
+	for key, tally := range c.misses.tallies {
+		if c.hasTopicOf(key) {
+			all = append(all, tally.MissCount)
+		}
 	}
 	return all
 }
