@@ -88,11 +88,10 @@ func (c *Catalog) NoteSearch(t *Topic, sh logstore.Shard, millis, offset int64, 
 	if t.AckPolicy != UntilRead || millis <= 0 || millis >= c.now().Add(-c.replayWindow).UnixMilli() {
 		return
 	}
-	from := offset - 1
-	if older, err := partition.Count(c.store, sh, 0, offset); older == 0 && err == nil {
-		from = 0 // transaction markers may follow the deleted messages
+	if !partition.FollowsRemoved(c.store, sh, offset) {
+		return
 	}
-	c.NoteIncident(IncidentReadTooLate, t.Namespace, t.Name, min(partition.Removed(c.store, sh, from, offset), 1), func() string {
+	c.NoteIncident(IncidentReadTooLate, t.Namespace, t.Name, 1, func() string {
 		return reader() + ", which searched for a time before the replay window (the deleted records may all be older)"
 	})
 }

@@ -20,6 +20,20 @@ func Removed(s *logstore.Store, sh logstore.Shard, from, to int64) int64 {
 	return 0
 }
 
+// FollowsRemoved reports whether a deleted message is right before an offset, or anywhere before it
+// if the offset has the partition's oldest message. Transaction markers outlive their messages.
+func FollowsRemoved(s *logstore.Store, sh logstore.Shard, offset int64) bool {
+	if Removed(s, sh, max(offset-1, 0), offset) > 0 {
+		return true
+	}
+	first, _, err := Bounds(s, sh)
+	if err == nil {
+		first, err = SkipHidden(s, sh, first)
+	}
+	older, _ := s.LiveBetween(sh, min(first, offset), offset) // a deleted partition has no removed messages
+	return err == nil && older == 0 && Removed(s, sh, 0, offset) > 0
+}
+
 // Messages counts the messages that are or were at from <= offset < to. It may read, as Count does.
 func Messages(s *logstore.Store, sh logstore.Shard, from, to int64) int64 {
 	if from >= to {

@@ -62,3 +62,24 @@ func TestAbortsAreRememberedForLateReaders(t *testing.T) {
 		t.Errorf("%d aborted records are known before the first record and %d behind it, want 5 and 30", before, behind)
 	}
 }
+
+func TestAnOffsetFollowsRemovedMessagesAcrossLeadingMarkers(t *testing.T) {
+	t.Parallel()
+	m := newMarked(t)
+	for range 3 {
+		m.transact(2, 1, true) // the markers are at 2, 5 and 8
+	}
+	expect := func(offset int64, want bool) {
+		t.Helper()
+		if got := FollowsRemoved(m.s, m.sh, offset); got != want {
+			t.Errorf("offset %d follows removed messages: %t, want %t", offset, got, want)
+		}
+	}
+	expect(0, false)
+	expect(3, false)
+	m.commit(logstore.Delete(m.sh, logstore.Range{From: 0, To: 2}, logstore.Range{From: 6, To: 7}))
+	expect(3, true)
+	expect(4, false)
+	expect(6, false)
+	expect(7, true)
+}
