@@ -4,8 +4,7 @@ import (
 	"math"
 	"reflect"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
+	"sync"
 )
 
 // Flexible versions can express strings over stringMax bytes, but older versions cannot, and
@@ -44,9 +43,8 @@ func hasLongString(v reflect.Value) bool {
 			}
 		}
 	case reflect.Slice:
-		of := v.Type().Elem()
-		if of.Kind() != reflect.String && of.Kind() != reflect.Struct || of == reflect.TypeFor[kmsg.FetchRequestTopicPartition]() {
-			return false // bytes, numbers, and the many partitions of a fetch, which hold only numbers
+		if v.Len() == 0 || !hasStrings(v.Type()) {
+			return false // such as bytes, or the many partitions of a fetch
 		}
 		for i := range v.Len() {
 			if hasLongString(v.Index(i)) {
@@ -55,6 +53,28 @@ func hasLongString(v reflect.Value) bool {
 		}
 	}
 	return false
+}
+
+// typesWithStrings caches hasStrings by type.
+var typesWithStrings sync.Map
+
+// hasStrings reports whether a value of a type can contain a string. No kmsg type is recursive.
+func hasStrings(t reflect.Type) (has bool) {
+	if cached, is := typesWithStrings.Load(t); is {
+		return cached.(bool)
+	}
+	switch t.Kind() {
+	case reflect.String:
+		has = true
+	case reflect.Pointer, reflect.Slice:
+		has = hasStrings(t.Elem())
+	case reflect.Struct:
+		for i := range t.NumField() {
+			has = hasStrings(t.Field(i).Type) || has
+		}
+	}
+	typesWithStrings.Store(t, has)
+	return has
 }
 
 // shortenStrings shortens the strings over the limit in v, which must be settable. It copies the
