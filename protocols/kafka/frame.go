@@ -1,20 +1,11 @@
 package kafka
 
-import (
-	"math/bits"
-	"sync"
-)
-
 // frame is the memory of one request, without its size field. The frames of Produce and Fetch are
 // pooled, because they can be large and nothing keeps references into them. Other frames are left
 // to the garbage collector.
 type frame struct{ bytes []byte }
 
-// spareFrames has a pool for each power of two. The budget counts the size of a request, so a small
-// request that waits must not hold a large frame.
-var spareFrames [22]sync.Pool
-
-func sparesFor(size int) *sync.Pool { return &spareFrames[bits.Len(uint(min(size, trustedFrame)))] }
+var spareFrames spares[frame]
 
 // trustedFrame is how much memory is allocated based only on the size that a client announces.
 // Beyond it, memory grows with the received bytes. It is also the amount that is read at a time,
@@ -27,7 +18,7 @@ func takeFrame(size int) *frame {
 	if size < 4<<10 {
 		return &frame{bytes: make([]byte, 0, size)} // this frame is not pooled, so its request may keep references into it
 	}
-	f, _ := sparesFor(size).Get().(*frame)
+	f := spareFrames.take(min(size, trustedFrame))
 	if f == nil || cap(f.bytes) < min(size, trustedFrame) {
 		f = &frame{bytes: make([]byte, 0, min(size, trustedFrame))}
 	}
@@ -49,6 +40,6 @@ func (f *frame) grow(size int) int {
 
 func (f *frame) giveBack() {
 	if cap(f.bytes) >= 4<<10 && cap(f.bytes) <= largestSpareFrame {
-		sparesFor(cap(f.bytes)).Put(f)
+		spareFrames.put(min(cap(f.bytes), trustedFrame), f)
 	}
 }
