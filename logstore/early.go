@@ -20,12 +20,7 @@ func (s *Store) EarlyDelivery() EarlyDelivery {
 
 // waiterFor returns the request that waits for the fsync in place of r, which has Txn.OnDurable.
 func (s *Store) waiterFor(r *request) *request {
-	w, report := s.submitQueue.request(Txn{}), r.txn.OnDurable
-	s.committers.Add(1)
+	w := Notifier{s}.request(r.txn.OnDurable)
 	w.res.Seq = r.res.Seq
-	w.report = func(err error) {
-		s.committers.Add(-1)
-		report(err)
-	}
 	return w
 }

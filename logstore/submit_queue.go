@@ -16,6 +16,8 @@ type request struct {
 	size int        // upper bound of the entry's bytes
 	// seq is the sequence number assigned by the Sequencer, or 0 without one.
 	seq uint64
+	// awaits is the transaction for which WhenDurable waits, or 0.
+	awaits uint64
 	// forward is the local request that is waiting for this delivered proposal. It is nil for
 	// another node's proposal.
 	forward   *request
@@ -41,7 +43,7 @@ const (
 // request takes a request from the pool and initializes it for t.
 func (in *submitQueue) request(t Txn) *request {
 	r := in.pool.Get().(*request)
-	r.txn, r.size, r.seq = t, 0, 0
+	r.txn, r.size, r.seq, r.awaits = t, 0, 0, 0
 	r.forward, r.delivered, r.forceSync, r.staging = nil, nil, false, nil
 	r.res, r.err = Result{}, nil
 	if len(r.outage) > 0 { // the last committer got its answer first

@@ -151,6 +151,35 @@ func TestSteadyCommittersShareEachSync(t *testing.T) {
 	withSlowSyncs(t, SyncAlways, func(t *testing.T, l *slowSyncLog) { l.expectSharedSyncs(1) })
 }
 
+func TestWhenDurableWaitsOnlyForTheSyncOfItsTransaction(t *testing.T) {
+	withSlowSyncs(t, SyncAlways, func(t *testing.T, l *slowSyncLog) {
+		began, took := time.Now(), make(chan time.Duration, 2)
+		var seqs []uint64
+		for range 2 { // the first starts an fsync, which the second misses
+			l.add(l.a, Relaxed)
+			seqs = append(seqs, l.LastSeq())
+			synctest.Wait()
+		}
+		for _, seq := range seqs {
+			Notifier{l.Store}.WhenDurable(seq, func(err error) {
+				if err != nil || l.DurableSeq() < seq {
+					t.Errorf("transaction %d is reported (%v) when %d is durable", seq, err, l.DurableSeq())
+				}
+				took <- time.Since(began)
+			})
+		}
+		if first, second := <-took, <-took; first != fsyncTime || second < 2*fsyncTime {
+			t.Errorf("the reports came after %v and %v", first, second)
+		}
+		l.Close()
+		var reported error
+		Notifier{l.Store}.WhenDurable(seqs[0], func(err error) { reported = err })
+		if reported != ErrClosed || l.committers.Load() != 0 {
+			t.Errorf("a closed store reports %v, and has %d committers", reported, l.committers.Load())
+		}
+	})
+}
+
 func TestSyncsStopWaitingForCommittersThatDoNotReturn(t *testing.T) {
 	withSlowSyncs(t, SyncAlways, func(t *testing.T, l *slowSyncLog) {
 		const commits = 1000

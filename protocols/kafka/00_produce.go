@@ -105,6 +105,10 @@ func (c *call) produceContext(req *kmsg.ProduceRequest) (context.Context, contex
 	return context.WithTimeout(c.conn.ctx, time.Duration(req.TimeoutMillis)*time.Millisecond)
 }
 
+// partitionsInline bounds the responses that are encoded on the log's goroutines, to about 50 µs.
+// The log then knows how many requests wait for an fsync, and can let them share it.
+const partitionsInline = 512
+
 // answerDurable responds once transaction seq is durable. 0 means that there is no transaction.
 func (c *call) answerDurable(seq uint64, parts []produced, resp *kmsg.ProduceResponse) {
 	if seq == 0 {
@@ -112,7 +116,11 @@ func (c *call) answerDurable(seq uint64, parts []produced, resp *kmsg.ProduceRes
 		c.respond(resp)
 		return
 	}
-	c.server.durable.await(seq, func(err error) {
+	await := logstore.Notifier{Store: c.server.opts.Store}.WhenDurable
+	if cap(parts) > partitionsInline { // the capacity includes the refused partitions
+		await = c.server.durable.await
+	}
+	await(seq, func(err error) {
 		if err != nil {
 			for i := range parts {
 				parts[i].fail(err)

@@ -44,6 +44,7 @@ type broker struct {
 	bucket  bucket.Bucket // of the log; may be nil
 	cache   int64         // bytes for what the bucket has; 0: the default
 	disk    vfs.FS        // of the log; may be nil
+	syncs   bool          // the log confirms only after an fsync
 	serving sync.WaitGroup
 	pass    func(time.Duration) // puts the clock of the groups forward, if startGroups started the broker
 }
@@ -80,7 +81,11 @@ func (b *broker) prepare(change func(*Options)) {
 	t := b.t
 	t.Helper()
 	b.dir = t.TempDir()
-	store, err := logstore.Open(logstore.Options{Dir: b.dir, FS: b.disk, Sync: logstore.SyncOS, SegmentBytes: 8 << 20, Memory: budget.New(testMemory), Bucket: b.bucket, RemoteCache: b.cache})
+	policy := logstore.SyncOS
+	if b.syncs {
+		policy = logstore.SyncAlways
+	}
+	store, err := logstore.Open(logstore.Options{Dir: b.dir, FS: b.disk, Sync: policy, SegmentBytes: 8 << 20, Memory: budget.New(testMemory), Bucket: b.bucket, RemoteCache: b.cache})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,8 +8,8 @@ import (
 )
 
 // durability responds to requests once the writes that they made or saw are durable. It waits for
-// all of a server's requests together. Each time the log completes a group commit, all requests in
-// that group are answered, at the cost of one empty transaction instead of one each.
+// all of a server's requests together. Unlike logstore.Notifier, it runs the answers on its own
+// goroutines, so they may take time.
 type durability struct {
 	store   *logstore.Store
 	mu      sync.Mutex

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -106,6 +107,59 @@ func TestNoAnswerWaitsForAThirdSync(t *testing.T) {
 		}
 		answers.Wait()
 	})
+}
+
+func TestProducersThatReturnAtOnceShareEachSync(t *testing.T) {
+	t.Parallel()
+	const syncTime, rounds = 100 * time.Millisecond, 20
+	for name, c := range map[string]struct{ connections, inFlight int }{
+		"five requests in flight": {1, 5},
+		"eight producers":         {8, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var syncs atomic.Int64
+				b := &broker{t: t, syncs: true, disk: vfs.NewFault(vfs.NewMem(), func(op vfs.Op) error {
+					if op.Kind == vfs.OpSync {
+						time.Sleep(syncTime)
+						syncs.Add(1)
+					}
+					return nil
+				})}
+				b.prepare(nil)
+				b.server = New(b.opts)
+				req := produceRequest(12, b.topic("clicks", nil), 0, -1, batchOf(t, nil, "x"))
+				syncs.Store(0)
+				var producers sync.WaitGroup
+				for i := range c.connections {
+					r := b.dial()
+					producers.Go(func() {
+						type request struct {
+							id   int32
+							sent time.Time
+						}
+						var flying []request
+						for n := 0; n < rounds*c.inFlight || len(flying) > 0; {
+							if n < rounds*c.inFlight && len(flying) < c.inFlight {
+								time.Sleep(time.Duration(i+1) * syncTime / 500)
+								n, flying = n+1, append(flying, request{r.send(req), time.Now()})
+								continue
+							}
+							r.receive(req, flying[0].id)
+							if took := time.Since(flying[0].sent); took < syncTime {
+								t.Errorf("a response came after %v, before its fsync", took)
+							}
+							flying = flying[1:]
+						}
+					})
+				}
+				producers.Wait()
+				if n := syncs.Load(); n > rounds+3 {
+					t.Errorf("%d rounds of requests took %d fsyncs", rounds, n)
+				}
+			})
+		})
+	}
 }
 
 // When the log fails, those who wait are told.
