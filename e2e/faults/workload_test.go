@@ -297,7 +297,6 @@ func (w *workload) getter(queue string, r *rand.Rand) {
 			if err != nil {
 				return
 			}
-			k.replied()
 			if ok {
 				k.take(d)
 				err = k.act(r)

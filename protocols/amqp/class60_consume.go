@@ -108,13 +108,15 @@ type got struct {
 	content []byte // header and body frames
 }
 
+// get handles basic.get. Unlike the other synchronous methods, it does not wait until the channel's
+// acks are durable, because a polling worker would wait for an fsync for each job.
 func (ch *channel) get(m *wire.BasicGet) error {
 	c := ch.c
 	name, err := ch.queueName(m.Queue)
 	if err != nil {
 		return err
 	}
-	if err := c.settled(); err != nil {
+	if err := c.beforeGet(); err != nil {
 		return err
 	}
 	q, err := c.s.o.Queues.Find(c.vhost, name, c.owner)
@@ -145,14 +147,12 @@ func (ch *channel) get(m *wire.BasicGet) error {
 	}
 	if !ok {
 		c.s.counts.gotNothing.Add(1)
-		return ch.reply(&wire.BasicGetEmpty{})
+		ch.write(&wire.BasicGetEmpty{})
+		return c.out.Await()
 	}
 	c.s.counts.got.Add(1)
 	c.Charge(quota.Fetch, len(g.content))
 	g.MessageCount = clamp(left)
-	if err := ch.syncAcks(); err != nil {
-		return err
-	}
 	ch.out.Lock()
 	g.DeliveryTag = ch.ledger.EnterGot(g.lease, m.NoAck)
 	if b := g.AppendFrame(c.out.Begin(), ch.id); len(g.content) > budget.Small {

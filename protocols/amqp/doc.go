@@ -7,7 +7,8 @@
 //     confirm, and a channel's confirms are in ascending order.
 //   - The publishes, acks and rejects of an AMQP transaction form one log transaction.
 //   - A synchronous method sees the effects of everything sent earlier on its connection. Its
-//     response implies that the channel's earlier acknowledgements are on disk.
+//     response implies that the channel's earlier acknowledgements are on disk, except for
+//     basic.get.
 //   - A delivery is recorded in the channel's ledger before it is sent, so its ack cannot arrive
 //     too early. Closing a channel immediately requeues its unacknowledged messages.
 //   - Without a quorum, requests that expect a response fail: publishes in confirm mode are nacked,

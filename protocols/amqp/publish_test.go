@@ -347,7 +347,9 @@ func TestConfirmSurvivesPowerCut(t *testing.T) {
 	if err := d.Ack(false); err != nil {
 		t.Fatal(err)
 	}
-	// The answer to this means that the acknowledgement before it holds.
+	if err := ch.Qos(0, 0, false); err != nil { // its response means that the ack is durable
+		t.Fatal(err)
+	}
 	if d, ok, err := ch.Get("orders", false); err != nil || !ok || string(d.Body) != "b" {
 		t.Fatal(ok, err)
 	}

@@ -205,6 +205,41 @@ func get(s *stand) operation {
 	})
 }
 
+// afterAck times a request that directly follows the ack of a message.
+func afterAck(s *stand, ch *amqp.Channel, request func() error) operation {
+	return func() []time.Duration {
+		d, _, err := ch.Get(s.name, false)
+		s.must(err)
+		time.Sleep(10 * unit) // the claim reaches the disk
+		s.must(d.Ack(false))
+		return timed(func() { s.must(request()) })()
+	}
+}
+
+func getAfterAck(s *stand) operation {
+	ch := s.queue(4 * samples)
+	return afterAck(s, ch, func() error {
+		d, _, err := ch.Get(s.name, false)
+		return errors.Join(err, d.Ack(false))
+	})
+}
+
+// emptyGetAfterAck is a worker that polls a queue with a higher priority before each job.
+func emptyGetAfterAck(s *stand) operation {
+	ch := s.queue(2 * samples)
+	urgent, err := ch.QueueDeclare(s.name+"-urgent", true, false, false, false, nil)
+	s.must(err)
+	return afterAck(s, ch, func() error {
+		_, _, err := ch.Get(urgent.Name, false)
+		return err
+	})
+}
+
+func qosAfterAck(s *stand) operation {
+	ch := s.queue(2 * samples)
+	return afterAck(s, ch, func() error { return ch.Qos(1, 0, false) })
+}
+
 // call is a request and its reply, both transient and without confirms or acknowledgements.
 func call(s *stand) operation {
 	listen := func() (*amqp.Channel, string, <-chan amqp.Delivery) {
