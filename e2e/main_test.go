@@ -41,6 +41,7 @@ var realTime = sim.RealTime{
 
 	"TestBenchFindsEveryMessageOfTheBroker":     measuresMemory,
 	"TestHostileClientsHarmNobodyElse":          measuresMemory,
+	"TestLargeBodiesReuseTheirBuffers":          measuresMemory,
 	"TestLargestBodiesStayWithinTheMemoryLimit": measuresMemory,
 	"TestLargestLoginsStayWithinTheMemoryLimit": measuresMemory,
 

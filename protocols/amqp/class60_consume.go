@@ -7,6 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -132,16 +133,15 @@ func (ch *channel) get(m *wire.BasicGet) error {
 		defer ch.out.Unlock()
 		ch.convert(d, originOf(q))
 		g.lease, g.Redelivered = d.Lease, d.Redelivered
-		g.content = append(append(g.content, ch.delivered.Exchange...), ch.delivered.RoutingKey...)
-		names := len(g.content)
-		g.content = slices.Grow(g.content, wire.ContentBytes(len(ch.delivered.Properties), len(ch.delivered.Body), c.frameMax))
-		g.content = wire.AppendContent(g.content, ch.id, ch.delivered.Properties, ch.delivered.Body, c.frameMax)
-		g.Exchange, g.RoutingKey = g.content[:len(ch.delivered.Exchange)], g.content[len(ch.delivered.Exchange):names]
-		g.content = g.content[names:]
+		m := &ch.delivered
+		names := slices.Concat(m.Exchange, m.RoutingKey)
+		g.Exchange, g.RoutingKey = names[:len(m.Exchange)], names[len(m.Exchange):]
+		g.content = stream.Spare(wire.ContentBytes(len(m.Properties), len(m.Body), c.frameMax))
+		g.content = wire.AppendContent(g.content, ch.id, m.Properties, m.Body, c.frameMax)
 		ch.forgetDelivered(len(g.content))
 		c.getting.Pin(g.content)
 	})
-	defer c.getting.Unpin(g.content)
+	c.getting.Unpin(g.content) // the writer counts it next
 	if err != nil {
 		return err
 	}
@@ -156,9 +156,10 @@ func (ch *channel) get(m *wire.BasicGet) error {
 	ch.out.Lock()
 	g.DeliveryTag = ch.ledger.EnterGot(g.lease, m.NoAck)
 	if b := g.AppendFrame(c.out.Begin(), ch.id); len(g.content) > budget.Small {
-		c.out.EndWith(b, g.content)
+		c.out.EndWithSpare(b, g.content)
 	} else {
 		c.out.End(append(b, g.content...))
+		stream.Recycle(g.content)
 	}
 	ch.out.Unlock()
 	return c.out.Await()

@@ -3,6 +3,7 @@ package amqp
 import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -39,7 +40,7 @@ func (ch *channel) growBody(n int) error {
 		}
 	}
 	if need > cap(t.body) {
-		t.body = append(make([]byte, 0, min(whole, 8*need)), t.body...)
+		t.body = stream.Regrow(t.body, min(whole, 8*need))
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
@@ -39,8 +40,7 @@ const (
 )
 
 const (
-	bodyKept       = 64 << 10 // a body buffer up to this size is reused for the next message
-	propertiesKept = 4 << 10  // a properties buffer up to this size is reused too
+	propertiesKept = 4 << 10 // a properties buffer up to this size is reused for the next message
 	// unfinishedMax limits a connection's partly received messages, as a multiple of the maximum
 	// message size.
 	unfinishedMax = 8
@@ -48,10 +48,8 @@ const (
 
 func (t *content) reset() {
 	t.state = contentNone
-	if cap(t.body) > bodyKept {
-		t.body = nil
-	}
-	t.body = t.body[:0]
+	stream.Recycle(t.body)
+	t.body = nil
 	if cap(t.properties) > propertiesKept {
 		t.properties = nil
 	}

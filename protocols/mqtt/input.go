@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 const (
@@ -49,8 +50,10 @@ func (in *input) capacity(size int) []byte {
 		in.reads, in.peak = 0, 0
 	}
 	if want = in.afford(want, size); want != len(in.buf) {
-		in.buf = make([]byte, want)
+		old := in.buf
+		in.buf = stream.Spare(want)[:want]
 		copy(in.buf, rest)
+		stream.Recycle(old)
 	} else if in.from > 0 {
 		copy(in.buf, rest)
 	}

@@ -8,6 +8,7 @@
 //   - Writer charges pending output to the memory budget if it is given an account.
 //   - Roster tracks a server's connections, and can wait for all of them to close.
 //   - Cutoff closes a connection that is ending, if its client keeps publishing.
+//   - Spare and Recycle share the buffers of large messages among all connections.
 //   - An idle connection keeps a small read buffer and no write buffer.
 //
 // Callers are responsible for backpressure. They check Writer.Room before adding deliveries, and

@@ -125,16 +125,22 @@ func (w *Writer) End(b []byte) {
 
 // insert holds bytes that are written at a position in the buffer without being copied into it.
 type insert struct {
-	at    int
-	bytes []byte
+	at      int
+	bytes   []byte
+	isSpare bool // the writer recycles the bytes
 }
 
 // EndWith is like End, for a non-empty buffer that is followed by immutable bytes. Those bytes are
 // not copied, so many writers can share one large message.
-func (w *Writer) EndWith(b, constant []byte) {
+func (w *Writer) EndWith(b, constant []byte) { w.endWith(b, insert{len(b), constant, false}) }
+
+// EndWithSpare is like EndWith, but takes over a buffer from Spare, and recycles it.
+func (w *Writer) EndWithSpare(b, spare []byte) { w.endWith(b, insert{len(b), spare, true}) }
+
+func (w *Writer) endWith(b []byte, in insert) {
 	if w.err == nil && !w.closing {
-		w.inserts, w.inserted = append(w.inserts, insert{len(b), constant}), w.inserted+len(constant)
-		w.account.Pin(constant)
+		w.inserts, w.inserted = append(w.inserts, in), w.inserted+len(in.bytes)
+		w.account.Pin(in.bytes)
 	}
 	w.End(b)
 }
@@ -244,6 +250,9 @@ func (w *Writer) run() {
 			w.flush((*out)[from:in.at])
 			w.flush(in.bytes)
 			w.account.Unpin(in.bytes)
+			if in.isSpare {
+				Recycle(in.bytes)
+			}
 			from, inserts[i] = in.at, insert{}
 		}
 		w.flush((*out)[from:])

@@ -42,7 +42,7 @@ var table = []struct {
 	{"the same, among twelve publishers", deliverAmongTwelve, waits{2, 1}, waits{4, 4}, true},
 	{"a delivery, from the previous ack", deliverNext, waits{0, 1}, waits{3, 3}, true},
 	{"a get", get, waits{0, 1}, waits{2, 3}, false},
-	{"the same, right after an ack", getAfterAck, waits{0, 1}, waits{3, 4}, true},
+	{"the same, right after an ack", getAfterAck, waits{0, 1}, waits{3, 3}, true},
 	{"an empty get, right after an ack", emptyGetAfterAck, waits{0, 1}, waits{3, 4}, true},
 	{"a qos, right after an ack", qosAfterAck, waits{1, 1}, waits{2, 3}, false},
 	{"a call through exclusive queues", call, waits{0, 2}, waits{4, 6}, false},

@@ -3,6 +3,8 @@ package wire
 import (
 	"bytes"
 	"strconv"
+
+	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 const (
@@ -79,6 +81,9 @@ func (p *Parser) Unfinished() *Frame { return &p.frame }
 func (p *Parser) Forget() {
 	clear(p.frame.Headers)
 	p.frame = Frame{Headers: kept(p.frame.Headers, headersKept)}
+	if cap(p.body) > bytesKept {
+		stream.Recycle(p.body)
+	}
 	p.head, p.body = kept(p.head, bytesKept), kept(p.body, bytesKept)
 	p.lineAt, p.lines, p.inBody, p.reserved = 0, 0, false, 0
 }
@@ -307,7 +312,7 @@ func (p *Parser) growBody(need int) error {
 		}
 	}
 	if need > cap(p.body) {
-		p.body = append(make([]byte, 0, min(whole, 8*need, max(Unreserved, p.reserved))), p.body...)
+		p.body = stream.Regrow(p.body, min(whole, 8*need, max(Unreserved, p.reserved)))
 	}
 	return nil
 }
