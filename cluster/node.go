@@ -37,6 +37,7 @@ type Node struct {
 	view        clusterView
 	readDelay   readDelay
 	erasure     erasure
+	isNew       atomic.Bool     // the directory joins for the first time; see confirmed.go
 	streamBytes atomic.Int64    // size of the replicated log; set only on the leader
 	alarmMin    atomic.Int64    // Room.Min of the disk that blocks publishers, or 0
 	unapplied   atomic.Uint64   // beat.Pending; a heartbeat must not wait for the log's lock
@@ -132,7 +133,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 		return nil, err
 	}
 	n.replicated = newReplicatedLog(&p.o, p.b, n.s, n.events)
-	n.replicated.live, n.replicated.situation = n.Live, n.situation
+	n.replicated.live, n.replicated.situation, n.replicated.awaitConfirmed = n.Live, n.situation, n.awaitConfirmed
 	if n.bodies != nil {
 		n.bodies.attach(n.replicated)
 	}
@@ -223,6 +224,15 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 	if n.held != nil {
 		n.held.close()
 		n.held = nil
+	}
+	n.isNew.Store(len(n.o.External) == 0 && !n.p.home.hasJoined(n.o, n.s.identity))
+	if err := n.answerPositions(epoch); err != nil {
+		return 0, err
+	}
+	if n.isNew.Load() {
+		if err := n.awaitIntroduction(ctx); err != nil {
+			return 0, err
+		}
 	}
 	n.o.Logf("joined the cluster '%s' in epoch %d", n.o.Name, epoch)
 	if err := n.p.noteJoined(n); err != nil {

@@ -57,6 +57,8 @@ type replicatedLog struct {
 	live      func() []Member // members to fetch damaged batches from
 	// situation returns the cluster as the node sees it. It is nil during offline recovery.
 	situation func(now time.Time) situation
+	// awaitConfirmed is Node.awaitConfirmed, or nil during offline recovery.
+	awaitConfirmed func(context.Context) bool
 
 	refused     atomic.Int64
 	incarnation uint64 // random id of this process, included in its chunks

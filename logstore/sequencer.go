@@ -75,6 +75,26 @@ func (s *Store) CatchUp(ctx context.Context) error {
 	return err
 }
 
+// ReadingSequencer is a Sequencer that can catch up without a write.
+type ReadingSequencer interface {
+	// AwaitConfirmed waits until the store has applied every transaction that any store had applied
+	// before the call. It returns false if it cannot be sure of that.
+	AwaitConfirmed(ctx context.Context) bool
+}
+
+// ReadBarrier catches up for a request that may change nothing.
+type ReadBarrier struct{ Store *Store }
+
+// Await is like Store.CatchUp, but usually waits for no disk. It does not wait for this node's
+// proposals in flight either, so it cannot resolve an unknown outcome.
+func (b ReadBarrier) Await(ctx context.Context) error {
+	s := b.Store
+	if seq, is := s.opts.Sequencer.(ReadingSequencer); is && seq.AwaitConfirmed(ctx) {
+		return s.AwaitDurable(ctx) // a local request, which makes the applied records readable
+	}
+	return s.CatchUp(ctx)
+}
+
 // absentKey is a key that is never set.
 const absentKey = "-"
 

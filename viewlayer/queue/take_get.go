@@ -101,7 +101,7 @@ func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (l
 	}
 	if err == nil && n == 0 && q.v.clustered {
 		// Before reporting an empty queue, catch up with messages that other nodes have confirmed.
-		if err = q.v.catchUp(ctx); err == nil {
+		if err = q.v.follower.catchUpToRead(ctx); err == nil {
 			err = q.quiesce(ctx, afterCatchUp) // frees offers without credit for this Get
 		}
 		if err == nil {

@@ -240,6 +240,30 @@ func qosAfterAck(s *stand) operation {
 	return afterAck(s, ch, func() error { return ch.Qos(1, 0, false) })
 }
 
+// repeated times a declaration that has been made before.
+func repeated(s *stand, declare func() error) operation {
+	s.must(declare())
+	return timed(func() { s.must(declare()) })
+}
+
+func redeclareQueue(s *stand) operation {
+	ch := s.channel()
+	return repeated(s, func() error {
+		_, err := ch.QueueDeclare(s.name, true, false, false, false, nil)
+		return err
+	})
+}
+
+func redeclareExchange(s *stand) operation {
+	ch := s.channel()
+	return repeated(s, func() error { return ch.ExchangeDeclare(s.name, "topic", true, false, false, false, nil) })
+}
+
+func rebind(s *stand) operation {
+	ch := s.queue(0)
+	return repeated(s, func() error { return ch.QueueBind(s.name, "key", "amq.direct", false, nil) })
+}
+
 // call is a request and its reply, both transient and without confirms or acknowledgements.
 func call(s *stand) operation {
 	listen := func() (*amqp.Channel, string, <-chan amqp.Delivery) {

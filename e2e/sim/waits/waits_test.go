@@ -43,8 +43,11 @@ var table = []struct {
 	{"a delivery, from the previous ack", deliverNext, waits{0, 1}, waits{3, 3}, true},
 	{"a get", get, waits{0, 1}, waits{2, 3}, false},
 	{"the same, right after an ack", getAfterAck, waits{0, 1}, waits{3, 3}, true},
-	{"an empty get, right after an ack", emptyGetAfterAck, waits{0, 1}, waits{3, 4}, true},
+	{"an empty get, right after an ack", emptyGetAfterAck, waits{0, 1}, waits{0, 2}, false},
 	{"a qos, right after an ack", qosAfterAck, waits{1, 1}, waits{2, 3}, false},
+	{"declaring a queue that exists", redeclareQueue, waits{0, 1}, waits{0, 2}, false},
+	{"the same for an exchange", redeclareExchange, waits{0, 1}, waits{0, 2}, false},
+	{"the same for a binding", rebind, waits{0, 1}, waits{0, 2}, false},
 	{"a call through exclusive queues", call, waits{0, 2}, waits{4, 6}, false},
 }
 

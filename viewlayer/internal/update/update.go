@@ -30,20 +30,22 @@ func CatchUpToRefuse(isRefusal func(error) bool) Freshness { return Freshness{is
 
 // Run calls try until its error is not logstore.ErrConflict, or ctx ends.
 func Run(ctx context.Context, s *logstore.Store, f Freshness, try func() error) error {
-	for mustCatchUp, mayLag := f.first, f.isRefusal != nil && s.IsFollowing(); ; {
-		if mustCatchUp {
-			if err := s.CatchUp(ctx); err != nil {
-				return err
-			}
-			mustCatchUp, mayLag = false, false
+	if f.first {
+		if err := (logstore.ReadBarrier{Store: s}).Await(ctx); err != nil {
+			return err
 		}
+	}
+	for mayLag := f.isRefusal != nil && s.IsFollowing(); ; {
 		switch err := try(); {
 		case errors.Is(err, logstore.ErrConflict):
 			if err := ctx.Err(); err != nil {
 				return err
 			}
 		case mayLag && f.isRefusal(err):
-			mustCatchUp = true
+			mayLag = false
+			if err := s.CatchUp(ctx); err != nil {
+				return err
+			}
 		default:
 			return err
 		}
