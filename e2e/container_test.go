@@ -174,7 +174,7 @@ func otherNetworks(t *testing.T, e *harness.Engine, image *harness.Image) {
 		{Network: routed},
 		{Network: e.Attach("pod"), Env: []string{"KUBERNETES_SERVICE_HOST=kubernetes.invalid"}},
 		{Network: e.Attach("off"), Env: []string{"POLYLOG_CONTAINER_GUESS=false"}},
-		{Network: e.Attach("users"), Env: []string{"POLYLOG_USERS=[{name: guest, password: guest}]"}},
+		{Network: e.Attach("users"), Env: []string{"POLYLOG_USERS=[{name: guest, password: guest}]", "POLYLOG_MQTT_ANONYMOUS=local"}},
 	} {
 		c.Image = image
 		must(t, e.Run(c).AwaitHealthy())

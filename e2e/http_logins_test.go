@@ -60,7 +60,7 @@ func (s *authService) env(paths ...string) []string {
 	for _, path := range paths {
 		env = append(env, "POLYLOG_LOGINS_HTTP_"+strings.ToUpper(path)+"="+s.URL+"/"+path)
 	}
-	return env
+	return append(env, harness.AnonymousLocal()...) // tests publish to external users without a login
 }
 
 func (s *authService) set(action, pattern string) {
@@ -115,7 +115,8 @@ func dialAsAnn(t *testing.T, b *harness.Broker) *amqp.Connection {
 }
 
 // RabbitMQ 4 sends these fields for the same operations. It also asks for write on the MQTT queue.
-// Only Polylog asks about "q.#", to decide whether the new queue is open to MQTT.
+// Only Polylog asks about "q.#", to decide whether the new queue is open to MQTT, and about "d", to
+// decide whether the publish may create that topic.
 func TestAnHTTPServiceGetsRabbitMQsFields(t *testing.T) {
 	t.Parallel()
 	s := startAuthService(t)
@@ -149,6 +150,7 @@ func TestAnHTTPServiceGetsRabbitMQsFields(t *testing.T) {
 			"/resource client_id=cid name=mqtt-subscription-cidqos1 permission=read resource=queue" + who + "vhost=/",
 			"/resource client_id=cid name=amq.topic permission=write resource=exchange" + who + "vhost=/",
 			"/topic name=amq.topic permission=write resource=topic routing_key=d.1.5" + who + "variable_map.client_id=cid " + variables,
+			"/resource client_id=cid name=d permission=configure resource=queue" + who + "vhost=/",
 		}
 		if got := s.take(); !slices.Equal(got, want) {
 			t.Errorf("%s:\n%s", method, strings.Join(got, "\n"))

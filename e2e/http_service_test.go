@@ -147,8 +147,9 @@ func TestHTTPServiceUsersQueueLocksNoDeviceOut(t *testing.T) {
 	b := harness.Start(t, harness.Options{Env: s.env(authPaths...)})
 	s.set("deny", `routing_key=(narrow|secret)\.#|(resource=queue|name=amq.default).*username=pump`)
 	pump, ch := client.ConnectDevice(t, b, "pump", "pump"), client.OpenChannel(t, dialAsAnn(t, b))
-	pump.Send(&paho.Publish{Topic: "adopted/early", QoS: 1})
-	pump.Send(&paho.Publish{Topic: "secret/early", QoS: 1})
+	creator := client.ConnectDevice(t, b, "creator", "creator")
+	creator.Send(&paho.Publish{Topic: "adopted/early", QoS: 1})
+	creator.Send(&paho.Publish{Topic: "secret/early", QoS: 1})
 	watcher := client.ConnectDevice(t, b, "ann", "watcher", "+/pump", "+/unbound")
 	for _, name := range []string{"wide", "narrow", "adopted"} {
 		client.Declare(t, ch, name, nil)

@@ -19,7 +19,7 @@ func TestOperatorManagesAVhostThroughAnyNode(t *testing.T) {
 	sim.Test(t)
 	n := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
 	admin.LoginSays(t, n[0], "vhost add shop -default-queue-type quorum", 0)
-	admin.LoginSays(t, n[1], "user add app -tags management", 0, "added user app", "Kafka clients on other machines must log in")
+	admin.LoginSays(t, n[1], "user add app -tags management", 0, "added user app", "clients must now log in")
 	admin.LoginSays(t, n[2], "user add app", 1, "exists")
 	admin.LoginSays(t, n[0], "permission set app ^app ^app|^amq.default$ ^app -vhost shop", 0)
 	admin.LoginSays(t, n[1], "user list", 0, "app management log")

@@ -21,8 +21,9 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// shopDefinitions has the user app with the password "sesame".
-const shopDefinitions = `{"users": [{"name": "app", "password": "sesame", "tags": "", "limits": {"max-channels": 2}}],
+// shopDefinitions has the user app with the password "sesame", and keeps guest.
+const shopDefinitions = `{"users": [{"name": "app", "password": "sesame", "tags": "", "limits": {"max-channels": 2}},
+{"name": "guest", "password": "guest", "tags": "administrator"}],
 "vhosts": [{"name": "shop"}],
 "permissions": [{"user": "app", "vhost": "shop", "configure": ".*", "write": ".*", "read": ".*"}],
 "parameters": [{"vhost": "shop", "component": "vhost-limits", "name": "limits", "value": {"max-connections": 2, "max-queues": 1}}],
@@ -39,7 +40,7 @@ func withDefinitions(t *testing.T, text string) []string {
 func TestOperatorSetsPoliciesAndLimitsOnThreeNodes(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
-	n := harness.StartCluster(t, harness.ClusterOptions{Args: withDefinitions(t, shopDefinitions)}).Nodes
+	n := harness.StartCluster(t, harness.ClusterOptions{Args: withDefinitions(t, shopDefinitions), Env: harness.AnonymousLocal()}).Nodes
 	admin.AwaitAPI(t, n[0], "queues/%2F/dead", `"name":"dead"`)
 
 	t.Run("policies", func(t *testing.T) {

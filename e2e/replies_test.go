@@ -31,7 +31,7 @@ func replyTo(request *kgo.Record) *kgo.Record {
 }
 
 func startWithReplyTopic(t *testing.T) *harness.Broker {
-	b := harness.Start(t, harness.Options{})
+	b := harness.Start(t, harness.Options{Env: harness.AnonymousLocal()})
 	createReplyTopic(t, b)
 	return b
 }

@@ -206,7 +206,7 @@ func checkProtocolsAgree(t *testing.T, may map[string]bool) {
 
 func TestKeyRulesHoldThroughRouteExchange(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{})
+	b := harness.Start(t, harness.Options{Env: harness.AnonymousLocal()})
 	admin.LoginSays(t, b, "user add ann", 0)
 	admin := newProbedVhost(t, b, "site", false)
 	apiStep("PUT", "permissions/%s/ann", `{"configure":"","write":"^routed$","read":""}`).do(admin)

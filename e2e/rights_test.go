@@ -166,9 +166,9 @@ func TestWhatOneProtocolRefusesAllRefuse(t *testing.T) {
 
 func TestADeviceDoesNotOpenAKafkaTopicByComingFirst(t *testing.T) {
 	t.Parallel()
-	b := harness.Start(t, harness.Options{})
+	b := harness.Start(t, harness.Options{Env: harness.AnonymousLocal()})
 	admin.LoginSays(t, b, "user add device", 0)
-	admin.LoginSays(t, b, "permission set device ^x ^amq.topic$ ^amq.topic$", 0)
+	admin.LoginSays(t, b, "permission set device ^orders$ ^amq.topic$ ^amq.topic$", 0)
 	device := rightsClient{t, b, "device"}
 	must(t, device.publishByMQTT())
 	client.CreateTopic(t, b, "orders", 2)
@@ -182,7 +182,7 @@ func TestCreatingATopicGivesNoRightOnWhatDevicesHavePublished(t *testing.T) {
 	b := harness.Start(t, harness.Options{})
 	adm := kadm.NewClient(client.Kafka(t, b, kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())))
 	for _, command := range []string{
-		"user add device", "permission set device ^x ^amq.topic$ ^amq.topic$", "user add creator",
+		"user add device", "permission set device ^orders$ ^amq.topic$ ^amq.topic$", "user add creator",
 		"user add limited", "permission set limited .* .* .*", "permission set-topic limited amq.topic ^own ^own",
 		"user add tuner", "permission set tuner .* .* .*", "permission set-topic tuner amq.topic ^own ^own",
 	} {

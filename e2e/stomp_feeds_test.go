@@ -185,6 +185,7 @@ func TestAFeedFromAClustersBackupServesASingleNode(t *testing.T) {
 	admin.AwaitAPI(t, b, "bindings", "stomp-feed-")
 	must(t, errors.Join(b.Kill(), w.Nodes[1].Kill(), w.Nodes[2].Kill()))
 	b.Single(true)
+	b.Setenv("POLYLOG_CLUSTER_SERVE_ALONE", "true")
 	must(t, b.Start())
 	awaitNoQueues(t, b)
 	c := client.DialSTOMP(t, b.STOMP)

@@ -259,7 +259,9 @@ func testManifest(n *namespace) {
 		--from-literal username=app --from-literal password=secret`)
 	apply("git show "+harness.LastRelease+":deploy/kubernetes.yaml", "released")
 	n.startClients()
-	n.plannedStep("applying the new manifest", func() { apply(`sed 's/^          kafka:$/          cluster: {tls: false}\n&/' deploy/kubernetes.yaml`, "latest") })
+	n.plannedStep("applying the new manifest", func() {
+		apply(`sed 's/^          kafka:$/          cluster: {tls: false}\n&/' deploy/kubernetes.yaml`, "latest")
+	})
 	n.plannedStep("moving to Helm", func() {
 		n.run(install + "--take-ownership --force-conflicts --set existingSecret=polylog --set config.cluster.tls=false")
 		n.settle(3)
