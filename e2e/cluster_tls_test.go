@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -61,4 +63,33 @@ func TestNodesNameAnotherTLSSettingOrSecretAndLoseNothing(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// The steps are those of the upgrade guide, except that the first node misses the first one.
+func TestRollingUpgradeAndTheSwitchToTLSLoseNothing(t *testing.T) {
+	u := startUpgrade(t, harness.LastRelease, "a", "b")
+	load := traffic.StartLoad(t, u.Cluster, "orders")
+	u.publish()
+	first := u.Nodes[0]
+	first.UseBinary(u.current)
+	first.Setenv("POLYLOG_CLUSTER_TLS", "true")
+	must(t, errors.Join(first.Stop(), first.Begin()))
+	awaitMismatch(t, first, "POLYLOG_CLUSTER_TLS=false")
+	load.AwaitMore(t, 100)
+	first.Setenv("POLYLOG_CLUSTER_TLS", "false")
+	for _, b := range u.Nodes {
+		u.restart(b, 3, u.current)
+		load.AwaitMore(t, 100)
+		u.publish()
+	}
+	for _, b := range u.Nodes {
+		b.Setenv("POLYLOG_CLUSTER_TLS", "true")
+		b.Setenv("POLYLOG_CLUSTER_SECRET", "never sent in plaintext")
+		must(t, errors.Join(b.Stop(), b.Begin()))
+	}
+	must(t, u.AwaitReady())
+	load.AwaitMore(t, 100)
+	u.publish()
+	client.ExpectConsumed(t, client.DialAMQP(t, first), "a", u.sent)
+	load.Check(t, u.Nodes[1])
 }

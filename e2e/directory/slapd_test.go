@@ -107,5 +107,5 @@ func (s *slapd) env(changes ...string) []string {
 	}, changes...) {
 		env = append(env, "POLYLOG_LOGINS_"+setting)
 	}
-	return env
+	return harness.AnonymousLocal(env...) // tests publish without a login
 }

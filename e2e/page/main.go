@@ -55,7 +55,7 @@ func run(script string, args []string) (err error) {
 		return err
 	}
 	defer os.RemoveAll(bucket)
-	broker, err := harness.Launch(harness.Options{Alone: true, STOMP: true, Env: issuer.Env(), Args: []string{
+	broker, err := harness.Launch(harness.Options{Alone: true, STOMP: true, Env: harness.AnonymousLocal(issuer.Env()...), Args: []string{
 		"--set", "group.initial_delay=0s", "--set", "tier.url=" + bucket, "--set", "tier.object_min=64KiB",
 		"--set", "oauth.client_id=ui", "--set", "oauth.client_parameters=audience=polylog&resource=urn:polylog",
 	}})
