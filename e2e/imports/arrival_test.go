@@ -53,7 +53,7 @@ func TestTheDryRunNamesThePresentClientsThatItAffects(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
 	j := newJoinedSides(t, map[string]amqp.Table{"billing": nil})
-	j.importSays("-both -dry-run", 0, "ends anonymous access", "kafka.anonymous=all")
+	j.importSays("-both -dry-run", 0, "ends anonymous access", "set kafka.anonymous")
 	j.here.put("vhosts/shop", "{}")
 	j.here.put("users/mover", `{"password":"for-kafka","tags":""}`)
 	j.here.put("permissions/shop/mover", `{"configure":"","write":"^payments$","read":""}`)

@@ -97,7 +97,7 @@ type crossing struct {
 }
 
 func newCrossing(t *testing.T, amqpAddress, httpAddress string) crossing {
-	b := harness.Start(t, harness.Options{})
+	b := harness.Start(t, harness.Options{Env: harness.AnonymousLocal()})
 	j := joinedSides{t: t, b: b, there: rabbitSide{t, amqpAddress, httpAddress}, here: rabbitSide{t, b.AMQP, b.HTTP}}
 	return crossing{j, j.there.furnish(nil)}
 }

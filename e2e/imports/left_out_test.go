@@ -330,7 +330,7 @@ func TestImportFromKafkaLeavesAGroupThatItsUserMayNotRead(t *testing.T) {
 	fake, err := kfake.NewCluster(kfake.NumBrokers(1))
 	must(t, err)
 	t.Cleanup(fake.Close)
-	b := harness.Start(t, harness.Options{})
+	b := harness.Start(t, harness.Options{Env: harness.AnonymousLocal()})
 	there, here := newKafkaBroker(t, fake.ListenAddrs()[0]), newKafkaBroker(t, b.Kafka)
 	there.create("orders", 1)
 	client.Produce(t, there.client(), importedRecords("orders", 0, 10)...)

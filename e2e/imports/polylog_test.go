@@ -23,7 +23,7 @@ const (
 
 func TestImportFromPolylogWarnsOfWhatItDoesNotCarry(t *testing.T) {
 	t.Parallel()
-	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	source, b := harness.Start(t, harness.Options{Alone: true, Env: harness.AnonymousLocal()}), harness.Start(t, harness.Options{Env: harness.AnonymousLocal()})
 	ch := rabbitSide{t, source.AMQP, source.HTTP}.furnish(map[string]amqp.Table{
 		"plain": nil, "kept": {"x-ack-policy": "until-read"}, "log": {"x-queue-type": "stream"},
 		"later": {"x-queue-type": "quorum", "x-delayed-retry-type": "all", "x-delayed-retry-min": int32(3_600_000)},
@@ -68,7 +68,7 @@ func TestImportFromPolylogWarnsOfWhatItDoesNotCarry(t *testing.T) {
 func TestImportFromPolylogDoesNotFinishBehindAnOpenTransaction(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
-	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	source, b := harness.Start(t, harness.Options{Alone: true, Env: harness.AnonymousLocal()}), harness.Start(t, harness.Options{Env: harness.AnonymousLocal()})
 	rabbitSide{t, source.AMQP, source.HTTP}.furnish(nil)
 	ch := client.OpenChannel(t, client.DialAMQP(t, source))
 	client.Declare(t, ch, "jobs", nil)
@@ -99,7 +99,7 @@ func TestImportFromPolylogDoesNotFinishBehindAnOpenTransaction(t *testing.T) {
 func TestImportDoesNotFinishAStreamThatWasWrittenAfterItsCopy(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
-	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	source, b := harness.Start(t, harness.Options{Alone: true, Env: harness.AnonymousLocal()}), harness.Start(t, harness.Options{Env: harness.AnonymousLocal()})
 	rabbitSide{t, source.AMQP, source.HTTP}.furnish(nil)
 	there, here := client.OpenChannel(t, client.DialAMQP(t, source)), client.OpenChannel(t, client.DialAMQP(t, b))
 	client.Declare(t, there, "log", amqp.Table{"x-queue-type": "stream"})

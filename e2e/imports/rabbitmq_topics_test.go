@@ -22,7 +22,7 @@ const paidRelay = "polylog.to.topic.paid"
 func withBoundTopic(t *testing.T, billing amqp.Table, flags string) joinedSides {
 	t.Parallel()
 	sim.Only(t, 1)
-	source := harness.Start(t, harness.Options{Alone: true})
+	source := harness.Start(t, harness.Options{Alone: true, Env: harness.AnonymousLocal()})
 	b := harness.Start(t, harness.Options{Env: []string{"POLYLOG_KAFKA_VHOSTS=shop"}})
 	j := joinedSides{t, source, b, rabbitSide{t, source.AMQP, source.HTTP}, rabbitSide{t, b.AMQP, b.HTTP}}
 	j.there.furnish(map[string]amqp.Table{"billing": billing})

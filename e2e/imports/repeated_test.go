@@ -56,7 +56,7 @@ func TestARepeatedImportFromKafkaFollowsStartsAndSettings(t *testing.T) {
 
 func TestARepeatedImportFromMosquittoNamesWhatIsGoneAndSparesWhatIsNewer(t *testing.T) {
 	t.Parallel()
-	source, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	source, b := harness.Start(t, harness.Options{Alone: true, Env: harness.AnonymousLocal()}), harness.Start(t, harness.Options{Env: harness.AnonymousLocal()})
 	there := client.DialPaho(t, source, "nothing")
 	for _, name := range []string{"dev/lost", "dev/moved", "dev/same", "dev/changed"} {
 		there.Send(&paho.Publish{Topic: name, Payload: []byte("old"), QoS: 1, Retain: true})

@@ -16,7 +16,7 @@ func TestRealRabbitMQMovesInWithSubscribersOfSTOMP(t *testing.T) {
 	address, err := harness.FreeAddress()
 	must(t, err)
 	_, there := startRabbitMQ(t, "# plugin rabbitmq_stomp", "stomp.listeners.tcp.1 = "+address)
-	b := harness.Start(t, harness.Options{Alone: true, STOMP: true})
+	b := harness.Start(t, harness.Options{Alone: true, STOMP: true, Env: harness.AnonymousLocal()})
 	here, durable := side{t, b.AMQP, b.HTTP}, []string{"durable:true", "auto-delete:false"}
 	away, stays, moved := client.DialSTOMP(t, address), client.DialSTOMP(t, address), client.DialSTOMP(t, b.STOMP)
 	must(t, errors.Join(away.Subscribe("audit", "/topic/orders.*", durable...), away.Disconnect(), stays.Send("/topic/orders.new", "backlog")))

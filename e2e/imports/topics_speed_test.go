@@ -21,7 +21,7 @@ import (
 func TestImportSpeedOfPairedTopics(t *testing.T) {
 	seed.Soak(t)
 	_, there := startRabbitMQ(t)
-	b := harness.Start(t, harness.Options{Alone: true})
+	b := harness.Start(t, harness.Options{Alone: true, Env: harness.AnonymousLocal()})
 	here, topics := side{t, b.AMQP, b.HTTP}, make([]string, scaled(150))
 	var channels [2]*amqp.Channel
 	for i, s := range []side{here, there} {

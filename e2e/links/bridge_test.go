@@ -269,7 +269,7 @@ func TestABridgeNamesTheMessageAtWhichTheRemoteHangsUp(t *testing.T) {
 	}
 }
 
-func TestABridgeNoticesThatTheRemoteHasDroppedItsSubscription(t *testing.T) {
+func TestABridgeRecoversWhenTheRemoteRestoresItsPermission(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
 	for _, version := range []string{"3.1.1", "5"} {
@@ -290,7 +290,9 @@ func loseSubscription(t *testing.T, version string) {
 	here.awaitLinks(running)
 	edge, centre := connect(t, here.b.MQTT, "down/#"), connect(t, there.b.MQTT, "up/#")
 	grant("")
-	here.awaitLinks(`"state":"waiting"`, "refuses the subscription")
+	if version == "5" { // only this bridge subscribes again; the remote resumes the other's subscription
+		here.awaitLinks(`"state":"waiting"`, "refuses the subscription")
+	}
 	edge.say("up/a", "once")
 	time.Sleep(2 * time.Minute)
 	grant(".*")

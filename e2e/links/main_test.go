@@ -30,7 +30,7 @@ type site struct {
 
 // start starts a Polylog that may dial some addresses.
 func start(t *testing.T, remotes ...string) *site {
-	return siteOf(t, harness.Start(t, harness.Options{Alone: true, Env: []string{remotesEnv(remotes...)}}))
+	return siteOf(t, harness.Start(t, harness.Options{Alone: true, Env: harness.AnonymousLocal(remotesEnv(remotes...))}))
 }
 
 func remotesEnv(remotes ...string) string {

@@ -78,7 +78,7 @@ func TestLimitsCountAndRefuseAsListed(t *testing.T) {
 	for name, n := range map[string]int{"amqp.message_max": messageMax, "mqtt.packet_max": packetMax, "mqtt.receive_max": receiveMax} {
 		args = append(args, "--set", fmt.Sprint(name, "=", n))
 	}
-	b := harness.Start(t, harness.Options{Args: args})
+	b := harness.Start(t, harness.Options{Args: args, Env: harness.AnonymousLocal()})
 	for _, c := range limitCases {
 		t.Run(c.name, func(t *testing.T) {
 			client.ExpectFields(t, c.want, c.try(t, servers{b.AMQP, b.HTTP, b.MQTT}))

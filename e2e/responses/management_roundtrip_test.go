@@ -110,9 +110,9 @@ func TestManagedObjectsAreReadBackAsWritten(t *testing.T) {
 			sim.Test(t)
 			var nodes []*harness.Broker
 			if size == 1 {
-				nodes = append(nodes, harness.Start(t, harness.Options{Alone: true}))
+				nodes = append(nodes, harness.Start(t, harness.Options{Alone: true, Env: harness.AnonymousLocal()}))
 			} else {
-				nodes = harness.StartCluster(t, harness.ClusterOptions{Nodes: size}).Nodes
+				nodes = harness.StartCluster(t, harness.ClusterOptions{Nodes: size, Env: harness.AnonymousLocal()}).Nodes
 			}
 			b, other := nodes[0], nodes[size-1]
 			objects := checkManagementRoundTrip(t, b.AMQP, b.HTTP)
