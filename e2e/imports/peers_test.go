@@ -200,7 +200,7 @@ func TestRealRabbitMQMovesIn(t *testing.T) {
 }
 
 func TestRealMosquittoMovesInUnderKills(t *testing.T) {
-	peer, b := startPeer(t, harness.LaunchMosquitto, "max_queued_messages 0"), harness.Start(t, harness.Options{})
+	peer, b := startPeer(t, harness.LaunchMosquitto, "max_queued_messages 0"), harness.Start(t, harness.Options{Env: harness.AnonymousLocal()})
 	const before, perRound = 40_000, 20
 	there := client.DialPaho(t, &harness.Broker{MQTT: peer.Address}, "nothing")
 	payload := func(i int) []byte { return fmt.Appendf(nil, "%02000d", i) }
