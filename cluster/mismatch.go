@@ -125,8 +125,8 @@ func (o *Options) findMismatch(ctx context.Context) string {
 	return ""
 }
 
-// probe says how the TLS settings of the node at an address differ from these. It returns "" if they
-// agree, or if no node answers.
+// probe says how the TLS settings of the node at an address differ from these. It returns "" if
+// they agree, or if no node answers.
 func (get Credentials) probe(ctx context.Context, address string) string {
 	ctx, cancel := context.WithTimeout(ctx, scoutLimit)
 	defer cancel()

@@ -24,8 +24,8 @@ const (
 )
 
 // readDefinedUsers notes whether the file in the setting "definitions" has users, but no guest. As
-// in RabbitMQ, a new log then gets no guest. A file that cannot be read stops the start before a log
-// is created, because the corrected file would find a log with guest.
+// in RabbitMQ, a new log then gets no guest. A file that cannot be read stops the start before a
+// log is created, because the corrected file would find a log with guest.
 func (g *Gateway) readDefinedUsers() error {
 	file := g.opts.Config.Definitions
 	if file == "" {

@@ -16,7 +16,8 @@ type kafkaAuthPlan struct {
 }
 
 // isKafkaOpen reports whether clients from other machines need no login on a Kafka listener. A
-// replaced Kafka's PLAINTEXT listener stays open next to the configured logins, until one is stored.
+// replaced Kafka's PLAINTEXT listener stays open next to the configured logins, until one is
+// stored.
 func (g *Gateway) isKafkaOpen(encrypted bool) bool {
 	mode, table := g.plan.kafkaAuth.anonymous, g.views.logins.Table()
 	if mode != "auto" || encrypted || g.isRestricted() {

@@ -143,8 +143,8 @@ func (b *Broker) Begin() error {
 	return nil
 }
 
-// environment returns the variables of the next start. Earlier releases get no PlaintextNodes, which
-// is their default, and which the first ones refuse.
+// environment returns the variables of the next start. Earlier releases get no PlaintextNodes,
+// which is their default, and which the first ones refuse.
 func (b *Broker) environment() []string {
 	if !slices.Contains(b.env, PlaintextNodes) {
 		return b.env

@@ -36,7 +36,8 @@ const fixedGap = "POLYLOG_RESTORE_OFFSET_GAP=16777216"
 
 // restorable returns the settings of a broker whose records leave its disk at once.
 func restorable(bucket string) []string {
-	return append(harness.EagerTiers(bucket), "POLYLOG_STORAGE_SEGMENT_BYTES=64KiB", admin.SecretEnv, fixedGap)
+	return append(harness.EagerTiers(bucket), "POLYLOG_STORAGE_SEGMENT_BYTES=64KiB", admin.SecretEnv, fixedGap,
+		"POLYLOG_KAFKA_ANONYMOUS=local", "POLYLOG_MQTT_ANONYMOUS=local") // the oldest release under test knows no STOMP
 }
 
 // offlineDevice connects the MQTT session that a restore must bring back.

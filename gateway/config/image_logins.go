@@ -44,7 +44,8 @@ func (e imageEnv) readLogins(rabbitMQ *oldimage.RabbitMQ) {
 	}
 }
 
-// readHTTPMethod keeps the method with which RabbitMQ asked an HTTP service, which may serve no other.
+// readHTTPMethod keeps the method with which RabbitMQ asked an HTTP service, which may serve no
+// other.
 func (e imageEnv) readHTTPMethod(rabbitMQ *oldimage.RabbitMQ) {
 	const key = "logins.http.method"
 	method := rabbitMQ.Get("auth_http.http_method")

@@ -16,8 +16,8 @@ func ReadSecret(file string) (string, error) {
 	return secret, err
 }
 
-// readTierSecret applies tier.secret_key_file. The gateway reads cluster.secret_file, because it may
-// have to create that file.
+// readTierSecret applies tier.secret_key_file. The gateway reads cluster.secret_file, because it
+// may have to create that file.
 func (l *loader) readTierSecret() {
 	t := &l.c.Tier
 	if _, _, isS3 := t.S3(); !isS3 || t.SecretKey != "" || t.SecretKeyFile == "" {

@@ -24,8 +24,8 @@ func (c *Config) Write(out io.Writer) error {
 	return err
 }
 
-// WriteExample prints the defaults as YAML with a comment above each key. The keys are commented out
-// too, so that a saved copy follows later defaults.
+// WriteExample prints the defaults as YAML with a comment above each key. The keys are commented
+// out too, so that a saved copy follows later defaults.
 func WriteExample(out io.Writer) error {
 	w := &writer{comments: true}
 	w.b.WriteString(exampleHead)

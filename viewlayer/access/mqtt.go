@@ -125,9 +125,9 @@ func (p *Principal) AllowUseByMQTT(right Right, t *topic.Topic) error {
 	return p.audited(e)
 }
 
-// AllowCreationByMQTT checks a publish whose topic of the log does not exist yet. Only a deny refuses
-// it, because the message can be stored without creating the topic (mqttcreate.go).
-// The error is a *RefusedError, and has been logged.
+// AllowCreationByMQTT checks a publish whose topic of the log does not exist yet. Only a deny
+// refuses it, because the message can be stored without creating the topic (mqttcreate.go). The
+// error is a *RefusedError, and has been logged.
 func (p *Principal) AllowCreationByMQTT(name string) error {
 	for _, right := range []Right{Create, Put} {
 		denied := p.Denies(right, TopicNamed(name))

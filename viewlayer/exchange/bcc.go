@@ -18,13 +18,13 @@ import (
 )
 
 // A message that the broker may route again needs its BCC keys, but Kafka consumers get records as
-// they are stored. The keys are therefore sealed: encrypted with a key that only the log's key space
-// has. Unlike an entry beside the record, they then need no cleanup, and follow the record into the
-// bucket. Sealed keys have the form of other keys: sealedMark, and then pieces of base64.
+// they are stored. The keys are therefore sealed: encrypted with a key that only the log's key
+// space has. Unlike an entry beside the record, they then need no cleanup, and follow the record
+// into the bucket. Sealed keys have the form of other keys: sealedMark, and then pieces of base64.
 
 const (
 	// sealingKey holds the AES-256 key. It is created when it is first needed, and never changes.
-	sealingKey = "bcc-key"
+	sealingKey = "bcc/key"
 	sealedMark = "\x00sealed"
 	// sealedBlock is the unit to which the keys are padded, so that their size reveals little.
 	sealedBlock = 64

@@ -258,7 +258,8 @@ func (a *appender) mayCreate(name []byte) (bool, error) {
 // permits the publish, which the caller must check.
 func (a *appender) findHome(name []byte) (_ *topic.Topic, needsBinding bool, _ error) {
 	t, err := a.v.topics.FindBytes(a.namespace, name)
-	if a.diverted = a.diverted[:0]; errtype.Is[*topic.UnknownError](err) {
+	a.diverted = a.diverted[:0]
+	if errtype.Is[*topic.UnknownError](err) {
 		creates := false
 		if err = allowPut(a.principal, nil, name); err == nil {
 			creates, err = a.mayCreate(name)

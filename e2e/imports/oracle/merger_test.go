@@ -29,7 +29,7 @@ func TestTwoPolylogsMergeAndEachMovesInAsOne(t *testing.T) {
 		t.Run(fmt.Sprint(s), func(t *testing.T) {
 			t.Parallel()
 			sim.Only(t, s)
-			old := harness.Start(t, harness.Options{Alone: true})
+			old := harness.Start(t, harness.Options{Alone: true, Env: harness.AnonymousLocal()})
 			merge(t, s, &rabbitSide{amqp: []string{old.AMQP}, http: old.HTTP}, old.Kafka, newTally(t))
 		})
 	}
@@ -71,7 +71,7 @@ type merger struct {
 
 func merge(t *testing.T, s uint64, old *rabbitSide, kafka string, all *tally) {
 	seed.Tell(t, s)
-	node := harness.Start(t, harness.Options{Env: []string{"POLYLOG_REMOTES=[" + old.amqp[0] + "]"}})
+	node := harness.Start(t, harness.Options{Env: harness.AnonymousLocal("POLYLOG_REMOTES=[" + old.amqp[0] + "]")})
 	m := &merger{
 		deployment: &deployment{operator: newOperator(t, node), r: rand.New(rand.NewPCG(s, 0)), name: fmt.Sprint("merge", s), node: node},
 		old:        old, here: &rabbitSide{amqp: []string{node.AMQP}, http: node.HTTP}, kafka: &kafkaSide{t, kafka},

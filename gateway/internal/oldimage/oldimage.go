@@ -49,7 +49,8 @@ type Setup struct {
 	// DefaultUserIsLocal is set if RabbitMQ did not create that user, because it loaded Definitions.
 	DefaultUserIsLocal bool
 	Mosquitto          Mosquitto
-	// Anonymous has the protocols in which the configuration explicitly admits clients without a login.
+	// Anonymous has the protocols in which the configuration explicitly admits clients without a
+	// login.
 	Anonymous []string
 	// IsRestricted is set if a setting that can restrict access is not understood. Guest and anonymous
 	// clients are then admitted only from inside the container.

@@ -14,9 +14,9 @@ func (j *Job) KafkaAccess(ctx context.Context, vhost string) (a importapi.KafkaA
 	return a, IgnoreNotFound(err)
 }
 
-// WarnOfAnonymousKafka warns, in a dry run, that storing users or grants would end anonymous
+// WarnOfAnonymousClients warns, in a dry run, that storing users or grants would end anonymous
 // access. In a real run, the node sends that warning.
-func (j *Job) WarnOfAnonymousKafka(ctx context.Context) error {
+func (j *Job) WarnOfAnonymousClients(ctx context.Context) error {
 	if !j.DryRun {
 		return nil
 	}

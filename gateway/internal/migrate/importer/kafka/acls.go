@@ -95,7 +95,7 @@ func (k *Kafka) copyACLs(ctx context.Context) error {
 	k.WarnOnce("Kafka does not report the permissions that super.users and allow.everyone.if.no.acl.found give, so they are NOT copied; " +
 		"give such users permissions or ACLs here")
 	k.Sayf("ACLs %s: %d", verb, len(added))
-	return k.WarnOfAnonymousKafka(ctx)
+	return k.WarnOfAnonymousClients(ctx)
 }
 
 // locksOut reports whether an ACL denies everybody the permission to change ACLs. Kafka exempts its

@@ -220,7 +220,7 @@ func (m *Mosquitto) compareUsers(ctx context.Context) error {
 		}
 	}
 	m.WarnOfOnlyHere("users", removed)
-	return nil
+	return m.WarnOfAnonymousClients(ctx)
 }
 
 func (m *Mosquitto) sendFile(ctx context.Context, method, path string, file []byte) (imported int64, err error) {

@@ -81,7 +81,7 @@ func (r *RabbitMQ) warnOfLogins(ctx context.Context, file definitions) error {
 		r.WarnOnce("the import REPLACES these permissions at Polylog; first add what Polylog's clients need at the source: %s", importer.SomeOf(permissions))
 	}
 	if storesUsers {
-		return r.WarnOfAnonymousKafka(ctx)
+		return r.WarnOfAnonymousClients(ctx)
 	}
 	return nil
 }
