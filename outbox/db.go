@@ -84,13 +84,14 @@ type purpose int
 const (
 	readOnly purpose = iota
 	serviceWrite
-	backgroundWrite // by a relay or an inbox
+	backgroundWrite  // by a relay or an inbox
+	backgroundInsert // the same, but its first statement takes the write lock anyway
 )
 
 // begin starts a transaction. The caller must call ended after the commit or the rollback.
 func (db *DB[Tx]) begin(ctx context.Context, use purpose, level sql.IsolationLevel) (tx Tx, ended func(), err error) {
 	if db.dialect == SQLite && use != readOnly {
-		return db.beginSQLite(ctx, use == backgroundWrite)
+		return db.beginSQLite(ctx, use)
 	}
 	tx, err = db.driver.Begin(ctx, level)
 	return tx, func() {}, err

@@ -140,9 +140,13 @@ func (in *Inbox[Tx]) count(ran bool) {
 //
 // A message with an empty id cannot be recognized, and is handled at least once.
 func (in *Inbox[Tx]) Handle(ctx context.Context, id string, work func(Tx) error) error {
+	use := backgroundInsert
+	if id == "" {
+		use = backgroundWrite
+	}
 	for failures := 1; ctx.Err() == nil; failures++ {
 		ran := true
-		err := in.db.transactAndWake(ctx, backgroundWrite, func(tx Tx) (err error) {
+		err := in.db.transactAndWake(ctx, use, func(tx Tx) (err error) {
 			if id != "" {
 				if ran, err = in.record(ctx, tx, id); !ran {
 					return err

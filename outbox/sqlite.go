@@ -74,24 +74,21 @@ type writeLocker[Tx any] interface {
 
 // lockForWriting restarts the transaction, because database/sql cannot ask for BEGIN IMMEDIATE.
 func (sqlDriver) lockForWriting(ctx context.Context, tx *sql.Tx) error {
-	_, err := tx.ExecContext(ctx, "ROLLBACK")
-	if err == nil {
-		_, err = tx.ExecContext(ctx, "BEGIN IMMEDIATE")
-	}
+	_, err := tx.ExecContext(ctx, "ROLLBACK; BEGIN IMMEDIATE")
 	return err
 }
 
 // beginSQLite begins a transaction that has the write lock. The caller must call leave when the
 // transaction has ended.
-func (db *DB[Tx]) beginSQLite(ctx context.Context, isBackground bool) (tx Tx, leave func(), err error) {
+func (db *DB[Tx]) beginSQLite(ctx context.Context, use purpose) (tx Tx, leave func(), err error) {
 	waiting, cancel := context.WithTimeoutCause(ctx, lockWaitMax, errLockWait)
 	defer cancel()
-	if leave, err = db.writers.enter(waiting, isBackground); err != nil {
+	if leave, err = db.writers.enter(waiting, use != serviceWrite); err != nil {
 		return tx, nil, err
 	}
 	for {
 		tx, err = db.driver.Begin(ctx, sql.LevelDefault)
-		if locker, can := db.driver.(writeLocker[Tx]); can && err == nil {
+		if locker, can := db.driver.(writeLocker[Tx]); can && err == nil && use != backgroundInsert {
 			if err = locker.lockForWriting(ctx, tx); err != nil {
 				_ = db.driver.Rollback(ctx, tx) // only returns the connection to the pool
 			}
