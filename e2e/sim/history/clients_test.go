@@ -100,6 +100,8 @@ var readers = map[string]clientKind{
 
 // client is an application. It has one visit at a time.
 type client struct {
+	restoresSeen int64 // world.restores when an MQTT session was last present
+
 	*world
 	name     string
 	kindName string

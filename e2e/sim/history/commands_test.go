@@ -242,6 +242,7 @@ func restore(w *world, hold time.Duration) {
 		}
 		time.Sleep(hold)
 		w.must(os.Rename(backup, first.Dir))
+		w.restores.Add(1)
 		w.abandonPublishes()
 		if w.isCluster() {
 			_, err = w.run("cluster", "recover", "-apply", first.Dir)

@@ -224,6 +224,7 @@ func restoreFromBucket(w *world, hold time.Duration) {
 		}
 		_, err := w.run("tier", "restore", "-set", "tier.url="+w.bucket, w.cluster.Nodes[0].Dir)
 		w.must(err)
+		w.restores.Add(1)
 		w.must(w.cluster.Start())
 		w.repeat("tier adopt")
 		w.abandonPublishes()

@@ -125,8 +125,11 @@ func subscribe(v *visit) error {
 			if err := v.addSubscription(c); err != nil {
 				return err
 			}
-		} else if !answer.SessionPresent {
+		} else if !answer.SessionPresent && v.restoresSeen == v.restores.Load() {
 			v.wrong("lost", "the session of %s is gone", v.name)
+		}
+		if answer.SessionPresent {
+			v.restoresSeen = v.restores.Load()
 		}
 		<-c.Done()
 		return errors.New("the connection has ended")

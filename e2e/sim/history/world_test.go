@@ -33,6 +33,8 @@ const (
 
 // world is one history: the nodes, the clients, and the account of their messages.
 type world struct {
+	restores atomic.Int64 // after each restore, MQTT sessions are reported as absent once
+
 	seed    uint64
 	nodes   int
 	script  script
@@ -204,7 +206,7 @@ func (w *world) startNodes() {
 		args = append(args, "--set", s.arg(0))
 	}
 	var err error
-	w.cluster, err = harness.LaunchCluster(harness.ClusterOptions{Nodes: w.nodes, Apart: true, Idle: true, STOMP: true, Env: env, Args: args})
+	w.cluster, err = harness.LaunchCluster(harness.ClusterOptions{Nodes: w.nodes, Apart: true, Idle: true, STOMP: true, Env: harness.AnonymousLocal(env...), Args: args})
 	w.must(err)
 	w.hurt = map[*harness.Broker]*harm{}
 	for _, b := range w.cluster.Nodes {
