@@ -14,13 +14,10 @@ import (
 // have been using. Options.Table must then name the schema.
 func (o *Outbox[Tx]) CreateTables(ctx context.Context) error {
 	return o.db.create(ctx, tables{
-		name: o.table, lastIndex: o.table + "_held", statements: o.Schema(), contents: "unsent messages or a running relay",
-		// A relay is taken to be another service's if the table belongs to another role that is
-		// connected. Otherwise it may be an older instance of this service, which keeps publishing.
-		inUse: `EXISTS (SELECT FROM {table} WHERE state <> ` + stateSent + `) OR
-			EXISTS (SELECT FROM {table}_relays WHERE id <> '' AND expires_ms >= ` + o.db.dialect.now() + `) AND
-			NOT EXISTS (SELECT FROM pg_stat_activity JOIN pg_class c ON usesysid = relowner
-				WHERE c.oid = {oid} AND datname = current_database() AND usename <> session_user)`,
+		name: o.table, lastIndex: o.table + "_held", statements: o.Schema(), contents: "its messages",
+		// A drained table counts too, because its relay may be the one that sends this service's next
+		// messages. The table of relays keeps a row once any has run, and its size needs no privilege.
+		inUse: "EXISTS (SELECT FROM {table}) OR pg_relation_size(to_regclass('" + o.table + "_relays')) > 0",
 	})
 }
 
@@ -44,8 +41,8 @@ type tables struct {
 	statements []string
 	lastIndex  string // the index that the last statement creates
 
-	// inUse is a PostgreSQL condition, with its arguments. It holds if the table {table}, whose
-	// identifier is {oid}, has contents that this service may need.
+	// inUse is a PostgreSQL condition, with its arguments. It holds if the table {table} has
+	// contents that this service may need.
 	inUse    string
 	args     []any
 	contents string // describes those contents in an error
@@ -80,11 +77,11 @@ func (db *DB[Tx]) create(ctx context.Context, t tables) error {
 // It returns an error if creating them would hide tables that the service may need. Rows do not
 // record which service wrote them, so only the operator can decide that.
 func (db *DB[Tx]) findOwn(ctx context.Context, tx Tx, t tables) (exist bool, err error) {
-	var own, other, oid, quoted string // own and other are schemas, and quoted is other in SQL
+	var own, other, quoted string // own and other are schemas, and quoted is other in SQL
 	var mayCreate, mayWrite, mayRead bool
 	err = db.query(ctx, tx, func(row Row) error {
-		return row.Scan(&own, &other, &oid, &quoted, &mayCreate, &mayWrite, &mayRead)
-	}, `SELECT COALESCE(current_schema(), nspname), nspname, CAST(c.oid AS TEXT), quote_ident(nspname),
+		return row.Scan(&own, &other, &quoted, &mayCreate, &mayWrite, &mayRead)
+	}, `SELECT COALESCE(current_schema(), nspname), nspname, quote_ident(nspname),
 		COALESCE(has_schema_privilege(current_schema(), 'CREATE'), false),
 		has_table_privilege(c.oid, 'INSERT, UPDATE'), has_table_privilege(c.oid, 'SELECT')
 		FROM pg_index JOIN pg_class c ON c.oid = indrelid JOIN pg_namespace n ON n.oid = relnamespace
@@ -101,7 +98,7 @@ func (db *DB[Tx]) findOwn(ctx context.Context, tx Tx, t tables) (exist bool, err
 			"\"%[1]s.%[2]s\" if that is this service's table, or grant CREATE on the schema %[3]s", other, t.name, own)
 	}
 	if mayRead {
-		condition := strings.NewReplacer("{table}", quoted+"."+t.name, "{oid}", oid).Replace(t.inUse)
+		condition := strings.ReplaceAll(t.inUse, "{table}", quoted+"."+t.name)
 		if inUse, err := column[bool](ctx, db, tx, "SELECT "+condition, t.args...); err != nil || !inUse[0] {
 			return false, err
 		}

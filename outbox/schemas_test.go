@@ -62,11 +62,8 @@ func TestEachServiceGetsTablesOfItsOwn(t *testing.T) {
 		shop.handles("earlier")
 		expectSeparate(shop, billing)
 	})
-	t.Run("with rights on the table of a running service", func(t *testing.T) {
+	t.Run("with rights on a table that was never used", func(t *testing.T) {
 		shop, billing, _ := neighbours(t, "ALL")
-		shop.publish(outbox.Message{Topic: "t", Key: "k"})
-		shop.relay(new(scripted), relayOptions{})
-		shop.awaitSent(1)
 		expectSeparate(shop, billing)
 	})
 	t.Run("in two databases of MariaDB", func(t *testing.T) {
@@ -89,15 +86,16 @@ func TestAnotherSchemasTableIsNotHiddenWhileItMayBeNeeded(t *testing.T) {
 		billing.relay(new(scripted), relayOptions{})
 		billing.awaitSent(1)
 	})
-	t.Run("a relay of the service", func(t *testing.T) {
-		shop, billing, role := neighbours(t, "ALL")
-		shop.exec("ALTER TABLE outbox OWNER TO " + role)
+	t.Run("an empty table whose relay has another role", func(t *testing.T) {
+		shop, billing, role := neighbours(t, "")
+		shop.exec("GRANT ALL ON outbox TO " + role)
 		billing.publish(outbox.Message{Topic: "t"})
-		stop := billing.relay(new(scripted), relayOptions{})
-		billing.awaitSent(1)
+		stop := shop.relay(new(scripted), relayOptions{})
+		shop.awaitSent(1)
+		shop.exec("DELETE FROM outbox")
 		expectStep(t, billing.box.CreateTables, "public.outbox")
 		stop()
-		check(t, billing.box.CreateTables(billing.ctx))
+		expectStep(t, billing.box.CreateTables, "public.outbox")
 	})
 	t.Run("recorded ids", func(t *testing.T) {
 		_, billing, schema := neighbours(t, "ALL")
