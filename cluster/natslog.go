@@ -60,6 +60,9 @@ func (l *natsLog) Errorf(format string, args ...any) {
 			l.mismatches.noteRefusal(address)
 		}
 		l.mismatches.suspect()
+		if l.mismatches.text() != "" { // every retry fails, and those lines would bury the remedy
+			return
+		}
 	}
 	addr, expected := natsd.FirstRefusal(format, args)
 	if !expected {

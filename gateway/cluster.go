@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -254,7 +255,7 @@ func (g *Gateway) clusterHandler() http.Handler {
 		trail := g.trailOf(r, "cluster.secret")
 		if c.Secret == "" || !hasSecret(r, c.Secret) && !hasSecret(r, token()) {
 			trail.Add(audit.Event{Action: "login", Outcome: audit.Refused})
-			http.Error(w, "this request requires cluster.secret as a bearer token", http.StatusUnauthorized)
+			http.Error(w, "the cluster secret is missing or wrong; see 'polylog cluster remove -h'", http.StatusUnauthorized)
 			return
 		}
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 4<<10))
@@ -277,7 +278,7 @@ func (g *Gateway) clusterHandler() http.Handler {
 			why = errors.New("this node is starting and has not joined the cluster yet")
 		}
 		if why != nil { // the text of Waiting may tell the operator how to fix the problem
-			http.Error(w, why.Error()+"\n"+g.opts.peer.Waiting(), http.StatusServiceUnavailable)
+			http.Error(w, strings.TrimSuffix(why.Error()+": "+g.opts.peer.Waiting(), ": "), http.StatusServiceUnavailable)
 			return
 		}
 		mux.ServeHTTP(w, r)

@@ -320,6 +320,28 @@ func TestASubscriptionResumesWhenItsPermissionReturns(t *testing.T) {
 	}
 }
 
+func TestMessagesKeepTheirOrderWhenTheirTopicIsCreated(t *testing.T) {
+	for _, filter := range []string{"valve/#", "#", "$share/g/valve/#", "$share/g/#"} {
+		t.Run(filter, func(t *testing.T) {
+			scene(t, func(t *testing.T, b *broker) {
+				b.permit("device", "", "^amq.topic$", "^amq.topic$")
+				b.connect("away", as("device"), persistent).subscribe(filter, 1).drop()
+				sender := b.connect("sender", as("device"))
+				var want []string
+				for i := range 600 { // more than a window, and than a page
+					if i == 590 {
+						b.createTopic("valve", map[string]string{topic.ConfigMQTT: "true"})
+					}
+					want = append(want, fmt.Sprint(i))
+					sender.send(msg("valve/1="+want[i], 1)).expect("PUBACK #1")
+				}
+				got := b.connect("away", as("device"), persistent).drain()
+				equal(t, "payloads", strings.Join(got, " "), strings.Join(want, " "))
+			}, withRights)
+		})
+	}
+}
+
 func TestPublishesThatMayCreateNoTopicReachTheirSubscribers(t *testing.T) {
 	scene(t, func(t *testing.T, b *broker) {
 		for _, name := range []string{"device", "denied"} {

@@ -226,7 +226,7 @@ func (a *assignment) takeNew() error {
 		if err != nil {
 			return err
 		}
-		if slices.Contains(a.held, sh) {
+		if slices.Contains(a.held, sh) || at.offset == 0 && g.awaitsOther(sh) {
 			continue
 		}
 		mark, err := g.readPassMark(sh)

@@ -28,6 +28,10 @@ type cursor struct {
 	remote  bool // the cursor waits for the bucket; see putOff
 	hasRead bool // the pump has offered it a page
 
+	// otherEnds is how far message.OtherTopic must be read first (otherfirst.go).
+	otherEnds    positions
+	hasOtherEnds bool
+
 	// These let QoS 0 messages overtake a full window (pass.go).
 	passed       int64 // the QoS 0 messages between next and this offset were sent
 	lastRetained int64 // no retained message that waits for the window lies beyond this offset

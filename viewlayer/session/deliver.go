@@ -25,7 +25,7 @@ func (s *Session) offer(c *cursor, e *entry, now int64) bool {
 	case missed:
 	case f.qos == 0 && !needed && s.isTooOld(c, e):
 		s.dropTooOld(f.name)
-	case s.paused || len(s.walks) > 0 || s.holds(f.name) || !s.fits(f.qos):
+	case s.paused || len(s.walks) > 0 || s.holds(f.name) || !s.fits(f.qos) || c.awaitsOther(s):
 		c.next = e.offset
 		return false
 	default:

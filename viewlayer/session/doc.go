@@ -80,8 +80,8 @@
 //     Subscribers therefore find a message even if it was stored under an outdated rule, so a
 //     publish need not recheck the rules when it commits.
 //   - A publisher that may not create the topic of its first level stores its messages in
-//     mqtt.other, which every subscription reads. Once that topic exists, newer messages can
-//     overtake a backlog in mqtt.other.
+//     mqtt.other, which every subscription reads. The order is kept when that topic is
+//     created later (otherfirst.go).
 //   - Readers trust a record's mqtt-topic header only if it is consistent with a current or former
 //     rule.
 //   - After a SUBSCRIBE, the broker sends the retained messages before it processes the client's

@@ -17,6 +17,8 @@ import (
 // messages to them (assign.go). The group's state is stored in keys, and lasts while any session
 // subscribes.
 type group struct {
+	otherEnds map[logstore.Shard]positions // by waiting shard (otherfirst.go); only run uses it
+
 	v                        *View
 	id                       groupID
 	name                     string // "$share/<share>/<pattern>"
