@@ -20,8 +20,8 @@ GOFLAGS="$(go env GOFLAGS) -trimpath"
 export GOFLAGS CGO_ENABLED=0
 git archive "$release" -- outbox | tar -x -C "$scratch"
 
-(cd "$scratch/outbox" && "$apidiff" -w ../api "$module")
-changes=$(cd outbox && "$apidiff" -incompatible "$scratch/api" "$module")
+(cd "$scratch/outbox" && "$apidiff" -m -w ../api "$module")
+changes=$(cd outbox && "$apidiff" -m -incompatible "$scratch/api" "$module")
 if [ -n "$changes" ]; then
 	printf '%s\napidiff: these changes break programs that import release %s\n' "$changes" "$release" >&2
 	exit 1
