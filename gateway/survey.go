@@ -73,6 +73,7 @@ func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {
 	all, _ := g.views.topics.All() // every request that lists topics reports the error
 	g.warnOfPriorities(all)
 	hasLogins := g.views.logins.Table().HasLogins()
+	g.findSpaceHolders(ctx, l, all)
 	skipped := map[*policy.Policy]problem.Facts{}
 	for _, t := range all {
 		if t.Internal || ctx.Err() != nil {

@@ -175,7 +175,7 @@ var kinds = []Kind{
 	},
 	{
 		Name: "groupless", Acceptable: true, Manual: "develop/data-tools.md#reading-a-queue",
-		Says: "The Kafka consumer {detail} reads the queue {name} in vhost {vhost} without a group. It misses messages that are acknowledged before it fetches them, even with until-read.",
+		Says: "The Kafka consumer {detail} reads the queue {name} in vhost {vhost} without a group. Acknowledged messages wait for it no longer than group.replay_window, and not at all with ack.policy=delete.",
 		Step: "Use 'polylog topic set' to set ack.policy=retain, with a retention.ms longer than the consumer's longest downtime.",
 	},
 	{
@@ -283,12 +283,12 @@ var kinds = []Kind{
 	{
 		Name: "missed", Acceptable: true, IsLogged: true, Manual: "develop/topics.md#keep-acknowledged-messages-for-kafka-and-mqtt",
 		Says: "Readers have missed {messages} of the queue {name} in vhost {vhost}, which deletes acknowledged messages. One affected reader is {detail}.",
-		Step: "Use 'polylog topic set' to set ack.policy=until-read, or retain for consumers without a group.",
+		Step: "Remove ack.policy=delete from the queue, its policy and the broker's settings. To keep messages from before a reader's first request, set ack.policy=retain.",
 	},
 	{
 		Name: "overtaken", Acceptable: true, Manual: "develop/topics.md#retention",
 		Says: "Lagging readers have missed {records} of {name} in vhost {vhost}. One affected reader is {detail}.",
-		Step: "Raise the topic's retention.ms or retention.bytes, or reduce consumer lag.",
+		Step: "Raise the topic's retention.ms or retention.bytes, or reduce consumer lag. If a queue is short of space, add some.",
 	},
 	{
 		Name: "read-too-late", Acceptable: true, Manual: "develop/topics.md#keep-acknowledged-messages-for-kafka-and-mqtt",
@@ -304,6 +304,16 @@ var kinds = []Kind{
 		Name: "short-replay-window", Acceptable: true, IsLogged: true, Manual: "develop/topics.md#keep-acknowledged-messages-for-kafka-and-mqtt",
 		Says: "The queue {name} in vhost {vhost} deletes read records before group.replay_window ends, because {detail}. Consumers that start late or go back can miss them.",
 		Step: "Free or add disk space, raise the vhost's max-storage-bytes, or lower group.replay_window.",
+	},
+	{
+		Name: "group-holds-space", Acceptable: true, IsLogged: true, Manual: "develop/topics.md#when-space-is-short",
+		Says: "Queues of vhost {vhost} keep {detail} of acknowledged messages that the group {name} has not read. Publishers are blocked when the disk or the quota is full.",
+		Step: "Let the group catch up. If nobody needs it any more, free the space with 'polylog group delete GROUP'.",
+	},
+	{
+		Name: "session-holds-space", Acceptable: true, IsLogged: true, Manual: "develop/topics.md#when-space-is-short",
+		Says: "Queues of vhost {vhost} keep {detail} of acknowledged messages that the MQTT client {name} has not read. Publishers are blocked when the disk or the quota is full.",
+		Step: "Let the client catch up, or delete its session under Clients in the web UI.",
 	},
 	{
 		Name: "compacted-end", Acceptable: true, Manual: "develop/topics.md#log-compaction",
