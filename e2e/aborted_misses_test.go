@@ -21,7 +21,7 @@ func TestAbortedRecordsAreNoMiss(t *testing.T) {
 	b := startKeeping(t)
 	conn := client.DialAMQP(t, b)
 	ch := client.OpenChannel(t, conn)
-	client.Declare(t, ch, "jobs", nil)
+	client.Declare(t, ch, "jobs", deletesAtAck)
 	client.Declare(t, ch, "events", amqp.Table{"x-queue-type": "stream"})
 
 	var start kadm.Offsets

@@ -212,7 +212,7 @@ func apiMendsDeadLetters(t *testing.T, a apiClient, b *harness.Broker) {
 	const dead = "topics/%2F/dead/"
 	conn := client.DialAMQP(t, b)
 	ch := client.OpenChannel(t, conn)
-	client.Declare(t, ch, "dead", nil)
+	client.Declare(t, ch, "dead", deletesAtAck)
 	client.PublishConfirmed(t, conn, "dead", "no letter")
 	for i, queue := range []string{"jobs", "mail"} {
 		client.Declare(t, ch, queue, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-max-length": 2})

@@ -35,10 +35,10 @@ func TestCommandsSayWhatIsAtStake(t *testing.T) {
 	newAPIClient(t, b.All()).says(200, "POST topics/%2F/orders/move?from-group=billing&dry-run=true", "the oldest 1 of its 3 messages")
 	admin.CommandSays(t, b, "move orders -from-group billing", 0, "warning: the queue's max-length is 2", "the oldest 1 of its 3 messages are dropped")
 
-	admin.LoginSays(t, b, "policy set keep ^orders$ ack-policy=until-read", 0)
-	admin.LoginSays(t, b, "policy set limit ^ord max-length=9 -priority 1", 0, "warning", "ack-policy=until-read of the policy", "keep", "no longer applies to 1 queues")
+	admin.LoginSays(t, b, "policy set keep ^orders$ ack-policy=retain", 0)
+	admin.LoginSays(t, b, "policy set limit ^ord max-length=9 -priority 1", 0, "warning", "ack-policy=retain of the policy", "keep", "no longer applies to 1 queues")
 	admin.LoginSays(t, b, "policy clear limit", 0)
-	admin.LoginSays(t, b, "policy clear keep", 0, "warning", "ack-policy=until-read of the policy", "no longer applies to 1 queues")
+	admin.LoginSays(t, b, "policy clear keep", 0, "warning", "ack-policy=retain of the policy", "no longer applies to 1 queues")
 
 	admin.CommandSays(t, b, "topic create events route.exchange=shop", 0, `warning: there is no exchange "shop"`)
 	admin.CommandSays(t, b, "topic show events", 0, `warning: there is no exchange "shop"`)
@@ -98,7 +98,7 @@ func TestCommandsSayWhatAReaderWillMiss(t *testing.T) {
 	conn := client.DialAMQP(t, b)
 	ch := client.OpenChannel(t, conn)
 	client.Declare(t, ch, "orders", amqp.Table{"x-ack-policy": "until-read"})
-	client.Declare(t, ch, "mails", nil)
+	client.Declare(t, ch, "mails", deletesAtAck)
 	admin.CommandSays(t, b, "move mails -to-group senders", 0)
 	for _, name := range []string{"orders", "mails"} {
 		admin.CommandSays(t, b, "group reset audit "+name+" -to earliest", 0)

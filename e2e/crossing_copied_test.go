@@ -234,7 +234,7 @@ func TestATombstoneStaysOneOnEveryWay(t *testing.T) {
 	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
 	ch := client.OpenChannel(t, client.DialAMQP(t, b))
 	must(t, ch.ExchangeDeclare("slow", "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "fanout"}))
-	client.Declare(t, ch, "jobs", amqp.Table{"x-dead-letter-exchange": "amq.fanout"})
+	client.Declare(t, ch, "jobs", amqp.Table{"x-ack-policy": "delete", "x-dead-letter-exchange": "amq.fanout"})
 	client.Declare(t, ch, "failed", nil)
 	must(t, ch.QueueBind("jobs", "", "slow", false, nil))
 	routedTopic(t, b, "customers", "slow")

@@ -34,7 +34,7 @@ func TestRejectedMessagesAreInTheSourceOrTheTargetAfterAKill(t *testing.T) {
 	b, r := harness.Start(t, harness.Options{}), seed.Rand(t)
 	conn := client.DialAMQP(t, b)
 	client.Declare(t, client.OpenChannel(t, conn), "dead", nil)
-	client.Declare(t, client.OpenChannel(t, conn), "jobs", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	client.Declare(t, client.OpenChannel(t, conn), "jobs", amqp.Table{"x-ack-policy": "delete", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 	ids := client.Numbered("job", 10_000)
 	client.PublishConfirmed(t, conn, "jobs", ids...)
 	slices.Sort(ids)

@@ -130,7 +130,7 @@ func TestMissesOfAShareGroupAreCounted(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
 	conn := client.DialAMQP(t, b)
-	client.Declare(t, client.OpenChannel(t, conn), "orders", nil)
+	client.Declare(t, client.OpenChannel(t, conn), "orders", deletesAtAck)
 	join := func() *kgo.Client { return client.Kafka(t, b, kgo.ShareGroup("audit"), kgo.ConsumeTopics("orders")) }
 	first := join()
 	admin.CommandSoonSays(t, b, "group show audit", "orders 0 0 0 0")

@@ -115,7 +115,7 @@ func TestKafkaDoesNotSeeWhatWasSettled(t *testing.T) {
 	b := harness.Start(t, harness.Options{})
 	conn := client.DialAMQP(t, b)
 	ch := client.OpenChannel(t, conn)
-	client.Declare(t, ch, "orders", nil)
+	client.Declare(t, ch, "orders", deletesAtAck)
 	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 10)...)
 	read := func() string {
 		var s []string
@@ -153,7 +153,7 @@ func TestBookmarksDoNotDeleteAndAcksDoNotMoveThem(t *testing.T) {
 	conn := client.DialAMQP(t, b)
 	ch := client.OpenChannel(t, conn)
 	client.CreateTopic(t, b, "events", 1)
-	client.Declare(t, ch, "orders", nil)
+	client.Declare(t, ch, "orders", deletesAtAck)
 	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 10)...)
 	k := client.Kafka(t, b)
 	for i := range 10 {
