@@ -36,7 +36,7 @@ func openQueue(t *testing.T, address string) *queue {
 	q := &queue{t: t}
 	q.channel, err = conn.Channel()
 	must(t, err)
-	_, err = q.channel.QueueDeclare(queueName, true, false, false, false, nil)
+	_, err = q.channel.QueueDeclare(queueName, true, false, false, false, amqp.Table{"x-ack-policy": "delete"})
 	must(t, err)
 	q.deliveries, err = q.channel.Consume(queueName, "", false, false, false, false, nil)
 	must(t, err)
