@@ -177,7 +177,7 @@ func TestAnAwaitedSeedTakesNoFeatureAway(t *testing.T) {
 func TestAMemberHasOnlyFieldsThatOlderNodesKeep(t *testing.T) {
 	t.Parallel()
 	got, err := json.Marshal(Member{Name: "n", Serves: map[string]string{"amqp": "a:1"}}.withFormat())
-	want := `{"name":"n","epoch":0,"live":false,"id":0,"serves":{"amqp":"a:1","log-format":"5","revision":"11"}}`
+	want := `{"name":"n","epoch":0,"live":false,"id":0,"serves":{"amqp":"a:1","log-format":"5","revision":"12"}}`
 	if err != nil || string(got) != want {
 		t.Errorf("got %s (%v), want %s", got, err, want)
 	}
