@@ -248,24 +248,3 @@ func TestMoveWarnsOfDelayQueuesAndPendingRetries(t *testing.T) {
 	admin.LoginSays(t, b, "move each -to-group each -dry-run", 0, "looks like a delay queue")
 	admin.LoginSays(t, b, "move wait -to-group wait", 0, "looks like a delay queue")
 }
-
-func TestTerraformCannotReplaceAQueueThatPrioritiesHaveGrown(t *testing.T) {
-	t.Parallel()
-	sim.Test(t)
-	b, ch := startEvents(t)
-	terraform := kadm.NewClient(client.Kafka(t, b, kgo.ClientID("terraform-provider-kafka")))
-	for _, name := range []string{"plain", "ranked"} {
-		client.CreateTopic(t, b, name, 1)
-		admin.LoginSays(t, b, "group reset workers "+name+" -to earliest", 0)
-		admin.LoginSays(t, b, "move "+name+" -from-group workers", 0)
-		client.Declare(t, ch, name, amqp.Table{"x-queue-type": "quorum"})
-		client.PublishConfirmed(t, client.DialAMQP(t, b), name, "1")
-	}
-	must(t, ch.Publish("", "ranked", false, false, amqp.Publishing{Priority: 9}))
-	client.AwaitReady(t, ch, "ranked", 2)
-	deleted, err := terraform.DeleteTopics(t.Context(), "plain", "ranked")
-	must(t, err)
-	must(t, deleted["plain"].Err)
-	must(t, client.ExpectText(deleted["ranked"].ErrMessage, "ignore_changes"))
-	admin.LoginSays(t, b, "queue delete ranked", 0, "2 records")
-}

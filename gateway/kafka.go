@@ -17,7 +17,6 @@ import (
 func kafkaOptions(c *config.Config) kafka.Options {
 	return kafka.Options{
 		Defaults: topicDefaults(c), NodeID: int32(c.Kafka.NodeID), AutoCreate: c.Kafka.AutoCreate, Partitions: c.Kafka.Partitions,
-		ProtectQueues: c.Kafka.ProtectQueues,
 		Limits: kafka.Limits{
 			RequestBytes: int(c.Kafka.RequestMax), SmallRequestBytes: int(c.Kafka.OtherMax), ResponseBytes: int(c.Kafka.ResponseMax), Inflight: c.Kafka.InFlight,
 			ConnectionBytes: int(c.Kafka.Memory), DecodingBytes: int(c.Kafka.Decoding), IdleTimeout: orElse(c.Kafka.IdleTimeout, never),

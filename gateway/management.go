@@ -37,7 +37,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 		IsKafkaOpen:      func() bool { return g.kafka != nil && g.isKafkaOpen(false) },
 		ClosesWithLogins: g.closesWithLogins, KafkaVhosts: g.kafkaVhosts(),
 		NodesNaming: g.nodesNaming, Started: g.now().UnixMilli(),
-		Now: time.Now, Logger: partLogger(g.log, "http"), ProtectsQueues: g.opts.Config.Kafka.ProtectQueues,
+		Now: time.Now, Logger: partLogger(g.log, "http"),
 		TimeoutAction: g.opts.Config.Queue.TimeoutAction,
 	})
 	g.stats = &stats.Stats{Broker: broker, Cluster: g.managedCluster(), Tier: g.operateTier(ctx)}

@@ -102,7 +102,7 @@ func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {
 		if about.Count = g.views.queues.ParkedLetters(t); about.Count > 0 {
 			l.report("parked", about)
 		}
-		for _, about.Detail = range g.views.queues.MoveProblems(ctx, t, g.plan.topics) {
+		for _, about.Detail = range g.views.queues.MoveProblems(t) {
 			l.report("moved-queue", about)
 		}
 		for _, s := range g.views.queues.SkippedPolicies(t) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
 	"github.com/polylog-broker/polylog/internal/vhostquota"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -38,7 +39,7 @@ func (g *Gateway) findSpaceHolders(ctx context.Context, l *problemList, all []*t
 		if t.AckPolicy != topic.UntilRead || stored < threshold(t.Namespace) {
 			continue
 		}
-		readers, _ := g.views.queues.KeptFor(ctx, t) // the sweep of settled records reports the error
+		readers, _ := queue.HoldingsOf(g.views.queues).Of(ctx, t) // the sweep of settled records reports the error
 		for _, kept := range readers {
 			if !kept.Reader.GivesWay || !t.HasReaderMark() {
 				held[holder{t.Namespace, kept.Reader}] += kept.Bytes

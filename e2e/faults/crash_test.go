@@ -60,9 +60,9 @@ const (
 
 // crashQueues are declared by AMQP.
 var crashQueues = map[string]amqp.Table{
-	"orders":  nil,
-	"retries": {"x-requeue": "tail"},
-	"jobs":    {"x-queue-type": "quorum", "x-delivery-limit": int32(-1)},
+	"orders":  {"x-ack-policy": "delete"},
+	"retries": {"x-ack-policy": "delete", "x-requeue": "tail"},
+	"jobs":    {"x-ack-policy": "delete", "x-queue-type": "quorum", "x-delivery-limit": int32(-1)},
 }
 
 // crashWorld is a broker and the clients that work with it.

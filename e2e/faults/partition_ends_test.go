@@ -78,7 +78,7 @@ var partitionEnds = []struct {
 func queueBehindAHeldMessage(t *testing.T, b *harness.Broker, name, expiration string) *amqp.Channel {
 	conn := client.DialAMQP(t, b)
 	ch := client.OpenChannel(t, conn)
-	client.Declare(t, ch, name, nil)
+	client.Declare(t, ch, name, amqp.Table{"x-ack-policy": "delete"})
 	client.PublishConfirmed(t, conn, name, "kept")
 	client.Get(t, ch, name)
 	must(t, ch.Publish("", name, false, false, amqp.Publishing{Expiration: expiration}))

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -224,30 +223,6 @@ func TestKafkaToolsLeaveTheSettingsOfOtherProtocols(t *testing.T) {
 	for _, tool := range []*topicTool{k, copies} {
 		tool.remove("routed", "route.exchange")
 		tool.awaitValue("routed", "route.exchange", "")
-	}
-}
-
-func TestDryRunsRecommendProtectingQueues(t *testing.T) {
-	t.Parallel()
-	sim.Test(t)
-	source := harness.Start(t, harness.Options{Alone: true})
-	client.CreateTopic(t, source, "events", 1)
-	line := "import kafka " + source.Kafka + " -acls=false"
-	for _, protects := range []bool{false, true} {
-		b := harness.Start(t, harness.Options{Alone: true, Args: []string{"--set", fmt.Sprint("kafka.protect_queues=", protects)}})
-		expectAdvice := func(want bool) {
-			ofKafka, _ := admin.RunCommand(t, harness.Command{Args: strings.Fields(line + " -dry-run -http " + b.HTTP)})
-			ofRabbitMQ := admin.CallAPI(t, b.HTTP, "POST definitions?dry_run=true", `{"queues":[{"vhost":"/","name":"jobs","durable":true}]}`)
-			for _, out := range []string{ofKafka, ofRabbitMQ} {
-				if strings.Contains(out, "kafka.protect_queues=true") != want {
-					t.Errorf("protected %t, advice expected %t: %s", protects, want, out)
-				}
-			}
-		}
-		expectAdvice(false)
-		admin.LoginSays(t, b, line, 0)
-		client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "jobs", nil)
-		expectAdvice(!protects)
 	}
 }
 

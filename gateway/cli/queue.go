@@ -42,7 +42,7 @@ func queueCommands() []Command {
 			about: "Declares a durable queue, or checks that it exists with the same arguments. A value that looks like an\n" +
 				"integer or a boolean is sent as one, unless it is in double quotes. This command does not accept http.secret.",
 		}.command(),
-		asQueueCommand(deleteTopicCall, "delete a queue and its messages"),
+		deleteQueueCommand(),
 		apiCall{
 			name: "queue peek", arguments: "QUEUE", summary: "show ready messages and their offsets", print: decoded(printPeeked),
 			about: "Shows the first ready messages without consuming them. This does not count as a delivery.",

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strconv"
@@ -21,6 +22,28 @@ func asQueueCommand(c apiCall, summary string) Command {
 	command := c.command()
 	command.Summary = summary
 	command.Usage = "polylog queue " + command.Name + " [flags] QUEUE\n\nThe same as 'polylog " + c.name + "'. " + c.about
+	return command
+}
+
+// deleteQueueCommand uses the route of topic delete, and asks it to spare a topic.
+func deleteQueueCommand() Command {
+	c := deleteTopicCall
+	c.shownArguments = "QUEUE"
+	c.perform = func(r *apiRequest) error {
+		r.query.Set("as-queue", "true")
+		return askAndPrint(r)
+	}
+	c.print = decoded(func(w io.Writer, t *polylog.Topic) error {
+		if !strings.HasSuffix(t.Kind, "topic") {
+			return printDeleted(w, t)
+		}
+		_, err := fmt.Fprintf(w, "deleted the queue of %s %s; the %[1]s itself stays\n", t.Kind, word(t.Name))
+		return err
+	})
+	command := c.command()
+	command.Summary = "delete a queue and its messages"
+	command.Usage = "polylog queue delete [flags] QUEUE\n\nDeletes a queue with its messages, bindings and committed offsets. " +
+		"A Kafka or MQTT topic stays,\nand only its AMQP workers lose their messages."
 	return command
 }
 

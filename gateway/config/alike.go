@@ -16,7 +16,7 @@ var alike = []string{
 	"tier.default", "tier.local_time", "tier.object_min", "tier.keep", "tier.snapshot_interval",
 	"cluster.replicas", "cluster.stream_bytes", "cluster.backlog_bytes", "cluster.gone_after",
 	"queue.ack_policy", "retention.time", "retention.bytes", "retention.tombstones", "group.offsets_retention",
-	"kafka.auto_create_topics", "kafka.partitions", "kafka.producer_retention", "kafka.protect_queues",
+	"kafka.auto_create_topics", "kafka.partitions", "kafka.producer_retention",
 	"kafka.transaction_timeout_max", "kafka.transactional_id_retention",
 	"mqtt.partitions", "mqtt.session_expiry_max", "queue.requeue", "vhosts", "remotes",
 	"mqtt.backlog_time", "mqtt.backlog_bytes", "mqtt.backlog_records", "mqtt.rules",

@@ -576,3 +576,15 @@ func TestTheShippedClusterIsConfiguredRightly(t *testing.T) {
 		}
 	}
 }
+
+func TestASavedConfigurationWithARemovedKeyStillLoads(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "polylog.yaml")
+	if err := os.WriteFile(file, []byte("kafka:\n  protect_queues: false\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := load(t, file, []string{"POLYLOG_KAFKA_PROTECT_QUEUES=true"}, Override{Key: "kafka.protect_queues", Value: "true", From: "--set"})
+	if len(c.Warnings) != 3 {
+		t.Errorf("the warnings are %q", c.Warnings)
+	}
+}

@@ -113,7 +113,7 @@ func (l *loader) readSection(file, prefix string, n *yaml.Node) {
 			}
 			continue
 		}
-		l.wrong("%s: unknown key %q%s", where, key, l.hintAt(prefix, name.Value))
+		l.unknown(where, key, l.hintAt(prefix, name.Value))
 	}
 }
 

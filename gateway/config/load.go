@@ -47,7 +47,7 @@ func Load(file string, environ []string, flags []Override) (*Config, error) {
 	for _, f := range flags {
 		s, known := find(rows, f.Key)
 		if !known {
-			l.wrong("%s: unknown key %q%s", f.From, f.Key, hint(f.Key, keys(rows)))
+			l.unknown(f.From, f.Key, hint(f.Key, keys(rows)))
 			continue
 		}
 		l.set(s, f.Value, f.From)
@@ -153,6 +153,20 @@ func (l *loader) readEnv(env map[string]string) {
 		}
 		l.c.Warnings = append(l.c.Warnings, fmt.Sprintf("the environment variable %s matches no setting and was ignored", name))
 	}
+}
+
+// removedKeys says why each key of an earlier release is no longer needed. A saved configuration
+// must still load.
+var removedKeys = map[string]string{
+	"kafka.protect_queues": "DeleteTopics always refuses queues and streams",
+}
+
+func (l *loader) unknown(where, key, hint string) {
+	if why, wasRemoved := removedKeys[key]; wasRemoved {
+		l.c.Warnings = append(l.c.Warnings, fmt.Sprintf("%s: %s was ignored, because %s", where, key, why))
+		return
+	}
+	l.wrong("%s: unknown key %q%s", where, key, hint)
 }
 
 // check validates the range of every value, and the consistency between values.

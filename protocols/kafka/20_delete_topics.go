@@ -1,14 +1,11 @@
 package kafka
 
 import (
-	"cmp"
 	"errors"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/internal/upgrade"
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
@@ -63,7 +60,11 @@ func (c *call) deleteTopics() {
 			if topics[i] == nil {
 				return
 			}
-			if err := c.conn.deleteTopic(topics[i]); err != nil {
+			refusal, err := c.server.opts.Topics.DeleteAsTopic(c.conn.ctx, topics[i])
+			if refusal != "" {
+				err = &wishError{codePolicyViolation, refusal}
+			}
+			if err != nil {
 				out := &resp.Topics[i]
 				out.ErrorCode, out.ErrorMessage = c.code(err), errorMessage(err)
 			} else {
@@ -72,27 +73,6 @@ func (c *call) deleteTopics() {
 		})
 		c.respond(resp)
 	})
-}
-
-var errProtected = &wishError{codePolicyViolation,
-	"the topic is a queue or stream, and kafka.protect_queues is set; delete it through AMQP or the management API"}
-
-// deleteTopic deletes a topic, unless it is a protected queue or becomes one meanwhile.
-func (c *connection) deleteTopic(t *topic.Topic) error {
-	topics := c.server.opts.Topics
-	if !c.server.opts.ProtectQueues {
-		return topics.Delete(c.ctx, t)
-	}
-	for !t.IsDeclared() {
-		err := topics.Delete(c.ctx, t, t.Unchanged())
-		if !errors.Is(err, logstore.ErrConflict) {
-			return err
-		}
-		if t, err = topics.Current(t); err != nil {
-			return err
-		}
-	}
-	return errProtected
 }
 
 // toDelete returns the topic to delete. n is how many times the request names it.
@@ -114,7 +94,7 @@ func (c *call) toDelete(rt *kmsg.DeleteTopicsRequestTopic, n int) (t *topic.Topi
 		return nil, &readOnlyError{t.Name}
 	}
 	if err == nil {
-		err = cmp.Or(c.checkNoReplacement(), c.checkNoPriorities(t))
+		err = c.checkNoReplacement()
 	}
 	if err != nil {
 		return nil, err
@@ -137,15 +117,4 @@ func (c *call) checkNoReplacement() error {
 	}
 	return &wishError{codePolicyViolation, "a node is down, and an older release then makes Terraform replace unchanged topics; " +
 		"plan again once all nodes are up, or once " + obstacle}
-}
-
-// checkNoPriorities refuses a deletion that message priorities may have caused. They add
-// partitions, and Terraform replaces a topic that has more partitions than its configuration says.
-func (c *call) checkNoPriorities(t *topic.Topic) error {
-	p := t.Priorities
-	if c.clientID != terraformClient || p == nil || len(p.Of) < 2 || slices.Min(p.Of) == slices.Max(p.Of) {
-		return nil
-	}
-	return &wishError{codePolicyViolation, "message priorities have added partitions to this queue, which makes Terraform replace it; " +
-		"add partitions to the resource's ignore_changes, or delete it with 'polylog queue delete'"}
 }

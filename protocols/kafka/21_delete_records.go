@@ -61,6 +61,14 @@ func (c *connection) trim(name string, p int32, offset int64) (start int64, err 
 	case offset < 0 || offset > next:
 		return -1, &wishError{codeOffsetOutOfRange, "the partition has no such offset"}
 	}
+	if err := c.server.opts.Store.CatchUp(c.ctx); err != nil { // a worker may have started on another node
+		return -1, err
+	}
+	if needed, err := c.server.opts.Topics.FirstNeeded(c.ctx, t); err != nil {
+		return -1, err
+	} else if offset > max(needed[p], first) {
+		return -1, &wishError{codePolicyViolation, "AMQP workers, or the group that has replaced a queue, have not handled these records"}
+	}
 	if err := c.server.opts.Topics.Truncate(c.ctx, t, sh, offset); err != nil {
 		return -1, err
 	}

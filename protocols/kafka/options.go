@@ -90,8 +90,6 @@ type Options struct {
 	AutoCreate bool // create a missing topic that a client asks for, if the request allows that too
 	Partitions int  // partitions of a topic whose creator gives no number; default 1
 
-	ProtectQueues bool // DeleteTopics refuses queues and streams
-
 	Limits Limits
 	Now    func() time.Time // default time.Now
 	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.

@@ -95,21 +95,19 @@ func TestReassignmentChangesOnlyTheFactor(t *testing.T) {
 	}
 }
 
-func TestProtectedQueuesAreNotDeleted(t *testing.T) {
+func TestQueuesAndStreamsAreNotDeleted(t *testing.T) {
 	t.Parallel()
-	for _, protects := range []bool{false, true} {
-		b := startBroker(t, func(o *Options) { o.ProtectQueues = protects })
-		for _, tp := range []*topic.Topic{
-			b.topic("plain", nil),
-			b.topic("queue", func(s *topic.Spec) { s.AckPolicy = topic.Delete }),
-			b.topic("stream", func(s *topic.Spec) { s.Arguments = []byte{0, 0, 0, 0} }),
-		} {
-			req := &kmsg.DeleteTopicsRequest{Version: 6, Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: tp.ID}}}
-			got := b.dial().ask(req).(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode
-			_, err := b.opts.Topics.Current(tp)
-			if stays := protects && tp.Name != "plain"; stays != (err == nil) || stays != (got == codePolicyViolation) {
-				t.Errorf("%s, protected %t: error %d, lookup %v", tp.Name, protects, got, err)
-			}
+	b := startBroker(t, nil)
+	for _, tp := range []*topic.Topic{
+		b.topic("plain", nil),
+		b.topic("queue", func(s *topic.Spec) { s.AckPolicy = topic.Delete }),
+		b.topic("stream", func(s *topic.Spec) { s.Arguments = []byte{0, 0, 0, 0} }),
+	} {
+		req := &kmsg.DeleteTopicsRequest{Version: 6, Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: tp.ID}}}
+		got := b.dial().ask(req).(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode
+		_, err := b.opts.Topics.Current(tp)
+		if stays := tp.Name != "plain"; stays != (err == nil) || stays != (got == codePolicyViolation) {
+			t.Errorf("%s: error %d, lookup %v", tp.Name, got, err)
 		}
 	}
 }

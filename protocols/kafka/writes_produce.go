@@ -118,7 +118,7 @@ func (w *produceWrite) store() (seq uint64) {
 	defer cancel()
 	batches := make([]*publish.Produced, 0, max(len(w.requests), len(first.parts)))
 	for p := range w.parts {
-		c.server.opts.Topics.Rely(ctx, p.Topic, topic.OnTopic)
+		c.server.opts.Topics.Rely(ctx, p.Topic, topic.OnRecords)
 		batches = append(batches, &p.Produced)
 	}
 	if slices.ContainsFunc(batches, func(p *publish.Produced) bool { return p.Topic.IsRouted() }) {

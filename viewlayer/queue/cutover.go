@@ -235,6 +235,9 @@ func (c *cutoverRun) check(ctx context.Context, txn *logstore.Txn) error {
 		if obstacle := v.obstacleToCutover(each.topic, c.topics, &c.Cutover); obstacle != "" {
 			return each.q.refuseMove("cannot be cut over, because " + obstacle + "; a move without -topics avoids that")
 		}
+		if err := c.checkOtherReaders(each.q, each.topic); err != nil {
+			return err
+		}
 	}
 	return nil
 }

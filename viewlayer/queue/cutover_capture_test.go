@@ -58,7 +58,7 @@ func TestCutoverToACaptureOfADelayQueueIsRefused(t *testing.T) {
 		s.check(s.cutOver(toTopicA))
 
 		s.declare("later", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "q")
-		problems := s.v.MoveProblems(s.t.Context(), s.topicNamed("q"), topic.Defaults{})
+		problems := s.v.MoveProblems(s.topicNamed("q"))
 		if !strings.Contains(strings.Join(problems, "\n"), `queue "later" can dead-letter`) {
 			s.t.Errorf("got the problems %q", problems)
 		}

@@ -376,15 +376,13 @@ func TestCutoverReportsMessagesThatNobodyHandles(t *testing.T) {
 	cutoverTest(t, func(s movingStand) {
 		expect := func(want ...string) {
 			s.t.Helper()
-			s.expectSentences(s.v.MoveProblems(s.t.Context(), s.topicNamed("q"), topic.StandardDefaults), want...)
+			s.expectSentences(s.v.MoveProblems(s.topicNamed("q")), want...)
 		}
 		s.check(s.cutOver(toTopicA))
 		s.emit("a1")
 		expect()
 		s.clock.Add(time.Hour.Milliseconds())
 		expect(`no member of group "g" subscribes to "a", where 1 messages`)
-		s.clock.Add(topic.StandardDefaults.Retention.Milliseconds() / 2)
-		expect("no member", "halfway to being deleted by retention")
 		s.commitInA(1)
 		s.emit("b1")
 		s.declareDelayedBefore("a")

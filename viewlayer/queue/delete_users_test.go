@@ -188,6 +188,10 @@ func TestAMoveBackSaysWhatTheQueuesRulesWillTake(t *testing.T) {
 		if said := strings.Join(done.Warnings, "; "); err != nil || !strings.Contains(said, words) || words == "" && said != "" {
 			t.Errorf("%v: the dry run says %q, %v", args, said, err)
 		}
+		_, err = s.find("q").MoveFromGroup(t.Context(), Move{Group: "g"})
+		if drops := strings.Contains(words, "after the move back"); drops != (err != nil) || drops != (s.find("q").Topic().MovedTo == "g") {
+			t.Errorf("%v: the move back gives %v", args, err)
+		}
 	}
 }
 

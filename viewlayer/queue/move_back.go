@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -59,7 +60,15 @@ func (q *Queue) tryMoveBack(ctx context.Context, m Move) (Moved, error) {
 	if err != nil {
 		return Moved{}, err
 	}
-	done.Warnings = append(done.Warnings, q.moveBackWarnings(t, done.Partitions)...)
+	losses, warnings := q.moveBackEffects(t, done.Partitions)
+	if len(losses) > 0 && !m.Force {
+		const wayOut = "let the group catch up, raise the limit with a policy, or add -force"
+		if !m.DryRun {
+			return Moved{}, q.refuseMove("is not moved back, because " + strings.Join(losses, ", and ") + "; " + wayOut)
+		}
+		losses = append(losses, "the move back would be refused; "+wayOut)
+	}
+	done.Warnings = slices.Concat(done.Warnings, losses, warnings)
 	if pending {
 		done.Warnings = append(done.Warnings, pendingWarning())
 	}

@@ -53,7 +53,7 @@ func (s movingStand) expectOffsets(want ...int64) {
 
 func (s movingStand) moveBack() {
 	s.t.Helper()
-	_, err := s.find("q").MoveFromGroup(s.t.Context(), Move{Group: "g"})
+	_, err := s.find("q").MoveFromGroup(s.t.Context(), Move{Group: "g", Force: true})
 	s.check(err)
 }
 

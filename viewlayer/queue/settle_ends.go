@@ -42,7 +42,7 @@ func (v *View) countBefore(t *topic.Topic, offsets []int64) (n int64) {
 // The catalog calls it before a deletion, which must not fail, so errors only lower the count.
 func (v *View) CountUnended(ctx context.Context, t *topic.Topic) (n int64) {
 	backlog := make([]partitionBacklog, len(t.Shards))
-	if t.MayHoldSettled() && !v.hasNoRecords(t) {
+	if t.MayHoldSettled() && v.hasRecords(t) {
 		all, err := v.unsettled(ctx, t)
 		if err != nil {
 			return 0

@@ -15,10 +15,17 @@ type Kept struct {
 	Bytes   int64 // on the local disk, estimated from the average record of each partition
 }
 
-// KeptFor returns the readers that have not read all settled records of a topic, slowest first. It
+// Holdings explains to operators which readers make topics keep settled records.
+type Holdings struct{ v *View }
+
+// HoldingsOf returns the Holdings of a view's topics.
+func HoldingsOf(v *View) Holdings { return Holdings{v} }
+
+// Of returns the readers that have not read all settled records of a topic, slowest first. It
 // returns none unless the topic's ack policy is until-read.
-func (v *View) KeptFor(ctx context.Context, t *topic.Topic) ([]Kept, error) {
-	if t.AckPolicy != topic.UntilRead || v.hasNoRecords(t) {
+func (h Holdings) Of(ctx context.Context, t *topic.Topic) ([]Kept, error) {
+	v := h.v
+	if t.AckPolicy != topic.UntilRead || !v.hasRecords(t) {
 		return nil, nil
 	}
 	cursors, err := v.readCursors(t)

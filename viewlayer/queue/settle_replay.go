@@ -16,7 +16,7 @@ func (q *Queue) Replay(ctx context.Context, at Position) error {
 	if q.rules().stream {
 		return &StreamError{q.t.Namespace, q.t.Name, "replay"}
 	}
-	if !q.retains() {
+	if !q.latestRules().retains() {
 		return q.refuseOffset(at, "cannot be replayed, because the queue deletes settled messages")
 	}
 	return q.v.store.AwaitRemote(ctx, func() error { return q.tryReplay(ctx, at) })

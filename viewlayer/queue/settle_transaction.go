@@ -58,7 +58,7 @@ func (h *Holder) settleWith(ctx context.Context, leases []Lease, how *settlement
 	defer h.acting.unlock()
 	defer h.deaths.reset()
 	for _, l := range leases {
-		if c := l.c; (c.gone || c.held[l.i].done) && !c.q.isDeletedFromLog() {
+		if c := l.c; (c.gone || c.held[l.i].done) && !c.isOfDeletedQueue() {
 			return fmt.Errorf("a message has already gone back to queue '%s': %w", c.q.t.Name, logstore.ErrConflict)
 		}
 	}
@@ -72,7 +72,7 @@ func (h *Holder) settleWith(ctx context.Context, leases []Lease, how *settlement
 		return errPlanAgain
 	}
 	for _, c := range claims {
-		if err != nil && c.q.isDeletedFromLog() {
+		if err != nil && c.isOfDeletedQueue() {
 			c.q.stop()
 		}
 	}
@@ -136,4 +136,9 @@ func (h *Holder) secureUnguarded(ctx context.Context, claims []*claim) error {
 		}
 	}
 	return errPlanAgain
+}
+
+func (c *claim) isOfDeletedQueue() bool {
+	_, err := c.q.v.store.Live(c.shard)
+	return err != nil
 }

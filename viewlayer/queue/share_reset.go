@@ -27,6 +27,9 @@ func (s *shares) reset(ctx context.Context, groups ShareGroups, t *topic.Topic, 
 	if err := canShare(t, group); err != nil {
 		return err
 	}
+	if err := s.v.topics.MarkReaders(ctx, "", t); err != nil {
+		return err
+	}
 	var c carry
 	return c.commit(ctx, s.v, func(ctx context.Context) error {
 		return groups.ChangeShareGroup(ctx, t.Namespace, group, func() (logstore.Txn, error) {

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"iter"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -24,14 +26,24 @@ func (v *View) Readers(topics []*topic.Topic, need topic.Need) error {
 	if err != nil {
 		return err
 	}
+	known := map[sessionID]*access.Principal{}
+	rightsOf := func(id sessionID) *access.Principal {
+		if known[id] == nil {
+			known[id] = v.rightsOf(id)
+		}
+		return known[id]
+	}
 	for _, t := range topics {
 		for part, sh := range t.Shards {
 			var lastGroup groupID
 			var ofGroup int64
 			for id, f := range v.subscriptionsTo(t, rs) {
+				if isExcluded(rightsOf(id), t) {
+					continue
+				}
 				start := rs.startOf(f, t, sh)
 				if f.share == "" {
-					need(t, part, v.lowestOfSession(id, sh, start), v.asReader(id))
+					need(t, part, v.lowestOfSession(id, sh, start), v.asReader(id, f))
 					continue
 				}
 				// A message can move between the group and a member, so read the group twice.
@@ -40,25 +52,42 @@ func (v *View) Readers(topics []*topic.Topic, need topic.Need) error {
 					lastGroup, ofGroup = g, v.lowestOfGroup(g, sh, start)
 				}
 				need(t, part, min(ofGroup, v.firstLocated(id.key(claimPart), sh), v.firstLocated(g.key(requeuedPart), sh),
-					v.lowestOfSession(id, sh, math.MaxInt64)), v.asReader(id))
+					v.lowestOfSession(id, sh, math.MaxInt64)), v.asReader(id, f))
 			}
 		}
 	}
 	return nil
 }
 
-func (v *View) asReader(id sessionID) topic.Reader {
+// isExcluded reports whether a queue without an ack policy ignores a subscriber. Otherwise any
+// device could make all queues keep records, by subscribing to # without the right to read them.
+func isExcluded(p *access.Principal, t *topic.Topic) bool {
+	return t.ChosenPolicy() == topic.Delete && !mayReadTopic(p, t)
+}
+
+// asReader describes a subscription. One with QoS 0 gives way even while its client is connected,
+// because MQTT lets a broker drop its messages.
+func (v *View) asReader(id sessionID, f filter) topic.Reader {
+	text := f.pattern
+	if f.share != "" {
+		text = "$share/" + f.share + "/" + f.pattern
+	}
+	sub := subscription{filter: f}
+	raw := v.part(id, filterPart+text)
 	s, _ := v.stored(id) // an unreadable session keeps its records
-	return topic.Reader{Kind: topic.MQTTSession, Name: id.client(), GivesWay: s != nil && s.owner == ""}
+	givesWay := s != nil && s.owner == "" || raw != nil && decode(raw, &sub) == nil && sub.QoS == 0
+	return topic.Reader{Kind: topic.MQTTSession, Name: id.client(), GivesWay: givesWay}
 }
 
 // markSubscribed marks the queues that subscriptions read (topic/readermark.go). They must be saved
 // already, so that a concurrent declaration either sees them or is seen here.
-func (s *Session) markSubscribed(subs map[string]*subscription) error {
+func (v *View) markSubscribed(id sessionID, subs map[string]*subscription) error {
 	for _, sub := range subs {
-		topics, err := s.v.reached(s.id.namespace(), s.v.lastRules.Load().homes(sub.filter))
-		if err == nil {
-			err = s.v.topics.MarkReaders(s.v.ctx, "", topics...)
+		topics, err := v.reached(id.namespace(), v.lastRules.Load().homes(sub.filter))
+		if err == nil && slices.ContainsFunc(topics, (*topic.Topic).WantsReaderMark) {
+			p := v.rightsOf(id)
+			topics = slices.DeleteFunc(topics, func(t *topic.Topic) bool { return isExcluded(p, t) })
+			err = v.topics.MarkReaders(v.ctx, "", topics...)
 		}
 		if err != nil {
 			return err
@@ -131,8 +160,10 @@ func (v *View) IsSubscribed(t *topic.Topic) bool {
 	if err != nil {
 		return true
 	}
-	for range v.subscriptionsTo(t, rs) {
-		return true
+	for id := range v.subscriptionsTo(t, rs) {
+		if !isExcluded(v.rightsOf(id), t) {
+			return true
+		}
 	}
 	return false
 }

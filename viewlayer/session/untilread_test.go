@@ -1,7 +1,7 @@
 package session
 
 import (
-	"math"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,13 +18,13 @@ func TestUntilReadTopicsAreLookedAtOnlyAfterAChange(t *testing.T) {
 			Namespace: "/", Name: "t", Partitions: 1, Config: map[string]string{topic.ConfigAckPolicy: "until-read"},
 		})
 		must(t, err)
-		expectRestAt := func(want int64) {
+		expectRestAt := func(want ...int64) {
 			t.Helper()
 			time.Sleep(3500 * time.Millisecond)
-			offset := int64(math.MaxInt64)
-			must(t, n.Readers([]*topic.Topic{kept}, func(_ *topic.Topic, _ int, at int64, _ topic.Reader) { offset = min(offset, at) }))
-			if offset != want {
-				t.Errorf("the sessions hold the topic at %d, want %d", offset, want)
+			var held []int64
+			must(t, n.Readers([]*topic.Topic{kept}, func(_ *topic.Topic, _ int, at int64, _ topic.Reader) { held = append(held, at) }))
+			if !slices.Equal(slices.Compact(held), want) {
+				t.Errorf("the sessions hold the topic at %d, want %d", held, want)
 			}
 			if marked := n.untilRead.takeMarked(); len(marked) > 0 {
 				t.Errorf("%d idle topics are still looked at", len(marked))
@@ -32,7 +32,7 @@ func TestUntilReadTopicsAreLookedAtOnlyAfterAChange(t *testing.T) {
 		}
 		source := n.connect("source", 0, 0)
 		source.publish(message.MQTT{Topic: []byte("t/a"), QoS: 1})
-		expectRestAt(0)
+		expectRestAt()
 		for i, filter := range []string{"t/other", "+/other"} {
 			c := n.connect("reader", 0, 0)
 			c.subscribe(Subscription{Filter: filter, QoS: 1})

@@ -1,7 +1,6 @@
 package topic
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -70,18 +69,4 @@ func (c *Catalog) checkDeletion(t *Topic) error {
 		}
 	}
 	return nil
-}
-
-// HalfRetained returns the offset below which a partition's records have reached half of their
-// retention, by age or by size.
-func (c *Catalog) HalfRetained(ctx context.Context, t *Topic, partition int, d Defaults) (int64, error) {
-	var half logstore.Retention
-	ms, n := c.retentionOf(t, d)
-	if ms >= 0 {
-		half.Before = max(c.now().UnixMilli()-ms/2, 0)
-	}
-	if n >= 0 {
-		half.MaxBytes = max(n/2, 1)
-	}
-	return c.store.FirstKept(ctx, t.Shards[partition], half)
 }

@@ -19,6 +19,7 @@ const (
 	IncidentReadTooLate    IncidentKind = "read-too-late"
 	IncidentReaderExpired  IncidentKind = "reader-expired"
 	IncidentShortWindow    IncidentKind = "short-replay-window"
+	IncidentRetentionHeld  IncidentKind = "retention-held"
 	IncidentLostOffset     IncidentKind = "lost-offset"
 	IncidentLostState      IncidentKind = "lost-state"
 	IncidentCompactedEnd   IncidentKind = "compacted-end"

@@ -15,8 +15,8 @@ const (
 type Reader struct {
 	Kind ReaderKind
 	Name string
-	// GivesWay is true for a group without any committed offset, and for an offline session. A queue
-	// with a reader mark deletes their records instead of blocking its publishers.
+	// GivesWay is true for a group without any committed offset, an offline session and a QoS 0
+	// subscriber. A queue with a reader mark deletes their records instead of blocking publishers.
 	GivesWay bool
 }
 

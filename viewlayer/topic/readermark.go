@@ -79,10 +79,10 @@ func (t *Topic) withReaderMark(m readerMark) *Topic {
 	return &next
 }
 
-// keepingReaders returns next, with a reader mark if it has just lost a policy that kept records.
-// Otherwise its readers would miss the settlements until their next request.
+// keepingReaders returns next, with a reader mark if it has just lost its ack policy or ended a
+// move. Otherwise its readers would miss the settlements until their next request.
 func (c *Catalog) keepingReaders(before, next *Topic) *Topic {
-	if before.ChosenPolicy() != Delete && c.IsAutomatic(next) {
+	if !c.IsAutomatic(before) && c.IsAutomatic(next) {
 		return next.withReaderMark(freshMark)
 	}
 	return next
@@ -103,10 +103,12 @@ func (c *Catalog) IsAutomatic(t *Topic) bool {
 func (c *Catalog) KeepsMarks() bool { return c.automatic }
 
 // MarkReaders gives a fresh mark to those topics that want one, durably. group names the consumer
-// group that reads them, or is "". If it fails, the reader's request must fail with an error that
-// makes the client retry. It usually only compares a few fields.
+// group that reads them, or is "". A group also makes a transient queue lasting. If MarkReaders
+// fails, the reader's request must fail with an error that makes the client retry. It usually only
+// compares a few fields.
 func (c *Catalog) MarkReaders(ctx context.Context, group string, topics ...*Topic) error {
-	wants := func(t *Topic) bool { return t.WantsReaderMark() || t.hasRetired(group) }
+	mustLast := func(t *Topic) bool { return group != "" && t.followsReaders() && t.lacksMarkFor(OnRecords) }
+	wants := func(t *Topic) bool { return t.WantsReaderMark() || t.hasRetired(group) || mustLast(t) }
 	if !slices.ContainsFunc(topics, wants) || !c.MarksReaders() {
 		return nil
 	}
@@ -126,6 +128,9 @@ func (c *Catalog) MarkReaders(ctx context.Context, group string, topics ...*Topi
 					next := t.withReaderMark(freshMark)
 					if t.hasRetired(group) {
 						next.notes.Retired = ""
+					}
+					if mustLast(t) {
+						next.markLasting()
 					}
 					marked = append(marked, next)
 				}

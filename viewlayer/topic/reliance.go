@@ -27,6 +27,9 @@ const (
 	// OnExchanges means that a reader cannot declare exchanges, and so also depends on those connected
 	// to its queue.
 	OnExchanges
+	// OnRecords means that a Kafka producer or group expects the records to survive a restart, because
+	// it cannot see that a queue is transient. It includes OnTopic.
+	OnRecords
 )
 
 // lacksMarkFor reports whether the broker could automatically remove something that a client relies
@@ -34,6 +37,9 @@ const (
 func (t *Topic) lacksMarkFor(r Reliance) bool {
 	if t.Implicit == ImplicitMQTT {
 		return !t.isLasting()
+	}
+	if r == OnRecords {
+		return t.IsDeclared() && !t.Hidden && !t.OutlivesRestart()
 	}
 	return r == OnExchanges && t.OutlivesRestart() && !t.KeepsExchanges()
 }

@@ -28,11 +28,18 @@ func (c *Catalog) SweepRetention(ctx context.Context, d Defaults) error {
 		if t.IsQueue() || t.Internal {
 			continue
 		}
+		needed, err := c.FirstNeeded(ctx, t)
+		if err != nil {
+			if !isDropped(err) {
+				failed = cmp.Or(failed, fmt.Errorf("topic '%s': %w", t.Name, err))
+			}
+			continue
+		}
 		for i, sh := range t.Shards {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			s := sweep{catalog: c, topic: t, shard: sh, defaults: d}
+			s := sweep{catalog: c, topic: t, shard: sh, defaults: d, needed: needed[i]}
 			if err := s.run(ctx); err != nil && !isDropped(err) && failed == nil {
 				failed = fmt.Errorf("partition %d of topic '%s': %w", i, t.Name, err)
 			}
@@ -74,6 +81,7 @@ type sweep struct {
 	topic    *Topic
 	shard    logstore.Shard
 	defaults Defaults
+	needed   int64 // see FirstNeeded
 
 	progress
 	first, next int64 // the partition's bounds
@@ -106,14 +114,18 @@ func (s *sweep) run(ctx context.Context) (err error) {
 	return cmp.Or(err, s.save(ctx, stored))
 }
 
-// retain trims the partition as its retention says, but not into an open transaction.
+// retain trims the partition as its retention says, but not into an open transaction or needed
+// records.
 func (s *sweep) retain(ctx context.Context) error {
 	store := s.catalog.store
 	cut, err := store.FirstKept(ctx, s.shard, s.limits())
 	if err != nil {
 		return err
 	}
-	if cut = min(cut, partition.Held(store, s.shard)); cut <= s.first {
+	if cut > max(s.needed, s.first) {
+		s.catalog.NoteIncident(IncidentRetentionHeld, s.topic.Namespace, s.topic.Name, 1, nil)
+	}
+	if cut = min(cut, s.needed, partition.Held(store, s.shard)); cut <= s.first {
 		return nil
 	}
 	if err := s.catalog.trim(ctx, s.topic, s.shard, cut, logstore.Relaxed, EndRetention, Handled); err != nil {
@@ -176,7 +188,7 @@ func (s *sweep) compact(ctx context.Context) error {
 	if err := s.roll(ctx); err != nil {
 		return err
 	}
-	end := s.active
+	end := max(min(s.active, s.needed), s.compacted)
 	if wait := s.topic.number(ConfigMinCompactionLag, 0); wait > 0 {
 		s.lag.note(s.next, s.now, wait)
 		end = max(min(end, s.lag.due(s.now, wait)), s.compacted)

@@ -71,7 +71,7 @@ var paths = []struct {
 	{"shovel", nil, nil, transient, shovel("queue:Q"), byDefault},
 	{"shovel from an exchange", nil, nil, transient, shovel("exchange:amq.topic/Q"), byDefault},
 	{"MQTT bridge", nil, nil, device(1, "devices/"), bridge("devices/"), optIn},
-	{"MQTT bridge from a queue", nil, nil, toQueueOnly, bridge(""), byDefault},
+	{"MQTT bridge from a queue", nil, nil, toQueueOnly, bridge(""), optIn},
 }
 
 var bindTopic = []string{"topic create Q-copy", "topic bind Q-copy amq.topic Q"}

@@ -16,6 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
+	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 )
 
 // markLife is more than the time for which a mark outlasts its last reader, with default settings.
@@ -28,10 +29,12 @@ type shop struct {
 	ch     *amqp.Channel
 }
 
-func startShop(t *testing.T, queues ...string) *shop {
+func startShop(t *testing.T, queues ...string) *shop { return startShopWith(t, nil, queues...) }
+
+func startShopWith(t *testing.T, args []string, queues ...string) *shop {
 	t.Parallel()
 	sim.Only(t, 1)
-	s := &shop{T: t, broker: harness.Start(t, harness.Options{})}
+	s := &shop{T: t, broker: harness.Start(t, harness.Options{Args: args})}
 	s.connect()
 	for _, queue := range queues {
 		client.Declare(t, s.ch, queue, nil)
@@ -91,7 +94,7 @@ func (s *shop) says(command string, words ...string) {
 func TestAStoppedGroupKeepsRecordsUntilItIsDeleted(t *testing.T) {
 	s := startShop(t, "orders", "unread")
 	s.says("topic show orders", "ack.policy=delete", "policy automatic")
-	s.commit("audit", "orders", 0)
+	s.says("group reset audit orders -to earliest")
 	s.work("orders", 3, 1)
 	s.work("unread", 3, 1)
 	s.expectRecords("unread", 0)
@@ -114,6 +117,7 @@ func TestAMQPClientsDoNotNoticeKeptRecords(t *testing.T) {
 		s.expectRecords(queue, 5)
 		client.NewConfirmer(t, s.ch).Holds(queue, 0)
 	}
+	admin.AwaitAPI(t, s.broker, "queues/%2F/orders", `"message_bytes":0,`)
 	client.NewConfirmer(t, s.ch).Sends("", "orders", amqp.Publishing{}, true)
 	if n, err := s.ch.QueuePurge("orders", false); n != 1 || err != nil {
 		t.Errorf("a purge of one message gives %d, %v", n, err)
@@ -160,8 +164,14 @@ func TestAUserWhoMayNotReadCannotMakeAQueueKeepRecords(t *testing.T) {
 	offsets, err := kadm.NewClient(c).ListEndOffsets(t.Context(), "orders")
 	client.Must(t, err)
 	client.Must(t, offsets.Error())
-	s.work("orders", 1, 1)
-	s.expectRecords("orders", 0)
+	admin.LoginSays(t, s.broker, `permission set writer ^mqtt-subscription-.* ^amq\.topic$ ^amq\.topic$`, 0)
+	client.ConnectDevice(t, s.broker, "writer", "device", "#")
+	client.Declare(t, s.ch, "later", nil)
+	time.Sleep(markLife) // the sweep looks for readers too
+	for _, queue := range []string{"orders", "later"} {
+		s.work(queue, 1, 1)
+		s.expectRecords(queue, 0)
+	}
 }
 
 func TestANewQueueWaitsForAClientThatHasLookedForTopics(t *testing.T) {
@@ -218,6 +228,9 @@ func TestReadersWithoutAPositionGiveWayToPublishers(t *testing.T) {
 		c.poll()
 		c.close()
 	}
+	stalled, err := client.DialMQTT(nil, s.broker.MQTT, "stalled", wire.V311)
+	client.Must(t, err)
+	client.Must(t, stalled.Subscribe(queue+"/#", 0))
 	s.says(quota)
 	s.workSlowly(queue, quotaHolds*5/8)
 	s.expectRecords(queue, quotaHolds*5/8)

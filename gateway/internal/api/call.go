@@ -63,8 +63,6 @@ type Options struct {
 	Transactions *transaction.Coordinator
 	// IsKafkaOpen reports whether Kafka clients on other machines need no login. It may be nil.
 	IsKafkaOpen func() bool
-	// ProtectsQueues is the setting kafka.protect_queues.
-	ProtectsQueues bool
 	// TimeoutAction is the setting queue.consumer_timeout_action.
 	TimeoutAction string
 	// ClosesWithLogins reports whether storing a user or grant would end anonymous access. It may be

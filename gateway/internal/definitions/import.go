@@ -166,9 +166,6 @@ func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (
 	if err != nil {
 		return none, err
 	}
-	if dryRun && !c.ProtectsQueues {
-		im.warnOfSharedVhosts()
-	}
 	loaded := importapi.Loaded{Left: im.left}
 	if im.wantsCounts() {
 		loaded.Counts = &importapi.Counts{Created: im.created, Warnings: len(im.warnings) + im.omitted}

@@ -41,15 +41,6 @@ type Topic struct {
 	// values that the topic inherits there, including those that an explicit setting overrides.
 	Explicit []string          `json:"explicit,omitempty"`
 	Defaults map[string]string `json:"defaults,omitempty"`
-	// ChecksVhost asks for the warning SharedVhost. The check reads all topics, so only one request
-	// sets it.
-	ChecksVhost bool `json:"checks_vhost,omitempty"`
-}
-
-// SharedVhost returns the warning for a vhost that has both queues and topics from Kafka.
-func SharedVhost(vhost string) string {
-	return "vhost '" + vhost + "' has both queues and Kafka topics, and some Kafka tools delete every topic " +
-		"that they do not manage: set kafka.protect_queues=true on all nodes"
 }
 
 type State struct {

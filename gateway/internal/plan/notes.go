@@ -14,9 +14,10 @@ func (p *planner) addNotes() {
 		has[s.Stays] = true
 		has["switch"] = has["switch"] || len(s.Switch) > 0
 		has["plain"] = has["plain"] || len(s.Switch) > 0 && s.Topics[0] == topic.KafkaName(s.Name)
+		has["event topics"] = has["event topics"] || len(s.Switch) > 0 && s.Topics[0] != topic.KafkaName(s.Name)
 		has["dead-letter queue"] = has["dead-letter queue"] || s.DeadLetters && !s.Done
 		for _, code := range s.Loses {
-			has[code], has["loss"] = true, has["loss"] || code != "order" && code != retentionLoss
+			has[code], has["loss"] = true, has["loss"] || code != "order"
 		}
 	}
 	hasEntry := slices.ContainsFunc(p.out.Setup, func(c Command) bool { return slices.Contains(c, entryRetention) })
@@ -31,7 +32,6 @@ func (p *planner) addNotes() {
 		{has["plain"] && p.mayBeAddressed(), "Groups read their queues, because any queue may get messages through the default exchange."},
 		{has["switch"], "Run a switch while the AMQP consumers are running, and then start the group. Stop the group before a rollback."},
 		{has["order"], "Kafka orders records only within one partition of one topic. A queue with a single active consumer keeps its order where it can."},
-		{has[retentionLoss], "Unread records of an event topic expire when its retention ends, so keep each group's lag below retention.ms."},
 		{has["loss"], "To keep parallelism, retries and the other queue features, use a Kafka share group that is named like the queue " +
 			"and subscribes to it. Skip the switch and the finishing steps then."},
 		{has["parallelism"], "One member reads each partition, and one routing key uses one partition. For more workers, add partitions with " +
@@ -51,8 +51,8 @@ func (p *planner) addNotes() {
 		{kept, "An exchange stays as long as it routes Kafka records. Send the headers that it matches or hashes as strings."},
 		{p.pairs > 0, "To keep a key's order on event topics with several partitions, give librdkafka producers partitioner=murmur2_random."},
 		{has["switch"], "If AMQP consumers need a content type, send a content-type header, or set content.type on the producer's topic."},
-		{has[retentionLoss] && p.FromFile, "A file omits publishes to a bound queue through the default exchange. Let the group of such a queue read the queue itself."},
-		{has[retentionLoss] && !p.FromFile, "The plan knows only recent publishes. If a bound queue rarely gets messages through the default exchange, " +
+		{has["event topics"] && p.FromFile, "A file omits publishes to a bound queue through the default exchange. Let the group of such a queue read the queue itself."},
+		{has["event topics"] && !p.FromFile, "The plan knows only recent publishes. If a bound queue rarely gets messages through the default exchange, " +
 			"let its group read the queue itself."},
 		{slices.ContainsFunc(p.out.Publishers, func(from Publisher) bool { return from.Wildcards != nil }),
 			"A wildcard binding can also match keys that nobody has published lately."},

@@ -17,9 +17,6 @@ import (
 // to be a delay queue.
 const delayMax = 5 * 60 * 1000
 
-// retentionLoss is the code for the fact that unread records now expire.
-const retentionLoss = "retention"
-
 // losses has the code of each feature that a consumer group lacks, and its policy key.
 var losses = [][2]string{
 	{"ttl", "message-ttl"}, {"dead-letters", "dead-letter-exchange"}, {"delivery-limit", "delivery-limit"},
@@ -177,9 +174,6 @@ func (p *planner) addLosses(s *Service, q *Queue, topics []string, ordered map[s
 				topic.KafkaName(s.Name), p.command("move", []string{s.Name}, "-to-group", s.Group))
 		}
 		s.Loses, s.Advice = append(s.Loses, "order"), append(s.Advice, way)
-	}
-	if topics[0] != s.Name { // a queue keeps its unread records
-		s.Loses = append(s.Loses, retentionLoss)
 	}
 	for _, loss := range losses {
 		if q.has(loss[1]) {

@@ -145,7 +145,7 @@ func (s *Service) print(w io.Writer) {
 	printLines(w, "switch:   ", s.Switch)
 	printLines(w, "rollback: ", s.Rollback)
 	if len(s.Loses) > 0 {
-		fmt.Fprintf(w, "  loses:    %s\n", strings.Replace(strings.Join(s.Loses, ", "), retentionLoss, retentionLoss+" (unread records expire)", 1))
+		fmt.Fprintf(w, "  loses:    %s\n", strings.Join(s.Loses, ", "))
 	}
 	printLines(w, "to scale, if no reader of the topic needs order: ", s.Scale)
 	printLines(w, "", s.Advice)

@@ -316,6 +316,11 @@ var kinds = []Kind{
 		Step: "Let the client catch up, or delete its session under Clients in the web UI.",
 	},
 	{
+		Name: "retention-held", Acceptable: true, IsLogged: true, Manual: "reference/lifetime.md#topics-with-amqp-workers",
+		Says: "The topic {name} in vhost {vhost} keeps records beyond its retention, because its AMQP workers or the group of a cutover have not handled them.",
+		Step: "Let them catch up. If the workers are gone for good, run 'polylog queue delete TOPIC', which keeps the topic.",
+	},
+	{
 		Name: "compacted-end", Acceptable: true, Manual: "develop/topics.md#log-compaction",
 		Says: "A Kafka consumer has read the compacted topic {name} in vhost {vhost}, whose last record has expired: {detail}.",
 		Step: "If the application hangs while it loads the topic, write a record to that partition.",

@@ -211,6 +211,16 @@ func AnyQueueOf(s *logstore.Store, topic ID) string {
 	return ""
 }
 
+// GroupsOf returns the groups that read a topic in place of a queue.
+func GroupsOf(s *logstore.Store, topic ID) (groups []string) {
+	prefix := topicKey(topic, "")
+	s.Scan(prefix, func(key string, _ []byte) bool {
+		groups = append(groups, key[len(prefix):])
+		return true
+	})
+	return groups
+}
+
 func All(s *logstore.Store) []Queue { return queuesUnder(s, statePrefix) }
 
 func queuesUnder(s *logstore.Store, prefix string) (all []Queue) {

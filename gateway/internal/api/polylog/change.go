@@ -124,12 +124,16 @@ func isOfCapture(c topic.Change) bool { return c.Name == topic.ConfigCaptureExch
 func isOfAckPolicy(c topic.Change) bool { return c.Name == topic.ConfigAckPolicy }
 
 func deleteTopic(p *httpcall.Parameters) topicAction {
-	ifEmpty := p.Choice("if-empty", "true", "false") == "true"
+	ifEmpty, asQueue := p.Choice("if-empty", "true", "false") == "true", p.Choice("as-queue", "true", "false") == "true"
 	return func(c *call, t *topic.Topic) (any, error) {
 		if err := checkChangeable(t); err != nil {
 			return nil, err
 		}
 		last := c.summarize(t)
+		if asQueue && !ifEmpty && !t.IsDeclared() {
+			_, err := c.Queues.Delete(c.Ctx, t.Namespace, t.Name, t.Owner, false, false)
+			return last, err
+		}
 		last.Warnings = c.Queues.AtStake(c.Ctx, t)
 		if !ifEmpty {
 			return last, c.Topics.Delete(c.Ctx, t)

@@ -37,10 +37,5 @@ func (c *call) toolWarnings(wish *importapi.Topic) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("the source's default retention becomes a setting of each topic, which Terraform "+
 			"and topic operators remove: declare it in their files, or pause them until %s", obstacle))
 	}
-	if wish.ChecksVhost && !c.ProtectsQueues {
-		if hasQueues, _ := c.Topics.HasDeclared(c.Vhost, 1); hasQueues { // the advice is optional
-			warnings = append(warnings, importapi.SharedVhost(c.Vhost))
-		}
-	}
 	return warnings
 }

@@ -41,7 +41,8 @@ func move(p *httpcall.Parameters) queueAction {
 		p.Refuse("timeout", fmt.Sprintf("must be a duration such as 30s, above 0 and at most %v", moveTimeoutMax))
 	}
 	m := queue.Move{Group: answer.ToGroup + answer.FromGroup, Timeout: timeout, DryRun: answer.DryRun}
-	cut, isForced := readCutover(p, m, answer.FromGroup != ""), p.Choice("force", "true", "false") == "true"
+	m.Force = p.Choice("force", "true", "false") == "true"
+	cut := readCutover(p, m, answer.FromGroup != "")
 	if answer.With = p.List("with"); answer.With != nil && answer.ToGroup != "" && cut.Topics == nil {
 		p.Refuse("topics", "is needed to move several queues together")
 	}
@@ -72,7 +73,7 @@ func move(p *httpcall.Parameters) queueAction {
 		answer.Queue = t.Name
 		var ofConsumers []string
 		if !isBack {
-			if ofConsumers, err = c.checkConsumers(queues, cut, isForced); err != nil {
+			if ofConsumers, err = c.checkConsumers(queues, cut); err != nil {
 				return nil, err
 			}
 		}

@@ -16,9 +16,9 @@ import (
 const idleLinkWarning = "another broker's federation link is connected but idle, so its queue is unknown; " +
 	"check that broker's policies, because a federated queue gets nothing from a queue that is moved"
 
-// checkConsumers refuses to move a queue that a link consumes, unless isForced is set. It warns
+// checkConsumers refuses to move a queue that a link consumes, unless the move is forced. It warns
 // about users that could not read the group's topics.
-func (c *call) checkConsumers(queues []*queue.Queue, cut queue.Cutover, isForced bool) (warnings []string, _ error) {
+func (c *call) checkConsumers(queues []*queue.Queue, cut queue.Cutover) (warnings []string, _ error) {
 	consumers, uses := c.QueueUsers(), c.Stats.Links.Uses()
 	if slices.ContainsFunc(consumers, func(u stats.QueueUser) bool { return u.Queue == "" }) {
 		warnings = append(warnings, idleLinkWarning)
@@ -30,7 +30,7 @@ func (c *call) checkConsumers(queues []*queue.Queue, cut queue.Cutover, isForced
 			slices.ContainsFunc(consumers, func(u stats.QueueUser) bool { return u.IsLink && u.Queue == t.Name })
 		if group, _ := c.Queues.CutoverOf(t); isLinked && group == "" && t.MovedTo == "" {
 			const reason = "is used by a shovel or federation link, which cannot become a consumer group and would stop forwarding"
-			if !isForced {
+			if !cut.Force {
 				return nil, &queue.MoveError{Namespace: t.Namespace, Name: t.Name, Reason: reason + "; delete the link, or add -force"}
 			}
 			warnings = append(warnings, fmt.Sprintf("queue %q %s", t.Name, reason))

@@ -88,6 +88,7 @@ paths:
       summary: Delete a topic with its messages
       parameters:
         - {name: if-empty, in: query, schema: {type: boolean}, description: Delete only an empty queue that is unused or cut over.}
+        - {name: as-queue, in: query, schema: {type: boolean}, description: "Keep a topic that is no queue or stream, and only discard its AMQP workers' messages."}
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Topic"}}}}
         default: {$ref: "#/components/responses/Error"}
@@ -376,7 +377,7 @@ paths:
         - {name: unread, in: query, schema: {type: string, enum: [keep, skip]}, description: For records that the group has not read before the cutover.}
         - {name: keep-offsets, in: query, schema: {type: boolean}, description: The group reads the event topics already.}
         - {name: unrouted, in: query, schema: {type: string, enum: [skip, copy]}, description: "For unread records that the queue's bindings do not match."}
-        - {name: force, in: query, schema: {type: boolean}, description: Move the queue even if a link uses it.}
+        - {name: force, in: query, schema: {type: boolean}, description: "Move the queue even if a link uses it, or if readers or workers would lose messages."}
         - {name: timeout, in: query, schema: {type: string}, description: "How long consumers may take to finish, such as 30s."}
         - $ref: "#/components/parameters/dry-run"
       responses:

@@ -258,6 +258,9 @@ func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
 	if g.Type == group.Share {
 		return done, r.restartShare(c, t, from, offsets[from:to])
 	}
+	if err := c.Topics.MarkReaders(c.Ctx, r.group, t); err != nil {
+		return done, err
+	}
 	txn, err := c.Groups.Committing(r.group, t, from, offsets[from:to])
 	if err == nil {
 		txn.If = append(txn.If, memberless)

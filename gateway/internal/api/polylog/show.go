@@ -53,7 +53,7 @@ type Slowest struct {
 }
 
 func (c *call) slowestOf(t *topic.Topic) (*Slowest, error) {
-	all, err := c.Queues.KeptFor(c.Ctx, t)
+	all, err := queue.HoldingsOf(c.Queues).Of(c.Ctx, t)
 	if len(all) == 0 {
 		return nil, err
 	}

@@ -21,6 +21,10 @@ func (c *call) addAgentFields(o object, t *topic.Topic, d queue.Depth, size int6
 		return int64(float64(size) * float64(messages) / float64(max(records, messages, 1)))
 	}
 	o["message_bytes_ready"], o["message_bytes_unacknowledged"] = share(d.Ready), share(d.Unacknowledged)
+	if t.HasReaderMark() { // AMQP clients have not asked for the records that it keeps
+		size = share(d.Messages())
+		o["message_bytes"] = size
+	}
 	o["message_bytes_persistent"], o["message_bytes_ram"], o["message_bytes_paged_out"] = size, 0, 0
 	o["messages_persistent"], o["messages_paged_out"] = d.Messages(), 0 // all messages are in the log
 	o["messages_ram"], o["messages_ready_ram"], o["messages_unacknowledged_ram"] = 0, 0, 0

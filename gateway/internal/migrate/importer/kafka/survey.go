@@ -239,7 +239,6 @@ func (k *Kafka) readSource(ctx context.Context) error {
 	if err := k.readSettings(ctx); err != nil || len(k.topics) == 0 {
 		return err
 	}
-	k.sortedTopics()[0].wish.ChecksVhost = k.DryRun
 	names := slices.Collect(maps.Keys(k.topics))
 	for _, bound := range []struct {
 		list func(context.Context, ...string) (kadm.ListedOffsets, error)

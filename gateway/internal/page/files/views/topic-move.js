@@ -48,7 +48,8 @@ async function dryRun(t, direction, whereTo) {
     ],
     verb: 'Switch',
     async submit() {
-      await operate('POST', `${topicPath(t)}/move`, direction)
+      const force = warnings.some(warning => warning.endsWith('-force')) || undefined // the operator has seen the loss
+      await operate('POST', `${topicPath(t)}/move`, { ...direction, force })
       return `Switched ${t.name} ${whereTo}.`
     },
   }

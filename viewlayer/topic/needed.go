@@ -1,0 +1,61 @@
+package topic
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Kafka's clients and retention cannot see a topic's queue, so they ask here before they delete.
+
+const nothingNeeded = math.MaxInt64
+
+// AttachNeeded sets the function behind FirstNeeded, which may return nil for no limits. Call it
+// before using the catalog.
+func (c *Catalog) AttachNeeded(first func(context.Context, *Topic) ([]int64, error)) {
+	c.firstNeeded = first
+}
+
+// FirstNeeded returns, for each partition of a topic that is not a queue, the offset from which
+// AMQP workers, or the group that has replaced them, still need the records.
+func (c *Catalog) FirstNeeded(ctx context.Context, t *Topic) (first []int64, err error) {
+	if c.firstNeeded != nil {
+		first, err = c.firstNeeded(ctx, t)
+	}
+	if first == nil {
+		first = slices.Repeat([]int64{nothingNeeded}, len(t.Shards))
+	}
+	return first, err
+}
+
+// DeleteAsTopic is Delete for a Kafka client. If AMQP clients depend on the topic, it changes
+// nothing, and returns the reason with the way out.
+func (c *Catalog) DeleteAsTopic(ctx context.Context, t *Topic) (refusal string, _ error) {
+	if err := c.store.CatchUp(ctx); err != nil { // a worker may have started on another node
+		return "", err
+	}
+	for {
+		if err := c.checkDeletion(t); err != nil {
+			return "", err
+		}
+		if t.IsDeclared() {
+			return "the topic is an AMQP queue or stream; delete it through AMQP, or with 'polylog topic delete'", nil
+		}
+		needed, err := c.FirstNeeded(ctx, t)
+		if err != nil {
+			return "", err
+		}
+		if slices.Min(needed) != nothingNeeded {
+			return "AMQP workers consume the topic; run 'polylog queue delete' first, or use 'polylog topic delete'", nil
+		}
+		if err := c.Delete(ctx, t, t.Unchanged()); !errors.Is(err, logstore.ErrConflict) {
+			return "", err
+		}
+		if t, err = c.Current(t); err != nil { // a declaration may have adopted it
+			return "", err
+		}
+	}
+}
