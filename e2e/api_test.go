@@ -28,7 +28,7 @@ import (
 func TestOwnAPIAnswersAsDescribedOnAnyNode(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
-	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: []string{"POLYLOG_GROUP_INITIAL_DELAY=0s", "POLYLOG_TIER_URL=" + t.TempDir(), "POLYLOG_TIER_OBJECT_MIN=1"}}).Nodes
+	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: harness.AnonymousLocal("POLYLOG_GROUP_INITIAL_DELAY=0s", "POLYLOG_TIER_URL="+t.TempDir(), "POLYLOG_TIER_OBJECT_MIN=1")}).Nodes
 	a := newAPIClient(t, nodes)
 	for _, step := range []struct {
 		name string

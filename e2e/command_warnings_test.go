@@ -33,7 +33,8 @@ func TestCommandsSayWhatIsAtStake(t *testing.T) {
 	warnsOfNothing("move orders -from-group billing -dry-run")
 	client.PublishConfirmed(t, conn, "orders", "c")
 	newAPIClient(t, b.All()).says(200, "POST topics/%2F/orders/move?from-group=billing&dry-run=true", "the oldest 1 of its 3 messages")
-	admin.CommandSays(t, b, "move orders -from-group billing", 0, "warning: the queue's max-length is 2", "the oldest 1 of its 3 messages are dropped")
+	admin.CommandSays(t, b, "move orders -from-group billing", 1, "the oldest 1 of its 3 messages are dropped", "-force")
+	admin.CommandSays(t, b, "move orders -from-group billing -force", 0, "warning: the queue's max-length is 2", "the oldest 1 of its 3 messages are dropped")
 
 	admin.LoginSays(t, b, "policy set keep ^orders$ ack-policy=retain", 0)
 	admin.LoginSays(t, b, "policy set limit ^ord max-length=9 -priority 1", 0, "warning", "ack-policy=retain of the policy", "keep", "no longer applies to 1 queues")

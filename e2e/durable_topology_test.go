@@ -117,8 +117,7 @@ func TestARouteExchangeIsInUse(t *testing.T) {
 		must(t, exists(name))
 		expectRefusal(t, client.OpenChannel(t, conn).ExchangeDelete(name, true, false), amqp.PreconditionFailed, "route.exchange")
 	}
-	_, err := ch.QueueDelete("late", false, false, false)
-	must(t, err)
+	admin.CommandSays(t, b, "topic delete late", 0)
 	await(t, "the end of the auto-delete exchange", func() error {
 		if exists("late") == nil {
 			return errors.New("it exists")

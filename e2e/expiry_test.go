@@ -20,7 +20,7 @@ func TestMessagesAndQueuesExpireAfterACrash(t *testing.T) {
 	b := harness.Start(t, harness.Options{})
 	conn := client.DialAMQP(t, b)
 	ch := client.OpenChannel(t, conn)
-	client.Declare(t, ch, "short", amqp.Table{"x-message-ttl": 500})
+	client.Declare(t, ch, "short", amqp.Table{"x-message-ttl": 500, "x-ack-policy": "delete"})
 	client.Declare(t, ch, "long", amqp.Table{"x-message-ttl": 3_600_000, "x-expires": 3_600_000})
 	client.PublishConfirmed(t, conn, "short", "from AMQP")
 	client.Produce(t, client.Kafka(t, b),

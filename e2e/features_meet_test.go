@@ -45,11 +45,11 @@ paused      3:abcd  3:abcd     3:abcd 3:gone no:abcd  3:gone    ok:gone 3:d     
 moved       3:abcd  no:abcd    3:abcd 3:gone no:abcd  no:abcd   ok:abcd no:abcd ok:cd   -:abcd     ok:abcd   -:abcde   ok:abcd ok:abcd   no:abcd      no:abcd      ok:d        ok:abcd ok:abcd no:abcd
 cut-over    0:abcd  (queue)    0:abcd 0:gone 0:gone   no:abcd   ok:abcd 0:abcd  ok:abcd -:abcd     ok:abcd   e:abcd    no:abcd ok:abcd   no:abcd      no:abcd      ok:d        ok:abcd ok:abcd no:abcd
 taken-over  3:abcd  3:abcd     3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   ok:abcd      ok:abcd      ok:abcd     ok:abcd ok:abcd ok:d
-shared      3:abcd  3:abcd     3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
-failing     3:abcd  3:abcd     3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
+shared      3:abcd  3:abcd     3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd no:d
+failing     3:abcd  3:abcd     3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd no:d
 letter-box  3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   (classic) ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
 worked      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    no:abcd no:abcd   ok:abcd      (share)      no:abcd     ok:abcd ok:abcd no:d
-requeued    3:abcd  (declared) 3:abcd 3:gone no:d     no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
+requeued    3:abcd  (declared) 3:abcd 3:gone no:d     no:abcd   ok:abcd 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd no:d
 open-record 1:abcd  1:abcd     1:abcd 2:gone no:bcd   2:gone    ok:gone no:abcd ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:bcd
 open-offset 3:bcd   no:bcd     3:bcd  3:gone no:bcd   no:bcd    ok:bcd  no:bcd  ok:cd   -:bcd      ok:bcd    -:bcde    ok:bcd  no:bcd    no:bcd       no:bcd       ok:bcd      ok:bcd  ok:bcd  no:bcd
 markers     3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
@@ -66,9 +66,9 @@ claimed     2:abcd  2:abcd     2:abcd 2:gone 0:gone   no:abcd   ok:abcd 2:ad    
 remote      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
 direct      3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
 given-up    3:abcd  3:abcd     3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
-importing   3:abcd  (explicit) 3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:abcd a-no:bcd   ok:abcd   (closed)  no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd no:d
+importing   3:abcd  (explicit) 3:abcd 3:d    0:d      no:abcd   ok:abcd 3:d     ok:abcd a-no:bcd   ok:abcd   (closed)  no:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd no:d
 crossing    3:abcd  (explicit) 3:abcd 3:gone 0:gone   3:gone    ok:gone 3:d     ok:cd   a:bcd      ok:abcd   e:abcd    ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd ok:d
-way-back    3:abcd  (explicit) 3:abcd 3:gone 0:gone   no:abcd   ok:abcd 3:d     ok:abcd a:bcd      ok:abcd   (classic) ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd no:d
+way-back    3:abcd  (explicit) 3:abcd 3:d    0:d      no:abcd   ok:abcd 3:d     ok:abcd a:bcd      ok:abcd   (classic) ok:abcd no:abcd   none:abcd    none:abcd    ok:abcd     ok:abcd ok:abcd no:d
 `
 
 // cannotMeet says why a pair cannot occur.
@@ -366,7 +366,7 @@ func (m *meeting) rest(wanted string) string {
 	m.send("d")
 	m.end()
 	if shown, _ := admin.RunAtNode(m.t.Context(), m.b, "topic show "+m.queue); strings.Contains(shown, " to group ") {
-		m.mustRun("move Q -from-group Q")
+		m.mustRun("move Q -from-group Q -force") // also if a length limit then drops messages
 	}
 	return m.take(10)
 }

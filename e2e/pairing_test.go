@@ -133,6 +133,7 @@ func TestStoppedGroupShowsItsMissedRecords(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	b, ch := startEvents(t)
+	admin.LoginSays(t, b, "topic set billing ack.policy=delete", 0)
 	client.PublishConfirmed(t, client.DialAMQP(t, b), "billing", "0", "1", "2", "3", "4")
 	admin.LoginSays(t, b, "group reset audit billing -to 1", 0)
 	getWithoutAck(t, ch, "billing", 4)

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -20,7 +21,13 @@ import (
 // Kafka is off, because it has no login. A port that this test does not know must be one of NATS.
 func TestNoPortOfANodeAdmitsAClientWithoutCredentials(t *testing.T) {
 	t.Parallel()
-	b := harness.StartCluster(t, harness.ClusterOptions{Nodes: 2, Args: []string{
+	t.Run("TLS", func(t *testing.T) { expectClosedPorts(t, true) })
+	t.Run("plaintext", func(t *testing.T) { expectClosedPorts(t, false, harness.PlaintextNodes) })
+}
+
+func expectClosedPorts(t *testing.T, encrypted bool, env ...string) {
+	t.Parallel()
+	b := harness.StartCluster(t, harness.ClusterOptions{Nodes: 2, Env: env, Args: []string{
 		"--kafka", "", "--set", "mqtt.anonymous=none", "--set", "users=[{name: alice, password: secret}]",
 		"--set", "http.secret=secret",
 	}}).Nodes[0]
@@ -51,7 +58,11 @@ func TestNoPortOfANodeAdmitsAClientWithoutCredentials(t *testing.T) {
 				}
 			}
 		case b.Cluster:
-			expectNATSRefusal(t, address, "CONNECT {}\r\n")
+			if !encrypted {
+				expectNATSRefusal(t, address, "CONNECT {}\r\n")
+			} else if got, err := io.ReadAll(sendTo(t, address, "CONNECT {}\r\nPING\r\n")); os.IsTimeout(err) || strings.Contains(string(got), "PONG") {
+				t.Errorf("the cluster's port answers plaintext with %q (%v)", got, err)
+			}
 		default:
 			expectNATSRefusal(t, address, "CONNECT {}\r\n")
 			expectNATSRefusal(t, address, "SUB > 1\r\n")

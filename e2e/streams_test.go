@@ -7,6 +7,7 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -59,7 +60,7 @@ func TestKafkaTopicIsReadAsAStream(t *testing.T) {
 
 	stalled := client.ReadStream(t, b, "events", 1, "first")
 	client.Next(t, stalled)
-	_, err = ch.QueueDelete("events", false, false, false)
+	_, err = kadm.NewClient(client.Kafka(t, b)).DeleteTopic(t.Context(), "events")
 	must(t, err)
 	for _, ds := range []<-chan amqp.Delivery{live, stalled} {
 		select {

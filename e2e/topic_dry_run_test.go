@@ -18,18 +18,20 @@ func TestTopicSetDryRunPredictsDeletions(t *testing.T) {
 	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv, "POLYLOG_RETENTION_INTERVAL=1s", "POLYLOG_GROUP_REPLAY_WINDOW=0s"}})
 	conn := client.DialAMQP(t, b)
 	ch := client.OpenChannel(t, conn)
-	// Of six records, the first is unacknowledged, three are acknowledged, and a group has read two.
+	// A group has read two of six records. Workers hold the first, and have acknowledged three.
 	for i, c := range []struct {
 		kind, change    string
 		deleted, unread int
+		noWorkers       bool
 	}{
-		{"queue", "ack.policy=delete", 3, 2},
-		{"queue", "ack.policy=until-read", 1, 0},
-		{"queue", "retention.ms=1", 3, 2},
-		{"queue", "retention.ms=86400000", 0, 0},
-		{"topic", "ack.policy=delete", 3, 2},
-		{"topic", "retention.ms=1", 6, 4},
-		{"topic", "-partitions 2", 0, 0},
+		{"queue", "ack.policy=delete", 3, 2, false},
+		{"queue", "ack.policy=until-read", 1, 0, false},
+		{"queue", "retention.ms=1", 3, 2, false},
+		{"queue", "retention.ms=86400000", 0, 0, false},
+		{"topic", "ack.policy=delete", 3, 2, false},
+		{"topic", "retention.ms=1", 6, 4, true},
+		{"topic", "-partitions 2", 0, 0, false},
+		{"topic", "retention.ms=1", 0, 0, false},
 	} {
 		name := fmt.Sprint(c.kind, i)
 		if c.kind == "queue" {
@@ -39,9 +41,11 @@ func TestTopicSetDryRunPredictsDeletions(t *testing.T) {
 		}
 		client.PublishConfirmed(t, conn, name, client.Numbered("m", 6)...)
 		admin.CommandSays(t, b, "group reset billing "+name+" -to 2", 0)
-		client.Get(t, ch, name)
-		for range 3 {
-			must(t, client.Get(t, ch, name).Ack(false))
+		if !c.noWorkers {
+			client.Get(t, ch, name)
+			for range 3 {
+				must(t, client.Get(t, ch, name).Ack(false))
+			}
 		}
 		set := "topic set " + name + " " + c.change
 		admin.CommandSoonSays(t, b, set+" -dry-run -json", fmt.Sprintf(`"would_delete":%d,"would_delete_unread":%d}`, c.deleted, c.unread))

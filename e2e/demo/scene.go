@@ -101,24 +101,19 @@ func (s *scene) showReady(name string, want int64) error {
 	return nil
 }
 
-// showBounds shows the topic's first offset and the one behind its last. first < 0: it is shown and
-// not checked.
-func (s *scene) showBounds(ctx context.Context, first, next int64) error {
+// showBounds shows the topic's first offset and the one after its last.
+func (s *scene) showBounds(ctx context.Context) error {
 	from, to, err := s.bounds(ctx, s.queue)
 	if err != nil {
 		return err
 	}
-	if first < 0 {
-		s.fact("Kafka: first offset of the topic", from)
-	} else {
-		s.number("Kafka: first offset of the topic", from, first)
-	}
-	s.number("Kafka: next offset of the topic", to, next)
+	s.number("Kafka: first offset of the topic", from, 0)
+	s.number("Kafka: next offset of the topic", to, s.all())
 	return nil
 }
 
 // showBookmark shows where the group stands and how far it is behind.
-func (s *scene) showBookmark(ctx context.Context, want int64) error {
+func (s *scene) showBookmark(ctx context.Context) error {
 	lags, err := s.kadm.Lag(ctx, s.group)
 	if err != nil {
 		return fmt.Errorf("asking for the group's lag: %w", err)
@@ -128,15 +123,15 @@ func (s *scene) showBookmark(ctx context.Context, want int64) error {
 		s.check("Kafka: the group has a bookmark for the topic", false)
 		return nil
 	}
-	s.number("Kafka: the group's bookmark", lag.Commit.At, want)
-	s.number("Kafka: the group's lag", lag.Lag, s.all()-want)
+	s.number("Kafka: the group's bookmark", lag.Commit.At, s.bookmark())
+	s.number("Kafka: the group's lag", lag.Lag, s.all()-s.bookmark())
 	return nil
 }
 
 // readWithGroup reads everything with a consumer group, and commits a part of it.
 func (s *scene) readWithGroup(ctx context.Context) error {
 	s.headline("Kafka: read the same messages with a consumer group, commit 60 % of them")
-	if err := s.showBounds(ctx, 0, s.all()); err != nil {
+	if err := s.showBounds(ctx); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -153,7 +148,7 @@ func (s *scene) readWithGroup(ctx context.Context) error {
 		}
 	}
 	s.number("of them in order, at their offset, with their body", inPlace, s.all())
-	if err := s.showBookmark(ctx, s.bookmark()); err != nil {
+	if err := s.showBookmark(ctx); err != nil {
 		return err
 	}
 	return s.showReady("AMQP: messages ready, as a commit deletes nothing", s.all())
@@ -241,24 +236,20 @@ func (s *scene) takeHalf(ctx context.Context, t *taking) error {
 	return s.showReady("AMQP: messages ready once the consumers are gone", s.all()-s.half())
 }
 
-// lookFromKafka shows that acks took messages away for Kafka too.
+// lookFromKafka shows that acks take nothing away from Kafka's readers.
 func (s *scene) lookFromKafka(ctx context.Context, t *taking) error {
-	s.headline("Kafka: look at what is left; acks took messages away")
-	if err := s.showBounds(ctx, -1, s.all()); err != nil {
+	s.headline("Kafka: look again; the queue keeps acknowledged messages for its reader")
+	if err := s.showBounds(ctx); err != nil {
 		return err
 	}
-	unread := s.bookmark()
-	for unread < s.all() && t.isAcked(unread) {
-		unread++
-	}
-	if err := s.showBookmark(ctx, unread); err != nil {
+	if err := s.showBookmark(ctx); err != nil {
 		return err
 	}
 	left, err := s.readAll(ctx, s.queue)
 	if err != nil {
 		return err
 	}
-	s.number("records that a new reader gets", int64(len(left)), s.all()-s.half())
+	s.number("records that a new reader gets", int64(len(left)), s.all())
 	ours := int64(0)
 	for _, r := range left {
 		if string(r.Value) == body(r.Offset) && !t.isAcked(r.Offset) {
@@ -271,7 +262,7 @@ func (s *scene) lookFromKafka(ctx context.Context, t *taking) error {
 
 // drain takes the rest.
 func (s *scene) drain(ctx context.Context, t *taking) error {
-	s.headline("AMQP: take the other half; nothing is left behind")
+	s.headline("AMQP: take the other half; the queue is empty, and the group has missed nothing")
 	d, err := drainQueue(ctx, s.conn, s.queue, s.all()-s.half(), t)
 	if err != nil {
 		return err
@@ -283,11 +274,11 @@ func (s *scene) drain(ctx context.Context, t *taking) error {
 	if err := s.showReady("AMQP: messages ready", 0); err != nil {
 		return err
 	}
-	// The first offset stays at the group's commit, so that the group is never out of range.
-	if err := s.showBounds(ctx, s.bookmark(), s.all()); err != nil {
+	// The replay window also keeps what the group has read.
+	if err := s.showBounds(ctx); err != nil {
 		return err
 	}
-	if err := s.showBookmark(ctx, s.all()); err != nil {
+	if err := s.showBookmark(ctx); err != nil {
 		return err
 	}
 	var claims claims

@@ -142,7 +142,7 @@ func TestADeletedTopicsRelayIsRemovedWithItsBacklog(t *testing.T) {
 	j := withBoundTopic(t, nil, "")
 	defer j.join("")()
 	j.mayMove("-topic paid -wait 1m", 0)
-	j.here.remove("queues/shop/paid")
+	j.inShop("topic delete paid", 0)
 	must(t, publishNumbered(j.there.channel(), "billing", 0, 3))
 	j.there.awaitQueues(false, paidRelay)
 }

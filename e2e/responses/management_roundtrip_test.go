@@ -161,8 +161,8 @@ func TestADeclarationOfATopicIsRefusedIfItCannotBeReadBack(t *testing.T) {
 	sim.Test(t)
 	b := harness.Start(t, harness.Options{Alone: true})
 	const stream, classic = `"x-queue-type":"stream"`, `"x-queue-type":"classic"`
+	client.CreateTopic(t, b, "orders", 1) // it outlasts the deletions of its queue
 	for _, order := range [][2]string{{stream, classic}, {"", stream}, {"", classic}} {
-		client.CreateTopic(t, b, "orders", 1)
 		expectRefusedDeclaration(t, b, `"x-consumer-timeout":1000`)
 		first := managedQueue("orders", order[0])
 		applyManaged(t, b.HTTP, first)

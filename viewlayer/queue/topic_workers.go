@@ -183,8 +183,10 @@ func (tw TopicWorkers) end(ctx context.Context, q *Queue, ifUnused, ifEmpty bool
 		return 0, withReason(&InUseError{t.Namespace, t.Name},
 			"it is a Kafka or MQTT topic, and has consumers; cancel them first, or use 'polylog topic delete'")
 	}
-	if u := tw.v.consumersOf(t); ifUnused && u.some() {
-		return 0, withReason(&InUseError{t.Namespace, t.Name}, u.others())
+	if ifUnused {
+		if u, err := tw.v.usersOf(t); err != nil || u.some() {
+			return 0, cmp.Or(err, withReason(&InUseError{t.Namespace, t.Name}, u.others()))
+		}
 	}
 	if ifEmpty {
 		if o, err := q.outstanding(ctx); err != nil || o.some() {
@@ -198,6 +200,10 @@ func (tw TopicWorkers) end(ctx context.Context, q *Queue, ifUnused, ifEmpty bool
 	}
 	if err == nil && tw.v.store.AllHaveRevision(revision.TopicWorkers) {
 		err = tw.store(ctx, t, func(workersState) bool { return true })
+	}
+	declaration := ofTopic(managedPrefix, t.ID) // it would refuse a new one with other arguments
+	if _, stored := tw.v.store.Get(declaration); stored && err == nil {
+		_, err = tw.v.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Remove(declaration)}, MakesRoom: true})
 	}
 	return purged.Waiting, err
 }

@@ -17,10 +17,10 @@ func TestWorkersThatRetentionHasPassedHoldNothingUntilTheyReturn(t *testing.T) {
 			t.Errorf("the workers need the records from %d (%v), want %d", first, err, want)
 		}
 	}
-	s.get("events", s.holder("worker"))
-	expectNeeded(0)
+	s.settleNext("events")
+	expectNeeded(1)
 	s.check(s.topics.Truncate(t.Context(), events, events.Shards[0], 2)) // as an older release did
 	expectNeeded()
-	s.get("events", s.holder("worker"))
-	expectNeeded(2)
+	s.settleNext("events")
+	expectNeeded(3)
 }

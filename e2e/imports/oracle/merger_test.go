@@ -269,7 +269,7 @@ func (m *merger) passGates() {
 	}
 	m.on("its name belongs to a stream, a topic", func() {
 		separate()
-		_, err := m.here.api(http.MethodDelete, "queues/"+m.name+"/"+m.kafkaTopic, nil)
+		_, err := m.here.api(http.MethodDelete, "polylog/topics/"+m.name+"/"+m.kafkaTopic, nil)
 		must(m.t, err)
 	})
 	selectors := "-vhost " + m.name + " -queue " + m.queue

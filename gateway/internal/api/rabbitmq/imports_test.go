@@ -84,7 +84,7 @@ func TestImportedRecordsKeepTheirOffsets(t *testing.T) {
 	f.want(412, imports+"finish", `{"name":"t","ends":[1]}`)
 	f.want(200, imports+"finish", `{"name":"t","ends":[8000000001]}`, `"records":5`, `"finished":true`)
 	f.want(400, imports+"records", pieceOf(t, far+1, far+2), "no partition 0 that is being imported")
-	f.want(204, "DELETE queues/%2F/t", ``)
+	f.want(200, "DELETE polylog/topics/%2F/t", ``)
 	if n := f.Store.Count("import/"); n != 0 {
 		t.Errorf("%d keys of the import outlive their topic", n)
 	}
