@@ -173,7 +173,7 @@ func TestSweepLeavesWhatLiveConsumersHold(t *testing.T) {
 	b := harness.Start(t, harness.Options{})
 	conn := client.DialAMQP(t, b)
 	holder := client.OpenChannel(t, conn)
-	client.Declare(t, holder, "orders", nil)
+	client.Declare(t, holder, "orders", deletesAtAck)
 	client.Declare(t, holder, "hurried", amqp.Table{"x-consumer-timeout": int32(500)})
 	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 10)...)
 	client.PublishConfirmed(t, conn, "hurried", "h")

@@ -55,7 +55,7 @@ func TestEveryMessageIsSettledOnceByManyTakers(t *testing.T) {
 	const messages, connections = 6000, 5
 	b := harness.Start(t, harness.Options{})
 	conn := client.DialAMQP(t, b)
-	client.Declare(t, client.OpenChannel(t, conn), "orders", nil)
+	client.Declare(t, client.OpenChannel(t, conn), "orders", deletesAtAck)
 	// Who reads the index topic all the while sees the claims; those whose messages were settled
 	// before it came are gone, which is as well.
 	node := b.All()[len(b.All())-1] // b spreads its connections over nodes, which lag behind each other
@@ -285,7 +285,7 @@ func TestDeliveriesWithoutAcknowledgementAreDeleted(t *testing.T) {
 	b := harness.Start(t, harness.Options{})
 	conn := client.DialAMQP(t, b)
 	ch := client.OpenChannel(t, conn)
-	client.Declare(t, ch, "orders", nil)
+	client.Declare(t, ch, "orders", deletesAtAck)
 	client.PublishConfirmed(t, conn, "orders", client.Numbered("m", 50)...)
 	for i := range 10 {
 		d, ok, err := ch.Get("orders", true)
@@ -360,7 +360,7 @@ func TestNothingIsLostUnderBackPressure(t *testing.T) {
 	b := harness.Start(t, harness.Options{Args: []string{"--set", "amqp.delivery_buffer=64KiB"}})
 	conn := client.DialAMQP(t, b)
 	admin := client.OpenChannel(t, conn)
-	client.Declare(t, admin, "orders", nil)
+	client.Declare(t, admin, "orders", deletesAtAck)
 	slow, sock := dialDeaf(t, b)
 	late, err := slow.Consume("orders", "", false, false, false, false, nil)
 	must(t, err)

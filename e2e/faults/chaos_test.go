@@ -69,9 +69,9 @@ const (
 // chaosQueues are declared by AMQP.
 var (
 	chaosQueues = map[string]amqp.Table{
-		"orders":  nil,
-		"retries": {"x-requeue": "tail"},
-		"jobs":    {"x-queue-type": "quorum", "x-delivery-limit": int32(-1)},
+		"orders":  {"x-ack-policy": "delete"},
+		"retries": {"x-ack-policy": "delete", "x-requeue": "tail"},
+		"jobs":    {"x-ack-policy": "delete", "x-queue-type": "quorum", "x-delivery-limit": int32(-1)},
 	}
 	chaosQueueNames = slices.Sorted(maps.Keys(chaosQueues))
 )
