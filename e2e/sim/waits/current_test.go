@@ -45,13 +45,16 @@ func TestAnswersReflectWhatAnotherNodeHasConfirmed(t *testing.T) {
 		n, other := c.Nodes[at], c.Nodes[(at+1)%3]
 		n.Host().SetDisk(sim.DiskFault{Delay: 20 * time.Millisecond}) // the node lags
 		lasts()
-		switch fault {
+		switch fault { // a restarted node is not ready while n lags, so nothing waits for it here
 		case 0:
-			err = errors.Join(other.Stop(), other.Start())
+			err = errors.Join(other.Stop(), other.Begin())
+			lasts()
 		case 1:
-			err = errors.Join(other.Kill(), other.Start())
+			err = errors.Join(other.Kill(), other.Begin())
+			lasts()
 		case 2:
-			err = errors.Join(other.CutPower(), other.Start())
+			err = errors.Join(other.CutPower(), other.Begin())
+			lasts()
 		case 3:
 			client.Must(t, n.Pause())
 			lasts()
