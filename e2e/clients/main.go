@@ -237,7 +237,8 @@ func (s *suite) start() (end func(), err error) {
 		return nil, err
 	}
 	secret := "POLYLOG_HTTP_SECRET=" + rand.Text()
-	b, err := harness.Launch(harness.Options{Args: args, Env: []string{secret}, STOMP: true})
+	// All programs share this broker, and some of them create users.
+	b, err := harness.Launch(harness.Options{Args: args, Env: harness.AnonymousLocal(secret), STOMP: true})
 	if err != nil {
 		return nil, err
 	}
