@@ -67,7 +67,7 @@ scene('a Kafka record is an AMQP message with its key and headers', async connec
 scene('taking with AMQP while a Kafka group reads: each sees every message, once', async connection => {
   const ch = await connection.createConfirmChannel()
   const queue = fresh('queue')
-  await ch.assertQueue(queue, { durable: true })
+  await ch.assertQueue(queue, { durable: true, arguments: { 'x-ack-policy': 'delete' } })
   const read = []
   const taken = []
   await consumer(fresh('group'), queue, m => read.push(String(m.value)), async () => {

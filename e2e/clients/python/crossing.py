@@ -11,6 +11,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from checks import KAFKA, amqp_host_port, check, equal, name, run, true, until
 
 ADMIN = AdminClient({"bootstrap.servers": KAFKA})
+DELETES_AT_ACK = {"x-ack-policy": "delete"}
 
 
 class Channel:
@@ -134,7 +135,7 @@ def kafka_to_amqp():
 def kafka_to_waiting_consumer():
     with Channel() as ch:
         queue = name("queue")
-        ch.queue_declare(queue, durable=True)
+        ch.queue_declare(queue, durable=True, arguments=DELETES_AT_ACK)
         got = []
         ch.basic_consume(queue, lambda c, m, p, b: (got.append(b), c.basic_ack(m.delivery_tag)))
         p = Producer({"bootstrap.servers": KAFKA, "compression.type": "zstd", "linger.ms": 5, "enable.idempotence": True})
@@ -146,11 +147,31 @@ def kafka_to_waiting_consumer():
     until("the acks to take the records away", lambda: bounds(queue) == (1000, 1000))
 
 
-@check("commits take nothing; acks take messages, and a group goes on at the first that is left")
+@check("by default, a group misses nothing that a faster worker has acknowledged")
 def main_job():
     with Channel() as ch:
         queue, group = name("queue"), name("group")
         ch.queue_declare(queue, durable=True)
+        ch.confirm_delivery()
+        for i in range(100):
+            ch.basic_publish("", queue, str(i).encode(), pika.BasicProperties(delivery_mode=2))
+        c = consumer(group)
+        c.subscribe([queue])
+        c.commit(take(c, 40)[-1], asynchronous=False)
+        c.close()
+        ch.basic_ack([ch.basic_get(queue)[0].delivery_tag for _ in range(100)][-1], multiple=True)
+        equal(ch.queue_declare(queue, passive=True).method.message_count, 0, "messages ready after the acks")
+        c = consumer(group)
+        c.subscribe([queue])
+        equal([m.value() for m in take(c, 60)], [str(i).encode() for i in range(40, 100)], "records read by the group")
+        c.close()
+
+
+@check("with the policy delete, commits take nothing; acks take messages, and a group goes on at the first that is left")
+def deleting():
+    with Channel() as ch:
+        queue, group = name("queue"), name("group")
+        ch.queue_declare(queue, durable=True, arguments=DELETES_AT_ACK)
         ch.confirm_delivery()
         for i in range(100):
             ch.basic_publish("", queue, str(i).encode(), pika.BasicProperties(delivery_mode=2))
@@ -181,7 +202,7 @@ def main_job():
 def holes():
     with Channel() as ch:
         queue = name("queue")
-        ch.queue_declare(queue, durable=True)
+        ch.queue_declare(queue, durable=True, arguments=DELETES_AT_ACK)
         ch.confirm_delivery()
         for i in range(30):
             ch.basic_publish("", queue, str(i).encode())
@@ -210,7 +231,7 @@ def holes():
 def tail():
     with Channel() as ch:
         queue = name("queue")
-        ch.queue_declare(queue, durable=True)
+        ch.queue_declare(queue, durable=True, arguments=DELETES_AT_ACK)
         p = Producer({"bootstrap.servers": KAFKA, "linger.ms": 1000})
         for i in range(10):
             p.produce(queue, str(i).encode())
@@ -262,7 +283,7 @@ def index():
         ch.queue_delete(queue)
 
 
-@check("queues and topics have one name space: each side lists, and deletes, what the other made")
+@check("queues and topics have one name space: each side lists what the other made, and cannot delete it")
 def names():
     with Channel() as ch:
         queue = name("queue")
@@ -270,19 +291,13 @@ def names():
         true(queue in ADMIN.list_topics(timeout=30).topics, "the queue is not listed to Kafka")
         server_named = ch.queue_declare("", exclusive=True).method.queue
         true(server_named not in ADMIN.list_topics(timeout=30).topics, "an exclusive queue is listed to Kafka")
-        ADMIN.delete_topics([queue])[queue].result(30)
-
-        def gone():
-            try:
-                ch.connection.channel().queue_declare(queue, passive=True)
-            except pika.exceptions.ChannelClosedByBroker as e:
-                return e.reply_code == 404
-
-        until("the queue to be gone", gone)
+        refusal = ADMIN.delete_topics([queue])[queue].exception(30)
+        equal(refusal and refusal.args[0].name(), "POLICY_VIOLATION", "the answer to DeleteTopics")
+        ch.queue_declare(queue, passive=True)
         topic = name("topic")
         ADMIN.create_topics([NewTopic(topic, 1, 1)])[topic].result(30)
         ch.queue_delete(topic)
-        until("the topic to be gone", lambda: topic not in ADMIN.list_topics(timeout=30).topics)
+        true(topic in ADMIN.list_topics(timeout=30).topics, "queue.delete has deleted a Kafka topic")
 
 
 @check("a queue whose name is no legal topic name is a topic under an escaped one")
@@ -300,7 +315,7 @@ def escaped():
         equal([m.value() for m in read(topic, 2)], [b"from AMQP", b"from Kafka"], "records")
         got = [ch.basic_get(queue) for _ in range(2)]
         equal([(m.routing_key, b) for m, _, b in got], [(queue, b"from AMQP"), (queue, b"from Kafka")], "messages")
-        ADMIN.delete_topics([topic])[topic].result(30)
+        ch.queue_delete(queue)
         until("the topic to be gone", lambda: topic not in ADMIN.list_topics(timeout=30).topics)
 
 

@@ -69,7 +69,7 @@ def returned_messages():
         ch = connection.channel()
         ch.queue_declare(dead, durable=True)
         ch.queue_declare(queue, durable=True, arguments={
-            "x-requeue": "tail", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead})
+            "x-ack-policy": "delete", "x-requeue": "tail", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead})
         ch.confirm_delivery()
         for _ in range(200):  # a larger offset takes a byte that is no ASCII
             ch.basic_publish("", queue, "{}")

@@ -15,9 +15,8 @@ check_publish_read() {
 	equal "$(k -C -t "$queue" -p 0 -o beginning -c 1 -q -f '%s %h\n' | LC_ALL=C sed 's/_amqp=[^,]*,//')" 'hello kind=test,content-type=text/plain' 'the record'
 	amqp-get --url "$url" -q "$queue" >got
 	equal "$(cat got)" hello 'the message'
-	until_true 'the record to be gone' gone
+	equal "$(k -C -t "$queue" -p 0 -o beginning -e -q)" hello 'the record that the queue keeps for its reader'
 }
-gone() { [ "$(k -Q -t "$queue:0:-2")" == "$queue [0] offset 1" ]; }
 
 about check_produce_get 'produced with kcat, amqp-get and amqp-consume'
 check_produce_get() {
