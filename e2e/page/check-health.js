@@ -108,7 +108,11 @@ scene('Queues lists no topics, and marks durability, TTL and dead letters, also 
   const channel = await amqp()
   await api('PUT', ['polylog', 'topics', '/', 'marked-topic'])
   await api('PUT', ['policies', '/', 'marks'], { pattern: '^marked-a$', definition: { 'dead-letter-exchange': 'x' } })
-  await fill(channel, 'marked-a', [], { 'x-message-ttl': 90_000, 'x-max-length-bytes': 5 << 20 })
+  await fill(channel, 'marked-a', [], {
+    'x-ack-policy': 'delete',
+    'x-message-ttl': 90_000,
+    'x-max-length-bytes': 5 << 20,
+  })
   await channel.assertQueue('marked-b', { durable: false, exclusive: true, autoDelete: true })
   await tab.go('queues', { filter: 'marked-' })
   await tab.seesSoon(

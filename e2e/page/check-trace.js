@@ -4,7 +4,11 @@ const { scene } = require('./scene')
 scene('a trace finds a message by its id, and leads to it and to its holder', async tab => {
   const channel = await amqp('<b>billing-3')
   await fill(channel, 'rejects', [])
-  await fill(channel, 'sought', ['other'], { 'x-dead-letter-exchange': '', 'x-dead-letter-routing-key': 'rejects' })
+  await fill(channel, 'sought', ['other'], {
+    'x-ack-policy': 'delete',
+    'x-dead-letter-exchange': '',
+    'x-dead-letter-routing-key': 'rejects',
+  })
   await take(channel, 'sought')
   for (const body of ['first', 'second']) channel.sendToQueue('sought', Buffer.from(body), { messageId: 'order-4711' })
   await channel.waitForConfirms()
