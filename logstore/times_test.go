@@ -29,10 +29,12 @@ func TestSyncsOfSmallGroupsAreNotBusyTime(t *testing.T) {
 		defer slow.Store(false)
 
 		mustCommit(t, s, AppendBatch(sh, batchOf(1, "small")))
+		synctest.Wait() // a sync's time is added after its commits are answered
 		if got := s.Times(); got.Writing != write || got.Syncing != 0 {
 			t.Errorf("after a small group the times are %+v", got)
 		}
 		mustCommit(t, s, AppendBatch(sh, batchOf(1, strings.Repeat("x", aheadBytes))))
+		synctest.Wait()
 		got := s.Times()
 		if got.Writing != 2*write || got.Syncing != sync || got.Ordering != 0 {
 			t.Errorf("after a large group the times are %+v", got)
