@@ -56,11 +56,15 @@ func (c *call) deleteTopics() {
 		resp.Topics = append(resp.Topics, out)
 	}
 	c.conn.work.Go(func() {
+		behind := c.server.catchUp(c.conn.ctx) // a worker may have started on another node
 		c.server.inParallel(len(topics), func(i int) {
 			if topics[i] == nil {
 				return
 			}
-			refusal, err := c.server.opts.Topics.DeleteAsTopic(c.conn.ctx, topics[i])
+			refusal, err := "", behind
+			if err == nil {
+				refusal, err = c.server.opts.Topics.DeleteAsTopic(c.conn.ctx, topics[i])
+			}
 			if refusal != "" {
 				err = &wishError{codePolicyViolation, refusal}
 			}

@@ -20,7 +20,7 @@ func (c *call) deleteRecords() {
 	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)
 	resp.Topics = make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics))
 	c.conn.work.Go(func() {
-		behind := c.server.catchUp(c.conn.ctx) // the offset may have been read at another node
+		behind := c.server.catchUp(c.conn.ctx) // another node may have shown the offset, or gained a worker
 		for i, rt := range req.Topics {
 			outs := make([]kmsg.DeleteRecordsResponseTopicPartition, len(rt.Partitions))
 			c.server.inParallel(len(outs), func(j int) {
@@ -60,9 +60,6 @@ func (c *connection) trim(name string, p int32, offset int64) (start int64, err 
 		offset = next
 	case offset < 0 || offset > next:
 		return -1, &wishError{codeOffsetOutOfRange, "the partition has no such offset"}
-	}
-	if err := c.server.opts.Store.CatchUp(c.ctx); err != nil { // a worker may have started on another node
-		return -1, err
 	}
 	if needed, err := c.server.opts.Topics.FirstNeeded(c.ctx, t); err != nil {
 		return -1, err

@@ -32,11 +32,8 @@ func (c *Catalog) FirstNeeded(ctx context.Context, t *Topic) (first []int64, err
 }
 
 // DeleteAsTopic is Delete for a Kafka client. If AMQP clients depend on the topic, it changes
-// nothing, and returns the reason with the way out.
+// nothing, and returns the reason with the way out. The caller must have caught up.
 func (c *Catalog) DeleteAsTopic(ctx context.Context, t *Topic) (refusal string, _ error) {
-	if err := c.store.CatchUp(ctx); err != nil { // a worker may have started on another node
-		return "", err
-	}
 	for {
 		if err := c.checkDeletion(t); err != nil {
 			return "", err
