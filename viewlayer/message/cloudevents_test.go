@@ -106,3 +106,37 @@ func TestRoutingKeyOfALongBinaryKeyIsText(t *testing.T) {
 		t.Errorf("the routing key is %q", got)
 	}
 }
+
+func TestTimestampAndUserIDAreShownAndComeHomeUnchanged(t *testing.T) {
+	t.Parallel()
+	const both = message.FlagTimestamp | message.FlagUserID
+	for _, k := range []struct {
+		flags uint16
+		off   bool
+		want  string
+	}{
+		{flags: both | message.FlagAppID, want: "app-id=shop timestamp=1700000000 user-id=ann"},
+		{flags: message.FlagUserID, want: "user-id=ann"},
+		{flags: both | message.FlagHeaders, want: "timestamp=own user-id=ann"},
+		{flags: both, off: true},
+	} {
+		p := published(t, mappingcases.AMQP{RoutingKey: here.Topic, Body: "data", Properties: message.Properties{
+			Flags: k.flags, Timestamp: 1700000000, UserID: []byte("ann"), AppID: []byte("shop"),
+			Headers: mappingcases.Table(mappingcases.Field{Name: "timestamp", Value: "own"}),
+		}})
+		c := message.Converter{TextHeaders: true, ShowsProperties: !k.off}
+		rec, ts := publish(t, &c, p, 1)
+		var shown []string
+		for _, h := range headersOf(rec)[1:] {
+			shown = append(shown, string(h.Key)+"="+string(h.Value))
+		}
+		if got := strings.Join(shown, " "); got != k.want {
+			t.Errorf("the headers are %q, want %q", got, k.want)
+		}
+		var d message.Delivered
+		if err := c.ToAMQP(rec, ts, here, &d); err != nil {
+			t.Fatal(err)
+		}
+		sameMessage(t, &d, p)
+	}
+}

@@ -119,7 +119,8 @@ func reservedDecides(reserved []byte, flags uint16, plain *record.HeaderIter) bo
 	var space [reservedSpace]byte
 	r, first := openReserved(reserved, space[:])
 	r.propertyFlags(first)
-	return r.skipEntries()&(exactName|exactValue) != 0
+	details, _ := r.skipEntries()
+	return details&(exactName|exactValue) != 0
 }
 
 // followText replaces the value at the end of c.out by its plain text, if a Kafka program has

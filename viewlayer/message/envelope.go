@@ -108,9 +108,13 @@ func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIt
 	if binaryID {
 		flags &^= storedBinaryID
 	}
-	own, e.first, e.priority = count-addressHeaders(first), first, NoPriority
-	entries := own - bits.OnesCount16(flags&readable)
-	if r.bad || entries < 0 || flags&flagContinued != 0 || flags&FlagHeaders == 0 && (entries > 0 || rec.Value == nil) {
+	entries := 0
+	if table := r; flags&FlagHeaders != 0 {
+		_, entries = table.skipEntries()
+	}
+	own, e.first, e.priority = entries+bits.OnesCount16(flags&readable), first, NoPriority
+	shown := count - addressHeaders(first) - own
+	if r.bad || shown != 0 && !areShown(plain, own, shown, flags) || flags&flagContinued != 0 || flags&FlagHeaders == 0 && rec.Value == nil {
 		return e, -1
 	}
 	properties := plain // the properties follow the entries

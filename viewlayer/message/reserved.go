@@ -2,6 +2,7 @@ package message
 
 import (
 	"encoding/binary"
+	"math/bits"
 	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/logstore/record"
@@ -10,8 +11,9 @@ import (
 // ReservedHeader is the name of the header that makes a record an AMQP message. It is the first
 // header, or the second after MovedHeader; anywhere else it is an ordinary one. The plain headers
 // follow it: the entries of the message's headers table in their order, except the one that is the
-// record's key, then the readable properties in the order of their flags, then the address (see
-// address.go). The reserved header holds the rest. See ownheader.go for its two versions.
+// record's key, then the readable properties in the order of their flags, then the copies of
+// shown.go, then the address (address.go). The reserved header holds the rest. See ownheader.go for
+// its two versions.
 //
 //	uint8    0001 bpkx in version 1, 0s1a bpkx in version 2; copied.go has the mark of a copy
 //	         s: a stamp (schema.go), a: plain address, b: BCC keys, p: no properties, k: a routing key, x: an exchange
@@ -223,14 +225,16 @@ func (r *reader) propertyFlags(first byte) uint16 {
 }
 
 // skipEntries skips the reserved header's description of the headers table, and returns the
-// details that any entry has.
-func (r *reader) skipEntries() (all byte) {
+// details that any entry has, and the number of the entries' plain headers.
+func (r *reader) skipEntries() (all byte, headers int) {
 	for left := r.uvarint(); left > 0 && !r.bad; left-- {
+		headers++
 		if r.uint8()&hasDetails == 0 {
 			continue
 		}
 		details := r.uint8()
 		all |= details
+		headers += bits.OnesCount8(details&hasCopy) - bits.OnesCount8(details&isRecordKey)
 		if details&exactName != 0 {
 			r.short()
 		}
@@ -238,5 +242,5 @@ func (r *reader) skipEntries() (all byte) {
 			r.take(r.uvarint())
 		}
 	}
-	return all
+	return all, headers
 }

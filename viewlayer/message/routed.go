@@ -39,7 +39,7 @@ func (c *Converter) toRouted(rec record.Record, ts int64, o *Origin, omit omissi
 	c.convert(rec, ts, o, &d)
 	c.omit = omissions{}
 	c.deliverProfile(c.RoutedProfile, &d, 0)
-	return Published{Properties: d.Properties, Body: d.Body, Tombstone: rec.Value == nil}
+	return Published{Properties: d.Properties, Body: d.Body, Tombstone: rec.Value == nil, FromRecord: true}
 }
 
 // toRepublish is ToAMQP for a message that the broker will route or store again.

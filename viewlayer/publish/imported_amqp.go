@@ -20,6 +20,7 @@ const streamBatchBytes = 256 << 10
 func (im *Import) StoreAMQP(ctx context.Context, messages []message.Published, offsets []int64, nowMillis int64) error {
 	converter := message.Converter{TextHeaders: true} // every node that can import reads them
 	converter.CloudEvents = im.store.AllHaveRevision(revision.CloudEvents)
+	converter.ShowsProperties = im.store.AllHaveRevision(revision.ShownProperties)
 	var batches []record.Batch
 	var end int64
 	for i := 0; i < len(messages); {
@@ -55,7 +56,6 @@ func ImportToQueue(ctx context.Context, s *logstore.Store, gate Gate, queue *top
 		// An import from Kafka stores a topic's end offset under the plain key. This one needs no
 		// revision: older nodes never read it, and delete it with the topic by its prefix.
 		key, g.Holds = key+"t", true
-		g.turn = binary.BigEndian.Uint32(token[:]) // so that small calls do not all fill one partition
 	}
 	last, _ := s.Get(key)
 	if rest, repeated := bytes.CutPrefix(last, token[:]); repeated {

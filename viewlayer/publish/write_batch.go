@@ -121,6 +121,7 @@ func (g *Gathering) readLogSettings() {
 		g.converter.CloudEvents = ok && log.AllHaveRevision(revision.CloudEvents)
 		g.converter.Tombstones = ok && log.AllHaveRevision(revision.Tombstones)
 		g.converter.BinaryIDs = ok && log.AllHaveRevision(revision.BinaryIDs)
+		g.converter.ShowsProperties = ok && log.AllHaveRevision(revision.ShownProperties)
 	}
 }
 

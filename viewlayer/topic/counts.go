@@ -33,6 +33,7 @@ const (
 	producedWithRoute
 	producedUntyped
 	unstoredReplies
+	turns
 	allEvents
 )
 
@@ -97,6 +98,18 @@ func (t *Topic) UnstoredReplies() int64 {
 		}
 	}
 	return 0
+}
+
+// NextTurn returns the next number by which messages without a key take turns among the topic's
+// partitions. All publishers of this node share it, so that short connections use all partitions.
+func (t *Topic) NextTurn() uint32 {
+	if t.versions == nil {
+		return 0
+	}
+	if t.versions.counters.Load() == nil {
+		t.versions.counters.CompareAndSwap(nil, new(counters))
+	}
+	return uint32(t.versions.counters.Load()[turns].Add(1))
 }
 
 // HasBacklog reports whether the topic's messages wait for AMQP consumers. Those of a stream or of
