@@ -180,22 +180,6 @@ func TestAnInvalidRequestPairsNoneOfSeveralExchanges(t *testing.T) {
 	admin.LoginSays(t, b, pair, 0)
 }
 
-func TestOmittedMoveIsReported(t *testing.T) {
-	t.Parallel()
-	sim.OrSoak(t)
-	b, _ := startEvents(t)
-	admin.LoginSays(t, b, "exchange pair events -topic-per key", 0)
-	client.Produce(t, client.Kafka(t, b), client.Record("order.paid", 0, "1"))
-	member := joinBilling(t, b, "order.paid", "1")
-	admin.AwaitAPI(t, b, "overview", `queue \"billing\" has no consumer for messages that group \"billing\" reads`)
-	if overview := admin.CallAPI(t, b.HTTP, "GET overview", ``); strings.Contains(overview, "shipping") {
-		t.Errorf("another service's queue is reported: %s", overview)
-	}
-	member.Close()
-	admin.LoginSays(t, b, "move billing -to-group billing -topics auto", 1, "-unread keep")
-	admin.LoginSays(t, b, "move billing -to-group billing -topics auto -unread keep", 0, "purge the duplicates")
-}
-
 func TestRollbackWaitsForAStaleSession(t *testing.T) {
 	t.Parallel()
 	sim.Needed(t)

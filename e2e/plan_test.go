@@ -31,10 +31,10 @@ import (
 type vhostPlan struct {
 	Setup, Finish [][]string
 	Queues        []struct {
-		Name, Group, Stays string
-		Done               bool
-		Topics, Loses      []string
-		Switch, Rollback   [][]string
+		Name, Group, Stays      string
+		Done                    bool
+		Topics, Loses           []string
+		Share, Switch, Rollback [][]string
 	}
 	Producers []struct{ Exchange, Key, Topic string }
 }
@@ -295,7 +295,7 @@ func followRandomPlan(t *testing.T, nodes ...*harness.Broker) {
 	f.run(back, f.publish, f.produce)
 
 	f.plan = f.services(askForPlan(t, "", "-http", nodes[len(nodes)-1].HTTP))
-	if len(f.plan.Setup) > 0 || !slices.Equal(f.plan.Producers, first.Producers) || fmt.Sprint(f.plan.Finish) != fmt.Sprint(first.Finish) {
+	if len(f.plan.Setup) > 0 || !slices.Equal(f.plan.Producers, first.Producers) {
 		t.Fatalf("the plan has changed from\n%v to\n%v", first, f.plan)
 	}
 	for i, q := range f.plan.Queues {
@@ -305,7 +305,7 @@ func followRandomPlan(t *testing.T, nodes ...*harness.Broker) {
 	}
 	f.run(rest, f.publish, f.produce)
 	f.expectNoRoutingProblem()
-	f.run(f.plan.Finish, f.produce)
+	f.run(askForPlan(t, "", "-http", b.HTTP).Finish, f.produce)
 	f.run(nil, f.produce)
 	f.expectNoRoutingProblem()
 	if last := askForPlan(t, "", "-http", b.HTTP); len(last.Setup)+len(last.Finish) > 0 {

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -9,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
+	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
 func TestCommandsKnowShareGroups(t *testing.T) {
@@ -54,4 +56,81 @@ func TestCommandsKnowGroupsWithTheNewProtocol(t *testing.T) {
 	admin.CommandSoonSays(t, b, "topic show orders", "log 3 records") // from the group's offset on
 	admin.CommandSays(t, b, "group reset billing orders -to latest", 0)
 	admin.CommandSoonSays(t, b, "topic show orders", "log 0 records")
+}
+
+func TestGroupSetChangesSettingsAndKnowsTheQueue(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	admin.CommandSays(t, b, "group set jobs share.delivery.count.limit=2 share.record.lock.duration.ms=5000", 0, "2 settings", "share.delivery.count.limit=2")
+	admin.LoginSays(t, b, "group set jobs share.record.lock.duration.ms=1", 1, "from 1000")
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "jobs", amqp.Table{"x-message-ttl": 60_000})
+	admin.AwaitAPI(t, b, "overview", "share.delivery.count.limit (its members get no messages)")
+	admin.LoginSays(t, b, "group set jobs share.delayed.retry.min.ms=10", 1, "policy key delayed-retry-min")
+	for _, command := range askForPlan(t, "", "-queue", "jobs", "-http", b.HTTP).Queues[0].Share {
+		admin.LoginSays(t, b, strings.Join(command, " "), 0)
+	}
+	admin.LoginSays(t, b, "group set jobs", 0, "1 setting share.record.lock.duration.ms=5000")
+	admin.LoginSays(t, b, "plan -queue missing", 1, "no queue missing")
+
+	admin.CallAPI(t, b.HTTP, "PUT users/ann", `{"password":"sesame","tags":"management"}`)
+	admin.CallAPI(t, b.HTTP, "PUT permissions/%2F/ann", `{"configure":"^ann","write":"^dlq.ann","read":""}`)
+	const asAnn = " -user ann -password-file -"
+	admin.LoginSays(t, b, "group set jobs -reset share.record.lock.duration.ms"+asAnn, 1, "refused")
+	admin.LoginSays(t, b, "group set ann errors.deadletterqueue.topic.name=dlq.bob"+asAnn, 1, "refused")
+	admin.LoginSays(t, b, "group set ann errors.deadletterqueue.topic.name=dlq.ann"+asAnn, 0)
+}
+
+func TestCommandsTakeAddressAndVhostFromTheEnvironment(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	says := func(line, want string) {
+		t.Helper()
+		env := []string{"POLYLOG_CLIENT_HTTP=" + b.HTTP, "POLYLOG_CLIENT_VHOST=shop"}
+		if out, _ := admin.RunCommand(t, harness.Command{Args: strings.Fields(line), Env: env}); !strings.Contains(out, want) {
+			t.Errorf("polylog %s should say %q:\n%s", line, want, out)
+		}
+	}
+	says("ready", "ready")
+	says("vhost add shop", "shop")
+	says("permission set guest .* .* .*", "shop")
+	says("topic create orders", "created")
+	says("queue create jobs -vhost /", "jobs")
+	admin.LoginSays(t, b, "topic show orders -vhost shop", 0)
+	says("plan -vhost /", "polylog move jobs -to-group jobs -vhost /")
+	says("export", `"jobs"`)
+}
+
+func TestAnAdministratorsLoginIsEnoughForABackup(t *testing.T) {
+	t.Parallel()
+	b := harness.Start(t, harness.Options{})
+	admin.CallAPI(t, b.HTTP, "PUT users/ann", `{"password":"sesame","tags":"monitoring,policymaker"}`)
+	admin.LoginSays(t, b, "backup "+t.TempDir()+" -user ann -password-file -", 1, "administrator")
+	admin.LoginSays(t, b, "backup "+t.TempDir()+" -user guest -password-file -", 1, "refused")
+	admin.LoginSays(t, b, "backup "+t.TempDir(), 0, "complete and verified")
+}
+
+func TestEachTargetChoosesThePartitionByItself(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b := harness.Start(t, harness.Options{})
+	ch := client.OpenChannel(t, client.DialAMQP(t, b))
+	for name, key := range map[string]string{"a": "none", "b": "none", "keyed": "header:customer"} {
+		client.Declare(t, ch, name, amqp.Table{"x-partitions": 2, "x-record-key-from": key})
+		must(t, ch.QueueBind(name, "", "amq.fanout", false, nil))
+	}
+	admin.LoginSays(t, b, "topic create entry route.exchange=amq.fanout route.key=topic", 0)
+	for i := range 4 { // each with a connection of its own
+		publisher := client.OpenChannel(t, client.DialAMQP(t, b))
+		must(t, publisher.Confirm(false))
+		client.NewConfirmer(t, publisher).Sends("amq.fanout", "", amqp.Publishing{Headers: amqp.Table{"customer": "c"}}, true)
+		r := client.Record("entry", 0, "")
+		r.Key, r.Headers = []byte{byte('0' + i)}, []kgo.RecordHeader{{Key: "customer", Value: []byte("c")}}
+		client.Produce(t, client.Kafka(t, b), r)
+	}
+	for name, want := range map[string]int64{"a": 4, "b": 4, "keyed": 8} {
+		if _, ends := client.Bounds(t, b, name); max(ends[0], ends[1]) != want {
+			t.Errorf("the partitions of %s end at %v", name, ends)
+		}
+	}
 }

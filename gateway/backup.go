@@ -2,12 +2,15 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
 const (
@@ -22,15 +25,28 @@ const (
 	backupCatchUp = 20 * time.Second
 )
 
-// serveBackup answers GET /backup with a snapshot of the log, as a tar archive.
+// serveBackup answers GET /backup with a snapshot of the log, as a tar archive. It requires
+// http.secret or an administrator's login.
 func (g *Gateway) serveBackup(w http.ResponseWriter, r *http.Request) {
+	caller, err := g.callerOf(r)
+	if _, _, hasPassword := r.BasicAuth(); err != nil && !hasPassword && g.opts.Config.HTTP.Secret != "" {
+		g.trailOf(r, "http.secret").Add(audit.Event{Action: "login", Outcome: audit.Refused})
+	} else if err == nil && caller.Table != nil {
+		err = caller.Table.AllowTag(caller.Identity, access.TagAdministrator)
+	} else if err == nil && !g.opened.Load() {
+		err = errors.New("the broker is starting")
+	}
+	if err != nil {
+		api.WriteCommand(w, nil, err)
+		return
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), backupCatchUp)
 	defer cancel()
 	if err := g.store.CatchUp(ctx); err != nil {
 		w.Header().Set(StaleHeader, err.Error())
 	}
 	snapshot, err := g.store.Snapshot(r.Context())
-	g.trailOf(r, "http.secret").Record(audit.Event{Action: "backup"}, err) // even an aborted download has exposed data
+	g.trailOf(r, caller.Name()).Record(audit.Event{Action: "backup"}, err) // even an aborted download has exposed data
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return

@@ -197,7 +197,7 @@ func (g *Gateway) serveHTTP() {
 		g.admin = admin.Start(first, admin.Options{
 			About:   admin.About{Version: g.opts.Version, Node: g.opts.Config.Node, AMQP: withTLS(a, "amqp"), Kafka: withTLS(a, "kafka"), MQTT: withTLS(a, "mqtt"), WebSocket: withTLS(a, "websocket")},
 			Metrics: g.metricsHandler(), Health: g.healthOrDamage, Live: g.health, Ready: g.readyOrStarting, Pprof: g.plan.http.pprof, Logger: partLogger(g.log, "http"), Cluster: g.clusterHandler(),
-			Backup: g.guarded(g.serveBackup), Queue: http.HandlerFunc(g.serveCommand), Topic: http.HandlerFunc(g.serveCommand), API: g.serveAPI,
+			Backup: http.HandlerFunc(g.serveBackup), Queue: http.HandlerFunc(g.serveCommand), Topic: http.HandlerFunc(g.serveCommand), API: g.serveAPI,
 			ObjectMetrics: g.serveObjectMetrics, Connections: g.httpConnectionsMax(), SingleSignOn: g.singleSignOn,
 		})
 		if g.httpsLn != nil && g.httpLn != nil {

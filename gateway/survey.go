@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/internal/problem"
@@ -36,6 +37,7 @@ func (g *Gateway) survey(ctx context.Context) (time.Duration, error) {
 		g.findBrokenPairings(l)
 		g.findUndelivered(l)
 		g.findParkedShares(l)
+		g.findOverriddenSettings(l)
 		g.findFullQuotas(l)
 		g.findOldRights(l)
 	}
@@ -67,6 +69,23 @@ func (g *Gateway) findParkedShares(l *problemList) {
 	g.views.queues.EachParkedShare(func(t *topic.Topic, group string, f queue.ShareFailures) {
 		l.report("share-parked", problem.Facts{Vhost: t.Namespace, Name: t.Name, Count: f.Parked, Detail: fmt.Sprintf("%.128q: %s", group, f.Obstacle)})
 	})
+}
+
+// findOverriddenSettings reports the share groups that have settings which their queue overrides.
+func (g *Gateway) findOverriddenSettings(l *problemList) {
+	groups := g.views.groups
+	for _, vhost := range g.views.logins.Table().Vhosts() {
+		names, _ := groups.WithSettings(vhost.Name) // every request that lists them reports the error
+		for _, name := range names {
+			if settings := groups.Overridden(vhost.Name, name); settings != nil {
+				effect := " (ignored)"
+				if groups.ShareTerms(vhost.Name, name).Conflict != nil {
+					effect = " (its members get no messages)"
+				}
+				l.report("share-settings", problem.Facts{Vhost: vhost.Name, Name: name, Detail: strings.Join(settings, ", ") + effect})
+			}
+		}
+	}
 }
 
 func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {

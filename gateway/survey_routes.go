@@ -141,9 +141,7 @@ func (v *views) findOmittedMoves(l *problemList, vhost string) {
 				continue
 			}
 			if t := v.sharedTopic(q, g.Members); t != nil {
-				l.report("pairing", problem.Facts{Vhost: vhost, Name: t.Config[topic.ConfigRouteExchange], Detail: fmt.Sprintf(
-					"queue %q has no consumer for messages that group %.100q reads from topic %q; if the group replaces the queue, "+
-						"stop the group and run 'polylog move' with -topics auto -unread keep", q.Name, g.Name, t.Name)})
+				l.report("unmoved", problem.Facts{Vhost: vhost, Name: q.Name, Detail: fmt.Sprintf("%.100q reads the same messages from the topic %q", g.Name, t.Name)})
 			}
 		}
 	}

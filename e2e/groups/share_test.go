@@ -195,7 +195,7 @@ func compete(t *testing.T, nodes ...*harness.Broker) {
 	defer workers.Wait()
 	defer stop()
 	must(t, publishFrom(ctx, nodes[0].AMQP, 0, 0))
-	configure(t, admin, queueName, shortLocks...)
+	configure(t, admin, queueName, shortLocks[0])
 	configure(t, admin, "audit", shortLocks...)
 	shared, audit := newLedger(t), newLedger(t)
 	workers.Go(func() { audit.workByKgo(ctx, seeds, "audit") })

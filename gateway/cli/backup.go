@@ -26,9 +26,9 @@ Writes a consistent copy of a running broker's log to the new directory DIR, and
 backup contains everything confirmed before the command started. A backup of one node covers the
 whole cluster. Use 'polylog restore' to restore it.
 
-The broker must have http.secret set. Pass it with -secret or $POLYLOG_HTTP_SECRET.
+Exits with status 1 if the backup fails, or if it may be stale because the node had no majority.
 
-Exits with status 1 if the backup fails, or if it may be stale because the node had no majority.`,
+` + needsSecret + "\nA user needs the tag administrator.",
 		Run: runBackup,
 	}
 }
@@ -37,6 +37,7 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 	fs := env.Flags()
 	var node nodeClient
 	node.addTo(fs)
+	node.login.addTo(fs)
 	node.addSecretTo(fs, "http.secret")
 	given, code, ok := env.parseMixed(fs, args)
 	if !ok {
@@ -49,6 +50,9 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 	entries, _ := os.ReadDir(dir) // an unusable directory is reported by the first write
 	if unfinished, _ := logstore.Unfinished(nil, dir); len(entries) > 0 && !unfinished {
 		return env.Failed(fmt.Errorf("%s is not empty: specify a new directory", dir))
+	}
+	if err := node.logIn(env); err != nil {
+		return env.Failed(err)
 	}
 	stale, err := fetchBackup(ctx, &node, dir)
 	if err == nil {

@@ -30,8 +30,9 @@ type nodeClient struct {
 }
 
 func (c *nodeClient) addTo(fs *flag.FlagSet) {
-	fs.StringVar(&c.address, "http", "127.0.0.1:15672", "connect to the node at `ADDR` (its http.listen), or at https://ADDR (its http.listen_tls)")
-	fs.StringVar(&c.authority, "ca", "", "trust the CA in this PEM `FILE` for HTTPS")
+	fs.StringVar(&c.address, "http", "127.0.0.1:15672", "connect to the node at `ADDR` (its http.listen), or at https://ADDR (its http.listen_tls); also $"+config.ClientHTTPEnv)
+	fs.StringVar(&c.authority, "ca", "", "trust the CA in this PEM `FILE` for HTTPS; also $"+config.ClientCAEnv)
+	c.address = cmp.Or(os.Getenv(config.ClientHTTPEnv), c.address)
 }
 
 // addSecretTo adds the flag for the secret with this configuration key. The default comes from the
@@ -108,6 +109,9 @@ const guestHint = "The command logged in as guest. Name another user with -user.
 
 // trust makes the client trust only the CA given with -ca.
 func (c *nodeClient) trust() error {
+	if c.authority == "" && strings.HasPrefix(c.address, "https://") {
+		c.authority = os.Getenv(config.ClientCAEnv)
+	}
 	if c.authority == "" || c.client.Transport != nil {
 		return nil
 	}

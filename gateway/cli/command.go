@@ -6,12 +6,14 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway"
+	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
 	"github.com/polylog-broker/polylog/gateway/internal/shell"
 )
@@ -136,10 +138,20 @@ func (env Env) Flags() *flag.FlagSet {
 	return fs
 }
 
+// wholeBroker lists the commands that take no vhost from the environment, because they would then
+// silently leave out the other vhosts and all users.
+var wholeBroker = []string{"polylog export", "polylog import"}
+
 // Parse parses the flags in args, and leaves the remaining arguments in fs.Args. If args are
 // invalid or ask for help, it prints that and returns false. The command must then exit with the
 // returned status.
 func (env Env) Parse(fs *flag.FlagSet, args []string) (code int, ok bool) {
+	if f := fs.Lookup("vhost"); f != nil && !fs.Parsed() && !slices.Contains(wholeBroker, env.path) {
+		f.Usage += "; also $" + config.ClientVhostEnv
+		if vhost := os.Getenv(config.ClientVhostEnv); vhost != "" {
+			_ = f.Value.Set(vhost) // every text is accepted
+		}
+	}
 	err := fs.Parse(args)
 	switch {
 	case err == nil:

@@ -5,7 +5,9 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
 	"github.com/polylog-broker/polylog/gateway/internal/printable"
@@ -36,6 +38,12 @@ func groupCommands() []Command {
 			about: "Shows a group's members, and its committed offset and lag in each partition.\n" +
 				"Missed records were deleted before the stopped group had committed them.\n" +
 				"For a share group, it also counts the records that are retrying, dead-lettered or parked.",
+		}.command(),
+		apiCall{
+			name: "group set", arguments: "GROUP [SETTING=VALUE]...", summary: "change a group's settings", print: decoded(printGroupSettings),
+			about: "Changes the settings of a group, which need not exist yet, and prints those that it has set.\n" +
+				"They have Kafka's names, such as share.record.lock.duration.ms.",
+			flags: map[string]string{"reset": "restore the default of this `SETTING`; may be repeated"},
 		}.command(),
 		apiCall{
 			name: "group reset", arguments: "GROUP TOPIC", summary: "reset a group's committed offsets for a topic", print: decoded(printReset),
@@ -101,6 +109,14 @@ func printGroup(w io.Writer, g *polylog.Group) error {
 			}
 			rows = append(rows, []any{line})
 		}
+	}
+	return printRows(w, rows)
+}
+
+func printGroupSettings(w io.Writer, g *polylog.GroupSettings) error {
+	rows := [][]any{{fmt.Sprintf("group %s: %s", word(g.Name), counted(len(g.Settings), "setting"))}}
+	for _, name := range slices.Sorted(maps.Keys(g.Settings)) {
+		rows = append(rows, []any{"  " + name + "=" + word(g.Settings[name])})
 	}
 	return printRows(w, rows)
 }

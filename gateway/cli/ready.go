@@ -59,7 +59,10 @@ func runReady(ctx context.Context, env Env, args []string) int {
 // because the configuration may be incomplete without the broker's command-line flags.
 func readyAddress(given, file string) (string, error) {
 	listen := cmp.Or(given, os.Getenv(config.EnvPrefix+"HTTP_LISTEN"))
-	if listen == "" {
+	if listen == "" && file == "" {
+		listen = strings.TrimPrefix(os.Getenv(config.ClientHTTPEnv), "http://")
+	}
+	if listen == "" || strings.HasPrefix(listen, "https://") {
 		c, err := config.Load(file, os.Environ(), nil)
 		if err != nil {
 			return "", err

@@ -120,11 +120,14 @@ const (
 	ClientUserEnv     = EnvPrefix + "CLIENT_USER"
 	ClientPasswordEnv = EnvPrefix + "CLIENT_PASSWORD"
 	ClientTokenEnv    = EnvPrefix + "CLIENT_TOKEN"
+	ClientHTTPEnv     = EnvPrefix + "CLIENT_HTTP"
+	ClientCAEnv       = EnvPrefix + "CLIENT_CA"
+	ClientVhostEnv    = EnvPrefix + "CLIENT_VHOST"
 	NewPasswordEnv    = EnvPrefix + "NEW_PASSWORD"
 	SourcePasswordEnv = EnvPrefix + "SOURCE_PASSWORD"
 )
 
-var commandVariables = []string{ClientUserEnv, ClientPasswordEnv, ClientTokenEnv, NewPasswordEnv, SourcePasswordEnv}
+var commandVariables = []string{ClientUserEnv, ClientPasswordEnv, ClientTokenEnv, ClientHTTPEnv, ClientCAEnv, ClientVhostEnv, NewPasswordEnv, SourcePasswordEnv}
 
 // readEnv applies the variables that set keys. A variable that almost matches a key is an error.
 // Other variables with the prefix only cause a warning, because Kubernetes sets POLYLOG_PORT and

@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"time"
 
@@ -231,6 +232,10 @@ func (f *shareFetch) subscribe() (all bool) {
 	}
 	for id, parts := range f.parts {
 		t, err := f.conn.sharedTopic(f.session.key.group, id)
+		if err == nil && f.terms.Conflict != nil && queue.Competes(t, f.session.key.group) {
+			err = fmt.Errorf("%w; remove the setting with 'polylog group set'", f.terms.Conflict)
+			f.slowDown()
+		}
 		if err != nil {
 			failed[id] = err
 			continue

@@ -1,14 +1,10 @@
 package kafka
 
 import (
-	"strings"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/internal/sharefail"
 	"github.com/polylog-broker/polylog/viewlayer/access"
-	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -38,46 +34,22 @@ func (c *connection) alterGroup(name string, changes []topic.Change, how alterat
 		return err
 	}
 	if how.validateOnly {
-		return c.server.opts.Groups.CheckSettings(changes)
+		return c.server.opts.Groups.CheckSettings(c.namespace, name, changes)
 	}
 	return c.server.opts.Groups.Alter(c.ctx, c.namespace, name, changes, how.replace)
 }
 
-// allowDeadLetters checks a client that names a group's dead-letter topic or enables copying. The
-// client must be allowed to write to that topic, and to read the records that would be copied.
+// allowDeadLetters checks the permissions of group.Coordinator.DeadLetterAccess.
 func (c *connection) allowDeadLetters(name string, changes []topic.Change, how alteration) error {
-	var terms sharefail.Terms
-	if !how.replace {
-		terms = c.server.opts.Groups.ShareFailures(c.namespace, name)
-	}
-	isSet := false
-	for _, change := range changes {
-		value := ""
-		if change.Op == topic.Set {
-			value = strings.TrimSpace(change.Value)
-		}
-		switch change.Name {
-		case sharefail.TopicName:
-			terms.Topic, isSet = value, isSet || change.Op == topic.Set
-		case sharefail.CopyRecord:
-			terms.Copies, isSet = strings.EqualFold(value, "true"), isSet || change.Op == topic.Set
-		}
-	}
-	if !isSet || terms.Topic == "" {
-		return nil
-	}
-	// As in Kafka, neither the topic nor the group need exist yet.
-	if _, err := c.find(access.Put, terms.Topic); errtype.Is[*access.RefusedError](err) {
+	to, copied, err := c.server.opts.Groups.DeadLetterAccess(c.namespace, name, changes, how.replace)
+	if to == "" {
 		return err
 	}
-	g, err := c.server.opts.Groups.Summary(c.namespace, name)
-	if !terms.Copies || errtype.Is[*group.NotFoundError](err) {
-		return nil
+	if _, err := c.find(access.Put, to); errtype.Is[*access.RefusedError](err) { // it need not exist yet
+		return err
 	}
-	for _, b := range g.Offsets {
-		if t, unknown := c.server.opts.Topics.FindID(b.Topic); unknown == nil && err == nil {
-			_, err = c.find(access.Read, topic.KafkaName(t.Name))
-		}
+	for i := 0; i < len(copied) && err == nil; i++ {
+		_, err = c.find(access.Read, topic.KafkaName(copied[i].Name))
 	}
 	return err
 }

@@ -464,6 +464,7 @@ func TestAQueueCountsTheReturnsOfItsShareGroup(t *testing.T) {
 		tp := b.declare("jobs")
 		worker := b.dial().sharer("jobs", tp)
 		b.dial().mustProduce(tp, "a")
+		worker.setGroup("jobs", "share.record.lock.duration.ms", "30000")
 		worker.gets(9, "a1")
 		b.sweep(31 * time.Second)
 		if got := tp.Returns(); !maps.Equal(got, map[string]int64{"timed_out": 1}) {

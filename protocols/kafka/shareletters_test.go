@@ -11,6 +11,7 @@ import (
 
 	"github.com/polylog-broker/polylog/internal/sharefail"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -285,22 +286,43 @@ func TestARedriveReachesOnlyItsGroup(t *testing.T) {
 	})
 }
 
-func TestTheGroupWithAQueuesNameKeepsTheQueuesRules(t *testing.T) {
+func TestADeadLetterKeepsTheHeadersOfItsRecord(t *testing.T) {
 	withShares(t, nil, func(t *testing.T, b *broker) {
 		b.topic("dlq.g", takesLetters)
-		dead, jobs, r := b.declare("dead"), b.declare("jobs", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "dead"), b.dial()
-		r.setGroup("jobs", sharefail.TopicName, "dlq.g")
-		r.setGroup("jobs", sharefail.RetryMin, "60000")
-		r.mustProduce(jobs, "a")
-		s := r.sharer("jobs", jobs)
-		s.gets(1, "a1")
-		s.acks(codeNone, 0, 0, release)
-		s.gets(1, "a2")
-		s.acks(codeNone, 0, 0, reject)
-		b.hasLetters("dlq.g")
-		if n := b.live(dead); n != 1 {
-			t.Errorf("the queue's dead-letter queue has %d messages", n)
+		s := failingGroup(b, sharefail.TopicName, "dlq.g", sharefail.CopyRecord, "true")
+		var headers []record.RecordHeader
+		for _, name := range []string{"tenant", message.ReservedHeader, "__dlq.errors.group", message.HeaderTTL, "content-type"} {
+			headers = append(headers, record.RecordHeader{Key: []byte(name), Value: []byte("9999999")})
 		}
+		s.ask(produceRequest(12, s.topic, 0, -1, batchOf(t, func(b *record.Builder) { b.Append(time.Now().UnixMilli(), nil, []byte("d"), headers) })))
+		s.gets(9, "a1 b1 c1 d1")
+		s.acks(codeNone, 3, 3, reject)
+		b.hasLetters("dlq.g", rejectedLetter("d", 3)+" tenant=9999999 content-type=9999999")
+	})
+}
+
+func TestAParkedRecordKeepsOnlyItself(t *testing.T) {
+	withShares(t, nil, func(t *testing.T, b *broker) {
+		jobs, r := b.declare("jobs", "x-ack-policy", "until-read"), b.dial()
+		r.setGroup("audit", sharefail.TopicName, "dlq.g")
+		r.setGroup("audit", sharefail.CopyRecord, "true")
+		worker, reader := b.dial().sharer("jobs", jobs), b.dial().sharer("audit", jobs)
+		reader.gets(9, "")
+		r.mustProduce(jobs, "parked", "a", "held", "b", "unread")
+		worker.gets(9, "parked1 a1 held1 b1 unread1")
+		worker.acks(codeNone, 0, 4, accept)
+		reader.gets(4, "parked1 a1 held1 b1")
+		reader.acks(codeNone, 0, 1, reject, accept)
+		reader.acks(codeNone, 3, 3, accept)
+		kept, err := queue.HoldingsOf(b.opts.Queues).Of(t.Context(), jobs)
+		g, other := b.opts.Groups.Summary("/", "audit")
+		must(t, err, other)
+		if b.sweep(0); b.live(jobs) != 3 || len(kept) != 1 || kept[0].Records != 3 || g.Lags[g.Offsets[0].TopicPartition] != 3 {
+			t.Fatalf("%d records are left, the group keeps %+v and lags by %v", b.live(jobs), kept, g.Lags)
+		}
+		b.topic("dlq.g", takesLetters)
+		b.retry(10 * time.Second)
+		b.hasLetters("dlq.g", strings.Replace(rejectedLetter("parked", 0), "group=g", "group=audit", 1))
 	})
 }
 
@@ -414,7 +436,7 @@ func TestTheSettingsForFailuresWaitForOlderMembers(t *testing.T) {
 			r.setBroker(sharefail.AutoCreate().Name, "true"),
 		}
 		for name, value := range map[string]string{sharefail.TopicName: "dlq.g", sharefail.CopyRecord: "true", sharefail.RetryMin: "1", sharefail.RetryMax: "1"} {
-			got = append(got, code(nd.opts.Groups.CheckSettings([]topic.Change{{Op: topic.Set, Name: name, Value: value}})))
+			got = append(got, code(nd.opts.Groups.CheckSettings("/", "g", []topic.Change{{Op: topic.Set, Name: name, Value: value}})))
 		}
 		if slices.ContainsFunc(got, func(code int16) bool { return code != want }) {
 			t.Errorf("the errors are %v, want %d", got, want)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -134,6 +135,25 @@ func (all *shareSessions) open(c *connection, key shareKey) (*shareSession, erro
 		}
 	})
 	return s, nil
+}
+
+// isWorking reports whether a live member holds records that it has acquired on this connection.
+// Closing the connection as idle would release them in the middle of a long job.
+func (c *connection) isWorking() bool {
+	var own []*shareSession
+	all := &c.server.shares
+	all.mu.Lock()
+	if all.counts[c] > 0 {
+		for _, s := range all.byKey {
+			if s.conn == c {
+				own = append(own, s)
+			}
+		}
+	}
+	all.mu.Unlock()
+	return slices.ContainsFunc(own, func(s *shareSession) bool {
+		return s.HasLocks() && c.server.opts.Groups.HasMember(c.namespace, s.key.group, s.key.member)
+	})
 }
 
 func (all *shareSessions) forget(s *shareSession) {

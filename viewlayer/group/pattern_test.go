@@ -90,10 +90,10 @@ type countedShares struct {
 	calls int
 }
 
-func (s *countedShares) EachShareStartIn(_ context.Context, _ string, groups []string, f func(string, topic.ID, int, int64)) error {
+func (s *countedShares) EachSharePosition(_ context.Context, _ string, groups []string, f func(string, topic.ID, int, int64, int64)) error {
 	s.calls++
 	for _, name := range groups {
-		f(name, topic.ID{1}, 0, 7)
+		f(name, topic.ID{1}, 0, 7, 1)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -12,16 +13,13 @@ import (
 
 // Shares keeps how far share groups have read. Package queue implements it.
 type Shares interface {
-	// EachShareStart calls f for each partition that the group reads, with the offset below which
-	// the group has settled all messages.
-	EachShareStart(ctx context.Context, namespace, group string, f func(id topic.ID, partition int, start int64)) error
+	// EachSharePosition calls f for each partition that the groups read, with the offset below which
+	// the group has settled all messages, and the number of its unsettled messages.
+	EachSharePosition(ctx context.Context, namespace string, groups []string, f func(group string, id topic.ID, partition int, start, lag int64)) error
 	// RemovingShares returns the operations that make the group forget its positions.
 	RemovingShares(namespace, group string) []logstore.Op
-}
-
-// manyShares is a Shares that answers for many groups at about the cost of one.
-type manyShares interface {
-	EachShareStartIn(ctx context.Context, namespace string, groups []string, f func(group string, id topic.ID, partition int, start int64)) error
+	// ConsumerTimeout returns how long a consumer may hold a message of a queue; 0 means forever.
+	ConsumerTimeout(queue *topic.Topic) time.Duration
 }
 
 // The methods below use the stored state, so they work on every node.
@@ -94,30 +92,33 @@ func (c *Coordinator) ChangeShareGroup(ctx context.Context, namespace, group str
 	})
 }
 
-// addShareStarts gives the summaries of share groups their offsets.
+// addShareStarts gives the summaries of share groups their offsets and lags.
 func (c *Coordinator) addShareStarts(namespace string, all []Summary) (err error) {
 	byName := map[string]*Summary{}
 	for i := range all {
 		if all[i].Type == Share {
-			byName[all[i].Name] = &all[i]
+			byName[all[i].Name], all[i].Lags = &all[i], map[TopicPartition]int64{}
 		}
 	}
 	if len(byName) == 0 || c.opts.Shares == nil {
 		return nil
 	}
-	add := func(group string, id topic.ID, partition int, start int64) {
-		s := byName[group]
-		s.Offsets = append(s.Offsets, Bookmark{TopicPartition: TopicPartition{id, int32(partition)}, Offset: start, LeaderEpoch: -1})
-	}
-	many, atOnce := c.opts.Shares.(manyShares)
-	if atOnce {
-		err = many.EachShareStartIn(c.ctx, namespace, slices.Collect(maps.Keys(byName)), add)
-	}
-	for name, s := range byName {
-		if !atOnce && err == nil {
-			err = c.opts.Shares.EachShareStart(c.ctx, namespace, name, func(id topic.ID, partition int, start int64) { add(name, id, partition, start) })
-		}
+	err = c.opts.Shares.EachSharePosition(c.ctx, namespace, slices.Collect(maps.Keys(byName)), func(group string, id topic.ID, partition int, start, lag int64) {
+		s, p := byName[group], TopicPartition{id, int32(partition)}
+		s.Offsets, s.Lags[p] = append(s.Offsets, Bookmark{TopicPartition: p, Offset: start, LeaderEpoch: -1}), lag
+	})
+	for _, s := range byName {
 		slices.SortFunc(s.Offsets, func(a, b Bookmark) int { return comparePartitions(a.TopicPartition, b.TopicPartition) })
 	}
 	return err
+}
+
+// HasMember reports whether a group has a member with this ID.
+func (c *Coordinator) HasMember(namespace, group, id string) (found bool) {
+	c.opts.Store.Scan(groupName{namespace, group}.key(memberPrefix), func(key string, value []byte) bool {
+		m, err := decodeMember(key, value)
+		found = err == nil && m.id == id
+		return !found
+	})
+	return found
 }

@@ -14,6 +14,8 @@ type Summary struct {
 	Type    Type
 	Members []MemberSummary
 	Offsets []Bookmark // by topic and partition; the start offsets of a share group
+	// Lags counts a share group's unsettled records. It may have settled others after its offsets.
+	Lags map[TopicPartition]int64
 	// Remembered has the Kafka names of the topics that the group reads even without members.
 	Remembered []string
 }

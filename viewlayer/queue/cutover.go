@@ -35,6 +35,8 @@ type Cutover struct {
 	// KeepUnread and SkipUnread say whether the group gets the records that it has not read before
 	// the cutover. Without either, a cutover fails if the queue may not have had those records.
 	KeepUnread, SkipUnread bool
+	// QueuedUnread gives the group only the unread records that still wait in the queue.
+	QueuedUnread bool
 	// With lists more queues to cut over or roll back atomically with this one.
 	With []*Queue
 	// MayName, if set, reports whether a message may name a topic or queue that the request omits.
@@ -170,6 +172,9 @@ func (c *cutoverRun) cut(ctx context.Context) (err error) {
 	if err := c.verifyUnread(ctx, verifyBytes); err != nil {
 		return err
 	}
+	if err := c.findQueued(ctx); err != nil {
+		return err
+	}
 	c.planStates(&txn)
 	if c.DryRun {
 		return c.planOffsets(&txn)
@@ -289,7 +294,7 @@ func (c *cutoverRun) checkQueue(ctx context.Context, q *Queue, t *topic.Topic, t
 	case backlog > 0 && q.Consumers() == 0 && !q.v.isPolled(t):
 		reason := fmt.Sprintf("has %d messages and no consumer; the group gets only new messages, so start the queue's consumers first", backlog)
 		if slices.ContainsFunc(c.added, func(t *topic.Topic) bool { return c.starts[t.ID] == startUndecided }) {
-			reason += ", or add -unread keep if the group has already replaced them"
+			reason += ", or add -unread queued if the group has already replaced them"
 		}
 		return q.refuseMove(reason)
 	}

@@ -48,6 +48,7 @@ const (
 	startVerified               // after the records that verifyUnread has checked
 	startAtCommitted            // at the committed offset, or at the first record if there is none
 	startUntouched              // the group may be running, so its offsets are not written
+	startQueued                 // at the first unread record that still waits in the queues
 	startUndecided              // the queues may or may not have had the unread records
 )
 
@@ -73,6 +74,8 @@ func (c *cutoverRun) chooseStarts(txn *logstore.Txn) error {
 			c.starts[t.ID] = startUntouched
 			continue
 		case c.SkipUnread:
+		case c.QueuedUnread:
+			c.starts[t.ID] = startQueued
 		case c.KeepUnread, hasRead && extends:
 			c.starts[t.ID] = startAtCommitted
 		case isRolledBack:
@@ -88,7 +91,7 @@ func (c *cutoverRun) chooseStarts(txn *logstore.Txn) error {
 // reliesOnBacklog reports whether the group may skip messages that still wait in the queues.
 func (c *cutoverRun) reliesOnBacklog() bool {
 	return len(c.added) == 0 || slices.ContainsFunc(c.added, func(t *topic.Topic) bool {
-		return c.starts[t.ID] != startAtCommitted && c.starts[t.ID] != startUntouched
+		return !slices.Contains([]groupStart{startAtCommitted, startUntouched, startQueued}, c.starts[t.ID])
 	})
 }
 
@@ -96,7 +99,7 @@ func (c *cutoverRun) reliesOnBacklog() bool {
 // The result is exact only while the fence blocks publishers.
 func (c *cutoverRun) startOffsets(t *topic.Topic) (offsets []int64, _ error) {
 	v, start := c.q.v, c.starts[t.ID]
-	if start == startVerified { // a later record was published after the fence, so the queue did not get it
+	if start == startVerified || start == startQueued { // the queue's consumers have had no later record
 		for _, sh := range t.Shards {
 			offsets = append(offsets, c.verified[sh])
 		}

@@ -22,7 +22,7 @@ import (
 // skip them. It first verifies that the routing is unchanged since the rollback,
 // and that this routing leads every unread record to the queue.
 
-const rollbackMarkPrefix = "rollback"
+const rollbackMarkPrefix = cutover.RollbackMark
 
 // rollbackMark returns the start of the offset metadata that marks a rollback to these queues.
 // Marks are valid base64, because Kafka Streams decodes the metadata of its offsets.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -32,16 +33,19 @@ func (h Holdings) Of(ctx context.Context, t *topic.Topic) ([]Kept, error) {
 	if err != nil {
 		return nil, err
 	}
-	lowest := map[topic.Reader][]int64{}
-	err = v.attached.eachNeed([]*topic.Topic{t}, func(_ *topic.Topic, part int, offset int64, by topic.Reader) {
-		if offset < cursors[part].at {
-			if lowest[by] == nil {
-				lowest[by] = positions(cursors)
+	unread := map[topic.Reader][][]logstore.Range{} // by partition
+	err = v.shares.eachUnread([]*topic.Topic{t}, func(_ *topic.Topic, part int, from int64, below []logstore.Range, by topic.Reader) {
+		for _, r := range append(below, logstore.Range{From: from, To: maxOffset}) {
+			if r.To = min(r.To, cursors[part].at); r.From >= r.To {
+				continue
 			}
-			lowest[by][part] = min(lowest[by][part], offset)
+			if unread[by] == nil {
+				unread[by] = make([][]logstore.Range, len(t.Shards))
+			}
+			unread[by][part] = append(unread[by][part], r)
 		}
 	})
-	if err != nil || len(lowest) == 0 {
+	if err != nil || len(unread) == 0 {
 		return nil, err
 	}
 	average := make([]float64, len(t.Shards))
@@ -54,11 +58,13 @@ func (h Holdings) Of(ctx context.Context, t *topic.Topic) ([]Kept, error) {
 		average[part] = float64(size) / float64(max(live, 1))
 	}
 	var all []Kept
-	for reader, offsets := range lowest {
+	for reader, parts := range unread {
 		kept := Kept{Reader: reader}
 		for part, sh := range t.Shards {
-			n, _ := v.store.LiveBetween(sh, offsets[part], cursors[part].at)
-			kept.Records, kept.Bytes = kept.Records+n, kept.Bytes+int64(float64(n)*average[part])
+			for _, r := range mergeRanges(parts[part]) {
+				n, _ := v.store.LiveBetween(sh, r.From, r.To)
+				kept.Records, kept.Bytes = kept.Records+n, kept.Bytes+int64(float64(n)*average[part])
+			}
 		}
 		if kept.Records > 0 {
 			all = append(all, kept)

@@ -132,7 +132,7 @@ func (h *Holder) addDeath(ctx context.Context, c *claim, m *held, reason message
 var errDeadLetterTopicFull = errors.New("it is full")
 
 // addShareDeadLetter adds the dead letter of a share's record. As in Kafka, the dead letter has
-// only headers if the record has been deleted, or is too large for the dead-letter topic.
+// only its own headers if the record has been deleted, or is too large for the dead-letter topic.
 func (p *deadLetterWriter) addShareDeadLetter(ctx context.Context, q *Queue, f *shareFailures, r retry) (err error) {
 	id, group := parseShareKey(q.t.Owner)
 	source, err := p.v.topics.FindID(id)
@@ -145,13 +145,22 @@ func (p *deadLetterWriter) addShareDeadLetter(ctx context.Context, q *Queue, f *
 		if err != nil {
 			return err
 		} else if it != nil {
-			rec.Key, rec.Value = it.rec.Key, it.rec.Value
+			rec = it.rec
 		}
 	}
 	headers := shareDeadLetterHeaders(source, group, r)
-	size := record.HeaderSize + deadLetterFraming + len(group) + len(headers[0].Value) + len(rec.Key) + len(rec.Value)
-	if int64(size) > min(f.to.MaxMessageBytes(topic.Defaults{MaxMessageBytes: publish.GatheringMax}), publish.GatheringMax) {
-		size, rec = size-len(rec.Key)-len(rec.Value), record.Record{}
+	size, copied := record.HeaderSize+deadLetterFraming+len(group)+len(headers[0].Value), rec.CopyLen()
+	if int64(size+copied) > min(f.to.MaxMessageBytes(topic.Defaults{MaxMessageBytes: publish.GatheringMax}), publish.GatheringMax) {
+		copied, rec = 0, record.Record{}
+	}
+	size += copied
+	for it := rec.Headers(); it.Next(); {
+		// The broker's own headers describe only the original, and a dead letter does not expire.
+		switch name := string(it.Header().Key); {
+		case name == message.ReservedHeader, name == message.MQTTHeader, name == message.MovedHeader, name == message.HeaderTTL:
+		case !strings.HasPrefix(name, deadLetterHeaderPrefix):
+			headers = append(headers, it.Header())
+		}
 	}
 	if p.deadLetters.Len() > 0 && p.deadLetters.Bytes()+size > moveBytes {
 		return errTxnFull
@@ -172,14 +181,16 @@ func (p *deadLetterWriter) addShareDeadLetter(ctx context.Context, q *Queue, f *
 	return nil
 }
 
-// deadLetterFraming bounds a dead letter's bytes besides its key, value, topic and group.
+// deadLetterFraming bounds a dead letter's bytes besides its record, topic and group.
 const deadLetterFraming = 256
+
+const deadLetterHeaderPrefix = "__dlq.errors."
 
 // shareDeadLetterHeaders returns the headers of KIP-1191, with the texts that Kafka's clients
 // expect.
 func shareDeadLetterHeaders(source *topic.Topic, group string, r retry) []record.RecordHeader {
 	header := func(name, value string) record.RecordHeader {
-		return record.RecordHeader{Key: []byte("__dlq.errors." + name), Value: []byte(value)}
+		return record.RecordHeader{Key: []byte(deadLetterHeaderPrefix + name), Value: []byte(value)}
 	}
 	why := "Offset rejected by client."
 	if r.reason == message.DeliveryLimit {

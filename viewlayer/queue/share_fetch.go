@@ -55,18 +55,25 @@ type AcquiredRange struct {
 type shareFetch struct {
 	ShareFetch
 	acquired []Acquired
-	count    int                     // of the records in acquired
-	most     int                     // record limit of the response; see responseMax
-	served   map[sharePartition]bool // a second take could have lower offsets, which clients refuse
-	reserved int                     // credit reserved by takes in progress
-	starved  []*shareSink            // sinks to wake when reserved credit is released
-	ending   bool                    // no further take gets credit
-	over     bool                    // no further delivery is accepted
-	changed  chan struct{}           // capacity 1
+	count    int                    // of the records in acquired
+	most     int                    // record limit of the response; see responseMax
+	served   map[sharePartition]int // the index in acquired
+	hasNew   bool                   // the response has more than redeliveries
+	reserved int                    // credit reserved by takes in progress
+	starved  []*shareSink           // sinks to wake when reserved credit is released
+	ending   bool                   // no further take gets credit
+	over     bool                   // no further delivery is accepted
+	changed  chan struct{}          // capacity 1
 }
 
 func (f *shareFetch) signal() {
 	notify(f.changed)
+}
+
+// accepts reports whether the response can continue with an offset. Clients need ascending offsets.
+func (f *shareFetch) accepts(p sharePartition, offset int64) bool {
+	i, isServed := f.served[p]
+	return !isServed || f.acquired[i].Err == nil && offset > f.acquired[i].Ranges[len(f.acquired[i].Ranges)-1].Last
 }
 
 func (f *shareFetch) end() {
@@ -76,7 +83,7 @@ func (f *shareFetch) end() {
 
 // Fetch acquires messages. It returns when it has some, or after the wait, or when ctx ends.
 func (s *ShareSession) Fetch(ctx context.Context, terms ShareFetch) []Acquired {
-	f := &shareFetch{ShareFetch: terms, most: math.MaxInt, served: map[sharePartition]bool{}, changed: make(chan struct{}, 1)}
+	f := &shareFetch{ShareFetch: terms, most: math.MaxInt, served: map[sharePartition]int{}, changed: make(chan struct{}, 1)}
 	s.deliveryLimit.Store(int64(terms.DeliveryLimit))
 	s.mu.Lock()
 	if s.fetch != nil {
@@ -93,6 +100,12 @@ func (s *ShareSession) Fetch(ctx context.Context, terms ShareFetch) []Acquired {
 	hasMessages := func() bool { return len(f.acquired) > 0 || f.ending }
 	if !s.holds(hasMessages) {
 		s.await(ctx, f, s.v.after(max(f.Wait, fetchWaitMin)), hasMessages)
+	}
+	// A take has either requeued messages or new ones. If a response ended with its first take, one
+	// job that keeps failing would stop all others. On a single node, collect has filled it.
+	isFilled := func() bool { return f.count == 0 || f.hasNew || f.ending || f.Records <= 0 }
+	if s.v.clustered && !s.holds(isFilled) {
+		s.await(ctx, f, s.v.after(fetchWaitMin), isFilled)
 	}
 	s.holds(func() bool { f.end(); return true })
 	s.await(ctx, f, nil, func() bool { return f.reserved == 0 || s.closed })
@@ -116,8 +129,8 @@ func (s *ShareSession) collect(ctx context.Context, c *Consumer, f *shareFetch) 
 	for gains := !s.v.clustered; gains; {
 		_, err := withMemory(ctx, s.v, c.q.dispatch)
 		gains = s.holds(func() bool {
-			more := len(f.acquired) > had
-			had = len(f.acquired)
+			more := f.count > had
+			had = f.count
 			return more && err == nil && !f.ending && f.Records > 0
 		})
 	}
@@ -163,12 +176,14 @@ func (k *shareSink) serves(t *topic.Topic) bool {
 
 func (k *shareSink) Cancelled(string) { k.cancelled.Store(true) }
 
-// wants returns how many messages of a partition the current take may give the sink.
+// wants returns how many messages of a partition the current take may give the sink. That is none
+// while a requeued message no longer fits the response, because later ones would overtake it.
 func (k *shareSink) wants(part int) int {
+	next := k.lowestRequeued(part)
 	k.s.mu.Lock()
 	defer k.s.mu.Unlock()
 	p := sharePartition{k.Topic.ID, int32(part)}
-	if !k.Partitions[p.partition] || k.fetch.served[p] {
+	if !k.Partitions[p.partition] || !k.fetch.accepts(p, next) {
 		return 0
 	}
 	return k.s.lockCapacity(p, k.fetch.LocksMax)
@@ -184,7 +199,7 @@ func (k *shareSink) Reserve(n int) int {
 	if k.single {
 		n = 1
 	}
-	n = max(min(n, f.Records-f.reserved, max(f.Bytes/(k.recordSize+1), 1)), 0)
+	n = max(min(n, min(f.Records, f.most-f.count)-f.reserved, max(f.Bytes/(k.recordSize+1), 1)), 0)
 	if n == 0 && f.reserved > 0 {
 		f.starved = append(f.starved, k)
 	}
@@ -215,16 +230,27 @@ func (k *shareSink) Deliver(ds []Delivery) int {
 	defer s.mu.Unlock()
 	f, offered := k.fetch, len(ds)
 	defer k.release(offered)
-	if f.over || s.closed {
+	p := sharePartition{k.Topic.ID, ds[0].Partition}
+	if f.over || s.closed || !f.accepts(p, ds[0].Offset) { // a lower offset may just have been requeued
+		f.end()
 		return 0
 	}
-	a := Acquired{Topic: k.Topic, Partition: ds[0].Partition, encoder: batchEncoders.Get().(*batchEncoder)}
+	a := Acquired{Topic: k.Topic, Partition: p.partition}
+	at, isServed := f.served[p]
+	if isServed {
+		a = f.acquired[at]
+	} else {
+		at, a.encoder = len(f.acquired), batchEncoders.Get().(*batchEncoder)
+		a.Batches = a.encoder.batches[:0]
+	}
 	k.single = f.responseMax(&ds[0], offered) == 1
-	p := sharePartition{k.Topic.ID, a.Partition}
+	before := len(a.Batches)
 	ds, most := f.admit(ds[:min(offered, s.lockCapacity(p, f.LocksMax))])
-	ds, a.Batches, a.Err = a.encoder.encode(ds, f.Bytes, f.count == 0, k.Topic.LogAppendTime())
+	ds, a.Batches, a.Err = a.encoder.encode(a.Batches, ds, before+f.Bytes, f.count == 0, k.Topic.LogAppendTime())
 	if len(ds) == 0 {
-		a.Free()
+		if !isServed {
+			a.Free()
+		}
 		f.end()
 		return 0
 	}
@@ -235,10 +261,14 @@ func (k *shareSink) Deliver(ds []Delivery) int {
 	for i := range ds {
 		a.Ranges = appendAcquired(a.Ranges, &ds[i])
 	}
-	f.acquired, f.served[p] = append(f.acquired, a), true
-	f.Records, f.Bytes, k.recordSize = f.Records-len(ds), f.Bytes-len(a.Batches), len(a.Batches)/len(ds)
-	// With priorities, another take would return lower-priority messages.
-	f.ending = f.ending || f.Bytes <= 0 || f.count >= f.most || len(ds) < offered || k.Topic.Priorities != nil
+	if !isServed {
+		f.acquired, f.served[p] = append(f.acquired, a), at
+	}
+	f.acquired[at], f.hasNew = a, f.hasNew || ds[len(ds)-1].Acquired == 0
+	size := len(a.Batches) - before
+	f.Records, f.Bytes, k.recordSize = f.Records-len(ds), f.Bytes-size, size/len(ds)
+	// Clients reorder a response's partitions, which hold the priorities.
+	f.ending = f.ending || f.Bytes <= 0 || f.count >= f.most || len(ds) < offered || k.Topic.Priorities != nil && f.hasNew
 	return len(ds)
 }
 
@@ -262,11 +292,11 @@ type batchEncoder struct {
 
 var batchEncoders = sync.Pool{New: func() any { return &batchEncoder{builder: record.NewBuilder()} }}
 
-// encode encodes as many messages as fit into the byte limit, and returns them. With atLeastOne the
-// first may be larger. With appendTime each batch has one timestamp, because clients then give it
-// to all its records.
-func (e *batchEncoder) encode(ds []Delivery, bytes int, atLeastOne, appendTime bool) (encoded []Delivery, batches []byte, err error) {
-	b, batches := e.builder, e.batches[:0]
+// encode appends as many messages to batches as fit into the byte limit, and returns them. With
+// atLeastOne the first may be larger. With appendTime each batch has one timestamp, because clients
+// then give it to all its records.
+func (e *batchEncoder) encode(batches []byte, ds []Delivery, bytes int, atLeastOne, appendTime bool) (encoded []Delivery, _ []byte, err error) {
+	b := e.builder
 	var headers []record.RecordHeader
 	n := 0
 	for full := false; n < len(ds) && !full && err == nil; {
@@ -311,6 +341,17 @@ func (q *Queue) narrow(d *demand, part int) bool {
 	}
 	d.want = min(d.want, want)
 	return want > 0
+}
+
+// lowestRequeued returns a partition's first requeued offset, or maxOffset.
+func (k *shareSink) lowestRequeued(part int) int64 {
+	q := k.consumer.q // a sink gets no credit before it has its consumer
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if set := q.requeued[part]; !set.isEmpty() {
+		return set.heap[0].spans[0].First
+	}
+	return maxOffset
 }
 
 // isPartial reports whether a consumer may leave out partitions. A node with only such consumers

@@ -20,6 +20,7 @@
 //	         A no-ack consumer loses only messages in flight when its connection broke. RPCs through
 //	         exclusive queues and direct reply-to get one response each, in order. If a worker
 //	         publishes a result without confirms and then acks, the job stays or has its result.
+//	         No job is lost while share members replace AMQP workers, or the reverse.
 //	ends     The nodes count exactly one outcome for each message that entered a queue, and lose
 //	         none. ends_test.go defines the tolerance after a crash.
 //	twice    No message is stored twice. No queue delivers a message after confirming its ack,
@@ -30,6 +31,7 @@
 //	         duplicates messages only after a fault. A message sent to a no-ack consumer is
 //	         redelivered only after a single node crashes, and never in a cluster. A share group
 //	         with a dead-letter topic either accepts a record or writes one dead letter for it.
+//	         No job exceeds its delivery limit, whichever protocols its workers use.
 //	forged   No client sees a message that was not sent to that topic, was modified, has changed its
 //	         offset, is in an open or aborted transaction, or violates its schema or selector.
 //	         Headers copied by a Kafka application neither set a user-id nor affect routing.

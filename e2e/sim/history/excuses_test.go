@@ -23,6 +23,8 @@ const (
 	checkRetained  check = "lost/retained"
 	checkCalled    check = "lost/called"
 	checkResult    check = "lost/result"
+	checkSwapped   check = "lost/swapped"
+	checkLimit     check = "twice/limit"
 	checkCounted   check = "ends/counted"
 	checkFirst     check = "twice/first"
 	checkAcked     check = "twice/acked"
@@ -65,7 +67,7 @@ var checks = []check{
 	checkCommit, checkProducer, checkDelay, checkRetry, checkDeath, checkClosed, checkEpoch, checkRival, checkGranted, checkWaiting,
 	checkWoken, checkResumed, checkGone, checkSound, checkRouted, checkRequeued, checkNamed, checkPaused, checkPassed,
 	checkCrossed, checkSkipped, checkCarried, checkBack, checkPacking, checkCollected, checkLeft, checkHeap, checkRetained, checkPipelined,
-	checkGoneOn, checkNoAck, checkCalled, checkFsync, checkResult, checkConfirmed,
+	checkGoneOn, checkNoAck, checkCalled, checkFsync, checkResult, checkConfirmed, checkSwapped, checkLimit,
 }
 
 // tally says how often each check has judged, and how often it was excused, so that a check that

@@ -118,6 +118,7 @@ func init() {
 		"quota":   {most: short, scene: fillQuota},
 		"ration":  {most: long, scene: rationStorage, every: 6},
 		"alarm":   {most: long, scene: raiseDiskAlarm, every: 8},
+		"swap":    {most: long, scene: swapWorkers},
 		"work":    {most: short, scene: workWithoutConfirms},
 	}
 }

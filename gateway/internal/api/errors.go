@@ -46,7 +46,7 @@ var statuses = []struct {
 	{404, 404, is(policy.ErrNotFound, new(*access.NotFoundError), new(*group.NotFoundError))},
 	{503, 404, is(new(*logstore.UnknownShardError))},
 	{404, 400, is(new(*group.InvalidGroupError))},
-	{400, 400, is(new(*topic.NameError), new(*topic.ConfigError), new(*topic.PartitionsError), new(*exchange.ArgumentError))},
+	{400, 400, is(new(*topic.NameError), new(*topic.ConfigError), new(*topic.PartitionsError), new(*exchange.ArgumentError), new(*group.SettingError))},
 	{400, 403, is(new(*queue.LockedError), new(*queue.InternalError))},
 	{400, 409, is(new(*queue.ArgumentError), new(*queue.StreamError), new(*queue.MoveError))},
 	{409, 409, is(new(*group.NonEmptyGroupError))},

@@ -456,6 +456,8 @@ declare namespace Api {
     stays?: string
     done?: boolean
     dead_letter_queue?: boolean
+    share?: Command[]
+    shared?: boolean
     group?: string
     topics?: string[]
     scale?: Command[]

@@ -73,12 +73,12 @@ func TestPlansOfFiles(t *testing.T) {
 		"consumer":            {shop + "user ann ^$ ^billing$", "allow-read ann order.paid\n", "hr.any -|allow-write|accident"},
 		"unrestricted user":   {shop + "user ann .* .*", "", "permission"},
 		"producer":            {shop + "user ann ^events$ ^$", "allow-write ann events.hr.any order.paid\n", "allow-read"},
-		"restricted producer": {shop + "user ann ^events$ ^$\nlimit ann events ^{username}|^order ^$", "allow-write ann order.paid\n|stays paired", "unpair"},
+		"restricted producer": {single + "user ann ^events$ ^$\nlimit ann events ^{username}|^a ^$\nqueue b {\"x-single-active-consumer\":true}\nbind events b c", "allow-write ann a\n|stays paired", "unpair"},
 		"one key of many":     {shop + "user ann ^events$ ^$\nlimit ann events ^hr\\.hired$ ^$", "allow-write ann events.hr.any\n", ""},
 		"many topics":         {shop + many.String() + "user ann ^events$ ^$", "ann may publish to it|allow-write USER TOPIC", "allow-write ann"},
 		"two consumers":       {shop + "user ann ^$ ^billing\nuser bob ^$ (?!x)illin", "one of ann, bob|allow-read USER order.paid", "allow-read ann"},
 		"one can bind":        {shop + "user ann ^$ ^billing\nuser bob ^$ ^bill\nlimit bob events ^$ ^hr", "allow-read ann order.paid\n", "allow-read bob"},
-		"restricted consumer": {shop + "user ann ^$ ^staff$\nlimit ann events ^$ ^hr\\.hired$", "group staff reads staff\n|keeps user ann", "allow-read"},
+		"restricted consumer": {shop + "user ann ^$ ^staff$\nlimit ann events ^$ ^hr\\.hired$", "consumer group that reads staff:\n|keeps user ann", "allow-read"},
 		"granted already": {shop + "user ann ^$ ^billing$\n" +
 			`polylog_acls {"acls":[{"principal":"ann","host":"*","kind":"topic","name":"order.","prefixed":true,"operation":"Read"}]}`, "", "allow-read"},
 		"reserved user name": {shop + `users {"name":"anonymous"}` + "\nuser anonymous ^events$ ^billing$\nuser * ^$ ^staff$", "", "permission"},
@@ -93,14 +93,20 @@ func TestPlansOfFiles(t *testing.T) {
 
 		"shovel's source":   {shop + shovel(`"src-queue":"billing","dest-queue":"other"`), "billing stays: a shovel", "move billing|Queue other"},
 		"AMQP 1.0 shovel":   {shop + shovel(`"src-protocol":"amqp10","src-address":"/queues/billing"`), "billing stays: a shovel", "move billing"},
-		"shovel's target":   {shop + shovel(`"src-queue":"other","dest-queue":"billing"`), "group billing reads billing\n", ""},
+		"shovel's target":   {shop + shovel(`"src-queue":"other","dest-queue":"billing"`), "consumer group that reads billing:\n", ""},
 		"shovel's new name": {shop + shovel(`"src-queue":"other","dest-queue":"order.paid"`), "events, any other key: topic to.events", "topic order.paid"},
 		"shovel's exchange": {shop + shovel(`"src-exchange":"events","src-exchange-key":"#","dest-queue":"other"`), "topic to.events", "unpair"},
 		"remote source":     {shop + shovel(`"src-uri":"amqp://far","src-queue":"billing","dest-queue":"other"`), "move billing", "stays"},
 		"federated queue": {shop + `parameters {"component":"federation-upstream","name":"u","value":{"uri":"amqp://far"}}` + "\n" +
 			`policies {"name":"p","pattern":"^staff","definition":{"federation-upstream":"u"}}`, "staff stays: a shovel|move billing", ""},
 
-		"dead letters":  {rejects, "failed is a dead-letter queue", "work is a dead|delete failed"},
+		"dead letters":              {rejects, "failed is a dead-letter queue", "work is a dead|delete failed"},
+		"share group first":         {rejects, "Queue work: share group work reads work\n  switch:   replace|keeps:    dead-letters, parallelism\n  or, as a|Java client 4.2", "queue delete"},
+		"grants of the alternative": {rejects + "user ann ^$ ^work$", "allow-read ann job\n    switch:   polylog permission allow-write ann dlx\n    switch:   polylog move work", "\n  polylog permission"},
+		"dead letters by name":      {`queue work {"x-dead-letter-exchange":"","x-dead-letter-routing-key":"failed"}` + "\nqueue failed\nuser ann ^$ ^work$", "produce it to topic failed|allow-write ann failed\n", ""},
+		"expiring delay queues": {`queue wait {"x-dead-letter-exchange":"","x-message-ttl":1000,"x-expires":9000}` + "\nbind retry wait wait\n" +
+			`queue later {"x-dead-letter-exchange":"","x-message-ttl":1000,"x-expires":9000}` + "\n" +
+			`queue work {"x-dead-letter-exchange":"","x-dead-letter-routing-key":"later"}`, "it expires", "topic wait|topic later|topic set wait"},
 		"by name":       {`queue work {"x-dead-letter-exchange":"","x-dead-letter-routing-key":"failed"}` + "\nqueue failed", "failed is a dead-letter queue", ""},
 		"after a delay": {rejects + `queue wait {"x-dead-letter-exchange":"dlx","x-message-ttl":1000}`, "wait stays", "is a dead-letter queue"},
 		"and publishes": {rejects + "bind events failed other", "", "is a dead-letter queue"},
@@ -119,6 +125,19 @@ func TestPlansOfFiles(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestPlanOfOneQueueHasOnlyItsSteps(t *testing.T) {
+	t.Parallel()
+	vhosts, err := definitions.Topologies(fileOf(shop+"queue mail\nbind mails mail new\nqueue log\nbind logs log line\nuser ann ^mails$ ^billing$\nuser bob ^events$ ^log$"), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	v := plan.ForQueue(vhosts, "billing").Vhosts[0]
+	const want = "[polylog exchange pair events -topic-per key -wildcards polylog exchange pair mails -topic-per key polylog permission allow-write ann new]"
+	if got := fmt.Sprint(v.Setup); got != want || len(v.Queues) != 1 || len(v.Producers) != 3 || len(plan.ForQueue(vhosts, "missing").Vhosts) > 0 {
+		t.Errorf("the plan is %+v", v)
 	}
 }
 

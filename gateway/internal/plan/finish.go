@@ -18,7 +18,7 @@ func (p *planner) planFinish() {
 	}
 	for _, name := range sorted(p.Queues) {
 		if q := p.Queues[name]; p.replaced[name] {
-			p.out.Finish = append(p.out.Finish, p.command("queue delete", []string{name}, "-if-empty"))
+			p.out.Finish = append(p.out.Finish, p.queueDeletion(name))
 		} else {
 			x, _ := q.deadLetterExchange()
 			p.needed[x], p.needed[q.Route.Exchange] = true, true
@@ -41,6 +41,10 @@ func (p *planner) planFinish() {
 			finish("exchange delete", x)
 		}
 	}
+}
+
+func (p *planner) queueDeletion(name string) Command {
+	return p.command("queue delete", []string{name}, "-if-empty")
 }
 
 // isUnused reports whether a paired exchange routes nothing once all services have switched.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/internal/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -78,6 +79,65 @@ func (p *planner) planReading(s *Service, topics []string) {
 	}
 }
 
+// planRetrying grants a consumer group's user the topics that replace the queue's dead-lettering.
+func (p *planner) planRetrying(s *Service, q *Queue) {
+	if p.users == nil || s.Done || p.retryAdvice(q) == "" {
+		return
+	}
+	users, isSure := p.consumersOf(s.Name)
+	x, _ := q.deadLetterExchange()
+	targets := p.retryTargets(s.Name, q)
+	var needed []string
+	for _, u := range users {
+		for i := 0; i < len(targets) && !u.putsAll && p.budget.spend(1); i++ {
+			if to := targets[i]; !u.mayWant(x, to, true) || p.mayPut(u, to.topic) {
+				continue
+			} else if isSure {
+				p.grant(grant{u.name, "allow-write", ""}, to.topic)
+			} else if !slices.Contains(needed, to.topic) {
+				needed = append(needed, to.topic)
+			}
+		}
+	}
+	if needed != nil && p.budget.spend(printCost*len(needed)) {
+		s.Advice = append(s.Advice, fmt.Sprintf("for that, give its USER permission first: %s", p.command("permission allow-write", append([]string{"USER"}, needed...))))
+	}
+}
+
+// retryTargets returns the topics that get a queue's dead letters from a Kafka producer.
+func (p *planner) retryTargets(name string, q *Queue) (all []target) {
+	x, _ := q.deadLetterExchange()
+	key, hasKey := q.deadLetterKey()
+	if x == "" {
+		return []target{{key, key}}
+	}
+	keys := []string{key}
+	if !hasKey {
+		keys = nil
+		for _, b := range p.into[name] {
+			keys = append(keys, p.addressOf(b).key)
+		}
+		if keys == nil || q.Addressed {
+			keys = append(keys, name)
+		}
+	}
+	for _, key := range keys {
+		if !p.budget.spend(len(p.targets[x])) {
+			return nil
+		}
+		if i := slices.IndexFunc(p.targets[x], func(to target) bool { return to.key == key }); i >= 0 && eventtopic.IsLiteral(key) {
+			all = append(all, p.targets[x][i])
+			continue
+		}
+		for _, to := range p.targets[x] {
+			if eventtopic.Overlap(to.key, key) {
+				all = append(all, to)
+			}
+		}
+	}
+	return all
+}
+
 // use records that a user's service may read a topic.
 type use struct {
 	user  *user
@@ -133,13 +193,29 @@ func (p *planner) planGrants() {
 		p.note("Permissions are NOT planned, because there are too many users and names to compare. 'polylog move' still warns about each consumer's user.")
 		return
 	}
+	p.out.Setup = append(p.out.Setup, p.grantCommands()...)
+}
+
+// grantsOf returns the commands for the grants that plan makes, and keeps them out of the setup.
+func (p *planner) grantsOf(plan func()) []Command {
+	setup := p.grants
+	defer func() { p.grants = setup }()
+	p.grants = map[grant][]string{}
+	plan()
+	return p.grantCommands()
+}
+
+func (p *planner) grantCommands() []Command {
+	all := []Command{}
 	for _, g := range slices.SortedFunc(maps.Keys(p.grants), func(a, b grant) int {
 		return cmp.Or(cmp.Compare(a.user, b.user), cmp.Compare(a.verb, b.verb), cmp.Compare(a.flag, b.flag))
 	}) {
 		for names := range slices.Chunk(slices.Compact(slices.Sorted(slices.Values(p.grants[g]))), writesMax) {
-			p.setUp("permission "+g.verb, append([]string{g.user}, names...), strings.Fields(g.flag)...)
+			c := p.command("permission "+g.verb, append([]string{g.user}, names...), strings.Fields(g.flag)...)
+			all, p.subjects[&c[0]] = append(all, c), subject{user: g.user}
 		}
 	}
+	return all
 }
 
 // mayWant reports whether the user's topic permission allows some of a topic's routing keys. The

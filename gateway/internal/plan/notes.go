@@ -16,8 +16,9 @@ func (p *planner) addNotes() {
 		has["plain"] = has["plain"] || len(s.Switch) > 0 && s.Topics[0] == topic.KafkaName(s.Name)
 		has["event topics"] = has["event topics"] || len(s.Switch) > 0 && s.Topics[0] != topic.KafkaName(s.Name)
 		has["dead-letter queue"] = has["dead-letter queue"] || s.DeadLetters && !s.Done
+		has["share"] = has["share"] || s.Share != nil && !s.Done
 		for _, code := range s.Loses {
-			has[code], has["loss"] = true, has["loss"] || code != "order"
+			has[code] = true
 		}
 	}
 	hasEntry := slices.ContainsFunc(p.out.Setup, func(c Command) bool { return slices.Contains(c, entryRetention) })
@@ -30,17 +31,17 @@ func (p *planner) addNotes() {
 		{p.FromFile, "A file can lack the bindings that applications declare at run time. Import it, start the applications, and plan again without the file."},
 		{p.Users == nil && !p.Partial && has["switch"], "Permissions are not planned, because only administrators can see them."},
 		{has["plain"] && p.mayBeAddressed(), "Groups read their queues, because any queue may get messages through the default exchange."},
-		{has["switch"], "Run a switch while the AMQP consumers are running, and then start the group. Stop the group before a rollback."},
+		{has["share"], shareClients},
+		{has["share"] && has["switch"], "A share group needs its queue. After a switch to a consumer group instead, plan again for the finishing steps."},
+		{has["switch"], "Run a move while the AMQP consumers are running, and then start the group. Stop the group before a rollback."},
 		{has["order"], "Kafka orders records only within one partition of one topic. A queue with a single active consumer keeps its order where it can."},
-		{has["loss"], "To keep parallelism, retries and the other queue features, use a Kafka share group that is named like the queue " +
-			"and subscribes to it. Skip the switch and the finishing steps then."},
-		{has["parallelism"], "One member reads each partition, and one routing key uses one partition. For more workers, add partitions with " +
+		{has["parallelism"], "In a consumer group, one member reads each partition, and one routing key uses one partition. For more workers, add partitions with " +
 			"'polylog topic set', and set record.key to json:FIELD or header:NAME (ordered per key), or to none (unordered)."},
-		{has["priorities"], "Drain a queue with priorities before its switch. It cannot gain partitions."},
+		{has["priorities"], "Drain a queue with priorities before its move. It cannot gain partitions."},
 		{has["dead-letters"], "Pending retries reach the group when they are due."},
 		{has["delay"] && p.FromFile, "A queue with a dead-letter exchange and a TTL below five minutes is assumed to be a delay queue. " +
 			"If it has consumers, let their group read the queue itself."},
-		{has["dead-letters"], "Do not switch a queue that only delays messages, because a group's messages never expire."},
+		{has["dead-letters"], "Do not switch a queue that only delays messages, because a consumer group's messages never expire."},
 		{has["delay"] && !p.FromFile, "A queue with a TTL, a dead-letter exchange and no consumer counts as a delay queue. " +
 			"If its consumers are only stopped, start them and plan again."},
 		{has["link"], "A shovel or federation link cannot become a consumer group. Delete the link, and plan again, to switch its queue."},

@@ -43,14 +43,18 @@ type Service struct {
 	Stays string `json:"stays,omitempty"`
 	Done  bool   `json:"done,omitempty"`
 	// DeadLetters means that the queue gets only rejected messages, so its switch is optional.
-	DeadLetters bool      `json:"dead_letter_queue,omitempty"`
-	Group       string    `json:"group,omitempty"`
-	Topics      []string  `json:"topics,omitempty"`
-	Scale       []Command `json:"scale,omitempty"` // optional: a partition for each consumer
-	Switch      []Command `json:"switch,omitzero"`
-	Rollback    []Command `json:"rollback,omitempty"`
-	Loses       []string  `json:"loses,omitzero"`
-	Advice      []string  `json:"advice,omitempty"`
+	DeadLetters bool `json:"dead_letter_queue,omitempty"`
+	// Share is not nil if the queue's share group is the first choice. It has the commands to run
+	// before the first member starts. The fields below then describe the alternative, if there is one.
+	Share    []Command `json:"share,omitzero"`
+	Shared   bool      `json:"shared,omitempty"` // the share group exists
+	Group    string    `json:"group,omitempty"`
+	Topics   []string  `json:"topics,omitempty"`
+	Scale    []Command `json:"scale,omitempty"` // optional: a partition for each consumer
+	Switch   []Command `json:"switch,omitzero"`
+	Rollback []Command `json:"rollback,omitempty"`
+	Loses    []string  `json:"loses,omitzero"`
+	Advice   []string  `json:"advice,omitempty"`
 }
 
 // Producer says where a Kafka producer writes in place of an exchange.
@@ -84,6 +88,7 @@ type planner struct {
 	holds    map[string]address  // the publishes that each paired or entry topic has
 	targets  map[string][]target // by exchange
 	texts    map[string]string   // interned strings
+	subjects map[*string]subject // of each setup command, by its first word
 
 	budget       *budget
 	users        map[string]*user   // nil if there are none
@@ -94,9 +99,15 @@ type planner struct {
 }
 
 // For plans the vhosts that have queues or remaining steps.
-func For(vhosts []*Topology) Plan {
+func For(vhosts []*Topology) Plan { return ForQueue(vhosts, "") }
+
+// ForQueue is like For, but keeps only the steps for the service of one queue, unless that is "".
+func ForQueue(vhosts []*Topology, queue string) Plan {
 	all, work := Plan{Vhosts: []Vhost{}}, &budget{budgetMax}
 	for _, t := range vhosts {
+		if queue != "" && t.Queues[queue] == nil {
+			continue
+		}
 		p := newPlanner(t, work)
 		p.indexUsers()
 		p.planSetup()
@@ -104,6 +115,9 @@ func For(vhosts []*Topology) Plan {
 		p.planPublishers()
 		p.planGrants()
 		p.planFinish()
+		if queue != "" {
+			p.keepOnly(queue)
+		}
 		p.addNotes()
 		if len(p.out.Queues)+len(p.out.Producers)+len(p.out.Finish) > 0 || t.Migrating {
 			all.Vhosts = append(all.Vhosts, p.out)
@@ -115,6 +129,7 @@ func For(vhosts []*Topology) Plan {
 func newPlanner(t *Topology, work *budget) *planner {
 	p := &planner{
 		Topology: t, budget: work, holds: map[string]address{}, targets: map[string][]target{}, texts: map[string]string{},
+		subjects: map[*string]subject{},
 		out: Vhost{
 			Name: t.Vhost, Login: "USER", Notes: slices.Clone(t.Notes),
 			Setup: []Command{}, Queues: []Service{}, Producers: []Producer{}, Finish: []Command{},

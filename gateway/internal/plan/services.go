@@ -48,7 +48,14 @@ func (p *planner) planServices() {
 		s := Service{Name: name, Stays: p.whyStays(name)}
 		if s.Stays == "" {
 			s.DeadLetters = deadLetters[name]
-			p.planSwitch(&s, q, moved, ordered)
+			if q.ShareGroup != "" && q.Group == "" {
+				p.planShared(&s, q)
+			} else {
+				p.planSwitch(&s, q, moved, ordered)
+			}
+		}
+		if s.Stays == "delay" && q.expires() {
+			s.Advice = []string{"it expires, and Kafka producers cannot declare it again; retry with a share group and the policy key delayed-retry-min instead"}
 		}
 		p.out.Queues = append(p.out.Queues, s)
 	}
@@ -104,7 +111,17 @@ func (p *planner) planSwitch(s *Service, q *Queue, moved []string, ordered map[s
 		s.Switch = append(s.Switch, p.command("move", moved, flags...))
 		p.addLosses(s, q, topics, ordered)
 	}
-	p.planReading(s, topics)
+	planGrants := func() {
+		p.planRetrying(s, q)
+		p.planReading(s, topics)
+	}
+	if !p.prefersShare(s, q) {
+		planGrants()
+		return
+	}
+	// Only the alternative needs these grants, and the share group needs the queue.
+	s.Share, s.Switch = p.shareCommands(s, q), append(p.grantsOf(planGrants), s.Switch...)
+	p.replaced[s.Name] = false
 }
 
 // eventTopicsOf returns the sorted topics that together get each of the queue's messages once, or
@@ -195,7 +212,7 @@ func (p *planner) retryAdvice(q *Queue) string {
 	key, hasKey := q.deadLetterKey()
 	const retry = "to retry or dead-letter a record, produce it "
 	switch target := p.Exchanges[x]; {
-	case has && x == "" && p.Queues[key] != nil:
+	case has && x == "" && p.Queues[key] != nil && !p.mayVanish(p.Queues[key]):
 		return retry + "to topic " + topic.KafkaName(key)
 	case target == nil || target.Internal:
 		return ""

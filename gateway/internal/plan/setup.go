@@ -49,7 +49,7 @@ func (p *planner) planSetup() {
 	isPairing := func(c Command) int { return strings.Count(c[1], "pair") }
 	slices.SortStableFunc(p.out.Setup, func(a, b Command) int { return isPairing(a) - isPairing(b) })
 	for name, q := range p.Queues {
-		if (len(p.into[name]) == 0 || q.Addressed && q.Route == Route{} && q.Cutover == nil) && !q.Exclusive {
+		if (len(p.into[name]) == 0 || q.Addressed && q.Route == Route{} && q.Cutover == nil) && !q.Exclusive && !p.mayVanish(q) {
 			p.out.Producers = append(p.out.Producers, Producer{"", name, topic.KafkaName(name), fromTopic})
 		}
 	}
@@ -57,6 +57,10 @@ func (p *planner) planSetup() {
 		return cmp.Or(cmp.Compare(a.Exchange, b.Exchange), cmp.Compare(a.breadth(), b.breadth()), cmp.Compare(a.Key, b.Key))
 	})
 }
+
+// mayVanish reports whether a delay queue exists only while AMQP publishers keep declaring it. A
+// Kafka producer would create a plain topic in its place, whose records never return.
+func (p *planner) mayVanish(q *Queue) bool { return q.expires() && p.isDelay(q) }
 
 func (p Producer) breadth() int {
 	switch {
@@ -68,8 +72,9 @@ func (p Producer) breadth() int {
 	return 0
 }
 
-func (p *planner) setUp(verb string, arguments []string, flags ...string) {
-	p.out.Setup = append(p.out.Setup, p.command(verb, arguments, flags...))
+func (p *planner) setUp(x *Exchange, verb string, arguments []string, flags ...string) {
+	c := p.command(verb, arguments, flags...)
+	p.out.Setup, p.subjects[&c[0]] = append(p.out.Setup, c), subject{exchange: x.Name}
 }
 
 func (p *planner) serve(a address, name, routeKey string) {
@@ -139,7 +144,7 @@ func (p *planner) pairWhole(x *Exchange) bool {
 	if x.TopicPer != "" || !p.takesAll(x) || !isLegal || p.isTaken(x.Name) || p.pairs >= eventtopic.PairedMax {
 		return false
 	}
-	p.setUp("exchange pair", []string{x.Name, "route.key=key"}, "-topic-per", "exchange")
+	p.setUp(x, "exchange pair", []string{x.Name, "route.key=key"}, "-topic-per", "exchange")
 	p.addEvent(address{x.Name, eventtopic.AnyKey}, x.Name, fromKey)
 	return true
 }
@@ -201,7 +206,7 @@ func (p *planner) pairKeys(x *Exchange) {
 		}
 		p.addEvent(address{x.Name, keys[name]}, name, routeKey)
 	}
-	p.setUp("exchange pair", []string{x.Name}, flags...)
+	p.setUp(x, "exchange pair", []string{x.Name}, flags...)
 }
 
 // routeNamesakes uses a queue as its event's topic if it has the same name as its only binding key.
@@ -212,12 +217,15 @@ func (p *planner) routeNamesakes(x *Exchange) {
 		if !isNamesake || len(p.into[b.Key]) > 1 || !b.Arguments.IsEmpty() || q.Kind == policy.Stream || q.isTemporary() || q.Cutover != nil {
 			continue
 		}
+		if q.expires() { // its route would go with it
+			continue
+		}
 		switch q.Route {
 		case Route{}:
 			if q.Addressed { // the messages of those publishers would then reach the other queues too
 				continue
 			}
-			p.setUp("topic set", []string{b.Key, "route.exchange=" + x.Name, "route.key=topic"})
+			p.setUp(x, "topic set", []string{b.Key, "route.exchange=" + x.Name, "route.key=topic"})
 		case Route{x.Name, fromTopic}:
 			p.out.Done = append(p.out.Done, fmt.Sprintf("queue %s routes to %s", Quote(b.Key), Quote(x.Name)))
 		default:
@@ -258,6 +266,6 @@ func (p *planner) addEntry(x *Exchange) {
 		name = usual + "-" + strconv.Itoa(n)
 	}
 	p.created[name], p.needed[x.Name], p.holds[name] = true, true, all
-	p.setUp("topic create", []string{name, "route.exchange=" + x.Name, entryRetention}, "-if-not-exists")
+	p.setUp(x, "topic create", []string{name, "route.exchange=" + x.Name, entryRetention}, "-if-not-exists")
 	p.serve(all, name, fromKey)
 }

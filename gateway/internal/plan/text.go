@@ -73,7 +73,7 @@ func (p *Plan) rewrite(change func(Command) Command) {
 	for _, v := range p.Vhosts {
 		each(v.Setup, v.Finish)
 		for _, s := range v.Queues {
-			each(s.Scale, s.Switch, s.Rollback)
+			each(s.Share, s.Scale, s.Switch, s.Rollback)
 		}
 	}
 }
@@ -133,6 +133,7 @@ func (s *Service) print(w io.Writer) {
 	}
 	if s.Stays != "" {
 		fmt.Fprintf(w, "Queue %s stays: it is a %s queue\n", Quote(s.Name), s.Stays)
+		printLines(w, "", s.Advice)
 		return
 	}
 	state := ""
@@ -141,14 +142,28 @@ func (s *Service) print(w io.Writer) {
 	} else if s.DeadLetters {
 		state = " is a dead-letter queue, so its switch is optional"
 	}
-	fmt.Fprintf(w, "Queue %s%s: group %s reads %s\n", Quote(s.Name), state, Quote(s.Group), strings.Join(s.Topics, ", "))
-	printLines(w, "switch:   ", s.Switch)
-	printLines(w, "rollback: ", s.Rollback)
-	if len(s.Loses) > 0 {
-		fmt.Fprintf(w, "  loses:    %s\n", strings.Join(s.Loses, ", "))
+	indent, topics := "", strings.Join(s.Topics, ", ")
+	if s.Share == nil {
+		fmt.Fprintf(w, "Queue %s%s: group %s reads %s\n", Quote(s.Name), state, Quote(s.Group), topics)
+	} else {
+		fmt.Fprintf(w, "Queue %s%s: share group %s reads %s\n", Quote(s.Name), state, Quote(s.Group), topic.KafkaName(s.Name))
+		printLines(w, "prepare:  ", s.Share)
+		if !s.Done {
+			fmt.Fprintln(w, "  switch:   replace the workers one at a time; release to retry, reject to dead-letter")
+		}
+		fmt.Fprintln(w, "  rollback: start the AMQP workers again")
 	}
-	printLines(w, "to scale, if no reader of the topic needs order: ", s.Scale)
-	printLines(w, "", s.Advice)
+	if s.Share != nil && !s.Shared {
+		fmt.Fprintf(w, "  keeps:    %s\n  or, as a consumer group that reads %s:\n", strings.Join(s.keeps(), ", "), topics)
+		indent = "  "
+	}
+	printLines(w, indent+"switch:   ", s.Switch)
+	printLines(w, indent+"rollback: ", s.Rollback)
+	if len(s.Loses) > 0 {
+		fmt.Fprintf(w, "  %sloses:    %s\n", indent, strings.Join(s.Loses, ", "))
+	}
+	printLines(w, indent+"to scale, if no reader of the topic needs order: ", s.Scale)
+	printLines(w, indent, s.Advice)
 }
 
 func (p Producer) String() string {

@@ -74,6 +74,11 @@ type Queue struct {
 	Users                 []string // the users of the queue's current consumers
 	Group                 string   // the group to which the queue is moved or cut over
 	Cutover               []string // the topics that the group reads instead of the queue
+
+	ShareGroup      string // the share group that is named after the queue, if it exists
+	HasShareMembers bool
+	NameIsTaken     bool     // a consumer group with its own offsets has the queue's name
+	Overridden      []string // the settings of that name's group that the queue overrides
 }
 
 func KindOf(arguments message.Table) policy.Kind {
@@ -128,4 +133,5 @@ func (q *Queue) has(keys ...string) bool {
 func (q *Queue) deadLetterExchange() (string, bool) { return text(q.setting("dead-letter-exchange")) }
 func (q *Queue) deadLetterKey() (string, bool)      { return text(q.setting("dead-letter-routing-key")) }
 func (q *Queue) needsOrder() bool                   { return q.has("single-active-consumer") }
+func (q *Queue) expires() bool                      { return q.has("expires") }
 func (q *Queue) isTemporary() bool                  { return q.AutoDelete || q.Exclusive }

@@ -219,6 +219,12 @@ var kinds = []Kind{
 		Step: "Fix the cause and repeat 'polylog exchange pair', or run 'polylog exchange unpair'. To exempt a topic, set its route.warn=false.",
 	},
 	{
+		Name: "unmoved", Acceptable: true, Manual: "reference/cutover.md#add-topics-or-move-several-queues",
+		Says: "The queue {name} in vhost {vhost} has no consumer, while the group {detail}.",
+		Step: "If the group replaces the queue, let an AMQP consumer handle only the messages that the group cannot get: those from before its first start, and those sent directly to the queue. " +
+			"Then stop the group, run 'polylog move QUEUE -to-group GROUP -topics auto -unread queued', and drop the copies with 'polylog queue purge QUEUE'.",
+	},
+	{
 		Name: "unpaired", Acceptable: true, Manual: "reference/pairing.md#problems",
 		Says: "The topic {name} in vhost {vhost} was declared as a queue, so it is no longer paired with the exchange {detail}.",
 		Step: "If Kafka clients need the topic, give the queue another name. Otherwise narrow the pairing's -match.",
@@ -379,6 +385,11 @@ var kinds = []Kind{
 		Name: "share-parked", Acceptable: true, Manual: "develop/groups.md#dead-letter-failed-records",
 		Says: "The topic {name} in vhost {vhost} has {failed records} parked by the share group {detail}.",
 		Step: "Create or repair the dead-letter topic before retention deletes the records. The broker then writes their dead letters.",
+	},
+	{
+		Name: "share-settings", Acceptable: true, Manual: "develop/groups.md#share-a-queue-between-amqp-and-kafka-workers",
+		Says: "The queue {name} in vhost {vhost} overrides the settings of its share group: {detail}.",
+		Step: "Give the queue a policy instead, and remove each setting with 'polylog group set GROUP -reset SETTING'.",
 	},
 	{
 		Name: "returned", Acceptable: true, Manual: "operate/trace.md#find-redelivery-loops",

@@ -10,7 +10,6 @@ import (
 
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/viewlayer/group"
-	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -48,7 +47,7 @@ type groupRounds struct {
 
 // SampleGroups samples the lag of groups, and returns the delay before the next call. One goroutine
 // calls it.
-func (st *Stats) SampleGroups(ctx context.Context) (time.Duration, error) {
+func (st *Stats) SampleGroups(context.Context) (time.Duration, error) {
 	began, h := st.Now(), &st.samples.groups
 	steps := max(int(began.Sub(h.until).Round(SampleStep)/SampleStep), 1)
 	h.until = began
@@ -79,7 +78,7 @@ func (st *Stats) SampleGroups(ctx context.Context) (time.Duration, error) {
 			continue // a request for the vhost's groups reports the error
 		}
 		for i := range all {
-			found[GroupName{vhost, all[i].Name}] = st.sampleGroup(ctx, vhost, &all[i])
+			found[GroupName{vhost, all[i].Name}] = st.sampleGroup(vhost, &all[i])
 		}
 	}
 	h.add(found, steps)
@@ -88,7 +87,7 @@ func (st *Stats) SampleGroups(ctx context.Context) (time.Duration, error) {
 
 // sampleGroup returns a group with one sample. As in the group's own view, a partition without a
 // committed offset lags by all its records.
-func (st *Stats) sampleGroup(ctx context.Context, vhost string, g *group.Summary) *followedGroup {
+func (st *Stats) sampleGroup(vhost string, g *group.Summary) *followedGroup {
 	committed := make(map[group.TopicPartition]int64, len(g.Offsets))
 	for _, b := range g.Offsets {
 		committed[b.TopicPartition] = b.Offset
@@ -101,11 +100,11 @@ func (st *Stats) sampleGroup(ctx context.Context, vhost string, g *group.Summary
 			continue // offsets outlive their topic for a while
 		}
 		isWritten = isWritten || st.AppendRate(t) > 0
-		exact := st.ShareLags(ctx, g, t)
 		for i := range t.Shards {
-			lag, end := st.LagAt(t, i, committed[group.TopicPartition{Topic: id, Partition: int32(i)}])
-			if i < len(exact) {
-				lag = exact[i].Lag
+			p := group.TopicPartition{Topic: id, Partition: int32(i)}
+			lag, end := st.LagAt(t, i, committed[p])
+			if unsettled, isShared := g.Lags[p]; isShared {
+				lag = unsettled
 			}
 			sum.lag, sum.end = sum.lag+lag, sum.end+end
 		}
@@ -213,18 +212,4 @@ func (st *Stats) LagAt(t *topic.Topic, partition int, committed int64) (lag, end
 	}
 	lag, _ = st.Store.LiveBetween(sh, min(max(committed, 0), end), end)
 	return lag, end
-}
-
-// ShareLags returns a share group's positions in a topic if it has retrying or parked records, and
-// otherwise nil. Such a record holds the group's offset back while later records are settled, so
-// LagAt would count those too.
-func (st *Stats) ShareLags(ctx context.Context, g *group.Summary, t *topic.Topic) []queue.SharePosition {
-	if g.Type != group.Share {
-		return nil
-	}
-	if f := st.Queues.ShareFailures(t, g.Name); f.Retrying+f.Parked == 0 {
-		return nil
-	}
-	all, _ := st.Queues.SharePositions(ctx, t.Namespace, g.Name) // after an error, LagAt is the bound
-	return all[t.ID]
 }

@@ -137,11 +137,11 @@ func (c *call) findMovable(names []string) (queues []*queue.Queue, _ error) {
 }
 
 func readCutover(p *httpcall.Parameters, m queue.Move, isBack bool) queue.Cutover {
-	unrouted, unread := p.Choice("unrouted", "skip", "copy"), p.Choice("unread", "keep", "skip")
+	unrouted, unread := p.Choice("unrouted", "skip", "copy"), p.Choice("unread", "keep", "skip", "queued")
 	cut := queue.Cutover{
 		Move: m, KeepOffsets: p.Choice("keep-offsets", "true", "false") == "true",
 		SkipUnrouted: unrouted == "skip", CopyUnrouted: unrouted == "copy",
-		KeepUnread: unread == "keep", SkipUnread: unread == "skip",
+		KeepUnread: unread == "keep", SkipUnread: unread == "skip", QueuedUnread: unread == "queued",
 	}
 	if list := p.Text("topics"); list != "" {
 		cut.Topics = strings.Split(list, ",")

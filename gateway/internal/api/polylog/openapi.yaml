@@ -374,7 +374,7 @@ paths:
         - {name: from-group, in: query, schema: {type: string}}
         - {name: topics, in: query, schema: {type: string}, description: "The event topics that the group reads instead of the queue, separated by commas, or auto for its paired topics."}
         - {name: with, in: query, schema: {type: array, items: {type: string}}, description: Further queues of the same cutover.}
-        - {name: unread, in: query, schema: {type: string, enum: [keep, skip]}, description: For records that the group has not read before the cutover.}
+        - {name: unread, in: query, schema: {type: string, enum: [keep, skip, queued]}, description: For records that the group has not read before the cutover.}
         - {name: keep-offsets, in: query, schema: {type: boolean}, description: The group reads the event topics already.}
         - {name: unrouted, in: query, schema: {type: string, enum: [skip, copy]}, description: "For unread records that the queue's bindings do not match."}
         - {name: force, in: query, schema: {type: boolean}, description: "Move the queue even if a link uses it, or if readers or workers would lose messages."}
@@ -426,6 +426,15 @@ paths:
       summary: Show a group's members and offsets
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Group"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    patch:
+      operationId: setGroup
+      summary: Change the settings of a group, which need not exist
+      parameters:
+        - $ref: "#/components/parameters/setting"
+        - {name: reset, in: query, schema: {type: array, items: {type: string}}, description: A setting that returns to its default.}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/GroupSettings"}}}}
         default: {$ref: "#/components/responses/Error"}
     delete:
       operationId: deleteGroup
@@ -615,6 +624,7 @@ paths:
       summary: Plan the switch from AMQP to Kafka
       parameters:
         - {name: commands, in: query, schema: {type: string, enum: [arguments, lines]}, description: "With lines, each command has one element, which is a shell command line."}
+        - {name: queue, in: query, schema: {type: string}, description: Plan only the service of this queue.}
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Plan"}}}}
         default: {$ref: "#/components/responses/Error"}
@@ -626,6 +636,7 @@ paths:
       summary: Plan one vhost's switch from AMQP to Kafka
       parameters:
         - {name: commands, in: query, schema: {type: string, enum: [arguments, lines]}, description: "With lines, each command has one element, which is a shell command line."}
+        - {name: queue, in: query, schema: {type: string}, description: Plan only the service of this queue.}
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Plan"}}}}
         default: {$ref: "#/components/responses/Error"}
@@ -1684,6 +1695,12 @@ components:
         unacknowledged: {type: array, items: {type: number}}
         in_rate: {type: array, items: {type: number}}
         out_rate: {type: array, items: {type: number}, description: "As in the list of topics."}
+    GroupSettings:
+      type: object
+      required: [name, settings]
+      properties:
+        name: {type: string}
+        settings: {type: object, additionalProperties: {type: string}, description: Those that the group has set.}
     GroupHistory:
       type: object
       required: [step_ms, lag]
@@ -1818,6 +1835,8 @@ components:
         stays: {type: string, enum: [stream, temporary, delay, link]}
         dead_letter_queue: {type: boolean, description: "It gets only rejected messages, so its switch is optional."}
         done: {type: boolean}
+        share: {type: array, items: {type: array, items: {type: string}}, description: "Present if the queue's share group is the first choice. The commands to run before its first member starts."}
+        shared: {type: boolean, description: The queue's share group exists.}
         group: {type: string}
         topics: {type: array, items: {type: string}}
         scale: {type: array, items: {type: array, items: {type: string}}}

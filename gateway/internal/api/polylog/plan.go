@@ -8,10 +8,12 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/moves"
 	"github.com/polylog-broker/polylog/gateway/internal/plan"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/feed"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -19,9 +21,10 @@ import (
 // showPlan plans the switch to Kafka for what the caller may see.
 func showPlan(p *httpcall.Parameters) action {
 	asLines := p.Choice("commands", "arguments", "lines") == "lines"
+	only := p.Text("queue")
 	return func(c *call) (any, error) {
 		vhosts, err := c.plannedVhosts()
-		all := plan.For(vhosts)
+		all := plan.ForQueue(vhosts, only)
 		if asLines {
 			all.JoinCommands()
 		}
@@ -160,15 +163,24 @@ func (c *call) addPlannedTopics(v *plan.Topology, p *access.Principal) error {
 
 func (c *call) plannedQueue(t *topic.Topic, route plan.Route) (*plan.Queue, error) {
 	arguments, err := queue.ArgumentsOf(t)
-	group, topics := c.Queues.CutoverOf(t)
+	cutTo, topics := c.Queues.CutoverOf(t)
 	planned := &plan.Queue{
 		Kind: plan.KindOf(arguments), Arguments: arguments, Policies: queue.AppliedTo(t), Validates: t.SchemaRule() != nil,
 		AutoDelete: t.AutoDelete || queue.PurposeOf(t) == feed.Purpose, Exclusive: t.Owner != "" || t.Hidden,
-		Route: route, Partitions: len(t.Shards), Group: cmp.Or(group, t.MovedTo), Cutover: topics,
+		Route: route, Partitions: len(t.Shards), Group: cmp.Or(cutTo, t.MovedTo), Cutover: topics,
 	}
 	if q, err := c.Queues.Find(t.Namespace, t.Name, t.Owner); err == nil { // a deleted queue has no consumers
 		planned.Consumers, planned.Delays = int(q.Consumers()), q.IsDelayQueue()
 	}
+	for _, name := range []string{t.Name, topic.KafkaName(t.Name)} {
+		if _, err := c.Groups.IsShareGroup(t.Namespace, name); err == nil {
+			_, hasMembers := c.Groups.Memberless(t.Namespace, name)
+			planned.ShareGroup, planned.HasShareMembers = name, hasMembers != nil
+		} else if name == t.Name && errtype.Is[*group.TypeError](err) {
+			planned.NameIsTaken = !c.Groups.IsLeftByRollback(t.Namespace, name)
+		}
+	}
+	planned.Overridden = c.Groups.Overridden(t.Namespace, cmp.Or(planned.ShareGroup, t.Name))
 	return planned, err
 }
 

@@ -99,9 +99,9 @@ func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
 		}
 	}
 	p := c.progressAt(t, committed)
-	for i, at := range c.Stats.ShareLags(c.Ctx, g, t) {
-		if i < len(p.Partitions) { // the topic may have grown meanwhile
-			p.Lag, p.Partitions[i].Lag = p.Lag+at.Lag-p.Partitions[i].Lag, at.Lag
+	for i := range p.Partitions {
+		if unsettled, isShared := g.Lags[group.TopicPartition{Topic: t.ID, Partition: int32(i)}]; isShared {
+			p.Lag, p.Partitions[i].Lag = p.Lag+unsettled-p.Partitions[i].Lag, unsettled
 		}
 	}
 	p.Competes = g.Type == group.Share && queue.Competes(t, g.Name)

@@ -37,6 +37,7 @@ var Commands = map[string]string{
 	"/topic/trace":        "GET trace/{vhost}",
 	"/group/list":         "GET groups/{vhost}",
 	"/group/show":         "GET groups/{vhost}/{group}",
+	"/group/set":          "PATCH groups/{vhost}/{group}",
 	"/group/redrive":      "POST groups/{vhost}/{group}/redrive/{topic}",
 	"/group/reset":        "POST groups/{vhost}/{group}/reset/{topic}",
 }

@@ -94,9 +94,13 @@ function service(vhost, q) {
     h('h3', topicLink(vhost, q.name), ' ', q.done && badge('switched', 'kafka')),
     h(
       'div.ways',
-      q.stays
-        ? h('p.muted', `It stays, because ${q.stays === 'link' ? 'a link uses it' : `it is a ${q.stays} queue`}.`)
-        : h('p', `Group ${q.group} reads ${topics.join(', ')}.`),
+      q.stays && h('p.muted', `It stays, because ${q.stays === 'link' ? 'a link uses it' : `it is a ${q.stays} queue`}.`),
+      q.share && h('p', `Share group ${q.group} reads the queue, with its retries and dead letters.`),
+      commands(q.share, 'Prepare'),
+      q.share && !q.done && h('p', 'Replace the workers one at a time. Release to retry, and reject to dead-letter.'),
+      !q.stays &&
+        !q.shared &&
+        h('p', `${q.share ? 'Or, consumer group' : 'Group'} ${q.group} reads ${topics.join(', ')}.`),
       q.dead_letter_queue && !q.done && h('p.muted', 'It is a dead-letter queue, so its switch is optional.'),
       loses.length > 0 && h('p', badge('loses', 'warn'), ` ${loses.join(', ')}`),
       commands(q.switch, 'Switch'),
