@@ -72,7 +72,7 @@ def _():
 
 @check("the queue's delivery limit counts the failures of both, and a reject makes a dead letter")
 def _():
-    with Workers({"x-queue-type": "quorum", "x-delivery-limit": 3}, {"share.delivery.count.limit": "2"}) as w:
+    with Workers({"x-queue-type": "quorum", "x-delivery-limit": 3}) as w:
         w.publish(4)
         w.channel.basic_reject(w.by_amqp(4))
         w.by_share(4, 2, RELEASE)
