@@ -49,8 +49,11 @@ func (g *Gateway) findSpaceHolders(ctx context.Context, l *problemList, all []*t
 	for h, bytes := range held {
 		if bytes >= threshold(h.vhost) {
 			kind := "group-holds-space"
-			if h.Kind == topic.MQTTSession {
+			switch h.Kind {
+			case topic.MQTTSession:
 				kind = "session-holds-space"
+			case topic.Import:
+				kind = "import-holds-space"
 			}
 			l.report(kind, problem.Facts{Vhost: h.vhost, Name: h.Name, Detail: roughSize(bytes)})
 		}

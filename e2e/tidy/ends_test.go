@@ -35,6 +35,7 @@ var removals = map[string]removal{
 	"viewlayer/queue/settle_sweep.go deleteSettled":  {noEnd: "the messages ended when they were settled"},
 	"viewlayer/queue/settle_retrier.go tend":         {noEnd: "the shard is empty, or its queue is deleted"},
 	"viewlayer/queue/settle_retrier.go removal":      {noEnd: "the records only point to messages"},
+	"viewlayer/queue/delete_generation.go advance":   {noEnd: "the retries only point to messages"},
 	"viewlayer/queue/declare_sorting.go replace":     {noEnd: "the messages move on"},
 	"viewlayer/queue/deadletter_parked.go":           {noEnd: "the messages ended when they were parked"},
 	"viewlayer/queue/share_dead.go":                  {noEnd: "the records only point to messages"},

@@ -42,8 +42,8 @@ func deleteQueueCommand() Command {
 	})
 	command := c.command()
 	command.Summary = "delete a queue and its messages"
-	command.Usage = "polylog queue delete [flags] QUEUE\n\nDeletes a queue with its messages, bindings and committed offsets. " +
-		"A Kafka or MQTT topic stays,\nand only its AMQP workers lose their messages."
+	command.Usage = "polylog queue delete [flags] QUEUE\n\nDeletes a queue with its messages and bindings. " +
+		"Kafka and MQTT clients keep\nthe records that they have not read. 'polylog topic delete' removes those too."
 	return command
 }
 

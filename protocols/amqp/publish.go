@@ -172,8 +172,7 @@ func (ch *channel) published(properties, body []byte) error {
 	switch {
 	case ch.tx != nil: // this routing only validates the message; the commit routes it again
 		return ch.publishInTx(&m)
-	case len(to.Queues) > 0:
-	case m.mandatory:
+	case m.mandatory && c.s.o.Router.IsUnroutable(to):
 		ch.sendBack(&to.Message)
 		if err := c.out.Await(); err != nil { // stop reading from a client that does not read its returns
 			return err
@@ -213,7 +212,7 @@ func (c *connection) findRoute(m *publication) error {
 	router, to := c.s.o.Router, &c.route
 	err := router.Route(c.vhost, &m.Published, to)
 	if c.s.o.Store.IsFollowing() {
-		if err == nil && !to.Missed && (len(to.Queues) > 0 || !m.mandatory) {
+		if err == nil && !to.Missed && (!m.mandatory || !router.IsUnroutable(to)) {
 			return nil
 		}
 		// Another node may have just told the client that the exchange, binding or queue exists.

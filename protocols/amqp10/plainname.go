@@ -17,8 +17,8 @@ import (
 // An address without a leading slash may mean a queue or a topic. A topic that is mistaken for a
 // new queue starves its subscribers, so this file uses everything that the client and the broker
 // know. The name means a queue if a client has asked for that queue or consumed from it. Otherwise
-// it means a topic if it has subscribers, whether or not Kafka, MQTT or an earlier message has
-// created that name in the log.
+// it means a topic if it has AMQP subscribers, whether or not Kafka, MQTT or an earlier message has
+// created that name in the log. MQTT subscribers get a copy of what is sent to such a name.
 
 // kind is what a client indicates about a plain name, apart from the name itself.
 type kind uint8
@@ -168,7 +168,10 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 		asTopic.isBoth, asTopic.isGuess = true, !isTopic
 		return asTopic, nil
 	}
-	if !isTopic && (!names.IsFilter(name) || mayUse && isFirstLevel(name)) {
+	// An MQTT subscriber takes no job from a queue: the sender declares it, and then reaches both.
+	needsQueue := mayUse && (isFirstLevel(name) || stored.IsDeclared()) ||
+		stored == nil && !n.isSource && c.Rights().May(access.Create|right, access.QueueNamed(name))
+	if !isTopic && (needsQueue || !names.IsFilter(name)) {
 		return asQueue, nil
 	}
 	if stored == nil || !n.isSource {

@@ -82,7 +82,7 @@ type Resource struct {
 
 // Topic returns the resource of a topic or queue that exists.
 func Topic(t *topic.Topic) Resource {
-	declaredByAMQP := t.IsQueue() || t.MovedTo != "" || t.Arguments != nil
+	declaredByAMQP := t.IsQueue() || t.MovedTo != "" || t.Arguments != nil || t.IsDeletedQueue()
 	r := Resource{
 		Kind: KindTopic, Name: t.Name, queue: declaredByAMQP, mqtt: t.IsMQTT(),
 		internal: t.Internal, undelivered: t.Undelivered, feed: feed.IsName(t.Name), captures: t.Captures(),

@@ -37,6 +37,9 @@ const IDsMax = logstore.MaxConditions / 2
 // Key returns the key of a message's id in a queue.
 func Key(queue *topic.Topic, id []byte) string {
 	digest := sha256.Sum256(id)
+	if n := queue.Generation(); n > 0 { // a redeclared queue has seen none of the deleted queue's ids
+		digest = sha256.Sum256(binary.AppendUvarint(digest[:], n))
+	}
 	return idPrefix + string(queue.ID[:]) + string(digest[:digestLength])
 }
 

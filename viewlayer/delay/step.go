@@ -260,17 +260,20 @@ func (st *step) open(envelope record.Record, now int64) (routed bool, err error)
 	if err := st.opts.Router.RouteDue(envelope, &st.route); err != nil {
 		return false, err
 	}
-	if len(st.route.Queues) > 0 {
+	hasQueues := len(st.route.Queues) > 0
+	if hasQueues {
 		if err := st.route.Message.ShortenTTL(now); err != nil {
 			return false, err
 		}
-		return true, st.messages.AddCaptured(st.route.Queues, st.route.Captures, &st.route.Message, now)
 	}
-	if err := st.messages.AddCaptured(nil, st.route.Captures, &st.route.Message, now); err != nil {
-		return false, err
+	err = st.messages.AddCaptured(st.route.Queues, st.route.Captures, &st.route.Message, now)
+	isAlone := isTooLarge(err) && st.records == 1 // no smaller step can hold its copies, so it is kept
+	if (hasQueues || err != nil) && !isAlone {
+		return hasQueues, err
 	}
 	e, err := publish.OpenEnvelope(envelope)
-	if e.Message.Optional && bytes.Equal(e.Exchange, e.Message.Exchange) { // a topic has no subscribers
+	e.IsTooLarge = isAlone
+	if !isAlone && e.Message.Optional && bytes.Equal(e.Exchange, e.Message.Exchange) { // a topic has no subscribers
 		st.unheard++
 		return false, nil
 	}

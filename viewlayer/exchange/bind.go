@@ -161,7 +161,7 @@ func (r *Router) findDestination(ctx context.Context, b *Binding) (id string, ex
 		}
 		return x.id, x.exists(), nil
 	}
-	t, err := r.topics.Find(b.Namespace, b.Destination)
+	t, err := r.topics.FindQueue(b.Namespace, b.Destination)
 	if err != nil {
 		return "", exists, err
 	}

@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"context"
+	"strings"
 
 	"github.com/polylog-broker/polylog/internal/keywatch"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -9,6 +10,15 @@ import (
 
 // IsBound reports whether an exchange has a binding to the topic.
 func (r *Router) IsBound(t *topic.Topic) bool { return len(r.bindingsOf(idText(t.ID))) > 0 }
+
+// IsBoundToTopicExchange reports whether the topic has a binding to amq.topic.
+func (r *Router) IsBoundToTopicExchange(t *topic.Topic) (found bool) {
+	var scratch Route
+	source := scratch.lookUp(r.table.Load(), t.Namespace, topicExchange).id
+	prefix := bindingPrefix + source + idText(t.ID)
+	key, _, _ := r.store.Seek(prefix)
+	return source != "" && strings.HasPrefix(key, prefix)
+}
 
 // AfterUnbound calls f once when the topic may have no binding any more. That happens at the latest
 // when the topic is deleted. Changes on other nodes are seen only while Follow runs. f runs under

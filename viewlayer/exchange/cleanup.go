@@ -51,10 +51,10 @@ func (r *Router) bindingsOf(id string) (keys []string) {
 }
 
 // removeBindings removes bindings, and then the auto-delete exchanges that are left without any.
-func (r *Router) removeBindings(ctx context.Context, keys []string) error {
+func (r *Router) removeBindings(ctx context.Context, keys []string, only ...logstore.Condition) error {
 	sources := map[string]bool{}
 	for chunk := range slices.Chunk(keys, removedAtOnce) {
-		txn := logstore.Txn{MakesRoom: true}
+		txn := logstore.Txn{If: slices.Clip(only), MakesRoom: true}
 		for _, key := range chunk {
 			txn.Do = append(txn.Do, logstore.Remove(key))
 			source, _ := bindingEnds(key)
@@ -116,8 +116,14 @@ func (r *Router) deleteTransient(ctx context.Context) error {
 // a release without exchanges, or if a topic has stopped routing.
 func (r *Router) Sweep(ctx context.Context) (failed error) {
 	r.forgetRoutes() // every node sweeps, while only one deletes a vhost
-	for _, id := range r.deletedEnds() {
+	gone, deletedQueues := r.deletedEnds()
+	for _, id := range gone {
 		failed = cmp.Or(failed, r.removeBindings(ctx, r.bindingsOf(id)))
+	}
+	for _, t := range deletedQueues {
+		if err := r.UnbindAll(ctx, t); !errors.Is(err, logstore.ErrConflict) {
+			failed = cmp.Or(failed, err)
+		}
 	}
 	t := r.table.Load()
 	for id := range t.byID.all {
@@ -129,7 +135,8 @@ func (r *Router) Sweep(ctx context.Context) (failed error) {
 }
 
 // deletedEnds returns the ids of the exchanges and queues that are gone and still have bindings.
-func (r *Router) deletedEnds() (ids []string) {
+// It returns the deleted queues whose topics stay separately.
+func (r *Router) deletedEnds() (ids []string, deletedQueues []*topic.Topic) {
 	var queues []string
 	r.inspect(func(m *mirror) {
 		for id := range m.sources {
@@ -147,11 +154,13 @@ func (r *Router) deletedEnds() (ids []string) {
 		}
 	})
 	for _, id := range queues {
-		if _, err := r.topics.FindID(topic.ID([]byte(id))); errtype.Is[*topic.UnknownIDError](err) {
+		if t, err := r.topics.FindID(topic.ID([]byte(id))); errtype.Is[*topic.UnknownIDError](err) {
 			ids = append(ids, id)
+		} else if err == nil && t.IsDeletedQueue() {
+			deletedQueues = append(deletedQueues, t)
 		}
 	}
-	return ids
+	return ids, deletedQueues
 }
 
 // Creating implements topic.Dependent: a new queue has no bindings.
@@ -173,4 +182,10 @@ func (r *Router) Deleted(t *topic.Topic) {
 	if err := r.removeBindings(context.Background(), r.bindingsOf(idText(t.ID))); err != nil {
 		r.log.Warnf("cannot remove the bindings of deleted queue '%s' in vhost '%s'; will retry: %v", t.Name, t.Namespace, err)
 	}
+}
+
+// UnbindAll removes the bindings to a deleted queue whose topic stays. The error matches
+// logstore.ErrConflict if the topic has changed, because the bindings may then be a new queue's.
+func (r *Router) UnbindAll(ctx context.Context, t *topic.Topic) error {
+	return r.removeBindings(ctx, r.bindingsOf(idText(t.ID)), t.Unchanged())
 }

@@ -22,7 +22,7 @@ type Names struct {
 
 // Find returns the queue, stream or topic of the log that has the name, or nil.
 func (n *Names) Find(name string) *topic.Topic {
-	t, _ := n.Router.topics.Find(n.Namespace, name) // the use of the name reports any other error
+	t, _ := n.Router.topics.FindQueue(n.Namespace, name) // the use of the name reports any other error
 	return t
 }
 

@@ -186,16 +186,10 @@ func TestPairingSurvivesARecreatedExchangeOrIsReported(t *testing.T) {
 	}
 }
 
-func TestAdoptionDeletionAndUnpairingDisconnectTopics(t *testing.T) {
+func TestDeletionAndUnpairingDisconnectTopics(t *testing.T) {
 	t.Parallel()
 	s, _ := newShop(t)
 	s.pair(orders)
-	adopted, err := s.topics.Adopt(t.Context(), s.add(kafkaSpec("order.jobs")), queueSpec("order.jobs"))
-	s.must(err)
-	s.expect("", "events", "order.jobs")
-	if all := s.topics.TakeIncidents(); adopted.IsRouted() || len(all) != 1 || all[0].Kind != topic.IncidentUnpaired {
-		t.Errorf("the queue has %v, and the incidents are %v", adopted.Config, all)
-	}
 	s.must(s.topics.Delete(t.Context(), s.add(kafkaSpec("order.deleted"))))
 	topics, err := s.Unpair(t.Context(), s.tokenUser(access.TagAdministrator, new(time.Now())), "events", false)
 	s.must(err)

@@ -109,28 +109,11 @@ func (r *Router) pairNew(p *pairing, s *topic.Spec, own map[string]string, id to
 	return true
 }
 
-// adoptingTopic unpairs a topic that becomes a queue. Its consumers would otherwise get messages
-// that they have not asked for.
-func (r *Router) adoptingTopic(s *topic.Spec, id topic.ID) (finish func(error)) {
-	all, key := r.currentPairings(), pairedKey(s.Namespace, id)
+// PairingOf is PairedWith, and also returns the condition that the result stays true.
+func (r *Router) PairingOf(t *topic.Topic) (exchange string, unchanged logstore.Condition) {
+	key := pairedKey(t.Namespace, t.ID)
 	name, _ := r.store.Get(key)
-	s.With.If = append(slices.Clip(s.With.If), logstore.KeyUnchanged(key, name))
-	p := all.in[s.Namespace][string(name)]
-	if p == nil {
-		return func(error) {}
-	}
-	if s.Config[topic.ConfigRouteExchange] == p.Exchange {
-		delete(s.Config, topic.ConfigRouteExchange)
-		delete(s.Config, topic.ConfigRouteKey)
-	}
-	s.With.If = append(s.With.If, all.unchanged())
-	s.With.Do = append(slices.Concat(s.With.Do, r.removePaired(p, s.Name, id)), r.restamp(pairingStampKey), r.restamp(versionKey))
-	return func(err error) {
-		r.Refresh()
-		if err == nil {
-			r.topics.NoteIncident(topic.IncidentUnpaired, s.Namespace, s.Name, 1, func() string { return fmt.Sprintf("%q", p.Exchange) })
-		}
-	}
+	return string(name), logstore.KeyUnchanged(key, name)
 }
 
 // rebindPaired adds the bindings of its paired topics to the transaction that creates an exchange.

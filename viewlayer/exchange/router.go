@@ -50,6 +50,7 @@ type Router struct {
 	sessions    Sessions
 	gate        publish.Gate
 	deadLetters DeadLetters
+	isRead      func(*topic.Topic) bool // may be nil
 
 	resume   func(access.Identity, string, string) *access.Principal
 	pairings atomic.Pointer[pairingSet]
@@ -71,7 +72,7 @@ func Open(ctx context.Context, o Options) (*Router, error) {
 	r.deadLetters, r.resume, r.turnstile = o.DeadLetters, o.Resume, turnstile.New()
 	r.publishes = recent.New(r.store, r.topics.Now, o.Node, o.EraseAfter)
 	r.topics.Attach(r)
-	r.topics.AttachPairings(r.creatingTopic, r.adoptingTopic)
+	r.topics.AttachPairings(r.creatingTopic, func(t *topic.Topic) bool { return r.PairedWith(t) != "" })
 	r.topics.AttachRerouting(r.reroutingTopic)
 	r.policies = policy.Open(policy.Options{Store: r.store, NewID: o.NewID, Logger: o.Logger})
 	r.policies.Attach(r)

@@ -153,6 +153,7 @@ type Envelope struct {
 	Message             message.Published
 	Source              topic.ID // the ID of a topic that must not get the message; zero if there is none
 	Captured            bool     // capture topics get the message when it is due
+	IsTooLarge          bool     // not stored: the due message has queues, but too many for its size
 }
 
 // OpenEnvelope decodes the envelope of an AMQP message. The result shares the record's memory.
@@ -190,4 +191,18 @@ func OpenEnvelope(rec record.Record) (Envelope, error) {
 func IsRecordEnvelope(rec record.Record) bool {
 	it := rec.Headers()
 	return it.Next() && len(it.Header().Key) == 0
+}
+
+// DelayWatchKey names a key that each delayed Kafka record of the topic removes.
+func DelayWatchKey(t *topic.Topic) string { return "used/" + string(t.ID[:]) + "undelayed" }
+
+// WatchDelays returns a condition that holds until a Kafka producer delays a record of the topic.
+// Delayed records are not indexed by topic, so no other key shows their arrival.
+func WatchDelays(ctx context.Context, s *logstore.Store, t *topic.Topic, unique []byte) (logstore.Condition, error) {
+	if _, exists := FindInbox(s); !exists {
+		return logstore.KeyAbsent(inboxKey), nil
+	}
+	put := logstore.Put(DelayWatchKey(t), unique)
+	_, err := s.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Exists()}, Do: []logstore.Op{put}, Wait: logstore.Relaxed, MakesRoom: true})
+	return logstore.KeyIs(DelayWatchKey(t), unique), err
 }

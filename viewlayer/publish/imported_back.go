@@ -58,6 +58,25 @@ func BackPositionOf(s *logstore.Store, t *topic.Topic, partition int) *BackPosit
 	return decodeBack(value)
 }
 
+// BackReaders returns a queue.Readers for the records that an import has yet to copy back.
+func BackReaders(topics *topic.Catalog) func([]*topic.Topic, topic.Need) error {
+	return func(all []*topic.Topic, need topic.Need) error {
+		for _, t := range all {
+			if !t.HasWayBack() {
+				continue
+			}
+			for part := range t.Shards {
+				from := ImportedEnd(topics.Store(), t, part)
+				if p := BackPositionOf(topics.Store(), t, part); p != nil {
+					from = p.Here
+				}
+				need(t, part, from, topic.Reader{Kind: topic.Import, Name: topics.ImportSource(t)})
+			}
+		}
+		return nil
+	}
+}
+
 // StoreBackPosition stores a position without waiting for the disk. It ignores a position that is
 // behind the stored one or has another producer ID, so a slow second copier cannot undo progress.
 func StoreBackPosition(ctx context.Context, s *logstore.Store, t *topic.Topic, partition int, p BackPosition) error {

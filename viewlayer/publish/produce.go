@@ -317,7 +317,7 @@ func beginAll(ctx context.Context, batches []*Produced) logstore.Txn {
 		switch {
 		case p.isDecided():
 		case p.isSplit():
-			txn.Do, appends = append(txn.Do, p.parts...), appends+len(p.parts)
+			txn.Do, appends = append(txn.Do, p.parts...), appends+min(len(p.parts), len(p.shards)+1) // the inbox is the extra one
 		default:
 			txn.Do, p.appendAt = append(txn.Do, logstore.AppendBatch(p.Shard, p.Batch)), appends
 			txn.Packed = cmp.Or(txn.Packed, p.packed)

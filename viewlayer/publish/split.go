@@ -67,6 +67,9 @@ func split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard
 			ops, err = appendBuilt(ops, sh, records)
 		}
 	}
+	if delayed.Len() > 0 {
+		ops = append(ops, logstore.Remove(DelayWatchKey(t)))
+	}
 	return ops, slices.Collect(maps.Keys(immediate)), err
 }
 

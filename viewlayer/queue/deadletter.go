@@ -95,6 +95,8 @@ func (d *deaths) addBy(ctx context.Context, deadLetters *deadLettering, q *Queue
 	}
 	if err == nil && deadLetters.atLeastOnce && f != fateSent && f != fateTooLarge {
 		f, err = d.writer.park(q)
+	} else if err == nil && f == fateTooLarge && deadLetters.exchange != nil {
+		f, err = d.writer.keepStored(ctx, q, part, it, keptTooLarge, fateTooLarge)
 	}
 	if err == nil {
 		d.note(q, reason, f)

@@ -195,7 +195,7 @@ func (r *redrive) sendBack(ctx context.Context, q *Queue, p *deadLetterWriter, d
 
 // sendTo adds a message for the named queue, and returns the counter to increment.
 func (r *redrive) sendTo(ctx context.Context, q *Queue, p *deadLetterWriter, name string, m *message.Published) (*int64, error) {
-	t, err := q.v.topics.Find(q.t.Namespace, name)
+	t, err := q.v.topics.FindQueue(q.t.Namespace, name)
 	if isUnknown(err) || err == nil && t.IsReadOnly() {
 		return &r.OriginGone, nil // any publisher can write an x-death that names the broker's topics
 	}

@@ -25,7 +25,7 @@ func (v *View) DeclareManaged(ctx context.Context, d Declaration) error {
 		if _, err := v.Declare(ctx, d); err != nil {
 			return err
 		}
-		t, err := v.topics.Find(d.Namespace, d.Name)
+		t, err := v.topics.FindQueue(d.Namespace, d.Name)
 		switch {
 		case isUnknown(err): // the queue expired or was deleted right after the declaration
 			return nil

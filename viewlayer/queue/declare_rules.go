@@ -62,6 +62,7 @@ func (q *Queue) latestRules() *rules {
 
 // topicChanged replaces the rules of a queue that is in use on this node, and wakes its dispatcher.
 func (v *View) topicChanged(t *topic.Topic) {
+	generations{v}.dismissEarlier(t)
 	v.mu.Lock()
 	q := v.queues[t.ID]
 	v.mu.Unlock()

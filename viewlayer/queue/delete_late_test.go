@@ -25,7 +25,7 @@ func TestASettlementThatADeletionOvertakesLeavesNoIndexRecord(t *testing.T) {
 			s.check(err)
 			res, err := h.w.commit(t.Context(), s.v, e.txn)
 			s.check(err)
-			s.v.dismiss(q.Topic())
+			s.v.dismiss(q.t.ID, anyGeneration)
 			e.done(&res)
 			_, err = s.v.Sweep(t.Context())
 			s.check(err)

@@ -12,7 +12,7 @@ import (
 // deletionWatchers has the callbacks for a queue's deletion. The zero value is empty.
 type deletionWatchers struct {
 	mu      sync.Mutex
-	waiting map[topic.ID]map[*func()]struct{}
+	waiting map[topic.ID]map[*func()]uint64 // the values are the generations
 }
 
 // AfterDeleted calls f at most once, when the queue was deleted on any node, so that publishers can
@@ -21,15 +21,15 @@ func (q *Queue) AfterDeleted(f func()) (stop func()) {
 	w, id := &q.v.deletions, q.t.ID
 	w.mu.Lock()
 	if w.waiting == nil {
-		w.waiting = map[topic.ID]map[*func()]struct{}{}
+		w.waiting = map[topic.ID]map[*func()]uint64{}
 	}
 	if w.waiting[id] == nil {
-		w.waiting[id] = map[*func()]struct{}{}
+		w.waiting[id] = map[*func()]uint64{}
 	}
-	w.waiting[id][&f] = struct{}{}
+	w.waiting[id][&f] = q.t.Generation()
 	w.mu.Unlock()
-	if _, err := q.v.findID(id); errtype.Is[*topic.UnknownIDError](err) {
-		w.tell(id)
+	if _, err := q.v.findID(id); errtype.Is[*topic.UnknownIDError](err) || (generations{q.v}).hasEnded(q) {
+		w.tell(id, q.t.Generation())
 	}
 	return func() {
 		w.mu.Lock()
@@ -41,12 +41,20 @@ func (q *Queue) AfterDeleted(f func()) (stop func()) {
 	}
 }
 
-func (w *deletionWatchers) tell(deleted topic.ID) {
+func (w *deletionWatchers) tell(deleted topic.ID, lastGeneration uint64) {
+	var due []*func()
 	w.mu.Lock()
-	all := w.waiting[deleted]
-	delete(w.waiting, deleted)
+	for f, generation := range w.waiting[deleted] {
+		if generation <= lastGeneration {
+			due = append(due, f)
+			delete(w.waiting[deleted], f)
+		}
+	}
+	if len(w.waiting[deleted]) == 0 {
+		delete(w.waiting, deleted)
+	}
 	w.mu.Unlock()
-	for f := range all {
+	for _, f := range due {
 		(*f)()
 	}
 }

@@ -2,8 +2,6 @@ package queue
 
 import (
 	"context"
-	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -55,7 +53,7 @@ func TestADelayedRecordKeepsItsQueueFromBeingEmpty(t *testing.T) {
 	}
 }
 
-func TestWhatComesDuringADeletionIsAnIncident(t *testing.T) {
+func TestADeletionLosesNothingThatArrivesAfterItsChecks(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
 	var afterLook func() // runs once, between the deletion's look and its commit
@@ -78,31 +76,21 @@ func TestWhatComesDuringADeletionIsAnIncident(t *testing.T) {
 		defer looked()
 		return delays.CountFor(ctx, t)
 	})
-	remove := func(name string, ifUnused bool, want ...string) {
-		t.Helper()
-		_, err := s.v.Delete(t.Context(), "/", name, "", ifUnused, !ifUnused)
-		s.check(err)
-		var got []string
-		for _, in := range s.topics.TakeIncidents() {
-			got = append(got, fmt.Sprintf("%s %s: %s", in.Kind, in.Name, in.Detail))
-		}
-		if !slices.Equal(got, want) {
-			t.Errorf("the incidents are %q, want %q", got, want)
-		}
-	}
-	for _, name := range []string{"alone", "read"} {
-		s.declare(name, "x-ack-policy", "until-read")
-		s.publish(name, "a")
-	}
-	remove("alone", true)
+	s.declare("read", "x-ack-policy", "until-read")
+	s.publish("read", "a")
 	afterLook = func() { hasReader = true }
-	remove("read", true, "deleted-in-use read: a Kafka group or an MQTT session")
+	_, err := s.v.Delete(t.Context(), "/", "read", "", true, false)
+	if s.check(err); !s.v.hasRecords(s.topicNamed("read")) {
+		t.Error("the late reader has lost the record")
+	}
 
-	s.declare("empty")
-	s.declare("late")
-	afterLook = func() { s.delayRecord("late") }
-	remove("late", false, "deleted-in-use late: a record with x-delay")
-	remove("empty", false)
+	for _, name := range []string{"creates the inbox", "finds the inbox"} {
+		s.declare(name)
+		afterLook = func() { s.delayRecord(name) }
+		if _, err := s.v.Delete(t.Context(), "/", name, "", false, true); !is[*NotEmptyError](err) {
+			t.Errorf("with a late record that %s, the deletion gives %v", name, err)
+		}
+	}
 }
 
 // openTransaction gives a queue one record in an open transaction of producer 1.

@@ -8,7 +8,7 @@ import (
 
 func (s *stand) expectQueue(name string, want bool) {
 	s.t.Helper()
-	if _, err := s.topics.Find("/", name); (err == nil) != want {
+	if _, err := s.topics.FindQueue("/", name); (err == nil) != want {
 		s.t.Fatalf("queue %s should exist: %v; finding it: %v", name, want, err)
 	}
 }

@@ -15,6 +15,7 @@ import "github.com/polylog-broker/polylog/viewlayer/topic"
 //	used/<topic id>          with x-expires: changes with every declaration, Get and redrive
 //	used/<topic id>redriven  the queue has not been empty since a redrive, and does not expire
 //	used/<topic id>polled    a worker has used the queue by Get (take_polled.go)
+//	used/<topic id>undelayed  no record was delayed since an if-empty deletion began
 //	workers/<topic id>       whether a topic that is no queue still has workers (topic_workers.go)
 //	parked/<topic id>        the shard of dead letters that wait for a target (deadletter_parked.go)
 //	annotated/<topic id><partition><offset>  a field table: the annotations of a requeued message

@@ -229,7 +229,7 @@ func TestTheRotationKeyGoesWithItsQueue(t *testing.T) {
 	w.add(100, "a", "b")
 	w.burst(2)
 	w.expectShares(2, 1, 1)
-	w.first.check(w.first.v.deleteTopic(t.Context(), w.first.find("q").Topic()))
+	w.first.check(w.first.v.deleteQueue(t.Context(), w.first.find("q").Topic(), logstore.Txn{}))
 	if n := w.first.store.Count(rotationPrefix); n > 0 {
 		t.Errorf("%d keys are left", n)
 	}

@@ -42,7 +42,7 @@ func (v *View) flagRequeued(ctx context.Context) error {
 			return err
 		}
 		t, err := v.findID(id)
-		if errtype.Is[*topic.UnknownIDError](err) {
+		if errtype.Is[*topic.UnknownIDError](err) || err == nil && t.Generation() != e.Generation {
 			return nil // Open removes the records of deleted queues
 		} else if err != nil {
 			return err

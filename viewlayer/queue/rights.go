@@ -40,7 +40,7 @@ func (v *View) AllowDeclare(p *access.Principal, d *Declaration) error {
 		return nil
 	}
 	queue, needs, creator := access.QueueNamed(d.Name), access.Create, p
-	t, err := v.topics.Find(d.Namespace, d.Name)
+	t, err := v.topics.FindQueue(d.Namespace, d.Name)
 	if err == nil {
 		queue = access.Topic(t)
 	}

@@ -142,6 +142,9 @@ func TestDeletedQueueLeavesNoKeyOfItsPolicy(t *testing.T) {
 	s.check(s.find("q").Replay(t.Context(), Position{}))
 	_, err := s.v.Delete(t.Context(), "/", "q", "", false, false)
 	s.check(err)
+	s.sweepSettled(topic.StandardDefaults) // it deletes the record, and the next one deletes the topic
+	s.clock.Add(time.Minute.Milliseconds())
+	s.sweepSettled(topic.StandardDefaults)
 	s.check(s.topics.SweepRetention(t.Context(), topic.StandardDefaults))
 	if n := s.store.Count(replayPrefix) + s.store.Count("cleanup/"); n != 0 {
 		t.Errorf("%d keys are left", n)

@@ -75,6 +75,11 @@ func (q *Queue) consumeStream(ctx context.Context, s Subscription) (*Consumer, e
 		return nil, err
 	}
 	reader, err := stream.Open(ctx, q.v.store, q.Topic(), start, filter)
+	if err == nil && q.rules().stream {
+		var first []int64
+		first, err = generations{q.v}.firstOffsets(q.Topic())
+		reader.SkipBelow(first)
+	}
 	if err != nil {
 		return nil, errors.Join(q.goneOr(err), q.v.leave(ctx, reg))
 	}

@@ -22,7 +22,7 @@ import (
 //
 //   - While a topic has workers, retention, compaction and Kafka's deletions spare its unsettled
 //     messages. The same holds for the unread records of a cutover's group.
-//   - queue.delete only discards the workers' messages. The topic and its records stay.
+//   - queue.delete only ends the workers. The topic and its records stay (delete_generation.go).
 //
 // A topic has workers from its first consumer or Get that is not a stream's. They expire like an
 // empty consumer group, so that one debugging consumer does not end retention for good.
@@ -48,17 +48,30 @@ func (w workersState) encode() []byte {
 	return binary.BigEndian.AppendUint64(number(w.digest), uint64(w.idleSince))
 }
 
+func digestOf(cursors []cursor) uint64 {
+	digest := xxhash.New()
+	for _, c := range cursors {
+		digest.Write(c.raw) // it cannot fail
+	}
+	return digest.Sum64()
+}
+
+// workersEndedAt ends the workers in a transaction that moves the cursors to these offsets.
+func workersEndedAt(t *topic.Topic, offsets []int64) logstore.Op {
+	cursors := make([]cursor, len(offsets))
+	for part, offset := range offsets {
+		_, cursors[part] = cursors[part].move(offset)
+	}
+	return logstore.Put(ofTopic(workersPrefix, t.ID), workersState{digestOf(cursors), workersEnded}.encode())
+}
+
 // stateOf returns the state that applies now, and whether the topic has ever had workers.
 func (tw TopicWorkers) stateOf(t *topic.Topic) (w workersState, wereThere bool, err error) {
 	cursors, err := tw.v.readCursors(t)
 	if err != nil || !tw.v.hasHadConsumer(t) && !slices.ContainsFunc(cursors, func(c cursor) bool { return c.raw != nil }) {
 		return w, false, err
 	}
-	digest := xxhash.New()
-	for _, c := range cursors {
-		digest.Write(c.raw) // it cannot fail
-	}
-	w = workersState{digest.Sum64(), tw.v.now().UnixMilli()}
+	w = workersState{digestOf(cursors), tw.v.now().UnixMilli()}
 	raw, _ := tw.v.store.Get(ofTopic(workersPrefix, t.ID))
 	since, isValid := bytes.CutPrefix(raw, number(w.digest))
 	switch {
@@ -98,7 +111,7 @@ func (tw TopicWorkers) hasConsumer(t *topic.Topic) (found bool) {
 // exist reports whether a topic that is not a queue has workers. Before their expiry can be
 // stored, it has none.
 func (tw TopicWorkers) exist(t *topic.Topic) (bool, error) {
-	if t.IsDeclared() || !tw.v.store.AllHaveRevision(revision.TopicWorkers) {
+	if t.IsDeclared() || t.IsDeletedQueue() || !tw.v.store.AllHaveRevision(revision.TopicWorkers) {
 		return false, nil
 	}
 	w, wereThere, err := tw.stateOf(t)
@@ -111,21 +124,19 @@ func (tw TopicWorkers) Expire(ctx context.Context, lifetime time.Duration) error
 	topics, failed := tw.v.topics.All()
 	for _, t := range topics {
 		if has, _ := tw.exist(t); has { // the retention sweep reports the error
-			failed = cmp.Or(failed, tw.store(ctx, t, func(w workersState) bool {
-				return lifetime >= 0 && tw.v.now().UnixMilli()-w.idleSince > lifetime.Milliseconds()
-			}))
+			failed = cmp.Or(failed, tw.store(ctx, t, lifetime))
 		}
 	}
 	return failed
 }
 
-// store stores the current state, as ended if hasEnded says so.
-func (tw TopicWorkers) store(ctx context.Context, t *topic.Topic, hasEnded func(workersState) bool) error {
+// store stores the current state, as ended if the workers have been idle for their lifetime.
+func (tw TopicWorkers) store(ctx context.Context, t *topic.Topic, lifetime time.Duration) error {
 	key := ofTopic(workersPrefix, t.ID)
 	before, _ := tw.v.store.Get(key)
 	noConsumer, _ := tw.v.noArrivals(t.ID)
 	w, wereThere, err := tw.stateOf(t)
-	if hasEnded(w) {
+	if lifetime >= 0 && tw.v.now().UnixMilli()-w.idleSince > lifetime.Milliseconds() {
 		w.idleSince = workersEnded
 	}
 	if !wereThere || bytes.Equal(before, w.encode()) {
@@ -172,38 +183,14 @@ func (tw TopicWorkers) firstNeeded(ctx context.Context, t *topic.Topic) (first [
 	return first, err
 }
 
-// end is Delete for a topic that no declaration has made. It returns the number of messages
-// that the workers will not get.
-func (tw TopicWorkers) end(ctx context.Context, q *Queue, ifUnused, ifEmpty bool) (int64, error) {
-	t := q.Topic()
-	if err := tw.v.CheckDeletion(t); err != nil {
-		return 0, err
+// isRead reports whether a topic that is not a queue has a reader of any kind. In doubt it has.
+func (tw TopicWorkers) isRead(t *topic.Topic) bool {
+	if _, fetched := tw.v.topics.WasFetched(t); fetched || tw.v.consumersOf(t).some() || tw.v.CheckDeletion(t) != nil {
+		return true
 	}
-	if tw.hasConsumer(t) {
-		return 0, withReason(&InUseError{t.Namespace, t.Name},
-			"it is a Kafka or MQTT topic, and has consumers; cancel them first, or use 'polylog topic delete'")
+	if has, err := tw.exist(t); has || err != nil || !tw.v.store.AllHaveRevision(revision.DeletedQueues) {
+		return true
 	}
-	if ifUnused {
-		if u, err := tw.v.usersOf(t); err != nil || u.some() {
-			return 0, cmp.Or(err, withReason(&InUseError{t.Namespace, t.Name}, u.others()))
-		}
-	}
-	if ifEmpty {
-		if o, err := q.outstanding(ctx); err != nil || o.some() {
-			return 0, cmp.Or(err, withReason(&NotEmptyError{t.Namespace, t.Name}, o.others()))
-		}
-	}
-	var purged Purged
-	var err error
-	if !ifEmpty { // a message that has arrived since must stay
-		purged, err = q.PurgeAll(ctx)
-	}
-	if err == nil && tw.v.store.AllHaveRevision(revision.TopicWorkers) {
-		err = tw.store(ctx, t, func(workersState) bool { return true })
-	}
-	declaration := ofTopic(managedPrefix, t.ID) // it would refuse a new one with other arguments
-	if _, stored := tw.v.store.Get(declaration); stored && err == nil {
-		_, err = tw.v.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Remove(declaration)}, MakesRoom: true})
-	}
-	return purged.Waiting, err
+	has, err := tw.v.attached.hasReaders(t)
+	return has || err != nil
 }

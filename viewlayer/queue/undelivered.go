@@ -39,6 +39,7 @@ type Keeping struct {
 const (
 	keptUnroutable    = "unroutable"     // a dead letter; From is its queue, To the exchange
 	keptTargetFull    = "target_full"    // a dead letter; From is its queue, To the full queue
+	keptTooLarge      = "too_large"      // its copies do not fit one transaction; From is its queue or delayed exchange
 	keptNoQueue       = "no_queue"       // an unroutable delayed message; From is its exchange
 	keptAfterRestore  = "after_restore"  // an unroutable publish; From is its exchange
 	keptFull          = "full"           // From is the full queue that rejected it
@@ -133,8 +134,12 @@ func (p *deadLetterWriter) keepUnrouted(ctx context.Context, e *publish.Envelope
 	if exchange == "" || !p.v.keeping.hasVhost(namespace) {
 		return fateDiscarded, nil // its queue or its vhost was deleted
 	}
+	reason := keptNoQueue
+	if e.IsTooLarge {
+		reason = keptTooLarge
+	}
 	return p.keep(ctx, kept{
-		Undelivered: message.Undelivered{Reason: keptNoQueue, From: exchange, To: exchange},
+		Undelivered: message.Undelivered{Reason: reason, From: exchange, To: exchange},
 		namespace:   namespace, origin: e.Source, otherwise: fateUnroutable, dropped: p.v.keeping.dropsFrom(namespace, exchange),
 	}, &e.Message)
 }

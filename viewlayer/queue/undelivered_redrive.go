@@ -51,7 +51,7 @@ func (r *redrive) redriveUndelivered(ctx context.Context, q *Queue, p *deadLette
 // because the operator may have corrected them. It finds the queue by name, because correcting an
 // argument requires recreating the queue.
 func (k *keeper) readdress(deadLetter *message.Published, namespace, queue string) {
-	t, err := k.v.topics.Find(namespace, queue)
+	t, err := k.v.topics.FindQueue(namespace, queue)
 	if err != nil {
 		return
 	}

@@ -3,6 +3,7 @@ package session
 import (
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -83,4 +84,10 @@ func (v *View) isRoutedTo(t *topic.Topic, m *message.MQTT) bool {
 	a.route.FromMQTT = true
 	_, stored, _ := a.routeToQueues(m, m)
 	return stored == &a.routed
+}
+
+// isFilteredByBindings reports whether a log topic takes only the MQTT messages that its bindings
+// match, as a queue in RabbitMQ does. Subscribers find the others in message.OtherTopic.
+func (v *View) isFilteredByBindings(t *topic.Topic) bool {
+	return t.IsDeclared() && !t.IsMQTT() && v.store.AllHaveRevision(revision.UnnamedLevels) && v.opts.Router.IsBoundToTopicExchange(t)
 }

@@ -74,6 +74,14 @@ func Open(ctx context.Context, s *logstore.Store, t *topic.Topic, start Start, f
 	return r, nil
 }
 
+// SkipBelow makes a new reader start no earlier than these offsets, one for each partition.
+func (r *Reader) SkipBelow(first []int64) {
+	for part, offset := range first[:min(len(first), len(r.offsets))] {
+		r.offsets[part] = max(r.offsets[part], offset)
+		r.passed[part] = r.offsets[part]
+	}
+}
+
 // Grow adds the partitions that the topic has gained. The reader reads them from their beginning.
 func (r *Reader) Grow(t *topic.Topic) {
 	if added := len(t.Shards) - len(r.shards); added > 0 {

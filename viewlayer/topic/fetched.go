@@ -11,7 +11,8 @@ import (
 
 // A Kafka consumer without a group stores its position elsewhere. A queue that adopts an implicit
 // topic must know of such readers, because it may give records new offsets. So the first fetch that
-// gets records writes a key, which is removed when the topic is adopted or deleted.
+// gets records writes a key, which is removed when the topic is adopted or deleted. A paired topic
+// gets the key too, because only a reader makes it count as a route.
 
 const fetchedPrefix = "fetched/"
 
@@ -23,7 +24,7 @@ func (t *Topic) fetchedKey() string { return fetchedPrefix + string(t.ID[:]) }
 // NoteFetch is called before a Kafka consumer gets records of a topic. If the key cannot be stored
 // now, StoreReliances tries again.
 func (c *Catalog) NoteFetch(ctx context.Context, t *Topic) {
-	if t.Implicit == Explicit || !c.store.AllHaveRevision(revision.SortedAdoption) {
+	if !c.notesFetches(t) {
 		return
 	}
 	if _, fetched := c.WasFetched(t); fetched {
@@ -36,7 +37,14 @@ func (c *Catalog) NoteFetch(ctx context.Context, t *Topic) {
 	}
 }
 
-// WasFetched reports whether a Kafka consumer has fetched records of an implicit topic. If not, the
+func (c *Catalog) notesFetches(t *Topic) bool {
+	if t.Implicit != Explicit {
+		return c.store.AllHaveRevision(revision.SortedAdoption)
+	}
+	return !t.IsDeclared() && c.isPaired != nil && c.isPaired(t) && c.store.AllHaveRevision(revision.DeletedQueues)
+}
+
+// WasFetched reports whether a Kafka consumer has fetched records of such a topic. If not, the
 // returned condition holds until one does.
 func (c *Catalog) WasFetched(t *Topic) (never logstore.Condition, fetched bool) {
 	key := t.fetchedKey()
@@ -49,7 +57,7 @@ func (c *Catalog) WasFetched(t *Topic) (never logstore.Condition, fetched bool) 
 func (c *Catalog) storeFetched(ctx context.Context, t *Topic) error {
 	return update.Run(ctx, c.store, update.CallerCaughtUp, func() error {
 		t, err := c.Current(t)
-		if err != nil || t.Implicit == Explicit {
+		if err != nil || !c.notesFetches(t) {
 			return nil // the topic is deleted or adopted
 		}
 		_, err = c.store.Commit(ctx, logstore.Txn{

@@ -36,20 +36,26 @@ func parseImplicit(name string) Implicit { return Implicit(max(slices.Index(impl
 
 // Adopt turns an implicit topic into what the spec describes, durably. The topic keeps its id, its
 // records, its partitions, and the settings that the spec lacks. Its explicit retention limits also
-// override those of a declaration. The error matches logstore.ErrConflict if the topic has changed
-// since it was looked up.
+// override those of a declaration. A deleted queue keeps no setting. The error matches
+// logstore.ErrConflict if the topic has changed since it was looked up.
 func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	config := map[string]string{}
-	maps.Copy(config, t.Config)
+	var overridden map[string]string
+	if !t.IsDeletedQueue() {
+		maps.Copy(config, t.Config)
+		overridden = t.overriddenLimits(&s)
+	}
 	maps.Copy(config, s.Config)
-	overridden := t.overriddenLimits(&s)
 	for name := range overridden {
 		config[name] = t.Config[name]
 	}
 	s.Config = config
-	finish := s.amend(c.onAdoption, t.ID)
-	if s.Priorities != nil {
+	if t.IsDeletedQueue() {
+		s.Priorities = t.redeclaredPriorities(&s)
+	} else if s.Priorities != nil {
 		s.Priorities = s.Priorities.laidOver(len(t.Shards))
+	}
+	if s.Priorities != nil {
 		s.Partitions = len(s.Priorities.Of)
 	}
 	s.Partitions = max(s.Partitions, len(t.Shards))
@@ -61,7 +67,9 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	adopted := s.topic()
 	adopted.keepNotes(t, overridden)
 	adopted.ID, adopted.Created, adopted.Adopted = t.ID, t.Created, true
-	if !t.LogAppendTime() {
+	if t.IsDeletedQueue() && adopted.isTemporary() {
+		adopted.Adopted = false // the mark would make the queue lasting
+	} else if !t.LogAppendTime() {
 		adopted.arrivals, adopted.AdoptedAt = c.arrivalsUntilNow(t)
 	}
 	adopted.policyChanged = t.policyChanged || adopted.AckPolicy != t.AckPolicy
@@ -82,7 +90,6 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 		return nil, err
 	}
 	res, err := c.store.Commit(ctx, txn)
-	finish(err)
 	adopted.Audit(ctx, "adopt", s.auditDetails(), err)
 	if err != nil {
 		return nil, fmt.Errorf("adopting topic '%s': %w", t.Name, err)

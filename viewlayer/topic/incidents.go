@@ -38,12 +38,10 @@ const (
 	IncidentContentType    IncidentKind = "content-type"
 	IncidentWrongVhost     IncidentKind = "wrong-vhost"
 	IncidentUnbound        IncidentKind = "unbound"
-	IncidentUnpaired       IncidentKind = "unpaired"
 	IncidentUnsorted       IncidentKind = "unsorted"
 	IncidentIDsForgotten   IncidentKind = "ids-forgotten"
 	IncidentSchemaBypassed IncidentKind = "schema-bypassed"
 	IncidentSchemaLate     IncidentKind = "schema-late" // names a node
-	IncidentDeletedInUse   IncidentKind = "deleted-in-use"
 	IncidentDeviceMessages IncidentKind = "device-messages"
 )
 

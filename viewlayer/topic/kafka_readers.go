@@ -20,3 +20,19 @@ func (t *Topic) HasKafkaReader() bool {
 	at := t.versions.kafkaRead.Load()
 	return at != 0 && t.versions.catalog.now().Sub(time.Unix(at, 0)) < kafkaReaderIdle
 }
+
+// IsReadLately returns the result of isRead. After a true result, it skips the call for a while.
+func (t *Topic) IsReadLately(while time.Duration, isRead func() bool) bool {
+	if t.versions == nil {
+		return isRead()
+	}
+	now := t.versions.catalog.now().UnixMilli()
+	if now-t.versions.foundRead.Load() < while.Milliseconds() {
+		return true
+	}
+	found := isRead()
+	if found {
+		t.versions.foundRead.Store(now)
+	}
+	return found
+}

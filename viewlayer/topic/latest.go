@@ -12,6 +12,7 @@ type versions struct {
 	written  atomic.Pointer[writtenTally] // see written.go
 
 	kafkaRead atomic.Int64 // Unix seconds; see kafka_readers.go
+	foundRead atomic.Int64 // Unix ms; see IsReadLately
 }
 
 // Latest returns the newest version of the topic that this node has read, at the cost of one atomic

@@ -26,10 +26,10 @@ func (t *Topic) SilencesRoutes() bool { return t.Config[configRouteWarn] == "fal
 // commit.
 type specHook = func(s *Spec, id ID) (finish func(error))
 
-// AttachPairings lets pairings take part in the transactions that create a Pairable topic, or adopt
-// a topic. It is called before the catalog is used.
-func (c *Catalog) AttachPairings(creating, adopting specHook) {
-	c.onCreation, c.onAdoption = creating, adopting
+// AttachPairings lets pairings take part in the transactions that create a Pairable topic. It is
+// called before the catalog is used.
+func (c *Catalog) AttachPairings(creating specHook, isPaired func(*Topic) bool) {
+	c.onCreation, c.isPaired = creating, isPaired
 }
 
 // AttachRerouting lets the router take part in the transactions that change a routed topic's

@@ -9,9 +9,10 @@ const (
 	ConsumerGroup ReaderKind = "group"
 	ShareGroup    ReaderKind = "share group"
 	MQTTSession   ReaderKind = "MQTT session"
+	Import        ReaderKind = "import" // it copies records back to Kafka, and is named after that cluster
 )
 
-// Reader is a group or an MQTT session for which a topic can keep settled records.
+// Reader is a group, an MQTT session or an import for which a topic can keep settled records.
 type Reader struct {
 	Kind ReaderKind
 	Name string

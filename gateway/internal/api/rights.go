@@ -102,11 +102,13 @@ func (c *Call) Visible() (all []*access.Principal) {
 func (c *Call) QueuesOf(p *access.Principal) ([]*topic.Topic, error) {
 	all, err := c.Topics.List(p.Vhost())
 	seesAll := p.IsUnrestricted()
-	return slices.DeleteFunc(all, func(t *topic.Topic) bool { return t.Internal || !seesAll && !p.May(access.Describe, access.Topic(t)) }), err
+	return slices.DeleteFunc(all, func(t *topic.Topic) bool {
+		return t.Internal || t.IsDeletedQueue() || !seesAll && !p.May(access.Describe, access.Topic(t))
+	}), err
 }
 
 func (c *Call) FindQueue() (*topic.Topic, error) {
-	t, err := c.Topics.Find(c.Vhost, c.Path["queue"])
+	t, err := c.Topics.FindQueue(c.Vhost, c.Path["queue"])
 	if IsGone(err) || err == nil && t.Internal {
 		return nil, Absent(ErrNotFound, "queue", c.Path["queue"])
 	}

@@ -141,7 +141,7 @@ func (d *demand) capacityFor(ready, credit, window int64) capacity {
 // await waits until the queue has room, and chooses the prefetch of the next upstream consumer.
 func (d *demand) await(ctx context.Context, from side) error {
 	for began, counted := time.Now(), time.Now(); ctx.Err() == nil; {
-		if t, err := d.a.b.Topics.Find(d.a.Vhost, d.a.object); err != nil || t.ID != d.q.Topic().ID {
+		if t, err := d.a.b.Topics.FindQueue(d.a.Vhost, d.a.object); err != nil || t.ID != d.q.Topic().ID {
 			return errAgain
 		}
 		if !d.q.HasConsumersFrom(0) {

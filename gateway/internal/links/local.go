@@ -27,7 +27,7 @@ func (s *local) hasQueue(ctx context.Context, name string) (bool, error) {
 	if err := s.Queues.Allow(s.principal, access.Describe, name); err != nil {
 		return false, err
 	}
-	_, err := s.Topics.Find(s.at.vhost, name)
+	_, err := s.Topics.FindQueue(s.at.vhost, name)
 	if errtype.Is[*topic.UnknownError](err) {
 		return false, nil
 	}

@@ -38,7 +38,7 @@ func (s *local) target(a *attempt) (target, error) {
 		return t, nil
 	}
 	var err error
-	if t.queue, err = s.Topics.Find(s.at.vhost, a.to.queue); err != nil {
+	if t.queue, err = s.Topics.FindQueue(s.at.vhost, a.to.queue); err != nil {
 		return nil, err
 	}
 	if t.queue.IsReadOnly() {

@@ -64,7 +64,7 @@ func (r *Runner) peerAt(p *plan, remote uri, opposite *end) *importapi.LinkPeer 
 
 func (r *Runner) mayDuplicate(peer *importapi.LinkPeer) bool {
 	return peer.MayDuplicate(func(queue string) bool {
-		t, err := r.b.Topics.Find(peer.Vhost, queue)
+		t, err := r.b.Topics.FindQueue(peer.Vhost, queue)
 		return err == nil && (t.Captures() || len(r.b.Router.BindingsTo(t)) > 0)
 	})
 }
@@ -122,7 +122,7 @@ func shovelsOf(b *api.Broker, vhost string) (all []*link) {
 // The name has the shovel's random ID, so no application's queue can have it.
 func (a *attempt) deleteImportedQueue(ctx context.Context) error {
 	vhost := a.from.uris[0].vhost
-	if _, err := a.b.Topics.Find(vhost, a.ownQueue()); err != nil || vhost != a.Vhost {
+	if _, err := a.b.Topics.FindQueue(vhost, a.ownQueue()); err != nil || vhost != a.Vhost {
 		return nil // there is no copy
 	}
 	return second(a.b.Queues.Delete(ctx, vhost, a.ownQueue(), "", false, false))

@@ -147,7 +147,7 @@ var kinds = []Kind{
 		Step: "Make sure that this CA signs only node certificates.",
 	},
 	{
-		Name: "old-rights", Acceptable: true, Manual: "releases/from-0.3.md",
+		Name: "old-rights", Acceptable: true, Manual: "releases/older.md#from-030",
 		Says: "The log has {users} from 0.3.0, which may have granted broader permissions than intended.",
 		Step: "Review the permissions with the four checks in the manual.",
 	},
@@ -223,11 +223,6 @@ var kinds = []Kind{
 		Says: "The queue {name} in vhost {vhost} has no consumer, while the group {detail}.",
 		Step: "If the group replaces the queue, let an AMQP consumer handle only the messages that the group cannot get: those from before its first start, and those sent directly to the queue. " +
 			"Then stop the group, run 'polylog move QUEUE -to-group GROUP -topics auto -unread queued', and drop the copies with 'polylog queue purge QUEUE'.",
-	},
-	{
-		Name: "unpaired", Acceptable: true, Manual: "reference/pairing.md#problems",
-		Says: "The topic {name} in vhost {vhost} was declared as a queue, so it is no longer paired with the exchange {detail}.",
-		Step: "If Kafka clients need the topic, give the queue another name. Otherwise narrow the pairing's -match.",
 	},
 	{
 		Name: "capture-incomplete", Acceptable: true, Manual: "reference/capture.md#limits",
@@ -317,6 +312,11 @@ var kinds = []Kind{
 		Step: "Let the group catch up. If nobody needs it any more, free the space with 'polylog group delete GROUP'.",
 	},
 	{
+		Name: "import-holds-space", Acceptable: true, IsLogged: true, Manual: "develop/topics.md#when-space-is-short",
+		Says: "Queues of vhost {vhost} keep {detail} of acknowledged messages that are not copied back to {name} yet.",
+		Step: "Start the import again with -follow -back. If you no longer need the way back, run 'polylog import forget'.",
+	},
+	{
 		Name: "session-holds-space", Acceptable: true, IsLogged: true, Manual: "develop/topics.md#when-space-is-short",
 		Says: "Queues of vhost {vhost} keep {detail} of acknowledged messages that the MQTT client {name} has not read. Publishers are blocked when the disk or the quota is full.",
 		Step: "Let the client catch up, or delete its session under Clients in the web UI.",
@@ -345,11 +345,6 @@ var kinds = []Kind{
 		Name: "lost-offset", Acceptable: true, Manual: "reference/restores.md#the-offset-gap",
 		Says: "After a restore, the broker has rejected {commits} beyond the end of {name} in vhost {vhost}. One affected group is {detail}.",
 		Step: "Restart the group's consumers, which may be skipping new records.",
-	},
-	{
-		Name: "deleted-in-use", Acceptable: true, Manual: "develop/topics.md#keep-acknowledged-messages-for-kafka-and-mqtt",
-		Says: "The queue {name} in vhost {vhost} was deleted as unused or empty, just as {detail} arrived.",
-		Step: "If you need the queue, declare it again without auto-delete or x-expires.",
 	},
 	{
 		Name: "slow-subscriber", Acceptable: true, Manual: "develop/mqtt.md#slow-and-offline-subscribers",

@@ -132,10 +132,10 @@ func (p *Publisher[T]) RouteTx(count int, published iter.Seq2[*message.Published
 			err = r.Messages.AddCaptured(to.Queues, to.Captures, &to.Message, nowMillis)
 		}
 		switch {
-		case err != nil || len(to.Queues) > 0:
-		case mandatory:
+		case err != nil:
+		case mandatory && router.IsUnroutable(&to):
 			r.Returns.Add(&to.Message, struct{}{})
-		default:
+		case len(to.Queues) == 0:
 			r.Dropped++
 			if exchange.ExpectsQueue(m) {
 				r.Unbound++

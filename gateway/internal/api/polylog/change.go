@@ -130,7 +130,7 @@ func deleteTopic(p *httpcall.Parameters) topicAction {
 			return nil, err
 		}
 		last := c.summarize(t)
-		if asQueue && !ifEmpty && !t.IsDeclared() {
+		if asQueue && !ifEmpty && (!t.IsDeclared() || t.AckPolicy != topic.Delete) {
 			_, err := c.Queues.Delete(c.Ctx, t.Namespace, t.Name, t.Owner, false, false)
 			return last, err
 		}

@@ -51,7 +51,7 @@ func (c *call) addWayBack(s *importapi.State, t *topic.Topic) {
 			_, next, _ := c.Store.Bounds(sh) // a deleted topic has none
 			s.Heads = append(s.Heads, next)
 		}
-		s.Deletes = t.AckPolicy != topic.Retain // until-read does not keep records for the reverse copy
+		s.Deletes = t.AckPolicy == topic.Delete && !c.Topics.IsAutomatic(t)
 	}
 }
 
@@ -91,6 +91,8 @@ func (c *call) readBack() (any, error) {
 		t, err := c.findBackPartition(r.Topic, r.Partition)
 		if err != nil {
 			pieces = append(pieces, importapi.BackPiece{Read: i, Error: err.Error()})
+		} else if err := c.Topics.MarkReaders(c.Ctx, "", t); err != nil {
+			return nil, err
 		} else if sh := t.Shards[r.Partition]; r.Bytes > 0 && !watched[sh] {
 			topics[i], watched[sh] = t, true
 			defer c.Store.NotifyGrowth(sh, grown)()

@@ -1237,7 +1237,7 @@ components:
           type: object
           required: [kind, records, bytes]
           properties:
-            kind: {type: string, enum: [group, share group, MQTT session]}
+            kind: {type: string, enum: [group, share group, MQTT session, import]}
             name: {type: string, description: Absent if the caller may not see it.}
             records: {type: integer, format: int64}
             bytes: {type: integer, format: int64, description: An estimate.}

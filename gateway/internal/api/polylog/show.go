@@ -123,6 +123,8 @@ func kindOf(t *topic.Topic) string {
 		return "queue"
 	case t.Arguments != nil:
 		return "stream"
+	case t.IsDeletedQueue():
+		return "deleted queue"
 	case t.Implicit != topic.Explicit:
 		return "implicit topic"
 	}
@@ -194,7 +196,7 @@ func (c *call) showTopic(t *topic.Topic) (any, error) {
 			s.Bindings = append(s.Bindings, Binding{b.Source, b.Key, b.Arguments.Describe(), nil})
 		}
 	}
-	if !t.Internal {
+	if !t.Internal && !t.IsDeletedQueue() {
 		if s.Queue, err = c.queueOf(t); err != nil {
 			return nil, err
 		}

@@ -105,7 +105,7 @@ func (t *kafkaTopic) conflict() error {
 		return fmt.Errorf("it has %d partitions here and %d at the source; the records of the extra partitions wait until you add those at the source",
 			len(t.state.Ends), len(t.partitions))
 	case t.state.Deletes:
-		return errors.New("an acknowledgement can delete a record at Polylog before it is copied back; set ack.policy=retain")
+		return errors.New("an acknowledgement can delete a record at Polylog before it is copied back; set ack.policy=until-read")
 	}
 	return nil
 }

@@ -23,6 +23,7 @@ const causes = {
   unroutable: 'The dead-letter exchange is missing or has no matching binding. Declare and bind it.',
   target_full: 'A dead-letter queue was full. Consume from it, or raise its limit.',
   full: 'The queue was full. Consume from it, or raise its limit.',
+  too_large: 'The message was too large to copy to all its queues at once. Bind fewer queues.',
   no_queue: 'The delayed message was unroutable when its delay ended. Declare and bind the exchange.',
   after_restore: 'The message was unroutable just after a restore. Declare and bind its queue.',
   delivery_limit: 'The message reached the default limit of 20 deliveries. Fix the consumer.',

@@ -1,0 +1,102 @@
+package topic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/polylog-broker/polylog/logstore"
+)
+
+// Deleting a queue must not take records or offsets from the clients of Kafka and MQTT. If it may
+// have such readers, its topic therefore stays as a deleted queue: an implicit topic with the ack
+// policy UntilRead, which AMQP clients do not see, and which their next declaration adopts
+// (docs/internals/decisions/0390-deleted-queues.md).
+
+// IsDeletedQueue reports whether the topic remains only for the readers of a deleted queue.
+func (t *Topic) IsDeletedQueue() bool { return t.notes.Deleted != 0 }
+
+// DeletedAt returns when the queue was deleted, in Unix milliseconds, or 0.
+func (t *Topic) DeletedAt() int64 { return t.notes.Deleted }
+
+// Generation counts how often the topic's queue has been deleted. The consumers and claims of an
+// earlier generation are void.
+func (t *Topic) Generation() uint64 { return t.notes.Generation }
+
+// FindQueue is Find for AMQP clients, for whom a deleted queue does not exist.
+func (c *Catalog) FindQueue(namespace, name string) (*Topic, error) {
+	return AsQueue(c.Find(namespace, name))
+}
+
+// AsQueue turns a lookup that has found a deleted queue into an *UnknownError.
+func AsQueue(t *Topic, err error) (*Topic, error) {
+	if err == nil && t.IsDeletedQueue() {
+		return nil, &UnknownError{t.Namespace, t.Name}
+	}
+	return t, err
+}
+
+// readerSettings are the settings that a deleted queue keeps, because they decide what its readers
+// get, and for how long.
+var readerSettings = []string{ConfigRetentionMillis, ConfigRetentionBytes, ConfigMQTT}
+
+// EndGeneration starts the topic's next generation, durably, in one transaction with the caller's
+// conditions and operations. A queue or stream becomes a deleted queue, and any other topic keeps
+// its settings. The error matches logstore.ErrConflict if the topic has changed or a condition does
+// not hold.
+func (c *Catalog) EndGeneration(ctx context.Context, t *Topic, also logstore.Txn) error {
+	if err := c.checkDeletion(t); err != nil {
+		return err
+	}
+	next, unended := *t, int64(0)
+	txn := logstore.Txn{If: append([]logstore.Condition{t.Unchanged()}, also.If...), Do: also.Do, MakesRoom: true}
+	if t.IsDeclared() {
+		next, unended = *c.deletedQueue(t), c.countUnended(ctx, t)
+		ending := c.endingCutover(t)
+		txn.If, txn.Do = append(txn.If, ending.If...), slices.Concat(txn.Do, ending.Do)
+	}
+	next.notes.Generation, next.policyChanged = t.Generation()+1, t.MayHaveHoles()
+	txn.Do = append(txn.Do, logstore.Put(t.key, next.encode(len(t.Shards))))
+	_, err := c.store.Commit(ctx, txn)
+	if !errors.Is(err, logstore.ErrConflict) && t.IsDeclared() {
+		t.Audit(ctx, "delete", nil, err)
+	}
+	if err != nil {
+		return fmt.Errorf("deleting queue '%s': %w", t.Name, err)
+	}
+	t.End(EndDeleted, Dropped, unended)
+	for _, v := range c.views {
+		if _, holdsQueue := v.(settler); holdsQueue {
+			v.Deleted(t)
+		}
+	}
+	c.changed(t)
+	return nil
+}
+
+func (c *Catalog) deletedQueue(t *Topic) *Topic {
+	config := map[string]string{}
+	for _, name := range readerSettings {
+		if value, isSet := t.Config[name]; isSet {
+			config[name] = value
+		}
+	}
+	deleted := Spec{AckPolicy: Retain, Durable: true, Hidden: t.Hidden, Priorities: t.Priorities, Config: config}.Preview()
+	deleted.ID, deleted.Created, deleted.Implicit, deleted.notes.Deleted = t.ID, t.Created, ImplicitKafka, max(c.now().UnixMilli(), 1)
+	return deleted
+}
+
+// redeclaredPriorities returns the priorities of a queue that adopts a deleted one. It reuses the
+// partitions of the old priorities, and does not let them break the order of a plain queue.
+func (t *Topic) redeclaredPriorities(s *Spec) *Priorities {
+	switch old, wanted := t.Priorities, s.Priorities; {
+	case old != nil && wanted != nil && old.Max == wanted.Max && old.Default == wanted.Default:
+		return &Priorities{Max: old.Max, Default: old.Default, Of: old.Of}
+	case wanted != nil:
+		return wanted.laidOver(len(t.Shards))
+	case len(t.Shards) > 1 && s.Partitions == 1:
+		return &Priorities{Of: make([]uint8, len(t.Shards))} // all messages go to the first partition
+	}
+	return nil
+}
