@@ -121,7 +121,7 @@ func (a apiClient) checkParameters(op *openapi3.Operation, method, path, rawQuer
 		}
 	}
 	for i := 0; i < len(op.Parameters) && !a.succeeded[op]; i++ {
-		if name := op.Parameters[i].Value.Name; !query.Has(name) {
+		if name := op.Parameters[i].Value.Name; !query.Has(name) && op.Parameters[i].Value.In != "header" {
 			if _, answer := a.send(method, path+"?"+rawQuery+"&zz=1&"+name+"=1"); strings.Contains(answer, "'"+name+"' is not a parameter") {
 				return errors.New(answer)
 			}

@@ -91,7 +91,7 @@ func apiChangesTopics(t *testing.T, a apiClient, b *harness.Broker) {
 	a.says(200, "GET topics/%2F/a%2Fb", `"exchange":"amq.direct","key":"k"`)
 	a.says(200, "DELETE topics/%2F/a%2Fb/bindings?exchange=amq.direct&key=k")
 	a.says(400, "DELETE topics/%2F/a%2Fb?topic=other", "already specified in the path")
-	a.says(400, "DELETE topics/%2F/a%2Fb?dry-run=true", "no dry run")
+	a.says(200, "DELETE topics/%2F/a%2Fb?dry-run=true", `"dry_run":true`)
 	a.says(400, "DELETE topics/%2F/a%2Fb?force=true", "not a parameter")
 	a.says(404, "GET topics/absent/a%2Fb", "no vhost")
 
@@ -424,6 +424,9 @@ func apiImportsUsers(_ *testing.T, a apiClient, _ *harness.Broker) {
 	a.says(204, "DELETE write-rights/%2F/app/a%20b")
 	a.says(201, "PUT read-rights/%2F/app/topic/a%20b")
 	a.says(200, "GET read-rights", `"name":"a b"`)
+	a.says(200, "GET grants?user=app", `"name":"a b","operation":"Read","revocable":true`)
+	a.says(200, "GET matches/%2F?pattern=topic$", `"exchanges":{"count":1,"names":["amq.topic"]}`)
+	a.says(200, "DELETE read-rights/%2F/app/topic/a%20b?dry-run=true", `"dry_run":true`)
 	a.says(204, "DELETE read-rights/%2F/app/topic/a%20b")
 	a.with("device:$6$c2FsdA==$"+strings.Repeat("A", 86)+"==\n").says(200, "POST mosquitto-users", `"imported":1`)
 	a.with("user device\ntopic read a/#\n").says(200, "PUT mosquitto-acl/%2F", `"imported":1`)

@@ -107,7 +107,7 @@ func TestCommandsSayWhatAReaderWillMiss(t *testing.T) {
 	}
 	_, err := ch.QueuePurge("orders", false)
 	must(t, err)
-	admin.CommandSays(t, b, "topic set orders ack.policy=delete", 0, "warning: ack.policy=delete removes 3 not yet read")
+	admin.CommandSays(t, b, "topic set orders ack.policy=delete", 0, "loses 3 stored records (ack.policy), including 3 not yet read")
 	admin.CommandSays(t, b, "group reset senders mails -to 2", 0)
 	admin.CommandSays(t, b, "move mails -from-group senders -dry-run", 0, "removes 2 not yet read by other Kafka groups")
 }

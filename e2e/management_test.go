@@ -59,7 +59,7 @@ func TestOperatorManagesAVhostThroughAnyNode(t *testing.T) {
 		t.Errorf("the connection ended with %v", e)
 	}
 	admin.LoginSays(t, n[0], "import "+file, 0, "imported")
-	admin.LoginSays(t, n[1], "topic list"+app, 0, "RECORDS app.jobs queue 1 delete 0")
+	admin.LoginSays(t, n[1], "topic list"+app, 0, "app.events topic 1 retain 0 app.jobs queue 1 delete 0")
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the export is %v, %v", info, err)
 	}

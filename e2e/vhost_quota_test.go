@@ -235,7 +235,7 @@ func TestARetentionCapDeletesRecordsAndSparesUnsettledMessages(t *testing.T) {
 	client.PublishConfirmed(t, conn, "audit", "settled")
 	client.PublishConfirmed(t, conn, "audit", "unsettled")
 	must(t, client.Get(t, ch, "audit").Ack(false))
-	admin.LoginSays(t, b, "policy set -operator cap events|audit max-retention-ms=1", 0, "also deletes old records", "set the policy cap")
+	admin.LoginSays(t, b, "policy set -operator cap events|audit max-retention-ms=1", 0, `the topic "events" loses`, "set the policy cap")
 	admin.LoginSays(t, b, "policy explain events", 0, "max-retention-ms 1 operator policy cap")
 	await(t, "the cap to apply", func() error {
 		var firsts []int64

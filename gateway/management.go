@@ -31,7 +31,7 @@ func (g *Gateway) openManagement(ctx context.Context) {
 	v := g.views
 	broker := api.NewBroker(api.Options{
 		Logins: v.logins, Topics: v.topics, Router: v.router, Queues: v.queues, Groups: v.groups, Sessions: v.sessions,
-		Schemas: v.schemas, Transactions: v.transactions,
+		Schemas: v.schemas, Quotas: v.quotas, Transactions: v.transactions,
 		Version: g.opts.Version, MessageMax: int(g.opts.Config.AMQP.MessageMax),
 		Defaults:         topicDefaults(g.opts.Config),
 		IsKafkaOpen:      func() bool { return g.kafka != nil && g.isKafkaOpen(false) },

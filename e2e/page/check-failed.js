@@ -164,7 +164,7 @@ scene('a purge and a deletion say beforehand what they destroy outside the queue
   await until('the kept letters', async () => (await kept()) === 2)
   await tab.go('topics', '/', 'unpaid')
   await tab.press('Delete')
-  await tab.sees('also deletes 2 messages kept in __undelivered', tab.dialog)
+  await tab.sees('__undelivered loses 2 messages of this queue', tab.dialog)
   await tab.press('Cancel', tab.dialog)
   await tab.press('Purge')
   await tab.sees(/1 ready message.*also deletes 2 messages kept in __undelivered/, tab.dialog)

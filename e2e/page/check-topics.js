@@ -92,7 +92,7 @@ scene('a queue is created, paused, resumed, purged and deleted', async tab => {
 
   await fill(channel, 'made', ['a', 'b'], { 'x-queue-type': 'quorum', 'x-max-length': 9 })
   await tab.press('Delete')
-  await tab.sees('2 records', tab.dialog)
+  await tab.sees('2 stored records', tab.dialog)
   await tab.submit('Delete')
   equal(await api('GET', ['queues', '/', 'made']), undefined, 'the queue')
 })
@@ -104,8 +104,6 @@ scene('a topic is created, and gets other settings and more partitions', async t
   await (await kafka('producer')).send({ topic: 'parted', messages: [{ value: 'a' }] })
   await tab.press('Change')
   await tab.submit('Save', { partitions: 8, 'retention.ms': '', 'Additional settings': 'record.key = none' })
-  await tab.sees('may remove any of the 1 record', tab.dialog)
-  await tab.submit('Save')
   const { partitions, settings } = await api('GET', ['polylog', 'topics', '/', 'parted'])
   equal([partitions, settings], [8, { 'record.key': 'none' }], 'the topic')
   await tab.press('Next')
@@ -151,7 +149,7 @@ scene('a group shows its members, is reset after a dry run, and is deleted', asy
 
   await tab.press('Reset')
   await tab.submit('Dry run', { 'Reset to': { choose: 'an offset or a time' }, 'Offset or time': 2 })
-  await tab.sees('read 4 records again', tab.dialog)
+  await tab.sees('reads 4 records of "reread" again', tab.dialog)
   equal(await offsetOf(admin, 'readers', 'reread'), '6', 'the offset after the dry run')
   await tab.submit('Reset')
   equal(await offsetOf(admin, 'readers', 'reread'), '2', 'the offset')

@@ -14,6 +14,8 @@ require('./check-routing')
 require('./check-clients')
 require('./check-moves')
 require('./check-links')
+require('./check-previews')
+require('./check-truth')
 require('./check-access')
 require('./check-safety')
 

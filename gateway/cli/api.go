@@ -154,8 +154,12 @@ func (r *apiRequest) send(method, path string, body any) (answer []byte, err err
 
 // change sends a request, and prints a line if it succeeds.
 func (r *apiRequest) change(method, path string, body any, done string) error {
-	if _, err := r.send(method, path, body); err != nil {
+	answer, err := r.send(method, path, body)
+	if err != nil {
 		return err
+	}
+	if printEffects(r.Stderr, answer); r.header.Get(dryRunHeader) != "" {
+		done = "this was a dry run: nothing has changed"
 	}
 	return printLine(done)(r.Stdout, nil)
 }

@@ -87,6 +87,7 @@ func askAndPrint(r *apiRequest) error {
 	if err != nil {
 		return err
 	}
+	printEffects(r.Stderr, answer)
 	defer printWarnings(r.Stderr, answer)
 	out := r.Stdout
 	if r.asJSON {

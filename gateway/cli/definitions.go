@@ -17,9 +17,9 @@ import (
 
 func importCommand() Command {
 	return apiCall{
-		name: "import", arguments: "FILE", summary: "import a RabbitMQ definitions file", define: importDefinitions,
-		about: `Creates the vhosts, users, permissions, policies, limits, exchanges, queues and bindings in FILE
-(- for standard input). An invalid file changes nothing. Existing queues and exchanges are unchanged,
+		name: "import", arguments: "FILE", summary: "import a definitions file of RabbitMQ or Polylog", define: guarded(importDefinitions),
+		about: `Creates everything that FILE (- for standard input) defines.
+An invalid file changes nothing. Existing queues, topics, exchanges and schemas are unchanged,
 so the import is safe to repeat. It warns about each difference that affects applications, such as a
 shovel that cannot run here. All other shovels and upstreams start. Exchanges of unsupported types are
 skipped with their bindings, and the exit status is then 1.
@@ -31,9 +31,9 @@ skipped with their bindings, and the exit status is then 1.
 func exportCommand() Command {
 	return apiCall{
 		name: "export", arguments: "[FILE]", summary: "export definitions for Polylog or RabbitMQ", define: exportDefinitions,
-		about: `Writes vhosts, users, permissions, policies, limits, parameters, exchanges, queues and bindings to FILE
-or standard output. Users include password hashes, SCRAM credentials, ACLs and MQTT rules.
-The export omits messages, topics created through Kafka or MQTT, and users defined in the configuration.
+		about: `Writes the broker's setup to FILE or standard output: vhosts, users with their password hashes and ACLs,
+policies, limits, quotas, links, exchanges, queues, topics, bindings, topic and group settings, and schemas.
+The export omits messages, offsets, sessions, cutovers, and users defined in the configuration.
 Use 'polylog backup' for a full backup.
 
 -rabbitmq omits, with warnings, everything that RabbitMQ 4.2 would reject. It also omits guest and
@@ -46,18 +46,19 @@ the user running the command, so that their RabbitMQ passwords stay unchanged.
 // definitionsPath adds the flag -vhost, and returns a function that builds the API path of the
 // definitions.
 func definitionsPath(fs *flag.FlagSet) func() string {
-	vhost := fs.String("vhost", "", "only the policies, limits, exchanges, queues and bindings of this `VHOST`")
+	vhost := fs.String("vhost", "", "only this `VHOST`, without users and permissions")
 	return func() string { return apiPath("definitions", *vhost) }
 }
 
 func importDefinitions(fs *flag.FlagSet) apiAction {
-	path, dryRun := definitionsPath(fs), fs.Bool("dry-run", false, "validate the file and show warnings, without importing it")
+	path := definitionsPath(fs)
 	return func(r *apiRequest) error {
+		dryRun := r.header.Get(dryRunHeader) != ""
 		text, err := r.readText(r.arguments[0], definitions.FileMax)
 		if err != nil {
 			return err
 		}
-		answer, err := r.send(http.MethodPost, fmt.Sprintf("%s?leave=unserved&counts=true&dry_run=%t", path(), *dryRun), text)
+		answer, err := r.send(http.MethodPost, fmt.Sprintf("%s?leave=unserved&counts=true&dry_run=%t", path(), dryRun), text)
 		var result importapi.Loaded
 		if err == nil && len(answer) > 0 {
 			err = decode(answer, &result)
@@ -65,6 +66,7 @@ func importDefinitions(fs *flag.FlagSet) apiAction {
 		if err != nil {
 			return err
 		}
+		printEffects(r.Stderr, answer)
 		for _, w := range result.Warnings {
 			fmt.Fprintln(r.Stderr, "warning:", printable.Line(w))
 		}
@@ -73,7 +75,7 @@ func importDefinitions(fs *flag.FlagSet) apiAction {
 			left = append(left, l.Object+": "+l.Reason)
 		}
 		done, warnings := "imported", len(result.Warnings)
-		if *dryRun {
+		if dryRun {
 			done = "nothing has changed; the file can be imported"
 		}
 		if result.Counts != nil { // older nodes do not report counts
@@ -83,9 +85,9 @@ func importDefinitions(fs *flag.FlagSet) apiAction {
 			done += ", with " + counted(warnings, "warning")
 		}
 		if result.Counts != nil {
-			fmt.Fprintln(r.Stdout, describeCreated(result.Counts.Created, *dryRun))
+			fmt.Fprintln(r.Stdout, describeCreated(result.Counts.Created, dryRun))
 		}
-		if err := listLeft(r.Stderr, left, *dryRun); err != nil {
+		if err := listLeft(r.Stderr, left, dryRun); err != nil {
 			return err
 		}
 		return printLine(done)(r.Stdout, nil)
@@ -96,6 +98,11 @@ func describeCreated(created map[string]int, dryRun bool) string {
 	var counts []string
 	for _, section := range []string{"vhosts", "users", "policies", "exchanges", "queues", "bindings"} {
 		counts = append(counts, fmt.Sprint(section, " ", created[section]))
+	}
+	for _, section := range []string{"topics", "group settings", "schemas"} { // RabbitMQ's files have none
+		if created[section] > 0 {
+			counts = append(counts, fmt.Sprint(section, " ", created[section]))
+		}
 	}
 	if dryRun {
 		return "would create: " + strings.Join(counts, ", ")

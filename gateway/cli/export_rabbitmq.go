@@ -122,12 +122,9 @@ func forRabbitMQ(text []byte, plugins []string, caller string, warn func(string)
 	delete(t.file, "polylog_left_out") // the command has already warned about these entries
 	delete(t.file, "polylog_warnings")
 	for _, section := range slices.Sorted(maps.Keys(t.file)) {
-		if section == "polylog_pairings" {
+		if strings.HasPrefix(section, "polylog_") {
 			delete(t.file, section)
-			t.leave("the list "+section, "RabbitMQ has no Kafka topics")
-		} else if strings.HasPrefix(section, "polylog_") {
-			delete(t.file, section)
-			t.leave("the list "+section, "RabbitMQ has no such credentials or rights")
+			t.leave("the list "+section, "RabbitMQ has no such definitions")
 		}
 	}
 	t.leaveUser(config.GuestUser, "it is built in here, and RabbitMQ may have deleted it or changed its password")

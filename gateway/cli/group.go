@@ -36,7 +36,7 @@ func groupCommands() []Command {
 		apiCall{
 			name: "group show", arguments: "GROUP", summary: "show a group's members and offsets", print: decoded(printGroup),
 			about: "Shows a group's members, and its committed offset and lag in each partition.\n" +
-				"Missed records were deleted before the stopped group had committed them.\n" +
+				"Missed records were deleted before the group had read them.\n" +
 				"For a share group, it also counts the records that are retrying, dead-lettered or parked.",
 		}.command(),
 		apiCall{

@@ -29,13 +29,13 @@ func permissionCalls() []apiCall {
 			name: "permission set", arguments: "USER CONFIGURE WRITE READ", summary: "set a user's permissions in a vhost",
 			about: "As in RabbitMQ, permissions are three regular expressions. They match the names of queues, topics,\n" +
 				"exchanges and groups, and are not anchored. '.*' matches every name, and '' matches none.",
-			define: changeGrant(http.MethodPut, "permissions", "set the permission", "configure", "write", "read"),
+			define: guarded(changeGrant(http.MethodPut, "permissions", "set the permission", "configure", "write", "read")),
 		},
 		{
 			name: "permission clear", arguments: "USER", summary: "revoke a user's permissions in a vhost",
 			about: "Revokes the permissions and closes the connections that depend on them.\n" +
 				"Permissions from allow-write and allow-read are unchanged.",
-			define: changeGrant(http.MethodDelete, "permissions", "cleared the permission"),
+			define: guarded(changeGrant(http.MethodDelete, "permissions", "cleared the permission")),
 		},
 		{
 			name: "permission list-topic", arguments: "[USER]", summary: "list topic permissions",
@@ -50,12 +50,12 @@ func permissionCalls() []apiCall {
 			name: "permission set-topic", arguments: "USER EXCHANGE WRITE READ", summary: "restrict a user's routing keys on a topic exchange",
 			about: "Sets two regular expressions that match the routing keys and binding keys of a topic exchange. They can\n" +
 				"contain {username}, {vhost} and {client_id}. Topic permissions on amq.topic also apply to MQTT.",
-			define: changeGrant(http.MethodPut, "topic-permissions", "set the topic permission", "exchange", "write", "read"),
+			define: guarded(changeGrant(http.MethodPut, "topic-permissions", "set the topic permission", "exchange", "write", "read")),
 		},
 		{
 			name: "permission clear-topic", arguments: "USER [EXCHANGE]", summary: "remove a user's routing key restrictions",
 			about:  "Removes a user's topic permissions for one exchange or all exchanges.",
-			define: changeGrant(http.MethodDelete, "topic-permissions", "cleared the topic permissions"),
+			define: guarded(changeGrant(http.MethodDelete, "topic-permissions", "cleared the topic permissions")),
 		},
 		{
 			name: "permission list-write", arguments: "[USER]", summary: "list per-queue write permissions",
@@ -77,7 +77,7 @@ func permissionCalls() []apiCall {
 		{
 			name: "permission clear-write", arguments: "USER QUEUE...", summary: "revoke a per-queue write permission",
 			about:  "Revokes a permission granted with allow-write. The user's vhost permissions are unchanged.",
-			define: changeWriteRight(http.MethodDelete, "cleared the right of %s to write to %s in vhost %s"),
+			define: guarded(changeWriteRight(http.MethodDelete, "cleared the right of %s to write to %s in vhost %s")),
 		},
 		{
 			name: "permission list-read", summary: "list read permissions for single topics and groups",
@@ -100,7 +100,7 @@ func permissionCalls() []apiCall {
 		{
 			name: "permission clear-read", arguments: "USER NAME...", summary: "revoke a read permission for one topic or group",
 			about:  "Revokes a permission granted with allow-read. The user's vhost permissions are unchanged.",
-			define: changeReadRight(http.MethodDelete, "cleared the right of %s to read KIND %s in vhost %s"),
+			define: guarded(changeReadRight(http.MethodDelete, "cleared the right of %s to read KIND %s in vhost %s")),
 		},
 	}
 }

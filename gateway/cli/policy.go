@@ -21,9 +21,9 @@ func policyCommand() Command {
 				about: "PATTERN is an unanchored regular expression that matches names. DEFINITION is a JSON object or\n" +
 					"comma-separated KEY=VALUE pairs: message-ttl=60000,dead-letter-exchange=dead. Only the matching policy\n" +
 					"with the highest priority applies. Lowering max-length drops messages immediately.",
-				define: setPolicy,
+				define: guarded(setPolicy),
 			},
-			{name: "policy clear", arguments: "NAME", summary: "delete a policy", about: "Deletes a policy. Its settings no longer apply to any queue or exchange.", define: clearPolicy},
+			{name: "policy clear", arguments: "NAME", summary: "delete a policy", about: "Deletes a policy. Its queues and exchanges get the next matching one.", define: guarded(clearPolicy)},
 			{
 				name: "policy explain", arguments: "QUEUE", summary: "show a queue's effective settings and their sources",
 				about: "Lists a queue's effective settings, each with its source and the values that it overrides.", define: explainQueue,

@@ -35,8 +35,11 @@ var showTopicCall = apiCall{
 
 var deleteTopicCall = apiCall{
 	name: "topic delete", arguments: "TOPIC", summary: "delete a topic and its messages",
-	about: "Deletes a topic or queue with its messages, bindings and committed offsets.", print: decoded(printDeleted),
-	flags: map[string]string{"if-empty": "delete only an empty queue that is unused or cut over"},
+	about: "Deletes a topic or queue with its messages, bindings and committed offsets.", print: decoded(printTopicDeleted),
+	flags: map[string]string{
+		"if-empty": "delete only an empty queue that is unused or cut over",
+		"dry-run":  "show the effects, and delete nothing",
+	},
 }
 
 func topicCommands() []Command {
@@ -152,6 +155,14 @@ func printTopicSet(w io.Writer, answer []byte) error {
 	return err
 }
 
+func printTopicDeleted(w io.Writer, p *polylog.ChangePreview) error {
+	if !p.DryRun {
+		return printDeleted(w, &p.Topic)
+	}
+	_, err := fmt.Fprintf(w, "would delete %s %s with %s\n", p.Kind, word(p.Name), counted(p.Records, "record"))
+	return err
+}
+
 func printDeleted(w io.Writer, t *polylog.Topic) error {
 	_, err := fmt.Fprintf(w, "deleted %s %s with %s\n", t.Kind, word(t.Name), counted(t.Records, "record"))
 	return err
@@ -172,6 +183,9 @@ func printShown(w io.Writer, s *polylog.Shown) error {
 	}
 	if r := s.Slowest; r != nil {
 		row("kept", fmt.Sprintf("%s for the slowest reader, %s", counted(r.Records, "acknowledged record"), readerName(r)))
+	} else if q := s.Queue; q != nil && s.AckPolicy == topic.UntilRead.String() && s.Records > q.Ready+q.Unacknowledged+q.Delayed {
+		kept := s.Records - q.Ready - q.Unacknowledged - q.Delayed
+		row("kept", counted(kept, "acknowledged record")+" for group.replay_window, in case a consumer starts late or goes back")
 	}
 	if s.Remote != nil {
 		row("bucket", remoteText(s.Remote))

@@ -25,24 +25,24 @@ func userCalls() []apiCall {
 			about: "Adds a user without permissions. Grant them with 'polylog permission set'.\n" + aboutNewPassword,
 		},
 		{
-			name: "user password", arguments: "USER", summary: "change a user's password", define: changePassword,
+			name: "user password", arguments: "USER", summary: "change a user's password", define: guarded(changePassword),
 			about: "Changes a user's password. Existing connections stay open.\n" + aboutNewPassword,
 		},
 		{
 			name: "user tags", arguments: "USER TAGS", summary: "replace a user's tags",
 			about: "Replaces a user's tags with the comma-separated TAGS. Pass '' to remove all tags.\n" +
 				"Recognized tags: management, policymaker, monitoring, administrator, impersonator.",
-			define: withoutFlags(func(r *apiRequest) error {
+			define: guarded(withoutFlags(func(r *apiRequest) error {
 				name, tags := r.arguments[0], r.arguments[1]
 				return r.change(http.MethodPatch, apiPath("polylog", "users", name), map[string]string{"tags": tags}, "changed the tags of "+word(name))
-			}),
+			})),
 		},
 		{
 			name: "user delete", arguments: "USER", summary: "delete a user",
 			about: "Deletes a user with its permissions, and closes its connections.",
-			define: withoutFlags(func(r *apiRequest) error {
+			define: guarded(withoutFlags(func(r *apiRequest) error {
 				return r.change(http.MethodDelete, apiPath("users", r.arguments[0]), nil, "deleted user "+word(r.arguments[0]))
-			}),
+			})),
 		},
 	}
 }

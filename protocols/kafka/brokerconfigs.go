@@ -43,27 +43,28 @@ func (d dynamicSetting) keyFor(broker string) string {
 	return d.Key + broker
 }
 
-func (s *Server) backoffSetting() dynamicSetting {
+func backoffSetting(standard time.Duration) dynamicSetting {
 	return dynamicSetting{
-		sharefail.BrokerSetting{Name: backoffName, Default: strconv.FormatInt(s.opts.CleanerBackoff.Milliseconds(), 10), Key: backoffPrefix},
+		sharefail.BrokerSetting{Name: backoffName, Default: strconv.FormatInt(standard.Milliseconds(), 10), Key: backoffPrefix},
 		kmsg.ConfigTypeLong, "The pause between two rounds of retention and compaction.",
 	}
 }
 
-func (s *Server) dynamicSettings() []dynamicSetting {
+// dynamicSettings omits log.cleaner.backoff.ms unless it has a default.
+func dynamicSettings(backoff time.Duration) []dynamicSetting {
 	all := []dynamicSetting{
 		{sharefail.AutoCreate(), kmsg.ConfigTypeBoolean, "Whether the broker creates the missing dead-letter topic of a share group."},
 		{sharefail.NamePrefix(), kmsg.ConfigTypeString, "The text with which the name of a share group's dead-letter topic must begin."},
 	}
-	if s.opts.CleanerBackoff > 0 {
-		all = append(all, s.backoffSetting())
+	if backoff > 0 {
+		all = append(all, backoffSetting(backoff))
 	}
 	return all
 }
 
 // CleanerBackoff returns Options.CleanerBackoff, unless a client has overridden it.
 func (s *Server) CleanerBackoff() time.Duration {
-	if cf := s.dynamicConfig(s.backoffSetting(), s.brokerName()); cf.dynamic != 0 {
+	if cf := s.dynamicConfig(backoffSetting(s.opts.CleanerBackoff), s.brokerName()); cf.dynamic != 0 {
 		if millis, err := strconv.Atoi(cf.value); err == nil {
 			return time.Duration(millis) * time.Millisecond
 		}
@@ -76,7 +77,7 @@ func (s *Server) brokerName() string { return strconv.Itoa(int(s.opts.NodeID)) }
 // dynamicConfigs returns the settings of a broker. If the name is empty, it returns those that
 // clients have set for all brokers.
 func (s *Server) dynamicConfigs(broker string) (all []config) {
-	for _, d := range s.dynamicSettings() {
+	for _, d := range dynamicSettings(s.opts.CleanerBackoff) {
 		if cf := s.dynamicConfig(d, broker); broker != "" || cf.dynamic != 0 {
 			all = append(all, cf)
 		}
@@ -106,11 +107,11 @@ func (c *call) alterBroker(broker string, changes []topic.Change, how alteration
 	}
 	var txn logstore.Txn
 	var names []string
-	for _, d := range s.dynamicSettings() {
+	for _, d := range dynamicSettings(s.opts.CleanerBackoff) {
 		names = append(names, d.Name)
 		i := slices.IndexFunc(changes, func(ch topic.Change) bool { return ch.Name == d.Name })
 		if i >= 0 && changes[i].Op != topic.Reset {
-			value, err := s.checkDynamic(d, changes[i])
+			value, err := checkDynamic(s.opts.Store, d, changes[i])
 			if err != nil {
 				return err
 			}
@@ -130,7 +131,7 @@ func (c *call) alterBroker(broker string, changes []topic.Change, how alteration
 }
 
 // checkDynamic returns the value to store for a change.
-func (s *Server) checkDynamic(d dynamicSetting, change topic.Change) (string, error) {
+func checkDynamic(store *logstore.Store, d dynamicSetting, change topic.Change) (string, error) {
 	value := strings.TrimSpace(change.Value)
 	switch {
 	case d.Name == backoffName:
@@ -141,8 +142,8 @@ func (s *Server) checkDynamic(d dynamicSetting, change topic.Change) (string, er
 		return strconv.Itoa(millis), nil
 	case change.Op != topic.Set:
 		return "", &wishError{codeInvalidConfig, d.Name + " is not a list"}
-	case !s.opts.Store.AllHaveRevision(revision.ShareDeadLetters):
-		return "", &wishError{codeInvalidConfig, d.Name + " can be set once " + upgrade.Obstacle(s.opts.Store, revision.ShareDeadLetters)}
+	case !store.AllHaveRevision(revision.ShareDeadLetters):
+		return "", &wishError{codeInvalidConfig, d.Name + " can be set once " + upgrade.Obstacle(store, revision.ShareDeadLetters)}
 	case d.kind == kmsg.ConfigTypeBoolean:
 		if value = strings.ToLower(value); value != "true" && value != "false" {
 			return "", &wishError{codeInvalidRequest, d.Name + " must be true or false"}
@@ -153,4 +154,26 @@ func (s *Server) checkDynamic(d dynamicSetting, change topic.Change) (string, er
 
 func (s *Server) otherBroker(name string) error {
 	return &wishError{codeInvalidRequest, fmt.Sprintf("this broker is %d, not %.100q; send the request to that broker", s.opts.NodeID, name)}
+}
+
+// StoredSettings returns the broker settings that clients have changed, by name.
+func StoredSettings(store *logstore.Store) map[string]string {
+	all := map[string]string{}
+	for _, d := range dynamicSettings(time.Second) {
+		if store.Count(d.Key) > 0 {
+			all[d.Name] = d.Value(store)
+		}
+	}
+	return all
+}
+
+// StoringSetting returns the operation that gives all brokers a result of StoredSettings.
+func StoringSetting(store *logstore.Store, name, value string) (op logstore.Op, err error) {
+	for _, d := range dynamicSettings(time.Second) {
+		if d.Name == name {
+			value, err = checkDynamic(store, d, topic.Change{Op: topic.Set, Name: name, Value: value})
+			return logstore.Put(d.Key, []byte(value)), err
+		}
+	}
+	return op, fmt.Errorf("the broker setting %.100q is unknown", name)
 }

@@ -42,7 +42,7 @@ func (w *watermarks[K]) raise(key K, end int64) (before int64) {
 }
 
 // miss describes the deleted records that the response for one partition skips.
-type miss struct{ records, end int64 }
+type miss struct{ records, from, end int64 }
 
 // findMiss records the deleted records below end, given the response's batches. Without batches, it
 // checks the log.
@@ -52,10 +52,10 @@ func (r *fetchReader) findMiss(t *fetchTarget, end int64, batches []record.Batch
 	}
 	store, from := r.conn.server.opts.Store, max(t.offset, r.conn.missed.get(res.shard))
 	if res.topic.MovedTo != "" { // a moved queue's holes were settled before the move, and only retention deletes more
-		res.miss = miss{transaction.Removed(store, res.shard, from, min(end, res.first)), end}
+		res.miss = miss{transaction.Removed(store, res.shard, from, min(end, res.first)), t.offset, end}
 		return
 	}
-	res.miss = miss{end: end}
+	res.miss = miss{from: t.offset, end: end}
 	for _, b := range batches { // the batches' records may have been deleted since they were read
 		base, next := b.BaseOffset(), b.LastOffset()+1
 		res.miss.records += transaction.Removed(store, res.shard, from, base)
@@ -74,11 +74,19 @@ func (c *connection) asConsumer() string {
 }
 
 // noteMisses counts the misses of a response that is being sent.
-func (r *fetchReader) noteMisses(results []fetchResult) {
+func (c *call) noteMisses(results []fetchResult) {
 	for i := range results {
 		if res := &results[i]; res.miss.records > 0 {
-			r.conn.missed.raise(res.shard, res.miss.end)
-			r.conn.server.opts.Topics.NoteMiss(res.topic, topic.MissKafka, res.miss.records, r.conn.asConsumer)
+			c.conn.missed.raise(res.shard, res.miss.end)
+			by := group.Connection{ClientID: c.clientID, Host: c.conn.host(), Serial: c.conn.serial}
+			skipped := logstore.Range{From: res.miss.from, To: res.miss.end}
+			name := c.server.opts.Groups.NoteFetchMiss(by, res.topic, slices.Index(res.topic.Shards, res.shard), skipped, res.miss.records)
+			c.server.opts.Topics.NoteMiss(res.topic, topic.MissKafka, res.miss.records, func() string {
+				if name == "" {
+					return c.conn.asConsumer()
+				}
+				return fmt.Sprintf("%s (group %.128q)", c.conn.asConsumer(), name)
+			})
 		}
 	}
 }
@@ -114,7 +122,7 @@ func (c *call) noteSkip(name string, t *topic.Topic, stored, reported group.Book
 	}
 	sh := t.Shards[reported.Partition]
 	from := max(stored.Offset, c.server.skipped.raise(groupShard{name, sh}, reported.Offset))
-	c.server.opts.Topics.NoteMiss(t, topic.MissGroup, transaction.Removed(c.server.opts.Store, sh, from, reported.Offset), func() string {
-		return fmt.Sprintf("Kafka group %.128q", name)
-	})
+	removed := transaction.Removed(c.server.opts.Store, sh, from, reported.Offset)
+	c.server.opts.Groups.NoteMiss(name, t, int(reported.Partition), reported.Offset, removed)
+	c.server.opts.Topics.NoteMiss(t, topic.MissGroup, removed, func() string { return fmt.Sprintf("Kafka group %.128q", name) })
 }

@@ -29,7 +29,7 @@ type catchUp struct {
 // calls it before it refuses: a client may come here the moment after another node created its
 // user. On a single node it returns false at once.
 func (t *Table) CatchUp(ctx context.Context) (waited bool) {
-	if !t.opts.Store.IsFollowing() {
+	if t.drafted != nil || !t.opts.Store.IsFollowing() {
 		return false
 	}
 	c := &t.catchUp

@@ -23,7 +23,8 @@ type edit struct {
 	values map[string][]byte // by key; nil removes the key
 	events []audit.Event
 
-	hadLogins bool // the table has held a user or a grant before this change
+	hadLogins          bool // the table has held a user or a grant before this change
+	keepsAdministrator bool // see KeepingAdministrator
 }
 
 // change commits what plan has collected, on the condition that the table has not changed since.
@@ -31,7 +32,7 @@ type edit struct {
 // returns once the other nodes have the change too.
 func (t *Table) change(ctx context.Context, by string, plan func(*edit) error) error {
 	for caughtUp := false; ; {
-		e := &edit{t: t, values: map[string][]byte{}}
+		e := &edit{t: t, values: map[string][]byte{}, keepsAdministrator: ctx.Value(keepingKey{}) != nil}
 		var version []byte
 		var err error
 		t.read(func(r *rows) {
@@ -41,6 +42,9 @@ func (t *Table) change(ctx context.Context, by string, plan func(*edit) error) e
 				e.keepAnonymousReplaced()
 			}
 		})
+		if t.drafted != nil && err == nil {
+			return t.applyToDraft(e)
+		}
 		if err != nil || len(e.values) == 0 {
 			// No commit validates this refusal, and it may rest on stale state, so catch up first.
 			if caughtUp || !t.CatchUp(ctx) {

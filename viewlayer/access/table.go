@@ -59,6 +59,7 @@ type Table struct {
 
 	refreshing sync.Mutex // held while changes are read from watcher
 	watcher    *logstore.Watcher
+	drafted    map[string]bool // see Drafted; nil unless the table is a draft
 
 	mu    sync.RWMutex
 	rows  *rows
@@ -96,6 +97,9 @@ func (t *Table) Run(ctx context.Context) {
 
 // Refresh reads every change that this node's store has applied, and notifies the principals.
 func (t *Table) Refresh() {
+	if t.drafted != nil {
+		return
+	}
 	t.refreshing.Lock()
 	changed := t.readChanges()
 	for stripe := range changed {

@@ -2,6 +2,7 @@ package access
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -154,7 +155,7 @@ func (e *edit) setUser(name string, change func(u *User, exists bool) error) (cr
 	case old != nil && old.Fixed:
 		return false, &FixedError{"user", name, e.t.opts.File}
 	}
-	if err := u.Check(); err != nil {
+	if err := cmp.Or(u.Check(), e.keepAdministrator(old, &u)); err != nil {
 		return false, err
 	}
 	e.replaceGuest(name)
@@ -195,6 +196,9 @@ func (t *Table) DeleteUser(ctx context.Context, by, name string) error {
 			return &NotFoundError{"user", name}
 		case u.Fixed:
 			return &FixedError{"user", name, t.opts.File}
+		}
+		if err := e.keepAdministrator(t.user(e.rows, name), nil); err != nil {
+			return err
 		}
 		if name == GuestName {
 			e.put(guestKey, true)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -12,6 +13,17 @@ import (
 // IsRollbackMark reports whether a rollback has committed an offset with this metadata. The records
 // from that offset on then belong to the queue.
 func IsRollbackMark(metadata string) bool { return strings.HasPrefix(metadata, rollbackMarkPrefix) }
+
+// markRolledBack extends the transaction that moves a queue back, so that it marks the group's
+// offsets. The group's next commit replaces the mark.
+func (m *moves) markRolledBack(t *topic.Topic, txn *logstore.Txn) {
+	var marking logstore.Txn
+	committed, _, err := m.groups.Committed(t.MovedTo, t)
+	// The mark only informs operators, so a group that cannot take it does not stop the move.
+	if err == nil && slices.Min(committed) >= 0 && m.commitOffsets(t.MovedTo, t, committed, rollbackMarkPrefix, &marking) == nil {
+		extendTxn(txn, marking)
+	}
+}
 
 // routeProblems reports changes to bindings and pairings that could make a cutover miss messages.
 func (v *View) routeProblems(queue *topic.Topic, state *cutover.State, topics []*topic.Topic) (problems []string) {

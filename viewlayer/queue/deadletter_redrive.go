@@ -26,6 +26,9 @@ type Letters struct {
 	Origin, Reason string    // from the latest x-death entry; empty matches any
 	At             *Position // nil: anywhere
 	Limit          int64
+	// Before, if set, has an offset for each partition. Letters from there on are left alone, and so
+	// are those of further partitions.
+	Before []int64
 }
 
 // redrive is the progress of one call of RedriveLetters or DropLetters.
@@ -83,6 +86,11 @@ func (r redrive) run(ctx context.Context, q *Queue, operation string) (Redriven,
 		return Redriven{}, q.goneOr(err)
 	}
 	for _, part := range parts {
+		if r.Before != nil && part >= len(r.Before) {
+			continue
+		} else if r.Before != nil {
+			ends[part] = min(ends[part], r.Before[part])
+		}
 		r.part, r.left = part, logstore.Range{To: min(ends[part], cmp.Or(r.below, never))}
 		if r.At != nil {
 			r.left = one(r.At.Offset)

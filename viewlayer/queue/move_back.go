@@ -82,6 +82,7 @@ func (q *Queue) tryMoveBack(ctx context.Context, m Move) (Moved, error) {
 		offsets = append(offsets, p.Offset)
 	}
 	passed := q.v.countBefore(t, offsets)
+	q.v.moves.markRolledBack(t, &txn)
 	if err := q.v.topics.MarkMoved(ctx, t, "", txn); err != nil {
 		return Moved{}, err
 	}

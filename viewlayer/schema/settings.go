@@ -41,12 +41,34 @@ func (v Vhost) Level(subject string) Level {
 	return Backward
 }
 
+func (s Settings) check() error {
+	level := Level(strings.ToUpper(string(s.Level)))
+	direction := Level(strings.TrimSuffix(string(level), "_TRANSITIVE"))
+	if level != None && !slices.Contains([]Level{Backward, Forward, Full}, direction) && (level != "" || s.Normalize == nil) {
+		return Refuse(InvalidLevel, "the level must be NONE, BACKWARD, FORWARD or FULL; the last three may end with _TRANSITIVE")
+	}
+	return nil
+}
+
+// CheckSettings returns the error of Configure and SetMode for invalid arguments. s may be nil.
+func CheckSettings(subject string, s *Settings, mode Mode) error {
+	if !slices.Contains([]Mode{"", ReadWrite, ReadOnly, ReadOnlyOverride, Import}, mode) {
+		return Refuse(InvalidMode, "the mode must be READWRITE, READONLY, READONLY_OVERRIDE or IMPORT")
+	}
+	if err := CheckSubject(subject); subject != "" && err != nil {
+		return err
+	}
+	if s != nil {
+		return s.check()
+	}
+	return nil
+}
+
 // Configure updates a subject's settings with the fields that are set in s.
 func (v Vhost) Configure(ctx context.Context, subject string, s Settings) error {
 	s.Level = Level(strings.ToUpper(string(s.Level)))
-	direction := Level(strings.TrimSuffix(string(s.Level), "_TRANSITIVE"))
-	if s.Level != None && !slices.Contains([]Level{Backward, Forward, Full}, direction) && (s.Level != "" || s.Normalize == nil) {
-		return Refuse(InvalidLevel, "the level must be NONE, BACKWARD, FORWARD or FULL; the last three may end with _TRANSITIVE")
+	if err := s.check(); err != nil {
+		return err
 	}
 	return v.changeSettings(ctx, subject, func(c *change) error {
 		now, _ := c.Settings(subject)
@@ -115,14 +137,11 @@ func (v Vhost) Mode(subject string) Mode {
 // SetMode sets the mode of a subject, or removes it if the mode is "". Without force, Import is
 // refused if versions exist.
 func (v Vhost) SetMode(ctx context.Context, subject string, mode Mode, force bool) error {
-	if !slices.Contains([]Mode{"", ReadWrite, ReadOnly, ReadOnlyOverride, Import}, mode) {
-		return Refuse(InvalidMode, "the mode must be READWRITE, READONLY, READONLY_OVERRIDE or IMPORT")
+	if err := CheckSettings(subject, nil, mode); err != nil {
+		return err
 	}
 	prefix := ""
 	if subject != "" {
-		if err := CheckSubject(subject); err != nil {
-			return err
-		}
 		prefix = subject + "\x00"
 	}
 	return v.change(ctx, func(c *change) error {
@@ -136,4 +155,17 @@ func (v Vhost) SetMode(ctx context.Context, subject string, mode Mode, force boo
 		}
 		return nil
 	})
+}
+
+// Configured returns the subjects that have their own settings or mode, in order. The empty subject
+// stands for the registry.
+func (v Vhost) Configured() (subjects []string) {
+	for _, prefix := range []string{v.settingsKey(""), v.modeKey("")} {
+		v.r.Store.Scan(prefix, func(key string, _ []byte) bool {
+			subjects = append(subjects, key[len(prefix):])
+			return true
+		})
+	}
+	slices.Sort(subjects)
+	return slices.Compact(subjects)
 }

@@ -253,3 +253,11 @@ func (f *Fields) Decode(name string, into any) {
 		f.Refuse(name, "is missing, or is not in the export format")
 	}
 }
+
+// DecodeAll is like Decode, for the whole object.
+func (f *Fields) DecodeAll(into any) {
+	text, _ := json.Marshal(f.Values) // the values were decoded from JSON
+	if wrong, is := errors.AsType[*json.UnmarshalTypeError](json.Unmarshal(text, into)); is {
+		f.Refuse(wrong.Field, "is not in the export format")
+	}
+}

@@ -28,6 +28,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/schema"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -58,6 +59,7 @@ type Options struct {
 	Groups   *group.Coordinator
 	Sessions *session.View
 	Schemas  *schema.Registry
+	Quotas   *quota.Table
 	Defaults topic.Defaults
 
 	Transactions *transaction.Coordinator
@@ -116,13 +118,17 @@ type Call struct {
 	route *Route
 	trail audit.Trail
 	held  *heldBody // nil unless the request has a body
+
+	unconfirmed []Effect // set if Confirm has refused the request
 }
 
 // Handler serves the routes below Prefix, and tries them in order. Each request needs a login.
 func (b *Broker) Handler(routes []Route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		c := &Call{Broker: b, Ctx: r.Context(), Request: r}
-		if err := c.serve(w, routes); err != nil {
+		if err := c.serve(w, routes); c.unconfirmed != nil {
+			writeJSON(w, http.StatusConflict, object{"error": errorNames[http.StatusConflict], "reason": err.Error(), "effects": c.unconfirmed})
+		} else if err != nil {
 			if text := c.explainAbsent(err); text != "" {
 				w.Header().Set(AbsentHeader, printable.Line(text))
 			}

@@ -43,8 +43,8 @@ func ReadUser(name string, f *api.Fields) (u User, err error) {
 }
 
 // SetUser stores a user. As in RabbitMQ, omitting the password removes the user's existing one.
-func SetUser(c *api.Call, given User, mustBeNew bool) (created bool, err error) {
-	return c.Table.SetUser(c.Ctx, c.By(), given.Name, func(u *access.User, exists bool) error {
+func SetUser(c *api.Call, t *access.Table, given User, mustBeNew bool) (created bool, err error) {
+	return t.SetUser(c.Ctx, c.By(), given.Name, func(u *access.User, exists bool) error {
 		if exists && mustBeNew {
 			return api.BadRequest("the user %q exists", given.Name)
 		}
@@ -135,11 +135,11 @@ func ReadTopicPermission(user, vhost string, f *api.Fields) (access.TopicPermiss
 const aclsPerChange = 1000
 
 // AddACLs stores ACLs, denies first, so that an import that stops halfway never allows too much.
-func AddACLs(c *api.Call, acls []access.ACL) error {
+func AddACLs(c *api.Call, t *access.Table, acls []access.ACL) error {
 	denies := slices.DeleteFunc(slices.Clone(acls), func(a access.ACL) bool { return !a.Deny })
 	allows := slices.DeleteFunc(slices.Clone(acls), func(a access.ACL) bool { return a.Deny })
 	for some := range slices.Chunk(append(denies, allows...), aclsPerChange) {
-		if err := c.Table.AddACLs(c.Ctx, c.By(), some); err != nil {
+		if err := t.AddACLs(c.Ctx, c.By(), some); err != nil {
 			return err
 		}
 	}

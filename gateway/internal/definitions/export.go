@@ -1,6 +1,7 @@
 package definitions
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -15,19 +16,23 @@ import (
 // reservedPrefix is the prefix of the queue and exchange names that only a broker may use.
 const reservedPrefix = "amq."
 
-// Export returns the definitions of all vhosts, or the topology and policies of one.
+// Export returns the definitions of all vhosts, or those of one without users and permissions.
 func Export(c *api.Call) (any, error) {
 	sections := map[string][]object{"parameters": {}, "policies": {}, "queues": {}, "exchanges": {}, "bindings": {}}
 	if c.Vhost == "" {
 		exportAccess(c, sections)
 		exportOwnSections(c, sections)
+		if err := exportKafkaSettings(c, sections); err != nil {
+			return nil, err
+		}
 	}
 	for _, p := range c.Visible() {
 		sections["parameters"] = append(sections["parameters"], ParametersOf(c.Broker, p.Vhost())...)
 		for _, made := range c.Policies().List(p.Vhost(), false) {
 			sections["policies"] = append(sections["policies"], DescribePolicy(made))
 		}
-		if err := exportTopology(c, p, sections); err != nil {
+		exportPausedLinks(c, p.Vhost(), sections)
+		if err := cmp.Or(exportTopology(c, p, sections), exportGroups(c, p.Vhost(), sections), exportSchemas(c, p.Vhost(), sections)); err != nil {
 			return nil, err
 		}
 	}
@@ -91,6 +96,7 @@ func exportTopology(c *api.Call, p *access.Principal, sections map[string][]obje
 		return err
 	}
 	exported := map[string]bool{}
+	bound := exportTopics(c, topics, exportPairings(c, p.Vhost(), sections), sections)
 	for _, t := range slices.DeleteFunc(topics, func(t *topic.Topic) bool { return !isDeclared(t) }) {
 		table, err := queue.ArgumentsOf(t)
 		if err != nil {
@@ -102,6 +108,7 @@ func exportTopology(c *api.Call, p *access.Principal, sections map[string][]obje
 			arguments[argQueueType] = "classic"
 		}
 		exported[t.Name] = true
+		exportQueueSettings(c, t, sections)
 		sections["queues"] = append(sections["queues"], object{
 			"name": t.Name, "vhost": t.Namespace, "durable": t.Durable, "auto_delete": t.AutoDelete, "arguments": arguments,
 		})
@@ -114,7 +121,9 @@ func exportTopology(c *api.Call, p *access.Principal, sections map[string][]obje
 	for _, b := range c.Router.Bindings(p.Vhost()) {
 		if b.ToExchange || exported[b.Destination] {
 			sections["bindings"] = append(sections["bindings"], bindingDefinition(b))
+		} else if bound[b.Destination] {
+			sections[topicBindingsSection] = append(sections[topicBindingsSection], bindingDefinition(b))
 		}
 	}
-	return exportPairings(c, p.Vhost(), sections)
+	return nil
 }

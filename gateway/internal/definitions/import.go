@@ -17,10 +17,12 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/schema"
 )
 
 const (
@@ -56,8 +58,13 @@ type importing struct {
 	vhosts    map[string]access.Vhost
 	exchanges map[named]exchange.Declaration
 	queues    map[named]bool // false for a queue that is skipped, together with its bindings
-	paired    map[named]bool // the topics of the file's pairings
+	topics    map[named]bool // also those of pairings
 	links     []policy.Parameter
+
+	queueSettings map[named]topicEntry
+	pausedLinks   map[[3]string]bool            // by vhost, component and name
+	schemas       map[versionName]schema.Schema // each also by its ID, with the empty subject
+	accessChanges []func(*access.Table) error
 
 	// These fields are keyed by vhost.
 	inFile               map[string][]policy.Policy
@@ -98,9 +105,18 @@ var sections = []section{
 	{name: "policies", read: (*importing).readPolicy, inVhost: true},
 	{name: "parameters", read: (*importing).readParameter, inVhost: true, finish: (*importing).applyPolicies},
 	{name: "global_parameters", read: (*importing).readGlobalParameter},
+	{name: pausedLinksSection, read: (*importing).readPausedLink, inVhost: true},
+	{name: quotasSection, read: (*importing).readQuota},
+	{name: brokerSettingsSection, read: (*importing).readBrokerSetting},
+	{name: groupsSection, read: (*importing).readGroup, inVhost: true, parallel: true},
+	{name: schemasSection, read: (*importing).readSchema, inVhost: true},
+	{name: subjectsSection, read: (*importing).readSubject, inVhost: true},
+	{name: queueSettingsSection, read: (*importing).readQueueSettings, inVhost: true},
 	{name: "exchanges", read: (*importing).readExchange, inVhost: true, parallel: true},
 	{name: "queues", read: (*importing).readQueue, inVhost: true, parallel: true, finish: (*importing).setQueueLimits},
 	{name: pairingsSection, read: (*importing).readPairing, inVhost: true},
+	{name: topicsSection, read: (*importing).readTopic, inVhost: true, parallel: true},
+	{name: topicBindingsSection, read: (*importing).readBinding, inVhost: true, parallel: true},
 	{name: "bindings", read: (*importing).readBinding, inVhost: true, parallel: true, finish: (*importing).startLinks},
 }
 
@@ -112,7 +128,7 @@ var preamble = []string{
 }
 
 // Import applies the file in a request's body.
-func Import(c *api.Call) (any, error) {
+func Import(c *api.Call, runner *links.Runner) (any, error) {
 	file, err := definitionsFile(c)
 	if err != nil {
 		return nil, err
@@ -124,14 +140,23 @@ func Import(c *api.Call) (any, error) {
 	if how := c.Query.Get("links"); how != "" && how != "paused" {
 		return nil, api.BadRequest("the parameter 'links' must be 'paused' or omitted")
 	}
-	loaded, err := load(c, file, c.Parameters.IsDryRun(), leaves)
+	var effects []api.Effect
+	loaded, err := load(c, file, leaves, func(im *importing) (goOn bool, err error) {
+		if c.IsGuarded() {
+			effects, err = im.confirm(runner)
+		}
+		return !c.Parameters.IsDryRun(), err
+	})
 	if errors.Is(err, ErrUnfinished) { // whatever the cause, the file itself is valid
 		return nil, httpcall.Refuse(http.StatusServiceUnavailable, "%v", err)
 	}
-	if err != nil || loaded.Warnings == nil && loaded.Left == nil && loaded.Counts == nil {
+	if err != nil || loaded.Warnings == nil && loaded.Left == nil && loaded.Counts == nil && effects == nil {
 		return api.NoContent, err
 	}
-	return loaded, nil
+	return struct {
+		importapi.Loaded
+		Effects []api.Effect `json:"effects,omitzero"`
+	}{loaded, effects}, nil
 }
 
 // ErrUnfinished means that a valid definitions file could not be applied completely.
@@ -146,16 +171,17 @@ func Load(ctx context.Context, b *api.Broker, author string, text []byte) error 
 	if err := b.Store.CatchUp(ctx); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
-	return second(load(&api.Call{Broker: b, Ctx: ctx, Caller: httpcall.Caller{Identity: access.Identity{Name: author}}}, file, false, nil))
+	return second(load(&api.Call{Broker: b, Ctx: ctx, Caller: httpcall.Caller{Identity: access.Identity{Name: author}}}, file, nil, nil))
 }
 
-// load checks a file and then applies it, unless it is a dry run. It skips a topology entry if
-// leaves accepts its error. leaves may be nil.
-func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (none importapi.Loaded, err error) {
+// load checks a file and then applies it, unless checked stops it. It skips a topology entry if
+// leaves accepts its error. Both functions may be nil.
+func load(c *api.Call, file *api.Fields, leaves func(error) bool, checked func(*importing) (goOn bool, err error)) (none importapi.Loaded, err error) {
 	im := &importing{
 		leaves: leaves, leftExchanges: map[named]bool{},
 		Call: c, users: map[string]bool{}, vhosts: map[string]access.Vhost{},
-		exchanges: map[named]exchange.Declaration{}, queues: map[named]bool{}, paired: map[named]bool{},
+		exchanges: map[named]exchange.Declaration{}, queues: map[named]bool{}, topics: map[named]bool{},
+		queueSettings: map[named]topicEntry{}, pausedLinks: map[[3]string]bool{}, schemas: map[versionName]schema.Schema{},
 		inFile: map[string][]policy.Policy{}, previews: map[string]*policy.Set{},
 		newQueues: map[string]int64{}, queuesMax: map[string]int64{},
 		created: map[string]int{}, policyNames: map[policyKind]map[string]bool{}, bindings: map[named]map[string]bool{},
@@ -174,8 +200,10 @@ func load(c *api.Call, file *api.Fields, dryRun bool, leaves func(error) bool) (
 		im.warnings = append(im.warnings, fmt.Sprintf("%d further warnings are left out", im.omitted))
 	}
 	loaded.Warnings = im.warnings
-	if dryRun {
-		return loaded, nil
+	if checked != nil {
+		if goOn, err := checked(im); !goOn || err != nil {
+			return loaded, err
+		}
 	}
 	// Without this check, the queues of a file could be created and its policies refused.
 	if obstacle := upgrade.Obstacle(c.Store, policy.Revision); obstacle != "" {

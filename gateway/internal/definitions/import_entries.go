@@ -49,7 +49,7 @@ func (im *importing) readUser(f *api.Fields) (func() error, error) {
 	im.users[u.Name] = true
 	u.keepsSCRAM = f.Text("password") == "" && f.Text("password_hash") == ""
 	err = cmp.Or(err, (&access.User{Name: u.Name, Tags: u.Tags}).Check())
-	return im.withLimits(LimitsOfUser(u.Name), f, func() error { return second(SetUser(im.Call, u, false)) }, err)
+	return im.withLimits(LimitsOfUser(u.Name), f, im.onTable(func(t *access.Table) error { return second(SetUser(im.Call, t, u, false)) }), err)
 }
 
 func (im *importing) readPermission(f *api.Fields) (func() error, error) {
@@ -61,12 +61,12 @@ func (im *importing) readPermission(f *api.Fields) (func() error, error) {
 		}
 		return nil, nil
 	}
-	return func() error { return second(im.Table.SetPermission(im.Ctx, im.By(), p)) }, err
+	return im.onTable(func(t *access.Table) error { return second(t.SetPermission(im.Ctx, im.By(), p)) }), err
 }
 
 func (im *importing) readTopicPermission(f *api.Fields) (func() error, error) {
 	p, err := ReadTopicPermission(im.userOf(f).Name, im.vhostOf(f), f)
-	return func() error { return second(im.Table.SetTopicPermission(im.Ctx, im.By(), p)) }, cmp.Or(err, p.Check())
+	return im.onTable(func(t *access.Table) error { return second(t.SetTopicPermission(im.Ctx, im.By(), p)) }), cmp.Or(err, p.Check())
 }
 
 // defaultToDurable makes an entry durable by default, as in RabbitMQ's files. RabbitMQ's routes
@@ -172,10 +172,13 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 	}
 	return func() error {
 		// A client may have created a topic of this name that cannot become the queue.
-		if _, err := im.Queues.Declare(im.Ctx, d); !errtype.Is[*queue.InequivalentError](err) {
-			return err
+		_, err := im.Queues.Declare(im.Ctx, d)
+		if e, has := im.queueSettings[key]; has && err == nil {
+			return im.configureQueue(d, e)
+		} else if errtype.Is[*queue.InequivalentError](err) {
+			return nil
 		}
-		return nil
+		return err
 	}, nil
 }
 
@@ -228,7 +231,7 @@ func (im *importing) readBinding(f *api.Fields) (func() error, error) {
 	}
 	if err == nil && b.ToExchange {
 		_, err = im.findExchangeIn(destination)
-	} else if err == nil && !inFile {
+	} else if err == nil && !inFile && !im.topics[destination] {
 		_, err = im.Queues.Find(b.Namespace, b.Destination, "")
 	}
 	if err == nil {

@@ -3,9 +3,26 @@ package definitions
 import (
 	"slices"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
+
+// pausedLinksSection names the parameters whose links must not start. RabbitMQ ignores it.
+const pausedLinksSection = "polylog_paused_links"
+
+func exportPausedLinks(c *api.Call, vhost string, sections map[string][]object) {
+	for _, p := range c.Policies().Parameters(vhost) {
+		if links.IsPaused(c.Broker, p) {
+			sections[pausedLinksSection] = append(sections[pausedLinksSection], object{"vhost": vhost, "component": p.Component, "name": p.Name})
+		}
+	}
+}
+
+func (im *importing) readPausedLink(f *api.Fields) (func() error, error) {
+	im.pausedLinks[[3]string{im.vhostOf(f), f.Required("component"), f.Required("name")}] = true
+	return nil, f.Err
+}
 
 // readLink records a link parameter for startLinks. A link that cannot run does not fail the file,
 // because the file may be imported at every start.
@@ -33,10 +50,11 @@ func (im *importing) startLinks() (err error) {
 		if isStored, _ := links.IsStored(im.Broker, p); isStored {
 			continue
 		}
+		isPaused := im.pausedLinks[[3]string{p.Vhost, p.Component, p.Name}]
 		if links.CheckStartable(im.Store, p) != nil {
 			_, err = im.Policies().SetParameter(im.Ctx, p)
-		} else {
-			_, err = links.Put(im.Call, p, im.Query.Get("links") == "paused")
+		} else if _, err = links.Put(im.Call, p, isPaused || im.Query.Get("links") == "paused"); err == nil && isPaused {
+			err = links.SetPaused(im.Call, p, true) // or the end of a migration would resume it
 		}
 		if err != nil {
 			return err

@@ -24,6 +24,10 @@ const (
 	leftOutSection = "polylog_left_out"
 )
 
+func leaveOut(sections map[string][]object, format string, args ...any) {
+	sections[leftOutSection] = append(sections[leftOutSection], object{"what": fmt.Sprintf(format, args...)})
+}
+
 // isNoUser reports whether a principal stands for anonymous clients or for a token.
 func isNoUser(name string) bool {
 	return name == access.AnonymousName || strings.HasPrefix(name, access.TokenPrefix)
@@ -32,13 +36,12 @@ func isNoUser(name string) bool {
 // exportOwnSections adds the lists above to an export.
 func exportOwnSections(c *api.Call, sections map[string][]object) {
 	add := func(section string, entry object) { sections[section] = append(sections[section], entry) }
-	leaveOut := func(format string, args ...any) { add(leftOutSection, object{"what": fmt.Sprintf(format, args...)}) }
 	fixed, derived := map[string]bool{}, 0
 	for _, u := range c.Table.Users() {
 		switch {
 		case u.Fixed:
 			fixed[u.Name] = true
-			leaveOut("the user %q and its permissions, which the settings define", u.Name)
+			leaveOut(sections, "the user %q and its permissions, which the settings define", u.Name)
 		case len(u.Verifiers) == 0:
 		case u.Hash != "" && u.Algorithm != auth.RabbitSHA256: // verifiers would triple the size of a file with many device users
 			derived++
@@ -47,10 +50,10 @@ func exportOwnSections(c *api.Call, sections map[string][]object) {
 		}
 	}
 	if derived > 0 {
-		leaveOut("the SCRAM credentials of %d users with an imported hash, who regain them by logging in with the password", derived)
+		leaveOut(sections, "the SCRAM credentials of %d users with an imported hash, who regain them by logging in with the password", derived)
 	}
 	if n := c.Table.CountPairedACLs(); n > 0 {
-		leaveOut("that %d ACLs of an earlier release treat Alter and AlterConfigs as one right, and Describe and DescribeConfigs too", n)
+		leaveOut(sections, "that %d ACLs of an earlier release treat Alter and AlterConfigs as one right, and Describe and DescribeConfigs too", n)
 	}
 	for _, v := range c.Table.Vhosts() {
 		if rules := c.Table.MQTTACL(v.Name); len(rules) > 0 {
@@ -109,7 +112,7 @@ func (im *importing) readMQTTRules(f *api.Fields) (func() error, error) {
 			}
 		}
 	}
-	return func() error { return im.Table.SetMQTTACL(im.Ctx, im.By(), vhost, acl) }, f.Err
+	return im.onTable(func(t *access.Table) error { return t.SetMQTTACL(im.Ctx, im.By(), vhost, acl) }), f.Err
 }
 
 func (im *importing) readACLs(f *api.Fields) (func() error, error) {
@@ -122,7 +125,7 @@ func (im *importing) readACLs(f *api.Fields) (func() error, error) {
 			return nil, err
 		}
 	}
-	return func() error { return AddACLs(im.Call, all) }, f.Err
+	return im.onTable(func(t *access.Table) error { return AddACLs(im.Call, t, all) }), f.Err
 }
 
 func (im *importing) readRevocation(f *api.Fields) (func() error, error) {
@@ -130,7 +133,7 @@ func (im *importing) readRevocation(f *api.Fields) (func() error, error) {
 	if f.Has("vhost") || x.Principal != access.AnonymousName {
 		x.Vhost = im.vhostOf(f)
 	}
-	return func() error { return im.Table.AddRevocation(im.Ctx, im.By(), x) }, f.Err
+	return im.onTable(func(t *access.Table) error { return t.AddRevocation(im.Ctx, im.By(), x) }), f.Err
 }
 
 // readOwnTopicPermission reads one of Polylog's own topic permissions. It skips a user that was in

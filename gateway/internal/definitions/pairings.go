@@ -17,12 +17,9 @@ type pairedTopic struct {
 	Settings   map[string]string `json:"settings"`
 }
 
-// exportPairings adds a vhost's pairings, and lists the Kafka connections that the export omits.
-func exportPairings(c *api.Call, vhost string, sections map[string][]object) error {
-	leaveOut := func(format string, args ...any) {
-		sections[leftOutSection] = append(sections[leftOutSection], object{"what": fmt.Sprintf(format, args...)})
-	}
-	exported := map[topic.ID]bool{}
+// exportPairings adds a vhost's pairings, and returns their topics.
+func exportPairings(c *api.Call, vhost string, sections map[string][]object) (exported map[topic.ID]bool) {
+	exported = map[topic.ID]bool{}
 	for _, p := range c.Router.Pairings(vhost) {
 		topics, paired := []pairedTopic{}, c.Router.PairedTopics(vhost, p.Exchange)
 		for _, t := range paired {
@@ -33,7 +30,7 @@ func exportPairings(c *api.Call, vhost string, sections map[string][]object) err
 			err = c.Router.CheckPairing(pairRequest(vhost, p, topics), d)
 		}
 		if err != nil { // an import would refuse the whole file
-			leaveOut("the pairing of exchange %q in vhost %q: %v", p.Exchange, vhost, err)
+			leaveOut(sections, "the pairing of exchange %q in vhost %q: %v", p.Exchange, vhost, err)
 			continue
 		}
 		for _, t := range paired {
@@ -41,19 +38,7 @@ func exportPairings(c *api.Call, vhost string, sections map[string][]object) err
 		}
 		sections[pairingsSection] = append(sections[pairingsSection], object{"vhost": vhost, "pairing": p, "topics": topics})
 	}
-	all, err := c.Topics.List(vhost)
-	for _, t := range all {
-		switch group, _ := c.Queues.CutoverOf(t); {
-		case group != "":
-			leaveOut("the cutover of queue %q in vhost %q to group %q", t.Name, vhost, group)
-		case t.IsDeclared():
-		case !exported[t.ID] && (t.IsRouted() || c.Router.IsBound(t)):
-			leaveOut("the unpaired topic %q in vhost %q, with its bindings and route", t.Name, vhost)
-		case len(c.Router.BindingsTo(t)) > 1:
-			leaveOut("the additional bindings of the paired topic %q in vhost %q", t.Name, vhost)
-		}
-	}
-	return err
+	return exported
 }
 
 func pairRequest(vhost string, p exchange.Pairing, topics []pairedTopic) exchange.PairRequest {
@@ -75,10 +60,10 @@ func (im *importing) readPairing(f *api.Fields) (_ func() error, err error) {
 	}
 	for _, t := range topics {
 		name := named{vhost, t.Name}
-		if im.queues[name] || im.paired[name] {
+		if im.queues[name] || im.topics[name] {
 			return nil, fmt.Errorf("the file has another queue or topic named %.255q", t.Name)
 		}
-		im.paired[name] = true
+		im.topics[name] = true
 	}
 	d, inFile := im.exchanges[named{vhost, p.Exchange}]
 	if !inFile {

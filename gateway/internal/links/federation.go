@@ -78,7 +78,7 @@ type federator struct {
 
 // federate returns a link for each federated queue and exchange and each of its upstreams. An
 // upstream that nothing uses gets one placeholder link.
-func federate(b *api.Broker, upstreams []*link, sets []policy.Parameter) []*link {
+func federate(b *api.Broker, upstreams []*link, sets []policy.Parameter, policies *policy.Set) []*link {
 	if len(upstreams) == 0 {
 		return nil
 	}
@@ -87,7 +87,13 @@ func federate(b *api.Broker, upstreams []*link, sets []policy.Parameter) []*link
 	for _, set := range sets {
 		f.sets[set.Name], _ = parseSet(set.Value) // an invalid set has no members
 	}
-	var ofExchanges, ofQueues bool
+	ofExchanges, ofQueues := policies != nil, policies != nil
+	applied := func(stored policy.Applied, kind policy.Kind, name string) policy.Applied {
+		if policies != nil {
+			return policies.Match(kind, name)
+		}
+		return stored
+	}
 	for _, p := range b.Policies().List(vhost, false) {
 		if len(f.choose(p.Definition)) > 0 {
 			ofExchanges, ofQueues = ofExchanges || p.ApplyTo == "all" || p.ApplyTo == "exchanges", ofQueues || p.ApplyTo != "exchanges"
@@ -96,7 +102,7 @@ func federate(b *api.Broker, upstreams []*link, sets []policy.Parameter) []*link
 	if ofExchanges {
 		for _, x := range b.Router.Exchanges(vhost) {
 			if x.Name != "" && !x.Internal {
-				f.add(FederatedExchange, x.Name, b.Router.AppliedTo(vhost, x.Name))
+				f.add(FederatedExchange, x.Name, applied(b.Router.AppliedTo(vhost, x.Name), policy.Exchange, x.Name))
 			}
 		}
 	}
@@ -104,7 +110,7 @@ func federate(b *api.Broker, upstreams []*link, sets []policy.Parameter) []*link
 		topics, _ := b.Topics.List(vhost) // after an error, the next scan finds the topics
 		for _, t := range topics {
 			if t.IsQueue() && !t.IsReadOnly() && t.Owner == "" && !strings.HasPrefix(t.Name, federationPrefix) {
-				f.add(FederatedQueue, t.Name, queue.AppliedTo(t))
+				f.add(FederatedQueue, t.Name, applied(queue.AppliedTo(t), queue.KindOf(t), t.Name))
 			}
 		}
 	}

@@ -100,7 +100,10 @@ func (l *link) String() string {
 }
 
 // linksOf returns a vhost's links, as stored in this node's log.
-func linksOf(b *api.Broker, vhost string) (all []*link) {
+func linksOf(b *api.Broker, vhost string) []*link { return linksUnder(b, vhost, nil) }
+
+// linksUnder is linksOf with other policies than the stored ones, unless policies is nil.
+func linksUnder(b *api.Broker, vhost string, policies *policy.Set) (all []*link) {
 	var upstreams []*link
 	var sets []policy.Parameter
 	for _, p := range b.Policies().Parameters(vhost) {
@@ -112,7 +115,7 @@ func linksOf(b *api.Broker, vhost string) (all []*link) {
 			all = append(all, l)
 		}
 	}
-	return append(all, federate(b, upstreams, sets)...)
+	return append(all, federate(b, upstreams, sets, policies)...)
 }
 
 // newLink returns nil for a parameter of another component.

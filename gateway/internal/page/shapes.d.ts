@@ -134,7 +134,7 @@ declare namespace Api {
     consumers: number
     paused: boolean
     moved_to: string
-    cutover?: { group: string; topics: string[] }
+    cutover?: { group: string; topics: string[]; lag?: number }
   }
   type OutRates = Record<'out_rate' | `${Protocol}_out_rate`, number>
   type Traffic = OutRates & { bytes: number; in_rate: number }
@@ -232,7 +232,14 @@ declare namespace Api {
     counted_since_ms: number
     recent: InvalidMessage[]
   }
-  type Searched = { messages: Found[]; scanned: number; remaining: number; done: boolean; next: string }
+  type Searched = {
+    messages: Found[]
+    removed?: number
+    scanned: number
+    remaining: number
+    done: boolean
+    next: string
+  }
   type DeathOrigin = {
     queue: string
     reason: string
@@ -242,7 +249,7 @@ declare namespace Api {
     first_ms: number
     last_ms: number
   }
-  type DeadLetters = { origins: DeathOrigin[]; scanned: number; remaining: number; done: boolean }
+  type DeadLetters = { origins: DeathOrigin[]; scanned: number; remaining: number; done: boolean; next: string }
   type Redriven = { moved: number; origin_gone: number; origin_full: number; invalid?: number }
   type Delayed = Body & { due_ms: number; held_by?: string; topic?: string; routing_key: string }
   type Retained = Named & Body & MQTT & { time_ms: number }
@@ -333,6 +340,8 @@ declare namespace Api {
   type Route = {
     queues: string[]
     captures?: string[]
+    /** The groups that get the message in place of these queues. */
+    cut_over?: Record<string, string>
     bindings: Binding[]
     alternates: { source: string }[]
     delayed_by: string[]
@@ -360,19 +369,20 @@ declare namespace Api {
 
   // Clients.
 
-  type ListedGroup = Named & { members: number; lag: number; missed?: number; topics: string[]; behind_rate?: number }
+  type ListedGroup = Named & {
+    members: number
+    lag: number
+    missed?: number
+    topics: string[]
+    behind_rate?: number
+    rolled_back?: boolean
+    failures?: Failures[]
+  }
   type GroupHistory = { lag: number[]; behind_rate?: number }
   type Position = { committed: number; end: number; lag: number; missed?: number }
-  type Progress = {
-    topic: string
-    lag: number
-    partitions: Position[]
-    competes?: boolean
-    retrying?: number
-    dead_lettered?: number
-    parked?: number
-    obstacle?: string
-  }
+  type Failures = { topic: string; retrying?: number; dead_lettered?: number; parked?: number; obstacle?: string }
+  type Progress = Failures & { lag: number; partitions: Position[]; competes?: boolean; rolled_back?: boolean }
+  type Reset = Preview & { before: Progress; after: Progress }
   type Member = { client_id: string; host: string; partitions?: Record<string, number[]> }
   type Group = { name: string; type: string; state?: string; members: Member[]; topics: Progress[] }
   type Consumer = {
@@ -484,5 +494,12 @@ declare namespace Api {
   type Vhost = Fixable & { description: string; default_queue_type: string; messages: number }
   /** Has user and vhost, and either configure, write and read, or exchange, write and read. */
   type Permission = Record<string, string>
-  type WriteRight = { user: string; vhost: string; queue: string }
+  type ACL = Record<'vhost' | 'principal' | 'host' | 'kind' | 'name' | 'operation', string> &
+    Partial<Record<'prefixed' | 'deny' | 'revocable', boolean>>
+  type Grants = { acls: ACL[]; mqtt_rules: Record<'vhost' | 'principal' | 'access' | 'filter', string>[] }
+  type Matches = { count: number; names: string[] }
+
+  type Effect = { id: string; text: string }
+  type Preview = { effects?: Effect[]; warnings?: string[] }
+  type Imported = Preview & { counts: { created: Record<string, number> }; left?: { object: string; reason: string }[] }
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -40,6 +41,8 @@ type Reader struct {
 	queueStats *queue.Census       // nil until it is needed
 	elsewhere  map[Place][]reading // the other nodes' readings; see fetchReadings
 	restarted  int64               // the latest Report.Started among those readings
+
+	misses map[missPlace]group.Miss // nil until Missed needs them
 }
 
 func (st *Stats) Reader(c *api.Call) *Reader { return &Reader{Call: c, Stats: st} }
@@ -110,6 +113,7 @@ type Question struct {
 	AccessVersion     bool `json:",omitempty"`
 	DiskFiles         bool `json:",omitempty"`
 	Links             bool `json:",omitempty"`
+	GroupMisses       bool `json:",omitempty"`
 
 	List     *ListQuestion     `json:",omitempty"`
 	Close    *CloseQuestion    `json:",omitempty"`
@@ -158,6 +162,8 @@ type Report struct {
 	Publishes  []exchange.RecentPublish `json:",omitzero"`
 	QueueUsers []QueueUser              `json:",omitzero"`
 
+	GroupMisses []group.Miss `json:",omitzero"`
+
 	AccessVersion *uint64 `json:",omitempty"` // nil if the node's release does not report it
 	Followed      *uint64 `json:",omitempty"` // nil if the node's release does not report it
 
@@ -192,6 +198,8 @@ func (st *Stats) Report(q Question) Report {
 		r.Publishes = st.Router.Publishes().Own(*q.Publishes)
 	case q.QueueUsers != nil:
 		r.QueueUsers = st.queueUsersHere(*q.QueueUsers)
+	case q.GroupMisses:
+		r.GroupMisses = st.Groups.Misses()
 	case q.Links:
 		r.Links = st.Links.Live()
 	case q.List != nil:

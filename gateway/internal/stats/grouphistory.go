@@ -96,8 +96,8 @@ func (st *Stats) sampleGroup(vhost string, g *group.Summary) *followedGroup {
 	isWritten := false
 	for _, id := range st.TopicsOfGroup(vhost, g) {
 		t, err := st.Topics.FindID(id)
-		if err != nil {
-			continue // offsets outlive their topic for a while
+		if err != nil || IsRolledBack(g, id) { // offsets outlive their topic for a while
+			continue
 		}
 		isWritten = isWritten || st.AppendRate(t) > 0
 		for i := range t.Shards {

@@ -7,7 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/gateway/internal/preview"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -85,12 +87,16 @@ func set(p *httpcall.Parameters) topicAction {
 		if err == nil && grows {
 			err = cmp.Or(c.Topics.CheckGrowth(t, partitions), c.Topics.CheckQuotas(t, partitions))
 		}
-		if err == nil && p.IsDryRun() {
-			return c.previewChange(t, changes, partitions)
+		var altered *topic.Topic
+		var effects []api.Effect
+		if err == nil {
+			altered, err = c.Topics.Preview(t, changes)
 		}
-		var missed []string // count first, because the records are deleted as soon as the setting changes
-		if err == nil && slices.ContainsFunc(changes, isOfAckPolicy) {
-			missed = c.unreadWarnings(t)
+		if err == nil {
+			effects, err = c.Confirm(preview.Settings(c.Call, t, altered, c.records(t)))
+		}
+		if err == nil && p.IsDryRun() {
+			return c.previewChange(t, altered, changes, partitions, effects)
 		}
 		if err == nil && len(changes) > 0 {
 			err = c.Topics.Alter(c.Ctx, t, changes)
@@ -106,9 +112,7 @@ func set(p *httpcall.Parameters) topicAction {
 			return nil, err
 		}
 		s := c.summarizeWarning(t)
-		if t.AckPolicy == topic.Delete {
-			s.Warnings = append(s.Warnings, missed...)
-		}
+		s.Effects = effects
 		if slices.ContainsFunc(changes, isOfCapture) {
 			s.Warnings = append(s.Warnings, c.captureWarnings(t)...)
 		}
@@ -120,8 +124,6 @@ func set(p *httpcall.Parameters) topicAction {
 }
 
 func isOfCapture(c topic.Change) bool { return c.Name == topic.ConfigCaptureExchanges }
-
-func isOfAckPolicy(c topic.Change) bool { return c.Name == topic.ConfigAckPolicy }
 
 func deleteTopic(p *httpcall.Parameters) topicAction {
 	ifEmpty, asQueue := p.Choice("if-empty", "true", "false") == "true", p.Choice("as-queue", "true", "false") == "true"

@@ -1,8 +1,11 @@
 package polylog
 
 import (
+	"fmt"
 	"slices"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -16,13 +19,10 @@ type ChangePreview struct {
 	WouldDeleteUnread int64 `json:"would_delete_unread"`
 }
 
-// previewChange validates a change and counts the records that it would delete.
-func (c *call) previewChange(t *topic.Topic, changes []topic.Change, partitions int) (any, error) {
-	altered, err := c.Topics.Preview(t, changes)
-	if err != nil {
-		return nil, err
-	}
+// previewChange describes a change that is not made.
+func (c *call) previewChange(t, altered *topic.Topic, changes []topic.Change, partitions int, effects []api.Effect) (any, error) {
 	p := ChangePreview{Topic: c.summarizeWarning(altered), DryRun: true}
+	p.Effects = effects
 	p.Partitions = max(p.Partitions, partitions)
 	if slices.ContainsFunc(changes, isOfCapture) {
 		p.Warnings = append(p.Warnings, c.captureWarnings(altered)...)
@@ -33,6 +33,66 @@ func (c *call) previewChange(t *topic.Topic, changes []topic.Change, partitions 
 	if p.Partitions > len(t.Shards) && t.Priorities != nil {
 		p.Warnings = append(p.Warnings, "the queue would ignore message priorities, because it would be partitioned by key")
 	}
-	p.WouldDelete, p.WouldDeleteUnread, err = c.Queues.CountDeletable(c.Ctx, altered, c.Defaults)
+	n, err := c.Queues.CountDeletable(c.Ctx, c.Defaults, altered)
+	if err == nil {
+		p.WouldDelete, p.WouldDeleteUnread = n[0].Records, n[0].Unread
+	}
 	return p, err
+}
+
+// deleteWithEffects adds a preview to deleteTopic. A conditional deletion has none.
+func deleteWithEffects(p *httpcall.Parameters) topicAction {
+	isConditional, remove := p.Has("if-empty") || p.Has("as-queue"), deleteTopic(p)
+	return func(c *call, t *topic.Topic) (any, error) {
+		if isConditional && p.IsDryRun() {
+			return nil, httpcall.ErrNoDryRun
+		}
+		if isConditional || checkChangeable(t) != nil {
+			return remove(c, t)
+		}
+		effects, err := c.Confirm(c.effectsOfDeletion(t))
+		if err != nil {
+			return nil, err
+		}
+		if p.IsDryRun() {
+			last := ChangePreview{Topic: c.summarize(t), DryRun: true}
+			last.Effects, last.Warnings, last.WouldDelete = effects, c.Queues.AtStake(c.Ctx, t), last.Records
+			return last, nil
+		}
+		answer, err := remove(c, t)
+		if last, ok := answer.(Topic); ok {
+			last.Effects = effects
+			answer = last
+		}
+		return answer, err
+	}
+}
+
+// effectsOfDeletion names the records and the readers of a topic.
+func (c *call) effectsOfDeletion(t *topic.Topic) (effects []api.Effect, _ error) {
+	add := func(kind, name string, messages int64, format string, args ...any) {
+		effects = append(effects, api.Effect{Kind: kind, Vhost: t.Namespace, Name: name, Messages: messages, Named: true, Text: fmt.Sprintf(format, args...)})
+	}
+	if n := c.records(t); n > 0 {
+		add("deleted", t.Name, n, "the %s %q loses %s, for all protocols", kindOf(t), t.Name, api.Counted(n, "stored record"))
+	}
+	if q, err := c.Queues.Find(t.Namespace, t.Name, ""); err == nil {
+		if n := q.Consumers(); n > 0 {
+			add("consumers", t.Name, 0, "the %s %q loses %s", kindOf(t), t.Name, api.Counted(n, "AMQP consumer"))
+		}
+		if t.IsQueue() {
+			if n, _ := q.CountPurge(c.Ctx); n.Kept > 0 { // a queue that cannot be purged can still be deleted
+				add("deleted", topic.UndeliveredName, n.Kept, "the queue %s loses %s of this queue", topic.UndeliveredName, api.Counted(n.Kept, "message"))
+			}
+		}
+	}
+	if n := c.Sessions.Subscribers(t); n > 0 {
+		add("sessions", t.Name, 0, "the %s %q loses %s", kindOf(t), t.Name, api.Counted(int64(n), "MQTT session"))
+	}
+	groups, err := c.groupsOf(t)
+	for _, g := range groups {
+		lag := c.progress(&g, t).Lag
+		add("skipped", g.Name, lag, "the group %q loses its offsets and %s", g.Name, api.Counted(lag, "unread record"))
+	}
+	return effects, err
 }

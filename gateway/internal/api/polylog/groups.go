@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -25,6 +26,11 @@ func (c *call) listGroups() (any, error) {
 		if err != nil {
 			return nil, err
 		}
+		if c.Query.Get("failed") == "true" {
+			all = slices.DeleteFunc(all, func(g group.Summary) bool {
+				return g.Type != group.Share || failuresOf(within.describeGroup(&g)) == nil
+			})
+		}
 		for i := range all {
 			l = append(l, api.Item{Vhost: p.Vhost(), Name: all[i].Name, Describe: func() (object, error) {
 				g, topics := within.describeGroup(&all[i]), []string{}
@@ -35,6 +41,12 @@ func (c *call) listGroups() (any, error) {
 				if missed := g.Missed(); missed > 0 {
 					o["missed"] = missed
 				}
+				if failures := failuresOf(g); failures != nil {
+					o["failures"] = failures
+				}
+				if len(g.Topics) > 0 && !slices.ContainsFunc(g.Topics, func(p Progress) bool { return !p.RolledBack }) {
+					o["rolled_back"] = true
+				}
 				if rate := growths[g.Name]; rate > 0 && within.seesTopicsOf(&all[i]) {
 					o["behind_rate"] = rate
 				}
@@ -43,6 +55,22 @@ func (c *call) listGroups() (any, error) {
 		}
 	}
 	return l, nil
+}
+
+// TopicFailures counts the records of a topic that have failed in a share group.
+type TopicFailures struct {
+	Topic string `json:"topic"`
+	queue.ShareFailures
+}
+
+// failuresOf omits a queue's own share group, whose failures are those of the queue.
+func failuresOf(g Group) (all []TopicFailures) {
+	for _, p := range g.Topics {
+		if p.ShareFailures != (queue.ShareFailures{}) && !p.Competes {
+			all = append(all, TopicFailures{p.Topic, p.ShareFailures})
+		}
+	}
+	return all
 }
 
 // groupsAmong returns the named groups whose samples the caller may see. It reads no other group,

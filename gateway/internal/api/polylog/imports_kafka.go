@@ -166,7 +166,7 @@ func (c *call) importACLs() (any, error) {
 	}
 	warnings = append(warnings, c.aclsOnlyHere(acls)...)
 	if !c.Parameters.IsDryRun() {
-		if err := definitions.AddACLs(c.Call, acls); err != nil {
+		if err := definitions.AddACLs(c.Call, c.Table, acls); err != nil {
 			return nil, err
 		}
 	}

@@ -80,6 +80,7 @@ paths:
         - $ref: "#/components/parameters/setting"
         - {name: reset, in: query, schema: {type: array, items: {type: string}}, description: A setting that returns to its default.}
         - $ref: "#/components/parameters/dry-run"
+        - $ref: "#/components/parameters/confirmed"
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Topic"}}}}
         default: {$ref: "#/components/responses/Error"}
@@ -88,6 +89,8 @@ paths:
       summary: Delete a topic with its messages
       parameters:
         - {name: if-empty, in: query, schema: {type: boolean}, description: Delete only an empty queue that is unused or cut over.}
+        - $ref: "#/components/parameters/dry-run"
+        - $ref: "#/components/parameters/confirmed"
         - {name: as-queue, in: query, schema: {type: boolean}, description: "Keep a topic that is no queue or stream, and only discard its AMQP workers' messages."}
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Topic"}}}}
@@ -283,6 +286,7 @@ paths:
         - $ref: "#/components/parameters/origin"
         - $ref: "#/components/parameters/reason"
         - {name: count, in: query, schema: {type: integer, format: int64, minimum: 1}, description: The most letters.}
+        - $ref: "#/components/parameters/before"
         - {name: offset, in: query, schema: {type: integer, format: int64, minimum: 0}, description: Only this letter.}
         - $ref: "#/components/parameters/partition"
       responses:
@@ -299,6 +303,7 @@ paths:
         - $ref: "#/components/parameters/origin"
         - $ref: "#/components/parameters/reason"
         - {name: count, in: query, schema: {type: integer, format: int64, minimum: 1}, description: The most letters.}
+        - $ref: "#/components/parameters/before"
         - {name: offset, in: query, schema: {type: integer, format: int64, minimum: 0}, description: Only this letter.}
         - $ref: "#/components/parameters/partition"
       responses:
@@ -389,6 +394,7 @@ paths:
       summary: List consumer groups with their lag
       parameters:
         - $ref: "#/components/parameters/behind"
+        - $ref: "#/components/parameters/failed"
         - $ref: "#/components/parameters/page"
         - $ref: "#/components/parameters/page_size"
         - $ref: "#/components/parameters/name"
@@ -407,6 +413,7 @@ paths:
       summary: List the groups of a vhost
       parameters:
         - $ref: "#/components/parameters/behind"
+        - $ref: "#/components/parameters/failed"
         - $ref: "#/components/parameters/page"
         - $ref: "#/components/parameters/page_size"
         - $ref: "#/components/parameters/name"
@@ -475,9 +482,10 @@ paths:
       operationId: resetGroup
       summary: Set the offsets of a group that has no members
       parameters:
-        - {name: to, in: query, required: true, schema: {type: string}, description: "earliest, latest, an offset, or a time in RFC 3339."}
+        - {name: to, in: query, required: true, schema: {type: string}, description: "earliest, latest, an offset, an offset for each partition with commas between, or a time in RFC 3339."}
         - $ref: "#/components/parameters/partition"
         - $ref: "#/components/parameters/dry-run"
+        - $ref: "#/components/parameters/confirmed"
       responses:
         "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Reset"}}}}
         default: {$ref: "#/components/responses/Error"}
@@ -664,8 +672,34 @@ paths:
       operationId: changeUser
       summary: Change a user's tags or password
       requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/UserChange"}}}}
+      parameters:
+        - $ref: "#/components/parameters/dry-run"
+        - $ref: "#/components/parameters/confirmed"
       responses:
+        "200": {description: The answer to a dry run or a confirmed change., content: {application/json: {schema: {$ref: "#/components/schemas/Preview"}}}}
         "204": {description: Done.}
+        default: {$ref: "#/components/responses/Error"}
+  /grants:
+    get:
+      operationId: listGrants
+      summary: List ACLs and MQTT rules
+      parameters:
+        - {name: user, in: query, schema: {type: string}, description: Only those that apply to this user.}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {$ref: "#/components/schemas/Grants"}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /matches/{vhost}:
+    parameters:
+      - $ref: "#/components/parameters/vhostInPath"
+    get:
+      operationId: listMatches
+      summary: "List the queues, topics, exchanges and groups that a permission's pattern matches"
+      parameters:
+        - {name: pattern, in: query, schema: {type: string}}
+        - {name: exchange, in: query, schema: {type: string}, description: List the matching binding keys of this exchange instead.}
+        - {name: user, in: query, schema: {type: string}, description: The value of the variable username.}
+      responses:
+        "200": {description: Done., content: {application/json: {schema: {type: object, additionalProperties: {$ref: "#/components/schemas/Matches"}}}}}
         default: {$ref: "#/components/responses/Error"}
   /users/{user}/write-rights:
     parameters:
@@ -698,7 +732,11 @@ paths:
     delete:
       operationId: deleteWriteRight
       summary: Take that right away
+      parameters:
+        - $ref: "#/components/parameters/dry-run"
+        - $ref: "#/components/parameters/confirmed"
       responses:
+        "200": {description: The answer to a dry run or a confirmed change., content: {application/json: {schema: {$ref: "#/components/schemas/Preview"}}}}
         "204": {description: Done.}
         default: {$ref: "#/components/responses/Error"}
   /read-rights:
@@ -724,7 +762,11 @@ paths:
     delete:
       operationId: deleteReadRight
       summary: Take that right away
+      parameters:
+        - $ref: "#/components/parameters/dry-run"
+        - $ref: "#/components/parameters/confirmed"
       responses:
+        "200": {description: The answer to a dry run or a confirmed change., content: {application/json: {schema: {$ref: "#/components/schemas/Preview"}}}}
         "204": {description: Done.}
         default: {$ref: "#/components/responses/Error"}
   /disk:
@@ -1089,6 +1131,9 @@ components:
     sort_reverse: {name: sort_reverse, in: query, schema: {type: boolean}}
     columns: {name: columns, in: query, schema: {type: string}, description: "Only these fields, with commas between."}
     queues: {name: queues, in: query, schema: {type: boolean}, description: Only queues and streams.}
+    before: {name: before, in: query, schema: {type: string}, description: "Only the letters that a count has covered: its value next."}
+    confirmed: {name: Polylog-Confirmed, in: header, schema: {type: string}, description: "The IDs of the accepted effects, or named, all or none. Any other effect is refused with 409."}
+    failed: {name: failed, in: query, schema: {type: boolean}, description: Only the share groups with failed records.}
     behind: {name: behind, in: query, schema: {type: boolean}, description: Only the groups that fall behind.}
     hidden: {name: hidden, in: query, schema: {type: boolean}, description: "Adds exclusive, auto-delete and server-named queues."}
     partitions: {name: partitions, in: query, schema: {type: integer, format: int64, minimum: 1, maximum: 10000}}
@@ -1169,6 +1214,66 @@ components:
       properties:
         error: {type: string}
         reason: {type: string}
+        effects: {type: array, items: {$ref: "#/components/schemas/Effect"}}
+    Preview:
+      type: object
+      required: [effects, dry_run]
+      properties:
+        effects: {type: array, items: {$ref: "#/components/schemas/Effect"}}
+        dry_run: {type: boolean}
+    Effect:
+      type: object
+      required: [id, kind, named, text]
+      properties:
+        id: {type: string}
+        kind: {type: string, enum: [dropped, dead-lettered, deleted, compacted, expires, skipped, replayed, consumers, sessions, link, access]}
+        vhost: {type: string}
+        name: {type: string}
+        messages: {type: integer, format: int64}
+        named: {type: boolean, description: The request itself asks for this effect.}
+        text: {type: string}
+    Grants:
+      type: object
+      required: [acls, mqtt_rules]
+      properties:
+        acls: {type: array, items: {$ref: "#/components/schemas/ACL"}}
+        mqtt_rules: {type: array, items: {$ref: "#/components/schemas/MQTTRule"}}
+    ACL:
+      type: object
+      required: [vhost, principal, host, kind, name, operation]
+      properties:
+        vhost: {type: string}
+        principal: {type: string}
+        host: {type: string}
+        kind: {type: string}
+        name: {type: string}
+        operation: {type: string}
+        prefixed: {type: boolean}
+        deny: {type: boolean}
+        revocable: {type: boolean, description: It is a write right or a read right.}
+    MQTTRule:
+      type: object
+      required: [vhost, principal, access, filter]
+      properties:
+        vhost: {type: string}
+        principal: {type: string}
+        access: {type: string, enum: [read, write, readwrite, deny]}
+        filter: {type: string}
+    Matches:
+      type: object
+      required: [count, names]
+      properties:
+        count: {type: integer, format: int64}
+        names: {type: array, items: {type: string}, description: The first ten.}
+    TopicFailures:
+      type: object
+      required: [topic]
+      properties:
+        topic: {type: string}
+        retrying: {type: integer, format: int64}
+        dead_lettered: {type: integer, format: int64}
+        parked: {type: integer, format: int64}
+        obstacle: {type: string}
     Topic:
       type: object
       required: [name, kind, partitions, ack_policy, records, settings]
@@ -1181,6 +1286,7 @@ components:
         records: {type: integer, format: int64, description: "In the log, settled or not."}
         settings: {type: object, additionalProperties: {type: string}, description: Those that the topic sets.}
         warnings: {type: array, items: {type: string}, description: Not in lists.}
+        effects: {type: array, items: {$ref: "#/components/schemas/Effect"}}
         dry_run: {type: boolean, description: Only in a dry run of a change.}
         would_delete: {type: integer, format: int64, description: "In a dry run, the records that retention and the ack policy would delete now."}
         would_delete_unread: {type: integer, format: int64, description: The part of would_delete that a group or MQTT session has not read.}
@@ -1591,6 +1697,7 @@ components:
       required: [messages]
       properties:
         messages: {type: array, items: {$ref: "#/components/schemas/Found"}}
+        removed: {type: integer, format: int64, description: Records that were deleted before a continued forward search reached them.}
     Tailed:
       type: object
       required: [messages, removed, next]
@@ -1914,7 +2021,7 @@ components:
         name: {type: string}
         members: {type: integer, format: int64}
         lag: {type: integer, format: int64}
-        missed: {type: integer, format: int64, description: Unread records that were deleted. Only for a group without members.}
+        missed: {type: integer, format: int64, description: Records that were deleted before the group read them.}
         competes: {type: boolean, description: "Only in a topic's list of groups, and as in Progress."}
     ListedGroup:
       type: object
@@ -1925,6 +2032,8 @@ components:
         vhost: {type: string}
         topics: {type: array, items: {type: string}}
         behind_rate: {type: number, description: "Records a second by which the group falls behind, if it does."}
+        rolled_back: {type: boolean, description: Queues have taken over again from the group.}
+        failures: {type: array, items: {$ref: "#/components/schemas/TopicFailures"}}
     Group:
       type: object
       required: [name, members, topics]
@@ -1951,8 +2060,9 @@ components:
         topic: {type: string}
         lag: {type: integer, format: int64}
         partitions: {type: array, items: {$ref: "#/components/schemas/Position"}}
-        missed: {type: integer, format: int64, description: Unread records that were deleted. Only for a group without members.}
+        missed: {type: integer, format: int64, description: Records that were deleted before the group read them.}
         competes: {type: boolean, description: "The group is the share group of this queue's name. It has no position of its own, and cannot be reset."}
+        rolled_back: {type: boolean, description: A queue has taken over again from the group.}
         retrying: {type: integer, format: int64, description: Records of a share group that wait for a delayed retry.}
         dead_lettered: {type: integer, format: int64, description: Records of a share group that were dead-lettered and not redriven.}
         parked: {type: integer, format: int64, description: Records of a share group whose dead letters cannot be written yet.}
@@ -1970,7 +2080,7 @@ components:
         committed: {type: integer, format: int64, description: "-1 if there is none."}
         end: {type: integer, format: int64}
         lag: {type: integer, format: int64, description: Records in the log from committed on.}
-        missed: {type: integer, format: int64, description: Unread records that were deleted. Only for a group without members.}
+        missed: {type: integer, format: int64, description: Records that were deleted before the group read them.}
     Reset:
       type: object
       required: [before, after, dry_run]
@@ -1979,6 +2089,7 @@ components:
         after: {$ref: "#/components/schemas/Progress"}
         dry_run: {type: boolean}
         warnings: {type: array, items: {type: string}, description: The partitions whose target lies among deleted messages.}
+        effects: {type: array, items: {$ref: "#/components/schemas/Effect"}}
     Session:
       type: object
       required: [vhost, name, user, connected, node, persistent, expiry_seconds, has_will, subscription_count, subscriptions]
@@ -2032,6 +2143,7 @@ components:
         bindings: {type: array, items: {$ref: "#/components/schemas/Binding"}, description: Those that match.}
         alternates: {type: array, items: {$ref: "#/components/schemas/Link"}}
         captures: {type: array, items: {type: string}, description: The capture topics that would store the message. Absent if there are none.}
+        cut_over: {type: object, additionalProperties: {type: string}, description: "The queues that would not get the message, each with the group that reads it instead."}
         delayed_by: {type: array, items: {type: string}}
         mqtt_subscribers: {type: boolean}
     Link:
@@ -2151,6 +2263,7 @@ components:
         password_hash: {type: string}
         hashing_algorithm: {type: string}
         tags: {type: array, items: {type: string}}
+        expected_tags: {type: array, items: {type: string}, description: The answer is 412 if the user has other tags.}
     File:
       type: object
       required: [file]

@@ -92,7 +92,7 @@ func (c *call) addGroupServices(shown *pairingProgress, topics map[topic.ID]*top
 			if t == nil {
 				continue
 			}
-			if p := c.progress(&g, t); !p.isRolledBack {
+			if p := c.progress(&g, t); !p.RolledBack {
 				s.Topics, s.Group.Lag, s.Group.Missed = append(s.Topics, t.Name), s.Group.Lag+p.Lag, s.Group.Missed+p.Missed
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/logstore"
@@ -63,7 +64,8 @@ type Progress struct {
 	Competes bool `json:"competes,omitempty"`
 	queue.ShareFailures
 
-	isRolledBack bool // the queue has taken over again from the stopped group
+	// RolledBack means that a queue has taken the messages over again from the stopped group.
+	RolledBack bool `json:"rolled_back,omitempty"`
 }
 
 // Position says how far a group has read a partition.
@@ -71,7 +73,8 @@ type Position struct {
 	Committed int64 `json:"committed"` // -1 if nothing is committed
 	End       int64 `json:"end"`
 	Lag       int64 `json:"lag"` // number of records in the log at or after Committed
-	// Missed counts the deleted records at or after Committed, if the group has no members.
+	// Missed counts the deleted records that the group has skipped. For a group without members,
+	// it also counts those at or after Committed.
 	Missed int64 `json:"missed,omitempty"`
 }
 
@@ -80,7 +83,8 @@ type Reset struct {
 	After  Progress `json:"after"`
 	DryRun bool     `json:"dry_run"`
 	// Warnings name the partitions whose target lies among deleted messages.
-	Warnings []string `json:"warnings,omitempty"`
+	Warnings []string     `json:"warnings,omitempty"`
+	Effects  []api.Effect `json:"effects,omitempty"`
 }
 
 func (c *call) topicsOf(g *group.Summary) []topic.ID { return c.Stats.TopicsOfGroup(c.Vhost, g) }
@@ -88,14 +92,12 @@ func (c *call) topicsOf(g *group.Summary) []topic.ID { return c.Stats.TopicsOfGr
 // progress relies on the order of g.Offsets, to avoid scanning the group for each topic.
 func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
 	committed := slices.Repeat([]int64{-1}, len(t.Shards))
-	isRolledBack := false
 	i, _ := slices.BinarySearchFunc(g.Offsets, t.ID, func(b group.Bookmark, id topic.ID) int {
 		return slices.Compare(b.Topic[:], id[:])
 	})
 	for ; i < len(g.Offsets) && g.Offsets[i].Topic == t.ID; i++ {
 		if _, ok := t.Partition(g.Offsets[i].Partition); ok {
 			committed[g.Offsets[i].Partition] = max(g.Offsets[i].Offset, -1)
-			isRolledBack = isRolledBack || queue.IsRollbackMark(g.Offsets[i].Metadata)
 		}
 	}
 	p := c.progressAt(t, committed)
@@ -105,17 +107,22 @@ func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
 		}
 	}
 	p.Competes = g.Type == group.Share && queue.Competes(t, g.Name)
-	p.isRolledBack = isRolledBack && len(g.Members) == 0
-	// Members may have read more than they have committed. Gaps from compaction are not a loss, and
-	// neither are the messages that a moved queue's workers have settled.
-	if len(g.Members) > 0 || isRolledBack || g.Type == group.Share || t.Compacts() || t.IsReadOnly() || t.IsQueue() && t.MovedTo == g.Name {
+	p.RolledBack = stats.IsRolledBack(g, t.ID)
+	if g.Type == group.Share || t.Compacts() || t.IsReadOnly() { // gaps from compaction are not a loss
 		return p
 	}
+	// Members may have read more than they have committed. The messages that a queue's workers have
+	// settled in place of the group are not a loss either.
+	mayCountGaps := len(g.Members) == 0 && !p.RolledBack && !(t.IsQueue() && t.MovedTo == g.Name)
 	for i := range p.Partitions {
-		if at := &p.Partitions[i]; at.Committed >= 0 {
-			at.Missed = transaction.Removed(c.Store, t.Shards[i], at.Committed, at.End)
-			p.Missed += at.Missed
+		at, skipped := &p.Partitions[i], group.Miss{}
+		if t.MayHaveHoles() {
+			skipped = c.Missed(g.Name, t, i)
 		}
+		if at.Missed = skipped.Records; mayCountGaps && at.Committed >= 0 {
+			at.Missed += transaction.Removed(c.Store, t.Shards[i], max(at.Committed, skipped.End), at.End)
+		}
+		p.Missed += at.Missed
 	}
 	return p
 }
@@ -181,6 +188,7 @@ func (c *call) showGroup() (any, error) {
 type resetting struct {
 	group     string
 	to        target
+	offsets   string // one for each partition, in place of to
 	isByTime  bool
 	partition int // a negative value means all partitions
 	dryRun    bool
@@ -190,15 +198,24 @@ func reset(p *httpcall.Parameters) topicAction {
 	r := resetting{partition: int(p.Number("partition", 0, math.MaxInt32, -1))}
 	r.dryRun = p.IsDryRun()
 	to, ok := p.Required("to"), false
-	if r.to, ok = parseTarget(to); !ok {
+	if r.to, ok = parseTarget(to); strings.Contains(to, ",") {
+		r.offsets = to
+	} else if !ok {
 		p.Refuse("to", "must be earliest, latest, an offset, or a time such as 2026-01-31T08:00:00Z")
 	}
 	_, isOffset := parseOffset(to)
-	r.isByTime = !isOffset
+	r.isByTime = !isOffset && r.offsets == ""
 	return func(c *call, t *topic.Topic) (any, error) {
 		r.group = c.Path["group"]
 		if err := checkPartition(t, r.partition); err != nil {
 			return nil, err
+		}
+		if r.offsets != "" {
+			offsets, err := c.parseOffsets(t.Shards, "to", r.offsets)
+			if err != nil || strings.Count(r.offsets, ",")+1 != len(t.Shards) {
+				return nil, cmp.Or(err, api.BadRequest("'to' must have an offset for each of the %d partitions", len(t.Shards)))
+			}
+			r.to = func(_ *call, sh logstore.Shard) (int64, error) { return offsets[slices.Index(t.Shards, sh)], nil }
 		}
 		for {
 			if done, err := r.attempt(c, t); !errors.Is(err, logstore.ErrConflict) {
@@ -252,8 +269,8 @@ func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
 		return done, err
 	}
 	done.After = c.progressAt(t, offsets)
-	if r.dryRun {
-		return done, nil
+	if done.Effects, err = c.Confirm(r.effects(c.Vhost, done), nil); err != nil || r.dryRun {
+		return done, err
 	}
 	if g.Type == group.Share {
 		return done, r.restartShare(c, t, from, offsets[from:to])
@@ -267,6 +284,23 @@ func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
 		_, err = c.Store.Commit(c.Ctx, txn)
 	}
 	return done, err
+}
+
+// effects counts each direction by itself, because partitions can move in both.
+func (r *resetting) effects(vhost string, done Reset) (effects []api.Effect) {
+	var skipped, replayed int64
+	for i, after := range done.After.Partitions {
+		growth := after.Lag - done.Before.Partitions[i].Lag
+		skipped, replayed = skipped+max(-growth, 0), replayed+max(growth, 0)
+	}
+	add := func(kind string, n int64, format string) {
+		if text := fmt.Sprintf(format, r.group, api.Counted(n, "record"), done.After.Topic); n > 0 {
+			effects = append(effects, api.Effect{Kind: kind, Vhost: vhost, Name: r.group, Messages: n, Named: true, Text: text})
+		}
+	}
+	add("skipped", skipped, "the group %q skips %s of %q")
+	add("replayed", replayed, "the group %q reads %s of %q again")
+	return effects
 }
 
 // restartShare sets the start offsets of a share group in the partitions numbered first and higher.

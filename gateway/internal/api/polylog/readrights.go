@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/preview"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -14,7 +15,7 @@ func readRightRoutes(with binder) []api.Route {
 	return []api.Route{
 		{Method: get, Path: "polylog/read-rights", Tag: admin, Serve: with((*call).listReadRights)},
 		{Method: put, Path: path, Tag: admin, Serve: with((*call).putReadRight)},
-		{Method: del, Path: path, Tag: admin, Serve: with((*call).deleteReadRight)},
+		{Method: del, Path: path, Tag: admin, Serve: with((*call).deleteReadRight), DryRun: true},
 	}
 }
 
@@ -52,10 +53,12 @@ func (c *call) putReadRight() (any, error) {
 
 func (c *call) deleteReadRight() (any, error) {
 	r, user, resource := c.readRight()
-	err := c.Table.DeleteReadRight(c.Ctx, c.By(), r)
-	reply := api.NoContent
-	if user.May(access.Read, resource) {
-		reply.Warning = "the user can still read there, by its permission or by another ACL"
-	}
-	return reply, err
+	return preview.ChangeAccess(c.Call, c.Stats.Links, func(t *access.Table) (api.Reply, error) {
+		err := t.DeleteReadRight(c.Ctx, c.By(), r)
+		reply := api.NoContent
+		if user.May(access.Read, resource) {
+			reply.Warning = "the user can still read there, by its permission or by another ACL"
+		}
+		return reply, err
+	})
 }

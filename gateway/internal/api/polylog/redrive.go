@@ -18,7 +18,13 @@ func onDeadLetters(p *httpcall.Parameters, do func(*call, *queue.Queue, queue.Le
 		p.Require("offset")
 		which.At = new(position(p))
 	}
-	return func(c *call, q *queue.Queue) (any, error) {
+	before := p.Text("before")
+	return func(c *call, q *queue.Queue) (_ any, err error) {
+		if shards := q.Topic().Shards; before != "" {
+			if which.Before, err = c.parseOffsets(shards, "before", before); err != nil {
+				return nil, err
+			}
+		}
 		if which.At != nil {
 			if err := completePosition(q, which.At); err != nil {
 				return nil, err

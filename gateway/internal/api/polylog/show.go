@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/stats"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -20,7 +21,8 @@ type Topic struct {
 	Settings   map[string]string `json:"settings"` // only the settings that are set on the topic itself
 	Warnings   []string          `json:"warnings,omitempty"`
 	// Automatic means that nobody has chosen the ack policy, and that it follows the queue's readers.
-	Automatic bool `json:"ack_policy_automatic,omitempty"`
+	Automatic bool         `json:"ack_policy_automatic,omitempty"`
+	Effects   []api.Effect `json:"effects,omitempty"` // of the change
 }
 
 type Topics struct {
@@ -133,7 +135,7 @@ func kindOf(t *topic.Topic) string {
 
 // summarize describes a topic for a list. A topic that has just been deleted has no records.
 func (c *call) summarize(t *topic.Topic) Topic {
-	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), c.records(t), map[string]string{}, nil, c.Topics.IsAutomatic(t)}
+	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), c.records(t), map[string]string{}, nil, c.Topics.IsAutomatic(t), nil}
 	if c.Principal.May(access.DescribeConfigs, access.Topic(t)) {
 		maps.Copy(s.Settings, t.Config)
 	}

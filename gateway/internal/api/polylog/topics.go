@@ -70,7 +70,9 @@ func (c *call) lags() (map[string][]int64, error) {
 	lags := map[string][]int64{}
 	for _, g := range groups {
 		for _, p := range c.describeGroup(&g).Topics {
-			lags[p.Topic] = append(lags[p.Topic], p.Lag)
+			if !p.RolledBack {
+				lags[p.Topic] = append(lags[p.Topic], p.Lag)
+			}
 		}
 	}
 	return lags, err

@@ -9,6 +9,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // tryRoute shows where an exchange would send a message, as far as the caller may see.
@@ -24,8 +25,16 @@ func (c *call) tryRoute() (any, error) {
 	p := c.Principal
 	isHidden := func(name string) bool { return !p.May(access.Describe, access.Exchange(name)) }
 	queues, bindings, alternates := []string{}, []object{}, []object{}
+	cutOver := map[string]string{}
 	for _, t := range e.Queues {
-		if p.May(access.Describe, access.Topic(t)) {
+		if !p.May(access.Describe, access.Topic(t)) {
+			continue
+		}
+		// A queue that is cut over gets only the messages that none of its event topics gets.
+		group, topics := c.Queues.CutoverOf(t)
+		if group != "" && slices.ContainsFunc(e.Queues, func(other *topic.Topic) bool { return slices.Contains(topics, other.Name) }) {
+			cutOver[t.Name] = group
+		} else {
 			queues = append(queues, t.Name)
 		}
 	}
@@ -44,6 +53,9 @@ func (c *call) tryRoute() (any, error) {
 		"queues": queues, "bindings": bindings, "alternates": alternates,
 		"exchanges": api.OrEmpty(slices.DeleteFunc(e.Exchanges, isHidden)), "delayed_by": api.OrEmpty(slices.DeleteFunc(e.DelayedBy, isHidden)),
 		"mqtt_subscribers": string(m.Exchange) == message.TopicExchange && c.Sessions.HasSubscribers(c.Vhost, m.RoutingKey),
+	}
+	if len(cutOver) > 0 {
+		answer["cut_over"] = cutOver
 	}
 	var captures []string
 	for _, t := range e.Captures {

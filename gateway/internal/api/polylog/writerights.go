@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/preview"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -43,10 +44,12 @@ func (c *call) putWriteRight() (any, error) {
 
 func (c *call) deleteWriteRight() (any, error) {
 	w, user, queue := c.writeRight()
-	err := c.Table.DeleteWriteRight(c.Ctx, c.By(), w)
-	reply := api.NoContent
-	if user.May(access.Put, queue) {
-		reply.Warning = "the user can still write there, by its permission or by another ACL"
-	}
-	return reply, err
+	return preview.ChangeAccess(c.Call, c.Stats.Links, func(t *access.Table) (api.Reply, error) {
+		err := t.DeleteWriteRight(c.Ctx, c.By(), w)
+		reply := api.NoContent
+		if user.May(access.Put, queue) {
+			reply.Warning = "the user can still write there, by its permission or by another ACL"
+		}
+		return reply, err
+	})
 }

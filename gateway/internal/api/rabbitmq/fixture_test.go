@@ -23,6 +23,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/schema"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -42,7 +43,10 @@ type fixture struct {
 	change    func(*http.Request)
 }
 
-func newFixture(t testing.TB) fixture {
+func newFixture(t testing.TB) fixture { return newFixtureAt(t, time.Now) }
+
+// newFixtureAt gives topics and queues another clock.
+func newFixtureAt(t testing.TB, now func() time.Time) fixture {
 	check := func(err error) {
 		if t.Helper(); err != nil {
 			t.Fatal(err)
@@ -53,21 +57,24 @@ func newFixture(t testing.TB) fixture {
 	store, err := logstore.Open(logstore.Options{Dir: t.TempDir(), SegmentBytes: 1 << 20, Memory: budget.New(64 << 20)})
 	check(err)
 	t.Cleanup(func() { check(store.Close()) })
-	o := api.Options{Now: time.Now, MessageMax: 1 << 20, Topics: topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID})}
+	o := api.Options{Now: time.Now, MessageMax: 1 << 20, Defaults: topic.StandardDefaults, Topics: topic.Open(topic.Options{Store: store, Now: now, NewID: newID})}
 	o.Schemas = schema.Open(schema.Options{Store: store, Now: time.Now, After: time.After, NewID: func() [16]byte { return newID() }})
 	cluster := stats.Cluster{Node: "n", ID: "drawn", Self: func(bool) stats.Node { return stats.Node{} }, Clients: new(stream.Registry)}
 	o.Logins, err = auth.Open(auth.Options{Store: store, Config: config.Default()})
 	check(err)
+	o.Quotas, err = quota.Open(quota.Options{Store: store, Now: time.Now, AfterFunc: time.AfterFunc})
+	check(err)
 	o.Router, err = exchange.Open(t.Context(), exchange.Options{Topics: o.Topics, NewID: newID})
 	check(err)
 	o.Queues, err = queue.Open(t.Context(), queue.Options{
-		Store: store, Topics: o.Topics, Router: o.Router, Node: "n", Now: time.Now, After: time.After, Go: spawn,
+		Store: store, Topics: o.Topics, Router: o.Router, Node: "n", Now: now, After: time.After, Go: spawn,
 	})
 	check(err)
 	o.Groups, err = group.Open(group.Options{
 		Store: store, Now: time.Now, NewID: rand.Text, After: time.After, Wake: func() {}, TopicExists: func(topic.ID) bool { return true },
 	})
 	check(err)
+	o.Queues.AttachReaders(o.Groups.Readers)
 	o.Transactions = transaction.New(transaction.Options{Store: store, Topics: o.Topics, Now: time.Now, NewID: rand.Text})
 	o.Sessions = session.Open(session.Options{Topics: o.Topics, Router: o.Router, NewID: rand.Text, Now: time.Now, After: time.After, Go: spawn})
 	t.Cleanup(o.Sessions.Close)
@@ -83,7 +90,8 @@ func (f fixture) as(user string) fixture {
 	return f
 }
 
-// want sends "METHOD path", and checks the status and that the answer has the texts.
+// want sends "METHOD path", and checks the status and that the answer has the texts. The status 0
+// stands for any success.
 func (f fixture) want(status int, request, body string, texts ...string) string {
 	f.t.Helper()
 	method, path, _ := strings.Cut(request, " ")
@@ -106,7 +114,7 @@ func (f fixture) want(status int, request, body string, texts ...string) string 
 	}
 	defer res.Body.Close()
 	answer, err := io.ReadAll(res.Body)
-	ok := err == nil && res.StatusCode == status
+	ok := err == nil && (res.StatusCode == status || status == 0 && res.StatusCode < 300)
 	for _, text := range texts {
 		ok = ok && strings.Contains(string(answer), text)
 	}

@@ -3,6 +3,7 @@ package rabbitmq
 import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
@@ -76,8 +77,8 @@ func (c *call) deleteLimit() (any, error) {
 }
 
 // removeUser deletes a user with its limits.
-func (c *call) removeUser(name string) error {
-	if err := c.Table.DeleteUser(c.Ctx, c.By(), name); err != nil {
+func (c *call) removeUser(t *access.Table, name string) error {
+	if err := t.DeleteUser(c.Ctx, c.By(), name); err != nil || t != c.Table { // a draft has no limits
 		return err
 	}
 	return c.Policies().ClearLimits(c.Ctx, definitions.LimitsOfUser(name))

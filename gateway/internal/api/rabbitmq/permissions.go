@@ -13,9 +13,9 @@ func isNotInTable(err error) bool { return errtype.Is[*access.NotFoundError](err
 
 // granted returns the response to the PUT of a permission. RabbitMQ returns 400 if the user or
 // vhost does not exist.
-func granted(created bool, err error) (any, error) {
+func granted(created bool, err error) (api.Reply, error) {
 	if e, ok := errors.AsType[*access.NotFoundError](err); ok {
-		return nil, api.Absent(api.BadRequest("%v", err), e.What, e.Name)
+		return api.Reply{}, api.Absent(api.BadRequest("%v", err), e.What, e.Name)
 	}
 	return api.Stored(created), err
 }
@@ -48,7 +48,7 @@ func (c *call) putPermission(f *api.Fields) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return granted(c.Table.SetPermission(c.Ctx, c.By(), p))
+	return c.changeAccess(func(t *access.Table) (api.Reply, error) { return granted(t.SetPermission(c.Ctx, c.By(), p)) })
 }
 
 func (c *call) deletePermission() (any, error) {
@@ -56,7 +56,9 @@ func (c *call) deletePermission() (any, error) {
 	if c.Table.ACLs(c.Vhost, func(a access.ACL) bool { return a.Principal == user && !a.Deny }) != nil {
 		reply.Warning = "the user keeps the access that its ACLs allow; see 'polylog permission list-read' and 'list-write'"
 	}
-	return reply, c.Table.DeletePermission(c.Ctx, c.By(), user, c.Vhost)
+	return c.changeAccess(func(t *access.Table) (api.Reply, error) {
+		return reply, t.DeletePermission(c.Ctx, c.By(), user, c.Vhost)
+	})
 }
 
 func (c *call) listTopicPermissions() (any, error) {
@@ -77,9 +79,11 @@ func (c *call) putTopicPermission(f *api.Fields) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return granted(c.Table.SetTopicPermission(c.Ctx, c.By(), p))
+	return c.changeAccess(func(t *access.Table) (api.Reply, error) { return granted(t.SetTopicPermission(c.Ctx, c.By(), p)) })
 }
 
 func (c *call) deleteTopicPermissions() (any, error) {
-	return api.NoContent, c.Table.DeleteTopicPermissions(c.Ctx, c.By(), c.Path["user"], c.Vhost, c.Path["exchange"])
+	return c.changeAccess(func(t *access.Table) (api.Reply, error) {
+		return api.NoContent, t.DeleteTopicPermissions(c.Ctx, c.By(), c.Path["user"], c.Vhost, c.Path["exchange"])
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
 	"github.com/polylog-broker/polylog/gateway/internal/links"
+	"github.com/polylog-broker/polylog/gateway/internal/preview"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
@@ -73,21 +74,24 @@ func (k policyKind) set(c *call, f *api.Fields) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	keeping, err := c.keepingQueues()
-	if err != nil {
-		return nil, err
-	}
-	created, err := c.Policies().Put(c.Ctx, p)
-	if err != nil {
-		return nil, err
-	}
-	c.LogChange("set the "+p.Title(), p.Name)
-	answer := api.Stored(created)
-	warnings := slices.Concat(c.endedKeeping(keeping), []string{definitions.UnservedKeys(p), links.WarnOfPolicy(c.Broker, p), warnOfCap(p)}, c.skipped(p))
-	if answer.Warning = joinWarnings(warnings); answer.Warning != "" {
-		c.Log.Warnf("%s", answer.Warning)
-	}
-	return answer, nil
+	return c.Guard(func() ([]api.Effect, error) {
+		if err := c.Policies().Check(p); err != nil {
+			return nil, err
+		}
+		return preview.Policies(c.Call, c.Vhost, []policy.Policy{p}, nil)
+	}, func() (api.Reply, error) {
+		keeping, err := c.keepingQueues()
+		if err != nil {
+			return api.Reply{}, err
+		}
+		created, err := c.Policies().Put(c.Ctx, p)
+		if err != nil {
+			return api.Reply{}, err
+		}
+		c.LogChange("set the "+p.Title(), p.Name)
+		warnings := slices.Concat(c.endedKeeping(keeping), []string{definitions.UnservedKeys(p), links.WarnOfPolicy(c.Broker, p)}, c.skipped(p))
+		return c.withWarnings(api.Stored(created), warnings), nil
+	})
 }
 
 func (k policyKind) delete(c *call) (any, error) {
@@ -95,19 +99,30 @@ func (k policyKind) delete(c *call) (any, error) {
 	if err := c.mayMakePolicies(c.Vhost); err != nil {
 		return nil, err
 	}
-	keeping, err := c.keepingQueues()
-	if err != nil {
-		return nil, err
-	}
-	if err := c.Policies().Delete(c.Ctx, p); errors.Is(err, policy.ErrNotFound) {
-		return nil, api.Absent(err, p.Title(), p.Name)
-	} else if err != nil {
-		return nil, err
-	}
-	c.LogChange("deleted the "+p.Title(), p.Name)
-	answer := api.NoContent
-	if answer.Warning = joinWarnings(c.endedKeeping(keeping)); answer.Warning != "" {
+	absent := api.Absent(policy.ErrNotFound, p.Title(), p.Name)
+	return c.Guard(func() ([]api.Effect, error) {
+		if _, err := k.get(c); err != nil {
+			return nil, absent
+		}
+		return preview.Policies(c.Call, c.Vhost, nil, []policy.Policy{p})
+	}, func() (api.Reply, error) {
+		keeping, err := c.keepingQueues()
+		if err == nil {
+			err = c.Policies().Delete(c.Ctx, p)
+		}
+		if errors.Is(err, policy.ErrNotFound) {
+			return api.Reply{}, absent
+		} else if err != nil {
+			return api.Reply{}, err
+		}
+		c.LogChange("deleted the "+p.Title(), p.Name)
+		return c.withWarnings(api.NoContent, c.endedKeeping(keeping)), nil
+	})
+}
+
+func (c *call) withWarnings(answer api.Reply, warnings []string) api.Reply {
+	if answer.Warning = joinWarnings(warnings); answer.Warning != "" {
 		c.Log.Warnf("%s", answer.Warning)
 	}
-	return answer, nil
+	return answer
 }

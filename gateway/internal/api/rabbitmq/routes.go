@@ -54,8 +54,8 @@ func mainRoutes(with binder) []api.Route {
 		{Method: get, Path: "users/without-permissions", Tag: admin, Serve: with((*call).listUsersWithoutPermissions)},
 		{Method: post, Path: "users/bulk-delete", Tag: admin, Serve: with.fields((*call).deleteUsers), Long: true},
 		{Method: get, Path: "users/{user}", Tag: admin, Serve: with((*call).getUser)},
-		{Method: put, Path: "users/{user}", Tag: admin, Serve: with.fields((*call).putUser)},
-		{Method: del, Path: "users/{user}", Tag: admin, Serve: with((*call).deleteUser)},
+		{Method: put, Path: "users/{user}", Tag: admin, Serve: with.fields((*call).putUser), DryRun: true},
+		{Method: del, Path: "users/{user}", Tag: admin, Serve: with((*call).deleteUser), DryRun: true},
 		{Method: get, Path: "users/{user}/permissions", Tag: admin, Serve: with((*call).listPermissions)},
 		{Method: get, Path: "users/{user}/topic-permissions", Tag: admin, Serve: with((*call).listTopicPermissions)},
 
@@ -70,13 +70,13 @@ func mainRoutes(with binder) []api.Route {
 
 		{Method: get, Path: "permissions", Tag: admin, Serve: with((*call).listPermissions)},
 		{Method: get, Path: "permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).getPermission)},
-		{Method: put, Path: "permissions/{vhost}/{user}", Tag: admin, Serve: with.fields((*call).putPermission), AnyVhost: true},
-		{Method: del, Path: "permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).deletePermission)},
+		{Method: put, Path: "permissions/{vhost}/{user}", Tag: admin, Serve: with.fields((*call).putPermission), AnyVhost: true, DryRun: true},
+		{Method: del, Path: "permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).deletePermission), DryRun: true},
 		{Method: get, Path: "topic-permissions", Tag: admin, Serve: with((*call).listTopicPermissions)},
 		{Method: get, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).getTopicPermissions)},
-		{Method: put, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with.fields((*call).putTopicPermission), AnyVhost: true},
-		{Method: del, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).deleteTopicPermissions)},
-		{Method: del, Path: "topic-permissions/{vhost}/{user}/{exchange}", Tag: admin, Serve: with((*call).deleteTopicPermissions)},
+		{Method: put, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with.fields((*call).putTopicPermission), AnyVhost: true, DryRun: true},
+		{Method: del, Path: "topic-permissions/{vhost}/{user}", Tag: admin, Serve: with((*call).deleteTopicPermissions), DryRun: true},
+		{Method: del, Path: "topic-permissions/{vhost}/{user}/{exchange}", Tag: admin, Serve: with((*call).deleteTopicPermissions), DryRun: true},
 
 		{Method: get, Path: "queues", Tag: anyUser, Serve: with((*call).listQueues)},
 		{Method: get, Path: "queues/{vhost}", Tag: anyUser, Serve: with((*call).listQueues)},
@@ -122,8 +122,8 @@ func mainRoutes(with binder) []api.Route {
 
 		{Method: get, Path: "definitions", Tag: admin, Serve: definitions.Export, Long: true},
 		{Method: get, Path: "definitions/{vhost}", Tag: admin, Serve: definitions.Export, Long: true},
-		{Method: post, Path: "definitions", Tag: admin, Serve: definitions.Import, BodyMax: definitions.FileMax, IsData: true, Long: true, DryRun: true},
-		{Method: post, Path: "definitions/{vhost}", Tag: admin, Serve: definitions.Import, BodyMax: definitions.FileMax, IsData: true, Long: true, DryRun: true},
+		{Method: post, Path: "definitions", Tag: admin, Serve: with((*call).importDefinitions), BodyMax: definitions.FileMax, IsData: true, Long: true, DryRun: true},
+		{Method: post, Path: "definitions/{vhost}", Tag: admin, Serve: with((*call).importDefinitions), BodyMax: definitions.FileMax, IsData: true, Long: true, DryRun: true},
 
 		{Method: get, Path: "overview", Tag: anyUser, Serve: with((*call).overview), Local: true},
 		{Method: get, Path: "cluster-name", Tag: anyUser, Serve: with((*call).clusterName), Local: true},
@@ -159,3 +159,5 @@ const (
 func bindRights(destination string) []api.Need {
 	return []api.Need{{Right: access.Bind, On: destination}, {Right: access.Read, On: "exchange"}}
 }
+
+func (c *call) importDefinitions() (any, error) { return definitions.Import(c.Call, c.Stats.Links) }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/definitions"
+	"github.com/polylog-broker/polylog/gateway/internal/preview"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -46,12 +47,18 @@ func (c *call) putUser(f *api.Fields) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	created, err := definitions.SetUser(c.Call, u, c.Request.Header.Get("If-None-Match") == "*")
-	return api.Stored(created), err
+	return c.changeAccess(func(t *access.Table) (api.Reply, error) {
+		created, err := definitions.SetUser(c.Call, t, u, c.Request.Header.Get("If-None-Match") == "*")
+		return api.Stored(created), err
+	})
 }
 
 func (c *call) deleteUser() (any, error) {
-	return api.NoContent, c.removeUser(c.Path["user"])
+	return c.changeAccess(func(t *access.Table) (api.Reply, error) { return api.NoContent, c.removeUser(t, c.Path["user"]) })
+}
+
+func (c *call) changeAccess(change func(*access.Table) (api.Reply, error)) (any, error) {
+	return preview.ChangeAccess(c.Call, c.Stats.Links, change)
 }
 
 // deleteUsers deletes several users, and skips those that do not exist.
@@ -64,7 +71,7 @@ func (c *call) deleteUsers(f *api.Fields) (any, error) {
 		return nil, f.Err
 	}
 	for _, name := range names {
-		if err := c.removeUser(name); err != nil && !isNotInTable(err) {
+		if err := c.removeUser(c.Table, name); err != nil && !isNotInTable(err) {
 			return nil, err
 		}
 	}

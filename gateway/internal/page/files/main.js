@@ -44,6 +44,20 @@ async function open() {
 
 addEventListener('hashchange', open)
 addEventListener('broker-warning', event => toast(/** @type {CustomEvent} */ (event).detail, { lasting: true }))
+// By the second click or a key's repeat, the button may belong to the next row or the next question.
+for (const type of ['click', 'keydown']) {
+  const dropRepeat = (/** @type {Event} */ event) => {
+    const isRepeat =
+      event instanceof KeyboardEvent
+        ? event.repeat && event.key === 'Enter'
+        : event instanceof MouseEvent && event.detail > 1
+    const on = event instanceof KeyboardEvent ? 'button, input' : 'button'
+    if (!isRepeat || !(event.target instanceof Element && event.target.closest(on))) return
+    event.preventDefault()
+    event.stopPropagation()
+  }
+  document.addEventListener(type, dropRepeat, { capture: true })
+}
 document.addEventListener('visibilitychange', () => document.hidden || reload())
 document.addEventListener('keydown', event => {
   const isTyping = event.target instanceof Element && event.target.matches('input, textarea, select, dialog *')

@@ -13,10 +13,12 @@ export class Refusal extends Error {
   /**
    * @param {number} status
    * @param {string} reason
+   * @param {Api.Effect[]} [effects] those of a change, if the user has not confirmed them
    */
-  constructor(status, reason) {
+  constructor(status, reason, effects) {
     super(reason)
     this.status = status
+    this.effects = effects
   }
 }
 
@@ -91,8 +93,9 @@ export const stale = { reason: '', at: -Infinity }
 /**
  * @param {string} url
  * @param {RequestInit} request
+ * @param {boolean} [asText] return a successful answer unparsed
  */
-async function call(url, request) {
+async function call(url, request, asText = false) {
   await login.refresh()
   const headers = new Headers(request.headers)
   headers.set('Polylog-Origin', location.origin) // proves the origin behind a proxy that rewrites Host
@@ -110,10 +113,11 @@ async function call(url, request) {
   if (response.status === 502 || response.status === 504) throw new Unreachable() // says a proxy
   const staleness = response.headers.get('Polylog-Stale')
   if (staleness) Object.assign(stale, { reason: staleness, at: performance.now() })
+  if (asText && response.ok) return text
   const isJSON = text !== '' && jsonType.test(response.headers.get('Content-Type') ?? '')
   const body = isJSON ? JSON.parse(text, keepLargeNumbers) : undefined
   const reason = body?.reason ?? body?.message
-  if (!response.ok) throw new Refusal(response.status, reason ?? (text.trim() || response.statusText))
+  if (!response.ok) throw new Refusal(response.status, reason ?? (text.trim() || response.statusText), body?.effects)
   const warning = response.headers.get('Polylog-Warning')
   if (warning) dispatchEvent(new CustomEvent('broker-warning', { detail: warning }))
   return body
@@ -141,6 +145,9 @@ export const get = (resource, query = {}) =>
     headers: { 'Polylog-Stale': 'allow' },
   })
 
+/** Returns a document of any size as it was sent. @param {string} resource @returns {Promise<string>} */
+export const getText = resource => call(`api/${resource}`, {}, true)
+
 /**
  * @param {'PUT' | 'POST' | 'PATCH' | 'DELETE'} method
  * @param {string} resource below /api/
@@ -148,7 +155,7 @@ export const get = (resource, query = {}) =>
  * @param {Record<string, string>} [headers]
  */
 export const send = (method, resource, body, headers) =>
-  call(`api/${resource}`, { method, headers, body: body && JSON.stringify(body) })
+  call(`api/${resource}`, { method, headers, body: body instanceof Blob ? body : body && JSON.stringify(body) })
 
 /**
  * Makes a change below /api/polylog/, whose routes take their parameters in the URL.
@@ -180,5 +187,14 @@ export const ifFound = answer =>
     throw error
   })
 
-/** A form for a new object asks this first, because a PUT would replace the old. @param {string} resource */
+/** @param {string} resource */
 export const exists = async resource => (await ifFound(get(resource))) !== undefined
+
+/**
+ * A form for a new object calls this first, because a PUT would accept or replace an existing one.
+ * @param {string} resource
+ * @param {string} what such as "queue orders"
+ */
+export async function requireNew(resource, what) {
+  if (await exists(resource)) throw new Error(`The ${what} already exists.`)
+}

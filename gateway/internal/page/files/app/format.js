@@ -65,14 +65,28 @@ export function moment(ms) {
   return Number.isNaN(local.getTime()) ? String(ms) : local.toISOString().replace('T', ' ').slice(0, -5)
 }
 
+const momentForm =
+  /^(\d{4}-\d\d-\d\d)(?:[ T]+(\d\d?):(\d\d)(:\d\d(?:\.\d{1,3})?)? *([AP]M)?)? *(?:(Z|UTC|GMT)|(?:UTC|GMT)?([+-]\d\d):?(\d\d)?)?$/i
+
 /**
- * Turns a local date and time into RFC 3339. It returns any other text as it is, for the broker to refuse.
+ * Turns a date and time into RFC 3339. Without a zone it is local. It returns any other text, and
+ * a time that does not exist, as it is, for the broker to refuse.
  * @param {string} text
  */
 export function parseMoment(text) {
-  const [date, time = '00:00'] = text.trim().split(/[ T]/)
-  return (/^\d{4}-\d\d-\d\d$/.test(date) && new Date(`${date}T${time}`).toJSON()) || text
+  const [, date, hours = '0', minutes = '00', seconds = ':00', half, utc, zoneHours, zoneMinutes = '00'] =
+    momentForm.exec(text.trim()) ?? []
+  if (!date || (half && !(Number(hours) >= 1 && Number(hours) <= 12))) return text
+  const hour = half ? (Number(hours) % 12) + (/p/i.test(half) ? 12 : 0) : Number(hours)
+  const typed = `${date}T${String(hour).padStart(2, '0')}:${minutes}${seconds}`
+  const zone = utc ? 'Z' : zoneHours ? `${zoneHours}:${zoneMinutes}` : ''
+  // Date moves February 30, and a time that daylight saving skips, to a later one.
+  const back = zone ? new Date(`${typed}Z`).toJSON() : moment(new Date(typed).getTime()).replace(' ', 'T')
+  return (back?.slice(0, 19) === typed.slice(0, 19) && new Date(typed + zone).toJSON()) || text
 }
+
+/** Returns a time locally and in UTC. @param {string} time in RFC 3339 */
+export const inBothZones = time => `${moment(Date.parse(time))} local time (${new Date(time).toJSON()})`
 
 /** Returns the local time of day. @param {number} ms since 1970 */
 export const clock = ms => moment(ms).slice(-8)

@@ -6,11 +6,14 @@ import { toasts } from '../parts/toast.js'
 import { address } from './address.js'
 import { Unreachable } from './api.js'
 import { h } from './dom.js'
-import { clock } from './format.js'
+import { clock, relative } from './format.js'
 import { logOut } from './login.js'
 import { toggleTheme } from './theme.js'
 import { hasTag, user } from './user.js'
 import { reload } from './visit.js'
+
+/** A view shows its age from this many milliseconds on. A quick one is loaded again before that. */
+const freshFor = 10_000
 
 /**
  * Shows the frame, with an empty place for the view.
@@ -22,6 +25,7 @@ export function showFrame(sections) {
   const links = offered.map(s => h('a', { href: address([Object.keys(s.views)[0]]) }, icon(s.icon), s.title))
   const main = h('main', { tabindex: -1 })
   const notice = h('div.away', { role: 'alert' })
+  const age = h('div.age')
   document.body.replaceChildren(
     h('button.skip', { onclick: () => main.focus() }, 'Skip to content'),
     h(
@@ -39,11 +43,19 @@ export function showFrame(sections) {
         h('button.quiet', { onclick: logOut, 'aria-label': 'Log out', title: 'Log out' }, icon('leave')),
       ),
     ),
-    h('div.content', notice, main),
+    h('div.content', notice, main, age),
     toasts,
   )
 
   let answered = Date.now()
+  const ageText = h('span')
+  age.append(ageText, button('Refresh', reload, 'quiet'))
+  const showAge = () => {
+    age.hidden = Date.now() - answered < freshFor || notice.hasChildNodes()
+    ageText.textContent = `Updated ${relative(answered)}`
+  }
+  showAge()
+  setInterval(showAge, 1000)
   return {
     main,
     loggedOut: () => location.reload(), // the login form then says why
@@ -62,6 +74,7 @@ export function showFrame(sections) {
       // A screen reader would read an equal notice out again.
       if (!error && !staleness) notice.replaceChildren()
       else if (!notice.firstChild?.isEqualNode(text)) notice.replaceChildren(text, button('Retry now', reload))
+      showAge()
     },
   }
 }

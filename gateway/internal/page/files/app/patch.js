@@ -2,6 +2,9 @@
 
 import { handlers } from './dom.js'
 
+/** An element is never reused for another key, so a focused button cannot come to mean another row. @param {Node} node */
+const keyOf = node => node instanceof Element && node.getAttribute('data-key')
+
 /**
  * Makes the children of `shown` equal to those of `drawn`, from which it takes nodes.
  * @param {Element} shown
@@ -14,7 +17,7 @@ export function patch(shown, drawn) {
   after.forEach((node, i) => {
     const old = before[i]
     if (!old) shown.append(node)
-    else if (old.nodeName !== node.nodeName) old.replaceWith(node)
+    else if (old.nodeName !== node.nodeName || keyOf(old) !== keyOf(node)) old.replaceWith(node)
     else if (old instanceof Element) patchElement(/** @type {HTMLElement} */ (old), /** @type {HTMLElement} */ (node))
     else if (old.nodeValue !== node.nodeValue) old.nodeValue = node.nodeValue
   })

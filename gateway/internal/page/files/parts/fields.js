@@ -1,7 +1,7 @@
 // The fields of forms, each with its label.
 
 import { h } from '../app/dom.js'
-import { user } from '../app/user.js'
+import { loadUser, user } from '../app/user.js'
 
 /** @typedef {Attributes & {hint?: string}} Options */
 
@@ -78,10 +78,21 @@ export function select(label, name, choices, { hint, ...attributes } = {}) {
 export const checkbox = (label, name, checked = false) =>
   h('label.check', h('input', { type: 'checkbox', name, checked }), label)
 
-/** Asks for the vhost if the user has a choice. @param {string} [value] */
+/** Asks for the vhost. The choices follow once the broker has listed them again. @param {string} [value] */
 export function vhostField(value) {
-  if (user.vhosts.length > 1) return select('Vhost', 'vhost', user.vhosts, { value })
-  return h('input', { type: 'hidden', name: 'vhost', value: user.vhosts[0] ?? '/' })
+  const field = select('Vhost', 'vhost', user.vhosts, { value, required: true })
+  const shown = /** @type {HTMLSelectElement} */ (field.querySelector('select'))
+  const addNew = () => {
+    const known = new Set([...shown.options].map(option => option.value))
+    shown.append(
+      ...choice(
+        user.vhosts.filter(vhost => !known.has(vhost)),
+        {},
+      ).children,
+    )
+  }
+  loadUser().then(addNew, () => {}) // submitting the form reports the error
+  return field
 }
 
 /**
@@ -102,27 +113,31 @@ export function pairsField(label, name, example, pairs = {}) {
 /** @param {string} text lines of name = value */
 export function parsePairs(text) {
   const lines = text.split(/\r?\n/).filter(line => line.trim() !== '')
-  return Object.fromEntries(
-    lines.map(line => {
-      const at = line.indexOf('=')
-      if (at < 0 || line.slice(0, at).trim() === '') throw new Error(`The line “${line}” is not name = value.`)
-      return [line.slice(0, at).trim(), parseValue(line.slice(at + 1).trim())]
-    }),
-  )
+  /** @type {Map<string, unknown>} */
+  const pairs = new Map()
+  for (const line of lines) {
+    const at = line.indexOf('=')
+    const name = line.slice(0, Math.max(at, 0)).trim()
+    if (name === '') throw new Error(`The line “${line}” is not name = value.`)
+    if (pairs.has(name)) throw new Error(`The name “${name}” is given twice.`)
+    pairs.set(name, parseValue(line.slice(at + 1).trim()))
+  }
+  return Object.fromEntries(pairs)
 }
 
 /** Returns a topic's settings as the API takes them, each as name=value. @param {string} text */
 export const parseSettings = text => Object.entries(parsePairs(text)).map(([name, value]) => `${name}=${value}`)
 
 /**
- * Reads JSON. Anything else is a text, and so is an integer that a double would round.
+ * Reads JSON. Anything else is a text, and so is a number that would not keep its digits, such as 1.10.
  * @param {string} text
  * @returns {unknown}
  */
 function parseValue(text) {
   try {
     const value = JSON.parse(text)
-    return typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER ? text : value
+    const isExact = String(value) === text && Math.abs(value) <= Number.MAX_SAFE_INTEGER
+    return typeof value === 'number' && !isExact ? text : value
   } catch {
     return text
   }

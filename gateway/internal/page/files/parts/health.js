@@ -48,8 +48,9 @@ export function stuckBadge(q, kind, out) {
   return badge(q.consumers === 0 && q.unacknowledged === 0 ? 'no consumers' : 'consumers busy', 'warn')
 }
 
-/** @param {{behind_rate?: number}} group */
-export const behindBadge = group => group.behind_rate !== undefined && badge('falling behind', 'warn')
+/** @param {{behind_rate?: number, rolled_back?: boolean}} group */
+export const behindBadge = group =>
+  group.rolled_back ? badge('rolled back') : group.behind_rate !== undefined && badge('falling behind', 'warn')
 
 /** @param {{behind_rate?: number}} group */
 export const growth = ({ behind_rate: n }) =>

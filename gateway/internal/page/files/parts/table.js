@@ -9,6 +9,8 @@ import { verbatim } from './fields.js'
 
 const pageSize = 50
 const typingPause = 200
+/** The fields that tell which object a row shows. */
+const identifying = 'vhost name user exchange queue reason partition offset kind operation object client_id'.split(' ')
 
 /**
  * @template T
@@ -29,6 +31,7 @@ export function table(rows, offered) {
   const line = (/** @type {T} */ row, /** @type {number} */ i) =>
     h(
       'tr',
+      { 'data-key': JSON.stringify(row, identifying) },
       columns.map(c => h(`td.${c.look ?? ''}`, c.cell(row, i))),
     )
   return h('div.scroll', h('table', h('thead', h('tr', columns.map(head))), h('tbody', rows.map(line))))

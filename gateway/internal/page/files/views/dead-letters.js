@@ -46,7 +46,8 @@ export async function loadOrigins(queue, scan) {
  * @param {Queue} queue
  * @param {Api.DeadLetters} letters
  */
-export function originsTable(queue, { origins, done, scanned, remaining }) {
+export function originsTable(queue, letters) {
+  const { origins, done, scanned, remaining } = letters
   const messages = (/** @type {Api.DeathOrigin} */ o) =>
     address(['topics', queue.vhost, queue.name, 'messages'], {
       state: 'ready',
@@ -75,8 +76,8 @@ export function originsTable(queue, { origins, done, scanned, remaining }) {
         title: 'Actions',
         look: 'buttons',
         cell: o => [
-          button('Redrive all', () => redriveAll(queue, o, done), 'quiet'),
-          button('Drop all', () => dropAll(queue, o, done), 'quiet.danger'),
+          button('Redrive all', () => redriveAll(queue, o, letters), 'quiet'),
+          button('Drop all', () => dropAll(queue, o, letters), 'quiet.danger'),
         ],
       },
     ]),
@@ -85,32 +86,32 @@ export function originsTable(queue, { origins, done, scanned, remaining }) {
 }
 
 /**
- * @param {Queue} queue
+ * Selects the letters that were counted, and none that have arrived since.
  * @param {Api.DeathOrigin} o
- * @param {boolean} isAll whether the count covers the whole queue
+ * @param {Api.DeadLetters} letters
  */
-const redriveAll = (queue, o, isAll) =>
+const thoseCounted = (o, letters) => ({ origin: o.queue, reason: o.reason, count: o.messages, before: letters.next })
+
+/** @typedef {(queue: Queue, o: Api.DeathOrigin, letters: Api.DeadLetters) => void} Action */
+
+/** @type {Action} */
+const redriveAll = (queue, o, letters) =>
   ask({
     title: queue.name === undelivered ? 'Retry delivery?' : `Redrive to ${o.queue}?`,
     content: h(
       'p',
-      h('strong', isAll ? '' : 'At least ', count(o.messages, 'dead letter')),
+      h('strong', count(o.messages, 'dead letter')),
       queue.name === undelivered
         ? ` (${o.reason}) from ${o.queue} will be sent to the intended destination.`
         : ` (${o.reason}) will be returned from ${queue.name} to ${o.queue}.`,
+      !letters.done && ' Messages that were not counted stay.',
     ),
     verb: 'Redrive',
-    submit: async () =>
-      redriven(await operate('POST', `${topicPath(queue)}/redrive`, { origin: o.queue, reason: o.reason })),
+    submit: async () => redriven(await operate('POST', `${topicPath(queue)}/redrive`, thoseCounted(o, letters))),
   })
 
-/**
- * Drops no more letters than the question has named.
- * @param {Queue} queue
- * @param {Api.DeathOrigin} o
- * @param {boolean} isAll
- */
-const dropAll = (queue, o, isAll) =>
+/** @type {Action} */
+const dropAll = (queue, o, letters) =>
   ask({
     title: `Drop the dead letters from ${o.queue}?`,
     content: h(
@@ -118,16 +119,12 @@ const dropAll = (queue, o, isAll) =>
       'This removes ',
       h('strong', count(o.messages, 'dead letter')),
       ` (${o.reason}) from ${queue.name}.`,
-      !isAll && ' Messages that were not counted are kept.',
+      !letters.done && ' Messages that were not counted are kept.',
     ),
     verb: 'Drop',
     destroys: true,
     async submit() {
-      const { dropped } = await operate('DELETE', `${topicPath(queue)}/dead-letters`, {
-        origin: o.queue,
-        reason: o.reason,
-        count: o.messages,
-      })
+      const { dropped } = await operate('DELETE', `${topicPath(queue)}/dead-letters`, thoseCounted(o, letters))
       return `Dropped ${count(dropped, 'dead letter')}.`
     },
   })

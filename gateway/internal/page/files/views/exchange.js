@@ -86,6 +86,10 @@ function verdict(tried) {
     tried.queues.length > 0
       ? badge(`reaches ${count(tried.queues.length, 'queue')}${delayed}`, 'good')
       : badge('reaches no queue', 'warn'),
+    Object.entries(tried.cut_over ?? {}).map(([queue, group]) => [
+      ' ',
+      badge(`${queue} is cut over to ${group}`, 'kafka'),
+    ]),
     tried.captures && [' ', badge(`captured by ${tried.captures.join(', ')}`, 'kafka')],
   ]
 }

@@ -1,7 +1,7 @@
 // The list of exchanges, and the form for a new one.
 
 import { address, go, here } from '../app/address.js'
-import { get, path, send } from '../app/api.js'
+import { get, path, requireNew, send } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { rate } from '../app/format.js'
 import { badge, button, chips, empty, exchangeLink, heading } from '../parts/blocks.js'
@@ -57,7 +57,9 @@ const newExchange = () =>
       verb: 'Create',
       async submit(v) {
         const exchange = { type: v.type, durable: true, internal: 'internal' in v, arguments: parsePairs(v.arguments) }
-        await send('PUT', path`exchanges/${v.vhost}/${v.name}`, exchange)
+        const resource = path`exchanges/${v.vhost}/${v.name}`
+        await requireNew(resource, `exchange ${v.name}`)
+        await send('PUT', resource, exchange)
         go(address(['exchanges', v.vhost, v.name]))
         return `Created the exchange ${v.name}.`
       },

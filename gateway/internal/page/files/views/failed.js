@@ -5,11 +5,12 @@ import { get, ifAllowed, ifFound, path } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { count, number } from '../app/format.js'
 import { loadUser, user } from '../app/user.js'
-import { card, empty, exchangeLink, heading, tabs, topicLink, when } from '../parts/blocks.js'
+import { button, card, empty, exchangeLink, groupLink, heading, tabs, topicLink, when } from '../parts/blocks.js'
 import { preview } from '../parts/body.js'
 import { table } from '../parts/table.js'
 import { chosenVhost, inVhost, vhostChoice, vhostColumn } from '../parts/vhost.js'
 import { counted, loadOrigins, originsTable } from './dead-letters.js'
+import { givenUp, redriveGroup } from './group-failures.js'
 import { LetterSearch } from './letter-search.js'
 
 /** Each vhost costs a call, so a view of all asks this many. */
@@ -34,6 +35,34 @@ async function fromVhosts(load) {
     vhosts.length > vhostsMax && h('p.muted', `These are the first ${vhostsMax} vhosts. Choose another to see it.`),
   ]
   return { found: answers.flatMap(answer => answer ?? []), notice }
+}
+
+/**
+ * Loads the topics in which share groups have failed records. The result draws them, or returns false.
+ * @param {(t: Api.Failures) => number} countOf
+ * @param {string} title of the count
+ */
+async function shareFailures(countOf, title) {
+  /** @type {Api.ListedGroup[]} */
+  const groups = await get(inVhost('polylog/groups'), { failed: true, columns: 'vhost,name,failures' })
+  const rows = groups.flatMap(({ vhost, name, failures = [] }) => failures.map(t => ({ ...t, vhost, name })))
+  const shown = rows.filter(t => countOf(t) > 0)
+  return () =>
+    shown.length > 0 &&
+    card(
+      'Share groups',
+      table(shown, [
+        { title: 'Group', cell: t => groupLink(t.vhost, t.name) },
+        vhostColumn(),
+        { title: 'Topic', cell: t => topicLink(t.vhost, t.topic) },
+        { title, look: 'number', cell: t => number(countOf(t)) },
+        {
+          title: 'Actions',
+          look: 'buttons',
+          cell: t => button('Redrive', () => redriveGroup(t.vhost, t.name, t), 'quiet'),
+        },
+      ]),
+    )
 }
 
 /** @param {Api.Named} queue */
@@ -69,12 +98,15 @@ export async function deadLettersView(visit) {
   const letters = await Promise.all(
     queues.slice(0, counted.queues).map(q => ifAllowed(ifFound(loadOrigins(q, counted.records)))),
   )
+  const shares = await shareFailures(givenUp, 'Dead-lettered or parked')
   const further = queues.filter((_, i) => !letters[i])
   return () => [
     head(),
     notice,
     answered.map(search => search.notice(answered.length > 1)),
+    shares(),
     queues.length === 0 &&
+      !shares() &&
       answered.every(search => search.done) &&
       h(
         'div.card',
@@ -111,18 +143,21 @@ export async function retryingView() {
   /** @type {Api.Page<Api.ListedTopic>} */
   const page = await get(inVhost('polylog/topics'), { page: 1, page_size: 50, sort: 'delayed', sort_reverse: true })
   const queues = page.items.filter(t => t.delayed > 0)
+  const shares = await shareFailures(t => t.retrying ?? 0, 'Waiting for a retry')
   return () => [
     head('retrying'),
-    h(
-      'div.card',
-      queues.length === 0
-        ? empty('No pending retries', 'With delayed retry, a queue waits before it redelivers a failed message.')
-        : table(queues, [
-            { title: 'Queue', cell: t => h('a.name', { href: failures(t) }, t.name) },
-            vhostColumn(),
-            { title: 'Waiting for a retry', look: 'number', cell: t => number(t.delayed) },
-          ]),
-    ),
+    shares(),
+    (queues.length > 0 || !shares()) &&
+      h(
+        'div.card',
+        queues.length === 0
+          ? empty('No pending retries', 'With delayed retry, a queue waits before it redelivers a failed message.')
+          : table(queues, [
+              { title: 'Queue', cell: t => h('a.name', { href: failures(t) }, t.name) },
+              vhostColumn(),
+              { title: 'Waiting for a retry', look: 'number', cell: t => number(t.delayed) },
+            ]),
+      ),
   ]
 }
 

@@ -7,6 +7,9 @@ import { badge, none } from '../parts/blocks.js'
 import { ask } from '../parts/dialog.js'
 import { select } from '../parts/fields.js'
 
+/** @param {Api.Failures} t */
+export const givenUp = t => (t.dead_lettered ?? 0) + (t.parked ?? 0)
+
 /** @param {Api.Progress} t */
 export const hasFailures = t => Boolean(t.retrying || t.dead_lettered || t.parked)
 
@@ -21,7 +24,7 @@ export const failures = t =>
 /**
  * @param {string} vhost
  * @param {string} group
- * @param {Api.Progress} t
+ * @param {Api.Failures} t
  */
 export const redriveGroup = (vhost, group, t) =>
   ask({
@@ -30,7 +33,7 @@ export const redriveGroup = (vhost, group, t) =>
       h(
         'p',
         'This delivers ',
-        h('strong', count((t.dead_lettered ?? 0) + (t.parked ?? 0), 'failed record')),
+        h('strong', count(givenUp(t), 'failed record')),
         ' again, to this group alone. The dead letters stay in the dead-letter topic.',
       ),
       t.retrying !== undefined &&
@@ -41,9 +44,11 @@ export const redriveGroup = (vhost, group, t) =>
     ],
     verb: 'Redrive',
     async submit(v) {
+      if (givenUp(t) === 0 && !v.include) return 'No record had failed for good.'
       /** @type {{redriven: number, gone: number}} */
       const done = await operate('POST', path`polylog/groups/${vhost}/${group}/redrive/${t.topic}`, {
         include: v.include,
+        count: givenUp(t) + (v.include ? (t.retrying ?? 0) : 0),
       })
       const gone = done.gone > 0 ? ` The topic no longer has ${count(done.gone, 'failed record')}.` : ''
       return `Redrove ${count(done.redriven, 'record')}.${gone}`

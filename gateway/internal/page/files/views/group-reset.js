@@ -1,11 +1,15 @@
 // Sets a group's offsets in a topic. The dry run is shown first.
 
-import { operate, path } from '../app/api.js'
+import { path } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { count, number, parseMoment } from '../app/format.js'
+import { inBothZones, number, parseMoment } from '../app/format.js'
 import { ask } from '../parts/dialog.js'
+import { propose } from '../parts/effects.js'
 import { input, select } from '../parts/fields.js'
 import { table } from '../parts/table.js'
+
+/** The offsets of more partitions may not fit into a URL. */
+const pinnedMax = 1000
 
 /** @param {Api.Position} p */
 export const committed = p => (p.committed < 0 ? 'none' : number(p.committed))
@@ -27,7 +31,7 @@ export const resetGroup = (vhost, group, topic) =>
       ]),
       h(
         'div.pairs',
-        input('Offset or time', 'at', { placeholder: '2026-01-31 08:00' }),
+        input('Offset or time', 'at', { placeholder: '2026-01-31 08:00', hint: 'Local, unless you add a zone.' }),
         input('Only in partition', 'partition', { type: 'number', min: 0 }),
       ),
     ],
@@ -36,17 +40,20 @@ export const resetGroup = (vhost, group, topic) =>
       const at = v.at.trim()
       if (Boolean(v.to) === Boolean(at))
         throw new Error('Fill in “Offset or time” if and only if you reset to an offset or a time.')
-      const query = { to: v.to || (/^\d+$/.test(at) ? at : parseMoment(at)), partition: v.partition }
-      const resource = path`polylog/groups/${vhost}/${group}/reset/${topic}`
-      /** @type {{before: Api.Progress, after: Api.Progress}} */
-      const { before, after } = await operate('POST', resource, { ...query, 'dry-run': true })
-      const skipped = before.lag - after.lag
-      const effect =
-        skipped > 0 ? `skip ${count(skipped, 'record')}` : `read ${count(Math.abs(skipped), 'record')} again`
-      return {
+      const isTime = !v.to && !/^\d+$/.test(at)
+      const to = v.to || (isTime ? parseMoment(at) : at)
+      return propose({
+        method: 'POST',
+        resource: path`polylog/groups/${vhost}/${group}/reset/${topic}`,
+        query: { to, partition: v.partition },
         title: `Reset ${group} in ${topic}?`,
-        content: [
-          h('p', 'Nothing has changed yet. The group would ', h('strong', effect), '.'),
+        verb: 'Reset',
+        about: (/** @type {Api.Reset} */ { before, after }) => [
+          h(
+            'p',
+            'Nothing has changed yet.',
+            Date.parse(to) && isTime ? [' The time is ', h('strong', inBothZones(to)), '.'] : '',
+          ),
           table(after.partitions, [
             { title: 'Partition', cell: (_, i) => i },
             { title: 'From', look: 'number', cell: (_, i) => committed(before.partitions[i]) },
@@ -54,12 +61,13 @@ export const resetGroup = (vhost, group, topic) =>
             { title: 'New lag', look: 'number', cell: p => number(p.lag) },
           ]),
         ],
-        verb: 'Reset',
-        destroys: skipped > 0,
-        async submit() {
-          await operate('POST', resource, query)
-          return `Reset the offsets of ${group}.`
+        // The end moves on while the user reads the question.
+        pinned({ after }) {
+          const offsets = after.partitions.map(p => p.committed)
+          if (v.partition) return { to: offsets[Number(v.partition)] }
+          return offsets.length <= pinnedMax ? { to: offsets.join(',') } : {}
         },
-      }
+        done: () => `Reset the offsets of ${group}.`,
+      })
     },
   })

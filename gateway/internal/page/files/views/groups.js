@@ -52,10 +52,10 @@ export async function groupsView() {
   ]
 }
 
-/** @type {Recorder<number>} */
 /** Marks the unread records that were deleted. @param {{missed?: number}} at */
 const missed = at => at.missed !== undefined && [' ', badge(`${number(at.missed)} missed`, 'bad')]
 
+/** @type {Recorder<number>} */
 const lags = new Recorder()
 
 /** @type {View} */
@@ -100,7 +100,11 @@ export async function groupView({ parts: [, vhost, name] }) {
   return () => [
     heading(name, {
       above: trail('Groups', 'groups', vhost),
-      beside: [badge(`${g.type} group`, 'kafka'), stateBadge(g.state), behindBadge(past)],
+      beside: [
+        badge(`${g.type} group`, 'kafka'),
+        stateBadge(g.state),
+        behindBadge({ ...past, rolled_back: g.topics.some(t => t.rolled_back) }),
+      ],
       actions: button('Delete', () => deleteGroup(vhost, g), 'danger'),
     }),
     figures(

@@ -1,7 +1,7 @@
 // The dialog that adds a shovel, a federation upstream or an MQTT bridge.
 
 import { here } from '../app/address.js'
-import { exists, path, send } from '../app/api.js'
+import { path, requireNew, send } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { ask } from '../parts/dialog.js'
 import { input, select, vhostField } from '../parts/fields.js'
@@ -111,7 +111,7 @@ function detailsStep(component) {
     async submit(v) {
       const resource = path`parameters/${component}/${v.vhost}/${v.name}`
       // A PUT would replace the existing link, and could discard its backlog.
-      if (await exists(resource)) throw new Error(`The ${title} ${v.name} already exists.`)
+      await requireNew(resource, `${title} ${v.name}`)
       await send('PUT', resource, { value: value(v) })
       return `Added the ${title} ${v.name}.`
     },

@@ -137,6 +137,7 @@ function liveState(s) {
     s.running && h('i.pulse'),
     !s.begun ? 'Connecting' : s.running ? 'Following' : 'Stopped',
     skipped,
+    s.removed > 0 && ` · ${number(s.removed)} were consumed or deleted before they could be shown`,
   )
 }
 

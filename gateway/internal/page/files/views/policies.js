@@ -1,18 +1,15 @@
 // Policies and operator policies.
 
 import { address, here } from '../app/address.js'
-import { exists, get, path, send } from '../app/api.js'
+import { path, requireNew } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { count, number } from '../app/format.js'
 import { hasTag } from '../app/user.js'
 import { button, chips, empty, heading, tabs } from '../parts/blocks.js'
-import { ask } from '../parts/dialog.js'
+import { ask, perform } from '../parts/dialog.js'
+import { propose, requireUnchanged } from '../parts/effects.js'
 import { input, pairsField, parsePairs, select, vhostField } from '../parts/fields.js'
-import { list, loadPage, table } from '../parts/table.js'
+import { list, loadPage } from '../parts/table.js'
 import { inVhost, vhostChoice, vhostColumn } from '../parts/vhost.js'
-
-/** A policy with one of these keys may remove messages or queues at once. */
-const removing = ['max-length', 'max-length-bytes', 'max-age', 'message-ttl', 'expires']
 
 /** @type {View} */
 export async function policiesView({ parts: [kind] }) {
@@ -84,63 +81,30 @@ const edit = (kind, old) =>
       const { name, vhost } = old ?? v
       const definition = parsePairs(v.definition)
       const resource = path`${kind}/${vhost}/${name}`
-      if (!old && (await exists(resource))) throw new Error(`The policy ${name} already exists.`)
-      const save = async () => {
-        await send('PUT', resource, {
-          pattern: v.pattern,
-          'apply-to': v.apply,
-          priority: Number(v.priority),
-          definition,
-        })
-        return `Saved the policy ${name}.`
-      }
-      const risky = removing.filter(key => key in definition)
-      const content = risky.length > 0 && (await atRisk(vhost, v.pattern, risky))
-      return content ? { title: `Apply ${name}?`, content, verb: 'Save', destroys: true, submit: save } : save()
+      await (old ? requireUnchanged(resource, old) : requireNew(resource, `policy ${name}`))
+      return propose({
+        method: 'PUT',
+        resource,
+        body: { pattern: v.pattern, 'apply-to': v.apply, priority: Number(v.priority), definition },
+        title: `Apply ${name}?`,
+        verb: 'Save',
+        done: () => `Saved the policy ${name}.`,
+      })
     },
   })
-
-/**
- * Names the longest queues that a limit may cut, or returns false if the pattern matches none.
- * @param {string} vhost
- * @param {string} pattern
- * @param {string[]} keys
- */
-async function atRisk(vhost, pattern, keys) {
-  const query = { page: 1, page_size: 5, name: pattern, use_regex: true, sort: 'messages', sort_reverse: true }
-  // The filter of lists refuses lookahead, which a policy may have.
-  /** @type {Api.Page<Api.Queue> | undefined} */
-  const page = await get(path`queues/${vhost}`, query).catch(() => undefined)
-  const matched = page ? `up to ${count(page.filtered_count, 'queue')}` : 'all queues that match'
-  return (
-    page?.filtered_count !== 0 && [
-      h(
-        'p',
-        `With ${keys.join(' and ')}, the broker may remove messages from `,
-        h('strong', matched),
-        '. A lower limit applies immediately.',
-      ),
-      page &&
-        table(page.items, [
-          { title: 'Longest queues', look: 'name', cell: q => q.name },
-          { title: 'Messages', look: 'number', cell: q => number(q.messages) },
-        ]),
-    ]
-  )
-}
 
 /**
  * @param {string} kind
  * @param {Api.Policy} p
  */
 const deletePolicy = (kind, p) =>
-  ask({
-    title: `Delete ${p.name}?`,
-    content: h('p', 'Matching queues and exchanges fall back to the next matching policy, or to their own arguments.'),
-    verb: 'Delete',
-    destroys: true,
-    async submit() {
-      await send('DELETE', path`${kind}/${p.vhost}/${p.name}`)
-      return `Deleted the policy ${p.name}.`
-    },
-  })
+  perform(() =>
+    propose({
+      method: 'DELETE',
+      resource: path`${kind}/${p.vhost}/${p.name}`,
+      title: `Delete ${p.name}?`,
+      verb: 'Delete',
+      about: () => h('p', 'Its queues and exchanges get the next matching policy, or only their own arguments.'),
+      done: () => `Deleted the policy ${p.name}.`,
+    }),
+  )

@@ -86,7 +86,10 @@ export function routesPicture(root, route) {
     h(
       'ul',
       from.branches.map(({ binding: b, to, fork }) => {
-        const isTaken = b ? matched.has(identity(b)) : route?.alternates.some(a => a.source === from.exchange.name)
+        const isCutOver = b?.destination_type === 'queue' && Object.hasOwn(route?.cut_over ?? {}, to)
+        const isTaken = b
+          ? matched.has(identity(b)) && !isCutOver
+          : route?.alternates.some(a => a.source === from.exchange.name)
         return h(
           `li.${route ? (isTaken ? 'taken' : 'passed') : ''}.${b ? '' : 'alternate'}`,
           h(

@@ -14,6 +14,8 @@ export class Search {
   remaining = 0
   /** How many records following has passed over, because they came too fast. */
   skipped = 0
+  /** How many records were deleted before following could show them. */
+  removed = 0
   done = false
   /** Whether the broker has answered once. */
   begun = false
@@ -62,6 +64,7 @@ export class Search {
       () => ({ offset: 'latest', count: bound.found, scan: 5000 }),
       async answer => {
         this.found = [...answer.messages.toReversed(), ...this.found].slice(0, following.kept)
+        this.removed += answer.removed ?? 0
         if (!answer.done) {
           this.skipped += answer.remaining
           this.#next = undefined

@@ -1,6 +1,7 @@
 // The navigation, and which view each address has.
 
 import { channelsView, connectionsView, connectionView } from './clients.js'
+import { definitionsView } from './definitions.js'
 import { diskView } from './disk.js'
 import { exchangeView } from './exchange.js'
 import { exchangesView } from './exchanges.js'
@@ -76,6 +77,7 @@ export const sections = [
     tag: 'administrator',
     views: { users: usersView, 'users/*': userView, vhosts: vhostsView },
   },
+  { title: 'Definitions', icon: 'file', tag: 'administrator', views: { definitions: definitionsView } },
 ]
 
 /** @param {string[]} parts of an address */

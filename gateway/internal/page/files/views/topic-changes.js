@@ -1,10 +1,11 @@
 // Pausing, purging, deleting a topic, and changing its settings. Each question has fresh figures.
 
 import { address, go } from '../app/address.js'
-import { get, ifAllowed, operate, Refusal } from '../app/api.js'
+import { get, ifAllowed, operate } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { count, sum } from '../app/format.js'
 import { perform } from '../parts/dialog.js'
+import { propose } from '../parts/effects.js'
 import { input, pairsField, parseSettings } from '../parts/fields.js'
 import { loadTopic, topicPath } from './topic-load.js'
 
@@ -44,12 +45,6 @@ const alsoDestroyed = plan =>
     ? setAside(plan) && ['It also deletes ', h('strong', setAside(plan)), '. ']
     : 'It also deletes any parked dead letters, and the queue’s messages in __undelivered. '
 
-/** A queue that cannot be purged now, or not by this user, may still be deleted. @param {Error} error */
-function uncounted(error) {
-  if (error instanceof Refusal) return undefined
-  throw error
-}
-
 /** @param {Api.Topic} topic */
 export const purge = topic =>
   perform(async () => {
@@ -79,40 +74,27 @@ export const purge = topic =>
     }
   })
 
-/** @param {Api.Topic} topic */
-export const deleteTopic = topic =>
-  perform(async () => {
-    const t = await loadTopic(topic.vhost, topic.name)
-    const aside = t.kind === 'queue' && alsoDestroyed(await callPurge(t, true).catch(uncounted))
-    const readers = `${count(t.queue?.consumers ?? 0, 'consumer')}, ${count(t.groups.length, 'group')} and ${count(t.sessions, 'MQTT session')}`
-    return {
+/** @param {Api.Topic} t */
+export const deleteTopic = t =>
+  perform(() =>
+    propose({
+      method: 'DELETE',
+      resource: topicPath(t),
       title: `Delete ${t.name}?`,
-      content: h(
-        'p',
-        'This deletes ',
-        h('strong', count(t.records, 'record')),
-        ` for all protocols, and cannot be undone. It has ${readers}. `,
-        aside,
-        'Its records that are delayed with x-delay are also deleted.',
-      ),
       verb: 'Delete',
-      destroys: true,
-      async submit() {
-        await operate('DELETE', topicPath(t))
+      about: () => h('p', 'This deletes it with its bindings, for all protocols, and cannot be undone.'),
+      done() {
         go(address(['topics']))
         return `Deleted ${t.name}.`
       },
-    }
-  })
+    }),
+  )
 
 /** Kafka's largest number. */
 const unlimited = '9223372036854775807'
 
 /** @param {Api.Setting} s */
 export const defaultOf = s => (s.default === unlimited ? 'no limit' : s.default)
-
-/** A change of one of these may remove records at once. */
-const removing = /^(retention\.|cleanup\.policy|ack\.policy)/
 
 /** @param {Api.Topic} t */
 export const changeSettings = t =>
@@ -150,21 +132,14 @@ export const changeSettings = t =>
           ...further,
         ]
         const reset = changes.filter(name => values[name] === '')
-        const save = async () => {
-          /** @type {{warnings?: string[]}} */
-          const saved = await operate('PATCH', topicPath(t), { partitions: values.partitions, setting, reset })
-          return ['Saved the settings.', ...(saved.warnings ?? []).map(w => `Warning: ${w}.`)].join(' ')
-        }
-        const risky = [...changes, ...further].filter(name => removing.test(name))
-        const { records } = await loadTopic(t.vhost, t.name)
-        if (risky.length === 0 || records === 0) return save()
-        const content = h(
-          'p',
-          `With the new ${risky.join(' and ')}, the broker may remove any of the `,
-          h('strong', count(records, 'record')),
-          ' immediately.',
-        )
-        return { title: `Change the retention of ${t.name}?`, content, verb: 'Save', destroys: true, submit: save }
+        return propose({
+          method: 'PATCH',
+          resource: topicPath(t),
+          query: { partitions: values.partitions, setting, reset },
+          title: `Change the settings of ${t.name}?`,
+          verb: 'Save',
+          done: saved => ['Saved the settings.', ...(saved.warnings ?? []).map(w => `Warning: ${w}.`)].join(' '),
+        })
       },
     }
   })

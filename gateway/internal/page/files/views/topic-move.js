@@ -4,6 +4,7 @@ import { operate } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { count, number, sum } from '../app/format.js'
 import { ask, perform } from '../parts/dialog.js'
+import { warningsOf } from '../parts/effects.js'
 import { input } from '../parts/fields.js'
 import { table } from '../parts/table.js'
 import { topicPath } from './topic-load.js'
@@ -44,7 +45,7 @@ async function dryRun(t, direction, whereTo) {
         { title: 'Messages waiting', look: 'number', cell: p => number(p.waiting) },
       ]),
       open > 0 && h('p', `The broker first waits up to 30 s for ${count(open, 'unsettled message')}.`),
-      ...warnings.map(warning => h('p', h('strong', 'Warning: '), `${warning}.`)),
+      warningsOf(plan),
     ],
     verb: 'Switch',
     async submit() {

@@ -77,7 +77,11 @@ export async function topicView({ parts: [, vhost, name], query }) {
             number(t.slowest_reader.records),
             `acknowledged, but not read by the ${t.slowest_reader.kind} ${t.slowest_reader.name ?? ''}`,
           ]
-        : false,
+        : forReplays(t) > 0 && [
+            'Kept',
+            number(forReplays(t)),
+            'acknowledged, for consumers that start late or go back',
+          ],
       t.remote ? ['In the bucket', bytes(t.remote.bytes), `${bytes(t.remote.local_bytes)} local`] : false,
       ['In', rate(rates.in), 'by all protocols'],
       ...outFigures(t, queue?.polylog),
@@ -333,3 +337,7 @@ function settingsCard(t, settings) {
     button('Change', () => changeSettings(t)),
   )
 }
+
+/** Counts the acknowledged records that an until-read queue keeps. @param {Api.Topic} t */
+const forReplays = ({ ack_policy, records, queue: q }) =>
+  q && ack_policy === 'until-read' ? records - q.ready - q.unacknowledged - q.delayed : 0

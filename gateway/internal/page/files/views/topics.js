@@ -1,7 +1,7 @@
 // The lists of queues and of all topics, and the forms for new ones.
 
 import { address, go, here } from '../app/address.js'
-import { operate, path, send } from '../app/api.js'
+import { operate, path, requireNew, send } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { bytes, number, rate } from '../app/format.js'
 import { badge, button, empty, heading, topicLink } from '../parts/blocks.js'
@@ -85,7 +85,7 @@ const lagColumn = {
   title: 'Kafka lag',
   sort: 'lag',
   look: 'number',
-  cell: t => number(t.groups > 0 ? t.lag : undefined),
+  cell: t => number(t.cutover ? t.cutover.lag : t.groups > 0 ? t.lag : undefined),
 }
 
 /** @type {import('../parts/table.js').Column<Api.ListedTopic>[]} */
@@ -104,9 +104,11 @@ const rateColumns = [
 /** @param {Api.ListedTopic} t */
 const listBadges = t => [stateBadges(t), importBadge(t), captureBadge(t), stuckBadge(t, t.kind, t.out_rate)]
 
-/** @param {{paused: boolean, moved_to: string} | null} queue */
-export const stateBadges = queue =>
-  queue?.moved_to ? badge(`cut over to ${queue.moved_to}`, 'kafka') : queue?.paused && badge('paused', 'warn')
+/** @param {Pick<Api.Depths, 'paused' | 'moved_to' | 'cutover'> | null} queue */
+export function stateBadges(queue) {
+  const group = queue?.moved_to || queue?.cutover?.group
+  return [group && badge(`cut over to ${group}`, 'kafka'), queue?.paused && !queue.moved_to && badge('paused', 'warn')]
+}
 
 /** @param {{importing?: boolean}} t */
 export const importBadge = t => t.importing && badge('importing', 'warn')
@@ -153,6 +155,7 @@ export const newTopic = kind =>
     content: [input('Name', 'name', { required: true }), vhostField(here().query.vhost), forms[kind].fields()],
     verb: 'Create',
     async submit(values) {
+      await requireNew(path`polylog/topics/${values.vhost}/${values.name}`, `queue or topic ${values.name}`)
       await forms[kind].create(values)
       go(address([here().parts[0] === 'queues' ? 'queues' : 'topics', values.vhost, values.name]))
       return `Created the ${kind} ${values.name}.`

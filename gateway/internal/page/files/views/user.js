@@ -1,16 +1,17 @@
 // One user with its permissions.
 
 import { address, go } from '../app/address.js'
-import { get, login, path, send } from '../app/api.js'
+import { get, ifFound, login, path } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { count } from '../app/format.js'
 import { authorization } from '../app/login.js'
 import { user } from '../app/user.js'
 import { badge, button, card, heading, none } from '../parts/blocks.js'
-import { ask } from '../parts/dialog.js'
+import { ask, perform } from '../parts/dialog.js'
+import { propose, requireUnchanged } from '../parts/effects.js'
 import { input, vhostField } from '../parts/fields.js'
 import { table } from '../parts/table.js'
-import { writeRightsCard } from './user-writes.js'
+import { grantCards } from './user-grants.js'
+import { patternFields } from './user-matches.js'
 import { fixedBadge, tagsField } from './users.js'
 
 /** The two kinds of permissions. Each right is a regular expression. */
@@ -20,9 +21,8 @@ const kinds = [
     title: 'Permissions',
     noun: 'permission',
     rights: ['configure', 'write', 'read'],
-    about:
-      'Each is a regular expression that matches names of queues, topics, exchanges and groups. An empty one allows nothing.',
-    ifNone: 'The user has no permission in any vhost.',
+    about: 'Each is a regular expression over names. An empty one allows nothing.',
+    ifNone: 'The user has no permission patterns. Only the ACLs and rules below give it access.',
   },
   {
     resource: 'topic-permissions',
@@ -42,10 +42,10 @@ const capital = word => word[0].toUpperCase() + word.slice(1)
 
 /** @type {View} */
 export async function userView({ parts: [, name] }) {
-  /** @type {[Api.User, Api.WriteRight[], ...Api.Permission[][]]} */
-  const [u, writeRights, ...granted] = await Promise.all([
+  /** @type {[Api.User, Api.Grants, ...Api.Permission[][]]} */
+  const [u, grants, ...granted] = await Promise.all([
     get(path`users/${name}`, { columns: 'name,tags,polylog' }),
-    get(path`polylog/users/${name}/write-rights`),
+    get('polylog/grants', { user: name }),
     ...kinds.map(kind => get(path`users/${name}/${kind.resource}`)),
   ])
   const mayChange = !u.polylog.in_settings
@@ -53,19 +53,16 @@ export async function userView({ parts: [, name] }) {
     heading(name, {
       above: h('a', { href: address(['users']) }, 'Users'),
       beside: [u.tags.map(tag => badge(tag, 'ready')), fixedBadge(u)],
-      actions: mayChange && [
-        button('Delete', () => deleteUser(name, granted.flat().length), 'danger'),
-        button('Change', () => changeUser(u)),
-      ],
+      actions: mayChange && [button('Delete', () => deleteUser(name), 'danger'), button('Change', () => changeUser(u))],
     }),
     kinds.map((kind, i) =>
       card(
         kind.title,
         granted[i].length > 0 ? permissionsTable(kind, granted[i], mayChange) : none(kind.ifNone),
-        mayChange && button('Grant', () => grant(kind, name, granted[i])),
+        mayChange && button('Grant', () => grant(kind, name)),
       ),
     ),
-    writeRightsCard(name, writeRights),
+    grantCards(name, grants),
   ]
 }
 
@@ -86,7 +83,7 @@ const permissionsTable = (kind, permissions, mayChange) =>
       title: 'Actions',
       look: 'buttons',
       cell: p => [
-        button('Change', () => grant(kind, p.user, permissions, p), 'quiet'),
+        button('Change', () => grant(kind, p.user, p), 'quiet'),
         button('Revoke', () => revoke(kind, p), 'quiet.danger'),
       ],
     },
@@ -95,53 +92,56 @@ const permissionsTable = (kind, permissions, mayChange) =>
 /**
  * @param {Kind} kind
  * @param {string} name
- * @param {Api.Permission[]} granted
- * @param {Api.Permission} [old] the one of them that is changed
+ * @param {Api.Permission} [old]
  */
-const grant = (kind, name, granted, old) =>
+function grant(kind, name, old) {
+  const patterns = kind.rights.filter(right => right !== 'exchange')
+  const { fields, update } = patternFields(name, patterns, old)
   ask({
     title: `${capital(kind.noun)} of ${name}${old ? ` in ${old.vhost}` : ''}`,
-    content: [
+    content: h(
+      'div.fields',
+      { oninput: update },
       h('p.muted', kind.about),
       !old && vhostField(),
-      kind.rights.map(right => {
-        const isName = right === 'exchange'
-        return input(capital(right), right, {
-          value: old?.[right] ?? (isName ? 'amq.topic' : '.*'),
-          readonly: isName && Boolean(old),
-        })
-      }),
-    ],
+      kind.rights.includes('exchange') &&
+        input('Exchange', 'exchange', { value: old?.exchange ?? 'amq.topic', readonly: Boolean(old) }),
+      fields,
+    ),
     verb: 'Grant',
     async submit({ vhost = old?.vhost ?? '', ...rights }) {
+      const resource = path`${kind.resource}/${vhost}/${name}`
+      if (old) await requireUnchanged(resource, old)
       // The form proposes all rights, which must not replace narrower ones unnoticed.
-      if (!old && granted.some(p => p.vhost === vhost && p.exchange === rights.exchange))
+      else if ([(await ifFound(get(resource))) ?? []].flat().some(p => p.exchange === rights.exchange))
         throw new Error(`${name} already has this ${kind.noun}. Change the existing one.`)
-      await send('PUT', path`${kind.resource}/${vhost}/${name}`, rights)
-      return `Granted the ${kind.noun}.`
+      return propose({
+        method: 'PUT',
+        resource,
+        body: rights,
+        title: `Change the access of ${name}?`,
+        verb: 'Grant',
+        done: () => `Granted the ${kind.noun} in ${vhost}.`,
+      })
     },
   })
+}
 
 /**
  * @param {Kind} kind
  * @param {Api.Permission} p
  */
 const revoke = (kind, p) =>
-  ask({
-    title: `Revoke the ${kind.noun} of ${p.user} in ${p.vhost}?`,
-    content: h(
-      'p',
-      p.exchange
-        ? `The user may then use all routing keys of ${p.exchange}.`
-        : 'The user’s consumers there are cancelled.',
-    ),
-    verb: 'Revoke',
-    destroys: true,
-    async submit() {
-      await send('DELETE', path`${kind.resource}/${p.vhost}/${p.user}` + (p.exchange ? path`/${p.exchange}` : ''))
-      return `Revoked the ${kind.noun}.`
-    },
-  })
+  perform(() =>
+    propose({
+      method: 'DELETE',
+      resource: path`${kind.resource}/${p.vhost}/${p.user}` + (p.exchange ? path`/${p.exchange}` : ''),
+      title: `Revoke the ${kind.noun} of ${p.user} in ${p.vhost}?`,
+      verb: 'Revoke',
+      about: () => p.exchange && h('p', `The user may then use all routing keys of ${p.exchange}.`),
+      done: () => `Revoked the ${kind.noun}.`,
+    }),
+  )
 
 /** @param {Api.User} u */
 const changeUser = u =>
@@ -156,32 +156,33 @@ const changeUser = u =>
       tagsField(u.tags),
     ],
     verb: 'Save',
-    async submit({ password, tags }) {
-      await send('PATCH', path`polylog/users/${u.name}`, { password: password || undefined, tags })
-      if (password && u.name === user.name) login.keep(authorization(u.name, password))
-      return `Updated ${u.name}.`
-    },
+    submit: ({ password, tags }) =>
+      propose({
+        method: 'PATCH',
+        resource: path`polylog/users/${u.name}`,
+        // Another administrator may have changed the tags since they were shown.
+        body: { password: password || undefined, ...(tags !== u.tags.join(', ') && { tags, expected_tags: u.tags }) },
+        title: `Change the access of ${u.name}?`,
+        verb: 'Save',
+        done() {
+          if (password && u.name === user.name) login.keep(authorization(u.name, password))
+          return `Updated ${u.name}.`
+        },
+      }),
   })
 
-/**
- * @param {string} name
- * @param {number} permissions
- */
-const deleteUser = (name, permissions) =>
-  ask({
-    title: `Delete ${name}?`,
-    content: h(
-      'p',
-      'This removes ',
-      h('strong', count(permissions, 'permission')),
-      ' and closes the user’s connections.',
-      name === user.name && ' You are logged in as this user.',
-    ),
-    verb: 'Delete',
-    destroys: true,
-    async submit() {
-      await send('DELETE', path`users/${name}`)
-      go(address(['users']))
-      return `Deleted ${name}.`
-    },
-  })
+/** @param {string} name */
+const deleteUser = name =>
+  perform(() =>
+    propose({
+      method: 'DELETE',
+      resource: path`users/${name}`,
+      title: `Delete ${name}?`,
+      verb: 'Delete',
+      about: () => name === user.name && h('p', 'You are logged in as this user.'),
+      done() {
+        go(address(['users']))
+        return `Deleted ${name}.`
+      },
+    }),
+  )

@@ -34,14 +34,16 @@ export const tagsField = (tags = []) =>
 
 /** @type {View} */
 export async function usersView() {
-  /** @type {[Api.Page<Api.User>, Api.Permission[], Api.WriteRight[]]} */
-  const [page, permissions, writeRights] = await Promise.all([
+  /** @type {[Api.Page<Api.User>, Api.Permission[], Api.Grants]} */
+  const [page, permissions, { acls, mqtt_rules }] = await Promise.all([
     loadPage('users', { columns: 'name,tags,polylog' }),
     get('permissions', { columns: 'user,vhost' }),
-    get('polylog/write-rights'),
+    get('polylog/grants'),
   ])
+  const grants = [...acls.filter(a => !a.deny), ...mqtt_rules.filter(r => r.access !== 'deny')]
   const vhostsOf = (/** @type {Api.User} */ u) => {
-    const names = new Set([...permissions, ...writeRights].filter(p => p.user === u.name).map(p => p.vhost))
+    const granted = grants.filter(g => g.principal === u.name || g.principal === '*')
+    const names = new Set([...permissions.filter(p => p.user === u.name), ...granted].map(p => p.vhost))
     const vhosts = [...names].map(name => h('code', name))
     if (vhosts.length === 0) return h('span.muted', 'none')
     return h(

@@ -1,7 +1,7 @@
 // The list of vhosts.
 
 import { address } from '../app/address.js'
-import { exists, get, path, send } from '../app/api.js'
+import { get, path, requireNew, send } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { count, number } from '../app/format.js'
 import { loadUser } from '../app/user.js'
@@ -48,7 +48,7 @@ const newVhost = () =>
     ],
     verb: 'Create',
     async submit({ name, ...vhost }) {
-      if (await exists(path`vhosts/${name}`)) throw new Error(`The vhost ${name} already exists.`)
+      await requireNew(path`vhosts/${name}`, `vhost ${name}`)
       await send('PUT', path`vhosts/${name}`, vhost)
       await loadUser()
       return `Created the vhost ${name}.`

@@ -1,0 +1,50 @@
+package cli
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/internal/api"
+	"github.com/polylog-broker/polylog/gateway/internal/printable"
+)
+
+const dryRunHeader = "Dry-Run"
+
+// guarded adds -dry-run and -force to a command that can lose messages or access. The node refuses
+// an effect that the command does not name.
+func guarded(define func(*flag.FlagSet) apiAction) func(*flag.FlagSet) apiAction {
+	return func(fs *flag.FlagSet) apiAction {
+		act := define(fs)
+		dryRun := fs.Bool("dry-run", false, "show the effects, and change nothing")
+		force := fs.Bool("force", false, "accept effects that the command does not name, such as dropped messages or stopped links")
+		return func(r *apiRequest) error {
+			r.header.Set(api.ConfirmedHeader, api.ConfirmNamed)
+			if *force {
+				r.header.Set(api.ConfirmedHeader, api.ConfirmAll)
+			}
+			if *dryRun {
+				r.header.Set(dryRunHeader, "true")
+			}
+			err := act(r)
+			if refused, ok := errors.AsType[*statusError](err); ok && refused.status == http.StatusConflict && strings.HasPrefix(refused.text, api.Unconfirmed) {
+				return fmt.Errorf("%w\n-dry-run lists all effects, and -force accepts them", err)
+			}
+			return err
+		}
+	}
+}
+
+// printEffects prints the effects in a response, if there are any.
+func printEffects(w io.Writer, answer []byte) {
+	var p api.Preview
+	if json.Unmarshal(answer, &p) == nil {
+		for _, e := range p.Effects {
+			fmt.Fprintln(w, "effect:", printable.Line(e.Text))
+		}
+	}
+}
