@@ -134,3 +134,27 @@ func TestEachTargetChoosesThePartitionByItself(t *testing.T) {
 		}
 	}
 }
+
+// A node of a cluster fills a response in another way than a single node.
+func TestAFailingJobDoesNotStopAShareWorkerInACluster(t *testing.T) {
+	t.Parallel()
+	sim.Needed(t)
+	sim.Test(t)
+	b := harness.StartCluster(t, harness.ClusterOptions{}).Nodes[0]
+	conn := client.DialAMQP(t, b)
+	client.Declare(t, client.OpenChannel(t, conn), "jobs", nil)
+	client.PublishConfirmed(t, conn, "jobs", client.Numbered("job", 100)...)
+	worker := client.ClusterKafka(t, b, kgo.ShareGroup("jobs"), kgo.ConsumeTopics("jobs"), kgo.ShareMaxRecords(10), kgo.ShareMaxRecordsStrict())
+	for done, failures := 0, 0; done < 99; {
+		for _, r := range worker.PollFetches(t.Context()).Records() {
+			if r.Offset > 0 {
+				done++
+			} else if failures++; failures > 30 {
+				t.Fatalf("only %d jobs are done after %d failures", done, failures)
+			} else {
+				r.Ack(kgo.AckRelease)
+			}
+		}
+		must(t, worker.FlushAcks(t.Context()))
+	}
+}

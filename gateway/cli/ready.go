@@ -59,10 +59,10 @@ func runReady(ctx context.Context, env Env, args []string) int {
 // because the configuration may be incomplete without the broker's command-line flags.
 func readyAddress(given, file string) (string, error) {
 	listen := cmp.Or(given, os.Getenv(config.EnvPrefix+"HTTP_LISTEN"))
-	if listen == "" && file == "" {
-		listen = strings.TrimPrefix(os.Getenv(config.ClientHTTPEnv), "http://")
+	if client := os.Getenv(config.ClientHTTPEnv); listen == "" && file == "" && !strings.HasPrefix(client, "https://") {
+		listen = strings.TrimSuffix(strings.TrimPrefix(client, "http://"), "/")
 	}
-	if listen == "" || strings.HasPrefix(listen, "https://") {
+	if listen == "" {
 		c, err := config.Load(file, os.Environ(), nil)
 		if err != nil {
 			return "", err

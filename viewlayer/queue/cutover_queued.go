@@ -61,6 +61,9 @@ func (c *cutoverRun) findQueued(ctx context.Context) error {
 		if each.q.Consumers() > 0 {
 			return each.q.refuseMove("has consumers, which would get the same messages as the group; stop them for -unread queued")
 		}
+		if v.countWaiting(ofTopic(retryPrefix, each.topic.ID)) > 0 {
+			return waitReason("some of its messages wait for a retry")
+		}
 		if err := each.q.Peek(ctx, Position{Partition: AllPartitions}, oldest.note); err != nil {
 			return err
 		}

@@ -92,7 +92,7 @@ def amqp_to_kafka():
         equal([(k, v) for k, v in headers if k not in tables], [
             ("text", "grüße".encode()), ("yes", b"true"), ("no", b"false"), ("int", b"-7"), ("long", str(1 << 40).encode()), ("none", None),
             ("content-type", b"application/json"), ("content-encoding", b"utf-8"), ("correlation-id", b"c-1"), ("reply-to", b"answers"),
-            ("message-id", b"m-1"), ("type", b"kind"), ("app-id", b"shop"),
+            ("message-id", b"m-1"), ("type", b"kind"), ("app-id", b"shop"), ("user-id", b"guest"),
         ], "headers")
         equal((keyed.key(), keyed.value(), plain(keyed.headers())), (b"the key", b"keyed", [("other", b"x")]), "record with a key")
         equal((empty.key(), empty.value(), plain(empty.headers())), (None, b"", []), "record of an empty body")

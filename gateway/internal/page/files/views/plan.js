@@ -94,7 +94,8 @@ function service(vhost, q) {
     h('h3', topicLink(vhost, q.name), ' ', q.done && badge('switched', 'kafka')),
     h(
       'div.ways',
-      q.stays && h('p.muted', `It stays, because ${q.stays === 'link' ? 'a link uses it' : `it is a ${q.stays} queue`}.`),
+      q.stays &&
+        h('p.muted', `It stays, because ${q.stays === 'link' ? 'a link uses it' : `it is a ${q.stays} queue`}.`),
       q.share && h('p', `Share group ${q.group} reads the queue, with its retries and dead letters.`),
       commands(q.share, 'Prepare'),
       q.share && !q.done && h('p', 'Replace the workers one at a time. Release to retry, and reject to dead-letter.'),
