@@ -123,7 +123,8 @@ func (c *cutoverRun) startOffsets(t *topic.Topic) (offsets []int64, _ error) {
 	}
 	if start == startUndecided && unread > 0 && c.queues.haveHadMessages() {
 		return nil, c.q.refuseMove(fmt.Sprintf("is not cut over to topic %q, because group %.255q has not read %d of its records, which the queue may not have had; "+
-			"add -unread keep to leave them to the group, or -unread skip if the queue's consumers have got them", t.Name, c.Group, unread))
+			"add -unread keep to leave them to the group, -unread skip if the queue's consumers have got them, "+
+			"or -unread queued if the group has already replaced those consumers", t.Name, c.Group, unread))
 	}
 	return offsets, nil
 }

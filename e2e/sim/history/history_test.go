@@ -123,7 +123,7 @@ func TestEveryCheckJudges(t *testing.T) {
 		"for 30s; queue a; with a ttl; write a amqp ann; queue b; read b amqp; read b amqp10; 0s+20s grant a":                 1,
 		"for 1s; queue a; queue b; write a amqp; write b amqp; read a amqp; read b amqp-tx; 0s+300ms rush a; 0s+300ms rush b": 1,
 		"queue a; with a direct; " + briefRounds:             1,
-		"0s+1s work":                                         1,
+		"0s+1s work; 0s+1s swap":                             1,
 		"0s+0s leave; 0s+0s glance; 0s+0s admin; 0s+0s heap": 1,
 		"queue a; write a amqp; read a no-ack; 0s+0s call":   1,
 		"0s+5s both; 0s+0s back; 3s+1s kill confirming":      1,
