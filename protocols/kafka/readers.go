@@ -43,7 +43,7 @@ func (c *connection) markSubscribed(groupName string, names []string) error {
 		return errtype.Is[*topic.UnknownError](err)
 	}
 	if slices.ContainsFunc(names, isMissing) { // first, so that a concurrent declaration sees it or is seen
-		topics.NoteTopicSearch(c.ctx, c.namespace)
+		topics.NoteMissingTopic(c.ctx, c.namespace)
 	}
 	var queues []*topic.Topic
 	for _, name := range names {

@@ -57,6 +57,9 @@ func (p *Principal) Watch(changed func()) (stop func()) {
 	}
 }
 
+// Generation returns a number that rises with every change of a user or a grant.
+func (t *Table) Generation() uint64 { return t.shared.Load() + t.generations[everyChange].Load() }
+
 // awaitExpiry sets the timer of a token. It sets it again if the clock was set back meanwhile. The
 // caller holds the lock of the watches.
 func (p *Principal) awaitExpiry(w *watch) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -14,7 +15,17 @@ import (
 // time at which any client of the namespace last looked for topics, in Unix milliseconds, and the
 // queues that are declared soon afterwards begin with a reader mark.
 
-const searchedPrefix = "searched/"
+const (
+	searchedPrefix = "searched/"
+	// byName follows the namespace in a second key. Only a client that asks by name finds an
+	// auto-delete queue, so lists of topics do not make those queues keep records.
+	byName = "\x00"
+)
+
+// NoteMissingTopic is like NoteTopicSearch, for a client that has asked for a topic by name.
+func (c *Catalog) NoteMissingTopic(ctx context.Context, namespace string) {
+	c.NoteTopicSearch(ctx, namespace+byName)
+}
 
 // NoteTopicSearch records that a client may read queues that do not exist yet. It writes at most
 // ten times within the discovery time. It cannot fail, because clients need metadata most during an
@@ -49,9 +60,11 @@ func (c *Catalog) storeNotedSearches(ctx context.Context) error {
 	return nil
 }
 
-// IsSearched reports whether NoteTopicSearch was called on any node within the discovery time.
-func (c *Catalog) IsSearched(namespace string) bool {
-	return c.isRecent(searchedPrefix+namespace, c.discoveryTime)
+// IsSearched reports whether a client of any node has made a search within the discovery time that
+// could find a new topic. No client knows a name in advance that the broker has chosen.
+func (c *Catalog) IsSearched(t *Topic) bool {
+	key, isServerNamed := searchedPrefix+t.Namespace, strings.HasPrefix(t.Name, "amq.")
+	return !t.Hidden && c.isRecent(key, c.discoveryTime) || !isServerNamed && c.isRecent(key+byName, c.discoveryTime)
 }
 
 func (c *Catalog) isRecent(key string, within time.Duration) bool {

@@ -172,6 +172,32 @@ func TestAUserWhoMayNotReadCannotMakeAQueueKeepRecords(t *testing.T) {
 		s.work(queue, 1, 1)
 		s.expectRecords(queue, 0)
 	}
+
+	admin.LoginSays(t, s.broker, `permission set writer ^mqtt-subscription-.* ^amq\.topic$ ^(amq\.topic|orders)$`, 0)
+	time.Sleep(time.Second)
+	for queue, want := range map[string]int{"orders": 1, "later": 0} {
+		s.work(queue, 1, 1)
+		s.expectRecords(queue, want)
+	}
+}
+
+func TestAnAutoDeleteQueueWaitsOnlyForAClientThatHasAskedByName(t *testing.T) {
+	s := startShop(t)
+	tool := kadm.NewClient(client.Kafka(t, s.broker))
+	expect := func(name string, want int) {
+		t.Helper()
+		q, err := s.ch.QueueDeclare(name, false, true, false, false, nil)
+		client.Must(t, err)
+		s.work(q.Name, 1, 1)
+		s.expectRecords(q.Name, want)
+	}
+	_, err := tool.ListTopics(t.Context())
+	client.Must(t, err)
+	expect("unlisted", 0)
+	_, err = tool.ListTopics(t.Context(), "jobs")
+	client.Must(t, err)
+	expect("jobs", 1)
+	expect("", 0)
 }
 
 func TestANewQueueWaitsForAClientThatHasLookedForTopics(t *testing.T) {
