@@ -158,7 +158,8 @@ func (r *apiRequest) change(method, path string, body any, done string) error {
 	if err != nil {
 		return err
 	}
-	if printEffects(r.Stderr, answer); r.header.Get(dryRunHeader) != "" {
+	printEffects(r.Stderr, answer)
+	if r.header.Get(dryRunHeader) != "" {
 		done = "this was a dry run: nothing has changed"
 	}
 	return printLine(done)(r.Stdout, nil)

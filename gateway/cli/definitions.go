@@ -150,6 +150,9 @@ func exportDefinitions(fs *flag.FlagSet) apiAction {
 		if err != nil {
 			return err
 		}
+		if text.Len() > definitions.FileMax { // the indentation must not make it too long to import
+			text = *bytes.NewBuffer(answer)
+		}
 		if file := r.arguments[0]; file != "" && file != "-" {
 			return os.WriteFile(file, text.Bytes(), 0o600)
 		}

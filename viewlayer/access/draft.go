@@ -28,14 +28,15 @@ func (t *Table) Draft() *Table {
 	return d
 }
 
-// Drafted returns the principals whose rows a draft has changed. The value is false for a user whose
-// grants are the same. The caller must not change the map.
+// Drafted returns the principals whose rows a draft has changed. The value is false for a user
+// whose grants are the same. The caller must not change the map.
 func (t *Table) Drafted() map[string]bool { return t.drafted }
 
 func (t *Table) applyToDraft(e *edit) (err error) {
 	for _, key := range sortedKeys(e.values) {
 		principal, unreadable := t.rows.apply(logstore.Event{Key: key, Value: e.values[key], Removed: e.values[key] == nil})
-		if err = errors.Join(err, unreadable); principal != "" && principal != Everyone {
+		err = errors.Join(err, unreadable)
+		if principal != "" && principal != Everyone {
 			t.drafted[principal] = t.drafted[principal] || key != userPrefix+principal || e.values[key] == nil
 		}
 	}

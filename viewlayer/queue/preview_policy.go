@@ -32,10 +32,10 @@ var keyOfSetting = map[string]string{
 // KindOf returns the kind by which policies match a topic.
 func KindOf(t *topic.Topic) policy.Kind { return kindOfTopic(t) }
 
-// PreviewPolicies returns the losses of a vhost's topics if it had these policies instead of its
-// own. It changes nothing.
-func (v *View) PreviewPolicies(ctx context.Context, vhost string, next *policy.Set, d topic.Defaults) ([]Loss, error) {
-	topics, err := v.topics.List(vhost)
+// Losses returns the losses of a vhost's topics if it had these policies instead of its own.
+// It changes nothing.
+func (f Forecast) Losses(ctx context.Context, vhost string, next *policy.Set) ([]Loss, error) {
+	topics, err := f.Queues.topics.List(vhost)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func (v *View) PreviewPolicies(ctx context.Context, vhost string, next *policy.S
 		if t.IsReadOnly() {
 			continue
 		}
-		l, changed, err := v.previewTopic(t, next, d)
+		l, changed, err := f.lossOf(t, next)
 		if isOvertaken(err) || isUnknown(err) {
 			continue
 		} else if err != nil {
@@ -56,7 +56,7 @@ func (v *View) PreviewPolicies(ctx context.Context, vhost string, next *policy.S
 		}
 		losses = append(losses, l)
 	}
-	deleted, err := v.CountSooner(ctx, d, before, after)
+	deleted, err := f.CountSooner(ctx, before, after)
 	if err != nil {
 		return nil, err
 	}
@@ -70,12 +70,12 @@ func (v *View) PreviewPolicies(ctx context.Context, vhost string, next *policy.S
 
 // CountSooner is CountDeletable for previews of changed topics. A count is zero if the topic's
 // present version is about to delete as much.
-func (v *View) CountSooner(ctx context.Context, d topic.Defaults, present, previews []*topic.Topic) ([]Deletable, error) {
-	due, err := v.CountDeletable(ctx, d, present...)
+func (f Forecast) CountSooner(ctx context.Context, present, previews []*topic.Topic) ([]Deletable, error) {
+	due, err := f.CountDeletable(ctx, present...)
 	if err != nil {
 		return nil, err
 	}
-	all, err := v.CountDeletable(ctx, d, previews...)
+	all, err := f.CountDeletable(ctx, previews...)
 	for i := range all {
 		if all[i].Records <= due[i].Records {
 			all[i] = Deletable{}
@@ -84,8 +84,9 @@ func (v *View) CountSooner(ctx context.Context, d topic.Defaults, present, previ
 	return all, err
 }
 
-// previewTopic returns a topic's loss without the deleted records, and the changed topic.
-func (v *View) previewTopic(t *topic.Topic, next *policy.Set, d topic.Defaults) (l Loss, changed *topic.Topic, err error) {
+// lossOf returns a topic's loss without the deleted records, and the changed topic.
+func (f Forecast) lossOf(t *topic.Topic, next *policy.Set) (l Loss, changed *topic.Topic, err error) {
+	v, d := f.Queues, f.Defaults
 	l.Topic, changed = t, t
 	kind, hasRecords := kindOfTopic(t), v.hasRecords(t)
 	if a := next.Match(kind, t.Name); t.IsDeclared() && a.Encode() != AppliedTo(t).Encode() {
@@ -103,7 +104,7 @@ func (v *View) previewTopic(t *topic.Topic, next *policy.Set, d topic.Defaults) 
 			l.ExpiresAfter = e
 		}
 		if hasRecords && changed.Overflow == topic.DropHead {
-			if err := v.previewLimit(&l, &old, &im.rules); err != nil {
+			if err := f.countDropped(&l, &old, &im.rules); err != nil {
 				return l, t, err
 			}
 		}
@@ -124,9 +125,9 @@ func (v *View) previewTopic(t *topic.Topic, next *policy.Set, d topic.Defaults) 
 	return l, changed, nil
 }
 
-// previewLimit counts the messages that a queue drops when its rules change.
-func (v *View) previewLimit(l *Loss, old, next *rules) error {
-	t, most := l.Topic, next.length.most
+// countDropped counts the messages that a queue drops when its rules change.
+func (f Forecast) countDropped(l *Loss, old, next *rules) error {
+	v, t, most := f.Queues, l.Topic, next.length.most
 	if old.length.refuses && most == old.length.most {
 		l.DroppedBy = []string{"overflow"}
 	}
@@ -156,7 +157,8 @@ func (v *View) previewLimit(l *Loss, old, next *rules) error {
 	if left.bytes > most.bytes && most.bytes != old.length.most.bytes {
 		l.DroppedBy = append(l.DroppedBy, "max-length-bytes")
 	}
-	if l.IsDeadLettered = next.deadLetters.exchange != nil; left.bytes <= most.bytes {
+	l.IsDeadLettered = next.deadLetters.exchange != nil
+	if left.bytes <= most.bytes {
 		l.Dropped = max(left.messages-most.messages, 0)
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/httpcall"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
 // ConfirmedHeader makes a change conditional on its effects. It lists the IDs of the effects that
@@ -73,7 +74,8 @@ func abridge(all []Effect) []Effect {
 	}
 	for i := effectsShown; i < len(shown); i++ {
 		rest := &shown[i]
-		if rest.Text = fmt.Sprintf("%s of the kind %q", Counted(int64(more[rest.Kind]), "more effect"), rest.Kind); rest.Messages > 0 {
+		rest.Text = fmt.Sprintf("%s of the kind %q", Counted(int64(more[rest.Kind]), "more effect"), rest.Kind)
+		if rest.Messages > 0 {
 			rest.Text += ", with " + Counted(rest.Messages, "message")
 		}
 	}
@@ -135,4 +137,9 @@ func (c *Call) Guard(preview func() ([]Effect, error), change func() (Reply, err
 	}
 	reply.Status, reply.Body = http.StatusOK, Preview{effects, isDryRun}
 	return reply, err
+}
+
+// Forecast returns what previews use to count losses.
+func (c *Call) Forecast() queue.Forecast {
+	return queue.Forecast{Queues: c.Queues, Defaults: c.Defaults}
 }

@@ -44,7 +44,8 @@ func exportGroups(c *api.Call, vhost string, sections map[string][]object) error
 func (im *importing) readGroup(f *api.Fields) (func() error, error) {
 	var wanted map[string]string
 	vhost, name := im.vhostOf(f), f.Required("name")
-	if f.Decode("settings", &wanted); name == "" {
+	f.Decode("settings", &wanted)
+	if name == "" {
 		f.Refuse("name", "is empty")
 	}
 	if f.Err != nil {

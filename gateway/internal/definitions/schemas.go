@@ -87,7 +87,8 @@ func exportSchemas(c *api.Call, vhost string, sections map[string][]object) (err
 func (im *importing) readSchema(f *api.Fields) (func() error, error) {
 	var e schemaEntry
 	vhost := im.vhostOf(f)
-	if f.DecodeAll(&e); e.Version <= 0 {
+	f.DecodeAll(&e)
+	if e.Version <= 0 {
 		f.Refuse("version", "must be a positive number")
 	}
 	s := schema.Schema{ID: e.ID, GUID: e.GUID, Type: e.Type, Text: e.Schema, References: e.References}
@@ -112,7 +113,8 @@ func (im *importing) readSchema(f *api.Fields) (func() error, error) {
 	}
 	isNew, err := registry.Foresee(im.Ctx, x, s, im.referenced(vhost, s, map[versionName]bool{}))
 	im.schemas[name], im.schemas[id] = s, s
-	if im.countIf(isNew && err == nil, "schemas"); !isNew {
+	im.countIf(isNew && err == nil, "schemas")
+	if !isNew {
 		return nil, err
 	}
 	return func() error { return second(registry.Import(im.Ctx, x, s)) }, err

@@ -40,7 +40,7 @@ func Policies(c *api.Call, vhost string, put, deleted []policy.Policy) (effects 
 		}
 	}
 	next := policy.Preview(all)
-	losses, err := c.Queues.PreviewPolicies(c.Ctx, vhost, next, c.Defaults)
+	losses, err := c.Forecast().Losses(c.Ctx, vhost, next)
 	if err != nil {
 		return nil, err
 	}

@@ -10,7 +10,7 @@ import (
 // Settings returns the effects of replacing a topic with a result of topic.Catalog.Preview.
 func Settings(c *api.Call, t, next *topic.Topic, records int64) (effects []api.Effect, _ error) {
 	if by := c.Topics.KeepsLess(t, next, c.Defaults); by != nil {
-		n, err := c.Queues.CountSooner(c.Ctx, c.Defaults, []*topic.Topic{t}, []*topic.Topic{next})
+		n, err := c.Forecast().CountSooner(c.Ctx, []*topic.Topic{t}, []*topic.Topic{next})
 		if err != nil {
 			return nil, err
 		}

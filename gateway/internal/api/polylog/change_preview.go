@@ -33,7 +33,7 @@ func (c *call) previewChange(t, altered *topic.Topic, changes []topic.Change, pa
 	if p.Partitions > len(t.Shards) && t.Priorities != nil {
 		p.Warnings = append(p.Warnings, "the queue would ignore message priorities, because it would be partitioned by key")
 	}
-	n, err := c.Queues.CountDeletable(c.Ctx, c.Defaults, altered)
+	n, err := c.Forecast().CountDeletable(c.Ctx, altered)
 	if err == nil {
 		p.WouldDelete, p.WouldDeleteUnread = n[0].Records, n[0].Unread
 	}

@@ -119,7 +119,8 @@ func (c *call) progress(g *group.Summary, t *topic.Topic) Progress {
 		if t.MayHaveHoles() {
 			skipped = c.Missed(g.Name, t, i)
 		}
-		if at.Missed = skipped.Records; mayCountGaps && at.Committed >= 0 {
+		at.Missed = skipped.Records
+		if mayCountGaps && at.Committed >= 0 {
 			at.Missed += transaction.Removed(c.Store, t.Shards[i], max(at.Committed, skipped.End), at.End)
 		}
 		p.Missed += at.Missed
