@@ -25,7 +25,7 @@ func TestBoundQueueThatStoresAPublishGetsItsRoutingKey(t *testing.T) {
 	device := client.DialPaho(t, b, "#")
 	for _, k := range []struct{ topic, queue, want string }{
 		{"sensors/d7/alarm", "sensors", "amq.topic|sensors.d7.alarm"},
-		{"sensors/d7/temp", "sensors", "|sensors"},
+		{"sensors", "sensors", "|sensors"},
 		{"d7/telemetry", "telemetry", "amq.topic|d7.telemetry"},
 	} {
 		device.Send(&paho.Publish{Topic: k.topic, QoS: 1})

@@ -201,7 +201,7 @@ func (a *appender) add(in *Incoming, bound bool) (err error) {
 			others, stored = slices.DeleteFunc(others, func(t *topic.Topic) bool { return t.ID == a.home.ID }), nil
 		}
 	}
-	if bound && stored == m && a.home.Name == string(name) && a.v.isFilteredByBindings(a.home) {
+	if bound && stored == m && a.home.Name == string(name) && len(m.Topic) > len(name) && a.v.isFilteredByBindings(a.home) {
 		if a.home, err = a.v.findOrCreate(a.namespace, []byte(message.OtherTopic)); err != nil {
 			return err
 		}

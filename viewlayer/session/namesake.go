@@ -86,8 +86,9 @@ func (v *View) isRoutedTo(t *topic.Topic, m *message.MQTT) bool {
 	return stored == &a.routed
 }
 
-// isFilteredByBindings reports whether a log topic takes only the MQTT messages that its bindings
-// match, as a queue in RabbitMQ does. Subscribers find the others in message.OtherTopic.
+// isFilteredByBindings reports whether a log topic takes only those messages below its name that
+// its bindings match, as a queue in RabbitMQ does. Subscribers find the others in
+// message.OtherTopic. A publish to the name itself addresses the queue, and needs no binding.
 func (v *View) isFilteredByBindings(t *topic.Topic) bool {
 	return t.IsDeclared() && !t.IsMQTT() && v.store.AllHaveRevision(revision.UnnamedLevels) && v.opts.Router.IsBoundToTopicExchange(t)
 }

@@ -40,9 +40,10 @@ func (c *amqpClient) subscribe() (err error) {
 	if c.channel, err = c.conn.Channel(); err != nil {
 		return err
 	}
-	// The expiry removes the queue of a probe that was killed.
-	expiry := amqp.Table{"x-expires": (10 * time.Minute).Milliseconds()}
-	if _, err := c.channel.QueueDeclare(c.queue, true, false, false, false, expiry); err != nil {
+	// The expiry removes the queue of a probe that was killed. The ack policy lets the topic go with
+	// the queue, although the probe's other clients have read it.
+	arguments := amqp.Table{"x-expires": (10 * time.Minute).Milliseconds(), "x-ack-policy": "delete"}
+	if _, err := c.channel.QueueDeclare(c.queue, true, false, false, false, arguments); err != nil {
 		return err
 	}
 	if c.deliveries, err = c.channel.Consume(c.queue, c.queue, false, false, false, false, nil); err != nil {
