@@ -10,7 +10,6 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
-	"github.com/polylog-broker/polylog/gateway/queueapi"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
@@ -42,7 +41,10 @@ func TestMoveScalesToTenMillionWaitingMessages(t *testing.T) {
 		began := time.Now()
 		out, _ := admin.RunAtNode(t.Context(), b, "move orders -json "+direction+" billing")
 		took := time.Since(began)
-		var moved queueapi.Moved
+		var moved struct {
+			Paused     int64 `json:"paused_ms"`
+			Partitions []struct{ Offset, Waiting int64 }
+		}
 		if err := json.Unmarshal([]byte(out), &moved); err != nil {
 			t.Fatal(out)
 		}

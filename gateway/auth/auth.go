@@ -8,12 +8,10 @@ import (
 	"fmt"
 	"net"
 	"runtime"
-	"slices"
 
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -28,18 +26,6 @@ func (e *LoopbackError) Error() string {
 	return fmt.Sprintf("user '%s' can only connect via localhost", e.User)
 }
 
-// VhostUnknownError means that there is no such vhost.
-type VhostUnknownError struct{ Vhost string }
-
-func (e *VhostUnknownError) Error() string { return fmt.Sprintf("vhost %s not found", e.Vhost) }
-
-// VhostRefusedError means that the user may not open the vhost.
-type VhostRefusedError struct{ User, Vhost string }
-
-func (e *VhostRefusedError) Error() string {
-	return fmt.Sprintf("access to vhost '%s' refused for user '%s'", e.Vhost, e.User)
-}
-
 // Users holds the users of the settings file. It is immutable, and safe for concurrent use.
 type Users struct {
 	// Near reports whether an address other than the loopback counts as this machine. It may be nil,
@@ -47,7 +33,6 @@ type Users struct {
 	Near func(remote net.Addr) bool
 
 	byName map[string]*user
-	vhosts []string
 	decoy  *user // checked in place of unknown users, so that their login takes equally long
 
 	key     [32]byte      // random key for password digests, which are meaningless outside this process
@@ -63,8 +48,8 @@ type user struct {
 }
 
 // New returns the users of a configuration.
-func New(list []config.User, vhosts []string) *Users {
-	us := &Users{byName: map[string]*user{}, vhosts: vhosts, hashing: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
+func New(list []config.User) *Users {
+	us := &Users{byName: map[string]*user{}, hashing: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
 	rand.Read(us.key[:]) // crypto/rand does not fail
 	us.decoy, us.compare = &user{turn: make(chan struct{}, 1)}, bcrypt.CompareHashAndPassword
 	for _, u := range list {
@@ -88,24 +73,6 @@ func (us *Users) digest(password string) (d digest) {
 	return d
 }
 
-// Login checks a user's password and whether the user may connect from the remote address. The
-// error is ErrCredentials or a *LoopbackError.
-func (us *Users) Login(name, password string, remote net.Addr) error {
-	return us.LoginWhile(name, password, remote, func() bool { return true })
-}
-
-// LoginWhile is Login for a client that may disconnect. If the login had to wait for other hashes
-// and present returns false, it fails without computing one.
-func (us *Users) LoginWhile(name, password string, remote net.Addr, present func() bool) error {
-	if err := us.checkPassword(name, password, present); err != nil {
-		return err
-	}
-	if us.byName[name].LoopbackOnly && !stream.IsLocal(remote, us.Near) {
-		return &LoopbackError{name}
-	}
-	return nil
-}
-
 func (us *Users) checkPassword(name, password string, present func() bool) error {
 	u, known := us.byName[name]
 	if !known {
@@ -127,17 +94,4 @@ func (us *Users) Password(name string) (string, bool) {
 		return u.Password, true
 	}
 	return "", false
-}
-
-// OpenVhost checks that the vhost exists and that the user, who has logged in, may open it. The
-// error is a *VhostUnknownError or a *VhostRefusedError.
-func (us *Users) OpenVhost(name, vhost string) error {
-	if !slices.Contains(us.vhosts, vhost) {
-		return &VhostUnknownError{vhost}
-	}
-	u, known := us.byName[name]
-	if !known || !slices.Contains(u.Vhosts, vhost) && !slices.Contains(u.Vhosts, config.AnyVhost) {
-		return &VhostRefusedError{name, vhost}
-	}
-	return nil
 }

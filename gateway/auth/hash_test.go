@@ -15,7 +15,7 @@ import (
 // slowUsers returns two users on one processor, whose hashes are their passwords and take 50 ms.
 // It also returns the list of the passwords that were hashed.
 func slowUsers() (*Users, *[]string) {
-	us := New([]config.User{{Name: "fleet", PasswordHash: "f"}, {Name: "app", PasswordHash: "a"}}, nil)
+	us := New([]config.User{{Name: "fleet", PasswordHash: "f"}, {Name: "app", PasswordHash: "a"}})
 	var hashed []string
 	us.hashing = make(chan struct{}, 1)
 	us.compare = func(hash, password []byte) error {
@@ -35,7 +35,7 @@ func TestDevicesWithOnePasswordCostOneHash(t *testing.T) {
 		for i := range 300 {
 			name, password := []string{"fleet", "fleet", "nobody"}[i%3], []string{"f", "old", "f"}[i%3]
 			devices.Go(func() {
-				if err := us.Login(name, password, here); (err == nil) != (i%3 == 0) {
+				if err := us.checkPassword(name, password, isPresent); (err == nil) != (i%3 == 0) {
 					t.Errorf("%s with %s: %v", name, password, err)
 				}
 			})
@@ -53,13 +53,13 @@ func TestLoginsOfOneUserHoldUpNoOther(t *testing.T) {
 			var devices sync.WaitGroup
 			for i := range 100 {
 				devices.Go(func() {
-					if us.LoginWhile("fleet", fmt.Sprint(i), here, func() bool { return present }) == nil {
+					if us.checkPassword("fleet", fmt.Sprint(i), func() bool { return present }) == nil {
 						t.Error("a wrong password is taken")
 					}
 				})
 			}
 			synctest.Wait()
-			err := us.Login("app", "a", here)
+			err := us.checkPassword("app", "a", isPresent)
 			devices.Wait() // they append to hashed
 			if err != nil || slices.Index(*hashed, "a") != 1 {
 				t.Errorf("the other user got hash number %d: %v", slices.Index(*hashed, "a"), err)

@@ -54,7 +54,7 @@ func Open(o Options) (*Logins, error) {
 		}
 	}
 	l := &Logins{
-		file: New(c.Users, c.Vhosts), deriving: make(chan struct{}, 1), bySubject: c.TLS.NameFrom == "subject", localUsers: c.OAuth.LocalUsers,
+		file: New(c.Users), deriving: make(chan struct{}, 1), bySubject: c.TLS.NameFrom == "subject", localUsers: c.OAuth.LocalUsers,
 		cached: map[string]*user{}, derived: map[derivation]access.Verifier{},
 	}
 	l.file.Near, l.loopbackOnly = o.Near, c.OldImage.LocalUsers

@@ -13,6 +13,8 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/gateway/auth"
+	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/seed"
@@ -47,23 +49,6 @@ type broker struct {
 	listener net.Listener // nil in a bubble
 	stopped  bool
 	handlers sync.WaitGroup
-}
-
-// onlyGuest lets in guest with the password guest, to the virtual hosts "/" and "other".
-type onlyGuest struct{}
-
-func (onlyGuest) Login(user, password string, _ net.Addr) error {
-	if user == "guest" && password == "guest" {
-		return nil
-	}
-	return errors.New("the user or the password is wrong")
-}
-
-func (onlyGuest) OpenVhost(_, vhost string) error {
-	if vhost == "/" || vhost == "other" {
-		return nil
-	}
-	return fmt.Errorf("vhost %s not found", vhost)
 }
 
 // newBroker starts a broker on a disk in memory.
@@ -129,7 +114,13 @@ func newNode(t testing.TB, lo logstore.Options, qo queue.Options, change ...func
 	if b.queues, err = queue.Open(context.Background(), qo); err != nil {
 		t.Fatal(err)
 	}
-	o := Options{Store: b.store, Router: router, Queues: b.queues, Auth: onlyGuest{}, Node: qo.Node, Epoch: qo.Epoch, Version: "test"}
+	c := config.Default()
+	c.Vhosts, c.Users[0].LoopbackOnly = append(c.Vhosts, "other"), false // some tests connect through pipes
+	logins, err := auth.Open(auth.Options{Store: b.store, Config: c})
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := Options{Store: b.store, Router: router, Queues: b.queues, Logins: logins, Node: qo.Node, Epoch: qo.Epoch, Version: "test"}
 	for _, f := range change {
 		f(&o)
 	}

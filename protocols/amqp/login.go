@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
-	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 
@@ -16,7 +15,7 @@ var errOtherName = errors.New("the secret belongs to another user")
 
 // authenticate checks the client's response to a mechanism, and sets the connection's identity.
 func (c *connection) authenticate(mechanism string, response []byte) (err error) {
-	if name := c.certificateName(); mechanism == external && name != "" {
+	if name := access.CertificateName(c.sock); mechanism == external && name != "" {
 		c.identity, err = c.s.o.Logins.Certificate(name, access.Client{Protocol: "amqp", Remote: c.sock.RemoteAddr()})
 	} else {
 		user, password, unreadable := c.credentials(mechanism, response)
@@ -39,34 +38,14 @@ func (c *connection) authenticate(mechanism string, response []byte) (err error)
 		wire.ConnectionStartOkID)
 }
 
-// certificateName returns the name with which the client may log in without a password, or "".
-func (c *connection) certificateName() string {
-	if c.s.o.Logins == nil {
-		return ""
-	}
-	return access.CertificateName(c.sock)
-}
-
 // checkPassword checks a password or a token, and logs a refusal.
 func (c *connection) checkPassword(user, password string, present func() bool) (access.Identity, error) {
-	if logins := c.s.o.Logins; logins != nil {
-		return logins.Password(user, password, access.Client{Protocol: "amqp", Remote: c.sock.RemoteAddr(), Present: present})
-	}
-	err := stream.Login(c.s.o.Auth, user, password, c.sock.RemoteAddr(), present)
-	if err != nil {
-		c.s.o.log.Warnf("connection %s: login refused: %v", c.Name, err) // do not log the name, which may be a misplaced password
-	}
-	return access.Identity{Name: user}, err
+	return c.s.o.Logins.Password(user, password, access.Client{Protocol: "amqp", Remote: c.sock.RemoteAddr(), Present: present})
 }
 
 // enter gives the connection the permissions that an identity has in its vhost.
-func (c *connection) enter(id access.Identity) (err error) {
-	p := access.Unrestricted(id.Name, c.vhost)
-	if logins := c.s.o.Logins; logins != nil {
-		p, err = logins.Table().Enter(id, c.vhost, "")
-	} else {
-		err = c.s.o.Auth.OpenVhost(id.Name, c.vhost)
-	}
+func (c *connection) enter(id access.Identity) error {
+	p, err := c.s.o.Logins.Table().Enter(id, c.vhost, "")
 	if err != nil {
 		return err
 	}

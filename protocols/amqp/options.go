@@ -16,25 +16,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 )
 
-// Authenticator authenticates clients. It must be safe for concurrent use.
-type Authenticator interface {
-	// Login checks a user's password. The error is logged; the client is told only that it was
-	// refused.
-	Login(user, password string, remote net.Addr) error
-	// OpenVhost checks that a virtual host exists and that the user may use it. The error is sent to
-	// the client.
-	OpenVhost(user, vhost string) error
-}
-
 // Options configure the front-end.
 type Options struct {
 	Store  *logstore.Store
 	Router *exchange.Router
 	Queues *queue.View
-	// Logins authenticates clients and provides their permissions. If it is nil, Auth authenticates
-	// them, and they have all permissions.
+	// Logins authenticates clients and provides their permissions.
 	Logins access.Logins
-	Auth   Authenticator
 	Limits Limits
 	Quotas *quota.Table // nil: no client is throttled
 	// Clients lists the connections for operators, and may refuse a connection. It may be nil.

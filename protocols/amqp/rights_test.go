@@ -10,7 +10,6 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/polylog-broker/polylog/gateway/auth"
-	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -23,14 +22,8 @@ type guardedBroker struct {
 }
 
 func newGuardedBroker(t *testing.T) guardedBroker {
-	var logins *auth.Logins
-	b := newBroker(t, func(o *Options) {
-		var err error
-		if logins, err = auth.Open(auth.Options{Store: o.Store, Config: config.Default()}); err != nil {
-			t.Fatal(err)
-		}
-		o.Logins, o.Auth = logins, nil
-	})
+	var logins access.Logins
+	b := newBroker(t, func(o *Options) { logins = o.Logins })
 	g, ch := guardedBroker{b, logins.Table()}, b.open()
 	declare(t, ch, "q")
 	g.succeed(nil, ch.ExchangeDeclare("x", "topic", true, false, false, false, nil))

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -13,7 +14,7 @@ const external = "EXTERNAL"
 
 // mechanisms returns the SASL mechanisms for connection.start, separated by spaces.
 func (c *connection) mechanisms() string {
-	if c.certificateName() != "" {
+	if access.CertificateName(c.sock) != "" {
 		return "PLAIN AMQPLAIN " + external
 	}
 	return "PLAIN AMQPLAIN"

@@ -35,8 +35,8 @@ func New(o Options) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("amqp: %w", err)
 	}
-	if o.Store == nil || o.Router == nil || o.Queues == nil || o.Auth == nil && o.Logins == nil {
-		return nil, fmt.Errorf("amqp: a store, a router, queues and an authenticator are needed")
+	if o.Store == nil || o.Router == nil || o.Queues == nil || o.Logins == nil {
+		return nil, fmt.Errorf("amqp: a store, a router, queues and logins are needed")
 	}
 	if o.Now == nil {
 		o.Now = time.Now

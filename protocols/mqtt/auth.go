@@ -70,7 +70,7 @@ func (c *connection) sendChallenge(first wire.Properties) (*challenge, error) {
 	if mechanism.Hash() == nil {
 		return nil, wire.Errorf(wire.BadAuthenticationMethod, "unsupported authentication method; use SCRAM-SHA-256 or SCRAM-SHA-512")
 	}
-	ch.conversation = c.server.logins.scram(mechanism, c.asClient(), func(sent string) string {
+	ch.conversation = c.server.opts.Logins.SCRAM(mechanism, c.asClient(), func(sent string) string {
 		ch.account = c.parseAccount(sent)
 		return ch.account.user
 	})
@@ -94,7 +94,7 @@ func (c *connection) step(ch *challenge, in wire.Properties) (id *access.Identit
 	data, _ := in.Bytes(wire.AuthenticationData)
 	reply, id, err := ch.conversation.Step(data)
 	if err != nil {
-		return nil, nil, c.server.logins.refusal(err)
+		return nil, nil, loginRefusal(err)
 	}
 	if len(reply) > wire.MaxFieldSize {
 		return nil, nil, errCredentials

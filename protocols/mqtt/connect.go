@@ -39,7 +39,7 @@ func (c *connection) connect() error {
 		return wire.Errorf(wire.PacketTooLarge, "the maximum packet size leaves no room for CONNACK")
 	}
 	r := c.request(&p)
-	if r.Principal, err = c.server.logins.enter(id, c.account.vhost, c.client); err != nil {
+	if r.Principal, err = c.enter(id); err != nil {
 		return err
 	}
 	if err := c.register(r.Principal); err != nil {

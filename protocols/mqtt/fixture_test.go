@@ -3,7 +3,6 @@ package mqtt
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -11,6 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/auth"
+	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/logtest"
@@ -106,8 +107,10 @@ func (b *broker) start() {
 	if b.rights {
 		b.table = openTable(b.t, store)
 		v.Access, o.Logins = b.table, anyPassword{table: b.table}
+	} else {
+		o.Logins = b.openLogins()
 	}
-	o.Sessions, o.Auth, o.Version, o.Logf = session.Open(v), users{}, "test", b.t.Logf
+	o.Sessions, o.Version, o.Logf = session.Open(v), "test", b.t.Logf
 	server := New(o)
 	b.sessions, b.server = o.Sessions, server
 
@@ -193,25 +196,16 @@ type addressed struct {
 
 func (a addressed) RemoteAddr() net.Addr { return &net.TCPAddr{IP: a.from} }
 
-// users admits "ann" and "02:00:01" with the password "secret" to the vhosts "/" and "other".
-type users struct{}
-
-func isUser(name string) bool { return name == "ann" || name == "02:00:01" }
-
-func (users) Password(user string) (string, bool) { return "secret", isUser(user) }
-
-func (users) Login(user, password string, _ net.Addr) error {
-	if !isUser(user) || password != "secret" {
-		return errors.New("wrong")
+// openLogins admits anonymous clients, and two users with the password "secret" to two vhosts.
+func (b *broker) openLogins() access.Logins {
+	c := config.Default()
+	c.Vhosts, c.Users = []string{"/", "other"}, nil
+	for _, name := range []string{"ann", "02:00:01"} {
+		c.Users = append(c.Users, config.User{Name: name, Password: "secret", Vhosts: c.Vhosts})
 	}
-	return nil
-}
-
-func (users) OpenVhost(user, vhost string) error {
-	if !isUser(user) || vhost != "/" && vhost != "other" {
-		return errors.New("refused")
-	}
-	return nil
+	logins, err := auth.Open(auth.Options{Store: b.store, Config: c, AnonymousAllowed: []string{"mqtt"}})
+	must(b.t, err)
+	return logins
 }
 
 func must(t *testing.T, err error) {

@@ -1,7 +1,6 @@
 package mqtt
 
 import (
-	"crypto/rand"
 	"errors"
 	"strings"
 
@@ -16,27 +15,6 @@ var errNeedsLogin = wire.Errorf(wire.NotAuthorized, "a user name is needed (see 
 // account is the vhost and the user that a client names. The user of an anonymous client is empty.
 type account struct{ vhost, user string }
 
-// logins is Options.Logins, or else Options.Auth.
-type logins interface {
-	// split reads a user name, which may be "vhost:user" as in RabbitMQ.
-	split(name string, c access.Client) account
-	// password checks a password. It takes the user name as it was sent, and also returns its vhost.
-	password(name, password string, c access.Client) (access.Identity, string, error)
-	certificate(name string, c access.Client) (access.Identity, error)
-	anonymous(c access.Client) access.Identity
-	scram(m access.Mechanism, c access.Client, user func(sent string) string) access.Conversation
-	// refusal converts a login's error to the one that is sent to the client.
-	refusal(err error) error
-	enter(id access.Identity, vhost, clientID string) (*access.Principal, error)
-}
-
-func loginsOf(o Options) logins {
-	if o.Logins != nil {
-		return tableLogins{o.Logins}
-	}
-	return authenticatorLogins{o.Auth, rand.Text()}
-}
-
 // login authenticates a new client, and sets its account.
 func (c *connection) login(p *wire.Connect, ack *wire.Connack) (id access.Identity, err error) {
 	if method, found := p.Properties.Bytes(wire.AuthenticationMethod); found {
@@ -48,7 +26,7 @@ func (c *connection) login(p *wire.Connect, ack *wire.Connack) (id access.Identi
 		ack.Properties = append(ack.Properties, proof...)
 		return *proved, nil
 	}
-	l, name, certified := c.server.logins, string(p.UserName), access.CertificateName(c.conn)
+	l, name, certified := c.server.opts.Logins, string(p.UserName), access.CertificateName(c.conn)
 	c.account = c.parseAccount(name)
 	client := c.asClient()
 	client.ClientID = c.client
@@ -61,69 +39,51 @@ func (c *connection) login(p *wire.Connect, ack *wire.Connack) (id access.Identi
 			c.account.vhost = topic.DefaultNamespace
 		}
 		client.Vhost = c.account.vhost
-		id, err = l.certificate(certified, client)
+		id, err = l.Certificate(certified, client)
 	case name != "" || len(p.Password) > 0:
-		id, c.account.vhost, err = l.password(name, string(p.Password), client)
+		id, c.account.vhost, err = access.LoginWithVhost(l, name, string(p.Password), topic.DefaultNamespace, client)
 	case admitted == AnonymousAll || admitted == AnonymousLocal && stream.IsLocalClient(c.conn, c.server.opts.Near):
-		return l.anonymous(c.asClient()), nil
+		return l.Anonymous(c.asClient()), nil
 	default:
 		return id, errNeedsLogin
 	}
 	if err != nil {
-		return id, l.refusal(err)
+		return id, loginRefusal(err)
 	}
 	c.account.user = id.Name
 	return id, nil
 }
 
+// parseAccount reads a user name, which may be "vhost:user" as in RabbitMQ.
 func (c *connection) parseAccount(name string) account {
-	return c.server.logins.split(name, c.asClient())
+	logins := c.server.opts.Logins
+	vhost, user := logins.Table().SplitLogin(name, topic.DefaultNamespace, logins.Anonymous(c.asClient()).Host)
+	return account{vhost, user}
 }
 
 func (c *connection) asClient() access.Client {
 	return access.Client{Protocol: "mqtt", Remote: c.conn.RemoteAddr(), Present: c.isPresent, SASLprep: true}
 }
 
-// tableLogins authenticates clients whose permissions are in the access table.
-type tableLogins struct{ logins access.Logins }
-
-func (l tableLogins) split(name string, c access.Client) account {
-	vhost, user := l.logins.Table().SplitLogin(name, topic.DefaultNamespace, l.anonymous(c).Host)
-	return account{vhost, user}
-}
-
-func (l tableLogins) password(name, password string, c access.Client) (access.Identity, string, error) {
-	return access.LoginWithVhost(l.logins, name, password, topic.DefaultNamespace, c)
-}
-
-func (l tableLogins) certificate(name string, c access.Client) (access.Identity, error) {
-	return l.logins.Certificate(name, c)
-}
-
-func (l tableLogins) anonymous(c access.Client) access.Identity { return l.logins.Anonymous(c) }
-
-func (l tableLogins) scram(m access.Mechanism, c access.Client, user func(string) string) access.Conversation {
-	return l.logins.SCRAM(m, c, user)
-}
-
-// refusal tells the client only whether to try again. The cause is in the log.
-func (tableLogins) refusal(err error) error {
+// loginRefusal tells the client only whether to try again. The cause is in the log.
+func loginRefusal(err error) error {
 	if errors.Is(err, access.ErrUndecided) {
 		return loggedError{wire.Errorf(wire.ServerUnavailable, "%v; try again", access.ErrUndecided)}
 	}
 	return loggedError{errCredentials}
 }
 
-func (l tableLogins) enter(id access.Identity, vhost, clientID string) (*access.Principal, error) {
-	p, err := l.logins.Table().Enter(id, vhost, clientID)
+// enter returns the permissions that an identity has in the connection's vhost.
+func (c *connection) enter(id access.Identity) (*access.Principal, error) {
+	p, err := c.server.opts.Logins.Table().Enter(id, c.account.vhost, c.client)
 	if errors.Is(err, access.ErrUndecided) {
-		return nil, l.refusal(err)
+		return nil, loginRefusal(err)
 	}
 	if errors.Is(err, access.ErrNeedsLogin) {
 		return nil, loggedError{errNeedsLogin}
 	}
 	if err != nil { // the response is the same for a vhost that does not exist
-		return nil, loggedError{wire.Errorf(wire.NotAuthorized, "user %q has no access to vhost %.255q", id.Name, vhost)}
+		return nil, loggedError{wire.Errorf(wire.NotAuthorized, "user %q has no access to vhost %.255q", id.Name, c.account.vhost)}
 	}
 	return p, nil
 }

@@ -18,16 +18,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
 
-// Authenticator checks users' credentials.
-type Authenticator interface {
-	// Login checks a user's password, and whether the user may come from this address.
-	Login(user, password string, remote net.Addr) error
-	// OpenVhost checks that a user exists and may use a vhost.
-	OpenVhost(user, vhost string) error
-	// Password returns a user's password, for SCRAM. It reports false if only a hash is known.
-	Password(user string) (string, bool)
-}
-
 // Anonymous says which clients may connect without a user name.
 type Anonymous string
 
@@ -41,9 +31,8 @@ const (
 type Options struct {
 	Sessions *session.View
 	// Logins authenticates clients, and its table holds their permissions. Sessions must use the same
-	// table. If Logins is nil, Auth authenticates them, and they have all permissions in their vhost.
+	// table.
 	Logins    access.Logins
-	Auth      Authenticator
 	Anonymous Anonymous
 	Near      func(net.Addr) bool // reports further addresses that count as this machine; may be nil
 	Limits    Limits
@@ -75,7 +64,6 @@ type Server struct {
 	roster  *stream.Roster[*connection]
 	started time.Time
 	loads   *loads
-	logins  logins
 
 	refused, violations, silent, bytesRead, bytesWritten atomic.Int64
 
@@ -94,7 +82,7 @@ func New(o Options) *Server {
 	l.ConnectTimeout, l.WriteTimeout = cmp.Or(l.ConnectTimeout, 10*time.Second), cmp.Or(l.WriteTimeout, time.Minute)
 	return &Server{
 		opts: o, roster: stream.NewRoster[*connection](),
-		started: time.Now(), loads: newLoads(), logins: loginsOf(o), turnstile: turnstile.New(),
+		started: time.Now(), loads: newLoads(), turnstile: turnstile.New(),
 	}
 }
 

@@ -79,12 +79,7 @@ func (l *refusalLog) log(t *Table, format string, args ...any) {
 	t.log.Warnf(format, args...)
 }
 
-// LogRefusedLogin logs a failed login, within the same bounded rate as other refusals.
-func (t *Table) LogRefusedLogin(name, host string, reason error) {
-	t.LogRefusedIdentity(Identity{Name: name, Host: host}, reason)
-}
-
-// LogRefusedIdentity is LogRefusedLogin for the identity that a client has claimed. It logs the
+// LogRefusedIdentity logs a failed login, at the bounded rate of other refusals. It logs the
 // name only if it is a user's, a directory's or a verified token's, because people and programs put
 // passwords and tokens there by mistake. The reason must not quote an unverified name either.
 func (t *Table) LogRefusedIdentity(id Identity, reason error) {

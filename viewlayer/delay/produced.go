@@ -3,19 +3,10 @@ package delay
 import (
 	"errors"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
-
-// Deprecated: Use publish.SplitMax.
-const SplitMax = publish.SplitMax
-
-// Deprecated: Use publish.Split.
-func Split(b record.Batch, t *topic.Topic, partition int32, inbox logstore.Shard, nowMillis int64) ([]logstore.Op, error) {
-	return publish.Split(b, t, partition, inbox, nowMillis)
-}
 
 // openProduced adds the Kafka record of an envelope to the write batch, and reports whether a topic
 // gets it now.

@@ -140,13 +140,6 @@ type tallyEntry struct {
 
 const tallyMax = 16
 
-// Add counts a message that was routed to the given number of queues.
-//
-// Deprecated: AddRouted also remembers the routing key.
-func (t *Tally) Add(r *Router, namespace string, name []byte, queues int) {
-	t.add(r, namespace, name, queues)
-}
-
 func (t *Tally) add(r *Router, namespace string, name []byte, queues int) *tallyEntry {
 	for i := range t.entries {
 		if e := &t.entries[i]; bytes.Equal(e.name, name) {

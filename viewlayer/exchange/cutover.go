@@ -70,14 +70,8 @@ func (g *graph) feeders(t *topic.Topic) map[string][]string {
 // The bounds of CompareBindings: the bindings that it tries for each topic, and its warnings.
 const probesMax, differencesMax = 1000, 10
 
-// CompareBindings warns of messages that a queue and its event topics would not get equally. It
-// tries each binding's key as a routing key, so it can miss an overlap of two wildcards.
-func (r *Router) CompareBindings(queue *topic.Topic, topics []*topic.Topic) (warnings []string) {
-	return r.CompareBindingsOfAll([]*topic.Topic{queue}, topics)
-}
-
-// CompareBindingsOfAll is CompareBindings for queues that are cut over together.
-func (r *Router) CompareBindingsOfAll(queues, topics []*topic.Topic) (warnings []string) {
+// CompareBindings warns of messages that queues and their event topics would not get equally.
+func (r *Router) CompareBindings(queues, topics []*topic.Topic) (warnings []string) {
 	namespace := queues[0].Namespace
 	to := &Route{isProbe: true, Publisher: access.Unrestricted("", namespace)}
 	var ofQueues []Binding

@@ -15,16 +15,6 @@ import (
 
 // A rollback finds a queue's messages among the records of its event topics by routing them again.
 
-// Rerouter is PartitionRerouter for the records of partition 0.
-//
-// Deprecated: Use PartitionRerouter, because a routing key can depend on the partition.
-func (r *Router) Rerouter(queue *topic.Topic) func(*topic.Topic, *record.Iter) (message.Published, cutover.Match, error) {
-	reroute := r.PartitionRerouter(queue)
-	return func(t *topic.Topic, it *record.Iter) (message.Published, cutover.Match, error) {
-		return reroute(t, 0, it)
-	}
-}
-
 // PartitionRerouter returns a function that turns the current record of a partition into the
 // message that a queue would have got, and says whether today's bindings route it to that queue.
 // The message is valid until the next call. The function belongs to one goroutine.

@@ -52,7 +52,3 @@ func (c Chain) Includes(headers Table, queue string) bool {
 	}
 	return false
 }
-
-// WouldCycle reports whether the queue has dead-lettered a message with these headers since a
-// consumer last rejected it. Unlike Chain.Includes, it also trusts the entries that a client wrote.
-func WouldCycle(headers Table, queue string) bool { return longChain.Includes(headers, queue) }

@@ -227,7 +227,7 @@ func (c *cutoverRun) check(ctx context.Context, txn *logstore.Txn) error {
 		return err
 	}
 	if !c.KeepOffsets {
-		c.done.Warnings = append(v.router.CompareBindingsOfAll(c.queues.topics(), c.topics),
+		c.done.Warnings = append(v.router.CompareBindings(c.queues.topics(), c.topics),
 			c.queues.warnings(func(t *topic.Topic) []string { return v.cutoverWarnings(t, c.topics) })...)
 	}
 	if err := c.chooseStarts(txn); err != nil {
@@ -345,7 +345,7 @@ func (c *cutoverRun) findTopics(txn *logstore.Txn) error {
 // requireStopped adds to txn the condition that no member of the group reads the topics.
 func (m *moves) requireStopped(move Move, topics []*topic.Topic, txn *logstore.Txn, done *Moved) error {
 	for _, t := range topics {
-		unread, err := m.requireUnsubscribed(move.Group, t)
+		unread, err := m.groups.Unsubscribed(move.Group, t)
 		if err != nil {
 			return err
 		}

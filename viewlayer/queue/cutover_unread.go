@@ -16,26 +16,8 @@ import (
 // earlier messages. If the group has read a topic before, that can skip records which nobody has
 // handled. This file decides what happens to them (docs/internals/cutover.md#unread-records).
 
-// metadataGroups is an optional extension of Groups that stores metadata with the offsets.
-type metadataGroups interface {
-	CommittedMetadata(namespace, group string) (map[topic.ID]string, error)
-	CommittingWithMetadata(group string, t *topic.Topic, first int, offsets []int64, metadata string) (logstore.Txn, error)
-}
-
-func (m *moves) committedMetadata(namespace, group string) (map[topic.ID]string, error) {
-	if groups, ok := m.groups.(metadataGroups); ok {
-		return groups.CommittedMetadata(namespace, group)
-	}
-	return nil, nil
-}
-
-func (m *moves) commitOffsets(group string, t *topic.Topic, offsets []int64, metadata string, txn *logstore.Txn) (err error) {
-	var commit logstore.Txn
-	if groups, ok := m.groups.(metadataGroups); ok {
-		commit, err = groups.CommittingWithMetadata(group, t, 0, offsets, metadata)
-	} else {
-		commit, err = m.groups.Committing(group, t, 0, offsets)
-	}
+func (m *moves) commitOffsets(group string, t *topic.Topic, offsets []int64, metadata string, txn *logstore.Txn) error {
+	commit, err := m.groups.CommittingWithMetadata(group, t, 0, offsets, metadata)
 	extendTxn(txn, commit)
 	return err
 }
@@ -55,7 +37,7 @@ const (
 // chooseStarts sets c.starts, and requires that the group is stopped wherever it gets new offsets.
 func (c *cutoverRun) chooseStarts(txn *logstore.Txn) error {
 	m, extends := &c.q.v.moves, c.queues[0].state != nil
-	metadata, err := m.committedMetadata(c.q.t.Namespace, c.Group)
+	metadata, err := m.groups.CommittedMetadata(c.q.t.Namespace, c.Group)
 	if err != nil {
 		return err
 	}
@@ -66,7 +48,7 @@ func (c *cutoverRun) chooseStarts(txn *logstore.Txn) error {
 		if err != nil {
 			return err
 		}
-		_, running := m.requireUnsubscribed(c.Group, t)
+		_, running := m.groups.Unsubscribed(c.Group, t)
 		isRolledBack := strings.HasPrefix(metadata[t.ID], c.queues.rollbackMark())
 		hasRead := !isRolledBack && slices.Max(committed) >= 0
 		switch {
@@ -152,7 +134,7 @@ func (c *chunk) groupWarnings() (warnings []string, _ error) {
 		warnings = append(warnings, fmt.Sprintf("group %.255q has committed nothing since the cutover; if the service runs under another group name, "+
 			"the queue's consumers repeat up to %d messages (see polylog group list)", c.Group, unread))
 	}
-	metadata, err := v.moves.committedMetadata(queue.Namespace, c.Group)
+	metadata, err := v.moves.groups.CommittedMetadata(queue.Namespace, c.Group)
 	ignored := map[string]bool{}
 	for id, mark := range metadata {
 		t, err := v.topics.FindID(id)

@@ -55,7 +55,7 @@ func (all cutQueues) stampedMarks(topics []*topic.Topic) map[topic.ID]string {
 
 // wasRolledBack reports whether one of the group's offsets comes from a rollback to this queue.
 func (q *Queue) wasRolledBack(group string) bool {
-	metadata, _ := q.v.moves.committedMetadata(q.t.Namespace, group) // it only improves an error message
+	metadata, _ := q.v.moves.groups.CommittedMetadata(q.t.Namespace, group) // it only improves an error message
 	for _, mark := range metadata {
 		if strings.HasPrefix(mark, cutQueues{{topic: q.t}}.rollbackMark()) {
 			return true

@@ -6,11 +6,6 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// extender is the part of *group.Coordinator that gives a topic's groups offsets in new partitions.
-type extender interface {
-	Extending(t *topic.Topic, partitions int) (logstore.Txn, error)
-}
-
 // Growing returns a transaction that commits offset 0 in new partitions for the groups that read a
 // queue or an until-read topic. Without an offset, a member that starts at the latest one would
 // skip the messages that arrive before it notices the partitions. The event topics of a cutover
@@ -22,7 +17,7 @@ func (v *View) Growing(t *topic.Topic, partitions int) (txn logstore.Txn, err er
 			return txn, err
 		}
 	}
-	if groups, ok := v.moves.groups.(extender); ok && (t.IsQueue() || replacesQueue || t.Unmoved().AckPolicy == topic.UntilRead) {
+	if groups := v.moves.groups; groups != nil && (t.IsQueue() || replacesQueue || t.Unmoved().AckPolicy == topic.UntilRead) {
 		txn, err = groups.Extending(t, partitions)
 	}
 	if err != nil || t.MovedTo == "" || v.moves.groups == nil {

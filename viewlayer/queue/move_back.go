@@ -48,7 +48,7 @@ func (q *Queue) tryMoveBack(ctx context.Context, m Move) (Moved, error) {
 	case t.MovedTo != m.Group:
 		return Moved{}, q.refuseMove(fmt.Sprintf("is moved to group %.255q, not to %.255q", t.MovedTo, m.Group))
 	}
-	unread, err := q.v.moves.requireUnsubscribed(m.Group, t)
+	unread, err := q.v.moves.groups.Unsubscribed(m.Group, t)
 	if err != nil {
 		return Moved{}, err
 	}
@@ -162,7 +162,7 @@ func (m *moves) restoreOffsets(ctx context.Context, t *topic.Topic) error {
 	if err != nil || slices.Max(committed) >= 0 {
 		return err
 	}
-	unread, err := m.requireUnsubscribed(t.MovedTo, t)
+	unread, err := m.groups.Unsubscribed(t.MovedTo, t)
 	if err != nil {
 		return nil // its members have chosen their positions already
 	}

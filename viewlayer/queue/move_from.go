@@ -16,7 +16,7 @@ import (
 func (q *Queue) tryTakeOver(ctx context.Context, m Move, p pause, t *topic.Topic) (Moved, error) {
 	v := q.v
 	// Check for members before reading the offsets, but report errors about the offsets first.
-	unread, hasMembers := v.moves.requireUnsubscribed(m.Group, t)
+	unread, hasMembers := v.moves.groups.Unsubscribed(m.Group, t)
 	pending := v.moves.hasPending(m.Group, t)
 	committed, unchanged, err := v.moves.groups.Committed(m.Group, t)
 	if err != nil {

@@ -25,15 +25,10 @@ import (
 // It stays unsettled in the share's retry shard for a delay of 0, and the Retrier writes the dead
 // letter later (docs/internals/decisions/0351-share-groups-park-dead-letters.md).
 
-// failingGroups is an optional extension of Groups that knows the settings of share groups.
-type failingGroups interface {
-	ShareFailures(namespace, group string) sharefail.Terms
-}
-
 // failureTerms returns the settings of a share's group, or nil if the view has no groups.
 func (s *shares) failureTerms(share *topic.Topic) *sharefail.Terms {
-	groups, ok := s.v.moves.groups.(failingGroups)
-	if !ok {
+	groups := s.v.moves.groups
+	if groups == nil {
 		return nil
 	}
 	_, group := parseShareKey(share.Owner)

@@ -108,19 +108,6 @@ func (c *Catalog) TakeProduced(f func(t *Topic, records Produced)) {
 	}
 }
 
-// TakeUnforwarded calls f with what CountUnforwarded has counted since the last call.
-//
-// Deprecated: TakeProduced also has the other counts.
-func (c *Catalog) TakeUnforwarded(f func(t *Topic, records int64)) {
-	c.TakeProduced(func(t *Topic, n Produced) {
-		if !t.IsRouted() {
-			f(t, n.All)
-		} else if n.ToItself > 0 {
-			f(t, n.ToItself)
-		}
-	})
-}
-
 // HasBeenFetched reports whether this node knows of a Kafka consumer that got the topic's records.
 func (c *Catalog) HasBeenFetched(t *Topic) bool {
 	_, fetched := c.WasFetched(t)

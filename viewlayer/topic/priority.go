@@ -129,9 +129,6 @@ func (c *Catalog) AddPriority(t *Topic, priority int) error {
 	return nil
 }
 
-// Deprecated: Use OnChange.
-func (c *Catalog) OnGrowth(f func(*Topic)) { c.OnChange(f) }
-
 // addPriority gives a priority a partition, unless it has one.
 func (c *Catalog) addPriority(t *Topic, level uint8) error {
 	ctx := context.Background()

@@ -1,5 +1,4 @@
 // Package httpcall extracts the caller, the parameters and the dry-run flag from an HTTP request.
-// It is separate from package api because its types appear in the signatures of package queueapi.
 package httpcall
 
 import (
