@@ -11,17 +11,13 @@ import (
 // does not count as a route, so that a publisher still notices a message that reaches nobody. The
 // topic stores the message in either case.
 
-// AttachReaders sets the function that reports whether anybody reads a topic. It may wait briefly.
-// Call it before using the router.
-func (r *Router) AttachReaders(isRead func(*topic.Topic) bool) { r.isRead = isRead }
-
 // IsUnroutable reports whether a client's message must be returned if it is mandatory.
 func (r *Router) IsUnroutable(to *Route) bool { return r.areUnread(to.Queues) }
 
 // areUnread reports whether all the topics are paired, and have no reader.
 func (r *Router) areUnread(topics []*topic.Topic) bool {
 	return !slices.ContainsFunc(topics, (*topic.Topic).IsDeclared) && !slices.ContainsFunc(topics, func(t *topic.Topic) bool {
-		return r.isRead == nil || t.Internal || t.IsReadLately(readerCheckEvery, func() bool { return r.PairedWith(t) == "" || r.isRead(t) })
+		return t.Internal || t.IsReadLately(readerCheckEvery, func() bool { return r.PairedWith(t) == "" || r.topics.IsRead(t) })
 	})
 }
 

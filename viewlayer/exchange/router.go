@@ -50,7 +50,6 @@ type Router struct {
 	sessions    Sessions
 	gate        publish.Gate
 	deadLetters DeadLetters
-	isRead      func(*topic.Topic) bool // may be nil
 
 	resume   func(access.Identity, string, string) *access.Principal
 	pairings atomic.Pointer[pairingSet]

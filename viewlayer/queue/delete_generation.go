@@ -85,7 +85,11 @@ func (g generations) advance(ctx context.Context, t *topic.Topic, also logstore.
 	if !t.IsDeclared() {
 		ops = append(ops, workersEndedAt(t, ends))
 	}
-	if err := v.topics.EndGeneration(ctx, t, logstore.Txn{If: also.If, Do: ops}); err != nil {
+	var declared topic.Spec
+	if arguments, err := argumentsOf(t); err == nil {
+		_ = (&Declaration{Arguments: arguments}).addSettings(&declared) // the declaration has checked them
+	}
+	if err := v.topics.EndGeneration(ctx, t, declared.Config, logstore.Txn{If: also.If, Do: ops}); err != nil {
 		return err
 	}
 	deleted := v.latest(t)
@@ -155,6 +159,9 @@ func (g generations) redeclare(ctx context.Context, t *topic.Topic, d Declaratio
 		return nil, err
 	}
 	if d.Exclusive || declaresStream(d.Arguments) && len(t.Shards) > 1 {
+		if v.topics.IsUnread(t) { // the declaration starts again, and finds the name free
+			return nil, cmp.Or(v.topics.Delete(ctx, t, t.Unchanged()), logstore.ErrConflict)
+		}
 		return nil, withReason(&InUseError{t.Namespace, t.Name}, "Kafka or MQTT clients still read the deleted queue of this name, "+
 			"which cannot become an exclusive queue or a stream; use another name, or run 'polylog topic delete'")
 	}

@@ -183,7 +183,7 @@ func (tw TopicWorkers) firstNeeded(ctx context.Context, t *topic.Topic) (first [
 	return first, err
 }
 
-// isRead reports whether a topic that is not a queue has a reader of any kind. In doubt it has.
+// isRead implements topic.Catalog.IsRead.
 func (tw TopicWorkers) isRead(t *topic.Topic) bool {
 	if _, fetched := tw.v.topics.WasFetched(t); fetched || tw.v.consumersOf(t).some() || tw.v.CheckDeletion(t) != nil {
 		return true

@@ -10,8 +10,9 @@ import (
 )
 
 // Deleting a queue must not take records or offsets from the clients of Kafka and MQTT. If it may
-// have such readers, its topic therefore stays as a deleted queue: an implicit topic with the ack
-// policy UntilRead, which AMQP clients do not see, and which their next declaration adopts
+// have such readers, its topic therefore stays as a deleted queue: an implicit topic that AMQP
+// clients do not see, and that their next declaration adopts. Its ack policy is UntilRead, or
+// Retain if it was a Kafka topic before it was a queue
 // (docs/internals/decisions/0390-deleted-queues.md).
 
 // IsDeletedQueue reports whether the topic remains only for the readers of a deleted queue.
@@ -42,17 +43,17 @@ func AsQueue(t *Topic, err error) (*Topic, error) {
 var readerSettings = []string{ConfigRetentionMillis, ConfigRetentionBytes, ConfigMQTT}
 
 // EndGeneration starts the topic's next generation, durably, in one transaction with the caller's
-// conditions and operations. A queue or stream becomes a deleted queue, and any other topic keeps
-// its settings. The error matches logstore.ErrConflict if the topic has changed or a condition does
-// not hold.
-func (c *Catalog) EndGeneration(ctx context.Context, t *Topic, also logstore.Txn) error {
+// conditions and operations. A queue or stream becomes a deleted queue; declared has the settings
+// from its arguments. Any other topic keeps its settings. The error matches logstore.ErrConflict if
+// the topic has changed or a condition does not hold.
+func (c *Catalog) EndGeneration(ctx context.Context, t *Topic, declared map[string]string, also logstore.Txn) error {
 	if err := c.checkDeletion(t); err != nil {
 		return err
 	}
 	next, unended := *t, int64(0)
 	txn := logstore.Txn{If: append([]logstore.Condition{t.Unchanged()}, also.If...), Do: also.Do, MakesRoom: true}
 	if t.IsDeclared() {
-		next, unended = *c.deletedQueue(t), c.countUnended(ctx, t)
+		next, unended = *c.deletedQueue(t, declared), c.countUnended(ctx, t)
 		ending := c.endingCutover(t)
 		txn.If, txn.Do = append(txn.If, ending.If...), slices.Concat(txn.Do, ending.Do)
 	}
@@ -75,16 +76,27 @@ func (c *Catalog) EndGeneration(ctx context.Context, t *Topic, also logstore.Txn
 	return nil
 }
 
-func (c *Catalog) deletedQueue(t *Topic) *Topic {
-	config := map[string]string{}
+func (c *Catalog) deletedQueue(t *Topic, declared map[string]string) *Topic {
+	config, sources := map[string]string{}, map[string]source{}
 	for _, name := range readerSettings {
 		if value, isSet := t.Config[name]; isSet {
 			config[name] = value
+			sources[name] = source{Inherited: value != t.OwnConfig()[name] || value == declared[name] || !t.IsQueue()}
 		}
 	}
 	deleted := Spec{AckPolicy: Retain, Durable: true, Hidden: t.Hidden, Priorities: t.Priorities, Config: config}.Preview()
-	deleted.ID, deleted.Created, deleted.Implicit, deleted.notes.Deleted = t.ID, t.Created, ImplicitKafka, max(c.now().UnixMilli(), 1)
+	deleted.ID, deleted.Created, deleted.Implicit = t.ID, t.Created, ImplicitKafka
+	deleted.notes = notes{Sources: sources, Deleted: max(c.now().UnixMilli(), 1)}
+	if t.notes.Readers == topicMark {
+		deleted.notes.Readers = topicMark
+	}
 	return deleted
+}
+
+// IsUnread reports whether the topic is a deleted queue that only waits for the replay window. It
+// then gives its name to a topic or queue that cannot adopt it.
+func (c *Catalog) IsUnread(t *Topic) bool {
+	return t.IsDeletedQueue() && t.AckPolicy == UntilRead && !t.HasKafkaReader() && !c.IsRead(t)
 }
 
 // redeclaredPriorities returns the priorities of a queue that adopts a deleted one. It reuses the

@@ -35,9 +35,12 @@ func (c *Catalog) noteAdoptable(ctx context.Context) error {
 	return err
 }
 
-// YieldsToCreation reports whether CreateOrAdopt would adopt the topic. Setting mqtt.topic reserves
-// a topic for devices.
+// YieldsToCreation reports whether CreateOrAdopt would adopt or replace the topic. Setting
+// mqtt.topic reserves a topic for devices.
 func (c *Catalog) YieldsToCreation(t *Topic) bool {
+	if t.IsDeletedQueue() {
+		return c.IsUnread(t)
+	}
 	if _, isSet := t.Config[ConfigMQTT]; isSet || t.Implicit != ImplicitMQTT || t.Name == message.OtherTopic {
 		return false
 	}
@@ -55,6 +58,12 @@ func (c *Catalog) CreateOrAdopt(ctx context.Context, s Spec, allow func(*Topic) 
 		exists, ok := errors.AsType[*ExistsError](err)
 		if !ok || s.Implicit != Explicit || !c.YieldsToCreation(exists.Topic) {
 			return t, err
+		}
+		if exists.Topic.IsDeletedQueue() {
+			if err := c.Delete(ctx, exists.Topic, exists.Topic.Unchanged()); err != nil && !isDropped(err) && !errors.Is(err, logstore.ErrConflict) {
+				return nil, err
+			}
+			continue
 		}
 		if err := allow(exists.Topic); err != nil {
 			return nil, err

@@ -36,13 +36,16 @@ func parseImplicit(name string) Implicit { return Implicit(max(slices.Index(impl
 
 // Adopt turns an implicit topic into what the spec describes, durably. The topic keeps its id, its
 // records, its partitions, and the settings that the spec lacks. Its explicit retention limits also
-// override those of a declaration. A deleted queue keeps no setting. The error matches
-// logstore.ErrConflict if the topic has changed since it was looked up.
+// override those of a declaration. A deleted queue loses what its declaration and policies had
+// set. The error matches logstore.ErrConflict if the topic has changed since it was looked up.
 func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	config := map[string]string{}
+	maps.Copy(config, t.Config)
 	var overridden map[string]string
-	if !t.IsDeletedQueue() {
-		maps.Copy(config, t.Config)
+	if t.IsDeletedQueue() {
+		maps.DeleteFunc(config, func(name, _ string) bool { return t.notes.Sources[name].Inherited })
+		s.HasKafkaRecords = t.notes.Readers == topicMark
+	} else {
 		overridden = t.overriddenLimits(&s)
 	}
 	maps.Copy(config, s.Config)

@@ -25,3 +25,10 @@ func (r Reader) String() string { return fmt.Sprintf("%s %.128q", r.Kind, r.Name
 
 // Need reports that a reader still needs the records of a partition from an offset on.
 type Need = func(t *Topic, partition int, offset int64, by Reader)
+
+// AttachReaders sets the function behind IsRead. Call it before using the catalog.
+func (c *Catalog) AttachReaders(has func(*Topic) bool) { c.hasReaders = has }
+
+// IsRead reports whether a topic that is not a queue has a reader of any kind. In doubt it has. The
+// call may wait briefly.
+func (c *Catalog) IsRead(t *Topic) bool { return c.hasReaders == nil || c.hasReaders(t) }

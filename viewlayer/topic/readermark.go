@@ -30,6 +30,9 @@ const (
 	unmarked readerMark = iota
 	freshMark
 	staleMark
+	// topicMark never ages, and makes the queue use Retain. Kafka producers had written to its topic
+	// before any declaration, so they expect the retention of a topic.
+	topicMark
 )
 
 // markWait limits how long a node without a quorum delays a reader's request.
@@ -72,6 +75,9 @@ func (t *Topic) hasRetired(group string) bool {
 
 // withReaderMark returns a copy of a queue that follows its readers, with another mark.
 func (t *Topic) withReaderMark(m readerMark) *Topic {
+	if m != unmarked && t.notes.Readers == topicMark {
+		m = topicMark
+	}
 	next := *t.Unmoved()
 	next.AckPolicy, next.notes.Readers, next.policyChanged = Delete, m, true
 	next.configure(t.OwnConfig())

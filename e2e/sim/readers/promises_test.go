@@ -348,3 +348,46 @@ func TestABoundQueueGetsOnlyTheMQTTMessagesThatMatch(t *testing.T) {
 	}
 	client.ExpectConsumed(t, client.DialAMQP(t, s.broker), "sensors", []string{"alarm"})
 }
+
+func TestAKafkaProducersTopicKeepsItsRetentionUnderAQueue(t *testing.T) {
+	s := startShop(t)
+	client.Produce(t, client.Kafka(t, s.broker, kgo.AllowAutoTopicCreation()), client.Record("events", 0, "m"))
+	for range 2 {
+		client.Declare(t, s.ch, "events", nil)
+		_, err := s.ch.QueuePurge("events", false)
+		client.Must(t, err)
+		time.Sleep(2 * markLife)
+		_, err = s.ch.QueueDelete("events", true, true, false)
+		client.Must(t, err)
+		time.Sleep(2 * markLife)
+		s.expectRecords("events", 1)
+	}
+}
+
+func TestARedeclarationKeepsOnlyTheRetentionThatAnOperatorHasSet(t *testing.T) {
+	s := startShop(t)
+	client.Declare(t, s.ch, "orders", amqp.Table{"x-retention-bytes": 12345})
+	s.says("topic set orders retention.ms=2592000000")
+	s.commit("audit", "orders", 0)
+	_, err := s.ch.QueueDelete("orders", false, false, false)
+	client.Must(t, err)
+	client.Declare(t, s.ch, "orders", nil)
+	shown := admin.CallAPI(t, s.broker.HTTP, "GET polylog/topics/%2F/orders", "")
+	if !strings.Contains(shown, "2592000000") || strings.Contains(shown, `"12345"`) {
+		t.Errorf("the new queue is %s", shown)
+	}
+}
+
+func TestADeletedQueueWithoutReadersGivesUpItsName(t *testing.T) {
+	s := startShop(t)
+	for _, name := range []string{"exclusive", "topic"} {
+		client.Declare(t, s.ch, name, amqp.Table{"x-ack-policy": "until-read"})
+		s.work(name, 1, 1)
+		_, err := s.ch.QueueDelete(name, false, false, false)
+		client.Must(t, err)
+	}
+	_, err := s.ch.QueueDeclare("exclusive", false, false, true, false, nil)
+	client.Must(t, err)
+	client.CreateTopic(t, s.broker, "topic", 1)
+	s.expectRecords("topic", 0)
+}
