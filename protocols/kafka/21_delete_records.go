@@ -66,6 +66,11 @@ func (c *connection) trim(name string, p int32, offset int64) (start int64, err 
 	} else if offset > max(needed[p], first) {
 		return -1, &wishError{codePolicyViolation, "AMQP workers, or the group that has replaced a queue, have not handled these records"}
 	}
+	if waiting, refusal, err := c.server.opts.Topics.FirstUndelivered(t); err != nil {
+		return -1, err
+	} else if offset > max(waiting[p], first) {
+		return -1, &wishError{codePolicyViolation, refusal}
+	}
 	if err := c.server.opts.Topics.Truncate(c.ctx, t, sh, offset); err != nil {
 		return -1, err
 	}

@@ -109,7 +109,7 @@ func (p *pairPlan) findNames() ([]string, error) {
 	takesAll := func(b Binding) bool { return (p.Type == Fanout || b.Key == string(anyKey)) && p.r.leadsToQueues(&b) }
 	// A topic that copies a binding takes nothing from the alternate exchange.
 	if p.x.alternate != nil && (p.Match != "" || p.TopicPer == perExchange && !slices.ContainsFunc(p.r.BindingsFrom(p.namespace, p.Exchange), takesAll)) {
-		p.warn("messages that a paired topic gets no longer go to the alternate exchange %q", p.x.alternate)
+		p.warn("once a paired topic has a reader, its messages no longer go to the alternate exchange %q", p.x.alternate)
 	}
 	if p.TopicPer == perExchange {
 		return []string{p.Exchange}, nil

@@ -84,6 +84,13 @@ func IsFromKafka(rec record.Record) bool {
 	return e.source == fromKafka || e.copied
 }
 
+// IsFromAMQP reports whether the broker has stored a record for a message that it has routed.
+func IsFromAMQP(rec record.Record) bool {
+	var space [reservedSpace]byte
+	e := judge(&rec, space[:], nil, nil)
+	return e.source == fromAMQP && !e.copied
+}
+
 // matchAMQP checks a ReservedHeader against the count headers that follow it, which plain walks. It
 // returns how many of those hold entries and properties, or -1 if the header does not match.
 func matchAMQP(rec *record.Record, reserved, space []byte, plain record.HeaderIter, count int, c *Converter, o *Origin) (e amqpEnvelope, own int) {

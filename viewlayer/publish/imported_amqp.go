@@ -72,7 +72,7 @@ func ImportToQueue(ctx context.Context, s *logstore.Store, gate Gate, queue *top
 			}
 		}
 		txn := logstore.Txn{
-			If:   []logstore.Condition{queue.Exists(), logstore.KeyUnchanged(key, last)},
+			If:   []logstore.Condition{queue.QueueExists(), logstore.KeyUnchanged(key, last)},
 			Do:   []logstore.Op{logstore.Put(key, binary.AppendUvarint(token[:], uint64(n)))},
 			Wait: logstore.Relaxed,
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -96,17 +97,38 @@ func (g generations) advance(ctx context.Context, t *topic.Topic, also logstore.
 	if !deleted.IsDeletedQueue() {
 		return nil
 	}
-	if err := v.router.UnbindAll(ctx, deleted); err != nil && !errors.Is(err, logstore.ErrConflict) {
+	if err := v.router.UnbindAll(ctx, deleted); !errors.Is(err, logstore.ErrConflict) {
 		return err
 	}
-	// Publishers have added messages until the deletion was ordered.
-	if later := g.ends(t); !slices.Equal(later, ends) {
-		txn := logstore.Txn{If: []logstore.Condition{deleted.Unchanged()}, Do: g.moveCursors(t, later), MakesRoom: true}
-		if _, err := v.store.Commit(ctx, txn); !errors.Is(err, logstore.ErrConflict) {
-			return err
+	return nil // a new declaration has removed the bindings
+}
+
+// skipLate moves the cursors of a deleted queue past the messages that were routed to it before the
+// deletion, but stored after it. They end at the first record that a Kafka or MQTT client has
+// written, because only those clients still reach the topic.
+func (g generations) skipLate(ctx context.Context, t *topic.Topic) error {
+	v := g.v
+	first, err := g.firstOffsets(t)
+	if err != nil || slices.Equal(first, g.ends(t)) {
+		return err
+	}
+	if err := v.awaitReadable(ctx); err != nil {
+		return err
+	}
+	f, after := v.finders.Get().(*finder), slices.Clone(first)
+	defer v.recycle(f)
+	for part, sh := range t.Shards {
+		for it, err := range f.between(v.store, sh, first[part], maxOffset) {
+			if err != nil || !message.IsFromAMQP(it.rec) { // an unreadable record stays for the next queue
+				break
+			}
+			after[part] = it.offset + 1
 		}
 	}
-	return nil
+	if !slices.Equal(first, after) {
+		_, err = v.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: g.moveCursors(t, after), MakesRoom: true})
+	}
+	return err
 }
 
 func (generations) moveCursors(t *topic.Topic, to []int64) (ops []logstore.Op) {
@@ -171,17 +193,20 @@ func (g generations) redeclare(ctx context.Context, t *topic.Topic, d Declaratio
 	if err := v.router.UnbindAll(ctx, t); err != nil { // the deletion may have been interrupted
 		return nil, err
 	}
+	if err := g.skipLate(ctx, t); err != nil {
+		return nil, err
+	}
 	return v.shares.adoptWith(ctx, t, s)
 }
 
 // removeFinished deletes the topics of deleted queues that have no record left. Each stays for the
 // replay window at least, so that a redeclaration does not reset the offsets of a reader that has
 // caught up.
-func (s *SettledSweeper) removeFinished(ctx context.Context) (failed error) {
+func (s *SettledSweeper) removeFinished(ctx context.Context, withRetention bool) (failed error) {
 	v, oldest := s.v, s.v.now().Add(-max(s.ReplayWindow, leaseMin)).UnixMilli()
 	var finished []*topic.Topic
 	for _, t := range s.topics {
-		if t.IsDeletedQueue() && t.DeletedAt() <= oldest && !t.Importing && !v.hasRecords(t) {
+		if t.IsDeletedQueue() && t.DeletedAt() <= oldest && !t.Importing && (withRetention || !v.hasRecords(t)) {
 			finished = append(finished, t)
 		}
 	}
@@ -197,6 +222,9 @@ func (s *SettledSweeper) removeFinished(ctx context.Context) (failed error) {
 // removeTopic deletes a deleted queue's topic if it is empty. It keeps a topic that producers and
 // readers have gone on using.
 func (g generations) removeTopic(ctx context.Context, t *topic.Topic) error {
+	if err := g.skipLate(ctx, t); err != nil {
+		return err
+	}
 	ends := g.ends(t)
 	first, err := g.firstOffsets(t)
 	if err != nil || g.v.hasRecords(t) {

@@ -1,10 +1,12 @@
 package queue
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -52,6 +54,21 @@ func TestARedeclaredQueueHasNoneOfTheOldMessagesAndItsReaderHasAll(t *testing.T)
 	}
 }
 
+func TestAMessageThatWasRoutedBeforeADeletionStaysOutOfTheNextQueue(t *testing.T) {
+	s := newReadStand(t)
+	s.declare("q")
+	old := s.topicNamed("q")
+	_, err := s.v.Delete(t.Context(), "/", "q", "", false, false)
+	s.check(err)
+	if _, err := s.store.Commit(t.Context(), logstore.Txn{If: []logstore.Condition{old.QueueExists()}}); !errors.Is(err, logstore.ErrConflict) {
+		t.Errorf("a sender that needs the queue gets %v", err)
+	}
+	s.publish("q", "late")
+	s.produce("q", 0, "from Kafka")
+	s.declare("q")
+	s.expectDrained("q", "from Kafka")
+}
+
 func TestADeletionCancelsConsumersAlthoughTheTopicStays(t *testing.T) {
 	s := newReadStand(t)
 	s.declare("q")
@@ -95,6 +112,7 @@ func TestRedeclarationsReusePartitionsAndKeepAPlainQueueInOrder(t *testing.T) {
 		for priority := range 3 {
 			s.check(s.publishWithPriority(s.topicNamed("q"), priority, "old"))
 		}
+		s.redeclare()
 		s.redeclare("x-max-priority", 2)
 	}
 	if n := len(s.topicNamed("q").Shards); n != 3 {

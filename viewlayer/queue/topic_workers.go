@@ -185,7 +185,7 @@ func (tw TopicWorkers) firstNeeded(ctx context.Context, t *topic.Topic) (first [
 
 // isRead implements topic.Catalog.IsRead.
 func (tw TopicWorkers) isRead(t *topic.Topic) bool {
-	if _, fetched := tw.v.topics.WasFetched(t); fetched || tw.v.consumersOf(t).some() || tw.v.CheckDeletion(t) != nil {
+	if tw.v.topics.WasFetchedLately(t) || tw.v.consumersOf(t).some() || tw.v.CheckDeletion(t) != nil {
 		return true
 	}
 	if has, err := tw.exist(t); has || err != nil || !tw.v.store.AllHaveRevision(revision.DeletedQueues) {

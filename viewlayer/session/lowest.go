@@ -41,9 +41,10 @@ func (v *View) Readers(topics []*topic.Topic, need topic.Need) error {
 				if isExcluded(rightsOf(id), t) {
 					continue
 				}
-				start := rs.startOf(f, t, sh)
+				start, by := rs.startOf(f, t, sh), v.asReader(id, f)
+				by.IsOffline = by.IsOffline && mayReadTopic(rightsOf(id), t)
 				if f.share == "" {
-					need(t, part, v.lowestOfSession(id, sh, start), v.asReader(id, f))
+					need(t, part, v.lowestOfSession(id, sh, start), by)
 					continue
 				}
 				// A message can move between the group and a member, so read the group twice.
@@ -52,7 +53,7 @@ func (v *View) Readers(topics []*topic.Topic, need topic.Need) error {
 					lastGroup, ofGroup = g, v.lowestOfGroup(g, sh, start)
 				}
 				need(t, part, min(ofGroup, v.firstLocated(id.key(claimPart), sh), v.firstLocated(g.key(requeuedPart), sh),
-					v.lowestOfSession(id, sh, math.MaxInt64)), v.asReader(id, f))
+					v.lowestOfSession(id, sh, math.MaxInt64)), by)
 			}
 		}
 	}
@@ -75,8 +76,8 @@ func (v *View) asReader(id sessionID, f filter) topic.Reader {
 	sub := subscription{filter: f}
 	raw := v.part(id, filterPart+text)
 	s, _ := v.stored(id) // an unreadable session keeps its records
-	givesWay := s != nil && s.owner == "" || raw != nil && decode(raw, &sub) == nil && sub.QoS == 0
-	return topic.Reader{Kind: topic.MQTTSession, Name: id.client(), GivesWay: givesWay}
+	isOffline, mayDrop := s != nil && s.owner == "", raw != nil && decode(raw, &sub) == nil && sub.QoS == 0
+	return topic.Reader{Kind: topic.MQTTSession, Name: id.client(), GivesWay: isOffline || mayDrop, IsOffline: isOffline && !mayDrop}
 }
 
 // markSubscribed marks the queues that subscriptions read (topic/readermark.go). They must be saved

@@ -1,6 +1,7 @@
 package topic
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,20 @@ func (t *Topic) DeletedAt() int64 { return t.notes.Deleted }
 // Generation counts how often the topic's queue has been deleted. The consumers and claims of an
 // earlier generation are void.
 func (t *Topic) Generation() uint64 { return t.notes.Generation }
+
+// QueueExists is like Exists, but also fails if the topic has outlived its queue. It may fail after
+// another change too.
+func (t *Topic) QueueExists() logstore.Condition {
+	if !t.IsDeclared() {
+		return t.Exists()
+	}
+	if c := t.Catalog(); c != nil {
+		if now, err := c.Current(t); err == nil && now.Generation() == t.Generation() {
+			return now.Unchanged()
+		}
+	}
+	return t.Unchanged()
+}
 
 // FindQueue is Find for AMQP clients, for whom a deleted queue does not exist.
 func (c *Catalog) FindQueue(namespace, name string) (*Topic, error) {
@@ -99,16 +114,22 @@ func (c *Catalog) IsUnread(t *Topic) bool {
 	return t.IsDeletedQueue() && t.AckPolicy == UntilRead && !t.HasKafkaReader() && !c.IsRead(t)
 }
 
-// redeclaredPriorities returns the priorities of a queue that adopts a deleted one. It reuses the
-// partitions of the old priorities, and does not let them break the order of a plain queue.
+// redeclaredPriorities returns the priorities of a queue that adopts a deleted one. The partitions
+// hold none of its messages, so each can take any priority. A plain queue uses only the first,
+// which keeps it in order.
 func (t *Topic) redeclaredPriorities(s *Spec) *Priorities {
-	switch old, wanted := t.Priorities, s.Priorities; {
-	case old != nil && wanted != nil && old.Max == wanted.Max && old.Default == wanted.Default:
-		return &Priorities{Max: old.Max, Default: old.Default, Of: old.Of}
-	case wanted != nil:
-		return wanted.laidOver(len(t.Shards))
-	case len(t.Shards) > 1 && s.Partitions == 1:
-		return &Priorities{Of: make([]uint8, len(t.Shards))} // all messages go to the first partition
+	wanted := s.Priorities
+	if wanted == nil && (len(t.Shards) == 1 || s.Partitions > 1) {
+		return nil
 	}
-	return nil
+	wanted = cmp.Or(wanted, &Priorities{})
+	levels := slices.Repeat([]uint8{wanted.Default}, max(len(t.Shards), len(wanted.Of)))
+	next := 1
+	for level := range int(wanted.Max) + 1 {
+		if uint8(level) != wanted.Default && next < len(levels) {
+			levels[next] = uint8(level)
+			next++
+		}
+	}
+	return &Priorities{Max: wanted.Max, Default: wanted.Default, Of: levels}
 }

@@ -2,6 +2,7 @@ package topic
 
 import (
 	"context"
+	"encoding/binary"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -27,7 +28,7 @@ func (c *Catalog) NoteFetch(ctx context.Context, t *Topic) {
 	if !c.notesFetches(t) {
 		return
 	}
-	if _, fetched := c.WasFetched(t); fetched {
+	if _, fetched := c.WasFetched(t); fetched && (!c.isPairedTopic(t) || c.sinceFetch(t) < fetchRenewal) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, fetchedWait)
@@ -41,8 +42,27 @@ func (c *Catalog) notesFetches(t *Topic) bool {
 	if t.Implicit != Explicit {
 		return c.store.AllHaveRevision(revision.SortedAdoption)
 	}
+	return c.isPairedTopic(t)
+}
+
+func (c *Catalog) isPairedTopic(t *Topic) bool {
 	return !t.IsDeclared() && c.isPaired != nil && c.isPaired(t) && c.store.AllHaveRevision(revision.DeletedQueues)
 }
+
+// A consumer without a group counts as a reader for fetchLease. Its key is written again after
+// fetchRenewal.
+const fetchLease, fetchRenewal = 24 * time.Hour, time.Hour
+
+// sinceFetch returns the age of the topic's key. A key of an earlier release has no time.
+func (c *Catalog) sinceFetch(t *Topic) time.Duration {
+	raw, _ := c.store.Get(t.fetchedKey())
+	at, _ := binary.Uvarint(raw)
+	return c.now().Sub(time.UnixMilli(int64(at)))
+}
+
+// WasFetchedLately reports whether a Kafka consumer has fetched records of an implicit or paired
+// topic within the last day.
+func (c *Catalog) WasFetchedLately(t *Topic) bool { return c.sinceFetch(t) < fetchLease }
 
 // WasFetched reports whether a Kafka consumer has fetched records of such a topic. If not, the
 // returned condition holds until one does.
@@ -61,7 +81,7 @@ func (c *Catalog) storeFetched(ctx context.Context, t *Topic) error {
 			return nil // the topic is deleted or adopted
 		}
 		_, err = c.store.Commit(ctx, logstore.Txn{
-			If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{logstore.Put(t.fetchedKey(), []byte{1})},
+			If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{logstore.Put(t.fetchedKey(), binary.AppendUvarint(nil, uint64(c.now().UnixMilli())))},
 			Wait: logstore.Relaxed, MakesRoom: true,
 		})
 		return err

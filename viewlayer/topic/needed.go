@@ -3,6 +3,7 @@ package topic
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 
@@ -31,8 +32,30 @@ func (c *Catalog) FirstNeeded(ctx context.Context, t *Topic) (first []int64, err
 	return first, err
 }
 
-// DeleteAsTopic is Delete for a Kafka client. If AMQP clients depend on the topic, it changes
-// nothing, and returns the reason with the way out. The caller must have caught up.
+// AttachSessions sets the source of the MQTT sessions' positions. Call it before using the catalog.
+func (c *Catalog) AttachSessions(readers func([]*Topic, Need) error) { c.sessions = readers }
+
+// FirstUndelivered returns, for each partition, the first offset that an offline MQTT session waits
+// for. Only retention may delete such records. If there are any, refusal names one session.
+func (c *Catalog) FirstUndelivered(t *Topic) (first []int64, refusal string, err error) {
+	first = slices.Repeat([]int64{nothingNeeded}, len(t.Shards))
+	if c.sessions == nil {
+		return first, "", nil
+	}
+	err = c.sessions([]*Topic{t}, func(_ *Topic, part int, offset int64, by Reader) {
+		if !by.IsOffline || offset >= first[part] {
+			return
+		}
+		if waiting, _ := c.store.LiveBetween(t.Shards[part], offset, nothingNeeded); waiting > 0 { // a deleted topic has none
+			first[part] = offset
+			refusal = fmt.Sprintf("the offline %v has not received its messages; delete the session, or use 'polylog topic delete'", by)
+		}
+	})
+	return first, refusal, err
+}
+
+// DeleteAsTopic is Delete for a Kafka client. If AMQP or MQTT clients depend on the topic, it
+// changes nothing, and returns the reason with the way out. The caller must have caught up.
 func (c *Catalog) DeleteAsTopic(ctx context.Context, t *Topic) (refusal string, _ error) {
 	for {
 		if err := c.checkDeletion(t); err != nil {
@@ -47,6 +70,9 @@ func (c *Catalog) DeleteAsTopic(ctx context.Context, t *Topic) (refusal string, 
 		}
 		if slices.Min(needed) != nothingNeeded {
 			return "AMQP workers consume the topic; run 'polylog queue delete' first, or use 'polylog topic delete'", nil
+		}
+		if _, refusal, err := c.FirstUndelivered(t); refusal != "" || err != nil {
+			return refusal, err
 		}
 		if err := c.Delete(ctx, t, t.Unchanged()); !errors.Is(err, logstore.ErrConflict) {
 			return "", err

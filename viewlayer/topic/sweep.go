@@ -29,6 +29,10 @@ func (c *Catalog) SweepRetention(ctx context.Context, d Defaults) error {
 			continue
 		}
 		needed, err := c.FirstNeeded(ctx, t)
+		uncompacted := needed
+		if err == nil && t.Compacts() && t.IsMQTT() { // elsewhere, one forgotten session could stop compaction
+			uncompacted, _, err = c.FirstUndelivered(t)
+		}
 		if err != nil {
 			if !isDropped(err) {
 				failed = cmp.Or(failed, fmt.Errorf("topic '%s': %w", t.Name, err))
@@ -39,7 +43,7 @@ func (c *Catalog) SweepRetention(ctx context.Context, d Defaults) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			s := sweep{catalog: c, topic: t, shard: sh, defaults: d, needed: needed[i]}
+			s := sweep{catalog: c, topic: t, shard: sh, defaults: d, needed: needed[i], uncompacted: min(needed[i], uncompacted[i])}
 			if err := s.run(ctx); err != nil && !isDropped(err) && failed == nil {
 				failed = fmt.Errorf("partition %d of topic '%s': %w", i, t.Name, err)
 			}
@@ -77,11 +81,12 @@ func (c *Catalog) forgetDropped(ctx context.Context) error {
 
 // sweep is one round of retention and compaction in one partition.
 type sweep struct {
-	catalog  *Catalog
-	topic    *Topic
-	shard    logstore.Shard
-	defaults Defaults
-	needed   int64 // see FirstNeeded
+	catalog     *Catalog
+	topic       *Topic
+	shard       logstore.Shard
+	defaults    Defaults
+	needed      int64 // see FirstNeeded
+	uncompacted int64 // compaction spares the records from here on
 
 	progress
 	first, next int64 // the partition's bounds
@@ -188,7 +193,7 @@ func (s *sweep) compact(ctx context.Context) error {
 	if err := s.roll(ctx); err != nil {
 		return err
 	}
-	end := max(min(s.active, s.needed), s.compacted)
+	end := max(min(s.active, s.uncompacted), s.compacted)
 	if wait := s.topic.number(ConfigMinCompactionLag, 0); wait > 0 {
 		s.lag.note(s.next, s.now, wait)
 		end = max(min(end, s.lag.due(s.now, wait)), s.compacted)

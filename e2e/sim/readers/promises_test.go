@@ -1,6 +1,7 @@
 package readers
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -12,6 +13,7 @@ import (
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
@@ -77,7 +79,7 @@ const queueExpiry = 40 * time.Second
 
 // readerIsExcused reports whether the reader's own broker would have deleted the records too.
 func (c *combination) readerIsExcused() bool {
-	return c.event == "DeleteTopics" || c.event == "DeleteRecords" || c.event == "retention"
+	return c.event == "retention" || c.reader.name != "mqtt" && (c.event == "DeleteTopics" || c.event == "DeleteRecords")
 }
 
 // workerIsExcused reports whether RabbitMQ would have removed the messages too.
@@ -390,4 +392,28 @@ func TestADeletedQueueWithoutReadersGivesUpItsName(t *testing.T) {
 	client.Must(t, err)
 	client.CreateTopic(t, s.broker, "topic", 1)
 	s.expectRecords("topic", 0)
+}
+
+func TestKafkaClientsSpareTheBacklogOfAnOfflineSession(t *testing.T) {
+	s := startShop(t)
+	topic := queuesOf("devices")[0]
+	s.says("topic create " + topic + " mqtt.topic=true cleanup.policy=compact,delete segment.ms=1")
+	mqttSession(t, s.broker, "devices", "device").close()
+	producer := client.Kafka(t, s.broker)
+	for _, value := range []string{"first", "second", "third"} {
+		r := client.Record(topic, 0, value)
+		r.Key = []byte("key")
+		client.Produce(t, producer, r)
+	}
+	time.Sleep(2 * retentionRuns)
+	if ofRecords, ofTopic := s.kafkaDeletes(topic, 3); !errors.Is(ofRecords, kerr.PolicyViolation) || !errors.Is(ofTopic, kerr.PolicyViolation) {
+		t.Fatalf("DeleteRecords gives %v, and DeleteTopics %v", ofRecords, ofTopic)
+	}
+	session := mqttSession(t, s.broker, "devices", "device")
+	if got := session.poll(); len(got) != 3 {
+		t.Errorf("the session gets %q", got)
+	}
+	session.close()
+	time.Sleep(time.Second)
+	client.Must(t, errors.Join(s.kafkaDeletes(topic, 3)))
 }

@@ -144,7 +144,7 @@ func (t *localTarget) accumulate(g *publish.Gathering, txn *logstore.Txn, held [
 				if len(t.guarded) == guardedMax {
 					return numbers, nil
 				}
-				t.guarded, txn.If = append(t.guarded, first.ID), append(txn.If, first.Exists())
+				t.guarded, txn.If = append(t.guarded, first.ID), append(txn.If, first.QueueExists())
 			}
 		}
 		if p.copies > 0 || !p.isDropped && len(t.route.Captures) > 0 {
