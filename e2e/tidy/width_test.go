@@ -18,7 +18,7 @@ type width struct {
 var widestTypes = []width{
 	{"logstore", "Store", 50, 240},
 	{"viewlayer/queue", "Queue", 30, 309},
-	{"viewlayer/queue", "View", 51, 264},
+	{"viewlayer/queue", "View", 51, 263},
 	{"viewlayer/session", "Session", 65, 191},
 }
 

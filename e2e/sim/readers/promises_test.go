@@ -352,16 +352,16 @@ func TestABoundQueueGetsOnlyTheMQTTMessagesThatMatch(t *testing.T) {
 }
 
 func TestAKafkaProducersTopicKeepsItsRetentionUnderAQueue(t *testing.T) {
-	s := startShop(t)
+	s := startShopWith(t, []string{"--set", "group.replay_window=0s", "--set", "group.discovery_time=0s"})
 	client.Produce(t, client.Kafka(t, s.broker, kgo.AllowAutoTopicCreation()), client.Record("events", 0, "m"))
 	for range 2 {
 		client.Declare(t, s.ch, "events", nil)
 		_, err := s.ch.QueuePurge("events", false)
 		client.Must(t, err)
-		time.Sleep(2 * markLife)
+		time.Sleep(time.Minute)
 		_, err = s.ch.QueueDelete("events", true, true, false)
 		client.Must(t, err)
-		time.Sleep(2 * markLife)
+		time.Sleep(time.Minute)
 		s.expectRecords("events", 1)
 	}
 }
