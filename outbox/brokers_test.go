@@ -234,7 +234,8 @@ func TestAQueueTakesThePartOfABatchThatFits(t *testing.T) {
 func TestAQueueMayBeDeletedAndDeclaredAgain(t *testing.T) {
 	onEachProtocol(t, protocols, func(f *fixture, l link) {
 		ch := f.channel(l)
-		q := f.queue(ch, nil)
+		// Without a policy, Polylog keeps the topic for the Kafka clients of the other tests.
+		q := f.queue(ch, amqp.Table{"x-ack-policy": "delete"})
 		f.relay(f.sender(l), relayOptions{MaxAttempts: 1 << 30, MaxBackoff: 50 * time.Millisecond})
 		f.publish(outbox.Message{ID: "first", Topic: q})
 		f.awaitSent(1)

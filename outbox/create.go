@@ -94,8 +94,8 @@ func (db *DB[Tx]) findOwn(ctx context.Context, tx Tx, t tables) (exist bool, err
 	case !mayWrite:
 		return false, nil
 	case !mayCreate:
-		return false, fmt.Errorf("the search path finds %[1]s.%[2]s, but begins with the schema %[3]s; set the option Table to "+
-			"\"%[1]s.%[2]s\" if that is this service's table, or grant CREATE on the schema %[3]s", other, t.name, own)
+		return false, fmt.Errorf("the search path finds %[1]s.%[2]s, but begins with the schema %[3]s; %[4]s if that is this "+
+			"service's table, or grant CREATE on the schema %[3]s", other, t.name, own, t.stepToKeep(other))
 	}
 	if mayRead {
 		condition := strings.ReplaceAll(t.inUse, "{table}", quoted+"."+t.name)
@@ -104,6 +104,23 @@ func (db *DB[Tx]) findOwn(ctx context.Context, tx Tx, t tables) (exist bool, err
 		}
 	}
 	return false, fmt.Errorf("a new table %[3]s.%[2]s would hide %[1]s.%[2]s, which this service can write to, and which may have %[4]s; "+
-		"set the option Table to \"%[1]s.%[2]s\" if this service has been using that table, or to \"%[3]s.%[2]s\" for a new one",
-		other, t.name, own, t.contents)
+		"%[5]s if this service has been using that table, or %[6]s for a new one",
+		other, t.name, own, t.contents, t.stepToKeep(other), t.stepToCreate(own))
+}
+
+// stepToKeep says how a service goes on using the table in a schema. The option Table cannot name a
+// schema that needs quotes, such as that of the role "order-service".
+func (t tables) stepToKeep(schema string) string {
+	if full := schema + "." + t.name; isTableName(full) {
+		return fmt.Sprintf("set the option Table to %q", full)
+	}
+	return fmt.Sprintf("begin the search path with the schema %q", schema)
+}
+
+// stepToCreate says how a service gets a table in the first schema of its search path.
+func (t tables) stepToCreate(schema string) string {
+	if isTableName(schema + "." + t.name) {
+		return t.stepToKeep(schema)
+	}
+	return "set the option Table to a name that no other service uses"
 }

@@ -117,9 +117,11 @@ func (d Dialect) check(table string) error {
 	if d < PostgreSQL || d > SQLite {
 		return fmt.Errorf("outbox: unknown dialect %d", d)
 	}
-	if !tableName.MatchString(table) || len(table) > 63 {
+	if !isTableName(table) {
 		return fmt.Errorf("outbox: invalid table name %q: use TABLE or SCHEMA.TABLE, at most 63 characters in "+
 			"total; each part must be 1 to 48 of a-z, 0-9 and _, and not start with a digit", table)
 	}
 	return nil
 }
+
+func isTableName(table string) bool { return tableName.MatchString(table) && len(table) <= 63 }

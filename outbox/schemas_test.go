@@ -110,6 +110,20 @@ func TestAnotherSchemasTableIsNotHiddenWhileItMayBeNeeded(t *testing.T) {
 		_, billing, _ := neighbours(t, "INSERT")
 		expectStep(t, billing.box.CreateTables, "public.outbox")
 	})
+	t.Run("a schema that the option cannot name", func(t *testing.T) {
+		shop, billing, role := neighbours(t, "ALL")
+		billing.publish(outbox.Message{Topic: "t"})
+		shop.exec("ALTER SCHEMA " + role + ` RENAME TO "Order-Service"`)
+		shop.exec("ALTER ROLE " + role + ` SET search_path = "Order-Service", public`)
+		billing = connect(t, postgres, billing.dsn)
+		if err := billing.box.CreateTables(billing.ctx); err == nil || !strings.Contains(err.Error(), "a name that no other service uses") {
+			t.Fatalf("CreateTables returned %v", err)
+		}
+		chosen, err := outbox.New(billing.db, outbox.Options{Table: "orders_outbox"})
+		check(t, err)
+		check(t, chosen.CreateTables(billing.ctx))
+		equal(shop, shop.strings("SELECT schemaname FROM pg_tables WHERE tablename = 'orders_outbox'"), "Order-Service")
+	})
 	t.Run("no right to create tables", func(t *testing.T) {
 		shop, billing, role := neighbours(t, "ALL")
 		shop.exec("REVOKE CREATE ON SCHEMA " + role + " FROM " + role)
