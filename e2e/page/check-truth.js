@@ -36,6 +36,23 @@ scene('a running group that has missed records is named', async tab => {
   await tab.sees(/inspectors 11 8 missed/, tab.card('Offsets'))
   await tab.go('')
   await tab.seesSoon('(group "inspectors")')
+
+  await consumer.disconnect()
+  await api('POST', ['polylog', 'groups', '/', 'inspectors', 'reset', 'raced'], undefined, { to: 'latest' })
+  const { topics } = await api('GET', ['polylog', 'groups', '/', 'inspectors'])
+  equal(topics[0].partitions[0].missed ?? 0, 0, 'the missed records after a reset')
+})
+
+scene('a deleted queue whose records stay for a group has a page, and can be deleted there', async tab => {
+  const channel = await amqp()
+  await fill(channel, 'remains', numbered(3), { 'x-ack-policy': 'until-read' })
+  await api('POST', ['polylog', 'groups', '/', 'late-readers', 'reset', 'remains'], undefined, { to: 'earliest' })
+  await channel.deleteQueue('remains')
+  await tab.go('topics', '/', 'remains')
+  await tab.sees('deleted queue')
+  await tab.press('Delete')
+  await tab.sees('3 unread records', tab.dialog)
+  await tab.submit('Delete')
 })
 
 scene('a group has missed nothing after a rollback', async tab => {

@@ -28,6 +28,10 @@ func guarded(define func(*flag.FlagSet) apiAction) func(*flag.FlagSet) apiAction
 				r.header.Set(api.ConfirmedHeader, api.ConfirmAll)
 			}
 			if *dryRun {
+				// RabbitMQ has the same address and routes, but would ignore the header and make the change.
+				if _, err := r.send(http.MethodGet, apiPath("polylog", "openapi.json"), nil); err != nil {
+					return fmt.Errorf("nothing was sent, because only Polylog supports -dry-run: %w", err)
+				}
 				r.header.Set(dryRunHeader, "true")
 			}
 			err := act(r)

@@ -65,7 +65,7 @@ func groupCommands() []Command {
 			},
 		}.command(),
 		apiCall{
-			name: "group delete", arguments: "GROUP", summary: "delete a group and its committed offsets", define: deleteGroup,
+			name: "group delete", arguments: "GROUP", summary: "delete a group and its committed offsets", define: guarded(deleteGroup),
 			about: "Deletes a group that has no members. This command does not accept http.secret.",
 		}.command(),
 	}

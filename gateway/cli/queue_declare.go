@@ -28,7 +28,7 @@ func asQueueCommand(c apiCall, summary string) Command {
 // deleteQueueCommand uses the route of topic delete, and asks it to spare a topic.
 func deleteQueueCommand() Command {
 	c := deleteTopicCall
-	c.shownArguments = "QUEUE"
+	c.shownArguments, c.flags = "QUEUE", map[string]string{"if-empty": c.flags["if-empty"]}
 	c.perform = func(r *apiRequest) error {
 		r.query.Set("as-queue", "true")
 		return askAndPrint(r)

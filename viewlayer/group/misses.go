@@ -1,6 +1,7 @@
 package group
 
 import (
+	"maps"
 	"slices"
 	"sync"
 
@@ -122,4 +123,13 @@ func (c *Coordinator) Misses() (all []Miss) {
 		}
 	}
 	return all
+}
+
+// ForgetMisses clears this node's counts of a group, for one topic or, with the zero ID, for all.
+func (c *Coordinator) ForgetMisses(namespace, group string, id topic.ID) {
+	c.misses.mu.Lock()
+	defer c.misses.mu.Unlock()
+	maps.DeleteFunc(c.misses.counts, func(_ missKey, m Miss) bool {
+		return m.Namespace == namespace && m.Group == group && (id == topic.ID{} || m.Topic == id)
+	})
 }

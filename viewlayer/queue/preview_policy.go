@@ -9,16 +9,20 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Loss is what other policies would take from a topic as it is now. A new TTL takes nothing,
-// because messages keep the TTL with which they arrived.
+// Loss is what other policies would take from a topic as it is now. A new TTL takes no stored
+// message, because messages keep the TTL with which they arrived.
 type Loss struct {
 	Topic *topic.Topic
 
-	Dropped        int64 // ready messages beyond the length limit
-	IsDeadLettered bool  // the dropped messages go to a dead-letter exchange
-	Deleted        Deletable
+	Dropped int64 // ready messages beyond the length limit
+	// DeadLetterExchange, unless nil, gets the dropped messages. A nil key keeps their own.
+	DeadLetterExchange, DeadLetterKey []byte
+	Deleted                           Deletable
 	// ExpiresAfter is set if the queue has no consumers, and would be deleted sooner for that.
 	ExpiresAfter time.Duration
+
+	// Tightened names the policy keys that would make the queue drop later messages sooner.
+	Tightened []string
 
 	// These name the policy keys whose new values cause the drops and the deletions.
 	DroppedBy, DeletedBy []string
@@ -65,7 +69,9 @@ func (f Forecast) Losses(ctx context.Context, vhost string, next *policy.Set) ([
 			l.Deleted, deleted = deleted[0], deleted[1:]
 		}
 	}
-	return slices.DeleteFunc(losses, func(l Loss) bool { return l.Dropped == 0 && l.Deleted.Records == 0 && l.ExpiresAfter == 0 }), nil
+	return slices.DeleteFunc(losses, func(l Loss) bool {
+		return l.Dropped == 0 && l.Deleted.Records == 0 && l.ExpiresAfter == 0 && l.Tightened == nil
+	}), nil
 }
 
 // CountSooner is CountDeletable for previews of changed topics. A count is zero if the topic's
@@ -103,6 +109,9 @@ func (f Forecast) lossOf(t *topic.Topic, next *policy.Set) (l Loss, changed *top
 		if e := im.rules.expires; e > 0 && (old.expires == 0 || e < old.expires) && t.MovedTo == "" && !v.consumersOf(t).some() {
 			l.ExpiresAfter = e
 		}
+		if t.IsQueue() && t.MovedTo == "" {
+			l.Tightened = tightened(&old, &im.rules)
+		}
 		if hasRecords && changed.Overflow == topic.DropHead {
 			if err := f.countDropped(&l, &old, &im.rules); err != nil {
 				return l, t, err
@@ -123,6 +132,42 @@ func (f Forecast) lossOf(t *topic.Topic, next *policy.Set) (l Loss, changed *top
 		l.DeletedBy = append(l.DeletedBy, keyOfSetting[setting])
 	}
 	return l, changed, nil
+}
+
+func tightened(old, next *rules) (keys []string) {
+	if next.ttl < old.ttl {
+		keys = append(keys, "message-ttl")
+	}
+	if !next.length.refuses && next.length.most.messages < old.length.most.messages {
+		keys = append(keys, "max-length")
+	}
+	if !next.length.refuses && next.length.most.bytes < old.length.most.bytes {
+		keys = append(keys, "max-length-bytes")
+	}
+	return keys
+}
+
+// Room returns how many more messages a queue surely takes under these policies, before its length
+// limit drops or refuses one. With a byte limit, that is none.
+func (f Forecast) Room(t *topic.Topic, next *policy.Set) (int64, error) {
+	v := f.Queues
+	old, unreadable := rulesOf(t, v.requeue)
+	if unreadable != nil || !t.IsDeclared() || !t.IsQueue() {
+		return never, nil
+	}
+	args, _ := argumentsOf(t) // rulesOf has read them
+	im, err := v.resolvePolicies(t.Name, args, next.Match(kindOfTopic(t), t.Name), &old, v.hasRecords(t))
+	if err != nil || im.rules.length.most.bytes != never {
+		return 0, err
+	}
+	most := im.rules.length.most.messages
+	if most == never {
+		return never, nil
+	}
+	im.rules.length.most.messages = 0
+	all := Loss{Topic: t}
+	err = f.countDropped(&all, &old, &im.rules)
+	return max(most-all.Dropped, 0), err
 }
 
 // countDropped counts the messages that a queue drops when its rules change.
@@ -157,7 +202,7 @@ func (f Forecast) countDropped(l *Loss, old, next *rules) error {
 	if left.bytes > most.bytes && most.bytes != old.length.most.bytes {
 		l.DroppedBy = append(l.DroppedBy, "max-length-bytes")
 	}
-	l.IsDeadLettered = next.deadLetters.exchange != nil
+	l.DeadLetterExchange, l.DeadLetterKey = next.deadLetters.exchange, next.deadLetters.routingKey
 	if left.bytes <= most.bytes {
 		l.Dropped = max(left.messages-most.messages, 0)
 		return nil

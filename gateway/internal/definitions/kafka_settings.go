@@ -36,6 +36,10 @@ func exportGroups(c *api.Call, vhost string, sections map[string][]object) error
 	for i := 0; err == nil && i < len(names); i++ {
 		var set map[string]string
 		set, err = settingsOfGroup(c, vhost, names[i])
+		for _, setting := range c.Groups.Overridden(vhost, names[i]) { // an import would stop the group's members
+			leaveOut(sections, "the setting %s of group %q in vhost %q, which its queue overrides", setting, names[i], vhost)
+			delete(set, setting)
+		}
 		sections[groupsSection] = append(sections[groupsSection], object{"vhost": vhost, "name": names[i], "settings": set})
 	}
 	return err
@@ -54,9 +58,16 @@ func (im *importing) readGroup(f *api.Fields) (func() error, error) {
 	set, err := settingsOfGroup(im.Call, vhost, name)
 	var changes []topic.Change
 	for _, setting := range slices.Sorted(maps.Keys(wanted)) {
-		if old, isSet := set[setting]; !isSet || old != wanted[setting] {
-			changes = append(changes, topic.Change{Op: topic.Set, Name: setting, Value: wanted[setting]})
+		if old, isSet := set[setting]; isSet && old == wanted[setting] {
+			continue
 		}
+		change := []topic.Change{{Op: topic.Set, Name: setting, Value: wanted[setting]}}
+		// No queue has the empty name, so only the group's queue can be the obstacle.
+		if refusal := im.Groups.CheckSettings(vhost, name, change); refusal != nil && im.Groups.CheckSettings(vhost, "", change) == nil {
+			im.warn("a setting of group %.255q in vhost %.255q was NOT applied: %v", name, vhost, refusal)
+			continue
+		}
+		changes = append(changes, change...)
 	}
 	if changes == nil {
 		return nil, err

@@ -7,12 +7,14 @@ package preview
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/internal/api"
 	"github.com/polylog-broker/polylog/gateway/internal/links"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -48,6 +50,7 @@ func Policies(c *api.Call, vhost string, put, deleted []policy.Policy) (effects 
 	if !c.SeesAll() {
 		viewer = c.Table.Principal(c.Caller.Identity, vhost, "")
 	}
+	arriving := map[*topic.Topic]int64{} // at most so many dead letters
 	for _, l := range losses {
 		t, kind := l.Topic, queue.KindOf(l.Topic)
 		applied := next.Match(kind, t.Name)
@@ -62,12 +65,19 @@ func Policies(c *api.Call, vhost string, put, deleted []policy.Policy) (effects 
 		found := len(effects)
 		if l.Dropped > 0 {
 			e := api.Effect{Kind: "dropped", Messages: l.Dropped, Named: isNamed(l.DroppedBy...)}
-			verb := "drops"
-			if l.IsDeadLettered {
-				e.Kind, verb = "dead-lettered", "dead-letters"
+			what := api.Counted(l.Dropped, "ready message") + causes(l.DroppedBy)
+			e.Text = "drops " + what
+			if l.DeadLetterExchange != nil {
+				e.Kind, e.Text = "dead-lettered", fmt.Sprintf("dead-letters %s to the exchange %q", what, l.DeadLetterExchange)
+				for _, to := range deadLetterTargets(c, &l) {
+					arriving[to] += l.Dropped
+				}
 			}
-			e.Text = fmt.Sprintf("%s %s%s", verb, api.Counted(l.Dropped, "ready message"), causes(l.DroppedBy))
 			effects = append(effects, e)
+		}
+		keys := slices.DeleteFunc(l.Tightened, func(key string) bool { return isNamed(key) || l.Dropped > 0 && slices.Contains(l.DroppedBy, key) })
+		if len(keys) > 0 {
+			effects = append(effects, api.Effect{Kind: "limited", Text: "gets a lower limit for new messages from another policy" + causes(keys)})
 		}
 		if l.Deleted.Records > 0 {
 			effects = append(effects, deletion(l.Deleted, l.DeletedBy, isNamed(l.DeletedBy...)))
@@ -78,7 +88,34 @@ func Policies(c *api.Call, vhost string, put, deleted []policy.Policy) (effects 
 		}
 		locate(effects[found:], t, viewer)
 	}
+	for _, t := range slices.SortedFunc(maps.Keys(arriving), func(a, b *topic.Topic) int { return strings.Compare(a.Name, b.Name) }) {
+		room, err := c.Forecast().Room(t, next)
+		if err != nil {
+			return nil, err
+		}
+		if n := arriving[t] - room; n > 0 {
+			text := fmt.Sprintf("has a length limit, so the dead letters may cost it up to %s", api.Counted(n, "message"))
+			effects = append(effects, api.Effect{Kind: "overflow", Messages: n, Text: text})
+			locate(effects[len(effects)-1:], t, viewer)
+		}
+	}
 	return append(effects, stops(links.StoppedByPolicies(c.Broker, vhost, next))...), nil
+}
+
+// deadLetterTargets returns the queues that a queue's dead letters can reach. Without a dead-letter
+// key, each message has its own route, so it returns all queues bound to the exchange.
+func deadLetterTargets(c *api.Call, l *queue.Loss) (all []*topic.Topic) {
+	vhost := l.Topic.Namespace
+	if l.DeadLetterKey != nil {
+		e, _ := c.Router.Explain(vhost, &message.Published{Exchange: l.DeadLetterExchange, RoutingKey: l.DeadLetterKey})
+		return e.Queues // none if the exchange is missing
+	}
+	for _, b := range c.Router.BindingsFrom(vhost, string(l.DeadLetterExchange)) {
+		if t, err := c.Topics.Find(vhost, b.Destination); err == nil && !b.ToExchange && !slices.Contains(all, t) {
+			all = append(all, t)
+		}
+	}
+	return all
 }
 
 // sourcesOf returns the policies that decide a key for a topic.

@@ -120,6 +120,7 @@ type Question struct {
 	Readings *readingsQuestion `json:",omitempty"`
 	Counts   *account          `json:",omitempty"`
 	Account  *topic.ID         `json:",omitempty"`
+	Forget   *group.Miss       `json:",omitempty"` // clears the counts of its group and topic
 	Holders  *holdersQuestion  `json:",omitempty"`
 	Sent     *SentQuestion     `json:",omitempty"`
 	Followed *followedQuestion `json:",omitempty"`
@@ -198,6 +199,8 @@ func (st *Stats) Report(q Question) Report {
 		r.Publishes = st.Router.Publishes().Own(*q.Publishes)
 	case q.QueueUsers != nil:
 		r.QueueUsers = st.queueUsersHere(*q.QueueUsers)
+	case q.Forget != nil:
+		st.Groups.ForgetMisses(q.Forget.Namespace, q.Forget.Group, q.Forget.Topic)
 	case q.GroupMisses:
 		r.GroupMisses = st.Groups.Misses()
 	case q.Links:

@@ -28,6 +28,11 @@ func (c *Reader) Missed(name string, t *topic.Topic, partition int) group.Miss {
 	return c.misses[missPlace{name, group.TopicPartition{Topic: t.ID, Partition: int32(partition)}}]
 }
 
+// ForgetMisses calls group.Coordinator.ForgetMisses on all nodes.
+func (c *Reader) ForgetMisses(vhost, name string, id topic.ID) {
+	c.Ask(Question{Forget: &group.Miss{Namespace: vhost, Group: name, TopicPartition: group.TopicPartition{Topic: id}}})
+}
+
 // IsRolledBack reports whether a queue has taken a topic's messages over from a group, which has
 // not run since.
 func IsRolledBack(g *group.Summary, id topic.ID) bool {

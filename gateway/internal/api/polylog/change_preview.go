@@ -96,3 +96,18 @@ func (c *call) effectsOfDeletion(t *topic.Topic) (effects []api.Effect, _ error)
 	}
 	return effects, err
 }
+
+// effectsOfGroupDeletion counts the records that the group would never get.
+func (c *call) effectsOfGroupDeletion(name string) (effects []api.Effect, _ error) {
+	g, err := c.Groups.Summary(c.Vhost, name)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range c.describeGroup(&g).Topics {
+		if p.Lag > 0 && !p.Competes && !p.RolledBack { // the queue keeps those messages
+			text := fmt.Sprintf("the group %q loses its offsets and %s of %q", name, api.Counted(p.Lag, "unread record"), p.Topic)
+			effects = append(effects, api.Effect{Kind: "skipped", Vhost: c.Vhost, Name: name, Part: p.Topic, Messages: p.Lag, Named: true, Text: text})
+		}
+	}
+	return effects, nil
+}

@@ -135,13 +135,18 @@ func (c *call) deleteGroup() (any, error) {
 	if _, err := c.Groups.Memberless(g.Vhost, g.Name); err != nil { // this error names the members
 		return nil, err
 	}
+	return c.Guard(func() ([]api.Effect, error) { return c.effectsOfGroupDeletion(g.Name) }, func() (api.Reply, error) { return c.askToDelete(g) })
+}
+
+func (c *call) askToDelete(g *stats.GroupName) (api.Reply, error) {
 	for _, r := range c.Ask(stats.Question{DeleteGroup: g}) {
 		if o := r.Deletion; o != nil && o.Status != 0 {
-			return nil, httpcall.Refuse(o.Status, "%s", o.Reason)
+			return api.Reply{}, httpcall.Refuse(o.Status, "%s", o.Reason)
 		} else if o != nil {
 			c.LogChange("deleted the group", g.Name)
+			c.ForgetMisses(g.Vhost, g.Name, topic.ID{})
 			return api.NoContent, nil
 		}
 	}
-	return nil, errors.New("the group's coordinator did not answer; the call can be repeated")
+	return api.Reply{}, errors.New("the group's coordinator did not answer; the call can be repeated")
 }

@@ -446,7 +446,11 @@ paths:
     delete:
       operationId: deleteGroup
       summary: Delete a group that has no members
+      parameters:
+        - $ref: "#/components/parameters/dry-run"
+        - $ref: "#/components/parameters/confirmed"
       responses:
+        "200": {description: The answer to a dry run or a confirmed change., content: {application/json: {schema: {$ref: "#/components/schemas/Preview"}}}}
         "204": {description: Done.}
         default: {$ref: "#/components/responses/Error"}
   /groups/{vhost}/{group}/history:
@@ -1226,7 +1230,7 @@ components:
       required: [id, kind, named, text]
       properties:
         id: {type: string}
-        kind: {type: string, enum: [dropped, dead-lettered, deleted, compacted, expires, skipped, replayed, consumers, sessions, link, access]}
+        kind: {type: string, enum: [dropped, dead-lettered, overflow, limited, deleted, compacted, expires, skipped, replayed, consumers, sessions, link, access]}
         vhost: {type: string}
         name: {type: string}
         messages: {type: integer, format: int64}

@@ -236,13 +236,14 @@ func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
 	if err != nil {
 		return done, err
 	}
-	g, _ := c.Groups.Summary(c.Vhost, r.group) // a group that does not exist becomes a classic one
+	g, unknown := c.Groups.Summary(c.Vhost, r.group) // a group that does not exist becomes a classic one
+	done.Before, done.DryRun = c.progressAt(t, offsets), r.dryRun
 	if g.Type == group.Share {
-		for i, p := range c.progress(&g, t).Partitions {
+		done.Before = c.progress(&g, t)
+		for i, p := range done.Before.Partitions {
 			offsets[i] = p.Committed
 		}
 	}
-	done.Before, done.DryRun = c.progressAt(t, offsets), r.dryRun
 	from, to := 0, len(t.Shards)
 	if r.partition >= 0 {
 		from, to = r.partition, r.partition+1
@@ -270,7 +271,15 @@ func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
 		return done, err
 	}
 	done.After = c.progressAt(t, offsets)
-	if done.Effects, err = c.Confirm(r.effects(c.Vhost, done), nil); err != nil || r.dryRun {
+	for i, p := range done.Before.Partitions {
+		if i < from || i >= to { // a share group keeps what it has settled there
+			done.After.Lag, done.After.Partitions[i].Lag = done.After.Lag+p.Lag-done.After.Partitions[i].Lag, p.Lag
+		}
+	}
+	if unknown == nil {
+		done.Effects, err = c.Confirm(r.effects(c, &g, t, offsets, done))
+	}
+	if err != nil || r.dryRun {
 		return done, err
 	}
 	if g.Type == group.Share {
@@ -284,24 +293,33 @@ func (r *resetting) attempt(c *call, t *topic.Topic) (done Reset, err error) {
 		txn.If = append(txn.If, memberless)
 		_, err = c.Store.Commit(c.Ctx, txn)
 	}
+	if err == nil && (unknown != nil || c.progress(&g, t).Missed > 0) { // the group starts anew
+		c.ForgetMisses(c.Vhost, r.group, t.ID)
+	}
 	return done, err
 }
 
-// effects counts each direction by itself, because partitions can move in both.
-func (r *resetting) effects(vhost string, done Reset) (effects []api.Effect) {
+// effects counts each direction by itself, because partitions can move in both. A share group
+// can even do so in one partition.
+func (r *resetting) effects(c *call, g *group.Summary, t *topic.Topic, offsets []int64, done Reset) (effects []api.Effect, err error) {
+	unsettled := make([]int64, len(offsets))
+	if g.Type == group.Share {
+		unsettled, err = c.Forecast().UnsettledBelow(c.Ctx, t, g.Name, offsets)
+	}
 	var skipped, replayed int64
 	for i, after := range done.After.Partitions {
 		growth := after.Lag - done.Before.Partitions[i].Lag
-		skipped, replayed = skipped+max(-growth, 0), replayed+max(growth, 0)
+		passed := max(-growth, unsettled[i])
+		skipped, replayed = skipped+passed, replayed+growth+passed
 	}
 	add := func(kind string, n int64, format string) {
 		if text := fmt.Sprintf(format, r.group, api.Counted(n, "record"), done.After.Topic); n > 0 {
-			effects = append(effects, api.Effect{Kind: kind, Vhost: vhost, Name: r.group, Messages: n, Named: true, Text: text})
+			effects = append(effects, api.Effect{Kind: kind, Vhost: c.Vhost, Name: r.group, Messages: n, Named: true, Text: text})
 		}
 	}
 	add("skipped", skipped, "the group %q skips %s of %q")
 	add("replayed", replayed, "the group %q reads %s of %q again")
-	return effects
+	return effects, err
 }
 
 // restartShare sets the start offsets of a share group in the partitions numbered first and higher.

@@ -63,7 +63,7 @@ func Routes(s *stats.Stats) []api.Route {
 		{Method: get, Path: groupPath, Tag: anyUser, Needs: api.On("group", access.Describe), Serve: with((*call).getGroup)},
 		{Method: get, Path: groupPath + "/history", Tag: anyUser, Needs: api.On("group", access.Describe), Serve: with(strict(plain((*call).showGroupHistory)))},
 		{Method: http.MethodPatch, Path: groupPath, Tag: anyUser, Needs: api.On("group", access.AlterConfigs), Serve: with(strict(setGroup))},
-		{Method: del, Path: groupPath, Tag: anyUser, Needs: api.On("group", access.Delete), Serve: with((*call).deleteGroup)},
+		{Method: del, Path: groupPath, Tag: anyUser, Needs: api.On("group", access.Delete), Serve: with((*call).deleteGroup), DryRun: true},
 		{Method: post, Path: groupPath + "/redrive/{topic}", Tag: anyUser, Needs: []api.Need{{Right: access.Read, On: "group"}, {Right: access.Read, On: "topic"}}, Serve: with(onTopic(redriveGroup))},
 		{Method: post, Path: groupPath + "/reset/{topic}", Tag: anyUser, Needs: []api.Need{{Right: access.Read, On: "group"}, {Right: access.Read, On: "topic"}}, Serve: with(onTopic(reset)), DryRun: true},
 

@@ -248,6 +248,19 @@ func TestExportRestoresARandomSetup(t *testing.T) {
 	}
 }
 
+func TestSettingsThatAQueueOverridesAreNeitherExportedNorImported(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.want(200, "PATCH polylog/groups/%2F/jobs?setting=share.delivery.count.limit=3", ``)
+	before := f.want(200, "GET definitions", ``)
+	f.fill("jobs", ``, 0)
+	if after := f.want(200, "GET definitions", ``, "which its queue overrides"); strings.Contains(after, `"share.delivery.count.limit":`) {
+		t.Errorf("the export has the setting: %s", after)
+	}
+	f.want(200, "PATCH polylog/groups/%2F/jobs?reset=share.delivery.count.limit", ``)
+	f.want(200, "POST definitions?counts=true", before, "was NOT applied")
+}
+
 func TestImportLeavesAnExistingTopicAndSaysSo(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)

@@ -152,7 +152,9 @@ func TestPreviewOfAPolicyChangeIsWhatHappens(t *testing.T) {
 			}
 			dropped, deleted := map[string]int64{}, map[string]int64{}
 			for _, e := range f.effects(200, request+"?dry-run", body) {
-				map[string]map[string]int64{"dropped": dropped, "deleted": deleted}[e.Kind][e.Name] = e.Messages
+				if e.Kind != "limited" {
+					map[string]map[string]int64{"dropped": dropped, "deleted": deleted}[e.Kind][e.Name] = e.Messages
+				}
 				seen[e.Kind]++
 			}
 			if unchanged := f.sweep(); fmt.Sprint(unchanged) != fmt.Sprint(before) {
@@ -219,11 +221,39 @@ func TestManyEffectsAreSummedUpAndCanBeConfirmed(t *testing.T) {
 	f.confirming(ids...).want(200, "PUT policies/%2F/p", none)
 }
 
+func TestAnotherPolicysLimitIsAnEffectOnAnEmptyQueue(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.fill("q", ``, 0)
+	f.want(201, "PUT policies/%2F/shield", `{"pattern":"^q$","priority":5,"definition":{"message-ttl":60000}}`)
+	f.want(201, "PUT policies/%2F/low", `{"pattern":"^q","definition":{"message-ttl":1,"max-length":5}}`)
+	f.wantEffects("PUT policies/%2F/shield", `{"pattern":"^q$","priority":5,"definition":{"message-ttl":1}}`)
+	f.wantEffects("DELETE policies/%2F/shield", ``, "from another policy (message-ttl, max-length)")
+	f.confirming(api.ConfirmNamed).want(409, "DELETE policies/%2F/shield", ``)
+}
+
+func TestPreviewFollowsDeadLettersToALimitedQueue(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.fill("small", `"x-max-length":3`, 1)
+	f.fill("large", `"x-max-length":100`, 1)
+	f.fill("keyed", `"x-dead-letter-exchange":"","x-dead-letter-routing-key":"small"`, 6)
+	f.fill("fanned", `"x-dead-letter-exchange":"amq.fanout"`, 3)
+	f.want(201, "POST bindings/%2F/e/amq.fanout/q/large", `{}`)
+	limit := func(name string) string { return `{"pattern":"^` + name + `$","definition":{"max-length":1}}` }
+	f.wantEffects("PUT policies/%2F/p", limit("fanned"), `dead-letters 2 ready messages (max-length) to the exchange "amq.fanout"`)
+	f.wantEffects("PUT policies/%2F/p", limit("keyed"), `"small" has a length limit, so the dead letters may cost it up to 3 messages`, "dead-letters 5")
+	f.confirming(api.ConfirmNamed).want(409, "PUT policies/%2F/p", limit("keyed"))
+}
+
 func TestPreviewOfTopicSettingsAndResets(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	f.fill("q", `"x-ack-policy":"retain"`, 5)
-	f.want(200, "POST polylog/groups/%2F/g/reset/q?to=1", ``)
+	if effects := f.effects(200, "POST polylog/groups/%2F/g/reset/q?to=1", ``); effects != nil {
+		t.Errorf("creating a group has the effects %v", effects)
+	}
+	f.wantEffects("DELETE polylog/groups/%2F/g", ``, `the group "g" loses its offsets and 4 unread records of "q"`)
 	f.take("q", 3, "ack_requeue_false")
 	if effects := f.effects(200, "PATCH polylog/topics/%2F/q?dry-run&setting=retention.ms=-1", ``); effects != nil {
 		t.Errorf("a longer retention has the effects %v", effects)
@@ -280,6 +310,7 @@ func TestTheLastAdministratorStays(t *testing.T) {
 	f.want(400, "PATCH polylog/users/guest", `{"tags":"adminstrator"}`, refusal)
 	f.want(400, "PATCH polylog/users/guest", `{"password":""}`, refusal)
 	forced.want(400, "DELETE users/guest", ``, refusal)
+	forced.want(400, "POST users/bulk-delete", `{"users":["guest"]}`, refusal)
 	forced.want(400, "POST definitions", `{"users":[{"name":"guest","tags":"","password":"x"}]}`, refusal)
 
 	f.addUser("other", "administrator", "-")

@@ -52,7 +52,7 @@ func mainRoutes(with binder) []api.Route {
 		{Method: get, Path: "whoami", Tag: anyUser, Serve: with((*call).whoami), Local: true},
 		{Method: get, Path: "users", Tag: admin, Serve: with((*call).listUsers)},
 		{Method: get, Path: "users/without-permissions", Tag: admin, Serve: with((*call).listUsersWithoutPermissions)},
-		{Method: post, Path: "users/bulk-delete", Tag: admin, Serve: with.fields((*call).deleteUsers), Long: true},
+		{Method: post, Path: "users/bulk-delete", Tag: admin, Serve: with.fields((*call).deleteUsers), Long: true, DryRun: true},
 		{Method: get, Path: "users/{user}", Tag: admin, Serve: with((*call).getUser)},
 		{Method: put, Path: "users/{user}", Tag: admin, Serve: with.fields((*call).putUser), DryRun: true},
 		{Method: del, Path: "users/{user}", Tag: admin, Serve: with((*call).deleteUser), DryRun: true},

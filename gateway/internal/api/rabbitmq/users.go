@@ -70,10 +70,12 @@ func (c *call) deleteUsers(f *api.Fields) (any, error) {
 	if f.Err != nil {
 		return nil, f.Err
 	}
-	for _, name := range names {
-		if err := c.removeUser(c.Table, name); err != nil && !isNotInTable(err) {
-			return nil, err
+	return c.changeAccess(func(t *access.Table) (api.Reply, error) {
+		for _, name := range names {
+			if err := c.removeUser(t, name); err != nil && !isNotInTable(err) {
+				return api.Reply{}, err
+			}
 		}
-	}
-	return api.NoContent, nil
+		return api.NoContent, nil
+	})
 }

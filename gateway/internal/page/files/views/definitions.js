@@ -3,7 +3,7 @@
 import { getText, path } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { number } from '../app/format.js'
-import { loadUser, user } from '../app/user.js'
+import { hasTag, loadUser, user } from '../app/user.js'
 import { button, card, heading, none } from '../parts/blocks.js'
 import { ask } from '../parts/dialog.js'
 import { propose, warningsOf } from '../parts/effects.js'
@@ -12,6 +12,8 @@ import { input, select } from '../parts/fields.js'
 /** @type {View} */
 export async function definitionsView(visit) {
   await loadUser()
+  if (!hasTag('administrator'))
+    return () => [heading('Definitions'), none('Only an administrator can export or import.')]
   /** What the last export has left out. @type {{warnings?: string[]}} */
   const last = visit.state(() => ({}))
   return () => [

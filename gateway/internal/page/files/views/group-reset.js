@@ -42,6 +42,10 @@ export const resetGroup = (vhost, group, topic) =>
         throw new Error('Fill in “Offset or time” if and only if you reset to an offset or a time.')
       const isTime = !v.to && !/^\d+$/.test(at)
       const to = v.to || (isTime ? parseMoment(at) : at)
+      if (isTime && !/^\d{4}-\d\d-\d\dT[\d:]+\.\d{3}Z$/.test(to))
+        throw new Error(
+          `“${at}” is not a time that exists. Write it as 2026-01-31 08:00, or add a zone such as Z or +01:00.`,
+        )
       return propose({
         method: 'POST',
         resource: path`polylog/groups/${vhost}/${group}/reset/${topic}`,

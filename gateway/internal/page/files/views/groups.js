@@ -1,11 +1,12 @@
 // Kafka's consumer groups.
 
 import { address, go } from '../app/address.js'
-import { get, operate, path } from '../app/api.js'
+import { get, path } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { count, number, short, sum } from '../app/format.js'
+import { number, short, sum } from '../app/format.js'
 import { badge, button, card, empty, figures, groupLink, heading, none, topicLink, trail } from '../parts/blocks.js'
-import { ask } from '../parts/dialog.js'
+import { perform } from '../parts/dialog.js'
+import { propose } from '../parts/effects.js'
 import { behindBadge, growth } from '../parts/health.js'
 import { plot } from '../parts/plot.js'
 import { Recorder } from '../parts/recorder.js'
@@ -155,19 +156,16 @@ function readersOf(g, topic, partition) {
  * @param {Api.Group} g
  */
 const deleteGroup = (vhost, g) =>
-  ask({
-    title: `Delete ${g.name}?`,
-    content: h(
-      'p',
-      'This deletes the group’s committed offsets in ',
-      h('strong', count(g.topics.length, 'topic')),
-      '. Queues stop keeping records for it.',
-    ),
-    verb: 'Delete',
-    destroys: true,
-    async submit() {
-      await operate('DELETE', path`polylog/groups/${vhost}/${g.name}`)
-      go(address(['groups']))
-      return `Deleted ${g.name}.`
-    },
-  })
+  perform(() =>
+    propose({
+      method: 'DELETE',
+      resource: path`polylog/groups/${vhost}/${g.name}`,
+      title: `Delete ${g.name}?`,
+      verb: 'Delete',
+      about: () => h('p', 'This deletes the group’s committed offsets. Queues stop keeping records for it.'),
+      done() {
+        go(address(['groups']))
+        return `Deleted ${g.name}.`
+      },
+    }),
+  )

@@ -1,7 +1,7 @@
 // One topic: the picture of its offsets, and beside it all who read it and write to it.
 
 import { address, changed } from '../app/address.js'
-import { get, ifAllowed, path } from '../app/api.js'
+import { get, ifAllowed, ifFound, path } from '../app/api.js'
 import { h } from '../app/dom.js'
 import { bytes, inUnits, number, rate } from '../app/format.js'
 import {
@@ -38,13 +38,14 @@ const rowsMax = 20
 export async function topicView({ parts: [, vhost, name], query }) {
   const first = Number(query.partition ?? 0)
   const buckets = innerWidth < 720 ? 30 : 60
-  /** @type {[Api.Topic, Api.Offsets, Api.Queue | undefined, Api.Page<Api.Binding>, Api.Origin[]]} */
-  const [t, offsets, queue, bindings, settings] = await Promise.all([
+  /** @type {[Api.Topic, Api.Offsets, Api.Queue | undefined, Api.Page<Api.Binding> | undefined, Api.Origin[]?]} */
+  const [t, offsets, queue, bindings, settings = []] = await Promise.all([
     loadTopic(vhost, name),
     get(`${topicPath({ vhost, name })}/offsets`, { partition: first, count: partitionsShown, buckets }),
-    ifAllowed(get(path`queues/${vhost}/${name}`)),
-    get(path`queues/${vhost}/${name}/bindings`, { page: 1, page_size: rowsMax }),
-    get(path`polylog/settings/${vhost}/${name}`),
+    // A deleted queue whose records stay for Kafka has none of these.
+    ifFound(ifAllowed(get(path`queues/${vhost}/${name}`))),
+    ifFound(get(path`queues/${vhost}/${name}/bindings`, { page: 1, page_size: rowsMax })),
+    ifFound(get(path`polylog/settings/${vhost}/${name}`)),
   ])
   const defaults = await loadDefaults(t)
   const stats = queue?.message_stats
@@ -97,7 +98,7 @@ export async function topicView({ parts: [, vhost, name], query }) {
         writtenCard(t),
         returnsCard(t),
         endsCard(t),
-        bindingsCard(t, bindings),
+        bindings && bindingsCard(t, bindings),
       ),
       settingsCard(t, [...settings, ...defaults]),
     ),
