@@ -86,6 +86,9 @@ func TestTheAdviceForAnOmittedMoveHandlesEachMessageOnce(t *testing.T) {
 	member.Close()
 	publish("order.paid", "while stopped")
 	admin.LoginSays(t, b, "move billing -to-group billing -topics auto", 1, "-unread queued")
+	admin.LoginSays(t, b, `policy set ttl ^billing$ {"message-ttl":600000}`, 0)
+	admin.LoginSays(t, b, "move billing -to-group billing -topics auto -unread queued", 1, "has a TTL", `"order.new"`)
+	admin.LoginSays(t, b, "policy clear ttl", 0)
 	for _, found := range printedCommand.FindAllStringSubmatch(string(report.Problems[0]), -1) {
 		admin.LoginSays(t, b, strings.NewReplacer("QUEUE", "billing", "GROUP", "billing").Replace(found[1]), 0)
 	}

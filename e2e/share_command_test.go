@@ -158,3 +158,21 @@ func TestAFailingJobDoesNotStopAShareWorkerInACluster(t *testing.T) {
 		must(t, worker.FlushAcks(t.Context()))
 	}
 }
+
+func TestPlanKnowsWhetherTheShareGroupConsumesItsQueue(t *testing.T) {
+	t.Parallel()
+	sim.Test(t)
+	b := harness.Start(t, harness.Options{Env: []string{admin.SecretEnv}})
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "jobs", nil)
+	client.CreateTopic(t, b, "other", 1)
+	for _, topic := range []string{"other", "jobs"} {
+		member := client.Kafka(t, b, kgo.ShareGroup("jobs"), kgo.ConsumeTopics(topic))
+		admin.CommandSoonSays(t, b, "group show jobs", "1 member", topic+" 0 0 0 0")
+		if q := askForPlan(t, "", "-http", b.HTTP).Queues[0]; q.Done != (topic == "jobs") || len(q.Switch) > 0 {
+			t.Errorf("while the group reads %s, the plan has %+v", topic, q)
+		}
+		member.Close()
+		admin.CommandSoonSays(t, b, "group show jobs", "0 members")
+	}
+	admin.CommandSays(t, b, "move jobs -to-group jobs -dry-run", 1, "polylog group delete")
+}

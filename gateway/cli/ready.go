@@ -27,7 +27,8 @@ func readyCommand() Command {
 
 Checks the broker's /readyz endpoint and prints one line. Exits with status 0 if it is ready, and 1 otherwise.
 --wait waits for a broker that is still starting, but not for one that has been ready before.
-The default address is http.listen from the environment or the configuration file, as for 'polylog serve'.`,
+The default address is $` + config.ClientHTTPEnv + `, or else http.listen from the environment or the
+configuration file, as for 'polylog serve'.`,
 		Run: runReady,
 	}
 }
@@ -59,8 +60,8 @@ func runReady(ctx context.Context, env Env, args []string) int {
 // because the configuration may be incomplete without the broker's command-line flags.
 func readyAddress(given, file string) (string, error) {
 	listen := cmp.Or(given, os.Getenv(config.EnvPrefix+"HTTP_LISTEN"))
-	if client := os.Getenv(config.ClientHTTPEnv); listen == "" && file == "" && !strings.HasPrefix(client, "https://") {
-		listen = strings.TrimSuffix(strings.TrimPrefix(client, "http://"), "/")
+	if client := os.Getenv(config.ClientHTTPEnv); given == "" && file == "" && client != "" {
+		return client, nil
 	}
 	if listen == "" {
 		c, err := config.Load(file, os.Environ(), nil)

@@ -35,7 +35,8 @@ type Cutover struct {
 	// KeepUnread and SkipUnread say whether the group gets the records that it has not read before
 	// the cutover. Without either, a cutover fails if the queue may not have had those records.
 	KeepUnread, SkipUnread bool
-	// QueuedUnread gives the group only the unread records that still wait in the queue.
+	// QueuedUnread keeps the group's offsets. Where it has none, it gets only the records that still
+	// wait in the queue.
 	QueuedUnread bool
 	// With lists more queues to cut over or roll back atomically with this one.
 	With []*Queue

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"strconv"
 
@@ -57,7 +58,11 @@ func (c *cutoverRun) findQueued(ctx context.Context) error {
 		return err
 	}
 	oldest := oldestQueued{at: math.MaxInt64, bodies: map[uint64]bool{}}
+	var dropping *Queue // its oldest message does not show where its consumers stopped
 	for _, each := range c.queues {
+		if r := each.q.latestRules(); r.ttl != never || r.topic.Overflow == topic.DropHead {
+			dropping = each.q
+		}
 		if each.q.Consumers() > 0 {
 			return each.q.refuseMove("has consumers, which would get the same messages as the group; stop them for -unread queued")
 		}
@@ -71,9 +76,16 @@ func (c *cutoverRun) findQueued(ctx context.Context) error {
 	for t, end := range ends {
 		committed, _, err := v.moves.groups.Committed(c.Group, t)
 		for part := 0; part < len(t.Shards) && err == nil; part++ {
-			var start int64
-			start, err = oldest.findIn(ctx, v, t, part, end[part])
-			c.verified[t.Shards[part]] = min(max(start, committed[part]), end[part])
+			first, _, _ := v.store.Bounds(t.Shards[part]) // the commit fails for a deleted topic
+			start := max(committed[part], first)
+			if committed[part] < 0 {
+				start, err = oldest.findIn(ctx, v, t, part, end[part])
+			}
+			if committed[part] < 0 && start > first && dropping != nil {
+				return dropping.refuseMove(fmt.Sprintf("has a TTL or a length limit, so it may have dropped records of topic %q that nobody has handled; "+
+					"choose the group's start in partition %d with 'polylog group reset' first", t.Name, part))
+			}
+			c.verified[t.Shards[part]] = min(start, end[part])
 		}
 		if err != nil {
 			return err

@@ -30,7 +30,7 @@ const (
 	startVerified               // after the records that verifyUnread has checked
 	startAtCommitted            // at the committed offset, or at the first record if there is none
 	startUntouched              // the group may be running, so its offsets are not written
-	startQueued                 // at the first unread record that still waits in the queues
+	startQueued                 // at the committed offset, or at the first record that waits in the queues
 	startUndecided              // the queues may or may not have had the unread records
 )
 

@@ -467,6 +467,7 @@ declare namespace Api {
     done?: boolean
     dead_letter_queue?: boolean
     share?: Command[]
+    share_switch?: string
     shared?: boolean
     group?: string
     topics?: string[]

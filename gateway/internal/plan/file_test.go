@@ -101,12 +101,12 @@ func TestPlansOfFiles(t *testing.T) {
 			`policies {"name":"p","pattern":"^staff","definition":{"federation-upstream":"u"}}`, "staff stays: a shovel|move billing", ""},
 
 		"dead letters":              {rejects, "failed is a dead-letter queue", "work is a dead|delete failed"},
-		"share group first":         {rejects, "Queue work: share group work reads work\n  switch:   replace|keeps:    dead-letters, parallelism\n  or, as a|Java client 4.2", "queue delete"},
+		"share group first":         {rejects, "Queue work: share group work reads work\n  switch:   replace the workers one at a time; release to retry, reject to dead-letter\n|keeps:    dead-letters, parallelism\n  or, as a|Java client 4.2", "queue delete"},
 		"grants of the alternative": {rejects + "user ann ^$ ^work$", "allow-read ann job\n    switch:   polylog permission allow-write ann dlx\n    switch:   polylog move work", "\n  polylog permission"},
 		"dead letters by name":      {`queue work {"x-dead-letter-exchange":"","x-dead-letter-routing-key":"failed"}` + "\nqueue failed\nuser ann ^$ ^work$", "produce it to topic failed|allow-write ann failed\n", ""},
 		"expiring delay queues": {`queue wait {"x-dead-letter-exchange":"","x-message-ttl":1000,"x-expires":9000}` + "\nbind retry wait wait\n" +
 			`queue later {"x-dead-letter-exchange":"","x-message-ttl":1000,"x-expires":9000}` + "\n" +
-			`queue work {"x-dead-letter-exchange":"","x-dead-letter-routing-key":"later"}`, "it expires", "topic wait|topic later|topic set wait"},
+			`queue work {"x-dead-letter-exchange":"","x-dead-letter-routing-key":"later"}`, "it expires|reject to retry through the delay queue", "topic wait|topic later|topic set wait"},
 		"by name":       {`queue work {"x-dead-letter-exchange":"","x-dead-letter-routing-key":"failed"}` + "\nqueue failed", "failed is a dead-letter queue", ""},
 		"after a delay": {rejects + `queue wait {"x-dead-letter-exchange":"dlx","x-message-ttl":1000}`, "wait stays", "is a dead-letter queue"},
 		"and publishes": {rejects + "bind events failed other", "", "is a dead-letter queue"},

@@ -46,15 +46,17 @@ type Service struct {
 	DeadLetters bool `json:"dead_letter_queue,omitempty"`
 	// Share is not nil if the queue's share group is the first choice. It has the commands to run
 	// before the first member starts. The fields below then describe the alternative, if there is one.
-	Share    []Command `json:"share,omitzero"`
-	Shared   bool      `json:"shared,omitempty"` // the share group exists
-	Group    string    `json:"group,omitempty"`
-	Topics   []string  `json:"topics,omitempty"`
-	Scale    []Command `json:"scale,omitempty"` // optional: a partition for each consumer
-	Switch   []Command `json:"switch,omitzero"`
-	Rollback []Command `json:"rollback,omitempty"`
-	Loses    []string  `json:"loses,omitzero"`
-	Advice   []string  `json:"advice,omitempty"`
+	Share []Command `json:"share,omitzero"`
+	// ShareSwitch says how the workers are replaced, and which answer replaces a retry.
+	ShareSwitch string    `json:"share_switch,omitempty"`
+	Shared      bool      `json:"shared,omitempty"` // the share group exists
+	Group       string    `json:"group,omitempty"`
+	Topics      []string  `json:"topics,omitempty"`
+	Scale       []Command `json:"scale,omitempty"` // optional: a partition for each consumer
+	Switch      []Command `json:"switch,omitzero"`
+	Rollback    []Command `json:"rollback,omitempty"`
+	Loses       []string  `json:"loses,omitzero"`
+	Advice      []string  `json:"advice,omitempty"`
 }
 
 // Producer says where a Kafka producer writes in place of an exchange.

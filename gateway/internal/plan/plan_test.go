@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/internal/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 func TestPlanQuotesNamesForAShell(t *testing.T) {
@@ -34,25 +35,31 @@ func topologyOf(bindings ...string) *Topology {
 func TestPlanAdaptsToWhatExists(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(*Topology){
-		"-topics paid,x.refund.any\n":                                                                            func(*Topology) {},
-		"unpair x\n  polylog exchange delete x\n":                                                                func(*Topology) {},
-		"queue delete q -if-empty\nNotes":                                                                        func(v *Topology) { v.MixedReleases = true },
-		"topic set paid record.key=none -partitions 7":                                                           func(v *Topology) { v.Queues["q"].Consumers = 7 },
-		"also connect the existing topic paid":                                                                   func(v *Topology) { v.Topics["paid"] = &Topic{} },
-		"Queue q has switched: group g reads q\n":                                                                func(v *Topology) { v.Queues["q"].Group = "g" },
-		"-to-group g -topics paid,x.refund.any":                                                                  func(v *Topology) { v.Queues["q"] = &Queue{Group: "g", Cutover: []string{"paid"}} },
-		"amq.default, q: topic q, any record key":                                                                func(v *Topology) { v.Queues["q"].Addressed = true },
-		"behind 'refund.*', switch to topic x.refund.any":                                                        func(v *Topology) { v.Publishers = []Publisher{{Exchange: "x", Key: "refund.eu"}} },
-		"-if-not-exists\n  polylog exchange pair x":                                                              func(v *Topology) { v.Bindings[1].Key = "#" },
-		"Queue q has switched: share group q reads q\n  rollback: start the AMQP workers again\nProducers":       func(v *Topology) { v.Queues["q"].ShareGroup = "q" },
-		"dead-letter\n  rollback: start the AMQP workers again\nProducers":                                       func(v *Topology) { v.Queues["q"] = &Queue{ShareGroup: "q", Users: []string{"ann"}} },
-		"prepare:  polylog group set q -reset a\n":                                                               func(v *Topology) { v.Queues["q"] = &Queue{Consumers: 2, Overridden: []string{"a"}} },
-		"run polylog group delete q, and plan again":                                                             func(v *Topology) { v.Queues["q"] = &Queue{Consumers: 2, NameIsTaken: true} },
-		"loses:    order\n":                                                                                      func(*Topology) {},
-		"switch with: polylog move q -to-group q\n":                                                              func(*Topology) {},
+		"-topics paid,x.refund.any\n":                                                                      func(*Topology) {},
+		"unpair x\n  polylog exchange delete x\n":                                                          func(*Topology) {},
+		"queue delete q -if-empty\nNotes":                                                                  func(v *Topology) { v.MixedReleases = true },
+		"topic set paid record.key=none -partitions 7":                                                     func(v *Topology) { v.Queues["q"].Consumers = 7 },
+		"also connect the existing topic paid":                                                             func(v *Topology) { v.Topics["paid"] = &Topic{} },
+		"Queue q has switched: group g reads q\n":                                                          func(v *Topology) { v.Queues["q"].Group = "g" },
+		"-to-group g -topics paid,x.refund.any":                                                            func(v *Topology) { v.Queues["q"] = &Queue{Group: "g", Cutover: []string{"paid"}} },
+		"amq.default, q: topic q, any record key":                                                          func(v *Topology) { v.Queues["q"].Addressed = true },
+		"behind 'refund.*', switch to topic x.refund.any":                                                  func(v *Topology) { v.Publishers = []Publisher{{Exchange: "x", Key: "refund.eu"}} },
+		"-if-not-exists\n  polylog exchange pair x":                                                        func(v *Topology) { v.Bindings[1].Key = "#" },
+		"Queue q has switched: share group q reads q\n  rollback: start the AMQP workers again\nProducers": func(v *Topology) { v.Queues["q"] = &Queue{ShareGroup: "q", IsShared: true} },
+		"reject to drop\n  rollback: start the AMQP workers again\n  for a consumer group instead":         func(v *Topology) { v.Queues["q"] = &Queue{ShareGroup: "q", Users: []string{"ann"}} },
+		"group delete q\n  switch:   polylog move q": func(v *Topology) {
+			var arguments message.TableBuilder
+			arguments.Bool("x-single-active-consumer", true)
+			v.Queues["q"].Arguments, _ = arguments.Table()
+			v.Queues["q"].ShareGroup = "q"
+		},
+		"prepare:  polylog group set q -reset a\n":   func(v *Topology) { v.Queues["q"] = &Queue{Consumers: 2, Overridden: []string{"a"}} },
+		"run polylog group delete q, and plan again": func(v *Topology) { v.Queues["q"] = &Queue{Consumers: 2, NameIsTaken: true} },
+		"loses:    order\n":                          func(*Topology) {},
+		"switch with: polylog move q -to-group q\n":  func(*Topology) {},
 		"Setup\n  polylog topic create to.x route.exchange=x retention.ms=3600000 -if-not-exists\nQueue q stays": func(v *Topology) { v.Queues["q"].AutoDelete = true },
-		"move q -to-group q\n":                                                                                   func(v *Topology) { v.Partial = true },
-		"move -to-group -q -vhost 'a b' -- -q\n":                                                                 func(v *Topology) { v.Vhost, v.Queues["-q"] = "a b", &Queue{} },
+		"move q -to-group q\n":                   func(v *Topology) { v.Partial = true },
+		"move -to-group -q -vhost 'a b' -- -q\n": func(v *Topology) { v.Vhost, v.Queues["-q"] = "a b", &Queue{} },
 	} {
 		v, text := topologyOf("x q paid", "x q refund.*"), new(strings.Builder)
 		change(v)

@@ -48,7 +48,7 @@ func (p *planner) planServices() {
 		s := Service{Name: name, Stays: p.whyStays(name)}
 		if s.Stays == "" {
 			s.DeadLetters = deadLetters[name]
-			if q.ShareGroup != "" && q.Group == "" {
+			if q.ShareGroup != "" && q.Group == "" && !q.needsOrder() {
 				p.planShared(&s, q)
 			} else {
 				p.planSwitch(&s, q, moved, ordered)
@@ -108,6 +108,9 @@ func (p *planner) planSwitch(s *Service, q *Queue, moved []string, ordered map[s
 	}
 	s.Rollback = []Command{p.command("move", moved, "-from-group", s.Group)}
 	if !s.Done {
+		if q.ShareGroup == s.Group { // the queue refuses its members, but it has taken the name
+			s.Switch = append(s.Switch, p.command("group delete", []string{s.Group}))
+		}
 		s.Switch = append(s.Switch, p.command("move", moved, flags...))
 		p.addLosses(s, q, topics, ordered)
 	}

@@ -149,7 +149,7 @@ func (s *Service) print(w io.Writer) {
 		fmt.Fprintf(w, "Queue %s%s: share group %s reads %s\n", Quote(s.Name), state, Quote(s.Group), topic.KafkaName(s.Name))
 		printLines(w, "prepare:  ", s.Share)
 		if !s.Done {
-			fmt.Fprintln(w, "  switch:   replace the workers one at a time; release to retry, reject to dead-letter")
+			fmt.Fprintln(w, "  switch:   "+s.ShareSwitch)
 		}
 		fmt.Fprintln(w, "  rollback: start the AMQP workers again")
 	}

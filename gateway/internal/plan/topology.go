@@ -75,10 +75,10 @@ type Queue struct {
 	Group                 string   // the group to which the queue is moved or cut over
 	Cutover               []string // the topics that the group reads instead of the queue
 
-	ShareGroup      string // the share group that is named after the queue, if it exists
-	HasShareMembers bool
-	NameIsTaken     bool     // a consumer group with its own offsets has the queue's name
-	Overridden      []string // the settings of that name's group that the queue overrides
+	ShareGroup  string   // the share group that is named after the queue, if it exists
+	IsShared    bool     // that group consumes the queue
+	NameIsTaken bool     // a consumer group with its own offsets has the queue's name
+	Overridden  []string // the settings of that name's group that the queue overrides
 }
 
 func KindOf(arguments message.Table) policy.Kind {

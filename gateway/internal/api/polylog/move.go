@@ -73,6 +73,9 @@ func move(p *httpcall.Parameters) queueAction {
 		answer.Queue = t.Name
 		var ofConsumers []string
 		if !isBack {
+			if _, err := c.Groups.IsShareGroup(c.Vhost, m.Group); err == nil { // also in a dry run
+				return nil, fmt.Errorf("%w; choose another name, or run 'polylog group delete' first", &group.TypeError{Group: m.Group, Type: group.Share})
+			}
 			if ofConsumers, err = c.checkConsumers(queues, cut); err != nil {
 				return nil, err
 			}

@@ -1947,6 +1947,7 @@ components:
         dead_letter_queue: {type: boolean, description: "It gets only rejected messages, so its switch is optional."}
         done: {type: boolean}
         share: {type: array, items: {type: array, items: {type: string}}, description: "Present if the queue's share group is the first choice. The commands to run before its first member starts."}
+        share_switch: {type: string, description: How the workers are replaced.}
         shared: {type: boolean, description: The queue's share group exists.}
         group: {type: string}
         topics: {type: array, items: {type: string}}

@@ -174,14 +174,26 @@ func (c *call) plannedQueue(t *topic.Topic, route plan.Route) (*plan.Queue, erro
 	}
 	for _, name := range []string{t.Name, topic.KafkaName(t.Name)} {
 		if _, err := c.Groups.IsShareGroup(t.Namespace, name); err == nil {
-			_, hasMembers := c.Groups.Memberless(t.Namespace, name)
-			planned.ShareGroup, planned.HasShareMembers = name, hasMembers != nil
+			planned.ShareGroup, planned.IsShared = name, c.isConsumedBy(name, t, planned.Consumers > 0)
 		} else if name == t.Name && errtype.Is[*group.TypeError](err) {
 			planned.NameIsTaken = !c.Groups.IsLeftByRollback(t.Namespace, name)
 		}
 	}
 	planned.Overridden = c.Groups.Overridden(t.Namespace, cmp.Or(planned.ShareGroup, t.Name))
 	return planned, err
+}
+
+// isConsumedBy reports whether a queue's share group has replaced, or is replacing, its workers. A
+// group without members counts only if it has read no other topic, and the queue has no consumers.
+func (c *call) isConsumedBy(shareGroup string, t *topic.Topic, hasConsumers bool) bool {
+	g, err := c.Groups.Summary(t.Namespace, shareGroup)
+	if err != nil || c.Groups.ShareTerms(t.Namespace, shareGroup).Conflict != nil {
+		return false
+	}
+	if len(g.Members) == 0 {
+		return !hasConsumers && !slices.ContainsFunc(g.Offsets, func(b group.Bookmark) bool { return b.Topic != t.ID })
+	}
+	return slices.ContainsFunc(g.Members, func(m group.MemberSummary) bool { return slices.Contains(m.Topics, topic.KafkaName(t.Name)) })
 }
 
 func (c *call) addPlannedExchanges(v *plan.Topology, p *access.Principal) {

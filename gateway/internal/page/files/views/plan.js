@@ -98,7 +98,7 @@ function service(vhost, q) {
         h('p.muted', `It stays, because ${q.stays === 'link' ? 'a link uses it' : `it is a ${q.stays} queue`}.`),
       q.share && h('p', `Share group ${q.group} reads the queue, with its retries and dead letters.`),
       commands(q.share, 'Prepare'),
-      q.share && !q.done && h('p', 'Replace the workers one at a time. Release to retry, and reject to dead-letter.'),
+      q.share && !q.done && h('p', `To switch, ${q.share_switch}.`),
       !q.stays &&
         !q.shared &&
         h('p', `${q.share ? 'Or, consumer group' : 'Group'} ${q.group} reads ${topics.join(', ')}.`),
