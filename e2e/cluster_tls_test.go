@@ -52,6 +52,9 @@ func TestNodesNameAnotherTLSSettingOrSecretAndLoseNothing(t *testing.T) {
 	awaitMismatch(t, n3, "does not use TLS", "POLYLOG_CLUSTER_TLS=false")
 	restart(n2, "true", "new")
 	awaitMismatch(t, n1, "WRITES ARE REFUSED", "uses TLS, but this node has cluster.tls=false")
+	if overview := admin.CallAPI(t, n1.HTTP, "GET overview", ""); !strings.Contains(overview, `"majority"`) || strings.Contains(overview, "recover") {
+		t.Errorf("the problems lack the majority, or lead to a recovery: %s", overview)
+	}
 	restart(n1, "true", "new")
 	awaitMismatch(t, n3, "has another cluster.secret or cluster.name")
 	restart(n3, "true", "new")

@@ -129,11 +129,13 @@ func (g *Gateway) problems() []stats.Problem {
 		return l.all
 	}
 	if err := g.store.Available(); err != nil {
-		step := problem.Find("majority").Step
-		if mismatch := g.opts.peer.Mismatch(); mismatch != "" {
-			step = "Correct the settings: " + mismatch + "."
+		step, page, at := problem.Find("majority").Step, "", len(l.all)
+		if mismatch := g.opts.peer.Mismatch(); mismatch != "" { // the usual page is about a recovery
+			step, page = "Correct the settings: "+mismatch+".", "docs/operate/tls.md#encrypt-traffic-between-nodes"
 		}
-		l.add("majority", true, fmt.Sprintf("This node rejects writes: %v.", err), step)
+		if l.add("majority", true, fmt.Sprintf("This node rejects writes: %v.", err), step); len(l.all) > at {
+			l.all[at].Manual = page
+		}
 	}
 	l.node = ""
 	for _, warning := range g.node.SetupWarnings() {
