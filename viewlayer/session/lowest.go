@@ -42,7 +42,7 @@ func (v *View) Readers(topics []*topic.Topic, need topic.Need) error {
 					continue
 				}
 				start, by := rs.startOf(f, t, sh), v.asReader(id, f)
-				by.IsOffline = by.IsOffline && mayReadTopic(rightsOf(id), t)
+				by.IsPersistent = by.IsPersistent && mayReadTopic(rightsOf(id), t)
 				if f.share == "" {
 					need(t, part, v.lowestOfSession(id, sh, start), by)
 					continue
@@ -77,7 +77,7 @@ func (v *View) asReader(id sessionID, f filter) topic.Reader {
 	raw := v.part(id, filterPart+text)
 	s, _ := v.stored(id) // an unreadable session keeps its records
 	isOffline, mayDrop := s != nil && s.owner == "", raw != nil && decode(raw, &sub) == nil && sub.QoS == 0
-	return topic.Reader{Kind: topic.MQTTSession, Name: id.client(), GivesWay: isOffline || mayDrop, IsOffline: isOffline && !mayDrop}
+	return topic.Reader{Kind: topic.MQTTSession, Name: id.client(), GivesWay: isOffline || mayDrop, IsPersistent: s != nil && s.expiry > 0 && !mayDrop}
 }
 
 // markSubscribed marks the queues that subscriptions read (topic/readermark.go). They must be saved

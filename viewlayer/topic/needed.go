@@ -35,20 +35,20 @@ func (c *Catalog) FirstNeeded(ctx context.Context, t *Topic) (first []int64, err
 // AttachSessions sets the source of the MQTT sessions' positions. Call it before using the catalog.
 func (c *Catalog) AttachSessions(readers func([]*Topic, Need) error) { c.sessions = readers }
 
-// FirstUndelivered returns, for each partition, the first offset that an offline MQTT session waits
-// for. Only retention may delete such records. If there are any, refusal names one session.
+// FirstUndelivered returns, for each partition, the first offset that a persistent MQTT session
+// waits for. Only retention may delete such records. If there are any, refusal names one session.
 func (c *Catalog) FirstUndelivered(t *Topic) (first []int64, refusal string, err error) {
 	first = slices.Repeat([]int64{nothingNeeded}, len(t.Shards))
 	if c.sessions == nil {
 		return first, "", nil
 	}
 	err = c.sessions([]*Topic{t}, func(_ *Topic, part int, offset int64, by Reader) {
-		if !by.IsOffline || offset >= first[part] {
+		if !by.IsPersistent || offset >= first[part] {
 			return
 		}
 		if waiting, _ := c.store.LiveBetween(t.Shards[part], offset, nothingNeeded); waiting > 0 { // a deleted topic has none
 			first[part] = offset
-			refusal = fmt.Sprintf("the offline %v has not received its messages; delete the session, or use 'polylog topic delete'", by)
+			refusal = fmt.Sprintf("the %v has not received its messages; delete the session, or use 'polylog topic delete'", by)
 		}
 	})
 	return first, refusal, err

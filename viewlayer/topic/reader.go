@@ -19,8 +19,8 @@ type Reader struct {
 	// GivesWay is true for a group without any committed offset, an offline session and a QoS 0
 	// subscriber. A queue with a reader mark deletes their records instead of blocking publishers.
 	GivesWay bool
-	// IsOffline is true for an offline session that has QoS 1 or 2, and may read the topic.
-	IsOffline bool
+	// IsPersistent is true for a persistent session that has QoS 1 or 2, and may read the topic.
+	IsPersistent bool
 }
 
 func (r Reader) String() string { return fmt.Sprintf("%s %.128q", r.Kind, r.Name) }
