@@ -101,14 +101,16 @@ func (b *strictBroker) permitDevice() *paho.Connect {
 	return &paho.Connect{Username: "device", UsernameFlag: true, Password: []byte("secret"), PasswordFlag: true}
 }
 
-func TestAPlainNameOfDevicesDeclaresNoQueue(t *testing.T) {
+func TestAPlainNameReachesDevicesAndLosesNoJob(t *testing.T) {
 	b := launchConnected(t, localMQTT)
 	for _, c := range [][3]string{{"alerts", "alerts", "alerts"}, {"news", "news/#", "news/eu"}, {"dev.cmd", "dev/cmd", "dev/cmd"}, {"__cmd", "__cmd", "__cmd"}} {
 		name, filter, published := c[0], c[1], c[2]
 		expect := b.listen(b.permitDevice(), filter)
 		b.sendPlain(name, "1", nil)
-		if found, err := b.views.topics.Find("/", name); err == nil && !found.IsMQTT() {
-			t.Errorf("there is a queue %s", name)
+		b.wantBodies(name, "1")
+		found, err := b.views.topics.Find("/", name)
+		if isFirstLevel := name == "alerts" || name == "news"; err != nil || found.IsMQTT() != isFirstLevel {
+			t.Errorf("%s should be an MQTT topic: %t (%v)", name, isFirstLevel, err)
 		}
 		b.publishMQTT(published, "2")
 		b.sendPlain(name, "3", nil)

@@ -445,10 +445,9 @@ func TestReaderThatTheStartOfTheLogOvertakesIsAProblem(t *testing.T) {
 			b.must(b.connectMQTT(&device, "sensors/#").Disconnect(&paho.Disconnect{}))
 			seed.Await(t, "the clients are offline", func() bool { return b.figure("polylog_mqtt_subscriptions") == 0 })
 			b.publishMQTT("sensors/cellar", "1", "2", "3")
-			var start kadm.Offsets
-			start.AddOffset("sensors", 0, 3, -1)
-			_, err := kadm.NewClient(b.kafka()).DeleteRecords(t.Context(), start)
+			sensors, err := b.views.topics.Find("/", "sensors")
 			b.must(err)
+			b.must(b.views.topics.Truncate(t.Context(), sensors, sensors.Shards[0], 3)) // as retention does
 			b.awaitNoProblems()
 			read(b)
 			b.awaitProblem("overtaken", `Lagging readers have missed 2 records of "sensors" in vhost "/". One affected reader is `+reader)

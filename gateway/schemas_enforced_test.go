@@ -185,7 +185,7 @@ func TestEveryPublisherIsRefused(t *testing.T) {
 		}
 	}
 	device, _ := b.mqtt5(&paho.Connect{}, nil)
-	for _, name := range []string{"strict/1", "both"} {
+	for _, name := range []string{"strict", "both"} {
 		answer, _ := device.Publish(t.Context(), &paho.Publish{Topic: name, QoS: 1, Retain: true, Payload: []byte(misfit("mqtt"))})
 		if b.wantReason("MQTT 5", answer.Properties.ReasonString); answer.ReasonCode != 0x99 {
 			t.Errorf("MQTT 5 has the code %#x", answer.ReasonCode)
@@ -202,7 +202,7 @@ func TestEveryPublisherIsRefused(t *testing.T) {
 	b.wantBodies("strict", "", fitting)
 	b.wantBodies("lax", misfit("confirm"), misfit("mqtt"))
 	b.wantBodies("routed")
-	if status, _ := b.call("http", "guest", "GET", "/api/polylog/retained/%2F/strict%2F1", ""); status != 404 {
+	if status, _ := b.call("http", "guest", "GET", "/api/polylog/retained/%2F/strict", ""); status != 404 {
 		t.Errorf("the refused message is retained: %d", status)
 	}
 	for until := time.Now().Add(schemaWait); b.invalid().Refused != 12; time.Sleep(10 * time.Millisecond) {
