@@ -189,6 +189,8 @@ func apiManagesGroups(t *testing.T, a apiClient, b *harness.Broker) {
 		a.soonSays("GET groups/%2F/readers", `"state":"Stable"`, `"partitions":{"events":[0,1]}`)
 	}
 	a.says(200, "GET groups?page=1&sort=lag", `"members":1`, `"topics":["events"]`)
+	a.says(200, "PATCH groups/%2F/readers?setting=consumer.assignment.interval.ms=1", `"consumer.assignment.interval.ms":"1"`)
+	a.says(200, "PATCH groups/%2F/readers?reset=consumer.assignment.interval.ms", `"settings":{}`)
 	a.says(200, "GET groups/%2F/readers/history", `"step_ms":5000`)
 	a.says(409, "DELETE groups/%2F/readers", "till")
 	member.Close()

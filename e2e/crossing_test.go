@@ -76,6 +76,14 @@ func TestWhatAMQPPublishesComesOutByEachProtocol(t *testing.T) {
 				r.Headers = r.Headers[1:]
 			}
 			c.Kafka.Time, c.Kafka.Headers = r.Timestamp.UnixMilli(), slices.Concat(c.Kafka.Headers, c.Address)
+			for flag, shown := range map[uint16]mappingcases.Header{
+				message.FlagTimestamp: {Key: "timestamp", Value: fmt.Append(nil, c.In.Properties.Timestamp)},
+				message.FlagUserID:    {Key: "user-id", Value: c.In.Properties.UserID},
+			} {
+				if _, isEntry := c.In.Properties.Headers.Get(shown.Key); c.In.Properties.Has(flag) && !isEntry {
+					c.Kafka.Headers = append(c.Kafka.Headers, shown)
+				}
+			}
 			// The client sends its map of headers in any order.
 			slices.SortStableFunc(r.Headers, func(a, b kgo.RecordHeader) int { return cmp.Compare(a.Key, b.Key) })
 			slices.SortStableFunc(c.Kafka.Headers, func(a, b mappingcases.Header) int { return cmp.Compare(a.Key, b.Key) })

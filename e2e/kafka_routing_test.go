@@ -175,7 +175,7 @@ func TestAKafkaProducerReachesAnExchange(t *testing.T) {
 	}
 	send("order.paid", "1", "content-type=text/plain", "tenant=t", "CC=other")
 	expectDelivery("amq.topic|order.paid|1|text/plain|map[tenant:t x-timestamp-ms:1764636300123]")
-	client.ExpectFields(t, "[t 1 [{x-timestamp-ms 1764636300123} {tenant t} {content-type text/plain} {x-exchange amq.topic} {x-routing-key order.paid}]]",
+	client.ExpectFields(t, "[t 1 [{x-timestamp-ms 1764636300123} {tenant t} {content-type text/plain} {timestamp 1764636300} {x-exchange amq.topic} {x-routing-key order.paid}]]",
 		shownRecords(t, b, "audit"))
 	send("nobody", "2")
 	send("d7.cmd", "3", "reply-to=d7/done")
