@@ -133,7 +133,8 @@ func (g *Gateway) problems() []stats.Problem {
 		if mismatch := g.opts.peer.Mismatch(); mismatch != "" { // the usual page is about a recovery
 			step, page = "Correct the settings: "+mismatch+".", "docs/operate/tls.md#encrypt-traffic-between-nodes"
 		}
-		if l.add("majority", true, fmt.Sprintf("This node rejects writes: %v.", err), step); len(l.all) > at {
+		l.add("majority", true, fmt.Sprintf("This node rejects writes: %v.", err), step)
+		if len(l.all) > at {
 			l.all[at].Manual = page
 		}
 	}

@@ -231,8 +231,8 @@ func keylessRecordsPassIntoACompactedTopic(m *move) {
 
 func deletingPoliciesAreNamed(m *move) {
 	m.finish()
-	m.here.set("ack.policy", "until-read")
-	m.follow().says("set ack.policy=retain")
+	m.here.set("ack.policy", "delete")
+	m.follow().says("set ack.policy=until-read")
 }
 
 func aGroupIsReadyOnlyAfterItsTransaction(m *move) {

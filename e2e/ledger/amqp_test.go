@@ -5,6 +5,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/polylog-broker/polylog/e2e/harness"
 )
 
 // kind is a way to declare a queue.
@@ -238,6 +240,9 @@ func (s *subject) deleteQueue(ifUnused, ifEmpty bool) (n int, err error) {
 		n, err = ch.QueueDelete(s.name, ifUnused, ifEmpty, false)
 		return err
 	})
+	if err == nil { // the ledger ends with the queue, so the topic must not stay for its readers
+		_, _, err = harness.Command{Args: []string{"topic", "delete", s.name, "-http", s.broker.HTTP}}.Run(s.ctx)
+	}
 	return n, err
 }
 

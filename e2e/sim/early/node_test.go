@@ -74,7 +74,7 @@ func (n node) confirmingChannel() *amqp.Channel {
 func (n node) declare(args amqp.Table) {
 	ch := n.channel()
 	client.Declare(n, ch, n.queue, args)
-	n.must(ch.QueueBind(n.queue, n.queue, "amq.topic", false, nil))
+	n.must(ch.QueueBind(n.queue, n.queue+".#", "amq.topic", false, nil))
 }
 
 func (n node) consume(ch *amqp.Channel, queue string) <-chan amqp.Delivery {
