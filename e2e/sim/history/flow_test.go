@@ -191,9 +191,11 @@ func (f *flow) isSubscription() bool {
 }
 
 // boundKey is the key with which a queue is bound to amq.topic. MQTT's dots are slashes there.
-func (f *flow) boundKey() string {
-	return boundLevel + "." + strings.ReplaceAll(f.name, ".", "/") + ".#"
-}
+func (f *flow) boundKey() string { return boundLevel + "." + f.ownKey() }
+
+// ownKey matches the MQTT topics below a queue's name. A queue that is bound to amq.topic gets
+// only those that a binding matches.
+func (f *flow) ownKey() string { return strings.ReplaceAll(f.name, ".", "/") + ".#" }
 
 func (f *flow) deadQueue() string { return f.name + "-dead" }
 

@@ -96,7 +96,8 @@ func (w *world) declare(ch *amqp.Channel) (err error) {
 			queue(f.deadQueue(), nil)
 		}
 		if err == nil && f.isQueue {
-			err = errors.Join(w.obstruct(ch, f), ch.QueueBind(f.name, f.boundKey(), "amq.topic", false, f.bindingArguments()))
+			err = errors.Join(w.obstruct(ch, f), ch.QueueBind(f.name, f.boundKey(), "amq.topic", false, f.bindingArguments()),
+				ch.QueueBind(f.name, f.ownKey(), "amq.topic", false, nil))
 		}
 		for _, b := range [][2]string{{everyFlow, ""}, {delayedExchange, f.name}, {delayedExchange, everyFlow}} {
 			if err == nil {
