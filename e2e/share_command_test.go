@@ -120,19 +120,24 @@ func TestEachTargetChoosesThePartitionByItself(t *testing.T) {
 		must(t, ch.QueueBind(name, "", "amq.fanout", false, nil))
 	}
 	admin.LoginSays(t, b, "topic create entry route.exchange=amq.fanout route.key=topic", 0)
+	var records []*kgo.Record
 	for i := range 4 { // each with a connection of its own
 		publisher := client.OpenChannel(t, client.DialAMQP(t, b))
 		must(t, publisher.Confirm(false))
 		client.NewConfirmer(t, publisher).Sends("amq.fanout", "", amqp.Publishing{Headers: amqp.Table{"customer": "c"}}, true)
 		r := client.Record("entry", 0, "")
 		r.Key, r.Headers = []byte{byte('0' + i)}, []kgo.RecordHeader{{Key: "customer", Value: []byte("c")}}
-		client.Produce(t, client.Kafka(t, b), r)
+		records = append(records, r)
 	}
-	for name, want := range map[string]int64{"a": 4, "b": 4, "keyed": 8} {
+	expectFullest := func(name string, want int64) {
 		if _, ends := client.Bounds(t, b, name); max(ends[0], ends[1]) != want {
 			t.Errorf("the partitions of %s end at %v", name, ends)
 		}
 	}
+	expectFullest("a", 2)
+	expectFullest("b", 2)
+	client.Produce(t, client.Kafka(t, b), records...)
+	expectFullest("keyed", 8)
 }
 
 // A node of a cluster fills a response in another way than a single node.
