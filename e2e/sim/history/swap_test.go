@@ -140,6 +140,9 @@ func (w *service) workAMQP(v *visit) error {
 		return err
 	}
 	jobs, err := ch.Consume(w.name, "", false, false, false, false, nil)
+	if err != nil {
+		return err
+	}
 	for d := range jobs {
 		if failed, _ := d.Headers["x-delivery-count"].(int64); failed > swapLimit {
 			w.wrong("twice", "%s of %s is delivered after %d failures", d.Body, w.name, failed)
