@@ -316,6 +316,8 @@ def escaped():
         got = [ch.basic_get(queue) for _ in range(2)]
         equal([(m.routing_key, b) for m, _, b in got], [(queue, b"from AMQP"), (queue, b"from Kafka")], "messages")
         ch.queue_delete(queue)
+        true(topic in ADMIN.list_topics(timeout=30).topics, "queue.delete has taken the topic from its Kafka reader")
+        ADMIN.delete_topics([topic])[topic].result(30)
         until("the topic to be gone", lambda: topic not in ADMIN.list_topics(timeout=30).topics)
 
 
