@@ -13,8 +13,7 @@ import (
 )
 
 var (
-	here      = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}
-	elsewhere = &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1}
+	here = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}
 )
 
 func hashed(t *testing.T, password string) string {
