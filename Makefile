@@ -22,7 +22,7 @@ BUILDFLAGS := -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
 PORTABLE = $(sort $(dir $(shell find . -name '*_portable*.go' -not -path './outbox/*' -not -path './bin/*')))
 
 # The tests that need a server of S3.
-REAL_S3 := -run RealS3 ./gateway/internal/s3 ./e2e/tiering
+REAL_S3 := -run RealS3 ./gateway/tiering/s3 ./e2e/tiering
 
 .PHONY: help build install package image run cluster test steady test-full vulnerabilities chaos soak sim ci fuzz lint bench scale-out demo conformance peers suites clean
 .DEFAULT_GOAL := help

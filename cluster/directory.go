@@ -16,10 +16,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
-	"github.com/polylog-broker/polylog/internal/datadir"
-	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/datadir"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/logstore/vfs/dryfs"
 )
 
 // These files are in OrderDir, next to JetStream's data.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
-	"github.com/polylog-broker/polylog/internal/keywatch"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/keywatch"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"strconv"
 
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
-	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/logstore/vfs/dryfs"
 )
 
 // detachedKey marks a log that was changed outside its replicated log. Its value is the last

@@ -12,9 +12,9 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
-	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/vfs/dryfs"
 )
 
 // Survivor is the data directory of a stopped node, or a backup, from which a cluster can be

@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/polylog-broker/polylog/internal/datadir"
+	"github.com/polylog-broker/polylog/logstore/datadir"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
-	"github.com/polylog-broker/polylog/internal/datadir"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/datadir"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 

@@ -21,8 +21,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
-	"github.com/polylog-broker/polylog/internal/sharefail"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/viewlayer/sharefail"
 )
 
 // featureStates are the rows of featureTable. Each makes a queue that has got a, b and c.

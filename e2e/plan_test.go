@@ -24,8 +24,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/gateway/cli"
-	"github.com/polylog-broker/polylog/internal/eventtopic"
 	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 )
 
 type vhostPlan struct {

@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
-	"github.com/polylog-broker/polylog/internal/sharefail"
+	"github.com/polylog-broker/polylog/viewlayer/sharefail"
 )
 
 func TestAnOperatorSeesAndRedrivesAShareGroupsFailures(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/polylog-broker/polylog/logstore/internal/bitmap"
+	"github.com/polylog-broker/polylog/logstore/bitmap"
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/datadir"
+	"github.com/polylog-broker/polylog/logstore/datadir"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 

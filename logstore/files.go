@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/polylog-broker/polylog/internal/datadir"
+	"github.com/polylog-broker/polylog/logstore/datadir"
 	"github.com/polylog-broker/polylog/logstore/segment"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )

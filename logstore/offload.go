@@ -9,8 +9,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/bucketretry"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/bucketretry"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/object"
 	"github.com/polylog-broker/polylog/logstore/record"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/direct"
+	"github.com/polylog-broker/polylog/logstore/direct"
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/revision"

@@ -11,11 +11,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/bucketretry"
-	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/bucketretry"
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/logstore/direct"
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/object"
 	"github.com/polylog-broker/polylog/logstore/record"

@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/install.sh
 
-page=gateway/internal/page
+page=gateway/web/webui
 have_all node npm || apt_install nodejs npm
 if [ "${1:-}" = browser ]; then
 	have_all chromium || apt_install chromium fonts-dejavu-core

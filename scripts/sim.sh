@@ -45,7 +45,7 @@ steady)
 play)
 	overlay=$(flag)
 	cd "$root"
-	go test "$overlay" -vet=off ${COVER:+-coverpkg=./viewlayer/...,./protocols/...,./internal/protocols/...} -c -o bin/history.test ./e2e/sim/history
+	go test "$overlay" -vet=off ${COVER:+-coverpkg=./viewlayer/...,./protocols/...} -c -o bin/history.test ./e2e/sim/history
 	use_memory_temp
 	GOCOVERDIR=$TMPDIR bin/history.test -play "${2:?a time like 10m, or 0 for one seed}" ${COVER:+-cover} "${@:3}"
 	if [ -n "${COVER-}" ]; then

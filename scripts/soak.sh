@@ -161,12 +161,12 @@ part() {
 	memory) go run ./e2e/growth -memory 512MiB && in_real_time -timeout 60m -run 'TestLargest|TestMemoryHolds' ./e2e ./e2e/growth ;;
 	nodes) E2E_NODES=3 in_real_time -timeout 30m -skip "$own_nodes|$side_by_side" ./e2e ./e2e/{faults,imports,tiering} ;;
 	random) CGO_ENABLED=1 go test -count=1 -timeout 60m -race -skip ScalesTo $(go list ./... | grep -v /e2e) ;;
-	omissions) go run ./e2e/omit "$(scripts/sim.sh flag || echo -overlay=)" -tests './logstore ./logstore/vfs ./cluster ./viewlayer/... ./protocols/... ./internal/protocols/... ./e2e/sim' ./logstore ./logstore/bucket ./logstore/vfs ./cluster ./viewlayer/... ;;
+	omissions) go run ./e2e/omit "$(scripts/sim.sh flag || echo -overlay=)" -tests './logstore ./logstore/vfs ./cluster ./viewlayer/... ./protocols/... ./e2e/sim' ./logstore ./logstore/bucket ./logstore/vfs ./cluster ./viewlayer/... ;;
 	fuzz) FUZZTIME=$((share / $(grep -rhE --include='*_test.go' '^func Fuzz' . | wc -l) + 1))s scripts/fuzz.sh ;;
 	upgrade) in_real_time -timeout 30m -run 'RollingUpgrade|GoInstalls' ./e2e ;;
 	import) scripts/peers.sh rabbitmq kafka mosquitto && scripts/clients.sh && in_real_time -timeout 30m -run 'TestReal.*MovesIn' ./e2e/imports && oracle ;;
 	sources) sources ;;
-	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' in_real_time -timeout 30m -run RealS3 ./gateway/internal/s3 ./e2e/tiering ./e2e/faults ;;
+	s3) scripts/buckets.sh && E2E_S3='garage seaweedfs' in_real_time -timeout 30m -run RealS3 ./gateway/tiering/s3 ./e2e/tiering ./e2e/faults ;;
 	package) in_real_time -timeout 30m -run PackagedBroker ./e2e ;;
 	manual) scripts/peers.sh rabbitmq kafka && scripts/clients.sh && go run ./e2e/manual -soak ;;
 	docker) scripts/docker.sh ;;

@@ -82,7 +82,7 @@ other_builds() {
 	GOFLAGS+=' -tags=portable'
 	unset E2E_BINARY
 	link_broker
-	run 'the log and the gateway with the files for macOS and FreeBSD' './logstore/... ./gateway ./gateway/bench ./e2e/harness' -short
+	run 'the log and the gateway with the files for macOS and FreeBSD' './logstore/... ./gateway/server ./gateway/cli/bench ./e2e/harness' -short
 	run 'end-to-end tests with those files' './e2e ./e2e/faults' -run 'ComesOutByEachProtocol|SurvivesKill|ProcessIsKilled'
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/internal/traffic"
-	"github.com/polylog-broker/polylog/internal/datadir"
+	"github.com/polylog-broker/polylog/logstore/datadir"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
-	"github.com/polylog-broker/polylog/internal/sharefail"
 	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/viewlayer/sharefail"
 )
 
 // A crash can lose the response to an acceptance. So a record without a dead letter need only have

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
-	"github.com/polylog-broker/polylog/gateway/bench"
+	"github.com/polylog-broker/polylog/gateway/cli/bench"
 	"github.com/polylog-broker/polylog/logstore/logbench"
 )
 

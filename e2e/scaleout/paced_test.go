@@ -16,7 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/e2e/internal/client"
-	ways "github.com/polylog-broker/polylog/internal/direct"
+	ways "github.com/polylog-broker/polylog/logstore/direct"
 )
 
 var pace = flag.Int("pace", 1000, "messages of 1 KiB that each producer of the load paced sends in a second")

@@ -86,7 +86,7 @@ func hasCall(n ast.Node, matches func(*ast.CallExpr) bool) bool {
 func silentEnds(s *source, known map[string]removal) (found []string) {
 	used, counting := map[string]bool{}, map[string]bool{}
 	for _, f := range s.files {
-		if f.isTest || !belowAny(f.dir, []string{"viewlayer", "protocols", "internal/protocols", "gateway"}) {
+		if f.isTest || !belowAny(f.dir, []string{"viewlayer", "protocols", "gateway"}) {
 			continue
 		}
 		for _, d := range f.syntax.Decls {

@@ -35,18 +35,18 @@ var importRules = []importRule{
 	{"e2e", []string{"."}},
 	{"outbox", nil},   // a separate module, which must not depend on the broker
 	{"examples", nil}, // examples must compile without the broker
-	{"gateway", []string{"gateway/internal/s3", "internal", "protocols", "viewlayer", "cluster", "logstore"}},
-	{"gateway/internal/s3", []string{"logstore"}},
+	{"gateway", []string{"gateway/tiering/s3", "internal", "protocols", "viewlayer", "cluster", "logstore"}},
+	{"gateway/tiering/s3", []string{"logstore"}},
 	{"protocols", []string{"viewlayer", "logstore"}},
 	{"protocols/stream", []string{"logstore/budget", "logstore/seed"}},
 	{"internal/protocols", []string{"protocols/stream", "viewlayer", "logstore"}}, // shared with the gateway, but hidden from other modules
 	{"protocols/internal", []string{"protocols/stream", "viewlayer", "logstore"}},
-	{"protocols/stomp", []string{"internal/protocols/stomp/wire", "protocols/internal/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
-	{"protocols/amqp", []string{"internal/protocols/queueinfo", "protocols/internal/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
+	{"protocols/stomp", []string{"protocols/stomp/wire", "protocols/internal/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
+	{"protocols/amqp", []string{"protocols/amqp/queueinfo", "protocols/internal/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/amqp10", []string{"protocols/internal/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/kafka", []string{"protocols/stream", "viewlayer", "logstore"}},
-	{"internal/protocols/mqttprops", []string{"protocols/mqtt/wire", "viewlayer", "logstore"}},
-	{"protocols/mqtt", []string{"internal/protocols/mqttprops", "protocols/stream", "viewlayer", "logstore"}},
+	{"protocols/mqtt/mqttprops", []string{"protocols/mqtt/wire", "viewlayer", "logstore"}},
+	{"protocols/mqtt", []string{"protocols/mqtt/mqttprops", "protocols/stream", "viewlayer", "logstore"}},
 	{"viewlayer", []string{"logstore"}},
 	{"viewlayer/internal", []string{"logstore"}},
 	{"viewlayer/message", []string{"logstore"}},
@@ -66,7 +66,7 @@ var importRules = []importRule{
 	{"viewlayer/epoch", []string{"viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/schema", []string{"viewlayer/internal", "viewlayer/message", "viewlayer/topic", "logstore"}},
 	{"viewlayer/quota", []string{"viewlayer/internal", "logstore"}},
-	{"viewlayer/tier", []string{"internal/pieces", "internal/bucketretry", "internal/tick", "viewlayer/internal", "viewlayer/topic", "logstore"}},
+	{"viewlayer/tier", []string{"logstore/bucket/pieces", "logstore/bucket/bucketretry", "internal/tick", "viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/producer", []string{"viewlayer/internal", "logstore"}},
 	{"viewlayer/transaction", []string{"viewlayer/group", "viewlayer/producer", "viewlayer/publish", "viewlayer/internal", "viewlayer/topic", "logstore"}},
 	{"viewlayer/group", []string{"viewlayer/epoch", "viewlayer/producer", "viewlayer/internal", "viewlayer/message", "viewlayer/topic", "viewlayer/exchange", "logstore"}},
@@ -76,19 +76,19 @@ var importRules = []importRule{
 	{"cluster/internal/natsd", nil},
 	{"cluster/internal/roster", []string{"logstore"}},
 	{"internal", []string{"logstore/vfs", "logstore/seed"}},
-	{"internal/audit", []string{"logstore"}},
-	{"internal/feed", []string{"logstore"}},
-	{"internal/keywatch", []string{"logstore"}},
-	{"internal/vhostquota", []string{"logstore"}},
-	{"internal/sharefail", []string{"logstore"}},
-	{"internal/upgrade", []string{"logstore"}},
-	{"internal/racetest", []string{"logstore"}},
-	{"logstore", []string{"internal/datadir", "internal/errtype", "internal/direct", "internal/bucketretry", "internal/tick", stateMachine, "logstore/internal/bitmap", "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
-	{stateMachine, []string{"logstore/internal/bitmap", "logstore/record", "logstore/segment", "logstore/seed"}},
-	{"logstore/internal/bitmap", []string{"logstore/seed"}},
+	{"viewlayer/audit", []string{"logstore"}},
+	{"viewlayer/feed", []string{"logstore"}},
+	{"logstore/keywatch", []string{"logstore"}},
+	{"viewlayer/vhostquota", []string{"logstore"}},
+	{"viewlayer/sharefail", []string{"logstore"}},
+	{"logstore/upgrade", []string{"logstore"}},
+	{"logstore/racetest", []string{"logstore"}},
+	{"logstore", []string{"logstore/datadir", "internal/errtype", "logstore/direct", "logstore/bucket/bucketretry", "internal/tick", stateMachine, "logstore/bitmap", "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
+	{stateMachine, []string{"logstore/bitmap", "logstore/record", "logstore/segment", "logstore/seed"}},
+	{"logstore/bitmap", []string{"logstore/seed"}},
 	{"logstore/logbench", []string{"internal/cputime", "logstore"}},
 	{"logstore/logtest", []string{"logstore"}},
-	{"logstore/segment", []string{"logstore/internal/bitmap", "logstore/record", "logstore/vfs", "logstore/seed"}},
+	{"logstore/segment", []string{"logstore/bitmap", "logstore/record", "logstore/vfs", "logstore/seed"}},
 	{"logstore/object", []string{"logstore/bucket", "logstore/record", "logstore/seed"}},
 	{"logstore/bucket", []string{"logstore/seed"}},
 	{"logstore/record", []string{"logstore/budget", "logstore/seed"}},
@@ -97,17 +97,17 @@ var importRules = []importRule{
 	{"logstore/revision", nil},
 	{"logstore/timing", nil},
 	{"logstore/seed", []string{"internal/cputime"}},
-	{"internal/bucketretry", []string{"logstore/bucket"}},
-	{"internal/pieces", []string{"logstore/bucket"}},
+	{"logstore/bucket/bucketretry", []string{"logstore/bucket"}},
+	{"logstore/bucket/pieces", []string{"logstore/bucket"}},
 	{"internal/cputime", nil},
-	{"internal/datadir", nil},
+	{"logstore/datadir", nil},
 	{"internal/errtype", nil},
 	{"internal/tick", nil},
-	{"internal/direct", nil},
+	{"logstore/direct", nil},
 }
 
 // forViews are small packages that every view and every protocol may import.
-var forViews = []string{"internal/audit", "internal/direct", "internal/errtype", "internal/eventtopic", "internal/feed", "internal/loglimit", "internal/racetest", "internal/sharefail", "internal/turnstile", "internal/upgrade", "internal/keywatch", "internal/vhostquota"}
+var forViews = []string{"viewlayer/audit", "logstore/direct", "internal/errtype", "viewlayer/eventtopic", "viewlayer/feed", "internal/loglimit", "logstore/racetest", "viewlayer/sharefail", "internal/turnstile", "logstore/upgrade", "logstore/keywatch", "viewlayer/vhostquota"}
 
 // testImports lists the additional imports allowed in a directory's tests.
 var testImports = map[string][]string{
@@ -121,8 +121,8 @@ var testImports = map[string][]string{
 	"protocols/mqtt":    loginsForTests,
 	"protocols/stomp":   loginsForTests,
 
-	"gateway":             {"e2e/harness"},                         // it builds the real binary
-	"gateway/internal/s3": {"e2e/harness", "internal/bucketretry"}, // it starts the real servers
+	"gateway":            {"e2e/harness"},                                // it builds the real binary
+	"gateway/tiering/s3": {"e2e/harness", "logstore/bucket/bucketretry"}, // it starts the real servers
 }
 
 var loginsForTests = []string{"gateway/auth", "gateway/config"}
@@ -133,8 +133,8 @@ var outsideRules = []struct {
 	in  []string
 }{
 	{"net/http", []string{"gateway", "e2e", "outbox"}},
-	{"github.com/minio/minio-go", []string{"gateway/internal/s3", "e2e"}},
-	{"github.com/go-ldap", []string{"gateway/internal/authbackend", "e2e"}},
+	{"github.com/minio/minio-go", []string{"gateway/tiering/s3", "e2e"}},
+	{"github.com/go-ldap", []string{"gateway/auth/authbackend", "e2e"}},
 	{"github.com/nats-io", []string{"cluster", "e2e"}},
 }
 
@@ -525,7 +525,7 @@ var logCalls = []callRule{
 var localCalls = []callRule{
 	{"protocols", []string{"IsLoopback"}, []string{"protocols/stream/local.go"}, "stream.IsLocal"},
 	{"internal/protocols", []string{"IsLoopback"}, nil, "stream.IsLocal"},
-	{"gateway", []string{"IsLoopback"}, []string{"gateway/container", "gateway/bench"}, "stream.IsLocal"}, // these two list interfaces
+	{"gateway", []string{"IsLoopback"}, []string{"gateway/server/container", "gateway/cli/bench"}, "stream.IsLocal"}, // these two list interfaces
 }
 
 // detours reports calls that bypass the single write path or read path.

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/certs"
+	"github.com/polylog-broker/polylog/gateway/transport/certs"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )

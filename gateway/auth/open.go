@@ -7,13 +7,13 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/auth/oauth"
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/oauth"
-	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/internal/extauth"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/audit"
 )
 
 // Options configure Logins.

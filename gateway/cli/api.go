@@ -12,8 +12,8 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/web/api"
+	"github.com/polylog-broker/polylog/internal/printable"
 )
 
 // needsAdministrator is the last paragraph of the usage of the commands for users, vhosts and

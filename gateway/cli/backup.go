@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway"
-	"github.com/polylog-broker/polylog/gateway/internal/restored"
+	"github.com/polylog-broker/polylog/gateway/server"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/restored"
 )
 
 func backupCommand() Command {
@@ -83,7 +83,7 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 func fetchBackup(ctx context.Context, node *nodeClient, dir string) (stale string, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(gateway.BackupStall, func() { cancel(errors.New("the broker stopped sending the backup")) })
+	silence := time.AfterFunc(server.BackupStall, func() { cancel(errors.New("the broker stopped sending the backup")) })
 	defer silence.Stop()
 	res, err := node.open(ctx, http.MethodGet, "/backup")
 	if err != nil {
@@ -96,7 +96,7 @@ func fetchBackup(ctx context.Context, node *nodeClient, dir string) (stale strin
 		}
 		return "", fmt.Errorf("%w; %s holds no backup, run the command again", err, dir)
 	}
-	return res.Header.Get(gateway.StaleHeader), nil
+	return res.Header.Get(server.StaleHeader), nil
 }
 
 // watchedReader restarts a timer with each read.
@@ -106,6 +106,6 @@ type watchedReader struct {
 }
 
 func (r watchedReader) Read(p []byte) (int, error) {
-	r.silence.Reset(gateway.BackupStall)
+	r.silence.Reset(server.BackupStall)
 	return r.from.Read(p)
 }

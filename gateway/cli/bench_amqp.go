@@ -5,7 +5,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/bench"
+	"github.com/polylog-broker/polylog/gateway/cli/bench"
 )
 
 func benchAMQPCommand() Command {

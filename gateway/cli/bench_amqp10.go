@@ -3,7 +3,7 @@ package cli
 import (
 	"context"
 
-	"github.com/polylog-broker/polylog/gateway/bench"
+	"github.com/polylog-broker/polylog/gateway/cli/bench"
 )
 
 func benchAMQP10Command() Command {

@@ -5,7 +5,7 @@ import (
 	"flag"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/bench"
+	"github.com/polylog-broker/polylog/gateway/cli/bench"
 )
 
 func benchKafkaCommand() Command {

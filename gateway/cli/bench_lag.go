@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/bench"
+	"github.com/polylog-broker/polylog/gateway/cli/bench"
 )
 
 func benchLagCommand() Command {

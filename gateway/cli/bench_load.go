@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/bench"
+	"github.com/polylog-broker/polylog/gateway/cli/bench"
 	"github.com/polylog-broker/polylog/logstore/logbench"
 )
 

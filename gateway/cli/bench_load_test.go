@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/polylog-broker/polylog/gateway/bench"
+	"github.com/polylog-broker/polylog/gateway/cli/bench"
 	"github.com/polylog-broker/polylog/logstore/logbench"
 )
 

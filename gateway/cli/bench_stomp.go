@@ -3,8 +3,8 @@ package cli
 import (
 	"context"
 
-	"github.com/polylog-broker/polylog/gateway/bench"
-	"github.com/polylog-broker/polylog/gateway/internal/stompclient"
+	"github.com/polylog-broker/polylog/gateway/cli/bench"
+	"github.com/polylog-broker/polylog/gateway/cli/stompclient"
 )
 
 func benchSTOMPCommand() Command {

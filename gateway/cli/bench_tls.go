@@ -4,7 +4,7 @@ import (
 	"crypto/x509"
 	"flag"
 
-	"github.com/polylog-broker/polylog/gateway/internal/certs"
+	"github.com/polylog-broker/polylog/gateway/transport/certs"
 )
 
 func trustFlag(fs *flag.FlagSet, schemes string, trust **x509.CertPool) {

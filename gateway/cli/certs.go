@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/certs"
+	"github.com/polylog-broker/polylog/gateway/transport/certs"
 )
 
 func certsCommand() Command {

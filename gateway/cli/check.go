@@ -9,9 +9,9 @@ import (
 	"io"
 
 	"github.com/polylog-broker/polylog/cluster"
-	"github.com/polylog-broker/polylog/internal/dryfs"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/logstore/vfs/dryfs"
 )
 
 func checkCommand() Command {

@@ -16,9 +16,9 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/api"
-	"github.com/polylog-broker/polylog/gateway/internal/certs"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/transport/certs"
+	"github.com/polylog-broker/polylog/gateway/web/api"
+	"github.com/polylog-broker/polylog/internal/printable"
 )
 
 type nodeClient struct {

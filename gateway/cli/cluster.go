@@ -15,7 +15,7 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/problem"
+	"github.com/polylog-broker/polylog/gateway/problem"
 )
 
 func clusterCommand() Command {

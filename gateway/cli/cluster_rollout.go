@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/rollout"
+	"github.com/polylog-broker/polylog/gateway/cli/rollout"
 )
 
 func haltRolloutCommand() Command {

@@ -12,10 +12,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway"
+	"github.com/polylog-broker/polylog/gateway/cli/shell"
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
-	"github.com/polylog-broker/polylog/gateway/internal/shell"
+	"github.com/polylog-broker/polylog/gateway/server"
+	"github.com/polylog-broker/polylog/internal/printable"
 )
 
 // Exit statuses of the polylog command.
@@ -48,7 +48,7 @@ type Env struct {
 	// names of RabbitMQ's tools, and as sh.
 	Program string
 	// Ends is notified of the final outcome of a broker's messages. It may be nil.
-	Ends gateway.EndObserver
+	Ends server.EndObserver
 
 	path  string // the words typed so far: "polylog check"
 	usage string // Usage of the running command

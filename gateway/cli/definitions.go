@@ -10,9 +10,9 @@ import (
 	"os"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/definitions"
-	"github.com/polylog-broker/polylog/gateway/internal/importapi"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/management/definitions"
+	"github.com/polylog-broker/polylog/gateway/migration/importapi"
+	"github.com/polylog-broker/polylog/internal/printable"
 )
 
 func importCommand() Command {

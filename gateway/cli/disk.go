@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/management/polylog"
 )
 
 func diskCommand() Command {

@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/web/api"
+	"github.com/polylog-broker/polylog/internal/printable"
 )
 
 const dryRunHeader = "Dry-Run"

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/management/polylog"
+	"github.com/polylog-broker/polylog/internal/printable"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )

@@ -11,8 +11,8 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/auth"
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 // RabbitMQ stops an import at the first entry that it refuses. These tables describe what RabbitMQ

@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/importapi"
-	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/importer"
+	"github.com/polylog-broker/polylog/gateway/migration/importapi"
+	"github.com/polylog-broker/polylog/internal/printable"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"flag"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
-	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer/mosquitto"
+	"github.com/polylog-broker/polylog/gateway/importer/mosquitto"
+	"github.com/polylog-broker/polylog/gateway/management/polylog"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

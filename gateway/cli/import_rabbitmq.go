@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/certs"
-	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer/rabbitmq"
+	"github.com/polylog-broker/polylog/gateway/importer/rabbitmq"
+	"github.com/polylog-broker/polylog/gateway/transport/certs"
 )
 
 var rabbitMQImport = apiCall{

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer/schemas"
+	"github.com/polylog-broker/polylog/gateway/importer/schemas"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/certs"
+	"github.com/polylog-broker/polylog/gateway/transport/certs"
 )
 
 // needsSource is the last paragraph of the usage of an import from a running broker.

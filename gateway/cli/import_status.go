@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/importapi"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/migration/importapi"
+	"github.com/polylog-broker/polylog/internal/printable"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/importapi"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/migration/importapi"
+	"github.com/polylog-broker/polylog/internal/printable"
 )
 
 // migrationGate is the check that `import status -may-move` performs. It fails closed: a selected

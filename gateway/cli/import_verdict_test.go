@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/polylog-broker/polylog/gateway/internal/importapi"
+	"github.com/polylog-broker/polylog/gateway/migration/importapi"
 )
 
 func TestOnlyVerdictsLetADeploymentGoOn(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/internal/vhostquota"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 func limitCommand() Command {

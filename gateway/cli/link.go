@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/links"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/links"
+	"github.com/polylog-broker/polylog/internal/printable"
 )
 
 func linkCommand() Command {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/bindingkey"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/management/bindingkey"
+	"github.com/polylog-broker/polylog/internal/printable"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/management/polylog"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 )
 

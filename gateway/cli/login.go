@@ -12,9 +12,9 @@ import (
 	"golang.org/x/term"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/migrate/importer"
-	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
-	"github.com/polylog-broker/polylog/gateway/internal/textfile"
+	"github.com/polylog-broker/polylog/gateway/config/oldimage"
+	"github.com/polylog-broker/polylog/gateway/importer"
+	"github.com/polylog-broker/polylog/internal/textfile"
 )
 
 const needsLogin = `Connects to a running node over HTTP and authenticates as -user or $` + config.ClientUserEnv + ` (default guest).

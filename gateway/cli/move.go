@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/management/polylog"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/spelling"
+	"github.com/polylog-broker/polylog/internal/spelling"
 )
 
 // nearest returns the table's command that is closest to a mistyped name, or "".

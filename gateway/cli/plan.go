@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/definitions"
-	"github.com/polylog-broker/polylog/gateway/internal/plan"
+	"github.com/polylog-broker/polylog/gateway/management/definitions"
+	"github.com/polylog-broker/polylog/gateway/management/plan"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

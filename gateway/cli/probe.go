@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/cli/probe"
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/probe"
 )
 
 func probeCommand() Command {

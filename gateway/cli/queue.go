@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/management/polylog"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 

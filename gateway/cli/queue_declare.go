@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
-	"github.com/polylog-broker/polylog/gateway/spelling"
+	"github.com/polylog-broker/polylog/gateway/management/polylog"
+	"github.com/polylog-broker/polylog/internal/spelling"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )

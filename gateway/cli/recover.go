@@ -10,9 +10,9 @@ import (
 	"text/tabwriter"
 
 	"github.com/polylog-broker/polylog/cluster"
-	"github.com/polylog-broker/polylog/gateway/internal/restored"
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/restored"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 

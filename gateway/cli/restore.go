@@ -13,10 +13,10 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/restored"
-	"github.com/polylog-broker/polylog/gateway/internal/standby"
-	"github.com/polylog-broker/polylog/internal/datadir"
+	"github.com/polylog-broker/polylog/gateway/tiering/standby"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/datadir"
+	"github.com/polylog-broker/polylog/logstore/restored"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/restored"
-	"github.com/polylog-broker/polylog/gateway/internal/tierops"
-	"github.com/polylog-broker/polylog/internal/dryfs"
+	"github.com/polylog-broker/polylog/gateway/tiering"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/restored"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/vfs/dryfs"
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -63,7 +63,7 @@ func (r *restoreEffects) print(ctx context.Context, w io.Writer, dir string, tak
 	var expired []string
 	s, err := logstore.Open(logstore.Options{Dir: dir, FS: dryfs.New(), Offline: true, CleanRate: 1})
 	if err == nil {
-		if r.followsCluster && !tierops.IsRetired(s) {
+		if r.followsCluster && !tiering.IsRetired(s) {
 			fmt.Fprintln(w, "WARNING: the cluster was not retired before this snapshot, so anything that it confirmed later is missing. "+
 				"For a planned switchover, run 'polylog tier retire' on it, and repeat this command.")
 		}

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api/confluent"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/management/confluent"
+	"github.com/polylog-broker/polylog/internal/printable"
 	"github.com/polylog-broker/polylog/viewlayer/schema"
 )
 

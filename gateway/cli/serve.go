@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway"
+	"github.com/polylog-broker/polylog/gateway/server"
 )
 
 func serveCommand() Command {
@@ -54,7 +54,7 @@ func runServe(ctx context.Context, env Env, args []string) int {
 	if err := useDefaultData(c, *defaultData); err != nil {
 		return env.Misused("%s", err)
 	}
-	log, err := gateway.NewLogger(c.Log, env.Stderr)
+	log, err := server.NewLogger(c.Log, env.Stderr)
 	if err != nil {
 		return env.Failed(err)
 	}
@@ -65,7 +65,7 @@ func runServe(ctx context.Context, env Env, args []string) int {
 	defer release()
 	end := make(chan error, 1)
 	go func() {
-		end <- gateway.Serve(ctx, gateway.Options{
+		end <- server.Serve(ctx, server.Options{
 			Config: c, Version: buildVersion(env.Version), Log: log, AddressesFile: *addresses, Ends: env.Ends,
 			NotifySocket: os.Getenv("NOTIFY_SOCKET"),
 		})

@@ -10,9 +10,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
-	"github.com/polylog-broker/polylog/gateway/internal/stats"
-	"github.com/polylog-broker/polylog/internal/vhostquota"
+	"github.com/polylog-broker/polylog/gateway/management/stats"
+	"github.com/polylog-broker/polylog/internal/printable"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 // statusTimeout limits the wait for a frozen node. A node that has lost its peers responds sooner.

@@ -11,8 +11,8 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
-	"github.com/polylog-broker/polylog/gateway/internal/tierops"
+	"github.com/polylog-broker/polylog/gateway/tiering"
+	"github.com/polylog-broker/polylog/internal/printable"
 )
 
 // cancelLimit is how long an interrupted command tries to cancel its job on the node.
@@ -41,7 +41,7 @@ func tierCalls() []apiCall {
 				"objects are missing.",
 		},
 		{
-			name: "tier check", summary: "download and verify every object", define: tierJob(tierops.Check, "checking the bucket", printChecked),
+			name: "tier check", summary: "download and verify every object", define: tierJob(tiering.Check, "checking the bucket", printChecked),
 			about: "The node downloads the latest snapshot and every object and pack with live records, and verifies their\n" +
 				"checksums. Nothing is modified. Exits with status 1 if an object is missing or damaged.",
 		},
@@ -52,7 +52,7 @@ func tierCalls() []apiCall {
 				"For a pack, only the unreadable records are deleted. A folder, ID/packs/ROUND/, selects all its packs.",
 		},
 		{
-			name: "tier snapshot", summary: "upload a snapshot now", define: tierJob(tierops.Snapshot, "uploading the snapshot", printSnapshot),
+			name: "tier snapshot", summary: "upload a snapshot now", define: tierJob(tiering.Snapshot, "uploading the snapshot", printSnapshot),
 			about: "The node uploads a snapshot of its log with everything confirmed before the command started.\n" +
 				"In a cluster, run this against the leader, which has already uploaded most of its files.",
 		},
@@ -88,7 +88,7 @@ func tierAdopt(fs *flag.FlagSet) apiAction {
 		if err != nil {
 			return err
 		}
-		if adopted := new(tierops.Adopted); json.Unmarshal(answer, adopted) == nil && adopted.Warning != "" {
+		if adopted := new(tiering.Adopted); json.Unmarshal(answer, adopted) == nil && adopted.Warning != "" {
 			fmt.Fprintln(r.Stderr, "warning:", printable.Line(adopted.Warning))
 		}
 		return printLine("this broker owns the bucket now")(r.Stdout, nil)
@@ -96,7 +96,7 @@ func tierAdopt(fs *flag.FlagSet) apiAction {
 }
 
 func tierRetire(fs *flag.FlagSet) apiAction {
-	snapshot := tierJob(tierops.Snapshot, "uploading the final snapshot", printSnapshot)(fs)
+	snapshot := tierJob(tiering.Snapshot, "uploading the final snapshot", printSnapshot)(fs)
 	return func(r *apiRequest) error {
 		if _, err := r.send(http.MethodPost, tierPath("retire"), nil); err != nil {
 			return err
@@ -115,13 +115,13 @@ func tierGiveUp(fs *flag.FlagSet) apiAction {
 		if err != nil {
 			return err
 		}
-		return r.printAnswer(*asJSON, answer, decoded(func(w io.Writer, g *tierops.GivenUp) error {
+		return r.printAnswer(*asJSON, answer, decoded(func(w io.Writer, g *tiering.GivenUp) error {
 			verb := "deleted"
 			if g.DryRun {
 				verb = "would delete"
 			}
 			if len(g.Parts) == 0 { // the response is from an older node
-				g.Parts = []tierops.Part{{Records: *g.Records, Count: g.Count}}
+				g.Parts = []tiering.Part{{Records: *g.Records, Count: g.Count}}
 			}
 			for _, p := range g.Parts {
 				if _, err := fmt.Fprintf(w, "%s %s at %s\n", verb, counted(p.Count, "record"), describeRecords(&p.Records)); err != nil {
@@ -133,7 +133,7 @@ func tierGiveUp(fs *flag.FlagSet) apiAction {
 	}
 }
 
-func describeRecords(at *tierops.Records) string {
+func describeRecords(at *tiering.Records) string {
 	return fmt.Sprintf("offsets %d to %d of %q in vhost %q, partition %d", at.From, at.To-1, at.Topic, at.Vhost, at.Partition)
 }
 
@@ -157,8 +157,8 @@ func (r *apiRequest) printAnswer(asJSON bool, answer []byte, print func(io.Write
 	return errors.Join(err, print(io.Discard, answer))
 }
 
-func printTierStatus(w io.Writer, s *tierops.Status) error {
-	owner := map[string]string{tierops.RoleOwner: "this broker", tierops.RoleCopy: "not this broker, which only reads"}[s.Role]
+func printTierStatus(w io.Writer, s *tiering.Status) error {
+	owner := map[string]string{tiering.RoleOwner: "this broker", tiering.RoleCopy: "not this broker, which only reads"}[s.Role]
 	if owner == "" {
 		owner = "unknown"
 	}
@@ -183,7 +183,7 @@ func printTierStatus(w io.Writer, s *tierops.Status) error {
 		fmt.Fprintln(w, "\nThe bucket keeps versions, so deleting frees no space until a lifecycle rule removes the noncurrent ones.")
 	}
 	switch {
-	case s.Role == tierops.RoleCopy:
+	case s.Role == tiering.RoleCopy:
 		fmt.Fprintf(w, "\n%s.\nIf no other copy of it runs or will run again: polylog tier adopt\n", printable.Line(s.Problem))
 	case s.Problem != "":
 		return errors.New(printable.Line(s.Problem))
@@ -209,7 +209,7 @@ func inPacks(bytes int64) string {
 	return ", " + inBytes(bytes) + " in packs"
 }
 
-func describeSnapshot(s *tierops.Status) string {
+func describeSnapshot(s *tiering.Status) string {
 	switch {
 	case s.Snapshot != nil:
 		age := time.Duration(s.Snapshot.AgeMillis) * time.Millisecond
@@ -222,7 +222,7 @@ func describeSnapshot(s *tierops.Status) string {
 
 // tierJob returns the define function of a command that starts a job on the node, and polls it
 // until it ends.
-func tierJob(kind, doing string, print func(io.Writer, *tierops.Job) error) func(*flag.FlagSet) apiAction {
+func tierJob(kind, doing string, print func(io.Writer, *tiering.Job) error) func(*flag.FlagSet) apiAction {
 	return func(fs *flag.FlagSet) apiAction {
 		asJSON := fs.Bool("json", false, "print JSON")
 		return func(r *apiRequest) error {
@@ -230,7 +230,7 @@ func tierJob(kind, doing string, print func(io.Writer, *tierops.Job) error) func
 			if err != nil {
 				return err
 			}
-			return r.printAnswer(*asJSON, answer, decoded(func(w io.Writer, job *tierops.Job) error {
+			return r.printAnswer(*asJSON, answer, decoded(func(w io.Writer, job *tiering.Job) error {
 				if job.Error == "" {
 					return print(w, job)
 				}
@@ -258,7 +258,7 @@ func (r *apiRequest) runJob(kind, doing string) ([]byte, error) {
 	answer, err := r.node.ask(lasting, http.MethodPost, tierPath(kind))
 	// This is long polling: the node delays each response briefly.
 	for ; err == nil; answer, err = r.send(http.MethodGet, tierPath("job"), nil) {
-		var job tierops.Job
+		var job tiering.Job
 		if err := json.Unmarshal(answer, &job); err != nil {
 			return nil, err
 		}
@@ -282,14 +282,14 @@ func (r *apiRequest) runJob(kind, doing string) ([]byte, error) {
 	return nil, errors.Join(errors.New("interrupted"), err)
 }
 
-func printSnapshot(w io.Writer, job *tierops.Job) error {
+func printSnapshot(w io.Writer, job *tiering.Job) error {
 	_, err := fmt.Fprintf(w, "the bucket has a snapshot of %s, %s\n", stamp(time.UnixMilli(job.Snapshot.Time)), inBytes(job.Snapshot.Bytes))
 	return err
 }
 
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-func printChecked(w io.Writer, job *tierops.Job) error {
+func printChecked(w io.Writer, job *tiering.Job) error {
 	checked := fmt.Sprintf("%s with %s", counted(job.Objects, "object"), inBytes(job.Bytes)) + inPacks(job.PackedBytes)
 	if job.Snapshot != nil {
 		checked += ", and the snapshot of " + stamp(time.UnixMilli(job.Snapshot.Time))

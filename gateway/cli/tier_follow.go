@@ -10,11 +10,11 @@ import (
 	"os"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/http10"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
-	"github.com/polylog-broker/polylog/gateway/internal/restored"
-	"github.com/polylog-broker/polylog/gateway/internal/standby"
-	"github.com/polylog-broker/polylog/internal/pieces"
+	"github.com/polylog-broker/polylog/gateway/tiering/standby"
+	"github.com/polylog-broker/polylog/gateway/web/http10"
+	"github.com/polylog-broker/polylog/internal/printable"
+	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
+	"github.com/polylog-broker/polylog/logstore/restored"
 )
 
 const (

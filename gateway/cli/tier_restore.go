@@ -13,13 +13,13 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
-	"github.com/polylog-broker/polylog/gateway/internal/standby"
-	"github.com/polylog-broker/polylog/gateway/internal/tierops"
-	"github.com/polylog-broker/polylog/internal/bucketretry"
+	"github.com/polylog-broker/polylog/gateway/tiering"
+	"github.com/polylog-broker/polylog/gateway/tiering/standby"
 	"github.com/polylog-broker/polylog/internal/errtype"
+	"github.com/polylog-broker/polylog/internal/printable"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/bucketretry"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
@@ -94,7 +94,7 @@ func runTierRestore(ctx context.Context, env Env, args []string) int {
 			return env.Failed(err)
 		}
 	}
-	b, err := tierops.Open(c.Tier, slog.New(slog.NewTextHandler(env.Stderr, nil)))
+	b, err := tiering.Open(c.Tier, slog.New(slog.NewTextHandler(env.Stderr, nil)))
 	if err != nil {
 		return env.Failed(err)
 	}

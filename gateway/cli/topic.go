@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
-	"github.com/polylog-broker/polylog/gateway/internal/stats"
+	"github.com/polylog-broker/polylog/gateway/management/polylog"
+	"github.com/polylog-broker/polylog/gateway/management/stats"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/management/polylog"
+	"github.com/polylog-broker/polylog/internal/printable"
 )
 
 var tailCall = apiCall{

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
+	"github.com/polylog-broker/polylog/gateway/management/polylog"
 )
 
 func TestTailMarksDecodedJSONThatIsCut(t *testing.T) {

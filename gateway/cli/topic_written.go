@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/polylog-broker/polylog/gateway/internal/stats"
-	"github.com/polylog-broker/polylog/internal/direct"
+	"github.com/polylog-broker/polylog/gateway/management/stats"
+	"github.com/polylog-broker/polylog/logstore/direct"
 )
 
 // wayTexts explains each reason why bytes of a direct topic went through the log.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api/polylog"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/management/polylog"
+	"github.com/polylog-broker/polylog/internal/printable"
 )
 
 func traceCommand() Command {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/polylog-broker/polylog/gateway/internal/api"
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/gateway/web/api"
+	"github.com/polylog-broker/polylog/internal/printable"
 )
 
 func vhostCommand() Command {

@@ -9,7 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/polylog-broker/polylog/gateway/spelling"
+	"github.com/polylog-broker/polylog/internal/spelling"
 )
 
 // parseYAML returns the one document in the text, or nil if there is none.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
+	"github.com/polylog-broker/polylog/gateway/config/oldimage"
 )
 
 // These variables set the default user and vhost in RabbitMQ's image.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
+	"github.com/polylog-broker/polylog/gateway/config/oldimage"
 )
 
 // readData applies the old broker's volume, retention, topics and definitions.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
+	"github.com/polylog-broker/polylog/gateway/config/oldimage"
 )
 
 // loginRemedy is appended to the message about a login that cannot be set up.

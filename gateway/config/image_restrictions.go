@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/oldimage"
+	"github.com/polylog-broker/polylog/gateway/config/oldimage"
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
 

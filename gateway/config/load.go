@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/spelling"
+	"github.com/polylog-broker/polylog/internal/spelling"
 )
 
 // EnvPrefix is the prefix of the environment variables that set keys: amqp.frame_max is

@@ -1,6 +1,6 @@
 package config
 
-import "github.com/polylog-broker/polylog/gateway/internal/restored"
+import "github.com/polylog-broker/polylog/logstore/restored"
 
 const autoGap = restored.AutoGap
 

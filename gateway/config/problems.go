@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/problem"
+	"github.com/polylog-broker/polylog/gateway/problem"
 )
 
 // Problems lists the problems that the operator has accepted.

@@ -1,8 +1,8 @@
 package config
 
 import (
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // pinnedRevision is a revision, or 0 for none.

@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/internal/printable"
 )
 
 // urls is a list of URLs, whose passwords and tokens are never printed.

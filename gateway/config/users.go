@@ -8,7 +8,7 @@ import (
 	"go.yaml.in/yaml/v4"
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/polylog-broker/polylog/gateway/spelling"
+	"github.com/polylog-broker/polylog/internal/spelling"
 )
 
 type vhosts struct{ to *[]string }

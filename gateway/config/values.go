@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/polylog-broker/polylog/gateway/internal/printable"
+	"github.com/polylog-broker/polylog/internal/printable"
 	"github.com/polylog-broker/polylog/logstore"
 )
 

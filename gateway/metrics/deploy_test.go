@@ -10,8 +10,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/polylog-broker/polylog/gateway/internal/problem"
-	"github.com/polylog-broker/polylog/gateway/internal/standby"
+	"github.com/polylog-broker/polylog/gateway/problem"
+	"github.com/polylog-broker/polylog/gateway/tiering/standby"
 )
 
 var (

@@ -6,10 +6,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 // Objects holds the data for /metrics/per-object. Each node reports its own counters. Only the

@@ -3,7 +3,7 @@ package metrics
 import (
 	"maps"
 
-	"github.com/polylog-broker/polylog/gateway/internal/problem"
+	"github.com/polylog-broker/polylog/gateway/problem"
 )
 
 // problemsByKind has a series for every kind, so that a query can distinguish "none" from "not

@@ -3,9 +3,9 @@ package metrics
 import (
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/direct"
 )
 
 // Tier holds the metrics of tiered storage.

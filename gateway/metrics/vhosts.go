@@ -1,6 +1,6 @@
 package metrics
 
-import "github.com/polylog-broker/polylog/internal/vhostquota"
+import "github.com/polylog-broker/polylog/viewlayer/vhostquota"
 
 // Vhost is the usage of a vhost.
 type Vhost struct {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
-	"github.com/polylog-broker/polylog/logstore/internal/bitmap"
+	"github.com/polylog-broker/polylog/logstore/bitmap"
 )
 
 // ParseBitmap decodes b as a portable 64-bit Roaring bitmap (docs/internals/log-format.md). It

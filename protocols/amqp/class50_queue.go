@@ -7,7 +7,7 @@ import (
 	"encoding/json"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/internal/protocols/queueinfo"
+	"github.com/polylog-broker/polylog/protocols/amqp/queueinfo"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/internal/protocols/queueinfo"
+	"github.com/polylog-broker/polylog/protocols/amqp/queueinfo"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"

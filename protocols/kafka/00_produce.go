@@ -9,10 +9,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/internal/turnstile"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/direct"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/publish"

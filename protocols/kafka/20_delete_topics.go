@@ -5,8 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/viewlayer/audit"
 )
 
 // Administrative requests and their responses have a common shape: a list of named items with error

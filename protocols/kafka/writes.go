@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/direct"
+	"github.com/polylog-broker/polylog/logstore/direct"
 )
 
 // A commit in a cluster takes a round trip through the replicated log. A client that sends without

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 func withDiskAlarm(s *setup) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/protocols/mqttprops"
+	"github.com/polylog-broker/polylog/protocols/mqtt/mqttprops"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/session"

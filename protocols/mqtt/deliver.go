@@ -1,7 +1,7 @@
 package mqtt
 
 import (
-	"github.com/polylog-broker/polylog/internal/protocols/mqttprops"
+	"github.com/polylog-broker/polylog/protocols/mqtt/mqttprops"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/quota"

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/polylog-broker/polylog/internal/protocols/mqttprops"
 	"github.com/polylog-broker/polylog/internal/turnstile"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/protocols/mqtt/mqttprops"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/session"

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
+	"github.com/polylog-broker/polylog/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"

@@ -5,7 +5,7 @@ import (
 	"encoding/base64"
 	"unicode/utf8"
 
-	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
+	"github.com/polylog-broker/polylog/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 

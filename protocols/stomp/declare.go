@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
+	"github.com/polylog-broker/polylog/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"

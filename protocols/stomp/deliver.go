@@ -9,8 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
+	"github.com/polylog-broker/polylog/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"strconv"
 
-	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
+	"github.com/polylog-broker/polylog/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 

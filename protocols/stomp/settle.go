@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"strconv"
 
-	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
+	"github.com/polylog-broker/polylog/protocols/stomp/wire"
 )
 
 type ackMode uint8

@@ -4,8 +4,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
+	"github.com/polylog-broker/polylog/protocols/stomp/wire"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )

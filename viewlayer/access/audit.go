@@ -3,7 +3,7 @@ package access
 import (
 	"errors"
 
-	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/viewlayer/audit"
 )
 
 // Audit returns the audit trail of an identity.

@@ -10,10 +10,10 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"github.com/polylog-broker/polylog/internal/audit"
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
+	"github.com/polylog-broker/polylog/viewlayer/audit"
 )
 
 // edit collects one change of the table.

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/internal/extauth"
+	"github.com/polylog-broker/polylog/viewlayer/audit"
 )
 
 // If a backend decides on resources, the table treats its user as one with a permission for

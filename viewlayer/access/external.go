@@ -10,8 +10,8 @@ import (
 	"unicode"
 
 	"github.com/polylog-broker/polylog/internal/extauth"
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // An external user has its plain name, so ACLs for that name apply. Its permissions come from its

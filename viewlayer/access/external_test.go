@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/sim"
-	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/internal/extauth"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/audit"
 )
 
 const testRecheck = 4 * time.Second

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/viewlayer/audit"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/polylog-broker/polylog/internal/feed"
+	"github.com/polylog-broker/polylog/viewlayer/feed"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

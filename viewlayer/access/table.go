@@ -8,11 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/internal/extauth"
-	"github.com/polylog-broker/polylog/internal/keywatch"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/keywatch"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/viewlayer/audit"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

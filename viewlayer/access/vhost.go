@@ -8,9 +8,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 const descriptionMax = 4096

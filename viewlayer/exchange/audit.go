@@ -3,7 +3,7 @@ package exchange
 import (
 	"context"
 
-	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/viewlayer/audit"
 )
 
 func (d *Declaration) audit(ctx context.Context, verb string, details audit.Details, err error) {

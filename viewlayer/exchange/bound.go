@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"github.com/polylog-broker/polylog/internal/keywatch"
+	"github.com/polylog-broker/polylog/logstore/keywatch"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/polylog-broker/polylog/internal/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/internal/expression"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )

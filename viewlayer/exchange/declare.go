@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
+	"github.com/polylog-broker/polylog/viewlayer/audit"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/polylog-broker/polylog/internal/eventtopic"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/internal/expression"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/polylog-broker/polylog/internal/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/internal/eventtopic"
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
+	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

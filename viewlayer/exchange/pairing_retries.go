@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/polylog-broker/polylog/internal/eventtopic"
+	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 )
 
 // A Kafka consumer's retry and dead-letter topics often match the pattern of the topic that it

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/racetest"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/racetest"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/access"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/upgrade"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
 

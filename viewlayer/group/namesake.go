@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/sharefail"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
+	"github.com/polylog-broker/polylog/viewlayer/sharefail"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

@@ -1,6 +1,6 @@
 package group
 
-import "github.com/polylog-broker/polylog/internal/vhostquota"
+import "github.com/polylog-broker/polylog/viewlayer/vhostquota"
 
 // attachQuotas tells the quotas how to count groups and their offsets.
 func (c *Coordinator) attachQuotas() {

@@ -6,10 +6,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/polylog-broker/polylog/internal/upgrade"
-	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 // The names of limits. A vhost has the first two and its quotas, and a user the last two.

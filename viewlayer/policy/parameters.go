@@ -6,8 +6,8 @@ import (
 	"context"
 	"encoding/json"
 
-	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/audit"
 )
 
 const parameterMax = 256 << 10

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"unicode/utf8"
 
-	"github.com/polylog-broker/polylog/internal/upgrade"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )

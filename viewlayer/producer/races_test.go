@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/racetest"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/racetest"
 )
 
 func TestOvertakenProducersAreSerial(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/polylog-broker/polylog/internal/direct"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/direct"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

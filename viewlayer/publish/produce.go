@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/direct"
-	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/direct"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 // Produced is a Kafka producer's batch for one partition, and the result of appending it.

@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/polylog-broker/polylog/internal/direct"
-	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/direct"
 	"github.com/polylog-broker/polylog/logstore/record"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/dedup"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 // Gathering is a write batch: the messages to store in one log transaction. It copies them, and is

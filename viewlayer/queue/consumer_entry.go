@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/polylog-broker/polylog/internal/keywatch"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/keywatch"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

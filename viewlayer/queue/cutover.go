@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/internal/eventtopic"
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
+	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"

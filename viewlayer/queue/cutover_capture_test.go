@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/polylog-broker/polylog/internal/racetest"
+	"github.com/polylog-broker/polylog/logstore/racetest"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/racetest"
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/racetest"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
 	"github.com/polylog-broker/polylog/viewlayer/topic"

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 func operatorPolicy(name string, definition ...any) policy.Policy {

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/racetest"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/racetest"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/publish"

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/polylog-broker/polylog/internal/racetest"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/racetest"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 

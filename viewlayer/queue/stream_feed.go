@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	feeds "github.com/polylog-broker/polylog/internal/feed"
 	"github.com/polylog-broker/polylog/logstore"
+	feeds "github.com/polylog-broker/polylog/viewlayer/feed"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/keywatch"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/keywatch"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )

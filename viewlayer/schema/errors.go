@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/polylog-broker/polylog/internal/upgrade"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // Code is an error code of Confluent's registry. Clients depend on these numbers.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 

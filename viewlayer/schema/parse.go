@@ -11,8 +11,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format/avro"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format/jsonschema"

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/polylog-broker/polylog/internal/audit"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/audit"
 )
 
 // A session stores the identity of its last connection. Any node can then tell whose session it is,

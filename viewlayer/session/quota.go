@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/vhostquota"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 // The limits on sessions and retained messages are checked before a transaction, and are not among

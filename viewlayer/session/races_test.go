@@ -5,7 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/polylog-broker/polylog/internal/racetest"
+	"github.com/polylog-broker/polylog/logstore/racetest"
 )
 
 func TestOvertakenChangesOfASessionAreSerial(t *testing.T) {

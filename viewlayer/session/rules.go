@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/polylog-broker/polylog/internal/keywatch"
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/keywatch"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )

@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/loglimit"
-	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 // Options configure the view.

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/pieces"
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // IncompleteError means that a bucket lacks objects or packs that have live records of the log.

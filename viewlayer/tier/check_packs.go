@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/polylog-broker/polylog/internal/pieces"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
 	"github.com/polylog-broker/polylog/logstore/object"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/bucketretry"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/bucketretry"
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 )
 

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/polylog-broker/polylog/internal/pieces"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
 )
 
 // Found is a snapshot in a bucket. Snapshot is nil if its list cannot be read, and Err says why.

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/pieces"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
+	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 

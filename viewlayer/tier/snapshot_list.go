@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/pieces"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/pieces"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
 )
 
 // A broker can adopt a bucket that has newer snapshots than its own log. They may be the only copy

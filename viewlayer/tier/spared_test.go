@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/pieces"
+	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
 	"github.com/polylog-broker/polylog/logstore/logging"
 )
 

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/pieces"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
 )
 
 // requestLimit is the timeout for requests that transfer few bytes.

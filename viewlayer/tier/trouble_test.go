@@ -10,10 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/pieces"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
+	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
 )
 
 // picky is a bucket that asks a function before each write.

@@ -6,8 +6,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/polylog-broker/polylog/internal/pieces"
 	"github.com/polylog-broker/polylog/logstore/bucket"
+	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
 )
 
 func trialsOf(cluster string) string { return cluster + "/trials/" }

@@ -3,7 +3,7 @@ package topic
 import (
 	"context"
 
-	"github.com/polylog-broker/polylog/internal/audit"
+	"github.com/polylog-broker/polylog/viewlayer/audit"
 )
 
 // Audit records an operation on the topic in the audit trail of ctx.

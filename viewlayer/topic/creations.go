@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/polylog-broker/polylog/internal/keywatch"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/keywatch"
 )
 
 // FollowCreations calls found for each topic that exists, and then for each that any node creates

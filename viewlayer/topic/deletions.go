@@ -3,8 +3,8 @@ package topic
 import (
 	"context"
 
-	"github.com/polylog-broker/polylog/internal/keywatch"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/keywatch"
 )
 
 // FollowDeletions calls deleted for each topic that any node deletes from now on. It runs until ctx

@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // GrowthError means that a topic already has at least the requested number of partitions.

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 // Quotas returns the quotas of all vhosts.

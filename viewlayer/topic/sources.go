@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/polylog-broker/polylog/internal/upgrade"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // Terraform and topic operators remove each setting that Kafka reports as the topic's own and that

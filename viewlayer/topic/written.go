@@ -3,7 +3,7 @@ package topic
 import (
 	"sync/atomic"
 
-	"github.com/polylog-broker/polylog/internal/direct"
+	"github.com/polylog-broker/polylog/logstore/direct"
 )
 
 // writtenTally counts the bytes for direct topics by their path: the bucket or the log.

@@ -10,13 +10,13 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
 	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 // Options configure a Coordinator. All but the durations, Mine and Logger must be set.

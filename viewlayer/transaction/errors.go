@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/polylog-broker/polylog/internal/upgrade"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // These are the reasons for refusing a request. A refused request changes nothing.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/upgrade"
-	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/logstore/upgrade"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 // Init assigns a transactional ID to a producer, aborts the ID's open transaction and fences all

@@ -1,6 +1,6 @@
 package transaction
 
-import "github.com/polylog-broker/polylog/internal/vhostquota"
+import "github.com/polylog-broker/polylog/viewlayer/vhostquota"
 
 // AdmitProducer applies max-producers to an idempotent producer's first batch in a partition. The
 // check of InitProducerID is not enough, because a client can reuse or make up an ID. The margin is

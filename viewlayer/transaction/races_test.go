@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/racetest"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/racetest"
 	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )

@@ -16,7 +16,7 @@ import (
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/sim"
-	"github.com/polylog-broker/polylog/internal/direct"
+	"github.com/polylog-broker/polylog/logstore/direct"
 )
 
 // Half of the messages of a direct flow are large enough for a pack, and a quarter get into one if

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/sim"
-	"github.com/polylog-broker/polylog/internal/sharefail"
+	"github.com/polylog-broker/polylog/viewlayer/sharefail"
 )
 
 // The reader "share-dlq" is a share group with a dead-letter topic and delayed retries. It must

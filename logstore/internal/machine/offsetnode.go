@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/polylog-broker/polylog/logstore/internal/bitmap"
+	"github.com/polylog-broker/polylog/logstore/bitmap"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/internal/vhostquota"
 	"github.com/polylog-broker/polylog/logstore/budget"
+	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
 // blockedAfter is how long a publisher waits for memory before it counts as blocked.

@@ -3,8 +3,8 @@ package prefix
 import (
 	"testing"
 
-	"github.com/polylog-broker/polylog/internal/racetest"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/racetest"
 )
 
 func TestAnOvertakenRemovalActsOnTheLatestValues(t *testing.T) {

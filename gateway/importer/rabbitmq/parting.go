@@ -1,0 +1,194 @@
+package rabbitmq
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/importer"
+	"github.com/polylog-broker/polylog/internal/tick"
+)
+
+// These steps finish a migration that has run with -both.
+
+// runFinish implements -finish, whether or not the brokers were joined.
+func (r *RabbitMQ) runFinish(ctx context.Context, began time.Time) (importer.Summary, error) {
+	joined, err := r.dismantle(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.wasJoined = len(joined) > 0
+	summary, err := r.runOneWay(ctx, began)
+	if r.DryRun {
+		return summary, err
+	}
+	if err == nil {
+		r.forgetEmpty(ctx, joined)
+		err = r.part(ctx, joined)
+	}
+	if err == nil {
+		err = r.checkDepths(ctx)
+	}
+	if r.wasJoined && (err != nil || len(r.Left()) > 0) {
+		r.Warn("the migration is NOT finished, and no messages are forwarded now; keep the source running, " +
+			"and either fix the cause and run -finish again, or resume with -follow -both")
+	}
+	return summary, err
+}
+
+// dismantle removes the importer's own objects from the vhosts that were joined, and returns those
+// vhosts.
+func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
+	var vhosts []struct{ Name string }
+	r.newBridge(channelsMax)
+	if err := cmp.Or(r.ask(ctx, "vhosts", &vhosts), r.readTags(ctx)); err != nil {
+		return nil, err
+	}
+	for _, v := range vhosts {
+		if !r.Vhosts.Matches(v.Name) {
+			continue
+		}
+		wasJoined, err := r.bridge.WasJoined(ctx, v.Name)
+		if wasJoined && r.There == nil && len(joined) == 0 {
+			err = r.checkAvailable(ctx)
+		}
+		if wasJoined && r.There != nil {
+			err = r.warnOfRollback(ctx, v.Name)
+		}
+		if wasJoined && !r.DryRun && r.There != nil && err == nil {
+			err = r.bridge.Drain(ctx, v.Name, r.Patience)
+		}
+		if wasJoined && !r.DryRun && err == nil {
+			err = r.bridge.Dismantle(ctx, v.Name)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("nothing was finished: %s: %w", vhostObject(v.Name), err)
+		}
+		if wasJoined {
+			joined = append(joined, v.Name)
+		}
+	}
+	return joined, nil
+}
+
+// forgetEmpty removes a queue from the skipped objects if it was empty at the source and exists on
+// only one broker. After the migration, nothing recreates or renews such a queue.
+func (r *RabbitMQ) forgetEmpty(ctx context.Context, joined []string) {
+	left, isGone := r.LeftObjects(), map[string]bool{}
+	for key := range r.defined {
+		q := &rabbitQueue{vhost: key[0], name: key[1]}
+		why, hadMessages := left[q.object()], func(listed *rabbitQueue) bool { return listed.place() == q.place() }
+		if why == nil || !slices.Contains(joined, q.vhost) || slices.ContainsFunc(r.queues, hadMessages) { // the summary keeps only these queues
+			continue
+		}
+		_, err := r.bridge.There.Call(ctx, http.MethodGet, q.path()+"?disable_stats=true", nil)
+		isOver := importer.HasStatus(err, http.StatusNotFound) // AMQP gives the same error for a queue whose node is down
+		if err == nil && importer.HasStatus(why, http.StatusNotFound) {
+			isOver = r.readLengths(ctx, []*rabbitQueue{q}, func(*rabbitQueue, error) { q.left = -1 }) == nil && q.left == 0
+			if isOver {
+				r.WarnOnce("%v is empty, and only the source has it; it is NOT declared here", q)
+			}
+		}
+		isGone[q.object()] = isOver
+	}
+	r.TryAgain(func(object string) bool { return isGone[object] })
+}
+
+// connectionsLag is a little more than RabbitMQ's default collect_statistics_interval. Its list of
+// connections can lack a client for that long.
+const connectionsLag = 6 * time.Second
+
+// part reports the clients that are still at the source. It finishes the migration of the vhosts
+// that have none.
+func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
+	if len(joined) == 0 {
+		return nil
+	}
+	file, err := r.fetchDefinitions(ctx)
+	if err != nil {
+		return err
+	}
+	if r.source.Product != polylog {
+		if err := tick.Sleep(ctx, connectionsLag); err != nil {
+			return err
+		}
+	}
+	var deserted []string
+	for _, vhost := range joined {
+		clients, err := r.bridge.Clients(ctx, vhost)
+		if len(clients) > 0 { // RabbitMQ's list may still have a client that has just left
+			if err = tick.Sleep(ctx, time.Second); err == nil {
+				clients, err = r.bridge.Clients(ctx, vhost)
+			}
+		}
+		if err != nil {
+			r.Leave("the clients of "+vhostObject(vhost), fmt.Errorf("cannot check whether any remain at the source: %w", err))
+			continue
+		}
+		var names []string
+		for _, c := range clients {
+			if link, is := strings.CutPrefix(c.Name, "Polylog link "); is {
+				r.WarnOnce("if the link '%s' reads from the source, it gets NOTHING that is published at Polylog from now on; "+
+					"replace it with `polylog topic bind` or a local link", link)
+			}
+			names = append(names, fmt.Sprintf("'%s' of user '%s' at %s", c.Name, c.User, c.Host))
+		}
+		if len(names) > 0 {
+			r.Leave("the clients of "+vhostObject(vhost), fmt.Errorf("these are still at the source, and are now cut off from the others: %s; migrate or stop them", importer.SomeOf(names)))
+			continue
+		}
+		deserted = append(deserted, vhost)
+	}
+	// The waits above are long, and a migration whose source still gets messages must stay resumable.
+	if err := cmp.Or(r.eachStream(ctx, r.checkCopied), r.checkDepths(ctx)); err != nil {
+		return err
+	}
+	for _, vhost := range deserted {
+		if err := cmp.Or(r.notePast(ctx, file, vhost), r.bridge.NotePast(ctx, vhost)); err != nil {
+			return err
+		}
+		if err := r.bridge.Forget(ctx, vhost, true); err != nil {
+			return err
+		}
+		r.Sayf("%s is no longer joined with the source", vhostObject(vhost))
+	}
+	return nil
+}
+
+func (r *RabbitMQ) warnOfRollback(ctx context.Context, vhost string) error {
+	retaining, topics, err := r.bridge.RollbackEffects(ctx, vhost)
+	if len(retaining) > 0 {
+		r.WarnOnce("these queues retain their records, so Kafka consumers read the returned backlog twice if it is migrated again: %s", importer.SomeOf(retaining))
+	}
+	if len(topics) > 0 {
+		r.WarnOnce("after the rollback, these topics get NOTHING that is published at the source: %s", importer.SomeOf(topics))
+	}
+	return err
+}
+
+// giveUp abandons a migration, and keeps the source.
+func (r *RabbitMQ) giveUp(ctx context.Context) (importer.Summary, error) {
+	if err := r.findNodeListener(ctx); err != nil {
+		return nil, err
+	}
+	joined, err := r.dismantle(ctx)
+	if err == nil && len(joined) == 0 {
+		err = errors.New("no vhost was joined with -both, so there is no migration to roll back")
+	}
+	if err != nil || r.DryRun {
+		return nil, err
+	}
+	r.joins = &joins{names: joined}
+	for _, vhost := range joined {
+		if err := r.bridge.Forget(ctx, vhost, false); err != nil {
+			return nil, err
+		}
+		r.Sayf("the migration of %s is rolled back", vhostObject(vhost))
+	}
+	return r.crossings(), nil
+}

@@ -1,0 +1,169 @@
+package sidebyside
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/polylog-broker/polylog/gateway/links/pump"
+	"github.com/polylog-broker/polylog/gateway/migration/importapi"
+	"github.com/polylog-broker/polylog/internal/errtype"
+	"github.com/polylog-broker/polylog/internal/tick"
+)
+
+// WasJoined reports whether the node remembers a migration of the vhost.
+func (b *Bridge) WasJoined(ctx context.Context, name string) (bool, error) {
+	var stored importapi.Agreed
+	node := b.vhost(name).sides[here]
+	if err := node.get(ctx, node.importPath("agreed"), &stored); !isRefusal(err) {
+		return stored.Source != "", err
+	}
+	return false, nil // the node is older, or lacks the vhost
+}
+
+// Dismantle deletes a vhost's twins and inlets, and drains its relays. No importer may be running.
+// A queue that stays at the source keeps its inlets, because its messages name them for retries.
+func (b *Bridge) Dismantle(ctx context.Context, name string) error {
+	v := b.vhost(name)
+	for _, s := range v.sides {
+		if err := s.awaitUnlocked(ctx); err != nil {
+			return err
+		}
+	}
+	if err := cmp.Or(v.pauseBlockedLinks(ctx), v.checkRelayBindings(ctx)); err != nil {
+		return err
+	}
+	for _, s := range v.sides {
+		t, err := s.list(ctx)
+		if err != nil {
+			return err
+		}
+		var queues, exchanges []string
+		kept := b.inletsThatStay(t.Topology)
+		for _, q := range t.Queues {
+			if _, isTwin := originalOf(q.Name); isTwin {
+				queues = append(queues, q.Name)
+			}
+		}
+		for _, x := range t.Exchanges {
+			if IsOwn(x.Name) && x.Name != markName && !kept[x.Name] { // the mark exchange stays as long as the agreed state does
+				exchanges = append(exchanges, x.Name)
+			}
+		}
+		if err := cmp.Or(s.removeAll(ctx, "queues", queues), s.removeAll(ctx, "exchanges", exchanges)); err != nil {
+			return err
+		}
+	}
+	_, err := v.drainRelays(ctx)
+	return err
+}
+
+// awaitUnlocked waits for a broker that is still deleting the lock queue of an importer that has
+// just exited.
+func (s side) awaitUnlocked(ctx context.Context) error {
+	for began := time.Now(); ; {
+		if _, err := s.freeLock(ctx); !errtype.Is[lockedError](err) || time.Since(began) > 3*takeoverPause {
+			return err
+		}
+		if tick.Sleep(ctx, pump.QuietTime) != nil {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// Clients returns the connections that the source still has in a vhost.
+func (b *Bridge) Clients(ctx context.Context, name string) ([]importapi.Client, error) {
+	return b.vhost(name).clients(ctx)
+}
+
+// Forget removes a vhost's relays, then its report and agreed state from the node, and then the
+// source's mark. The node keeps the history of the source's rules if the migration was finished
+// rather than abandoned.
+func (b *Bridge) Forget(ctx context.Context, name string, isFinished bool) error {
+	if err := b.vhost(name).removeRelays(ctx); err != nil {
+		return err
+	}
+	node, source := b.vhost(name).sides[here], b.vhost(name).sides[there]
+	if err := node.ask(ctx, http.MethodPost, node.importPath("report"), importapi.Report{Kind: importapi.KindRabbitMQ, Ended: true, Finished: isFinished}, nil); err != nil {
+		return err
+	}
+	return source.remove(ctx, source.path("exchanges", markName))
+}
+
+// RollbackEffects returns the queues with a backlog that Kafka consumers could read twice after a
+// rollback, and the topics that would no longer get the source's messages.
+func (b *Bridge) RollbackEffects(ctx context.Context, name string) (retaining, topics []string, err error) {
+	v := b.vhost(name)
+	node, err := v.view(ctx, here)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, q := range node.queues {
+		if q.Retains && q.Ready > 0 && b.IsThere(q.Name) && node.classes[q.Name] == shared {
+			retaining = append(retaining, v.queueObject(q.Name))
+		}
+	}
+	for _, t := range node.boundTopics {
+		if b.IsChosen(t.Name) {
+			topics = append(topics, importapi.Object("topic", t.Name, name))
+		}
+	}
+	return retaining, topics, nil
+}
+
+// Drain joins a vhost until the queues that are pinned to the source are empty here. It gives up if
+// none of their messages is forwarded within the timeout.
+func (b *Bridge) Drain(ctx context.Context, name string, patience time.Duration) error {
+	v := b.vhost(name)
+	defer v.releaseAll()
+	for _, s := range v.sides {
+		if err := s.awaitUnlocked(ctx); err != nil {
+			return err
+		}
+	}
+	began := time.Now()
+	return v.join(ctx, func(s *session) (bool, error) {
+		var listed []struct {
+			Name    string
+			Ready   int64 `json:"messages_ready"`
+			Unacked int64 `json:"messages_unacknowledged"`
+		}
+		if err := s.sides[here].get(ctx, s.sides[here].path("queues"), &listed); err != nil {
+			return false, err
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		var obstacle error
+		for _, q := range listed {
+			switch {
+			case s.queues[q.Name] == nil:
+			case q.Unacked > 0: // such a message is requeued when its client leaves
+				obstacle = errors.New(s.queueObject(q.Name) + " has messages that a client here has not acknowledged; stop that client")
+			case q.Ready > 0 && obstacle == nil: // the message may have been requeued since the poll counted
+				obstacle = errors.New(s.queueObject(q.Name) + " still has messages here")
+			}
+		}
+		last := began // when a pump last took a message
+		for name, q := range s.queues {
+			if q.pump != nil && q.pump.carried.After(last) {
+				last = q.pump.carried
+			}
+			switch object := importapi.Object("queue", name, s.name); {
+			case !b.IsThere(name) && q.counts[here].ready > 0:
+				obstacle = errors.New(object + " would keep messages here; name it in -there, or in -except-queues")
+			case !b.IsThere(name):
+			case q.counts[here].consumers > 0:
+				return false, fmt.Errorf("%s still has consumers here; move them back first", object)
+			case q.counts[here].ready > 0 || q.trouble != "":
+				obstacle = errors.New(object + " still has messages here: " + cmp.Or(q.trouble, s.conflicts[object], "they are not forwarded"))
+			}
+		}
+		if obstacle != nil && time.Since(last) > patience {
+			return false, obstacle
+		}
+		return obstacle == nil && time.Since(last) > 2*takeoverPause, nil
+	})
+}

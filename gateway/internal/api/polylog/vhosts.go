@@ -1,8 +1,0 @@
-package polylog
-
-import "github.com/polylog-broker/polylog/gateway/internal/api"
-
-func (c *call) listUnservedVhosts() (any, error) {
-	names, err := c.UnservedVhosts()
-	return api.OrEmpty(names), err
-}

@@ -1,0 +1,77 @@
+package server
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/restored"
+	"github.com/polylog-broker/polylog/logstore/vfs"
+)
+
+func TestARestoreIsRecordedOnceUnlessTheRevisionIsPinned(t *testing.T) {
+	t.Parallel()
+	for pin, isRecorded := range map[string]bool{"0": true, "7": false} {
+		c := configure(t, settings{"storage.pinned_revision": pin})
+		if err := errors.Join(launch(t, Options{Config: c}).end(), restored.Mark(c.Data)); err != nil {
+			t.Fatal(err)
+		}
+		b := launch(t, Options{Config: c})
+		epoch, hasWarned := b.views.epochs.Current(), b.logs.FilterMessage(unpreparedAdvice).Len() > 0
+		if (epoch > 0) != isRecorded || hasWarned == isRecorded {
+			t.Errorf("with the pin %s, the leader epoch is %d, and a warning was logged: %v", pin, epoch, hasWarned)
+		}
+		if err := b.end(); err != nil {
+			t.Fatal(err)
+		}
+		if again := launch(t, Options{Config: c}).views.epochs.Current(); again != epoch {
+			t.Errorf("a restart has raised the leader epoch from %d to %d", epoch, again)
+		}
+	}
+}
+
+func TestOldRecordsAndOffsetsOutliveTheStartAfterARestore(t *testing.T) {
+	t.Parallel()
+	c := configure(t, settings{"retention.interval": "24h"})
+	if err := errors.Join(launch(t, Options{Config: c}).end(), restored.Mark(c.Data)); err != nil {
+		t.Fatal(err)
+	}
+	b := launch(t, Options{Config: c})
+	events, err := b.views.topics.Create(t.Context(), aTopic("events"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	appendRecord(t, b.store, events.Shards[0], time.Now().AddDate(0, 0, -8))
+	_, err = b.retention()(t.Context())
+	if first, _, _ := b.store.Bounds(events.Shards[0]); err != nil || first != 0 {
+		t.Errorf("after the first round of retention, the topic begins at %d (%v)", first, err)
+	}
+	if wait := b.offsetsGrace(); wait < offsetsGraceAfterRestore/2 {
+		t.Errorf("committed offsets can expire after %v", wait)
+	}
+}
+
+func TestARestoreOnAFullDiskIsNotRecordedAtTheNextStart(t *testing.T) {
+	t.Parallel()
+	c := configure(t, nil)
+	b := launch(t, Options{Config: c})
+	if err := errors.Join(b.end(), restored.Mark(c.Data)); err != nil {
+		t.Fatal(err)
+	}
+	s, err := logstore.Open(logstore.Options{Dir: c.Data, FS: vfs.NewFault(vfs.OS, func(op vfs.Op) error {
+		if op.Kind == vfs.OpPreallocate {
+			return vfs.ErrNoSpace
+		}
+		return nil
+	})})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(b.recordRestore(t.Context(), s), s.Close()); err != nil || b.logs.FilterMessage(unpreparedAdvice).Len() == 0 {
+		t.Fatalf("the start on a full disk ends with %v, or without a warning", err)
+	}
+	if at := launch(t, Options{Config: c}).restoredAt(); !at.IsZero() {
+		t.Errorf("the next start has recorded a restore at %v", at)
+	}
+}

@@ -1,0 +1,9 @@
+package tiering
+
+import (
+	"testing"
+
+	"github.com/polylog-broker/polylog/e2e/sim"
+)
+
+func TestMain(m *testing.M) { sim.All(m, nil) }
