@@ -30,23 +30,19 @@ type importRule struct {
 
 // importRules defines the layering: imports point down this list. No protocol imports another, and
 // a view imports only the views that it builds on.
-var importRules = []importRule{
+var importRules = append(gatewayRules(), []importRule{
 	{".", []string{"gateway/cli"}},
 	{"e2e", []string{"."}},
 	{"outbox", nil},   // a separate module, which must not depend on the broker
 	{"examples", nil}, // examples must compile without the broker
-	{"gateway", []string{"gateway/tiering/s3", "internal", "protocols", "viewlayer", "cluster", "logstore"}},
-	{"gateway/tiering/s3", []string{"logstore"}},
 	{"protocols", []string{"viewlayer", "logstore"}},
 	{"protocols/stream", []string{"logstore/budget", "logstore/seed"}},
-	{"internal/protocols", []string{"protocols/stream", "viewlayer", "logstore"}}, // shared with the gateway, but hidden from other modules
 	{"protocols/internal", []string{"protocols/stream", "viewlayer", "logstore"}},
-	{"protocols/stomp", []string{"protocols/stomp/wire", "protocols/internal/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
-	{"protocols/amqp", []string{"protocols/amqp/queueinfo", "protocols/internal/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
+	{"protocols/stomp", []string{"protocols/internal/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
+	{"protocols/amqp", []string{"protocols/internal/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/amqp10", []string{"protocols/internal/amqpconn", "protocols/stream", "viewlayer", "logstore"}},
 	{"protocols/kafka", []string{"protocols/stream", "viewlayer", "logstore"}},
-	{"protocols/mqtt/mqttprops", []string{"protocols/mqtt/wire", "viewlayer", "logstore"}},
-	{"protocols/mqtt", []string{"protocols/mqtt/mqttprops", "protocols/stream", "viewlayer", "logstore"}},
+	{"protocols/mqtt", []string{"protocols/stream", "viewlayer", "logstore"}},
 	{"viewlayer", []string{"logstore"}},
 	{"viewlayer/internal", []string{"logstore"}},
 	{"viewlayer/message", []string{"logstore"}},
@@ -75,12 +71,7 @@ var importRules = []importRule{
 	{"cluster", []string{"cluster/internal", "internal", "logstore"}},
 	{"cluster/internal/natsd", nil},
 	{"cluster/internal/roster", []string{"logstore"}},
-	{"internal", []string{"logstore/vfs", "logstore/seed"}},
-	{"viewlayer/audit", []string{"logstore"}},
-	{"viewlayer/feed", []string{"logstore"}},
 	{"logstore/keywatch", []string{"logstore"}},
-	{"viewlayer/vhostquota", []string{"logstore"}},
-	{"viewlayer/sharefail", []string{"logstore"}},
 	{"logstore/upgrade", []string{"logstore"}},
 	{"logstore/racetest", []string{"logstore"}},
 	{"logstore", []string{"logstore/datadir", "internal/errtype", "logstore/direct", "logstore/bucket/bucketretry", "internal/tick", stateMachine, "logstore/bitmap", "logstore/bucket", "logstore/object", "logstore/budget", "logstore/revision", "logstore/segment", "logstore/record", "logstore/timing", "logstore/vfs", "logstore/seed"}},
@@ -99,15 +90,31 @@ var importRules = []importRule{
 	{"logstore/seed", []string{"internal/cputime"}},
 	{"logstore/bucket/bucketretry", []string{"logstore/bucket"}},
 	{"logstore/bucket/pieces", []string{"logstore/bucket"}},
-	{"internal/cputime", nil},
 	{"logstore/datadir", nil},
-	{"internal/errtype", nil},
-	{"internal/tick", nil},
 	{"logstore/direct", nil},
+	{"internal", nil},
+}...)
+
+// gatewayOrder lists the gateway's folders. Each may import only those after it.
+var gatewayOrder = []string{
+	"cli", "importer", "server", "management", "metrics", "links", "migration", "tiering", "auth", "web", "transport", "config", "problem",
+}
+
+func gatewayRules() []importRule {
+	var rules []importRule
+	to := []string{"protocols", "viewlayer", "cluster", "logstore", "internal"}
+	for _, name := range slices.Backward(gatewayOrder) {
+		rules = append(rules, importRule{"gateway/" + name, slices.Clone(to)})
+		to = append(to, "gateway/"+name)
+	}
+	return rules
 }
 
 // forViews are small packages that every view and every protocol may import.
-var forViews = []string{"viewlayer/audit", "logstore/direct", "internal/errtype", "viewlayer/eventtopic", "viewlayer/feed", "internal/loglimit", "logstore/racetest", "viewlayer/sharefail", "internal/turnstile", "logstore/upgrade", "logstore/keywatch", "viewlayer/vhostquota"}
+var forViews = []string{
+	"viewlayer/audit", "viewlayer/eventtopic", "viewlayer/feed", "viewlayer/sharefail", "viewlayer/vhostquota",
+	"internal/errtype", "internal/loglimit", "internal/turnstile",
+}
 
 // testImports lists the additional imports allowed in a directory's tests.
 var testImports = map[string][]string{
@@ -120,9 +127,6 @@ var testImports = map[string][]string{
 	"protocols/kafka":   loginsForTests,
 	"protocols/mqtt":    loginsForTests,
 	"protocols/stomp":   loginsForTests,
-
-	"gateway":            {"e2e/harness"},                                // it builds the real binary
-	"gateway/tiering/s3": {"e2e/harness", "logstore/bucket/bucketretry"}, // it starts the real servers
 }
 
 var loginsForTests = []string{"gateway/auth", "gateway/config"}
@@ -307,8 +311,9 @@ func importsAgainstTheOrder(s *source) []string {
 			to, _ := ruleFor(dir)
 			switch {
 			case to.from == rule.from: // both packages are under the same rule
-			case belowAny(dir, forViews) && belowAny(f.dir, []string{"viewlayer", "protocols", "internal/protocols"}):
+			case belowAny(dir, forViews) && belowAny(f.dir, []string{"viewlayer", "protocols"}):
 			case f.isTest && dir == "e2e/sim": // it imports nothing of the broker
+			case f.isTest && dir == "e2e/harness" && below(f.dir, "gateway"): // it starts real servers
 			case belowAny(dir, rule.to), f.isTest && belowAny(dir, testImports[rule.from]):
 			default:
 				found = append(found, fmt.Sprintf("%s imports %s; packages in %s may import %v", f.name, p, rule.from, rule.to))
@@ -507,7 +512,6 @@ type callRule struct {
 // is implemented once. The exempt files read the broker's internal shards.
 var logCalls = []callRule{
 	{"protocols", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
-	{"internal/protocols", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
 	{"gateway", []string{"AppendBatch", "ShareBatch"}, nil, "viewlayer/publish"},
 	{"gateway", []string{"Read", "ReadFrom"}, nil, "a view, which reads through viewlayer/internal/partition"},
 	{"viewlayer", []string{"Read", "ReadFrom"}, []string{
@@ -524,7 +528,6 @@ var logCalls = []callRule{
 // localCalls keeps the check for local clients in one place.
 var localCalls = []callRule{
 	{"protocols", []string{"IsLoopback"}, []string{"protocols/stream/local.go"}, "stream.IsLocal"},
-	{"internal/protocols", []string{"IsLoopback"}, nil, "stream.IsLocal"},
 	{"gateway", []string{"IsLoopback"}, []string{"gateway/server/container", "gateway/cli/bench"}, "stream.IsLocal"}, // these two list interfaces
 }
 

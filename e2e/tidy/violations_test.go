@@ -33,7 +33,7 @@ func TestChecksFindViolations(t *testing.T) {
 	}{
 		{"all imports point down", importsAgainstTheOrder, map[string]string{
 			"main.go":                  imports("main", "polylog/gateway/cli", "os"),
-			"gateway/gateway.go":       imports("gateway", "polylog/gateway/config", "polylog/protocols/amqp", "polylog/cluster", "polylog/logstore", "net/http"),
+			"gateway/server/a.go":      imports("server", "polylog/gateway/config", "polylog/protocols/amqp", "polylog/cluster", "polylog/logstore", "net/http"),
 			"protocols/amqp/amqp.go":   imports("amqp", "polylog/protocols/amqp/wire", "polylog/protocols/stream", "polylog/viewlayer/queue"),
 			"viewlayer/queue/queue.go": imports("queue", "polylog/viewlayer/topic", "polylog/viewlayer/message", "polylog/logstore/record"),
 			"cluster/node.go":          imports("cluster", "polylog/logstore", "github.com/nats-io/nats-server/v2/server"),
@@ -72,11 +72,17 @@ func TestChecksFindViolations(t *testing.T) {
 		{"the cluster knows the log only", importsAgainstTheOrder, map[string]string{
 			"cluster/a.go": imports("cluster", "polylog/viewlayer/queue"),
 		}, []string{"imports polylog/viewlayer/queue"}},
+		{"a folder of the gateway imports only later ones", importsAgainstTheOrder, map[string]string{
+			"gateway/web/api/a.go": imports("api", "polylog/gateway/management/stats", "polylog/gateway/transport/certs"),
+		}, []string{"imports polylog/gateway/management/stats"}},
+		{"internal imports nothing of the broker", importsAgainstTheOrder, map[string]string{
+			"internal/tick/a.go": imports("tick", "polylog/logstore/vfs"),
+		}, []string{"imports polylog/logstore/vfs"}},
 		{"main hands over to the command line", importsAgainstTheOrder, map[string]string{
 			"main.go": imports("main", "polylog/logstore"),
 		}, []string{"main.go imports polylog/logstore"}},
 		{"nobody imports main or e2e", importsAgainstTheOrder, map[string]string{
-			"gateway/a.go": imports("gateway", "polylog", "polylog/e2e"),
+			"gateway/cli/a.go": imports("cli", "polylog", "polylog/e2e"),
 		}, []string{"imports polylog;", "imports polylog/e2e"}},
 		{"a name that only begins like the module is another's", importsAgainstTheOrder, map[string]string{
 			"logstore/a.go": imports("logstore", "polylogger/gateway"),

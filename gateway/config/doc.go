@@ -9,7 +9,7 @@
 // allowed values. For an unknown key, the error suggests the closest match. A configuration
 // round-trips through Write and Load, except for secrets.
 //
-// The package does not touch the network, the data directory or the clock. Package gateway applies
+// The package does not touch the network, the data directory or the clock. Package server applies
 // the settings.
 //
 // Start reading at config.go (the schema), then load.go (the sources).

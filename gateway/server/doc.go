@@ -17,14 +17,10 @@
 // front-ends a grace period to close theirs, and then syncs and closes the log. Killing the process
 // loses no confirmed data. A clean shutdown only avoids client errors and speeds up the next start.
 //
-// plan.go passes each setting to the code that needs it. No package below the gateway reads the
+// plan.go passes each setting to the code that needs it. No package outside the gateway reads the
 // configuration.
 //
-// The main subpackages are config (settings), auth (authentication), admin (HTTP server),
-// internal/api (HTTP API), internal/links (links to other brokers), internal/standby (disaster
-// recovery), internal/stats, metrics, spelling (suggestions), cli (commands), internal/migrate (the
-// importers that cli runs), bench (load generator) and internal/probe. Start with gateway.go, which
-// cli/serve.go calls.
+// Start with gateway.go, which cli/serve.go calls.
 //
 // # Reasons and limits
 //

@@ -78,7 +78,7 @@ type Gateway struct {
 	node      *cluster.Node // nil on a single node
 	disk      *vfs.Watchdog // set only on a single node
 	views     *views
-	tier      *tiering          // nil without tier.url
+	tier      *tieredStorage    // nil without tier.url
 	bridges   container.Bridges // nil if no container addresses count as local
 	listeners []*listener
 	fronts    []front

@@ -24,8 +24,8 @@ const (
 	vouchPause = 500 * time.Millisecond
 )
 
-// tiering is the part of a node that moves records to the bucket.
-type tiering struct {
+// tieredStorage is the part of a node that moves records to the bucket.
+type tieredStorage struct {
 	opened   bucket.Bucket
 	bucket   *bucket.Metered // forwards its requests to the field opened
 	owner    *tier.Owner
@@ -42,7 +42,7 @@ func (g *Gateway) useBucket() error {
 	if err != nil {
 		return err
 	}
-	g.tier = &tiering{opened: b, bucket: bucket.NewMetered(b)}
+	g.tier = &tieredStorage{opened: b, bucket: bucket.NewMetered(b)}
 	g.plan.store.Bucket = g.tier.bucket
 	return nil
 }

@@ -1,6 +1,7 @@
 package stomp
 
 import (
+	"crypto/rand"
 	"slices"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
@@ -40,7 +41,7 @@ func (c *connection) openFeed(req *request, own queue.Declaration, b *exchange.B
 	if err := c.Rights().Allow(access.Create|access.Consume, access.QueueNamed(own.Name)); err != nil {
 		return nil, err
 	}
-	name, err := feed.Name(c.Waits, o.Store, c.vhost, b.Source, b.Key, req.selector)
+	name, err := feed.Name(c.Waits, o.Store, rand.Text, c.vhost, b.Source, b.Key, req.selector)
 	if err != nil {
 		return nil, err
 	}

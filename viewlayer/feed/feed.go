@@ -8,7 +8,6 @@ package feed
 import (
 	"context"
 	"crypto/hmac"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
@@ -28,7 +27,7 @@ const (
 
 	// saltKey has the random bytes from which the names are derived.
 	saltKey = "feed/salt"
-	// nameBytes is the number of hash bytes in a name, and the length of the salt.
+	// nameBytes is the number of hash bytes in a name.
 	nameBytes = 16
 )
 
@@ -37,14 +36,13 @@ func IsName(name string) bool {
 }
 
 // Name returns the name of the feed for a binding, which is the same on all nodes. A client cannot
-// compute it, so it cannot take the name beforehand.
-func Name(ctx context.Context, s *logstore.Store, binding ...string) (string, error) {
+// compute it, so it cannot take the name beforehand. The first call takes a salt from newSalt,
+// which must be unpredictable.
+func Name(ctx context.Context, s *logstore.Store, newSalt func() string, binding ...string) (string, error) {
 	salt, exists := s.Get(saltKey)
 	for ; !exists; salt, exists = s.Get(saltKey) {
-		drawn := make([]byte, nameBytes)
-		rand.Read(drawn) // crypto/rand does not fail
 		_, err := s.Commit(ctx, logstore.Txn{
-			If: []logstore.Condition{logstore.KeyAbsent(saltKey)}, Do: []logstore.Op{logstore.Put(saltKey, drawn)}, Wait: logstore.Relaxed,
+			If: []logstore.Condition{logstore.KeyAbsent(saltKey)}, Do: []logstore.Op{logstore.Put(saltKey, []byte(newSalt()))}, Wait: logstore.Relaxed,
 		})
 		if err != nil && !errors.Is(err, logstore.ErrConflict) {
 			return "", err

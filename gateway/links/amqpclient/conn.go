@@ -1,5 +1,5 @@
-// Package amqpclient is an AMQP 0-9-1 client for connecting to other brokers. Goroutines can share a
-// connection by using one channel each, and their deliveries share a memory budget.
+// Package amqpclient is an AMQP 0-9-1 client for connecting to other brokers. Goroutines can share
+// a connection by using one channel each, and their deliveries share a memory budget.
 //
 // It uses the broker's own codec because client libraries alter properties: they reorder headers,
 // and cannot distinguish a missing priority from priority 0. Reconnecting and retrying are up to

@@ -1,6 +1,6 @@
-// Package importstate stores the state of a side-by-side migration in the log: its latest report, and the
-// topology that both brokers have agreed on. All nodes therefore show the same status, and the
-// import command needs no local files.
+// Package importstate stores the state of a side-by-side migration in the log: its latest report,
+// and the topology that both brokers have agreed on. All nodes therefore show the same status, and
+// the import command needs no local files.
 //
 // Keys:
 //

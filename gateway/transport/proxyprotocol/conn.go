@@ -1,5 +1,6 @@
-// Package proxyprotocol reads a client's address from the PROXY protocol header that a load balancer
-// sends at the start of a connection, or from an HTTP proxy's X-Forwarded-For. Start with Listener.
+// Package proxyprotocol reads a client's address from the PROXY protocol header that a load
+// balancer sends at the start of a connection, or from an HTTP proxy's X-Forwarded-For. Start with
+// Listener.
 package proxyprotocol
 
 import (

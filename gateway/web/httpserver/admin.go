@@ -1,5 +1,5 @@
-// Package httpserver is the broker's HTTP server. It serves the web UI, Prometheus metrics at /metrics,
-// the /healthz and /readyz probes, and optional profiles.
+// Package httpserver is the broker's HTTP server. It serves the web UI, Prometheus metrics at
+// /metrics, the /healthz and /readyz probes, and optional profiles.
 //
 // Connections are limited in number and duration. /api/ requires user credentials. /queue/,
 // /topic/, /group/ and /metrics/* accept credentials or a secret. /backup and node removal
