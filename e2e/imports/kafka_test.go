@@ -68,7 +68,7 @@ func TestOnlyWhatCanFlowBackIsConfirmed(t *testing.T) {
 
 // playScenes gives each scene a topic of its own on the same two brokers.
 func playScenes(t *testing.T, old string) {
-	b := harness.Start(t, harness.Options{Env: append([]string{"POLYLOG_RETENTION_INTERVAL=1s"}, quickGroups...)})
+	b := harness.Start(t, harness.Options{Env: append([]string{"POLYLOG_RETENTION_INTERVAL=1s", "POLYLOG_GROUP_REPLAY_WINDOW=0s", "POLYLOG_GROUP_DISCOVERY_TIME=0s"}, quickGroups...)})
 	for _, scene := range []struct {
 		topic      string
 		partitions int32
@@ -80,6 +80,7 @@ func playScenes(t *testing.T, old string) {
 		{"keyless", 1, keylessRecordsPassIntoACompactedTopic}, {"settled", 1, deletingPoliciesAreNamed},
 		{"pending", 1, aGroupIsReadyOnlyAfterItsTransaction}, {"replayed", 1, aNewCopyTellsOfAnUndoneReset},
 		{"narrow", 1, aLeftTopicStaysInSight}, {"purged", 1, removedTombstonesAreNamed},
+		{"worked", 1, settledRecordsWaitForTheImporter},
 		{"rewritten", 1, aRewrittenSourceIsNamed}, {"unsent", 1, reopenNamesWhatHasNotFlowedBack},
 	} {
 		t.Run(scene.topic, func(t *testing.T) {
@@ -187,6 +188,36 @@ func removedRecordsAreNotSentAgain(m *move) {
 	follower = m.follow()
 	m.there.awaitEnd(16)
 	follower.signal(os.Interrupt).ends(1, "the offsets 15 to 19 were removed here")
+}
+
+func settledRecordsWaitForTheImporter(m *move) {
+	m.finish()
+	m.here.set("ack.policy", "until-read")
+	follower := m.follow()
+	awaitLong(m.t, "the importer's first report", func() error {
+		text, err := readPage("guest:guest@" + m.http + "/api/polylog/moves")
+		if err == nil && !strings.Contains(text, `"`+m.topic+`"`) {
+			err = fmt.Errorf("the reports are %s", text)
+		}
+		return err
+	})
+	m.here.write(10)
+	m.there.awaitEnd(10)
+	m.start("queue purge " + m.topic).ends(0)
+	awaitLong(m.t, "the deletion of the copied records", func() error {
+		starts, err := m.here.ListStartOffsets(m.t.Context(), m.topic)
+		if start, _ := starts.Lookup(m.topic, 0); err == nil && start.Offset != 10 {
+			err = fmt.Errorf("the topic starts at %d", start.Offset)
+		}
+		return err
+	})
+	follower.kill()
+	m.here.write(5)
+	m.start("queue purge " + m.topic).ends(0)
+	time.Sleep(3 * time.Second) // several sweeps
+	follower = m.follow()
+	m.there.awaitEnd(15)
+	follower.stop()
 }
 
 func refusedRecordsWait(m *move) {

@@ -28,11 +28,11 @@ type generations struct{ v *View }
 // condition does not hold.
 func (g generations) end(ctx context.Context, t *topic.Topic, also logstore.Txn) error {
 	for {
-		now, err := topic.AsQueue(g.v.topics.Current(t))
+		now, err := g.v.topics.Current(t)
 		if err != nil {
 			return err
 		}
-		if now.Generation() != t.Generation() {
+		if !now.HasQueueOf(t) {
 			return &topic.UnknownError{Namespace: t.Namespace, Name: t.Name}
 		}
 		keeps, err := g.keepsTopic(now)
@@ -52,7 +52,7 @@ func (g generations) end(ctx context.Context, t *topic.Topic, also logstore.Txn)
 
 // keepsTopic reports whether the clients of other protocols may need a queue's topic. Not all
 // readers are known: one without a group stores nothing, and a starting node has not loaded its
-// groups. So it is enough that the queue keeps records for readers, and has had one.
+// groups. So it is enough that the queue keeps records for readers, and has ever stored one.
 func (g generations) keepsTopic(t *topic.Topic) (bool, error) {
 	switch {
 	case !g.v.store.AllHaveRevision(revision.DeletedQueues) || t.Owner != "" || t.IsReadOnly() || t.Undelivered:
@@ -151,8 +151,7 @@ func (g generations) firstOffsets(t *topic.Topic) ([]int64, error) {
 
 // hasEnded reports whether a Queue's generation has ended, although its topic still exists.
 func (generations) hasEnded(q *Queue) bool {
-	t := q.latestRules().topic
-	return t.Generation() != q.t.Generation() || t.IsDeletedQueue()
+	return !q.latestRules().topic.HasQueueOf(q.t)
 }
 
 // dismissEarlier cancels the consumers and claims that this node has from before a topic's
@@ -184,8 +183,8 @@ func (g generations) redeclare(ctx context.Context, t *topic.Topic, d Declaratio
 		if v.topics.IsUnread(t) { // the declaration starts again, and finds the name free
 			return nil, cmp.Or(v.topics.Delete(ctx, t, t.Unchanged()), logstore.ErrConflict)
 		}
-		return nil, withReason(&InUseError{t.Namespace, t.Name}, "Kafka or MQTT clients still read the deleted queue of this name, "+
-			"which cannot become an exclusive queue or a stream; use another name, or run 'polylog topic delete'")
+		return nil, withReason(&InUseError{t.Namespace, t.Name}, "the deleted queue of this name keeps records for Kafka or MQTT clients, "+
+			"so it cannot become an exclusive queue or a stream; use another name, or run 'polylog topic delete'")
 	}
 	if err := v.applyVhostRules(&s, d, false); err != nil {
 		return nil, err

@@ -26,6 +26,11 @@ func (t *Topic) DeletedAt() int64 { return t.notes.Deleted }
 // earlier generation are void.
 func (t *Topic) Generation() uint64 { return t.notes.Generation }
 
+// HasQueueOf reports whether the topic still has the queue that an earlier version of it had.
+func (t *Topic) HasQueueOf(earlier *Topic) bool {
+	return t.Generation() == earlier.Generation() && !t.IsDeletedQueue()
+}
+
 // QueueExists is like Exists, but also fails if the topic has outlived its queue. It may fail after
 // another change too.
 func (t *Topic) QueueExists() logstore.Condition {
@@ -33,7 +38,7 @@ func (t *Topic) QueueExists() logstore.Condition {
 		return t.Exists()
 	}
 	if c := t.Catalog(); c != nil {
-		if now, err := c.Current(t); err == nil && now.Generation() == t.Generation() {
+		if now, err := c.Current(t); err == nil && now.HasQueueOf(t) {
 			return now.Unchanged()
 		}
 	}

@@ -41,12 +41,10 @@ func parseImplicit(name string) Implicit { return Implicit(max(slices.Index(impl
 func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	config := map[string]string{}
 	maps.Copy(config, t.Config)
-	var overridden map[string]string
+	overridden := t.overriddenLimits(&s)
 	if t.IsDeletedQueue() {
 		maps.DeleteFunc(config, func(name, _ string) bool { return t.notes.Sources[name].Inherited })
 		s.HasKafkaRecords = t.notes.Readers == topicMark
-	} else {
-		overridden = t.overriddenLimits(&s)
 	}
 	maps.Copy(config, s.Config)
 	for name := range overridden {
@@ -113,7 +111,8 @@ func (t *Topic) overriddenLimits(s *Spec) map[string]string {
 		if value == "-1" && t.hasSource && !t.recordsSources() {
 			continue // the limit may just be a default of the import's source broker
 		}
-		if isSet && s.Arguments != nil && t.IsExplicit(name) {
+		isKept := t.IsDeletedQueue() && t.Config[name] != "" && !t.notes.Sources[name].Inherited
+		if isSet && s.Arguments != nil && (isKept || t.IsExplicit(name)) {
 			limits[name] = value
 		}
 	}

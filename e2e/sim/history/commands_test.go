@@ -148,7 +148,8 @@ func (w *world) newMovedClient(f *flow) *client {
 
 func (w *world) moveBack(f *flow) {
 	w.setClosure(f, closure{})
-	w.repeat("move "+f.name+" -from-group "+f.movedGroup(), "is not moved")
+	// Without -force, the command refuses a backlog that a TTL or a length limit would drop.
+	w.repeat("move "+f.name+" -from-group "+f.movedGroup()+" -force", "is not moved")
 }
 
 // undoCommands reverses what a command that failed may have done later.

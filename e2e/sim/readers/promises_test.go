@@ -351,6 +351,23 @@ func TestABoundQueueGetsOnlyTheMQTTMessagesThatMatch(t *testing.T) {
 	client.ExpectConsumed(t, client.DialAMQP(t, s.broker), "sensors", []string{"alarm"})
 }
 
+func TestADelayedMessageThatIsTooLargeForAllItsQueuesIsKept(t *testing.T) {
+	s := startShop(t)
+	client.Must(t, s.ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "fanout"}))
+	confirm, err := s.ch.PublishWithDeferredConfirm("later", "", false, false, amqp.Publishing{
+		Headers: amqp.Table{"x-delay": time.Minute.Milliseconds()}, Body: make([]byte, 15<<20),
+	})
+	if client.Must(t, err); !confirm.Wait() {
+		t.Fatal("the message is refused")
+	}
+	for _, name := range client.Numbered("q", 6) {
+		client.Declare(t, s.ch, name, amqp.Table{"x-record-key-from": "header:" + name}) // each needs a copy of its own
+		client.Must(t, s.ch.QueueBind(name, "", "later", false, nil))
+	}
+	time.Sleep(2 * time.Minute)
+	s.expectRecords("__undelivered", 1)
+}
+
 func TestAKafkaProducersTopicKeepsItsRetentionUnderAQueue(t *testing.T) {
 	s := startShopWith(t, []string{"--set", "group.replay_window=0s", "--set", "group.discovery_time=0s"})
 	client.Produce(t, client.Kafka(t, s.broker, kgo.AllowAutoTopicCreation()), client.Record("events", 0, "m"))
@@ -373,9 +390,11 @@ func TestARedeclarationKeepsOnlyTheRetentionThatAnOperatorHasSet(t *testing.T) {
 	s.commit("audit", "orders", 0)
 	_, err := s.ch.QueueDelete("orders", false, false, false)
 	client.Must(t, err)
-	client.Declare(t, s.ch, "orders", nil)
+	for range 2 {
+		client.Declare(t, s.ch, "orders", amqp.Table{"x-retention-ms": 54321})
+	}
 	shown := admin.CallAPI(t, s.broker.HTTP, "GET polylog/topics/%2F/orders", "")
-	if !strings.Contains(shown, "2592000000") || strings.Contains(shown, `"12345"`) {
+	if !strings.Contains(shown, `"retention.ms":"2592000000"`) || strings.Contains(shown, `"12345"`) {
 		t.Errorf("the new queue is %s", shown)
 	}
 }
