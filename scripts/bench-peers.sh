@@ -5,6 +5,7 @@
 #   scripts/bench-peers.sh                               all
 #   scripts/bench-peers.sh -only amqp,kafka              some of the comparisons
 #   scripts/bench-peers.sh -only kafka -- -seconds 10    with flags of `polylog bench kafka`
+#   scripts/bench-peers.sh -sync-delay 4ms -only kafka   on a slower disk; Linux only
 #
 # One node of each:
 #   amqp                  RabbitMQ
@@ -15,6 +16,9 @@
 #   stomp-broadcast       the same: one topic with 1,000 subscribers
 #   kafka                 Kafka with its defaults
 #   kafka-synced          Kafka that syncs before it acknowledges
+#   kafka-small           Kafka: compression, a group, 50 producers that wait, 200 partitions; also kafka-small-synced
+#   kafka-java            Kafka, with its own ProducerPerformance as the driver of both; also kafka-java-synced; Linux only
+#   amqp-large            RabbitMQ: bodies of 256 KiB and 1 MiB
 #   amqp-tls, kafka-tls   RabbitMQ and Kafka, with TLS on both sides
 #   kafka-transactions    the same Kafka: transactions that read and write 1 and 100 records
 #   mqtt                  Mosquitto and mochi-mqtt: 1 to 1, 1,000 to 1 and 1 to 1,000; always three rounds

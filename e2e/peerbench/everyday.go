@@ -60,6 +60,15 @@ var everydayLoads = []everydayLoad{
 	{"rpc-persistent", []string{rabbitMQ}, 0, rpc{"quorum", amqp.Persistent}.run, nil},
 	{"paho", []string{mosquitto}, 0, paho, []string{syncInterval, deliverEarly}},
 	{"amqp-to-kafka", []string{rabbitMQ, kafka}, 0, amqpToKafka, nil},
+	{"get-ack", []string{rabbitMQ}, 0, polling(false).run, nil},
+	{"get-requeue", []string{rabbitMQ}, 0, polling(true).run, nil},
+	{"connect-publish", []string{rabbitMQ}, 0, request(connectAndPublish).run, nil},
+	{"reply-queue", []string{rabbitMQ}, 0, onChannel(replyQueue).run, nil},
+	{"tx", []string{rabbitMQ}, 0, request(transact).run, nil},
+	{"rebind", []string{rabbitMQ}, 0, request(rebind).run, nil},
+	{"mqtt-wake", []string{mosquitto}, 0, request(wakeDevice).run, nil},
+	{"mqtt-retained", []string{mosquitto}, 0, request(readRetained).run, nil},
+	{"produce-once", []string{kafka}, 0, request(produceOnce).run, nil},
 }
 
 // everyday is what the flags ask for.

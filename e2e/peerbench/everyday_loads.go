@@ -260,7 +260,7 @@ func (w workers) run(ctx context.Context, t *trial) error {
 	t.mu.Unlock()
 	ch, err := t.channel(ctx, 0)
 	if err == nil { // even workers that never pause leave some of these jobs
-		err = t.fillQueue(ch, everydayWorkers*int((t.length*11/10+2*time.Second)/w.meanJob))
+		err = t.fillQueue(ch, "quorum", everydayWorkers*int((t.length*11/10+2*time.Second)/w.meanJob))
 	}
 	if err != nil {
 		return err
@@ -278,8 +278,8 @@ func (w workers) run(ctx context.Context, t *trial) error {
 }
 
 // fillQueue declares the trial's queue, and returns when it has a number of persistent messages.
-func (t *trial) fillQueue(ch *amqp.Channel, count int) error {
-	err := t.declareQueue(ch, "quorum")
+func (t *trial) fillQueue(ch *amqp.Channel, queueType string, count int) error {
+	err := t.declareQueue(ch, queueType)
 	answers := make([]*amqp.DeferredConfirmation, count)
 	for i := 0; err == nil && i < count; i++ {
 		answers[i], err = t.post(ch, time.Now())

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/syncgate"
 )
 
 // comparison is the broker to compare with, and what `polylog bench` is told about the two.
@@ -25,7 +26,7 @@ type comparison struct {
 	name  string
 	part  string // of polylog bench: amqp, amqp10, stomp, kafka, mqtt or lag
 	start starter
-	loads []string
+	loads []string // flags; "+" separates those of several runs
 }
 
 // starter starts Polylog, with more flags for polylog serve, and the broker to compare it with,
@@ -54,6 +55,11 @@ var comparisons = []comparison{
 	{"stomp-broadcast", "stomp", withSTOMP, []string{"-broadcast", "-consumers", "1000", "-size", "100", "-target", "10", "-steady", "0"}},
 	{"kafka", "kafka", beside(1, one(harness.LaunchKafka, deletesAtOnce)), kafkaLoads("3")},
 	{"kafka-synced", "kafka", beside(1, named("Kafka, synced", one(harness.LaunchKafka, deletesAtOnce, synced))), kafkaLoads("3")},
+	{"kafka-small", "kafka", beside(1, one(harness.LaunchKafka, deletesAtOnce)), smallBatches},
+	{"kafka-small-synced", "kafka", beside(1, named("Kafka, synced", one(harness.LaunchKafka, deletesAtOnce, synced))), smallBatches},
+	{"kafka-java", "java", beside(1, one(harness.LaunchKafka)), nil}, // see producerperf.go
+	{"kafka-java-synced", "java", beside(1, one(harness.LaunchKafka, synced)), nil},
+	{"amqp-large", "amqp", beside(1, one(harness.LaunchRabbitMQ)), largeBodies},
 	{"amqp-tls", "amqp", withTLS(rabbitMQWithTLS), []string{"-target", "10", "-steady", "0", "-latency-target", "0"}},
 	{"kafka-tls", "kafka", withTLS(kafkaWithTLS), kafkaLoads("3", "-steady", "0")},
 	{"permissions", "amqp", limitedAndGuest, []string{"-target", "0.97", "-steady", "0", "-latency-target", "0"}},
@@ -89,6 +95,16 @@ const deletesAtOnce = "log.segment.delete.delay.ms=0"
 func kafkaLoads(warmup string, more ...string) []string {
 	return append([]string{"-producers", "1,2,4", "-consumers", "1,2,4", "-confirm-window", "10000", "-warmup", warmup}, more...)
 }
+
+var smallBatches = strings.Fields(`
+	-steady 0 -warmup 3 -compression lz4 +
+	-steady 0 -warmup 3 -size 200 -group g +
+	-steady 0 -warmup 3 -producers 50 -partitions 1 -confirm-window 1 +
+	-steady 0 -warmup 3 -partitions 200`)
+
+var largeBodies = strings.Fields(`
+	-steady 0 -latency-target 0 -target 1 -size 262144 -confirm-window 50 -prefetch 50 +
+	-steady 0 -latency-target 0 -target 1 -size 1048576 -confirm-window 20 -prefetch 20`)
 
 // clusterTargets is what is asked of three nodes beside three others: the rate alone, and the exit
 // status says it.
@@ -203,6 +219,7 @@ func run(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("peerbench", flag.ContinueOnError)
 	only := fs.String("only", "", "make only the comparisons `NAME,...` of "+names())
 	serve := fs.String("serve", "", "more `FLAGS` for polylog serve, separated by blanks")
+	delay := fs.Duration("sync-delay", 0, "make each sync of every broker this `DURATION` longer; Linux only, and not for everyday")
 	fs.Usage = func() {
 		fmt.Fprint(fs.Output(), "usage: peerbench [flags] [flags of polylog bench amqp, kafka, mqtt or lag]\n\nBehind -- the flags of polylog bench, for all comparisons that are made.\n\n")
 		fs.PrintDefaults()
@@ -217,6 +234,13 @@ func run(ctx context.Context, args []string) error {
 		if *only != "" && !slices.ContainsFunc(comparisons, func(c comparison) bool { return c.name == name }) {
 			return fmt.Errorf("-only names some of %s, not %q", names(), name)
 		}
+	}
+	if *delay > 0 {
+		gate, err := syncgate.Open()
+		if err != nil {
+			return err
+		}
+		gate.Slow(*delay)
 	}
 	var failed error
 	for _, c := range comparisons {
@@ -252,6 +276,8 @@ func (c comparison) run(ctx context.Context, serve, more []string) (err error) {
 		return compareIdle(ctx, serve, more)
 	case "perftest":
 		return comparePerfTest(ctx, serve, more)
+	case "java":
+		return compareJavaProducer(ctx, c.start, serve, more)
 	case "transactions":
 		return compareTransactions(ctx, serve, more)
 	}
@@ -264,12 +290,22 @@ func (c comparison) run(ctx context.Context, serve, more []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, ours.close()) }()
-	args := []string{"-markdown"}
 	if theirs != nil {
 		defer func() { err = errors.Join(err, theirs.close()) }()
+	}
+	for load := range strings.SplitSeq(strings.Join(c.loads, " "), " + ") {
+		err = errors.Join(err, c.bench(ctx, binary, ours, theirs, slices.Concat(strings.Fields(load), more)))
+	}
+	return err
+}
+
+// bench runs `polylog bench` once, and prints its table. theirs may be nil.
+func (c comparison) bench(ctx context.Context, binary string, ours, theirs *contestant, load []string) error {
+	args := []string{"-markdown"}
+	if theirs != nil {
 		args = []string{"-json", "-against-name", theirs.name}
 	}
-	args = slices.Concat([]string{"bench", c.part}, c.between(ours, theirs), ours.flags, args, c.loads, more)
+	args = slices.Concat([]string{"bench", c.part}, c.between(ours, theirs), ours.flags, args, load)
 	fmt.Printf("    polylog %s\n\n", shown(args))
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
@@ -279,7 +315,7 @@ func (c comparison) run(ctx context.Context, serve, more []string) (err error) {
 	}
 	// It deletes its queues and topics when it is interrupted.
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, 30*time.Second
-	err = cmd.Run()
+	err := cmd.Run()
 	if result.Len() > 0 { // a run that failed may have rows too
 		err = errors.Join(err, writeTable(os.Stdout, result.Bytes()))
 	}
