@@ -68,6 +68,7 @@ func (c *connection) takeDown(why queue.Why) {
 		ch.silence()
 	}
 	_ = c.settler.Barrier.Abandon() // answerClose reports the error
+	c.s.o.Queues.OwnerLeaving(c.owner)
 	c.cancelConsumers(slices.Collect(maps.Values(c.channels))...)
 	c.pulse.Stop()
 	c.settler.Finish()

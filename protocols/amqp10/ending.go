@@ -113,6 +113,7 @@ func (c *connection) takeDown(why queue.Why) {
 	for _, s := range c.sessions {
 		s.silence()
 	}
+	c.srv.o.Queues.OwnerLeaving(c.owner)
 	for _, s := range c.sessions {
 		s.release(why)
 	}

@@ -147,6 +147,7 @@ func (c *connection) takeDown(why queue.Why) {
 		}
 	}
 	warn(c.settler.Barrier.Abandon(), "requeuing acknowledged messages, because earlier messages are not stored")
+	c.s.o.Queues.OwnerLeaving(c.owner())
 	c.cancelAll()
 	c.settler.Finish()
 	warn(c.holder.Close(c.Waits, why), "cannot requeue its messages yet; will retry")

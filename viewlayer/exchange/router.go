@@ -96,7 +96,7 @@ func (r *Router) Gate() publish.Gate { return r.gate }
 // CatchUp returns when Route sees every change that any node has confirmed before the call.
 func (r *Router) CatchUp(ctx context.Context) error {
 	defer r.Refresh()
-	return r.store.CatchUp(ctx)
+	return logstore.ReadBarrier{Store: r.store}.Await(ctx)
 }
 
 // update runs a client's request on the current state, and again if another request interfered.

@@ -7,10 +7,12 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// takesReplyOffers reports whether t is a queue of AMQP 0-9-1's direct reply-to in a cluster. The
-// reply queues of AMQP 1.0 are not auto-delete, and their consumers need claims.
+// isForDirectReplies reports whether t is a queue of AMQP 0-9-1's direct reply-to. The reply queues
+// of AMQP 1.0 are not auto-delete, and their consumers need claims.
+func isForDirectReplies(t *topic.Topic) bool { return t.AutoDelete && topic.IsReplyName(t.Name) }
+
 func (v *View) takesReplyOffers(t *topic.Topic) bool {
-	return v.offerReply != nil && t.AutoDelete && topic.IsReplyName(t.Name)
+	return v.offerReply != nil && isForDirectReplies(t)
 }
 
 // ReceiveReply handles a request that SendReply has made on any node, and reports whether the

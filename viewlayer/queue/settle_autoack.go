@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // A take for a no-ack consumer deletes its messages, but dealing always creates a claim, which the
@@ -43,6 +45,7 @@ func (u *autoAcks) add(cl *claim, n int) {
 	for i := range n {
 		u.delivered = append(u.delivered, Lease{cl, int32(i)})
 	}
+	cl.q.end(topic.EndAcknowledged, topic.Handled, int64(n)) // the queue may not outlast the delay
 	if n > 0 && !u.isDue {
 		u.isDue = true
 		u.holder.v.spawn(u.settleSoon)
@@ -53,6 +56,19 @@ func (u *autoAcks) count() int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return int64(len(u.delivered))
+}
+
+// countStored returns how many of a queue's records were delivered, and are not deleted yet.
+func (u *autoAcks) countStored(id topic.ID) (n int64) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, l := range u.delivered {
+		if c := l.c; c.q.t.ID == id {
+			live, _ := c.q.v.store.LiveBetween(c.shard, c.held[l.i].offset, c.held[l.i].offset+1)
+			n += live
+		}
+	}
+	return n
 }
 
 func (u *autoAcks) settleSoon() {

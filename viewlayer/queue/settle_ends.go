@@ -41,6 +41,7 @@ func (v *View) countBefore(t *topic.Topic, offsets []int64) (n int64) {
 // CountUnended returns how many of a queue's messages are ready, held, parked or wait for a retry.
 // The catalog calls it before a deletion, which must not fail, so errors only lower the count.
 func (v *View) CountUnended(ctx context.Context, t *topic.Topic) (n int64) {
+	n = -v.autoAcks.countStored(t.ID)
 	backlog := make([]partitionBacklog, len(t.Shards))
 	if t.MayHoldSettled() && v.hasRecords(t) {
 		all, err := v.unsettled(ctx, t)
@@ -57,5 +58,5 @@ func (v *View) CountUnended(ctx context.Context, t *topic.Topic) (n int64) {
 			n += live
 		}
 	}
-	return n + v.deadLetters.countParked(t)
+	return max(n, 0) + v.deadLetters.countParked(t)
 }

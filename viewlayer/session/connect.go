@@ -256,7 +256,9 @@ func (s *Session) Close(expiry uint32, will bool) {
 	s.saving.Lock()
 	s.mu.Lock()
 	s.saveAll = true
-	s.final = append(v.suspendOps(s.id, h), s.snapshot()...)
+	if s.final = s.deletionOps(h); s.final == nil {
+		s.final = append(v.suspendOps(s.id, h), s.snapshot()...)
+	}
 	s.closed, s.paused = true, true
 	s.mu.Unlock()
 	s.saving.Unlock()
@@ -267,6 +269,21 @@ func (s *Session) Close(expiry uint32, will bool) {
 	delete(v.online, s.id)
 	v.mu.Unlock()
 	close(s.done)
+}
+
+// deletionOpsMax keeps a deletion well within the limits of a transaction.
+const deletionOpsMax = 256
+
+// deletionOps returns the operations that delete a clean session without suspending it first. It
+// returns nil if a will is due, or if the session's keys may still change.
+func (s *Session) deletionOps(h header) []logstore.Op {
+	if s.persistent || h.expiry > 0 || !s.startedClean || !s.loaded || h.hasWill || s.mayGainKeys.Load() {
+		return nil
+	}
+	if ops, _ := s.v.cleanupOps(&stored{id: s.id}, true); len(ops) <= deletionOpsMax {
+		return append(ops, logstore.Remove(s.id.ownerKey(h.owner)))
+	}
+	return nil
 }
 
 // finish writes the disconnection to the log.

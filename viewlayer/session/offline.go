@@ -13,7 +13,8 @@ import (
 // A session goes offline in two transactions. The first (suspend) removes its owner, so that its
 // keys stop changing, and makes it due immediately. The second (advance) does the work that is due,
 // and is repeated when the will delay and the session expiry interval have passed. Any node can run
-// either, because each is conditional on the header that it read.
+// either, because each is conditional on the header that it read. Most clean sessions need only one
+// transaction (Session.deletionOps).
 
 // never is the due time of a session that has nothing left to wait for.
 const never = math.MaxInt64

@@ -84,6 +84,9 @@ func (s *Session) commit(txn logstore.Txn) error {
 	if errors.Is(err, logstore.ErrConflict) {
 		return ErrTakenOver
 	}
+	if err != nil {
+		s.mayGainKeys.Store(true)
+	}
 	return err
 }
 

@@ -57,6 +57,9 @@ type Session struct {
 	incoming packetIDs       // QoS 2 publishes that are stored and not released
 	producer direct.Producer // only Publish uses it
 	noLocal  atomic.Int32    // number of subscriptions with the No Local option
+	// mayGainKeys is set once a group may assign claims to the session, or a failed commit may still
+	// take effect.
+	mayGainKeys atomic.Bool
 	// hasEchoes means that the client has published to its own subscriptions since awaitEchoes.
 	hasEchoes bool
 	// renewsUntil is the time in Unix ms until which a new subscription may be renewing one that a

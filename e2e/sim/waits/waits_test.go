@@ -36,7 +36,7 @@ var table = []struct {
 	{"a produce", produce, waits{1, 1}, waits{2, 3}, false},
 	{"ten produce requests at once", produceTen, waits{2, 1}, waits{4, 5}, true},
 	{"a commit of an offset", commitOffset, waits{1, 1}, waits{2, 3}, false},
-	{"a commit of an AMQP transaction", commitPublish, waits{1, 1}, waits{4, 5}, false},
+	{"a commit of an AMQP transaction", commitPublish, waits{1, 1}, waits{2, 4}, false},
 	{"a delivery, from its publish", deliver, waits{1, 1}, waits{2, 3}, false},
 	{"the same, with workers on all nodes", deliverOnAllNodes, waits{1, 1}, waits{2, 3}, true},
 	{"the same, among twelve publishers", deliverAmongTwelve, waits{2, 1}, waits{4, 4}, true},
@@ -49,6 +49,12 @@ var table = []struct {
 	{"the same for an exchange", redeclareExchange, waits{0, 1}, waits{0, 2}, false},
 	{"the same for a binding", rebind, waits{0, 1}, waits{0, 2}, false},
 	{"a call through exclusive queues", call, waits{0, 2}, waits{4, 6}, false},
+	{"consuming direct replies", consumeReplies, waits{1, 1}, waits{2, 3}, false},
+	{"closing that channel", closeReplies, waits{1, 1}, waits{2, 3}, false},
+	{"cancelling an auto-delete queue", cancelAutoDelete, waits{1, 1}, waits{2, 3}, false},
+	{"the same, exclusive, after a reply", cancelAfterReply, waits{1, 1}, waits{2, 3}, false},
+	{"closing a connection after a reply", closeAfterReply, waits{1, 1}, waits{2, 3}, false},
+	{"reconnecting a clean MQTT session", reconnectClean, waits{0, 2}, waits{4, 5}, true},
 }
 
 // unit is the time of the sync or the round trip that is counted. It is long beside the
