@@ -3,29 +3,11 @@ package logstore
 import (
 	"bytes"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
-
-func TestEachPoolHasBlocksOfOneSize(t *testing.T) {
-	t.Parallel()
-	sizes := map[*sync.Pool]int{}
-	for kib := 4; kib <= 2<<10; kib++ {
-		for _, n := range []int{kib<<10 - 1, kib << 10, kib<<10 + 1} {
-			size, pool := blockClass(n)
-			if size < n || size > n+n/4 || sizes[pool] != 0 && sizes[pool] != size {
-				t.Fatalf("%d bytes get a block of %d, from the pool for %d", n, size, sizes[pool])
-			}
-			sizes[pool] = size
-		}
-	}
-	if delete(sizes, nil); len(sizes) != len(blockPools) {
-		t.Errorf("%d of %d pools are used", len(sizes), len(blockPools))
-	}
-}
 
 // interleaved makes two shards whose batches alternate in the file, so that each read of 1 MiB
 // takes several blocks. The values of a shard repeat its letter.

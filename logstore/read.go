@@ -64,7 +64,7 @@ type Buffer struct {
 	past    *machine.ShardState // earlier state for historical reads; see read_snapshot.go
 	held    int                 // bytes retained by the last Read result
 
-	borrowed []*[]byte // see blocks.go
+	borrowed [][]byte // the blocks that Release recycles
 }
 
 // Size returns the memory held by the buffer and the last Read result, including unused capacity.
@@ -94,7 +94,8 @@ func (b *Buffer) reset(max int) {
 	b.bytes, b.batches, b.deleted = b.bytes[:0], b.batches[:0], b.deleted[:0]
 	b.ahead.prefetchedTo, b.stubsAhead = 0, 0
 	if cap(b.bytes) > 4*max && cap(b.bytes) > keptBytes {
-		b.bytes = nil // do not retain a buffer that one large batch inflated
+		budget.Recycle(b.bytes) // do not retain a buffer that one large batch inflated
+		b.bytes = nil
 	}
 	b.held = cap(b.bytes)
 	b.scratch.Memory = b.Memory
@@ -110,6 +111,28 @@ func (b *Buffer) take(n int) []byte {
 	at := len(b.bytes)
 	b.bytes = b.bytes[:at+n]
 	return b.bytes[at : at+n : at+n]
+}
+
+// newBlock returns an empty slice with room for at least n bytes.
+func (b *Buffer) newBlock(n int) []byte {
+	if !b.Borrow && n <= keptBytes {
+		return make([]byte, 0, n)
+	}
+	block := budget.SpareBuffer(max(n, budget.SpareMin))
+	if b.Borrow {
+		b.borrowed = append(b.borrowed, block)
+	}
+	return block
+}
+
+// Release frees the memory of the last Read result, which must not be used afterwards.
+func (b *Buffer) Release() {
+	for _, block := range b.borrowed {
+		budget.Recycle(block)
+	}
+	clear(b.borrowed)
+	clear(b.batches)
+	b.bytes, b.batches, b.borrowed, b.held = nil, b.batches[:0], b.borrowed[:0], 0
 }
 
 // Read returns the shard's live records, starting at offset from. It returns whole batches up to

@@ -7,6 +7,37 @@ import (
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 )
 
+func TestLargeBodiesReuseTheirBuffers(t *testing.T) {
+	const size, rounds = 6 << 20, 8
+	r := newBroker(t).login()
+	r.channel(1)
+	r.send(1, &wire.QueueDeclare{Queue: []byte("scans"), Durable: true}, &wire.BasicConsume{Queue: []byte("scans"), NoAck: true})
+	expect[wire.QueueDeclareOk](r, 1)
+	expect[wire.BasicConsumeOk](r, 1)
+	publish := (&wire.BasicPublish{RoutingKey: []byte("scans")}).AppendFrame(nil, 1)
+	publish = wire.AppendContent(publish, 1, []byte{0x10, 0, 2}, make([]byte, size), 128<<10)
+	// A collection empties the pools, and so the cheapest round counts.
+	least := uint64(10 * size)
+	for range rounds {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		r.write(publish)
+		for got := 0; got < size; {
+			if f, err := r.frames.Next(); err != nil {
+				t.Fatal(err)
+			} else if f.Type == wire.FrameBody {
+				got += len(f.Payload)
+			}
+		}
+		runtime.ReadMemStats(&after)
+		least = min(least, after.TotalAlloc-before.TotalAlloc)
+	}
+	// The disk is in memory, and takes two copies. The race detector makes pools lose buffers.
+	if least > 3*size && !raceEnabled {
+		t.Errorf("each message of %d bytes allocates at least %d", size, least)
+	}
+}
+
 // A message's way through the broker, from its publish over the log to its delivery and
 // acknowledgement, allocates only what a transaction for many messages does.
 func TestPublishDeliverAndAckAllocateLittlePerMessage(t *testing.T) {

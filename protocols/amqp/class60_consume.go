@@ -7,7 +7,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
-	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -61,7 +60,7 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 		return raise(wire.PreconditionFailed, "consumer prefetch count is not set for stream queue '%s' in vhost '%s'", name, c.vhost)
 	}
 	of, err := q.Consume(c.Waits, queue.Subscription{
-		Holder: ch.ledger.Holder, NoAck: m.NoAck, Exclusive: m.Exclusive, Arguments: args.Clone(), Sink: to, Preclaim: true,
+		Holder: ch.ledger.Holder, NoAck: m.NoAck, Exclusive: m.Exclusive, Arguments: args.Clone(), Sink: to, Preclaim: true, Replies: isReply,
 	})
 	if err != nil {
 		return err
@@ -136,7 +135,7 @@ func (ch *channel) get(m *wire.BasicGet) error {
 		m := &ch.delivered
 		names := slices.Concat(m.Exchange, m.RoutingKey)
 		g.Exchange, g.RoutingKey = names[:len(m.Exchange)], names[len(m.Exchange):]
-		g.content = stream.Spare(wire.ContentBytes(len(m.Properties), len(m.Body), c.frameMax))
+		g.content = budget.SpareBuffer(wire.ContentBytes(len(m.Properties), len(m.Body), c.frameMax))
 		g.content = wire.AppendContent(g.content, ch.id, m.Properties, m.Body, c.frameMax)
 		ch.forgetDelivered(len(g.content))
 		c.getting.Pin(g.content)
@@ -159,7 +158,7 @@ func (ch *channel) get(m *wire.BasicGet) error {
 		c.out.EndWithSpare(b, g.content)
 	} else {
 		c.out.End(append(b, g.content...))
-		stream.Recycle(g.content)
+		budget.Recycle(g.content)
 	}
 	ch.out.Unlock()
 	return c.out.Await()

@@ -1,8 +1,6 @@
 package amqp
 
 import (
-	"slices"
-
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -77,7 +75,7 @@ func (c *consumer) Deliver(ds []queue.Delivery) int {
 	for i := range ds {
 		estimate += wire.ContentBytes(framesAbout, len(ds[i].Record.Value), ch.c.frameMax)
 	}
-	b := slices.Grow(ch.c.out.Begin(), estimate)
+	b := ch.c.out.BeginFor(estimate)
 	before := len(b)
 	for i := range ds {
 		b = c.appendDelivery(b, &ds[i], tag+uint64(i))

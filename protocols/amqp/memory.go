@@ -3,7 +3,6 @@ package amqp
 import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
-	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -40,7 +39,7 @@ func (ch *channel) growBody(n int) error {
 		}
 	}
 	if need > cap(t.body) {
-		t.body = stream.Regrow(t.body, min(whole, 8*need))
+		t.body = budget.Regrow(t.body, min(whole, 8*need))
 	}
 	return nil
 }

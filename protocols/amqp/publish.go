@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
-	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
@@ -48,7 +48,7 @@ const (
 
 func (t *content) reset() {
 	t.state = contentNone
-	stream.Recycle(t.body)
+	budget.Recycle(t.body)
 	t.body = nil
 	if cap(t.properties) > propertiesKept {
 		t.properties = nil

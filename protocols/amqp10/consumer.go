@@ -2,7 +2,6 @@ package amqp10
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -152,7 +151,7 @@ func (to *consumer) Deliver(ds []queue.Delivery) int {
 		estimate += sectionsAbout + len(ds[i].Record.Value)
 	}
 	count := to.credit.count
-	b, took, bytes, err := to.appendDeliveries(slices.Grow(c.out.Begin(), estimate), ds)
+	b, took, bytes, err := to.appendDeliveries(c.out.BeginFor(estimate), ds)
 	c.out.End(b)
 	s.afterSending()
 	if estimate > converterKept {

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
-	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
@@ -212,7 +212,7 @@ func (in *inbound) keep(payload []byte) error {
 		return err
 	}
 	if need := len(in.partial) + len(payload); need > cap(in.partial) {
-		in.partial = stream.Regrow(in.partial, min(2*need, c.srv.limits.MessageMax))
+		in.partial = budget.Regrow(in.partial, min(2*need, c.srv.limits.MessageMax))
 	}
 	in.partial = append(in.partial, payload...)
 	return nil
@@ -222,7 +222,7 @@ func (in *inbound) forgetPartial() {
 	in.arriving = false
 	if c := in.l.s.c; in.partial != nil {
 		c.unfinished -= len(in.partial)
-		stream.Recycle(in.partial)
+		budget.Recycle(in.partial)
 		in.partial = nil
 		c.countReceived()
 	}

@@ -48,7 +48,7 @@ type produced struct {
 func (c *call) produce() {
 	req := c.req.(*kmsg.ProduceRequest)
 	resp := req.ResponseKind().(*kmsg.ProduceResponse)
-	c.meter.Charge(quota.Produce, float64(len(c.frame.bytes)))
+	c.meter.Charge(quota.Produce, float64(len(c.frame)))
 	parts := c.checkProduce(req, resp, c.server.opts.Now().UnixMilli())
 	isQuick := !c.server.isClustered() && !slices.ContainsFunc(parts, mayAwaitDisk) && c.directBytes(parts) == 0
 	c.conn.submit(newProduceWrite(checkedProduce{c, req, resp, parts}, isQuick), isQuick)

@@ -29,7 +29,7 @@ type call struct {
 	correlation int32
 	badRecords  int        // number of invalid records that the Produce response lists
 	nodes       *placement // used for the Metadata response
-	frame       *frame     // the memory that req was decoded from; nil if it is not pooled
+	frame       []byte     // the memory that req was decoded from
 	held        int64      // size of the request
 	extents     []extent   // used for a Fetch response, one for each nil among parts
 

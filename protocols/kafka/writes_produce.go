@@ -44,7 +44,7 @@ func newProduceWrite(r checkedProduce, isQuick bool) *produceWrite {
 	for i := range r.req.Topics {
 		batches += len(r.req.Topics[i].Partitions)
 	}
-	bytes := len(r.call.frame.bytes) - r.call.directBytes(r.parts)/directFactor*(directFactor-1)
+	bytes := len(r.call.frame) - r.call.directBytes(r.parts)/directFactor*(directFactor-1)
 	return &produceWrite{[]checkedProduce{r}, bytes + batches*bytesPerBatch, len(r.parts) < batches, isQuick}
 }
 

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/budget"
-	"github.com/polylog-broker/polylog/protocols/stream"
 )
 
 const (
@@ -51,9 +50,9 @@ func (in *input) capacity(size int) []byte {
 	}
 	if want = in.afford(want, size); want != len(in.buf) {
 		old := in.buf
-		in.buf = stream.Spare(want)[:want]
+		in.buf = budget.SpareBuffer(want)[:want]
 		copy(in.buf, rest)
-		stream.Recycle(old)
+		budget.Recycle(old)
 	} else if in.from > 0 {
 		copy(in.buf, rest)
 	}

@@ -172,7 +172,7 @@ func (sub *subscription) Deliver(ds []queue.Delivery) int {
 		estimate += headAbout + len(ds[i].Record.Value)
 	}
 	r := renderers.Get().(*renderer)
-	b := slices.Grow(c.out.Begin(), estimate)
+	b := c.out.BeginFor(estimate)
 	before := len(b)
 	for i := range ds {
 		b = sub.appendMessage(b, r, &ds[i], tag+uint64(i))

@@ -102,6 +102,16 @@ func (w *Writer) Begin() []byte {
 	return *w.buf
 }
 
+// BeginFor is like Begin, and makes room for n more bytes.
+func (w *Writer) BeginFor(n int) []byte {
+	b := w.Begin()
+	if n += len(b); n > cap(b) {
+		b = budget.Regrow(b, n)
+		*w.buf = b
+	}
+	return b
+}
+
 // End unlocks the writer, and queues what was appended since Begin. b is Begin's buffer, possibly
 // reallocated by append. After an error or Close, the output is dropped.
 func (w *Writer) End(b []byte) {
@@ -134,7 +144,7 @@ type insert struct {
 // not copied, so many writers can share one large message.
 func (w *Writer) EndWith(b, constant []byte) { w.endWith(b, insert{len(b), constant, false}) }
 
-// EndWithSpare is like EndWith, but takes over a buffer from Spare, and recycles it.
+// EndWithSpare is like EndWith, but takes over a buffer from budget.SpareBuffer, and recycles it.
 func (w *Writer) EndWithSpare(b, spare []byte) { w.endWith(b, insert{len(b), spare, true}) }
 
 func (w *Writer) endWith(b []byte, in insert) {
@@ -251,7 +261,7 @@ func (w *Writer) run() {
 			w.flush(in.bytes)
 			w.account.Unpin(in.bytes)
 			if in.isSpare {
-				Recycle(in.bytes)
+				budget.Recycle(in.bytes)
 			}
 			from, inserts[i] = in.at, insert{}
 		}
@@ -261,6 +271,8 @@ func (w *Writer) run() {
 		if cap(*out) <= w.account.Window(keepBytes) {
 			*out = (*out)[:0]
 			bufferPool.Put(out)
+		} else if cap(*out) > keepBytes {
+			budget.Recycle(*out)
 		}
 	}
 	for _, in := range w.inserts {

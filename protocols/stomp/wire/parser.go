@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"strconv"
 
-	"github.com/polylog-broker/polylog/protocols/stream"
+	"github.com/polylog-broker/polylog/logstore/budget"
 )
 
 const (
@@ -82,7 +82,7 @@ func (p *Parser) Forget() {
 	clear(p.frame.Headers)
 	p.frame = Frame{Headers: kept(p.frame.Headers, headersKept)}
 	if cap(p.body) > bytesKept {
-		stream.Recycle(p.body)
+		budget.Recycle(p.body)
 	}
 	p.head, p.body = kept(p.head, bytesKept), kept(p.body, bytesKept)
 	p.lineAt, p.lines, p.inBody, p.reserved = 0, 0, false, 0
@@ -312,7 +312,7 @@ func (p *Parser) growBody(need int) error {
 		}
 	}
 	if need > cap(p.body) {
-		p.body = stream.Regrow(p.body, min(whole, 8*need, max(Unreserved, p.reserved)))
+		p.body = budget.Regrow(p.body, min(whole, 8*need, max(Unreserved, p.reserved)))
 	}
 	return nil
 }
